@@ -51,6 +51,11 @@ fn build_runs_once_per_input_and_before_any_change() {
         &["installing"],
     );
 
+    assert_has(
+        &run(&world, "run web -- rm out/deps", 1),
+        &["Permission denied"],
+    );
+
     let status = || {
         run(&world, &format!("job history {}", key("web")), 0)
             .lines()
@@ -74,7 +79,7 @@ fn build_runs_once_per_input_and_before_any_change() {
 
     // As on a host that joined after the deploy.
     run(&world, "job stop web", 0);
-    fs::remove_dir_all(world.path("agent/builds")).unwrap();
+    aurora_executor::confined::remove_tree(&world.path("agent/builds")).unwrap();
     run(&world, "job start web", 0);
     assert_eq!((runs(&world), &*installed(&world)), (4, "one"));
     assert_has(&run(&world, "job revert web 3", 0), &["| installing"]);

@@ -214,6 +214,10 @@ fn remove_leaf(parent: &File, name: &OsStr) -> io::Result<bool> {
 
 /// Removes all leaves of a directory, and returns the remaining names.
 fn remove_leaves(directory: &File) -> io::Result<Vec<OsString>> {
+    if !rustix::process::geteuid().is_root() {
+        // The directory may be read-only. If it belongs to another user, the removal reports the error.
+        fs::fchmod(directory, Mode::RWXU).unwrap_or_default();
+    }
     let mut remaining = Vec::new();
     for entry in Dir::read_from(directory)? {
         let entry = entry?;

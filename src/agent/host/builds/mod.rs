@@ -17,7 +17,7 @@ use super::watch::Watch;
 use aurora_base::missing::MissingOk;
 use aurora_base::{clock, durable, format};
 use aurora_executor::checkpoint::TaskStateRecord;
-use aurora_executor::confined::{Root, as_user};
+use aurora_executor::confined::{Root, as_user, open_as_owner};
 use aurora_executor::secrets::Secrets;
 use aurora_model::{Build, Exit, TaskId, TaskState};
 use aurora_net::rt;
@@ -99,8 +99,7 @@ async fn provide(
     directory: &TaskDirectory,
 ) -> io::Result<Option<Prepared>> {
     let (store, key) = (&task.shared.builds, &order.build_key);
-    let is_complete = || store::is_built(directory) && missing_output(order, directory).is_none();
-    if !store.is_claimed(key) && is_complete() {
+    if !store.is_claimed(key) && store::is_built(directory) {
         return Ok(None);
     }
     let waited = task.directory.path().join(WAITED);
@@ -115,7 +114,7 @@ async fn provide(
             File::create(&waited)?;
             task.wait_or_woken(POLL_INTERVAL).await;
         };
-        if is_complete() {
+        if store::is_built(directory) {
             return Ok(None);
         }
         // The tasks that waited for a build share its failure.
@@ -176,6 +175,10 @@ async fn run(
     let directory = directory.clone();
     rt::unblock(move || {
         let Some(cause) = cause else {
+            // An image gets a read-only mount instead.
+            if !order.container.has_image() {
+                as_user(&order.identity, || make_read_only(directory.sandbox()))?;
+            }
             // DURABILITY: the marker must not outlive any file of the result.
             rustix::fs::syncfs(File::open(directory.path())?)?;
             return durable::write(directory.path(), store::BUILT, &[]).map(|()| None);
@@ -188,9 +191,27 @@ async fn run(
 }
 
 fn missing_output<'o>(order: &'o Order, directory: &TaskDirectory) -> Option<&'o String> {
-    let exists = |path: PathBuf| as_user(&order.identity, || path.symlink_metadata()).is_ok();
+    let open = |path: &String| open_as_owner(&directory.sandbox(), Path::new(path));
     let mut outputs = order.runtime.build.iter().flat_map(|it| &it.outputs);
-    outputs.find(|it| !exists(directory.sandbox().join(it)))
+    outputs.find(|it| open(it).is_err_and(|error| error.kind() == io::ErrorKind::NotFound))
+}
+
+/// Otherwise `pip install` in one task would change every job that shares the build, and every later version.
+fn make_read_only(top: PathBuf) -> io::Result<()> {
+    let mut pending = vec![top];
+    while let Some(path) = pending.pop() {
+        let meta = path.symlink_metadata()?;
+        if meta.is_dir() {
+            pending.extend(fs::read_dir(&path)?.flatten().map(|it| it.path()));
+        }
+        if !meta.is_symlink() {
+            let mut permissions = meta.permissions();
+            permissions.set_readonly(true);
+            // A hard link may belong to another user.
+            fs::set_permissions(&path, permissions).unwrap_or_default();
+        }
+    }
+    Ok(())
 }
 
 /// Registers the task of a build. The future runs it to its end, and is boxed because one watcher awaits another.

@@ -52,7 +52,7 @@ pub(in crate::host) fn assign(order: &mut Order, store: &BuildStore) {
         order.mounts.push(Volume {
             container_path: path.clone(),
             host_path: path,
-            mode: VolumeMode::ReadWrite,
+            mode: VolumeMode::ReadOnly,
         });
     }
 }
