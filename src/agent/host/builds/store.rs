@@ -27,6 +27,7 @@ const JOBS: &str = "jobs";
 const KEPT_PER_JOB: usize = 3;
 /// An agent is not notified when a job is removed. A quarterly cron job keeps its build.
 const IDLE_MAX: Duration = Duration::from_secs(100 * 86_400);
+const IDLE_MAX_LOW_SPACE: Duration = Duration::from_secs(2 * 86_400);
 /// Time to read the log of a failed build; a minute while disk space is low.
 const IDLE_MIN: Duration = Duration::from_secs(3_600);
 
@@ -163,14 +164,18 @@ impl BuildStore {
 
 /// Returns the builds to remove. Each job keeps those that it used last.
 fn due(mut uses: Vec<LastUse>, now: Timestamp, is_space_low: bool) -> BTreeSet<String> {
-    let kept_per_job = if is_space_low { 1 } else { KEPT_PER_JOB };
+    let (kept_per_job, kept_for) = if is_space_low {
+        (1, IDLE_MAX_LOW_SPACE)
+    } else {
+        (KEPT_PER_JOB, IDLE_MAX)
+    };
     let mut due: BTreeSet<_> = uses.iter().map(|it| it.key.clone()).collect();
     let mut counts = BTreeMap::new();
     uses.sort_by_key(|it| Reverse(it.at));
     for LastUse { key, job, at } in uses {
         let rank = job.map(|job| *counts.entry(job).and_modify(|it| *it += 1).or_insert(0));
         let idle_max = match rank {
-            Some(rank) if rank < kept_per_job => IDLE_MAX,
+            Some(rank) if rank < kept_per_job => kept_for,
             Some(_) => Duration::ZERO,
             None if is_space_low => IDLE_MIN / 60,
             None => IDLE_MIN,
@@ -226,6 +231,6 @@ mod tests {
             Vec::from_iter(due(uses.into(), now, is_space_low))
         };
         assert_eq!(due(false), ["d", "failed", "removed"]);
-        assert_eq!(due(true), ["b", "c", "d", "failed", "removed"]);
+        assert_eq!(due(true), ["b", "c", "d", "e", "failed", "removed"]);
     }
 }
