@@ -16,6 +16,8 @@ const TEXT_BYTES_MAX: usize = 4 << 10;
 
 /// `oom_score_adj` for tasks on revocable resources, so that the OOM killer picks them early.
 const REVOCABLE_OOM_SCORE: i32 = 900;
+/// For a task without a memory limit: far from limited tasks, and from builds and commands, which must go first.
+const UNLIMITED_OOM_SCORE: u64 = 500;
 /// Counts as much as all memory of the host.
 const OOM_SCORE_MAX: u64 = 1_000;
 
@@ -25,8 +27,8 @@ pub(crate) const UNLIMITED_OOM: &str = "The host ran out of memory and the kerne
 
 /// Returns the minimum `oom_score_adj` of a task's processes.
 ///
-/// The kernel adds a process's share of the host's memory. Without a limit, the sum therefore exceeds that of every
-/// limited task and daemon once the process exceeds its reservation.
+/// The kernel adds a process's share of the host's memory. Subtracting the reserved share ranks tasks without a limit
+/// by their excess.
 pub(crate) fn oom_score(order: &Order) -> i32 {
     let least = if order.is_revocable {
         REVOCABLE_OOM_SCORE
@@ -36,6 +38,10 @@ pub(crate) fn oom_score(order: &Order) -> i32 {
     if !order.runtime.burst.ram {
         return least;
     }
+    // Only a build reserves nothing.
+    if order.ram_mb == 0 {
+        return OOM_SCORE_MAX as i32;
+    }
     let total =
         nix::sys::sysinfo::sysinfo().map_or(u64::MAX, |it| it.ram_total() + it.swap_total());
     let share = order
@@ -43,7 +49,7 @@ pub(crate) fn oom_score(order: &Order) -> i32 {
         .unsigned_abs()
         .saturating_mul(MB * OOM_SCORE_MAX)
         / total.max(1);
-    least.max(OOM_SCORE_MAX.saturating_sub(share) as i32)
+    least.max(UNLIMITED_OOM_SCORE.saturating_sub(share) as i32)
 }
 
 /// The open counter files of one cgroup.
