@@ -82,7 +82,7 @@ fn base(job: &TaskConfig, key: &JobKey, is_build: bool) -> TaskConfig {
         container: job.container.without_published_ports(),
         runtime: RuntimeConfig {
             build: job.runtime.build.clone(),
-            named_secrets: job.runtime.named_secrets.clone(),
+            named_secrets: job.runtime.build_secrets(),
             image_process: job.runtime.image_process.clone(),
             network: job.runtime.network,
             has_no_new_privileges: job.runtime.has_no_new_privileges,

@@ -27,7 +27,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Secrets(pub BTreeMap<String, SecretValue>);
 
 /// The text between the braces of a reference to a named secret.
-pub fn reference(name: &str) -> String {
+pub(super) fn reference(name: &str) -> String {
     format!("secret[{name}]")
 }
 

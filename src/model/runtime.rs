@@ -150,6 +150,16 @@ impl RuntimeConfig {
         self.secrets.values().chain(&self.named_secrets)
     }
 
+    /// The secrets that the build itself uses.
+    pub fn build_secrets(&self) -> Vec<SecretRef> {
+        let is_used = |secret: &&SecretRef| {
+            let reference = format!("{{{{secret[{}]}}}}", secret.name);
+            let mut values = self.build.iter().flat_map(|it| it.env.values());
+            values.any(|it| it.contains(&reference))
+        };
+        self.named_secrets.iter().filter(is_used).cloned().collect()
+    }
+
     /// Whether a task needs any secret.
     pub fn has_secrets(&self) -> bool {
         self.secret_refs().next().is_some()

@@ -3,8 +3,7 @@
 use super::BuildStore;
 use aurora_base::clock;
 use aurora_base::tagged::Encoder;
-use aurora_executor::secrets::reference;
-use aurora_model::{Burst, ImageProcess, RuntimeConfig, SecretRef, Volume, VolumeMode};
+use aurora_model::{Burst, ImageProcess, RuntimeConfig, Volume, VolumeMode};
 use aurora_protocol::order::Order;
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -28,7 +27,7 @@ pub(in crate::host) fn assign(order: &mut Order, store: &BuildStore) {
         std::fs::read_to_string("/etc/os-release").unwrap_or_default()
     };
     // A result may contain a secret, and each environment has its own.
-    let has_secrets = !secrets(&order.runtime).is_empty();
+    let has_secrets = !order.runtime.build_secrets().is_empty();
     let context = json!([
         order.role,
         order.identity.uid,
@@ -57,18 +56,6 @@ pub(in crate::host) fn assign(order: &mut Order, store: &BuildStore) {
     }
 }
 
-/// Returns the secrets that the build itself uses.
-fn secrets(runtime: &RuntimeConfig) -> Vec<SecretRef> {
-    let values = || runtime.build.iter().flat_map(|it| it.env.values());
-    let is_used = |it: &&SecretRef| values().any(|value| value.contains(&reference(&it.name)));
-    runtime
-        .named_secrets
-        .iter()
-        .filter(is_used)
-        .cloned()
-        .collect()
-}
-
 /// The next release of a distribution replaces the interpreters and libraries that a result depends on.
 fn major_release(os_release: &str) -> Option<&str> {
     let version = os_release
@@ -83,7 +70,7 @@ pub(super) fn is_key(text: &str) -> bool {
 
 /// Lists what a build inherits, so that a new job field does not reach it by default.
 pub(super) fn derive(parent: &Order, sandbox: &Path) -> Order {
-    let (named_secrets, parent) = (secrets(&parent.runtime), parent.clone());
+    let (named_secrets, parent) = (parent.runtime.build_secrets(), parent.clone());
     let build = parent.runtime.build.unwrap_or_default();
     let (sandbox, now) = (sandbox.display().to_string(), clock::wall().as_ms());
     let process =
@@ -139,7 +126,7 @@ pub(super) fn derive(parent: &Order, sandbox: &Path) -> Order {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use aurora_model::{Build, Bundle};
+    use aurora_model::{Build, Bundle, SecretRef};
 
     fn key(change: impl FnOnce(&mut Order, &mut Build)) -> String {
         let (mut order, mut build) = (Order::default(), Build::default());
