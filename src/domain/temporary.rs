@@ -7,7 +7,7 @@ use aurora_model::{
     Build, Burst, ExecutorConfig, JobKey, Resources, RuntimeConfig, TaskConfig, Temporary,
 };
 
-/// The only executor that can run a temporary task.
+/// The only executor that implements a [`RuntimeConfig`], and so can run a temporary task.
 pub const EXECUTOR: &str = "AuroraExecutor";
 
 /// Returns the job that a temporary task belongs to, or `None` for any other task.

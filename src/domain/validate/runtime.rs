@@ -1,6 +1,7 @@
 //! Validates a task's [`RuntimeConfig`] and the stop signals of its processes.
 
 use super::{Invalid, Rules, image_process, reject};
+use crate::temporary::EXECUTOR;
 use aurora_model::job_data::JobData;
 use aurora_model::{
     Bundle, Constraint, ConstraintKind, Container, PartitionPolicy, RuntimeConfig, SlaPolicy,
@@ -8,9 +9,6 @@ use aurora_model::{
 };
 use std::collections::BTreeSet;
 use std::path::Path;
-
-/// The only executor that implements a [`RuntimeConfig`].
-const EXECUTOR: &str = "AuroraExecutor";
 
 const VARIABLES_MAX: usize = 1_000;
 const VARIABLE_NAME_MAX: usize = 255;
@@ -133,8 +131,6 @@ fn check_for_mesos(runtime: &RuntimeConfig) -> Result<(), Invalid> {
             "Files",
             "its agents cannot download files from the scheduler",
         )
-    } else if runtime.build.is_some() {
-        ("Build", "its agents do not keep the results")
     } else if !runtime.data.is_empty() {
         ("Data", "its agents do not keep data directories")
     } else if !runtime.expose.is_empty() {
