@@ -9,6 +9,8 @@ table! {
         "Fingerprint of the previous agent key, to confirm a key rotation; the scheduler logs it when it is required";
     agent_timeout: Time = "10secs" [> 0], supported,
         "Timeout after which a silent agent is considered disconnected";
+    allow_burst: Bool = "true", supported,
+        "Allow jobs without a CPU, memory or disk limit";
     allow_container_volumes: Bool = "false", supported,
         "Allow jobs to mount host volumes in containers that the agent creates";
     allow_docker_parameters: Bool = "false", supported,

@@ -521,6 +521,7 @@ fn api_config(flags: &Values, tiers: Tiers) -> Result<ApiConfig, Failure> {
             flags.text("default_docker_parameters").unwrap_or_default(),
         )?,
         require_docker_use_executor: flags.is_on("require_docker_use_executor"),
+        allow_burst: flags.is_on("allow_burst"),
         allow_gpus: flags.is_on("allow_gpu_resource"),
         allow_fetcher: flags.is_on("enable_mesos_fetcher"),
         allow_volumes: flags.is_on("allow_container_volumes"),

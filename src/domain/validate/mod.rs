@@ -79,6 +79,8 @@ pub struct Rules {
     pub default_docker_parameters: Vec<DockerParameter>,
     /// `-require_docker_use_executor`
     pub require_docker_use_executor: bool,
+    /// `-allow_burst`
+    pub allow_burst: bool,
     /// `-allow_gpu_resource`
     pub allow_gpus: bool,
     /// `-enable_mesos_fetcher`
@@ -107,6 +109,7 @@ impl Default for Rules {
             allow_docker_parameters: false,
             default_docker_parameters: Vec::new(),
             require_docker_use_executor: true,
+            allow_burst: true,
             allow_gpus: false,
             allow_fetcher: false,
             allow_volumes: false,

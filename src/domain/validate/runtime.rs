@@ -59,6 +59,11 @@ impl Rules {
         if config.runtime.has_private_network() && !config.container.has_image() {
             return reject("network='private' requires an image.");
         }
+        if !self.allow_burst && config.runtime.burst != aurora_model::Burst::default() {
+            return reject(
+                "This cluster requires resource limits. Set cpu, ram and disk on the job, and no burst.",
+            );
+        }
         check_env(&config.runtime)?;
         check_files(&config.runtime.files)?;
         check_destinations(config)?;
