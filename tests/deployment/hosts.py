@@ -1,5 +1,6 @@
 """Booted Debian hosts on a private bridge. The test process is on that bridge too, as the outside world."""
 
+import ctypes
 import os
 import subprocess
 import time
@@ -41,8 +42,10 @@ def documented(page, text):
 
 
 class Network:
-    def __init__(self, work, name):
+    def __init__(self, work, name, layers=()):
         self.work, self.name = work, name
+        # The read-only layers of each root disk, topmost first.
+        self.layers = ["packages", *layers, "image"]
         # The disks of its hosts and servers.
         self.directory = work / "hosts" / name
         self.addresses = {host: f"10.81.0.{index}" for index, host in enumerate(ALL_NAMES, 1)}
@@ -76,10 +79,11 @@ class Host:
         self.root = network.directory / name / "root"
         self.system = None
         self.root.mkdir(parents=True)
+        layers = ":".join(f"../../../{layer}" for layer in network.layers)
         shell(
             f"""
             mkdir upper work
-            mount -t overlay -o lowerdir=../../../packages:../../../image,upperdir=upper,workdir=work overlay root
+            mount -t overlay -o lowerdir={layers},upperdir=upper,workdir=work overlay root
             rm -f root/etc/apt/sources.list root/etc/resolv.conf root/var/lib/dbus/machine-id
             ln -sf /dev/null root/etc/systemd/system/postgresql.service
             ln -sf /dev/null root/etc/systemd/system/caddy.service
@@ -150,6 +154,11 @@ class Host:
         result = self.attempt(script, user)
         assert result.returncode == 0, f"{self.name}: {script}\n{result.stdout}{result.stderr}"
         return result.stdout.strip()
+
+    def enter_network(self):
+        """Moves the calling thread into the host's network, where it reaches ports that are not public."""
+        with open(f"/run/netns/{self.id}") as namespace:
+            assert ctypes.CDLL(None).setns(namespace.fileno(), 0) == 0
 
     def main_pid(self, unit):
         return int(self.run(f"systemctl show --value -p MainPID {unit}"))

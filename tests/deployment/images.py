@@ -18,15 +18,23 @@ def is_available():
     return shutil.which("docker-registry") and os.path.exists(os.environ.get("AURORA_TEST_IMAGES", "") + "/index.json")
 
 
-def start_registry(network):
+def start_registry(network, names=()):
     address, directory = f"{network.outside}:5000", network.directory / "registry"
     directory.mkdir(parents=True)
     storage = {"filesystem": {"rootdirectory": str(directory)}}
     (directory / "config").write_text(json.dumps({"version": 0.1, "storage": storage, "http": {"addr": address}}))
     network.start_server("registry", ["docker-registry", "serve", directory / "config"])
     wait_for("the registry", lambda: request(network.outside, 5000, "/v2/")[0] == 200)
-    shell(f"'{sys.executable}' -B tests/images/push.py {address}", cwd=PROJECT)
+    shell(f"'{sys.executable}' -B tests/images/push.py {address} {' '.join(names)}", cwd=PROJECT)
     return address
+
+
+def use_mirror(host, registry):
+    """Configures the client, and returns the flags for the agent."""
+    settings = {"registry_mirrors": [f"http://{registry}"], "insecure_registries": [registry]}
+    clusters = [{"name": "local", "scheduler_uri": "http://localhost:8081", **settings}]
+    host.write("/etc/aurora/clusters.json", json.dumps(clusters))
+    return f"-registry_mirrors=http://{registry} -insecure_registries={registry}"
 
 
 def install_one_host(cluster):
@@ -36,11 +44,8 @@ def install_one_host(cluster):
     shutil.copy(PROJECT / "tests/deployment/jobs/stores.aurora", host.path("/srv"))
     host.boot()
     host.run("apt install /srv/packages/current/*.deb; useradd --create-home shop")
-    flags = f"-registry_mirrors=http://{registry} -insecure_registries={registry}"
+    flags = use_mirror(host, registry)
     host.append("/etc/default/thermos", f'EXTRA_THERMOS_OBSERVER_ARGS="{flags}"\n')
-    settings = {"registry_mirrors": [f"http://{registry}"], "insecure_registries": [registry]}
-    clusters = [{"name": "local", "scheduler_uri": "http://localhost:8081", **settings}]
-    host.write("/etc/aurora/clusters.json", json.dumps(clusters))
     host.run("aurora-log initialize --path=/var/lib/aurora/scheduler/db")
     host.run("systemctl restart aurora-scheduler aurora-agent")
     cluster.wait_for_members()

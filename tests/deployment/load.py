@@ -18,10 +18,10 @@ REQUESTS_PER_ORDER = 2 if os.environ.get("AURORA_LONG") == "1" else 5
 class Client(threading.Thread):
     """Reads the home page and places orders. It never retries."""
 
-    def __init__(self, host, keep_alive, orders):
+    def __init__(self, host, keep_alive, orders, is_local=False):
         super().__init__(daemon=True)
-        self.host, self.keep_alive, self.orders = host, keep_alive, orders
-        self.connection = http.client.HTTPConnection(host.address, PORT, timeout=60)
+        self.host, self.keep_alive, self.orders, self.is_local = host, keep_alive, orders, is_local
+        self.connection = http.client.HTTPConnection("localhost" if is_local else host.address, PORT, timeout=60)
         self.done = threading.Event()
         self.requests, self.reused, self.failures = 0, 0, []
 
@@ -37,6 +37,8 @@ class Client(threading.Thread):
             self.orders.add(order)
 
     def run(self):
+        if self.is_local:
+            self.host.enter_network()
         while not self.done.wait(0.05):
             try:
                 self.send()
@@ -50,11 +52,11 @@ class Client(threading.Thread):
 
 
 @contextlib.contextmanager
-def load(cluster, hosts=None, has_orders=True):
+def load(cluster, hosts=None, has_orders=True, is_local=False):
     """No request may fail while the block runs, with or without keep-alive. Yields the clients."""
     hosts = hosts or cluster.hosts
     orders = cluster.orders if has_orders else None
-    clients = [Client(host, keep_alive, orders) for host in hosts for keep_alive in (False, True)]
+    clients = [Client(host, keep_alive, orders, is_local) for host in hosts for keep_alive in (False, True)]
 
     def wait_for_requests():
         before = [client.requests for client in clients]

@@ -1,4 +1,7 @@
-"""Deployment scenarios. Each has its own hosts, and stops at its first failure. Without arguments, lists them."""
+"""Deployment scenarios. Each has its own hosts, and stops at its first failure.
+
+Usage: main.py STAGE lists the scenarios of a stage, and main.py DIRECTORY SCENARIO runs one.
+"""
 
 import os
 import shutil
@@ -20,6 +23,7 @@ import single
 import tutorial
 import upgrade
 import upgrade_cluster
+import workloads
 from cluster import Cluster
 from hosts import Network, shell
 
@@ -153,9 +157,12 @@ SCENARIOS = {
     "upgrade": [upgrade.install_old_release, upgrade.upgrade_is_rolled_back, upgrade.level_is_raised_after_the_upgrade],
     "zookeeper": [zookeeper.three_schedulers_find_each_other, zookeeper.clients_follow_a_failover],
 }
+STAGES = {"deployment": SCENARIOS, "workloads": workloads.SCENARIOS}
 
 
 def missing_requirement(name):
+    if name in workloads.SCENARIOS:
+        return workloads.missing_requirement(name)
     requirements = {
         "upgrade": (upgrade.OLD_PACKAGES, "no packages in $AURORA_RELEASES/8173d58"),
         "upgrade3": (upgrade_cluster.OLD_PACKAGES, "no packages in $AURORA_RELEASES/aea4e6b"),
@@ -174,9 +181,9 @@ def run_scenario(work, name):
         return True
     os.umask(0o022)
     shell("mount -t tmpfs tmpfs /run; ip link set lo up")
-    cluster = Cluster(Network(Path(work), name))
+    cluster = Cluster(Network(Path(work), name, workloads.layers(name)))
     try:
-        for step in SCENARIOS[name]:
+        for step in (SCENARIOS | workloads.SCENARIOS)[name]:
             title = step.__name__.replace("_", " ")
             step(cluster)
             print(f"ok {title}")
@@ -191,6 +198,6 @@ def run_scenario(work, name):
 
 
 if __name__ == "__main__":
-    if sys.argv[1:]:
+    if sys.argv[2:]:
         sys.exit(0 if run_scenario(*sys.argv[1:]) else 1)
-    print(*SCENARIOS)
+    print(*STAGES[sys.argv[1]])

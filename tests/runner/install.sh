@@ -68,6 +68,9 @@ if for_any compilers; then
     exit
 fi
 
+# The workloads run on the hosts of the deployment stage.
+if for_any workloads; then stages="$stages deployment "; fi
+
 PATH=$PATH:/usr/sbin:/sbin
 need bash:bash monit:monit promtool:prometheus sshd:openssh-server ssh:openssh-client readelf:binutils curl:curl \
     openssl:openssl krb5kdc:krb5-kdc kadmin.local:krb5-admin-server kinit:krb5-user ip:iproute2 strace:strace \
@@ -83,6 +86,10 @@ if for_any mesos; then need g++:g++ pip3:python3-pip; fi
 if for_any web; then need node:nodejs npm:npm chromium:chromium; fi
 if for_any vm; then need qemu-system-x86_64:qemu-system-x86 cpio:cpio; fi
 if for_any deployment; then need dh:debhelper iptables:iptables; fi
+if for_any workloads; then
+    need pip3:python3-pip
+    [ "${AURORA_LONG:-0}" != 1 ] || need npm:npm
+fi
 if for_any packages; then
     need dh:debhelper lintian:lintian rpmbuild:rpm rpmlint:rpmlint dnf:dnf mmdebstrap:mmdebstrap \
         apt-ftparchive:apt-utils createrepo_c:createrepo-c gpg:gnupg shellcheck:shellcheck \
@@ -110,4 +117,12 @@ fi
 if for_any mesos web && lacks nginx && [ ! -x "$work/nginx/usr/sbin/nginx" ]; then check "nginx" unpack nginx nginx; fi
 if for_any e2e deployment; then check "container images" python3 -B tests/images/build.py; fi
 if for_any deployment; then check "host image" sh tests/deployment/prepare image; fi
+if for_any workloads; then
+    parts="venv django"
+    if [ "${AURORA_LONG:-0}" = 1 ]; then
+        parts="$parts servers wagtail node-red"
+        lacks micromamba || parts="$parts gitea"
+    fi
+    for part in $parts; do check "workloads: $part" python3 -B tests/deployment/workloads/download.py "$part"; done
+fi
 exit 0

@@ -165,19 +165,32 @@ def web() -> Iterator[Job]:
     yield isolated(Job("web", "stories", ["env", *variables, "node", "tests/web/stories.mjs"], "lines"))
 
 
-def deployment() -> Iterator[Job]:
-    """A real application on booted Debian hosts, installed from the packages."""
+@functools.cache
+def host_packages() -> Job:
+    return Job("build", "deployment packages", ["sh", "tests/deployment/prepare", "packages"], after=[programs()])
+
+
+def scenarios(stage: str) -> Iterator[Job]:
     if os.geteuid() != 0:
         raise Unavailable("not root")
     require_download(WORK / "deployment/image.contents", "a Debian image")
     require("dh", "ip", "openssl", "pgrep")
     if not succeeds("unshare", "--mount", "--pid", "--net", "--fork", "findmnt", "-t", "cgroup2"):
         raise Unavailable("needs namespaces and a cgroup2 file system")
-    packages = Job("build", "deployment packages", ["sh", "tests/deployment/prepare", "packages"], after=[programs()])
-    for name in subprocess.check_output([*PYTHON, "tests/deployment/main.py"], text=True).split():
+    for name in subprocess.check_output([*PYTHON, "tests/deployment/main.py", stage], text=True).split():
         command = ["sh", "tests/deployment/run", name]
         # Scenarios begin with long waits, so the spare time would admit more than can later run without starving.
-        yield Job("deployment", name, command, "lines", after=[packages], stage_slots=2 * CORES)
+        yield Job(stage, name, command, "lines", after=[host_packages()], stage_slots=2 * CORES)
+
+
+def deployment() -> Iterator[Job]:
+    """A real application on booted Debian hosts, installed from the packages."""
+    return scenarios("deployment")
+
+
+def workloads() -> Iterator[Job]:
+    """The examples of third-party software on such hosts: Django, and in the long mode all others."""
+    return scenarios("workloads")
 
 
 def packages() -> Iterator[Job]:
@@ -195,6 +208,8 @@ def quickstart() -> Iterator[Job]:
 
 Stage = Callable[[], Iterator[Job]]
 QUICK: dict[str, Stage] = {"format": formatting, "unit": unit, "integration": integration, "loader": loader}
-FULL = QUICK | {it.__name__: it for it in (lint, e2e, web, mesos, static, mistakes, deployment, packages, vm)}
+FULL = QUICK | {
+    it.__name__: it for it in (lint, e2e, web, mesos, static, mistakes, deployment, workloads, packages, vm)
+}
 LONG = FULL | {"bench": bench, "quickstart": quickstart}
 WITHOUT_BUILD = {"tools", "format", "mistakes", "bench", "quickstart"}

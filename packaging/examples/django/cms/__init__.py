@@ -1,0 +1,1 @@
+"""A site that stores orders, and ships them in the background."""

@@ -1,0 +1,50 @@
+"""Third-party software, which an ordinary user deploys from the installed examples."""
+
+import os
+import shutil
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import images
+
+from . import django, download, every_host, gitea, one_host, user, wagtail
+
+
+class Workload(NamedTuple):
+    steps: list
+    # The parts of download.py that its hosts' disks include, and those that it serves to them.
+    layers: Sequence[str] = ()
+    packages: Sequence[str] = ()
+    has_images: bool = False
+
+
+WORKLOADS = {
+    "django": Workload(django.STEPS, ["venv"], ["django"], has_images=True),
+    "wagtail": Workload(wagtail.STEPS, ["venv"], ["wagtail"], has_images=True),
+    "node-red": Workload(one_host.NODE_RED, ["servers"], ["node-red"]),
+    "tomcat": Workload(one_host.TOMCAT, ["servers"]),
+    "registry": Workload(one_host.REGISTRY, ["servers"]),
+    "nginx": Workload(one_host.NGINX, has_images=True),
+    "gitea": Workload(gitea.STEPS, ["gitea", "servers"]),
+    "etcd3": Workload(every_host.ETCD),
+    "exporter": Workload(every_host.EXPORTER, ["servers"]),
+    "dnsmasq": Workload(every_host.DNSMASQ, ["servers"]),
+    "caddy": Workload(every_host.CADDY),
+}
+SCENARIOS = {name: [*it.steps, user.doctor_finds_no_problem] for name, it in WORKLOADS.items()}
+
+
+def layers(name):
+    return [f"downloads/{part}" for part in WORKLOADS[name].layers] if name in WORKLOADS else []
+
+
+def missing_requirement(name):
+    workload = WORKLOADS[name]
+    if name != "django" and os.environ.get("AURORA_LONG") != "1":
+        return "long mode only"
+    if workload.has_images and not images.is_available():
+        return "no docker-registry, or no images in $AURORA_TEST_IMAGES"
+    missing = [part for part in (*workload.layers, *workload.packages) if not download.is_current(part)]
+    if "gitea" in missing and not shutil.which("micromamba"):
+        return "micromamba is not installed; it downloads Gitea from conda-forge"
+    return f"needs --install to download {', '.join(missing)}" if missing else None

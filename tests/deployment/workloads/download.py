@@ -1,0 +1,111 @@
+"""Downloads the software of the workloads, because their hosts cannot reach the internet.
+
+Usage, as root, after `prepare image`: python3 tests/deployment/workloads/download.py PART...
+
+Each part is a directory in target/tests/deployment/downloads: a layer for the hosts' root disk, or files that the test
+serves to them. PART.contents marks it as complete, and records what it was made from.
+"""
+
+import base64
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+PROJECT = Path(__file__).resolve().parents[3]
+EXAMPLES = PROJECT / "packaging/examples"
+IMAGE = PROJECT / "target/tests/deployment/image"
+DOWNLOADS = IMAGE.with_name("downloads")
+SERVERS = "npm tomcat10-user default-jre-headless docker-registry git prometheus-node-exporter dnsmasq-base bind9-host"
+INSTALL = """
+mkdir work root
+mount -t overlay -o "lowerdir=$1,upperdir=$2,workdir=work,redirect_dir=off,metacopy=off,index=off" overlay root
+mount --rbind /dev root/dev
+mount -t proc proc root/proc
+for path in run var/cache/apt var/lib/apt; do mount -t tmpfs tmpfs root/$path; done
+printf '#!/bin/sh\\nexit 101\\n' > root/usr/sbin/policy-rc.d
+chmod +x root/usr/sbin/policy-rc.d
+export DEBIAN_FRONTEND=noninteractive LC_ALL=C
+chroot root apt-get -q update
+chroot root apt-get -q -y --no-install-recommends install $3
+rm root/usr/sbin/policy-rc.d
+# The jobs run these servers, so systemd must not.
+for unit in docker-registry prometheus-node-exporter; do ln -s /dev/null root/etc/systemd/system/$unit.service; done
+"""
+
+
+def run(*command):
+    subprocess.run(command, check=True)
+
+
+def debian_layer(out, packages):
+    run("unshare", "--mount", "sh", "-ec", INSTALL, "sh", IMAGE, out, packages)
+
+
+def conda_layer(out, program):
+    run("micromamba", "create", "--yes", "--quiet", "--no-deps", "--prefix=./env", "--channel=conda-forge", program)
+    run("install", "-D", f"env/bin/{program}", out / "usr/local/bin" / program)
+
+
+def wheels(out, requirements):
+    version = (IMAGE / "usr/bin/python3").readlink().name.removeprefix("python")
+    run("pip3", "download", "-q", "--only-binary=:all:", "--python-version", version, "-d", out, *requirements.split())
+
+
+def npm_packages(out, manifest):
+    """`npm ci` requests only the archives in the lock file, so static files can act as its registry."""
+    Path("package.json").write_text(manifest)
+    run("npm", "install", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error", "--cache=cache")
+    lock = json.loads(Path("package-lock.json").read_text())
+    for directory, package in lock["packages"].items():
+        # Packages for other platforms are listed, but not installed.
+        if "integrity" in package and Path(directory).exists():
+            algorithm, encoded = package["integrity"].split("-")
+            digest = base64.b64decode(encoded).hex()
+            cached = Path("cache/_cacache/content-v2", algorithm, digest[:2], digest[2:4], digest[4:])
+            shutil.copy(cached, out / f"{digest}.tgz")
+            # npm replaces the host with its configured registry.
+            package["resolved"] = f"http://index.test/{digest}.tgz"
+    (out / "package-lock.json").write_text(json.dumps(lock))
+
+
+PARTS = {
+    "venv": (debian_layer, "python3-venv"),
+    "servers": (debian_layer, SERVERS),
+    "gitea": (conda_layer, "gitea"),
+    "django": (wheels, (EXAMPLES / "django/requirements.txt").read_text()),
+    "wagtail": (wheels, (EXAMPLES / "wagtail/requirements.txt").read_text()),
+    "node-red": (npm_packages, (EXAMPLES / "node-red/package.json").read_text()),
+}
+
+
+def contents(part):
+    # A layer includes dpkg's database, so it fits only the image that it was made on.
+    return IMAGE.with_suffix(".contents").read_text() + PARTS[part][1]
+
+
+def is_current(part):
+    stamp = DOWNLOADS / f"{part}.contents"
+    return stamp.exists() and stamp.read_text() == contents(part)
+
+
+def download(part):
+    out, stamp = DOWNLOADS / part, DOWNLOADS / f"{part}.contents"
+    stamp.unlink(missing_ok=True)
+    shutil.rmtree(out, ignore_errors=True)
+    out.mkdir(parents=True)
+    create, source = PARTS[part]
+    with tempfile.TemporaryDirectory(dir=DOWNLOADS) as scratch:
+        os.chdir(scratch)
+        create(out, source)
+    stamp.write_text(contents(part))
+
+
+if __name__ == "__main__":
+    os.umask(0o022)
+    for name in sys.argv[1:]:
+        if not is_current(name):
+            download(name)
