@@ -73,7 +73,7 @@ def reboot_stops_tasks_of_a_stopped_agent(cluster):
 def readme_example_works_for_an_ordinary_user(cluster):
     [host] = cluster.hosts
     host.run("useradd --create-home reader")
-    host.write("/srv/web.aurora", documented("README.md", "Expose("))
+    host.write("/srv/web.aurora", documented("README.md", "jobs = "))
     session = documented("README.md", "$ aurora deploy").splitlines()
     commands = [line.removeprefix("$ ") for line in session if line.startswith("$ ")]
     output = host.run("\n".join(["cp /srv/web.aurora .", *commands]), "reader")
