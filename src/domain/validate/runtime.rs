@@ -234,18 +234,6 @@ pub(super) fn check_files(files: &[Bundle]) -> Result<(), Invalid> {
             ));
         }
     }
-    // The executor renders whatever it finds below the path of a template.
-    for outer in files.iter().filter(|it| it.is_rendered) {
-        let is_inside =
-            |it: &&Bundle| outer.path == "." || Path::new(&it.path).starts_with(&outer.path);
-        if let Some(inner) = files.iter().filter(|it| !it.is_rendered).find(is_inside) {
-            return reject(format!(
-                "Files {} would be rendered too, because it is inside {}. Give the templates a path of their own.",
-                quoted(&inner.path),
-                quoted(&outer.path)
-            ));
-        }
-    }
     check_unique("Files path", files.iter().map(|it| &it.path))
 }
 
@@ -566,13 +554,6 @@ mod tests {
                 it.secrets.get_mut("PASSWORD").unwrap().name = "a/b".into()
             }),
             ("digest", |it| it.files[0].digest = "../a".into()),
-            ("rendered too", |it| {
-                it.files.push(Bundle {
-                    path: ".".into(),
-                    is_rendered: true,
-                    ..it.files[0].clone()
-                })
-            }),
             ("65 Files", |it| it.files = vec![it.files[0].clone(); 65]),
             ("'conf/a b' occurs", |it| it.files.push(it.files[0].clone())),
             ("'pg' occurs", |it| it.data.push(it.data[0].clone())),
