@@ -202,3 +202,34 @@ fn init_writes_a_valid_file_and_overwrites_nothing() {
         &["app:make()"],
     );
 }
+
+#[test]
+fn second_project_does_not_replace_the_first() {
+    let world = scheduler("two-projects");
+    for project in ["shop", "blog"] {
+        let job = format!(
+            "Job(name='db', cron_schedule='0 3 1 1 *', command='{project}', env={{'A': Secret('A')}})"
+        );
+        fs::create_dir(world.path(project)).unwrap();
+        fs::write(
+            world.path(project).join("app.aurora"),
+            format!("jobs = [{job}]"),
+        )
+        .unwrap();
+        fs::write(world.path(project).join(".env"), format!("A={project}")).unwrap();
+    }
+    run(&world, "secret import < shop/.env", 0);
+    run(&world, "deploy shop/app.aurora", 0);
+    assert_has(
+        &run(&world, "secret import < blog/.env", 6),
+        &["already use A"],
+    );
+    assert_has(&run(&world, "deploy blog/app.aurora", 4), &["'shop.app'"]);
+    assert_has(
+        &run(&world, "remove --yes blog/app.aurora", 6),
+        &["'shop.app'"],
+    );
+    run(&world, "secret import --replace < blog/.env", 0);
+    run(&world, "deploy --adopt blog/app.aurora", 0);
+    run(&world, "remove --yes blog/app.aurora", 0);
+}

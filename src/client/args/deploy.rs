@@ -37,6 +37,9 @@ pub(crate) struct Deploy {
     /// remove the jobs that have left the file, which must set 'application'
     #[argh(switch)]
     pub prune: bool,
+    /// replace jobs of the same name that belong to another application
+    #[argh(switch)]
+    pub adopt: bool,
     /// run this batch job even if it has already succeeded; may be repeated
     #[argh(option, arg_name = "job")]
     pub rerun: Vec<JobName>,

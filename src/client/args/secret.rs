@@ -53,6 +53,9 @@ pub(crate) struct SecretImport {
     /// the scope, as [CLUSTER/]ROLE/ENV (default: your role), and the file (default: stdin)
     #[argh(positional, arg_name = "scope file")]
     pub words: Vec<String>,
+    /// also change the secrets that jobs use
+    #[argh(switch)]
+    pub replace: bool,
     /// the environment (default: prod)
     #[argh(option, arg_name = "name")]
     pub environment: Option<String>,

@@ -172,6 +172,19 @@ fn import(session: &mut Session<'_, '_>, args: &SecretImport) -> Outcome {
     }
     let (cluster, scope) = parse_scope(session, scope, args.environment.as_deref())?;
     warn_if_unencrypted(session, &cluster)?;
+    if !args.replace {
+        let used = used_names(session, &cluster, &scope)?;
+        let names = file.variables.iter().map(|it| it.name.as_str());
+        let taken = Vec::from_iter(names.filter(|name| used.iter().any(|it| it == name)));
+        // Every project has a DATABASE_URL, and a replaced value cannot be read back.
+        if !taken.is_empty() {
+            return Err(invalid(&format!(
+                "jobs already use {}; \"aurora secret list\" shows them. Pass --replace to change their values, or \
+                 use other names for another project.",
+                taken.join(", ")
+            )));
+        }
+    }
     for warning in &file.warnings {
         session.ctx.warn(&format!("{place}: {warning}"));
     }
@@ -186,6 +199,19 @@ fn import(session: &mut Session<'_, '_>, args: &SecretImport) -> Outcome {
         session.ctx.report("secrets", stored.clone());
     }
     Ok(Exit::Ok)
+}
+
+/// Returns the secrets of a role and environment that a job uses.
+fn used_names(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+    scope: &SecretKey,
+) -> Result<Vec<String>, CommandError> {
+    let (role, environment) = (scope.role.clone(), scope.environment.clone());
+    let request = Request::ListSecrets(Box::new(ListSecrets { role, environment }));
+    let ListSecretsResult { secrets } = session.query(cluster, &request)?.unwrap_or_default();
+    let used = secrets.into_iter().filter(|it| !it.jobs.is_empty());
+    Ok(used.filter_map(|it| it.key?.name).collect())
 }
 
 fn warn_if_unencrypted(session: &mut Session<'_, '_>, cluster: &str) -> Result<(), CommandError> {

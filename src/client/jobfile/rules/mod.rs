@@ -74,6 +74,8 @@ pub struct JobFile {
     pub(super) hooks: Vec<String>,
     /// The value of the file-level `application`, which need not be a valid name.
     pub(crate) application: Option<String>,
+    /// Whether a job leaves part of its key to the defaults, which all projects of a user share.
+    pub(crate) omits_keys: bool,
     /// Error message to use if there are no jobs.
     pub(super) empty_message: &'static str,
 }
@@ -91,10 +93,12 @@ impl JobFile {
             bindings,
             hooks: Vec::new(),
             application: None,
+            omits_keys: false,
             empty_message: "`jobs` is empty",
         };
         for (at, mut given) in given.into_iter().enumerate() {
             let omits_key = given.omits_key || KEY_PARTS.iter().any(|it| given.value[it].is_null());
+            file.omits_keys |= omits_key;
             let expanded = short::apply_defaults(&mut given.value, omits_key);
             runtime::apply_exposed_defaults(&mut given.value);
             let is_per_host = given.value["instances"] == RuntimeConfig::PER_HOST;

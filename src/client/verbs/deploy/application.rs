@@ -16,6 +16,8 @@ use std::collections::BTreeSet;
 pub(crate) struct Application {
     pub name: String,
     pub is_explicit: bool,
+    /// For a file with default keys, the name that it has without `application`.
+    project: Option<String>,
     /// All jobs of the file, selected or not. The cluster is left out, because one cluster may have several names.
     pub jobs: BTreeSet<JobKey>,
 }
@@ -54,21 +56,10 @@ impl Application {
             let message = format!("--prune needs {problem}.");
             return Err(CommandError::new(Exit::InvalidConfiguration, message));
         }
-        let stem = file
-            .path()
-            .file_stem()
-            .unwrap_or("_".as_ref())
-            .to_string_lossy();
-        let valid = |it: char| {
-            if is_identifier(&it.to_string()) {
-                it
-            } else {
-                '_'
-            }
-        };
         Ok(Self {
             is_explicit: explicit.is_some(),
-            name: explicit.unwrap_or_else(|| stem.chars().map(valid).collect()),
+            name: explicit.unwrap_or_else(|| implicit_name(file)),
+            project: file.omits_keys.then(|| implicit_name(file)),
             jobs: keys.iter().map(|key| key.job.clone()).collect(),
         })
     }
@@ -116,6 +107,24 @@ impl Application {
         Ok(leftovers)
     }
 
+    /// Rejects the jobs of another application if the file has default keys: most projects have a `web` and a `db`.
+    pub(super) fn check_ownership(&self, steps: &[Step]) -> Result<(), CommandError> {
+        let is_other =
+            |it: &&String| **it != self.name && self.project.as_ref().is_some_and(|own| own != *it);
+        for step in steps {
+            let owner = step.recorded_application().and_then(|it| it.name.as_ref());
+            if let Some(owner) = owner.filter(is_other) {
+                return Err(CommandError::failure(format!(
+                    "{} belongs to the application '{owner}', but this file is '{}'. Nothing was changed.\nIf this is \
+                     the same project, add application = '{owner}' to the file. Otherwise rename the job, or replace it \
+                     with --adopt.",
+                    step.key, self.name
+                )));
+            }
+        }
+        Ok(())
+    }
+
     fn assign(&self, step: &mut Step) {
         let old = step.recorded_application().filter(|it| it.is_explicit);
         if let Some(old) = old
@@ -130,6 +139,25 @@ impl Application {
             is_explicit: self.is_explicit,
         });
     }
+}
+
+/// Returns the file's name without its extension. With default keys, its directory tells two projects apart.
+fn implicit_name(file: &JobFile) -> String {
+    let stem = file.path().file_stem().unwrap_or("_".as_ref());
+    let real = file.path().canonicalize().ok().filter(|_| file.omits_keys);
+    let directory = real.as_ref().and_then(|it| it.parent()?.file_name());
+    let name = match directory.filter(|it| *it != stem) {
+        Some(directory) => format!("{}.{}", directory.display(), stem.display()),
+        None => stem.display().to_string(),
+    };
+    let valid = |it: char| {
+        if is_identifier(&it.to_string()) {
+            it
+        } else {
+            '_'
+        }
+    };
+    name.chars().map(valid).take(255).collect()
 }
 
 /// Records the application of a job that is not submitted, which also keeps an older deploy from changing it. A failure

@@ -190,6 +190,9 @@ fn plan_all(
         let message = format!("{}\nNothing was changed.", describe(&problems));
         return Err(CommandError::new(first.exit, message));
     }
+    if !args.adopt {
+        file.application.check_ownership(&steps)?;
+    }
     let leftovers = file.application.plan(session, &mut steps)?;
     if args.prune
         && let Some(step) = steps.iter().find(|it| it.application.is_none())
