@@ -87,6 +87,15 @@ impl Session<'_, '_> {
             }
             if key.environment == LoadedKey::MISSING {
                 key.environment = given.environment.unwrap_or(DEFAULT_ENVIRONMENT).to_owned();
+                let mut bindings = request.bindings.iter();
+                if let Some((_, bound)) =
+                    bindings.find(|it| it.0 == "environment" && it.1 != key.environment)
+                {
+                    return Err(CommandError::parameter(format!(
+                        "--bind does not set the environment of job {}; use --environment={bound}",
+                        key.name
+                    )));
+                }
             }
         }
         jobfile::complete_keys(file, &keys, request, &mut self.hooks.loader)

@@ -38,6 +38,26 @@ jobs = [job(name='a', cron_schedule='0 3 1 1 *'), job(name='b', environment='pro
     check("deploy @ --dry-run other/test", 0, "local/other/test/a");
     check("job inspect other/test/a @", 0, "echo trial");
     check("job create local/other/prod/b @", 0, "hook in prod");
+    check(
+        "deploy @ a --bind environment=test",
+        6,
+        "--environment=test",
+    );
+    write(
+        &world,
+        "jobs = [Service(name='w', command='serve :8000', expose=8000)]",
+    );
+    check("job inspect w @", 0, "Replace 8000 with $PORT");
+    write(
+        &world,
+        "jobs = [Service(cluster='local', role='r', environment='prod', name='w', image='i', expose=8000)]",
+    );
+    check("job inspect w @", 0, "limit[ram]: none");
+    write(
+        &world,
+        "jobs = [Job(name='w', image='i', entrypoint='a b')]",
+    );
+    check("job inspect w @", 3, "not run by a shell");
     write(
         &world,
         r#"{"name": "j", "command": "echo {{name}} {{role}}"}"#,

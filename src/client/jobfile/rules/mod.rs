@@ -275,6 +275,7 @@ impl JobFile {
             whole["instances"] = RuntimeConfig::PER_HOST.into();
         }
         checks::check_identifiers(&whole).map_err(invalid)?;
+        warnings.extend(short::fixed_port_warning(&whole));
         short::expand(&mut whole).map_err(invalid)?;
         runtime::normalize_stop_signals(&mut whole).map_err(invalid)?;
         image::expand_shorthand(&mut whole).map_err(invalid)?;

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// An update already waits for an exposed instance to become ready, so a long `watch_secs` adds little.
-const EXPOSED_WATCH_SECS: u32 = 2;
+/// Long enough to notice a program that fails at startup. An update also waits for an exposed port to become ready.
+pub(super) const SHORT_WATCH_SECS: u32 = 2;
 
 /// Fields in which the executor resolves no references.
 const STATIC_FIELDS: [&str; 10] = [
@@ -38,7 +38,7 @@ pub(super) fn apply_exposed_defaults(job: &mut Value) {
     if let Value::Object(update) = job.entry("update_config").or_insert(json!({})) {
         update
             .entry("watch_secs")
-            .or_insert(EXPOSED_WATCH_SECS.into());
+            .or_insert(SHORT_WATCH_SECS.into());
     }
 }
 

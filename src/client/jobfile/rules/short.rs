@@ -5,7 +5,7 @@
 use super::convert::{items, text};
 use super::image::runs_as_built;
 use super::node::ValidationError;
-use super::runtime::normalize_signal;
+use super::runtime::{SHORT_WATCH_SECS, normalize_signal};
 use super::schema::{self, Kind, Schema};
 use aurora_base::units::parse_size;
 use aurora_model::{Burst, ImageProcess, RuntimeConfig};
@@ -14,8 +14,6 @@ use serde_json::{Value, json};
 const RESOURCES: [&str; 3] = ["cpu", "ram", "disk"];
 /// Ten tasks and their executors fit into what a host with one core and 1 GB offers.
 const RESERVED: (f64, u64, u64) = (0.05, 32 << 20, 64 << 20);
-/// Long enough to notice a program that fails at startup.
-const WATCH_SECS: u32 = 2;
 /// The path of the sandbox in an image.
 const SANDBOX: &str = "/mnt/mesos/sandbox";
 
@@ -43,11 +41,21 @@ pub(super) fn apply_defaults(job: &mut Value, omits_key: bool) -> Result<(), Val
     if !job.is_object() {
         return Ok(());
     }
+    if job["entrypoint"]
+        .as_str()
+        .is_some_and(|it| it.contains(' '))
+    {
+        let message =
+            "is not run by a shell; make it a list of arguments, or use a string `command`";
+        return Err(ValidationError::new(".entrypoint", message));
+    }
+    let lists = |job: &Value| ["files", "data", "expose"].map(|it| job[it].clone());
+    let given = lists(job);
     wrap_single_values(job, schema::job());
     expand_items(job);
     // An image job that needs nothing of the short form keeps its earlier, limited default.
     let is_short = has_command(job)
-        || omits_key && runs_as_built(job)
+        || (omits_key || lists(job) != given) && runs_as_built(job)
         || RESOURCES.iter().any(|it| !job[it].is_null());
     if has_command(job) {
         apply_command_defaults(job)?;
@@ -98,7 +106,7 @@ fn apply_command_defaults(job: &mut Value) -> Result<(), ValidationError> {
     }
     set_default(job, "setuid", false);
     set_default(job, "rerun", true);
-    set_default(&mut job["update_config"], "watch_secs", WATCH_SECS);
+    set_default(&mut job["update_config"], "watch_secs", SHORT_WATCH_SECS);
     let Some(port) = text(&job["expose"][0]["name"]) else {
         return Ok(());
     };
@@ -166,6 +174,21 @@ pub(super) fn expand(job: &mut Value) -> Result<(), ValidationError> {
     }
     job.sort_all_objects();
     Ok(())
+}
+
+/// Warns if a string `command` seems to listen on its exposed port, which the forwarder holds.
+pub(super) fn fixed_port_warning(job: &Value) -> Option<String> {
+    let (command, exposed) = (job["command"].as_str()?, &job["expose"][0]);
+    let port = exposed["port"].as_u64()?.to_string();
+    let is_fixed = command
+        .split(|it: char| !it.is_ascii_digit())
+        .any(|it| it == port);
+    let is_assigned = command.contains("PORT") || command.contains("thermos.ports[");
+    (is_fixed && !is_assigned && exposed["target"].is_null()).then(|| format!(
+        "{}: port {port} is forwarded to $PORT, and the task becomes ready only if it listens there. Replace {port} \
+         with $PORT in its command.",
+        text(&job["name"]).unwrap_or_default()
+    ))
 }
 
 /// Converts a number of cores, or a size, which the schema has as a string.
