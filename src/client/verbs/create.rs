@@ -1,6 +1,7 @@
 //! `aurora job create`.
 
 use super::rollout::batch::describe_failure;
+use super::rollout::{DEFAULT_TIMEOUT, job_build};
 use crate::args::{Create, WaitUntil};
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::files;
@@ -27,6 +28,7 @@ pub(crate) fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
         )));
     }
     files::upload(session, &job)?;
+    job_build::provide(session, key, &job.config, DEFAULT_TIMEOUT)?;
     session
         .ctx
         .info(&format!("Creating job {}", key.job.name()));

@@ -1,6 +1,7 @@
 //! `aurora cron`: schedule, deschedule, start, show.
 
 use super::cron_job::{CronJob, CronStatus, warn_about_time_zone};
+use super::rollout::{DEFAULT_TIMEOUT, job_build};
 use crate::args::{CronDeschedule, CronSchedule, CronShow, CronStart};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
@@ -27,6 +28,7 @@ pub(crate) fn schedule(session: &mut Session<'_, '_>, args: &CronSchedule) -> Ou
         )));
     }
     files::upload(session, &job)?;
+    job_build::provide(session, key, &job.config, DEFAULT_TIMEOUT)?;
     let request = Request::ScheduleCronJob(Box::new(ScheduleCronJob {
         deployment: None,
         description: Some(job.config.clone()),
