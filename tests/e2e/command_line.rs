@@ -194,7 +194,7 @@ fn init_writes_a_valid_file_and_overwrites_nothing() {
     assert!(!file.contains("hush") && !file.contains("'PORT'"), "{file}");
     assert_has(
         &read(&world, ".auroraignore"),
-        &["own\n.env\n", "\n.venv\n", "\nnode_modules\n"],
+        &[".aurora\nown", ".env\n", "\n.venv\n", "\nnode_modules\n"],
     );
     assert_has(&run(&world, "init", 4), &["already exists"]);
     assert_has(

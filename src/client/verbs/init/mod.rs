@@ -76,7 +76,7 @@ fn secret_names(ctx: &mut Context<'_>) -> Vec<String> {
         .collect()
 }
 
-/// Appends the missing patterns to the ignore file and returns them.
+/// Adds the missing patterns to the ignore file and returns them.
 fn ignore(job_file: &str) -> io::Result<Vec<String>> {
     let text = match fs::read_to_string(IGNORE_FILE) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
@@ -88,14 +88,9 @@ fn ignore(job_file: &str) -> io::Result<Vec<String>> {
         .into_iter()
         .chain([format!("/{job_file}")]);
     let missing = Vec::from_iter(patterns.filter(|it| !text.lines().any(|line| line == it)));
-    let mut file = File::options()
-        .create(true)
-        .append(true)
-        .open(IGNORE_FILE)?;
-    if !text.is_empty() && !text.ends_with('\n') {
-        writeln!(file)?;
-    }
-    missing.iter().try_for_each(|it| writeln!(file, "{it}"))?;
+    // The last matching pattern wins, so the user's exceptions must follow.
+    let added: String = missing.iter().flat_map(|it| [it, "\n"]).collect();
+    fs::write(IGNORE_FILE, added + text.trim_start_matches('\u{feff}'))?;
     Ok(missing)
 }
 
