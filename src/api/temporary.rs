@@ -28,7 +28,7 @@ impl Api {
         let instance = args.instance.map(u32::try_from).transpose();
         let instance = instance.map_err(|_| respond::invalid("The instance is out of range."))?;
         if self.config.rules.is_mesos {
-            let message = "aurora run is not available on Mesos; use aurora task exec.";
+            let message = "aurora run is not available on Mesos; use aurora task ssh.";
             return Err(respond::invalid(message));
         }
         let record = self.scheduler.read().await?.job_record(&key);

@@ -390,23 +390,24 @@ pub(crate) fn job_of_prefix(
         Ok(name @ (JobName::Name(_) | JobName::Key(_))) if first != "*" => name,
         _ => return Ok(None),
     };
-    let (Err(unknown), Ok(cluster)) = (session.cluster(first), default_cluster(session)) else {
+    let Err(unknown) = session.cluster(first) else {
         return Ok(None);
     };
+    let explain = |error: CommandError| {
+        let message = format!(
+            "{}\nAs the start of a key: {}",
+            error.message, unknown.message
+        );
+        CommandError::new(unknown.exit, message)
+    };
+    let cluster = default_cluster(session).map_err(explain)?;
     // A mistyped cluster must not pass for the role of a job without tasks.
     let jobs = statuses(session, &cluster, GetJobStatuses::default());
     let keys = Vec::from_iter(jobs?.into_iter().map(|(key, _)| key));
     match name.select(&keys, &format!("cluster {cluster}")) {
         Ok(key) => Ok(Some(key.clone())),
         Err(_) if keys.iter().any(|key| name.matches(key)) => name.resolve(session).map(Some),
-        Err(error) => {
-            let message = format!(
-                "{}
-As the start of a key: {}",
-                error.message, unknown.message
-            );
-            Err(CommandError::new(unknown.exit, message))
-        }
+        Err(error) => Err(explain(error)),
     }
 }
 
