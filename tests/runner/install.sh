@@ -87,7 +87,7 @@ if for_any web; then need node:nodejs npm:npm chromium:chromium; fi
 if for_any vm; then need qemu-system-x86_64:qemu-system-x86 cpio:cpio; fi
 if for_any deployment; then need dh:debhelper iptables:iptables; fi
 if for_any workloads; then
-    need pip3:python3-pip
+    need /usr/bin/python3:python3 pip3:python3-pip
     [ "${AURORA_LONG:-0}" != 1 ] || need npm:npm
 fi
 if for_any packages; then

@@ -51,8 +51,8 @@ def conda_layer(out, program):
 
 
 def wheels(out, requirements):
-    version = (IMAGE / "usr/bin/python3").readlink().name.removeprefix("python")
-    run("pip3", "download", "-q", "--only-binary=:all:", "--python-version", version, "-d", out, *requirements.split())
+    # Dependencies vary with Python's exact version, and the image has that of this system.
+    run("pip3", "--python=/usr/bin/python3", "download", "-q", "--only-binary=:all:", "-d", out, *requirements.split())
 
 
 def npm_packages(out, manifest):
