@@ -200,12 +200,8 @@ fn prepare(dir: &Path) -> Result<(), Failure> {
         if path == marker || path == dir.join(DATA) {
             continue;
         }
-        let removed = if path.is_dir() {
-            fs::remove_dir_all(&path)
-        } else {
-            fs::remove_file(&path)
-        };
-        removed.map_err(|e| failed("empty", &e))?;
+        // The results of builds are read-only.
+        aurora_executor::confined::remove_tree(&path).map_err(|e| failed("empty", &e))?;
     }
     Ok(())
 }
