@@ -49,7 +49,8 @@ impl Session<'_, '_> {
             )));
         };
         match caller["user"].as_str().unwrap_or(&ctx.settings.user) {
-            "root" => Err(no_default(
+            // Without authentication this may be a quickstart of root, whose agent runs that role.
+            "root" if caller["user"].is_string() => Err(no_default(
                 "you are root, and tasks run as their role. Run this command as an ordinary user, or",
             )),
             user if is_identifier(user) => Ok(user.to_owned()),
