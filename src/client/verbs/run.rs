@@ -40,7 +40,12 @@ pub(crate) fn run(session: &mut Session<'_, '_>, args: &Run) -> Outcome {
     let exit = attach(session, &target, &args.command, terminal)?;
     // The end of a task hangs up or kills its command.
     let signals = [Signal::SIGHUP, Signal::SIGKILL];
-    if signals.iter().any(|it| exit == signal_status(*it as i32))
+    let is_killed = signals.iter().any(|it| exit == signal_status(*it as i32));
+    // The task's end marks its data, which tar in the next run would report as a change.
+    let has_data = config_of(&task)
+        .and_then(|it| it.runtime.as_ref())
+        .is_some_and(|it| !it.data.is_empty());
+    if (is_killed || has_data)
         && let Some(reason) = interruption(session, &target.key)
     {
         session
@@ -50,7 +55,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, args: &Run) -> Outcome {
     Ok(exit)
 }
 
-/// Returns why the task has stopped, unless its agent ended it after the command.
+/// Waits for the task to stop. Returns the reason, unless its agent ended it after the command.
 fn interruption(session: &mut Session<'_, '_>, key: &ClusterJob) -> Option<String> {
     use ScheduleStatus::{Draining, Failed, Killing, Lost};
     let time = session.ctx.time();
