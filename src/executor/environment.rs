@@ -32,6 +32,8 @@ pub(super) struct Environment {
     job: Vec<(String, String)>,
     /// The variables of these get their paths.
     secret_files: Vec<SecretFile>,
+    /// Their programs come first in the inherited `PATH`.
+    build_outputs: Vec<String>,
     /// Whether the job defines no processes, and so gets the environment that `docker run` would provide.
     is_image_process: bool,
 }
@@ -91,6 +93,7 @@ impl Environment {
             inherited: chosen,
             job: Vec::new(),
             secret_files: Vec::new(),
+            build_outputs: Vec::new(),
             is_image_process: false,
         }
     }
@@ -126,13 +129,29 @@ impl Environment {
             .chain(env.iter().map(|(name, text)| (name.clone(), fill(text))))
             .chain(secrets.variables(order));
         self.job = all.collect();
+        self.build_outputs = order
+            .runtime
+            .build
+            .iter()
+            .flat_map(|it| it.outputs.clone())
+            .collect();
         self.secret_files.clone_from(&order.runtime.secret_files);
         self
     }
 
+    fn path_with_build(&self, sandbox: &Path, user: &Identity) -> Option<(String, String)> {
+        let outputs = self.build_outputs.iter().map(|it| sandbox.join(it));
+        let directories = outputs.flat_map(|it| [it.join("bin"), it.join(".bin")]);
+        let existing = directories.filter(|it| exists_for(user, it));
+        let first = Vec::from_iter(existing.map(|it| it.display().to_string())).join(":");
+        let (name, rest) = self.inherited.iter().rfind(|it| it.0 == PATH.0)?;
+        (!first.is_empty()).then(|| (name.clone(), format!("{first}:{rest}")))
+    }
+
     /// Returns the environment for a process of `user`. For duplicate names, the last value wins.
     pub(super) fn complete(&self, sandbox: &Path, user: &Identity) -> Vec<(String, String)> {
-        let mut job = self.job.clone();
+        let mut job = Vec::from_iter(self.path_with_build(sandbox, user));
+        job.extend_from_slice(&self.job);
         for file in &self.secret_files {
             let path = sandbox.join(&file.path).display().to_string();
             job.extend(file.variable.clone().map(|name| (name, path)));

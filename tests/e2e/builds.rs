@@ -10,8 +10,8 @@ use std::process::Stdio;
 /// Counts its runs, and writes a script that works only in the directory in which it was built.
 const INSTALL: &str = "echo run >> $1/runs; echo installing $(ls) \"[$OWN$JOB]\"
 test \"$(cat deps)\" != broken || { echo no such package >&2; exit 7; }
-mkdir out; while test -e $1/hold; do sleep 0.1; done
-cp deps out; printf '#!/bin/sh\\ncat %s\\n' $PWD/out/deps > out/tool; chmod +x out/tool";
+mkdir -p out/bin; while test -e $1/hold; do sleep 0.1; done
+cp deps out; printf '#!/bin/sh\\ncat %s\\n' $PWD/out/deps > out/bin/tool; chmod +x out/bin/tool";
 
 /// Returns a migration without a build, followed by two services that share one.
 fn project(world: &World, deps: &str, version: u32) -> String {
@@ -32,7 +32,7 @@ fn runs(world: &World) -> usize {
 }
 
 fn installed(world: &World) -> String {
-    run(world, "task exec web/1 -- out/tool", 0)
+    run(world, "task exec web/1 -- tool", 0)
 }
 
 #[test]

@@ -113,14 +113,6 @@ fn render(name: &str, project: &Project, secrets: &[String]) -> String {
         text += "  },\n";
     }
     text += ")\n\n";
-    let mut prefix = "";
-    if !project.path.is_empty() {
-        let path = project.path.join(":");
-        text += &format!(
-            "# Commands use the programs that the build installs.\nactivate = 'export PATH=\"{path}:$PATH\"; '\n\n"
-        );
-        prefix = "activate + ";
-    }
     text.extend(project.notes.iter().map(|note| format!("# {note}\n")));
     text += "jobs = [\n";
     for (name, command) in &project.processes {
@@ -130,7 +122,7 @@ fn render(name: &str, project: &Project, secrets: &[String]) -> String {
             _ => " service=True,",
         };
         text += &format!(
-            "  app(name='{name}',{fields} command={prefix}{}),\n",
+            "  app(name='{name}',{fields} command={}),\n",
             literal(command)
         );
     }

@@ -22,8 +22,6 @@ pub(super) struct Project {
     pub install: Vec<&'static str>,
     pub inputs: Vec<String>,
     pub outputs: Vec<&'static str>,
-    /// The directories of the installed programs.
-    pub path: Vec<&'static str>,
     /// Names and commands, in deploy order.
     pub processes: Vec<(String, String)>,
     /// What the user needs to check or complete.
@@ -55,7 +53,6 @@ impl Project {
         self.install
             .push("python3 -m venv .venv && .venv/bin/pip install -r requirements.txt");
         self.outputs.push(".venv");
-        self.path.push("$PWD/.venv/bin");
         let requirements = self
             .add_requirements(Path::new(REQUIREMENTS))?
             .to_lowercase();
@@ -135,7 +132,6 @@ impl Project {
             self.inputs.push("package.json".to_owned());
             self.inputs.extend(lock.map(|(file, _)| file.to_owned()));
             self.outputs.push("node_modules");
-            self.path.push("$PWD/node_modules/.bin");
         }
         let has_script = |name: &str| package["scripts"][name].is_string();
         if ["build", "postinstall", "prepare"]
