@@ -1,7 +1,5 @@
 //! Recognizes credentials that their owner keeps out of version control.
 
-use super::ignore::{self, IgnoreFile};
-use super::tree::parents;
 use regex_lite::Regex;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -22,7 +20,7 @@ const KEY: &str = r#"(?m)(^|"private_key": *")-----BEGIN [A-Z ]*PRIVATE KEY"#;
 const DEPENDENCIES: [&str; 2] = ["node_modules", "site-packages"];
 const EXAMPLES: [&str; 4] = [".example", ".sample", ".template", ".dist"];
 
-/// Whether a file that starts with `head` looks like a credential, and Git ignores it.
+/// Whether a file that starts with `head` looks like a credential, and is not meant for a Git repository.
 pub(super) fn is_private(path: &Path, head: &str) -> bool {
     static PATTERNS: LazyLock<[Regex; 2]> =
         LazyLock::new(|| [NAME, KEY].map(|it| Regex::new(it).expect("the pattern is valid")));
@@ -35,9 +33,10 @@ pub(super) fn is_private(path: &Path, head: &str) -> bool {
             .any(|part| DEPENDENCIES.iter().any(|it| part == *it));
     // The substring search is much faster than the pattern.
     let has_key = || head.contains("PRIVATE KEY") && keys.is_match(head);
-    !is_public && (names.is_match(&name) || has_key()) && is_ignored(path).unwrap_or(false)
+    !is_public && (names.is_match(&name) || has_key()) && is_ignored(path).unwrap_or(true)
 }
 
+/// Returns `None` without Git, or outside a repository that it trusts.
 fn is_ignored(path: &Path) -> Option<bool> {
     let path = path.canonicalize().ok()?;
     // Only Git knows the tracked files and the user's global rules.
@@ -50,16 +49,6 @@ fn is_ignored(path: &Path) -> Option<bool> {
         .env_remove("GIT_WORK_TREE")
         .env_remove("GIT_INDEX_FILE");
     let status = git.stdin(Stdio::null()).stderr(Stdio::null()).status();
-    if let Some(code @ (0 | 1)) = status.ok().and_then(|it| it.code()) {
-        return Some(code == 0);
-    }
-    // Git is not installed, or the directory is not a repository that it trusts.
-    let mut files = Vec::new();
-    for directory in parents(&path) {
-        if ignore::is_excluded(&files, directory, true) {
-            return Some(true);
-        }
-        files.extend(IgnoreFile::read(&directory.join(".gitignore"), directory));
-    }
-    Some(ignore::is_excluded(&files, &path, false))
+    let code = status.ok()?.code().filter(|it| *it <= 1)?;
+    Some(code == 0)
 }

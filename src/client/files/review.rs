@@ -30,7 +30,7 @@ impl Hazard {
     fn text(self) -> (&'static str, &'static str) {
         match self {
             Self::Credential => (
-                "files that Git ignores and that look like credentials",
+                "files that are not in Git and look like credentials",
                 "Uploads are stored unencrypted, also in backups. Exclude the files in .auroraignore, and use \
                  \"aurora secret import\" or Secret() instead",
             ),
