@@ -83,6 +83,12 @@ fn build_runs_once_per_input_and_before_any_change() {
     run(&world, "job start web", 0);
     assert_eq!((runs(&world), &*installed(&world)), (4, "one"));
     assert_has(&run(&world, "job revert web 3", 0), &["| installing"]);
+    aurora_executor::confined::remove_tree(&world.path("agent/builds")).unwrap();
+    let again = deploy(&world, &project(&world, "two", 4), &[], 0);
+    assert_has(
+        &again,
+        &["unchanged web", "unchanged worker", "| installing"],
+    );
 }
 
 #[test]

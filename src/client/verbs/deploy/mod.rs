@@ -105,7 +105,7 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     Ok(Exit::Ok)
 }
 
-/// Runs the builds of all changed jobs, so that a failure stops the deploy before its first change.
+/// Runs the builds of all jobs, so that a failure stops the deploy before its first change.
 fn build_all(
     session: &mut Session<'_, '_>,
     steps: &[Step],
@@ -113,13 +113,21 @@ fn build_all(
     notice: &InterruptNotice,
 ) -> Result<(), CommandError> {
     notice.set("Interrupted. Nothing was changed. A build that has started continues.");
-    for Step {
-        key, job, action, ..
-    } in steps
+    for step in steps
+        .iter()
+        .filter(|it| job_build::has_build(&it.job.config))
     {
-        if action.is_change() && job_build::has_build(&job.config) {
-            files::upload(session, job)?;
-            job_build::provide(session, key, &job.config, timeout)?;
+        let is_change = step.action.is_change();
+        if !is_change && step.kind == Kind::Batch {
+            continue;
+        }
+        files::upload(session, &step.job)?;
+        match job_build::provide(session, &step.key, &step.job.config, timeout) {
+            // A host may have missed the build of an unchanged job, which keeps running elsewhere.
+            Err(error) if !is_change => session
+                .ctx
+                .print_error(&format!("Warning: {}", error.message)),
+            result => result?,
         }
     }
     Ok(())

@@ -103,11 +103,14 @@ impl BuildOutput {
             .0
             .entry(id_of(task).to_owned())
             .or_insert_with_key(start);
-        let events = task
-            .task_events
-            .iter()
-            .filter(|it| it.status == Some(ScheduleStatus::Starting));
-        for message in events.filter_map(|it| it.message.as_ref()).skip(*printed) {
+        let messages = task.task_events.iter().filter_map(|it| match it.status? {
+            ScheduleStatus::Starting => it.message.as_deref(),
+            ScheduleStatus::Partitioned => {
+                Some("The host is unreachable. Repeat this command to skip it.")
+            }
+            _ => None,
+        });
+        for message in messages.skip(*printed) {
             session
                 .ctx
                 .info(&format!("{} on {host}: {message}", key.job.name()));
