@@ -54,7 +54,8 @@ pub(super) struct Lingering {
 impl Lingering {
     /// Watches a task if its user must linger.
     pub(super) fn add(&self, task: &TaskId, order: &Order, directory: &Path) {
-        if is_needed(order) {
+        // A temporary task cannot be restarted, which is the remedy for a gap.
+        if is_needed(order) && order.runtime.temporary.is_none() {
             let (uid, marker) = (order.identity.uid, directory.join(AT_RISK_FILE));
             let is_at_risk = marker.exists();
             self.tasks.lock().insert(
