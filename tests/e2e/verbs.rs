@@ -90,7 +90,7 @@ fn job_commands_create_inspect_restart_and_kill() {
     inspect_with_thermos(&fixture);
     plan(&fixture);
     kill(&fixture, &url);
-    fixture.expect("job create WEB", 2, &[], &["config_file"]);
+    fixture.expect("job create WEB", 2, &[], &["the job file"]);
     fixture.expect("job destroy WEB", 2, &[], &["destroy"]);
     fixture.expect("job create --wait-until=SOON WEB FILE", 2, &[], &["SOON"]);
 }

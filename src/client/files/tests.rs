@@ -289,7 +289,8 @@ fn credentials_are_reported_if_git_ignores_them() {
     write(&root, "own/tls.pem", "-----BEGIN EC PRIVATE KEY-----\n");
     write(&root, ".gitignore", ".env*\n/own/\n");
     let expected = [".env.local, own/client_secret_1.json, own/tls.pem"];
-    assert_eq!(findings(&root, &["."]), expected);
+    let without_repository = format!("{}, tracked.key", expected[0]);
+    assert_eq!(findings(&root, &["."]), [without_repository]);
     let mut git = std::process::Command::new("git");
     if git.args(["init", "-q"]).arg(root.path()).status().is_ok() {
         fs::create_dir_all(root.path().join(".git/info")).unwrap();

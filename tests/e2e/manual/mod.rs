@@ -389,6 +389,7 @@ fn logs_guide_selects_instances_and_streams() {
 fn exec_guide_runs_commands_and_copies_files() {
     let mut reader = with_example("exec.md");
     assert_eq!(reader.step("task exec"), "Hello\nBack soon\n");
+    assert!(reader.step("aurora run").contains("instance 0\n"));
     reader.step("task cp");
     assert_eq!(reader.read("sandbox/notice.txt"), "Back soon\n");
     let copy = reader.run("aurora task exec web/1 -- cat copy.html");
