@@ -16,8 +16,8 @@ const TEXT_BYTES_MAX: usize = 4 << 10;
 
 /// `oom_score_adj` for tasks on revocable resources, so that the OOM killer picks them early.
 const REVOCABLE_OOM_SCORE: i32 = 900;
-/// For a task without a memory limit: far from limited tasks, and from builds and commands, which must go first.
-const UNLIMITED_OOM_SCORE: u64 = 500;
+/// For a task without a memory limit: far above limited tasks, and below builds and commands, which must go first.
+const UNLIMITED_OOM_SCORE: u64 = 750;
 /// Counts as much as all memory of the host.
 const OOM_SCORE_MAX: u64 = 1_000;
 

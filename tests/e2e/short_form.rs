@@ -83,7 +83,7 @@ def stop(*_):
 signal.signal(signal.SIGTERM, stop)
 memory = b'x' * (100 << 20)
 assert 'NoNewPrivs:\t1' in open('/proc/self/status').read()
-assert int(open('/proc/self/oom_score_adj').read()) > 400
+assert int(open('/proc/self/oom_score_adj').read()) > 700
 server = socket.socket()
 server.bind(('127.0.0.1', int(os.environ['PORT'])))
 server.listen()
