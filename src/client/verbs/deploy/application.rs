@@ -16,8 +16,7 @@ use std::collections::BTreeSet;
 pub(crate) struct Application {
     pub name: String,
     pub is_explicit: bool,
-    /// For a file with default keys, the name that it has without `application`.
-    project: Option<String>,
+    omits_keys: bool,
     /// All jobs of the file, selected or not. The cluster is left out, because one cluster may have several names.
     pub jobs: BTreeSet<JobKey>,
 }
@@ -59,7 +58,7 @@ impl Application {
         Ok(Self {
             is_explicit: explicit.is_some(),
             name: explicit.unwrap_or_else(|| implicit_name(file)),
-            project: file.omits_keys.then(|| implicit_name(file)),
+            omits_keys: file.omits_keys,
             jobs: keys.iter().map(|key| key.job.clone()).collect(),
         })
     }
@@ -109,8 +108,7 @@ impl Application {
 
     /// Rejects the jobs of another application if the file has default keys: most projects have a `web` and a `db`.
     pub(super) fn check_ownership(&self, steps: &[Step]) -> Result<(), CommandError> {
-        let is_other =
-            |it: &&String| **it != self.name && self.project.as_ref().is_some_and(|own| own != *it);
+        let is_other = |it: &&String| self.omits_keys && **it != self.name;
         for step in steps {
             let owner = step.recorded_application().and_then(|it| it.name.as_ref());
             if let Some(owner) = owner.filter(is_other) {
