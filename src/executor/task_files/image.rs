@@ -118,7 +118,16 @@ impl ImageWriter<'_> {
             .chain(mounts)
             .map(|it| &*it.container_path)
             .chain(of_engine);
-        runtime.temporary.is_some() && shared.any(|it| path.starts_with(it))
+        let exists = |root: &Root| {
+            Ok(root
+                .entry(path)
+                .missing_ok()?
+                .and_then(|it| it.file_type())
+                .is_some())
+        };
+        runtime.temporary.is_some()
+            && shared.any(|it| path.starts_with(it))
+            && self.write(path, exists).unwrap_or(true)
     }
 
     fn create<T>(
