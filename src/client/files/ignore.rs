@@ -25,11 +25,7 @@ struct Pattern {
 impl IgnoreFile {
     /// Reads the ignore file in `directory`. A missing file has no patterns.
     pub(super) fn load(directory: &Path, base: &Path) -> Result<Self, String> {
-        Self::read(&directory.join(FILE_NAME), base)
-    }
-
-    /// Like [`Self::load`], for a file of any name.
-    pub(super) fn read(path: &Path, base: &Path) -> Result<Self, String> {
+        let path = &directory.join(FILE_NAME);
         let text = match config_file::read(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
             Err(error) if error.kind() == ErrorKind::InvalidData => {

@@ -127,7 +127,8 @@ fn build_all(
             Err(error) if !is_change => session
                 .ctx
                 .print_error(&format!("Warning: {}", error.message)),
-            result => result?,
+            result => result
+                .map_err(|it| CommandError::new(it.exit, it.message + "\nNothing was changed."))?,
         }
     }
     Ok(())

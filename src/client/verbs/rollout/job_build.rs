@@ -16,8 +16,6 @@ use aurora_thrift::api::{JobConfiguration, ScheduleStatus, ScheduledTask};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const UNCHANGED: &str = "Nothing was changed.";
-
 pub(crate) fn has_build(config: &JobConfiguration) -> bool {
     let mut runtime = config.task_config.iter().flat_map(|it| &it.runtime);
     runtime.any(|it| it.build.is_some())
@@ -59,15 +57,13 @@ pub(crate) fn provide(
         });
         let causes = Vec::from_iter(causes);
         if !causes.is_empty() {
-            return Err(Failure::new(causes.join("\n")).into_error(key, UNCHANGED));
+            return Err(Failure::new(causes.join("\n")).into_error(key, ""));
         }
         if active.is_empty() {
             return Ok(());
         }
         if let Some(obstacle) = watch.check_silently(session, &active) {
-            return Err(
-                Failure::of_obstacle(session, &builder, &obstacle).into_error(key, UNCHANGED)
-            );
+            return Err(Failure::of_obstacle(session, &builder, &obstacle).into_error(key, ""));
         }
         watch.pause(session);
     }
