@@ -305,6 +305,7 @@ fn files_guide_runs_an_uploaded_script() {
     let mut reader = Reader::with_cluster("files.md");
     let output = reader.step("aurora deploy");
     assert!(output.contains("Hello from an uploaded script"), "{output}");
+    assert!(reader.step("--list-files").contains("app/greet.sh"));
     reader.finish();
 }
 
