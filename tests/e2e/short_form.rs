@@ -57,7 +57,7 @@ jobs = [job(name='a', cron_schedule='0 3 1 1 *'), job(name='b', environment='pro
         &world,
         "jobs = [Job(name='w', image='i', entrypoint='a b')]",
     );
-    check("job inspect w @", 3, "not run by a shell");
+    check("job inspect w @", 3, "entrypoint");
     write(
         &world,
         r#"{"name": "j", "command": "echo {{name}} {{role}}"}"#,

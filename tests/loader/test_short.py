@@ -88,7 +88,7 @@ class ShortForm(LoaderTest):
             ("command='a', disk='much'", "disk"),
             ("command='a', cpu=0", "cpu"),
             ("command='a', burst='gpu'", "burst"),
-            ("command='a', image='i', entrypoint='e'", "entrypoint"),
+            ("command='a', image='i', entrypoint=['e']", "entrypoint"),
         ]:
             self.assertEqual("Job." + field, self.load(source(fields))["error"]["field"], fields)
 

@@ -45,19 +45,21 @@ def _build_types(table):
             return Choice([kind(one) for one in words.split(" | ")])
         return types[words]
 
-    def field(declared):
+    def field(key, declared):
         text, default = declared if isinstance(declared, list) else (declared, Empty)
         words = text.split(" ")
         name = " ".join(word for word in words if word not in ("extension", "required"))
         is_extension = "extension" in words
-        declared_type = ShortList(kind(name[1:-1])) if is_extension and name[0] == "[" else kind(name)
+        # A string would look like a shell command, but name one program.
+        is_short = is_extension and name[0] == "[" and key != "entrypoint"
+        declared_type = ShortList(kind(name[1:-1])) if is_short else kind(name)
         return Field(declared_type, "required" in words, default, is_extension)
 
     for name, members in table.items():
         if isinstance(members, list):
             types[name] = Enum(name, members)
         else:
-            fields = {key: field(declared) for key, declared in members.items()}
+            fields = {key: field(key, declared) for key, declared in members.items()}
             is_extension = all(one.is_extension for one in fields.values())
             types[name] = StructMeta(name, (ExtensionStruct if is_extension else Struct,), fields)
     return types

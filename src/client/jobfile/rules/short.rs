@@ -41,14 +41,6 @@ pub(super) fn apply_defaults(job: &mut Value, omits_key: bool) -> Result<(), Val
     if !job.is_object() {
         return Ok(());
     }
-    if job["entrypoint"]
-        .as_str()
-        .is_some_and(|it| it.contains(' '))
-    {
-        let message =
-            "is not run by a shell; make it a list of arguments, or use a string `command`";
-        return Err(ValidationError::new(".entrypoint", message));
-    }
     let lists = |job: &Value| ["files", "data", "expose"].map(|it| job[it].clone());
     let given = lists(job);
     wrap_single_values(job, schema::job());
@@ -67,7 +59,12 @@ pub(super) fn apply_defaults(job: &mut Value, omits_key: bool) -> Result<(), Val
 }
 
 fn wrap_single_values(parent: &mut Value, schema: &Schema) {
-    for field in schema.fields.iter().filter(|it| it.is_extension) {
+    // A string entrypoint would look like a shell command, but name one program.
+    for field in schema
+        .fields
+        .iter()
+        .filter(|it| it.is_extension && it.name != "entrypoint")
+    {
         match (field.kind, parent.get_mut(&field.name)) {
             (_, Some(Value::Null | Value::Array(_))) => {}
             (Kind::List(_), Some(value)) => *value = json!([value.take()]),
