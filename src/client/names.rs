@@ -393,11 +393,11 @@ pub(crate) fn job_of_prefix(
     let Err(unknown) = session.cluster(first) else {
         return Ok(None);
     };
+    if session.cluster_names().is_empty() {
+        return Ok(None);
+    }
     let explain = |error: CommandError| {
-        let message = format!(
-            "{}\nAs the start of a key: {}",
-            error.message, unknown.message
-        );
+        let message = format!("{}\nAs a job: {}", unknown.message, error.message);
         CommandError::new(unknown.exit, message)
     };
     let cluster = default_cluster(session).map_err(explain)?;

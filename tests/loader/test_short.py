@@ -35,7 +35,7 @@ class ShortForm(LoaderTest):
         self.assert_same(
             "image='i', files='.', data=Data('d'), expose=5432, build=Build('make', 'in', 'out')",
             """image='i', files=[Files('.')], data=[Data('d')], expose=[Expose('port5432', 5432, target=5432)],
-            build=Build(command='make', inputs=['in'], output=['out'])""",
+            build=Build(command='make', inputs=['in'], output=['out']), cpu=0.05, burst='cpu'""",
         )
 
     def test_json_has_the_same_short_form(self) -> None:

@@ -114,8 +114,8 @@ impl Application {
             if let Some(owner) = owner.filter(is_other) {
                 return Err(CommandError::failure(format!(
                     "{} belongs to the application '{owner}', but this file is '{}'. Nothing was changed.\nIf this is \
-                     the same project, add application = '{owner}' to the file. Otherwise rename the job, or replace it \
-                     with --adopt.",
+                     the same project, add application = '{owner}' to the file. Otherwise rename the job, or replace \
+                     it with --adopt.",
                     step.key, self.name
                 )));
             }
