@@ -413,6 +413,8 @@ fi
   several lines keeps its final line break
 - Uploaded files have one modification time per version. The plan warns about credentials, links, shebangs and CRLF
   scripts in an upload, and rejects one that exceeds the task's disk
+- Stale Python bytecode is no longer uploaded. The next deploy of a tree that has some restarts its services and runs
+  its batch jobs again
 - New commands run and init. Every command accepts short job names, and the common ones exist at the top level
 
 * Sat Dec 26 2026 The Aurora developers <aurora@aurora.invalid> - 0.5.0-1
