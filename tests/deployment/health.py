@@ -112,8 +112,9 @@ def outage_and_missed_cron_run_are_reported(cluster):
     others[0].run(documented("packaging/manual/health.md", "monit reload"))
     for host in others:
         host.run("systemctl kill --signal=KILL aurora-scheduler; systemctl stop aurora-scheduler")
-    minute = survivor.run("date +%M")
     with problems(cluster, ("no_leader", "")):
+        # Not earlier: a surviving leader can still propose a run, which is then learned after the outage.
+        minute = survivor.run("date +%M")
         assert "daemon_down" in {it["kind"] for it in monitors.doctor(others[0])}
         wait_for("monit's alert", lambda: others[0].run("grep 'status failed (2)' /var/log/monit.log"))
         wait_for(
@@ -121,7 +122,8 @@ def outage_and_missed_cron_run_are_reported(cluster):
         )
         for host in others:
             host.run("systemctl start --no-block aurora-scheduler")
-    monitors.expect(survivor, [("cron_missed", REPORT)], are_present=True)
+        # It is shown for only a minute, which may be over once the outage has cleared everywhere.
+        monitors.expect(survivor, [("cron_missed", REPORT)], are_present=True)
 
 
 def version_skew_is_reported(cluster):

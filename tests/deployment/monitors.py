@@ -79,7 +79,7 @@ class Monitors:
                     "rule": ("Aurora" + kind.title().replace("_", ""), subject) in firing,
                     "webhook": self.statuses(kind, subject)[-1:] == ["firing"],
                 }
-                assert set(places.values()) == {are_present}, (kind, subject, places, listed)
+                assert set(places.values()) == {are_present}, (kind, places, listed, self.statuses(kind, subject))
             return True
 
         wait_for("the problems" if are_present else "the problems to clear", agree, timeout=300, interval=2)
