@@ -124,7 +124,7 @@ groups:
       - alert: AuroraRuntimeMissing
         expr: max without (instance) (aurora_problem{kind="runtime_missing"})
         annotations:
-          summary: "The containers of {{ $labels.subject }} could not start again"
+          summary: "A host lacks the container runtime or the build of {{ $labels.subject }}"
           description: *doctor
       - alert: AuroraBackupStale
         expr: max without (instance) (aurora_problem{kind="backup_stale"})

@@ -4,6 +4,7 @@ use super::respond::{self, Handled};
 use super::{Api, Origin};
 use aurora_base::frame;
 use aurora_base::rng::Rng;
+use aurora_domain::temporary::name_prefix;
 use aurora_domain::validate::check_key_length;
 use aurora_engine::command::{Command, TemporaryCommand, TemporaryKind};
 use aurora_model::JobKey;
@@ -51,11 +52,8 @@ impl Api {
             Some(id) => frame::checksum(id.as_bytes()),
             None => frame::checksum(Rng::from_os().uuid().as_bytes()),
         };
-        let what = match kind {
-            TemporaryKind::Build(_) => "build",
-            TemporaryKind::Run { .. } => "run",
-        };
-        let name = format!("{:.40}-{what}-{suffix:08x}", of.name());
+        let prefix = name_prefix(of, matches!(kind, TemporaryKind::Build(_)));
+        let name = format!("{prefix}{suffix:08x}");
         let key = JobKey::new(of.role(), of.environment(), &name);
         let key = key.map_err(|error| respond::invalid(error.to_string()))?;
         check_key_length(&key)?;

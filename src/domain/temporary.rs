@@ -16,6 +16,20 @@ pub fn parent(config: &TaskConfig) -> Option<JobKey> {
     JobKey::new(job.role(), job.environment(), &temporary.of).ok()
 }
 
+/// Returns the start of the names of a job's temporary tasks of one kind.
+pub fn name_prefix(job: &JobKey, is_build: bool) -> String {
+    let kind = if is_build { "build" } else { "run" };
+    format!("{:.40}-{kind}-", job.name())
+}
+
+/// Whether two configurations of a job use the same result of a `Build`.
+pub fn has_same_build(a: &TaskConfig, b: &TaskConfig) -> bool {
+    let user = |it: &TaskConfig| it.runtime.image_process.as_ref().map(|it| it.user.clone());
+    a.runtime.build == b.runtime.build
+        && user(a) == user(b)
+        && a.container.without_published_ports() == b.container.without_published_ports()
+}
+
 /// Returns what a task reserves on its host, and the number of executors whose overhead is added to that.
 #[inline]
 pub fn reservation(config: &TaskConfig) -> (Resources, u32) {

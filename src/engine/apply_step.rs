@@ -122,6 +122,9 @@ impl Engine {
                 self.leader.pending.add(now.mono, task, soon);
             }
             self.set_task_timer(now, task);
+            if task.status.is_terminal() && crate::builds::is_build(task) {
+                self.review_builds_soon(now);
+            }
         }
     }
 

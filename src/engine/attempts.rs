@@ -2,6 +2,7 @@
 
 use super::Engine;
 use super::affinity::{Affinity, Reserved};
+use super::builds::Builds;
 use super::capacity::{is_revocable, needs};
 use super::failing::FailingAgents;
 use super::fixed_ports;
@@ -21,6 +22,7 @@ use aurora_domain::placement::{
 };
 use aurora_model::{InstanceKey, NamedPorts, ScheduleStatus, ScheduledTask, TaskConfig};
 use aurora_storage::Tables;
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -106,6 +108,7 @@ struct PlacementContext<'e> {
     options: &'e EngineOptions,
     hosts: &'e HostIndex,
     affinity: &'e Affinity,
+    builds: &'e Builds,
     failing: &'e FailingAgents,
     launches: &'e Launches,
     strays: &'e Strays,
@@ -155,6 +158,8 @@ impl<'e> PlacementContext<'e> {
             Reserved::Fits(_) | Reserved::Nothing => {}
         }
         let group = search.group;
+        // A task starts sooner on a host that has its build, which may even fail on another.
+        let needs_build = Cell::new(demand.config.runtime.build.is_some());
         let query = Search {
             demand: *demand,
             limits,
@@ -164,11 +169,19 @@ impl<'e> PlacementContext<'e> {
                     .is_reserved_for_others(&agent_host.agent, group)
                     || self.affinity.is_reserved(&agent_host.agent)
                     || is_closed(agent_host)
+                    || needs_build.get() && !self.builds.is_ready(&agent_host.agent)
             },
             order: &self.options.offer_order,
             rank: &rank,
             instances: &|it| search.spread.instances(tables, &it.agent),
         };
+        if needs_build.get() {
+            let (mut nearest, mut scan) = (NearestFit::default(), search.scan.clone());
+            if let Some(host) = self.hosts.find(&query, &mut nearest, &mut scan) {
+                return Placement::Host(host);
+            }
+            needs_build.set(false);
+        }
         let found = self
             .hosts
             .find(&query, &mut search.nearest, &mut search.scan);
@@ -194,6 +207,7 @@ impl Engine {
         let mut search = GroupSearch::resume(now, id, group, &config, limits, &options);
         let pinned = self.place_pinned(now, group);
         let pinned = pinned.map(|found| found.ok().cloned());
+        let builds = Builds::of(&self.head, &config);
         let mut placed: Vec<InstanceKey> = Vec::new();
         let mut step = Step::in_place(now, &mut self.context, &mut self.head);
         for task in tasks {
@@ -207,6 +221,7 @@ impl Engine {
                 options: &options,
                 hosts: &self.leader.hosts,
                 affinity: &self.leader.affinity,
+                builds: &builds,
                 failing: &self.leader.failing,
                 launches: &self.leader.launches,
                 strays: &self.leader.strays,

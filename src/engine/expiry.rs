@@ -71,6 +71,7 @@ impl Engine {
                 self.reservation_for_instance_expires(now, &instance);
             }
             Timer::Agent { agent, session } => self.agent_gone(now, &agent, session),
+            Timer::Builds => self.review_builds(now),
             Timer::FirstRoutes => self.leader.routes.stop_awaiting_all(),
             Timer::Reconnect => self.reconnect_timeout_expires(),
             Timer::Housekeeping => {

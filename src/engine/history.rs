@@ -20,6 +20,7 @@ impl Engine {
     pub(super) fn housekeeping(&mut self, now: Now) -> bool {
         self.prune_secrets(now);
         self.prune_temporary_tasks(now);
+        self.review_builds(now);
         let forgotten = self.reply_cutoff(now);
         let renewed = self.future_dated_replies(now);
         let mut prune = self.too_old(now);

@@ -18,6 +18,7 @@ mod affinity;
 mod alerts;
 mod apply_step;
 mod attempts;
+mod builds;
 mod capacity;
 pub mod command;
 mod commands;

@@ -11,6 +11,7 @@ use super::rename::is_former_name;
 use super::step::{Outgoing, Reason, Step};
 use super::timers::Timer;
 use super::{Engine, StepContext};
+use crate::builds::{Builds, drain_wait};
 use crate::command::{SlaDecision, SlaReply, SlaRequest};
 use aurora_base::clock::Now;
 use aurora_base::rng::Rng;
@@ -170,7 +171,7 @@ pub(super) fn left(step: &mut Step<'_>, host: &str) {
 struct Remaining {
     /// Coordinator requests to send.
     queries: Vec<SlaRequest>,
-    /// Jobs that are waiting for a replacement.
+    /// Jobs that are waiting for a replacement or a build.
     waiting: BTreeSet<JobKey>,
 }
 
@@ -193,6 +194,13 @@ fn drain_host(step: &mut Step<'_>, host: &str) -> Remaining {
         let Some(task) = step.tables.task(&id).filter(stays).cloned() else {
             continue;
         };
+        if remaining_ms(&request, &|at| step.age(at)) > 0
+            && let Some(progress) = drain_wait(&step.tables, &step.context.connections, &task)
+        {
+            Builds::of(&step.tables, &task.config).start(step, &task.config, &progress.awaited);
+            remaining.waiting.insert(task.job().clone());
+            continue;
+        }
         let (job, age) = (task.job(), |at| step.age(at));
         let all = || step.tables.tasks_of_job(job).map(|task| &**task);
         if is_paced(&request, &task, &age)
@@ -254,6 +262,7 @@ impl Engine {
 
     /// Drains the tasks that may leave a host, and queries coordinators where required.
     pub(super) fn drain_one(&mut self, now: Now, host: &str) {
+        self.context.connections = self.connections(now);
         let mut step = Step::new(now, &mut self.context, &self.head);
         left(&mut step, host);
         if step.tables.maintenance(host).is_some() {

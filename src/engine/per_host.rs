@@ -40,6 +40,11 @@ impl Connections {
         self.hosts.get(&host.agent).is_some_and(|it| it.connected)
     }
 
+    /// Whether a host is missing whose agent may be about to reconnect.
+    pub(crate) fn is_incomplete(&self, tables: &Tables) -> bool {
+        self.expects_agents && !tables.hosts().all(|it| self.is_connected(it))
+    }
+
     /// Whether a host accepts tasks, or may be about to.
     fn is_in_service(&self, host: &HostAttributes) -> bool {
         let agent = self.hosts.get(&host.agent);

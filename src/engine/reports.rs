@@ -102,6 +102,7 @@ impl Engine {
         self.put_host(now, agent_host, done, reports);
         self.sync_data(&agent);
         self.survey_soon(now, &agent);
+        self.review_builds_soon(now);
     }
 
     /// Applies the step that registered a host, and offers the host to pending groups.

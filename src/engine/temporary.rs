@@ -9,7 +9,7 @@ use crate::data::{check_shared, pinned_among};
 use crate::per_host::Connections;
 use crate::step::{Reason, Step};
 use crate::strays::Strays;
-use crate::{Engine, secrets};
+use crate::{Engine, builds, secrets};
 use aurora_base::clock::Now;
 use aurora_domain::placement::{
     AgentHost, Demand, PendingReason, Rejection, mismatch, missing_user_reason,
@@ -33,14 +33,17 @@ pub(crate) fn run(step: &mut Step<'_>, command: &TemporaryCommand) -> Result<Rep
         let message = format!("Job {key} already exists; run the command again.");
         return Err(Reply::invalid(message));
     }
-    check_limit(step, command)?;
+    let is_build = matches!(command.kind, TemporaryKind::Build(_));
+    check_limit(step, key.role(), is_build)?;
+    let reason = || Reason::from(Cause::CreateJob).by(&command.user);
     let connections = step.context.connections.clone();
     match &command.kind {
         TemporaryKind::Build(job) => {
             let config = Arc::new(build_config(&job.task, key));
             let config = secrets::with_current_versions(step, &config)?;
-            for (instance, host) in (0..).zip(build_hosts(&step.tables, &connections, job)) {
-                launch(step, &config, instance, host, &command.user)?;
+            let hosts = build_hosts(&step.tables, &connections, &job.task, 0..job.instance_count);
+            for (instance, host) in (0..).zip(hosts) {
+                launch(step, &config, instance, host, reason())?;
             }
         }
         TemporaryKind::Run { job, instance } => {
@@ -58,13 +61,7 @@ pub(crate) fn run(step: &mut Step<'_>, command: &TemporaryCommand) -> Result<Rep
             let tables = &step.tables;
             let instance = choose_instance(tables, current, *instance).map_err(failed)?;
             let host = run_host(tables, &connections, current, &config, instance);
-            launch(
-                step,
-                &config,
-                instance,
-                host.map_err(failed)?,
-                &command.user,
-            )?;
+            launch(step, &config, instance, host.map_err(failed)?, reason())?;
         }
     }
     Ok(Reply::ok())
@@ -76,10 +73,8 @@ pub(crate) fn must_wait(step: &Step<'_>, command: &Command, reply: &Reply) -> bo
     let Command::Temporary(command) = command else {
         return false;
     };
-    let connections = &step.context.connections;
     (matches!(command.kind, TemporaryKind::Build(_)) || reply.code != ReplyCode::Ok)
-        && connections.expects_agents
-        && !step.tables.hosts().all(|it| connections.is_connected(it))
+        && step.context.connections.is_incomplete(&step.tables)
 }
 
 /// Rejects a command that would add tasks under the key of temporary ones.
@@ -96,18 +91,11 @@ pub(crate) fn reject_change(tables: &Tables, command: &Command) -> Option<Reply>
     )))
 }
 
-fn check_limit(step: &Step<'_>, command: &TemporaryCommand) -> Result<(), Reply> {
+pub(crate) fn check_limit(step: &Step<'_>, role: &str, is_build: bool) -> Result<(), Reply> {
     let tables = &step.tables;
-    let (role, is_build) = (
-        command.key.role(),
-        matches!(command.kind, TemporaryKind::Build(_)),
-    );
     let jobs = tables.temporary_jobs().filter(|it| it.role() == role);
     let tasks = jobs.filter_map(|it| tables.active_tasks_of_job(it).next());
-    let mut alike = tasks.filter(|task| {
-        let temporary = task.config.runtime.temporary.as_ref();
-        temporary.is_some_and(|it| it.is_build == is_build)
-    });
+    let mut alike = tasks.filter(|it| builds::is_build(it) == is_build);
     let Some(last) = alike.nth(PER_ROLE_MAX - 1) else {
         return Ok(());
     };
@@ -120,18 +108,17 @@ fn check_limit(step: &Step<'_>, command: &TemporaryCommand) -> Result<(), Reply>
     )))
 }
 
-fn launch(
+pub(crate) fn launch(
     step: &mut Step<'_>,
     config: &Arc<TaskConfig>,
     instance: InstanceId,
     host: &AgentHost,
-    user: &str,
+    reason: Reason,
 ) -> Result<(), Reply> {
     // The agent detects a port that a stray still holds.
     let ports = free_ports(step, config, host, &Strays::default());
     let exhausted = || Reply::invalid(format!("Host {} has too few free ports.", host.host));
     let ports = ports.ok_or_else(exhausted)?;
-    let reason = Reason::from(Cause::CreateJob).by(user);
     step.add_tasks(config, [instance].into_iter(), reason);
     if let Some(task) = step.tables.active_instance(&config.job, instance).cloned() {
         step.assign(&task, &host.agent, &host.host, ports);
@@ -163,14 +150,14 @@ fn connected(connections: &Connections) -> impl Iterator<Item = &AgentHost> {
     hosts.filter(|it| it.connected)
 }
 
-/// Returns the hosts on which an instance of the job may start. Any other host builds when it gets a task.
-fn build_hosts<'c>(
+/// Returns the hosts on which one of the instances may start.
+pub(crate) fn build_hosts<'c>(
     tables: &Tables,
     connections: &'c Connections,
-    job: &JobConfiguration,
+    config: &TaskConfig,
+    instances: impl IntoIterator<Item = InstanceId>,
 ) -> Vec<&'c AgentHost> {
-    let config = &job.task;
-    let pins = (0..job.instance_count).map(|it| tables.pin_for(config, it));
+    let pins = instances.into_iter().map(|it| tables.pin_for(config, it));
     let pins: Option<Vec<_>> = pins.collect();
     let mut hosts: Vec<_> = match pins.filter(|_| !config.runtime.is_per_host) {
         Some(pins) => (pins.into_iter())
@@ -253,7 +240,8 @@ impl Engine {
             task.status.is_terminal() && self.context.ages.of(now, at) >= RETENTION
         };
         let tables = &self.head;
-        let jobs = tables.temporary_jobs();
+        let records = builds::records(tables);
+        let jobs = tables.temporary_jobs().filter(|it| !records.contains(it));
         let expired = jobs.filter(|it| tables.tasks_of_job(it).all(is_expired));
         let tasks: Vec<_> = expired
             .flat_map(|it| tables.tasks_of_job(it))

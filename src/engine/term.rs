@@ -67,6 +67,8 @@ pub(super) struct LeaderState {
     pub(super) holds: Holds,
     pub(super) surveys: crate::data::survey::Surveys,
     pub(super) per_host: PerHostJobs,
+    /// The time of the latest review of builds that an event has scheduled.
+    pub(super) build_review: Instant,
     pub(super) failing: FailingAgents,
     pub(super) launches: Launches,
     pub(super) strays: Strays,

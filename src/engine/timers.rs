@@ -16,6 +16,8 @@ pub(super) enum Timer {
         agent: AgentId,
         session: Option<AgentSession>,
     },
+    /// Start the builds that hosts lack.
+    Builds,
     /// The first route table no longer waits for agents.
     FirstRoutes,
     /// Agents that have not connected to this leader count as unreachable.

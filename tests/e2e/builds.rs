@@ -2,8 +2,8 @@
 
 use crate::deploy::{active, assert_has, command, deploy, key, read, run, started};
 use crate::image_jobs::{exec, set_secret, succeed, write_jobs};
-use crate::world::{World, wait};
-use crate::{containers, engine};
+use crate::world::{World, text, wait};
+use crate::{containers, engine, hosts};
 use std::fs;
 use std::process::Stdio;
 
@@ -134,4 +134,24 @@ jobs = [base(name='shell', image=image, command='sleep 600'),
         let seen = exec(&world, job, "cat $MESOS_SANDBOX/out; echo $TOKEN$DB");
         assert_eq!(seen, "pear\nplum\n", "{job}");
     }
+}
+
+#[test]
+fn new_host_that_cannot_build_is_reported_and_takes_no_task() {
+    let world = started("build-join");
+    let job = "service('web', watch=0, build=Build('test ! -e {{dir}}/broken && touch out', output='out'))";
+    deploy(&world, job, &[], 0);
+    fs::write(world.path("broken"), "").unwrap();
+    let _new = hosts::agent(&world, "new", world.peer_port);
+    let is_reported = || text(&world.client(&["doctor"])).contains("on new: Build failed");
+    wait("the problem", is_reported);
+    run(&world, "restart web --watch-secs=0", 0);
+    let drain = text(&world.client(&["host", "drain", "127.0.0.1", "--timeout=1s"]));
+    assert_has(&drain, &["Timed out", "waiting for its build"]);
+    assert_eq!(active(&world, "web"), ["RUNNING"]);
+
+    fs::remove_file(world.path("broken")).unwrap();
+    run(&world, "host drain 127.0.0.1", 0);
+    hosts::wait_for(&world, "new", "/agent/tasks", &1.into());
+    wait("the problem to clear", || !is_reported());
 }

@@ -40,7 +40,7 @@ pub(crate) fn agent_args(world: &World, host: &str, peer_port: u16) -> Vec<Strin
     args
 }
 
-fn agent(world: &World, host: &str, peer_port: u16) -> Agent {
+pub(crate) fn agent(world: &World, host: &str, peer_port: u16) -> Agent {
     let args = agent_args(world, host, peer_port);
     let agent = Agent(world.spawn(Path::new(AURORA), host, &args));
     wait_for(world, host, "/agent/connected", &true.into());

@@ -1,4 +1,4 @@
-//! Checks of what jobs need to start again: their files, secrets and container runtime. Running tasks hide a loss.
+//! Checks of what jobs need to start again: their files, secrets, builds and runtime. Running tasks hide a loss.
 
 use super::cluster::{list, voters};
 use super::{Facts, Finding};
@@ -43,10 +43,9 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         }
     }
     found.extend(
-        facts
-            .tables
-            .stored_records()
-            .filter_map(|it| missing_runtime(facts, it, &offered)),
+        facts.tables.stored_records().filter_map(|it| {
+            missing_runtime(facts, it, &offered).or_else(|| failed_build(facts, it))
+        }),
     );
     found
 }
@@ -102,6 +101,16 @@ fn unreadable_secrets(facts: &Facts<'_>) -> Option<Finding> {
             .critical_if(!jobs.is_empty())
             .after(GRACE),
     )
+}
+
+fn failed_build(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
+    let (job, failure) = (record.key(), facts.view.failed_build(facts.tables, record)?);
+    let summary = format!("{job} cannot start on a host where its build failed");
+    let remedy = "Run 'aurora deploy' for it, which repeats the build and prints its output. Install what it needs on \
+                  that host, or exclude the host with a constraint.";
+    let (kind, subject) = (ProblemKind::RuntimeMissing, Subject::Job(job.clone()));
+    let finding = Finding::new(kind, subject, &summary, remedy.to_owned());
+    Some(finding.with_detail(Some(&failure)).after(GRACE))
 }
 
 /// Finds a job whose hosts no longer support its container, or a cron job that no host could run.

@@ -34,7 +34,10 @@ pub(super) fn instances(
     let mut all = Vec::new();
     for task in tables.tasks_on_host(&record.host) {
         if task.status.is_assigned() {
-            all.push(instance(task, remaining(task), None));
+            all.push(match view.awaited_build(tables, task) {
+                Some(failure) => instance(task, DrainWait::Build, failure),
+                None => instance(task, remaining(task), None),
+            });
             continue;
         }
         let replacement = tables.active_instance(task.job(), task.instance);

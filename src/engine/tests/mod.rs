@@ -3,6 +3,7 @@
 mod admin;
 mod affinity;
 mod bounds;
+mod builds;
 mod changes;
 mod clocks;
 mod conservation;

@@ -12,16 +12,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-fn cluster(hosts: &[&str]) -> World {
-    use Capability::{DataIdentity, Runtime, SourceDeploy};
+pub(super) fn cluster(hosts: &[&str]) -> World {
     let mut world = World::new(1);
-    for host in hosts {
-        let fake = world.agents.entry(AgentId::new(host)).or_default();
-        fake.profile.capabilities = [Runtime, DataIdentity, SourceDeploy].into_iter().collect();
-        fake.host = Some((*host).to_owned());
-        world.agent_up(host);
-    }
+    hosts.iter().for_each(|it| join(&mut world, it));
     world
+}
+
+pub(super) fn join(world: &mut World, host: &str) {
+    use Capability::{DataIdentity, Runtime, SourceDeploy};
+    let fake = world.agents.entry(AgentId::new(host)).or_default();
+    fake.profile.capabilities = [Runtime, DataIdentity, SourceDeploy].into_iter().collect();
+    fake.host = Some(host.to_owned());
+    world.agent_up(host);
 }
 
 /// A service with data, of which one instance fits on a host.
@@ -64,7 +66,7 @@ fn build(instances: u32) -> TemporaryKind {
     TemporaryKind::Build(JobVersion::configuration(&Arc::new(db()), instances))
 }
 
-fn hosts(world: &World, name: &str) -> Vec<String> {
+pub(super) fn hosts(world: &World, name: &str) -> Vec<String> {
     let (tables, job) = (world.tables(), key(name));
     let tasks = tables.active_tasks_of_job(&job);
     tasks

@@ -6,6 +6,7 @@
 //! update's next state form one atomic change.
 
 mod active;
+mod builds;
 mod change;
 mod overlap;
 mod ports;

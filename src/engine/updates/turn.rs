@@ -59,6 +59,10 @@ impl Engine {
         if self.roll_back_for_port(now, &record) {
             return;
         }
+        if self.hold_for_build(now, &record) {
+            let at = now.mono + POLL_INTERVAL;
+            return self.leader.updates.mark_at(at, job.clone(), None);
+        }
         // Taken out for the turn, in which the updater reads the engine.
         let Some(mut rolling) = self.leader.updates.rolling.remove(job) else {
             return;

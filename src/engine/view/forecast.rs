@@ -57,8 +57,12 @@ impl super::View {
     ///
     /// Returns the rejection of an update to a per-host configuration.
     pub fn update_diff(&self, tables: &Tables, request: &UpdateRequest) -> Result<Diff, Reply> {
+        updates::update_diff(tables, &self.connections(), request)
+    }
+
+    pub(crate) fn connections(&self) -> Connections {
         let connections = self.forecast.as_ref().map(Forecast::connections);
-        updates::update_diff(tables, &connections.unwrap_or_default(), request)
+        connections.unwrap_or_default()
     }
 }
 

@@ -30,6 +30,8 @@ thrift_enum! {
         Starting "STARTING" = 5,
         Placement "PLACEMENT" = 6,
         Data "DATA" = 7,
+        // The task stays on the host until others have its build.
+        Build "BUILD" = 8,
     }
 }
 

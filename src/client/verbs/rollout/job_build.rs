@@ -1,6 +1,6 @@
 //! Runs a job's `Build` on its hosts before anything changes, and streams the output.
 //!
-//! A host that lacks the result later builds it when a task starts, so the outcome does not depend on this client.
+//! The scheduler also builds before an update stops a task, but only a client can build all jobs of a file first.
 
 use super::failure::{Failure, quote};
 use super::watch::Watch;

@@ -1,0 +1,146 @@
+//! No running task gives way to one that has yet to build.
+
+use super::guarded_updates::guarded;
+use super::maintenance::drain;
+use super::temporary::{cluster, hosts, join};
+use super::updates::{settings, start};
+use super::world::{World, config, create, key, kill};
+use crate::command::Command;
+use aurora_model::{Build, ScheduleStatus, ScheduledTask, TaskConfig, TaskState, UpdateStatus};
+use std::sync::Arc;
+
+fn service(name: &str, command: &str) -> TaskConfig {
+    config(name, |it| {
+        it.is_service = true;
+        it.runtime.build = Some(Build {
+            command: command.to_owned(),
+            ..Build::default()
+        });
+    })
+}
+
+fn building(world: &World, host: &str) -> Vec<Arc<ScheduledTask>> {
+    let tables = world.tables();
+    let tasks = tables.tasks_on_host(host);
+    let builds = tasks.filter(|it| crate::builds::is_build(it) && it.status.is_active());
+    builds.cloned().collect()
+}
+
+#[track_caller]
+fn end_build(world: &mut World, host: &str, state: TaskState) {
+    let tasks = building(world, host);
+    assert_eq!(tasks.len(), 1);
+    world.report(tasks[0].agent.as_ref().unwrap(), &tasks[0].id, state);
+    world.run_until_idle();
+    world.skip(2);
+}
+
+/// Runs `j` on host `a`. Host `b` has joined since, and is building.
+fn grown() -> World {
+    let mut world = cluster(&["a"]);
+    world.submit(&create(service("j", "one"), 1));
+    world.skip(1);
+    world.run_all();
+    world.skip(61);
+    end_build(&mut world, "a", TaskState::Finished);
+    join(&mut world, "b");
+    world.skip(2);
+    world
+}
+
+fn fail_over(world: &mut World) {
+    world.crash(0);
+    world.skip(1);
+    for host in ["a", "b"] {
+        world.agent_up(host);
+        world.skip(1);
+    }
+}
+
+#[test]
+fn update_waits_for_every_host_and_changes_nothing_if_one_fails() {
+    for settings in [settings(1), guarded(1)] {
+        let mut world = grown();
+        end_build(&mut world, "b", TaskState::Finished);
+        let (old, command) = (world.member(0), start(service("j", "two"), 1, settings));
+        let update = world.started(&command);
+        world.skip(1);
+        end_build(&mut world, "a", TaskState::Finished);
+        fail_over(&mut world);
+        end_build(&mut world, "b", TaskState::Failed);
+        assert_eq!(world.conclude(&update).0, UpdateStatus::RolledBack);
+        assert_eq!(world.member(0), old);
+
+        let update = world.started(&command);
+        world.skip(1);
+        world.skip(3_000);
+        assert_eq!(world.member(0), old);
+        assert!(building(&world, "a").is_empty());
+        end_build(&mut world, "b", TaskState::Finished);
+        assert_eq!(world.conclude(&update).0, UpdateStatus::RolledForward);
+    }
+}
+
+#[test]
+fn drain_waits_until_another_host_has_the_build() {
+    for is_forced in [false, true] {
+        let mut world = grown();
+        let old = world.member(0);
+        world.submit(&drain(&["a"], 86_400));
+        world.skip(5);
+        fail_over(&mut world);
+        end_build(&mut world, "b", TaskState::Failed);
+        world.skip(900);
+        assert_eq!(world.member(0), old);
+        assert!(building(&world, "b").is_empty());
+        if is_forced {
+            world.submit(&drain(&["a"], 0));
+        } else {
+            world.skip(3_000);
+            end_build(&mut world, "b", TaskState::Finished);
+        }
+        world.skip(5);
+        world.skip(5);
+        assert_eq!(hosts(&world, "j"), ["b"]);
+    }
+}
+
+#[test]
+fn restart_prefers_a_host_with_the_build() {
+    let mut world = grown();
+    for _ in 0..3 {
+        let old = world.member(0);
+        world.submit(&Command::RestartShards {
+            job: key("j"),
+            shards: [0].into(),
+            user: "me".to_owned(),
+        });
+        world.skip(5);
+        world.skip(5);
+        world.run_all();
+        let new = world.member(0);
+        assert_ne!(new.id, old.id);
+        assert_eq!(
+            (new.status, &new.host),
+            (ScheduleStatus::Running, &old.host)
+        );
+    }
+}
+
+#[test]
+fn host_catches_up_one_build_at_a_time_and_is_remembered() {
+    let mut world = grown();
+    world.submit(&create(service("k", "two"), 1));
+    world.skip(61);
+    for host in ["a", "b", "b"] {
+        end_build(&mut world, host, TaskState::Finished);
+    }
+    fail_over(&mut world);
+    world.skip(3_600);
+    assert!(building(&world, "a").is_empty() && building(&world, "b").is_empty());
+    world.submit(&kill("j"));
+    world.submit(&kill("k"));
+    world.skip(5);
+    world.skip(61);
+    assert_eq!(world.tables().temporary_jobs().count(), 0);
+}

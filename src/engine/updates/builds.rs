@@ -1,0 +1,56 @@
+//! Holds an update back until the hosts have its `Build`, whichever client started it.
+
+use super::super::Engine;
+use super::{set_status, set_status_after};
+use crate::builds::Builds;
+use crate::temporary::build_hosts;
+use aurora_base::clock::Now;
+use aurora_domain::temporary::has_same_build;
+use aurora_model::{UpdateFailure, UpdateFailureCause, UpdateStatus};
+use aurora_storage::UpdateRecord;
+
+const WAITING: &str = "Waiting for the build.";
+
+impl Engine {
+    /// Returns whether the update must skip this turn. If the build has failed, it is rolled back with no task changed.
+    pub(super) fn hold_for_build(&mut self, now: Now, record: &UpdateRecord) -> bool {
+        let (key, update, status) = (record.key(), record.update(), record.status());
+        let desired = update.desired.as_ref().filter(|new| {
+            new.config.runtime.build.is_some()
+                && status == UpdateStatus::RollingForward
+                && record.instance_events().is_empty()
+                && (update.initial.iter()).any(|old| !has_same_build(&old.config, &new.config))
+        });
+        let Some(desired) = desired else {
+            return false;
+        };
+        self.context.connections = self.connections(now);
+        let (config, connections) = (&desired.config, &self.context.connections);
+        let hosts = build_hosts(&self.head, connections, config, desired.instances());
+        let builds = Builds::of(&self.head, config);
+        let progress = builds.progress(&hosts, record.created());
+        let is_waiting = !progress.awaited.is_empty() || connections.is_incomplete(&self.head);
+        let last = record.events().last();
+        let was_waiting = last.is_some_and(|it| it.message.as_deref() == Some(WAITING));
+        self.run_step(now, |step| {
+            if let Some(failure) = &progress.failure {
+                let message = format!("no task was stopped; {failure}");
+                let failure = Some(UpdateFailure {
+                    cause: UpdateFailureCause::Unplaceable,
+                    instance: desired.instances().next().unwrap_or_default(),
+                    task: None,
+                });
+                let status = UpdateStatus::RollingBack;
+                return set_status_after(step, key, status, None, Some(&message), failure);
+            }
+            builds.start(step, config, &progress.awaited);
+            // The second event also restarts the progress deadline.
+            match (was_waiting, is_waiting) {
+                (false, true) => set_status(step, key, status, None, Some(WAITING)),
+                (true, false) => set_status(step, key, status, None, Some("The build is ready.")),
+                _ => {}
+            }
+        });
+        is_waiting || was_waiting || progress.failure.is_some()
+    }
+}
