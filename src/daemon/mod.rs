@@ -13,6 +13,7 @@ mod exit;
 mod flags;
 mod hardening;
 mod health;
+mod held_ports;
 mod join;
 mod local_socket;
 mod log_group;

@@ -9,7 +9,10 @@ use aurora_base::clock::{self, Instant};
 use aurora_engine::view::{Lifecycle, OUTDATED, View};
 use aurora_net::rt::{self, Shutdown};
 use aurora_scheduler::Handle;
+use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
 use std::fmt::Write as _;
+use std::io::IoSlice;
+use std::os::fd::{AsRawFd, BorrowedFd};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::PathBuf;
@@ -96,6 +99,33 @@ impl Notifier {
         self.send("STOPPING=1\nSTATUS=Stopping");
     }
 
+    /// Whether there is a service manager to report to.
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.socket.is_some()
+    }
+
+    /// Adds a descriptor to the manager's file descriptor store.
+    pub(crate) fn store_fd(&self, name: &str, fd: BorrowedFd<'_>) -> std::io::Result<()> {
+        let Some((_, address)) = self.socket.as_deref() else {
+            return Ok(());
+        };
+        // This message is not repeated, so it waits briefly for a busy manager.
+        let socket = UnixDatagram::unbound()?;
+        socket.set_write_timeout(Some(POLL_INTERVAL))?;
+        socket.connect_addr(address)?;
+        // Without FDPOLL=0, systemd discards an unconnected socket, which reports POLLHUP.
+        let text = format!("FDSTORE=1\nFDPOLL=0\nFDNAME={name}");
+        let (text, fds) = ([IoSlice::new(text.as_bytes())], [fd.as_raw_fd()]);
+        let rights = [ControlMessage::ScmRights(&fds)];
+        sendmsg::<()>(socket.as_raw_fd(), &text, &rights, MsgFlags::empty(), None)?;
+        Ok(())
+    }
+
+    /// Removes a descriptor from that store.
+    pub(crate) fn remove_fd(&self, name: &str) {
+        self.send(&format!("FDSTOREREMOVE=1\nFDNAME={name}"));
+    }
+
     /// Extends the startup timeout.
     fn extend(&self) {
         self.send(&format!("EXTEND_TIMEOUT_USEC={}", EXTENSION.as_micros()));
@@ -130,7 +160,7 @@ impl Notifier {
         waiting: AwaitedMembers,
         shutdown: Shutdown,
     ) {
-        if self.socket.is_none() {
+        if !self.is_enabled() {
             return;
         }
         let longest = self.watchdog.map_or(Duration::MAX, |limit| limit / 4);

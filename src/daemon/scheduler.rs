@@ -8,8 +8,8 @@ use super::flags::{SCHEDULER_FLAGS, SchedulerPlan, Values, help};
 use super::log_group::Group;
 use super::notify::{Advice, Notifier};
 use super::{
-    agents_key, discovery, hardening, health, join, local_socket, logging, open_files, replica_key,
-    signals,
+    agents_key, discovery, hardening, health, held_ports, join, local_socket, logging, open_files,
+    replica_key, signals,
 };
 use async_channel::Receiver;
 use aurora_access::Access;
@@ -61,6 +61,7 @@ const QUEUE: usize = 4096;
 ///
 /// Returns a one-line message for the operator and an exit status for the supervisor.
 pub(crate) fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
+    held_ports::close_inherited();
     let flags = Values::parse(SCHEDULER_FLAGS, args)?.with_join_file()?;
     if flags.help {
         let purpose =
@@ -185,7 +186,7 @@ async fn start(
     plan: SchedulerPlan,
     signals: Receiver<Signal>,
 ) -> Result<(), Failure> {
-    let http = TcpListener::bind(plan.http).map_err(bind_error(
+    let http = held_ports::listen("http_port", plan.http).map_err(bind_error(
         "http_port",
         "clusters.json",
         plan.http,
@@ -225,7 +226,7 @@ async fn serve(
     http: TcpListener,
     signals: Receiver<Signal>,
 ) -> Result<(), Failure> {
-    let (mut peers, advertised) = bind(&mut plan, &http).await?;
+    let (mut peers, advertised) = bind(&mut plan, &http)?;
     announce(&plan);
     let access = super::flags::open_access(&plan.access)?;
     let local = local_socket::open(plan.local_socket.as_deref())?;
@@ -300,12 +301,12 @@ async fn serve(
 }
 
 /// Binds the peer port. The log's address defaults to the bound peer port.
-async fn bind(
+fn bind(
     plan: &mut SchedulerPlan,
     http: &TcpListener,
 ) -> Result<(PeerListener, Advertised), Failure> {
-    let peers = PeerListener::bind(plan.peers, open_files::peer_limits())
-        .await
+    let peers = held_ports::listen("peer_port", plan.peers)
+        .and_then(|it| PeerListener::new(it, open_files::peer_limits()))
         .map_err(bind_error(
             "peer_port",
             "the scheduler addresses of all agents and peers",

@@ -76,8 +76,17 @@ impl PeerListener {
     ///
     /// An operating system error, such as the port being in use.
     pub async fn bind(address: SocketAddr, limits: ListenLimits) -> io::Result<Self> {
+        Self::new(std::net::TcpListener::bind(address)?, limits)
+    }
+
+    /// Uses a socket that is already listening.
+    ///
+    /// # Errors
+    ///
+    /// An operating system error.
+    pub fn new(listener: std::net::TcpListener, limits: ListenLimits) -> io::Result<Self> {
         Ok(Self {
-            listener: TcpListener::bind(address).await?,
+            listener: listener.try_into()?,
             routes: BTreeMap::new(),
             slots: Arc::new(Slots::new(limits)),
         })

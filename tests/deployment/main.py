@@ -13,6 +13,7 @@ import etcd
 import flood
 import grow
 import health
+import held_ports
 import images
 import logout
 import network
@@ -117,6 +118,7 @@ SCENARIOS = {
         single.privileged_roles_are_rejected_with_the_reason,
         single.readme_example_works_for_an_ordinary_user,
         single.installed_manual_has_no_broken_links,
+        held_ports.ports_are_held_until_the_scheduler_is_stopped,
     ],
     "images": [
         images.install_one_host,
