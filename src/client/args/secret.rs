@@ -47,7 +47,7 @@ pub(crate) struct SecretSet {
     subcommand,
     name = "import",
     example = "aurora secret import .env",
-    example = "aurora secret import shop/staging staging.env"
+    example = "aurora secret import shop-staging/staging staging.env"
 )]
 pub(crate) struct SecretImport {
     /// the scope, as [CLUSTER/]ROLE/ENV (default: your role), and the file (default: stdin)

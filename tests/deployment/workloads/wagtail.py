@@ -1,4 +1,4 @@
-"""Wagtail with Celery, Redis and PostgreSQL, in two environments."""
+"""Wagtail with Celery, Redis and PostgreSQL, in two roles."""
 
 from hosts import wait_for
 from load import load
@@ -46,12 +46,14 @@ def minute_of_celery_work_survives_a_deploy(cluster):
 
 def staging_runs_beside_prod(cluster):
     services = "db", "redis", "web", "worker"
-    prod, downloads = user.running(cluster, *services), user.index_log(cluster)
-    user.run(cluster, SET_SECRETS.format("--environment staging"))
-    assert "local/shop/staging/web" in user.deploy(cluster, "--environment staging")
+    prod, [host] = user.running(cluster, *services), cluster.hosts
+    role, option = "shop-staging", "--environment staging"
+    host.run(f"useradd --create-home {role}")
+    host.run(f"cp -r {user.EXAMPLES}/wagtail app; {SET_SECRETS.format(option)}", role)
+    assert f"local/{role}/staging/web" in host.run(f"cd app; aurora deploy {option} 2>&1", role)
     both = user.running(cluster, *services)
     assert prod < both and len(both) == 2 * len(prod)
-    assert user.index_log(cluster) == downloads, "the environments did not share the build"
+    assert host.attempt("aurora task exec local/shop/prod/web/0 -- true", role).returncode != 0
     assert can_log_in(cluster, 8000) and not can_log_in(cluster, 8001)
 
 
