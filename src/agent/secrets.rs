@@ -1,9 +1,12 @@
 //! Passes a task's secrets to its executor. They exist only in memory, so a restarted agent no longer has them.
 
+use crate::host::TaskDirectory;
 use aurora_base::missing::MissingOk;
 use aurora_executor::paths;
 use aurora_executor::secrets::{Secrets, is_own_user};
-use futures_lite::AsyncWriteExt;
+use aurora_net::rt;
+use aurora_protocol::order::Order;
+use futures_lite::{AsyncReadExt, AsyncWriteExt};
 use smol::Async;
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -11,10 +14,31 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Limits for reading from an executor's socket, which root in a Docker container can replace.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
+const RECOVERY_BYTES_MAX: u64 = 32 << 20;
 
 /// The message of a task whose launch a previous agent accepted. The scheduler replaces a lost task.
 pub(crate) const LOST: &str =
     "The agent restarted before the task started, and does not store secrets.";
+
+/// Reads the secrets of an adopted task from its executor.
+pub(crate) async fn recover(directory: &TaskDirectory, order: &Order) -> io::Result<Secrets> {
+    let read = async {
+        let stream = directory.connect(paths::EXECUTOR_SECRETS).await?;
+        let mut bytes = Vec::new();
+        stream
+            .take(RECOVERY_BYTES_MAX)
+            .read_to_end(&mut bytes)
+            .await?;
+        Secrets::decode(order, &bytes)
+    };
+    rt::timeout(RECOVERY_TIMEOUT, read)
+        .await
+        .map_err(|_| io::ErrorKind::TimedOut)?
+}
 
 /// The socket from which a starting executor reads its secrets.
 pub(crate) struct SecretSocket {

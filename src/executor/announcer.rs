@@ -8,6 +8,7 @@ use super::capture::Capture;
 use super::definition::Definition;
 use super::flags::AnnouncerFlags;
 use super::journal;
+use super::mask::Mask;
 use super::os::Spawned;
 use aurora_base::clock::Instant;
 use aurora_base::config_file;
@@ -142,7 +143,7 @@ impl Announcer {
         let Some(mut lookup) = self.lookup.take_if(|lookup| lookup.pid == pid) else {
             return false;
         };
-        let addresses = addresses(&lookup.finish());
+        let addresses = addresses(&lookup.finish(&Mask::default()));
         if addresses.is_empty() {
             self.last_error = "unknown host name".to_owned();
         }

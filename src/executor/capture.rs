@@ -1,13 +1,13 @@
 //! The output of a helper command, such as a health check, read without blocking.
 
+use super::mask::{CONTEXT_BYTES, Mask};
 use super::os::Spawned;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
-use std::borrow::Cow;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, BorrowedFd};
 
-/// Maximum number of output bytes kept.
+/// Maximum number of output bytes returned.
 const OUTPUT_BYTES_MAX: usize = 4 << 10;
 /// Maximum consecutive reads, so that endless output cannot stall the event loop.
 const READS_MAX: usize = 64;
@@ -49,7 +49,7 @@ impl Capture {
                     return;
                 }
                 Ok(read) => {
-                    let remaining = OUTPUT_BYTES_MAX.saturating_sub(self.output.len());
+                    let remaining = OUTPUT_BYTES_MAX + CONTEXT_BYTES - self.output.len();
                     self.output
                         .extend_from_slice(&buffer[..read.min(remaining)]);
                 }
@@ -59,8 +59,9 @@ impl Capture {
     }
 
     /// Returns the output of a command that has exited.
-    pub(super) fn finish(&mut self) -> Cow<'_, str> {
+    pub(super) fn finish(&mut self, mask: &Mask) -> String {
         self.read();
-        String::from_utf8_lossy(&self.output)
+        let quoted = 0..self.output.len().min(OUTPUT_BYTES_MAX);
+        String::from_utf8_lossy(&mask.apply(&self.output, quoted)).into_owned()
     }
 }

@@ -3,6 +3,7 @@
 use super::capture::Capture;
 use super::definition::{HttpProbe, PortProbe};
 use super::http::{Call, Method, Response};
+use super::mask::Mask;
 use super::os::signal_group;
 use aurora_base::clock::Instant;
 use aurora_base::format::shorten;
@@ -112,7 +113,7 @@ impl Probe {
     }
 
     /// Drives the check and returns its outcome once complete. A shell check completes here only by timing out.
-    pub(super) fn poll(&mut self, now: Instant) -> Option<Outcome> {
+    pub(super) fn poll(&mut self, now: Instant, mask: &Mask) -> Option<Outcome> {
         match self {
             Self::Http {
                 call,
@@ -122,10 +123,13 @@ impl Probe {
                 let answer = match call.poll(now)? {
                     Ok(answer) => answer,
                     Err(reason) => {
-                        return Some(Some(format!("Failed to signal {}: {reason}", call.url())));
+                        return Some(Some(format!(
+                            "Failed to signal {}: {reason}",
+                            call.url(mask)
+                        )));
                     }
                 };
-                let Some(failure) = expected.check(&answer) else {
+                let Some(failure) = expected.check(&answer, mask) else {
                     return Some(None);
                 };
                 match call.follow(&answer, hostname) {
@@ -135,16 +139,16 @@ impl Probe {
                     }
                     Some(Err(reason)) => Some(Some(format!(
                         "{failure}. {} redirects (status {}) to '{}', which is not followed: {reason}",
-                        call.url(),
+                        call.url(mask),
                         answer.status,
                         shorten(
-                            answer.location.as_deref().unwrap_or_default(),
+                            &mask.text(answer.location.as_deref().unwrap_or_default()),
                             QUOTED_CHARS_MAX
                         )
                     ))),
                     None => Some(Some(format!(
                         "{failure}. {}",
-                        describe(&call.url(), &answer)
+                        describe(&call.url(mask), &answer, mask)
                     ))),
                 }
             }
@@ -153,7 +157,7 @@ impl Probe {
                 Ok(response) if port.check.is_none() || (200..300).contains(&response.status) => {
                     None
                 }
-                Ok(response) => Some(describe(&call.url(), &response)),
+                Ok(response) => Some(describe(&call.url(mask), &response, mask)),
             }),
             Self::Shell {
                 command, deadline, ..
@@ -170,7 +174,7 @@ impl Probe {
     }
 
     /// Handles the shell's exit. A negative `code` is a signal number.
-    pub(super) fn handle_exit(&mut self, code: i32) -> Outcome {
+    pub(super) fn handle_exit(&mut self, code: i32, mask: &Mask) -> Outcome {
         let Self::Shell { command, shell, .. } = self else {
             return None;
         };
@@ -180,7 +184,7 @@ impl Probe {
 
         Some(format!(
             "Command '{command}' returned non-zero exit status {code} with output '{}'",
-            shell.finish().trim_end()
+            shell.finish(mask).trim_end()
         ))
     }
 
@@ -194,17 +198,17 @@ impl Probe {
 
 impl Expected {
     /// Returns upstream's failure message for a response, or `None` if it passes.
-    fn check(&self, response: &Response) -> Outcome {
+    fn check(&self, response: &Response, mask: &Mask) -> Outcome {
         let body = if response.status >= 400 {
             String::new()
         } else {
-            response.text().trim().to_lowercase()
+            response.text().trim().to_owned()
         };
-        if !self.body.is_empty() && body != self.body {
+        if !self.body.is_empty() && body.to_lowercase() != self.body {
             return Some(format!(
                 "Response differs from expected response (expected \"{}\", got \"{}\")",
                 shorten(&self.body, COMPARED_CHARS_MAX),
-                shorten(&body, COMPARED_CHARS_MAX)
+                shorten(&mask.text(&body).to_lowercase(), COMPARED_CHARS_MAX)
             ));
         }
         if self.status != 0 && response.status != self.status {
@@ -224,8 +228,8 @@ fn port_error(port: &PortProbe, reason: &str) -> String {
     }
 }
 
-fn describe(url: &str, response: &Response) -> String {
-    let text = response.text();
+fn describe(url: &str, response: &Response, mask: &Mask) -> String {
+    let text = mask.text(&response.text());
     let words: Vec<&str> = text.split_whitespace().collect();
     let body = words.join(" ").replace(char::is_control, "");
     let status = response.status;
@@ -254,7 +258,7 @@ mod tests {
     fn responses_are_checked_by_body_and_status() {
         let check = |body: &str, status, answer: &Response| {
             let body = body.to_owned();
-            Expected { body, status }.check(answer)
+            Expected { body, status }.check(answer, &Mask::default())
         };
         assert_eq!(check("ok", 0, &response(200, " OK\n")), None);
         assert_eq!(check("", 0, &response(500, "x")), None);
@@ -266,7 +270,21 @@ mod tests {
     }
 
     #[test]
+    fn response_is_masked_before_it_is_shortened_or_normalized() {
+        let mask = crate::mask::tests::mask(&["Two  Long Words"]);
+        let answer = response(200, "no: Two  Long Words!");
+        assert_eq!(
+            describe("U", &answer, &mask),
+            "U returned status 200: no: ***!"
+        );
+        let (body, status) = ("ok".to_owned(), 0);
+        let wrong = Expected { body, status }.check(&answer, &mask).unwrap();
+        assert!(wrong.ends_with("got \"no: ***!\")"), "{wrong}");
+    }
+
+    #[test]
     fn response_is_summarized_in_one_bounded_line() {
+        let describe = |url, answer: &Response| describe(url, answer, &Mask::default());
         let summary = describe("U", &response(503, "no\n healthy\tupstream\u{1b}\0"));
         assert_eq!(summary, "U returned status 503: no healthy upstream");
         let summary = describe("U", &response(200, " \n"));

@@ -12,6 +12,7 @@ use super::isolation::PortBinder;
 use super::journal;
 use super::listener::Listener;
 use super::logs::Logs;
+use super::mask::Mask;
 use super::memory::MemoryCgroup;
 use super::mesos::{AgentLink, AgentOrder, DiskLimit};
 use super::network::{HELPER_EXITED, TaskNetwork, wait_for_agent};
@@ -64,6 +65,7 @@ pub(super) struct RunnerSetup {
     pub(super) shell: PathBuf,
     pub(super) setup: ProcessSetup,
     pub(super) environment: Environment,
+    pub(super) mask: Mask,
     pub(super) writer: Writer,
     pub(super) listener: Listener,
     pub(super) signals: SignalFd,
@@ -393,10 +395,11 @@ impl Runner {
         {
             self.announce();
         } else if let Some((check, mut probe)) = self.take_probe(|probe| probe.is_child(pid)) {
-            let outcome = probe.handle_exit(match exit {
+            let code = match exit {
                 Exit::Code(code) => code,
                 Exit::Signal(signal) => -signal,
-            });
+            };
+            let outcome = probe.handle_exit(code, &self.start.mask);
             probe.cancel();
             self.handle_checked(now, check, outcome);
         }
@@ -425,7 +428,8 @@ impl Runner {
                 },
             }
         }
-        let over = |(check, probe): (&CheckId, &mut Probe)| Some((*check, probe.poll(now)?));
+        let mask = &self.start.mask;
+        let over = |(check, probe): (&CheckId, &mut Probe)| Some((*check, probe.poll(now, mask)?));
         let over: Vec<_> = self.probes.iter_mut().filter_map(over).collect();
         for (check, outcome) in over {
             if let Some(probe) = self.probes.remove(&check) {

@@ -1,8 +1,8 @@
 //! Passes the values of a task's secrets between processes without storing them.
 //!
 //! The holder listens on a socket in the task's directory, writes all values to each peer of its own user, and closes
-//! the connection. The agent does so until the executor has started. The executor does so for `task exec`, which
-//! therefore also works after an agent restart.
+//! the connection. The agent does so until the executor has started. The executor does so for `task exec` and
+//! for a restarted agent.
 
 use super::listener;
 use aurora_base::tagged::{Decoder, Encoder};
@@ -64,7 +64,16 @@ impl Secrets {
         stream.set_read_timeout(Some(READ_TIMEOUT))?;
         let mut bytes = Vec::new();
         stream.read_to_end(&mut bytes)?;
-        let secrets = Decoder::message(&bytes).finish().ok().map(Self);
+        Self::decode(order, &bytes)
+    }
+
+    /// Decodes the message of a peer.
+    ///
+    /// # Errors
+    ///
+    /// It lacks a value that the order needs.
+    pub fn decode(order: &Order, bytes: &[u8]) -> io::Result<Self> {
+        let secrets = Decoder::message(bytes).finish().ok().map(Self);
         let complete = secrets.filter(|it| it.missing(order).is_none());
         complete.ok_or_else(|| io::Error::other("the message is incomplete"))
     }

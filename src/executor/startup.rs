@@ -10,6 +10,7 @@ use super::environment::Environment;
 use super::flags::{ExecutorFlags, FlagsError};
 use super::journal;
 use super::listener::Listener;
+use super::mask::Mask;
 use super::memory::MemoryCgroup;
 use super::mesos::{self, AgentLink, EnvironmentError};
 use super::network::TaskNetwork;
@@ -399,6 +400,7 @@ fn prepare(
         });
     match supervisor {
         Ok((definition, supervisor, announcer)) => Ok(Ok(RunnerSetup {
+            mask: Mask::new(&context.secrets),
             shell: shell(&order.identity),
             environment: context
                 .environment

@@ -163,6 +163,8 @@ impl Reader {
                     process,
                     output,
                     files,
+                    // Tasks on Mesos have no secrets.
+                    mask: None,
                 });
             }
         }

@@ -1,4 +1,4 @@
-//! Extensions of log calls since 0.4.0: times and unfinished lines.
+//! Extensions of log calls since 0.4.0: times, unfinished lines and masking.
 //!
 //! They follow the frozen message as a trailer. Older schedulers and agents ignore trailing bytes and respond without a
 //! trailer, so mixed versions need no negotiation.
@@ -19,6 +19,18 @@ pub struct LogOptions {
     pub partial_lines: bool,
     /// Fill [`PartDetails::times`].
     pub times: bool,
+    /// Replace the values of the task's secrets. Since 0.6.0, in a second trailer.
+    #[serde(skip)]
+    pub masks_secrets: bool,
+}
+
+impl LogOptions {
+    /// For output that becomes part of a message or a page.
+    pub const QUOTED: Self = Self {
+        partial_lines: false,
+        times: false,
+        masks_secrets: true,
+    };
 }
 
 /// Additional information about a part of a log.
@@ -63,10 +75,19 @@ pub(crate) fn append_options(bytes: &mut Vec<u8>, options: LogOptions) {
     if options != LogOptions::default() {
         append(bytes, options);
     }
+    if options.masks_secrets {
+        append(bytes, true);
+    }
 }
 
 pub(crate) fn read_options(trailer: &[u8]) -> LogOptions {
-    read(trailer)
+    match postcard::take_from_bytes(trailer) {
+        Ok((Trailer::V1(options), rest)) => LogOptions {
+            masks_secrets: read(rest),
+            ..options
+        },
+        Err(_) => LogOptions::default(),
+    }
 }
 
 /// Appends the details of all parts, in the order of the message.

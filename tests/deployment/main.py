@@ -56,6 +56,7 @@ TUTORIAL = [
     tutorial.secret_is_rotated,
     tutorial.daemons_restart_without_failed_requests,
     tutorial.daily_commands_work,
+    tutorial.failures_quote_no_secret,
     tutorial.secrets_appear_nowhere,
     tutorial.orders_survive_a_reboot,
     tutorial.orders_survive_a_restore,

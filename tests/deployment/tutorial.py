@@ -2,14 +2,17 @@
 
 import re
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 
 import operations
 from cluster import request
 from hosts import CURL_AS_ROOT, PROJECT, documented, wait_for
 from load import PORT, load
+from monitors import Monitors
 
 PAGE = "packaging/manual/tutorial.md"
 EXAMPLE = "/usr/share/doc/aurora-tools/examples/shop"
+LEAKS = "output", "probe", "check"
 SHORTEN_WATCH = "sed -i \"s/name='worker',/& update_config=UpdateConfig(watch_secs=2),/\" shop.aurora"
 
 
@@ -206,11 +209,34 @@ def daily_commands_work(cluster):
     assert min(cluster.orders) in dumps
 
 
+def failures_quote_no_secret(cluster):
+    """Each quote must appear with the mask, which shows that it would have contained the secret."""
+    host, monitors = cluster.follower(), Monitors(cluster)
+    host.write("/srv/leaks.aurora", (PROJECT / "tests/deployment/jobs/leaks.aurora").read_text())
+    host.run(f"echo {monitors.url} | aurora secret set local/shop/prod/chat", "shop")
+
+    def deploy(kind):
+        result = host.attempt(f"aurora deploy /srv/leaks.aurora leak-{kind} 2>&1", "shop")
+        assert result.returncode != 0 and f"{kind} ***" in result.stdout, result
+        return result.stdout
+
+    with ThreadPoolExecutor() as pool:
+        quotes = list(pool.map(deploy, LEAKS))
+    wait_for("the notification", lambda: "check ***" in str(monitors.messages))
+    quotes += [str(monitors.messages), host.run("aurora status 2>&1 || :; aurora doctor 2>&1 || :", "shop")]
+    page = f"{CURL_AS_ROOT}/scheduler/shop/prod/leak-output"
+    wait_for("the excerpt", lambda: "output ***" in cluster.leader().run(page))
+    assert not any(secret in quote for secret in cluster.secrets for quote in quotes), quotes
+    assert cluster.secrets[-1] in host.run("aurora task logs --history local/shop/prod/leak-output 2>&1", "shop")
+    host.run("aurora job killall --no-batching local/shop/prod/leak-check", "shop")
+
+
 def secrets_appear_nowhere(cluster):
     leader = cluster.leader()
     leader.run("aurora_admin scheduler_backup_now local")
     routes = re.findall(r'\.(?:at|guarded)\("([^":*]+)"[^)]*\)\s*\.get', (PROJECT / "src/http/routes.rs").read_text())
     routes += [f"/scheduler/shop/prod/{job}" for job in ("db", "web", "web/0", "backup")]
+    routes += [f"/scheduler/shop/prod/leak-{kind}" for kind in LEAKS]
     pages = [leader.run(f"{CURL_AS_ROOT}{route} | iconv -c -f utf-8 -t utf-8") for route in routes]
     pages.append(leader.run(f"""{CURL_AS_ROOT}/apibeta/getTasksStatus -d '{{"query": {{}}}}'"""))
     assert len(routes) > 20 and "PGPASSWORD" in pages[-1]
@@ -221,7 +247,8 @@ def secrets_appear_nowhere(cluster):
         places = "/var/lib/aurora* /var/log /run /etc /tmp /proc/[0-9]*/cmdline"
         journal = "journalctl -o export | grep -aFf patterns"
         found = host.run(f"grep -rlsF -D skip -f patterns {places} || :; {journal} || :")
-        assert not found, found
+        logs = host.run("realpath -qe /var/lib/aurora/agent/tasks/*-leak-output-*/sandbox/.logs/main/*/stderr || :")
+        assert set(found.splitlines()) <= set(logs.splitlines()), found
     assert not any(secret in page for secret in cluster.secrets for page in pages)
 
 

@@ -61,6 +61,7 @@ mod program;
 mod programs;
 mod prometheus;
 mod pulls;
+mod quoted_secrets;
 mod read_policy;
 mod readiness;
 mod registry_proxy;

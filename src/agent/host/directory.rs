@@ -15,10 +15,13 @@ use aurora_model::{TaskId, TaskReport, TaskState};
 use aurora_protocol::order::{Identity, Order};
 use nix::unistd::{Gid, Uid, chown};
 use sha2::{Digest, Sha256};
+use smol::Async;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
 use std::io::{self, Read};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 /// Gap between the last sequence number read and that of a verdict: the executor may have sent reports whose records
@@ -258,10 +261,12 @@ impl TaskDirectory {
         opened.missing_ok()
     }
 
-    /// Opens the path of the executor's socket. Root in a Docker container can replace it with a symlink.
-    pub(super) fn control_socket(&self) -> io::Result<std::os::fd::OwnedFd> {
+    /// Connects to a socket of the executor. Root in a Docker container can replace it with a symlink.
+    pub(crate) async fn connect(&self, socket: &str) -> io::Result<Async<UnixStream>> {
         let root = Root::beneath(&self.path.join("."))?;
-        root.open(Path::new(paths::CONTROL), rustix::fs::OFlags::PATH)
+        // The path of a socket is limited in length, and the work directory may exceed that.
+        let anchor = root.open(Path::new(socket), rustix::fs::OFlags::PATH)?;
+        Async::<UnixStream>::connect(format!("/proc/self/fd/{}", anchor.as_raw_fd())).await
     }
 
     /// Reads one of the executor's files; a missing one is empty.

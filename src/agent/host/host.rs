@@ -222,6 +222,10 @@ impl TaskHost {
             .insert(task, rt::spawn("task", watch.run()));
     }
 
+    pub(crate) fn masks(&self) -> Arc<super::Masks> {
+        Arc::clone(&self.shared.masks)
+    }
+
     /// Returns the parent of all task directories.
     pub(crate) fn tasks_dir(&self) -> &Path {
         &self.shared.tasks_dir

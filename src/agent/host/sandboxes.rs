@@ -108,6 +108,8 @@ pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut kept: Ret
         let headroom = f64::from(host.config.disk_headroom_percent);
         let tasks_dir = host.tasks_dir.clone();
         let cache = host.cache.clone();
+        let masks = host.masks.clone();
+        rt::unblock(move || masks.prune()).await;
         super::builds::collect(host, free_percent(&tasks_dir) < headroom).await;
         for paths in take_due(&mut kept, clock::wall(), age, count).chunks(CONCURRENT_REMOVALS) {
             let start =

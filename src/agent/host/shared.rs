@@ -12,6 +12,7 @@ use super::exposed::ExposedTasks;
 use super::identity::{self, file_error};
 use super::layout::{Layout, create_directory};
 use super::lingering::Lingering;
+use super::masks::Masks;
 use super::missing_users::MissingUsers;
 use super::ports::PortMonitor;
 use super::usage::UsageTracker;
@@ -69,6 +70,7 @@ pub(super) struct Shared {
     pub(super) layout: Layout,
     pub(super) disk_space: DiskSpaceMonitor,
     pub(super) lingering: Lingering,
+    pub(super) masks: Arc<Masks>,
     pub(super) missing_users: MissingUsers,
     pub(super) ports: PortMonitor,
     pub(super) exposed: ExposedTasks,
@@ -161,6 +163,7 @@ impl Shared {
             layout: Layout::open(&config.work_dir, &agent_id),
             disk_space: DiskSpaceMonitor::default(),
             lingering: Lingering::default(),
+            masks: Arc::default(),
             missing_users: MissingUsers::default(),
             ports: PortMonitor::default(),
             exposed: ExposedTasks::default(),

@@ -20,10 +20,7 @@ use aurora_model::TaskState;
 use aurora_net::rt;
 use aurora_protocol::order::Order;
 use futures_lite::{AsyncReadExt, AsyncWriteExt, FutureExt};
-use smol::Async;
 use std::io;
-use std::os::fd::AsRawFd;
-use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
@@ -85,6 +82,7 @@ impl Watch {
     pub(super) async fn run(self) {
         let (shared, id) = (self.task.shared.clone(), self.task.id.clone());
         let directory = self.task.directory.clone();
+        shared.masks.insert(&id, &directory, &self.secrets);
         self.run_to_end().await;
         shared.limiter.end(&id);
         shared.usage.remove(&id);
@@ -255,10 +253,8 @@ impl Watch {
 
     /// Follows a live executor until it closes the connection.
     async fn follow(&mut self) -> io::Result<()> {
-        // The path of a socket is limited in length, and the work directory may exceed that.
-        let anchor = self.task.directory.control_socket()?;
-        let path = format!("/proc/self/fd/{}", anchor.as_raw_fd());
-        let mut stream = Async::<UnixStream>::connect(path).await?;
+        let mut stream = self.task.directory.connect(paths::CONTROL).await?;
+        let mut may_lack_mask = self.secrets.0.is_empty();
         let (mut is_killed, mut is_failed) = (false, false);
         loop {
             let failed = self.task.failed();
@@ -290,6 +286,10 @@ impl Watch {
             match read.or(woken).or(timer).await {
                 Event::Read(Ok(0)) => return Ok(()),
                 Event::Read(Ok(_)) => {
+                    // The first nudge shows that the executor serves its sockets.
+                    if std::mem::take(&mut may_lack_mask) {
+                        self.recover_mask().await;
+                    }
                     if self.task.publish_updates().await? {
                         return Ok(());
                     }
@@ -297,6 +297,24 @@ impl Watch {
                 Event::Read(Err(error)) => return Err(error),
                 Event::Woken => {}
                 Event::Timeout => return self.kill_executor().await,
+            }
+        }
+    }
+
+    async fn recover_mask(&self) {
+        let LocalTask {
+            shared,
+            id,
+            directory,
+            ..
+        } = &self.task;
+        let order = directory.read_order().ok().flatten();
+        if let Some(order) = order.filter(|it| shared.masks.of(it).is_err()) {
+            match secrets::recover(directory, &order).await {
+                Ok(secrets) => shared.masks.insert(id, directory, &secrets),
+                Err(error) => log::warn!(
+                    "task {id}: cannot read its secrets, so its logs will not be quoted: {error}"
+                ),
             }
         }
     }

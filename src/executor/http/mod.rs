@@ -7,6 +7,7 @@ mod redirect;
 pub(crate) use codec::{Response, encode_request};
 pub(crate) use exchange::{Exchange, Progress};
 
+use super::mask::Mask;
 use aurora_base::clock::Instant;
 use redirect::{HttpTarget, RedirectError};
 use std::io::{self, ErrorKind};
@@ -88,9 +89,12 @@ impl Call {
         })
     }
 
-    /// The URL of the request; after a redirect, the new one.
-    pub(super) fn url(&self) -> String {
-        self.target.url()
+    /// The URL of the request; after a redirect, the new one, which the task has chosen.
+    pub(super) fn url(&self, mask: &Mask) -> String {
+        match self.redirects {
+            0 => self.target.url(),
+            _ => mask.text(&self.target.url()),
+        }
     }
 
     /// Follows a redirect, within the same deadline. `None` if the response is not a redirect.

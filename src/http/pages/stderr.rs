@@ -11,6 +11,7 @@ use aurora_base::sync::Mutex;
 use aurora_html::ansi::{self, Style};
 use aurora_model::{AgentId, ScheduledTask, TaskId};
 use aurora_net::rt;
+use aurora_protocol::log_details::LogOptions;
 use aurora_protocol::task_calls::{
     LogQuery, LogStart, Output, TaskCall, TaskPosition, TaskResponse,
 };
@@ -161,7 +162,7 @@ async fn fetch(app: Shared, agent: AgentId, source: Source) {
         one_by_one: true,
         wait_ms: 0,
         bytes_max: FETCH_BYTES_MAX,
-        options: Default::default(),
+        options: LogOptions::QUOTED,
     };
     let response = tasks::call_agent(&app, agent, &TaskCall::Logs(query), FETCH_TIMEOUT).await;
     if let TaskResponse::Logs(logs) = response {

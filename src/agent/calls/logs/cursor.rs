@@ -3,6 +3,7 @@
 use super::log::{Log, Segment};
 use super::start::{self, LogOffset};
 use aurora_executor::log_index::{IndexReader, Stamp};
+use aurora_executor::mask::CONTEXT_BYTES;
 use aurora_protocol::log_details::PartDetails;
 use aurora_protocol::task_calls::{LogPart, LogPosition, LogStart, TaskPosition};
 use std::collections::VecDeque;
@@ -219,12 +220,23 @@ impl<'a> Cursor<'a> {
     }
 
     /// Moves `count` measured bytes to `part`.
-    pub(super) fn take(&mut self, count: usize, part: &mut LogPart) {
+    pub(super) fn take(&mut self, count: usize, part: &mut LogPart) -> io::Result<()> {
         let bytes = &self.buffer[self.consumed..][..count];
-        part.bytes.extend_from_slice(bytes);
+        if let Some(mask) = &self.log.mask {
+            let (file, context) = (&self.segment.file, CONTEXT_BYTES as u64);
+            let start = self.offset.saturating_sub(context);
+            let before = file.read_part(start, self.offset - start)?;
+            let after = file.read_part(self.offset + count as u64, context)?;
+            let quoted = before.len()..before.len() + count;
+            part.bytes
+                .extend(mask.apply(&[&before, bytes, &after].concat(), quoted));
+        } else {
+            part.bytes.extend_from_slice(bytes);
+        }
         self.consumed += count;
         self.offset += count as u64;
         part.end.offset = self.offset;
         self.reported = Some(self.position());
+        Ok(())
     }
 }

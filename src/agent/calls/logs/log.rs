@@ -1,8 +1,10 @@
 //! A log as a sequence of files, wherever they are stored.
 
 use aurora_executor::log_index::{IndexReader, ReadAt};
+use aurora_executor::mask::Mask;
 use aurora_protocol::task_calls::Output;
 use std::io;
+use std::sync::Arc;
 
 /// One output stream of one process.
 pub struct Log {
@@ -12,6 +14,8 @@ pub struct Log {
     pub output: Output,
     /// Access to the log's files.
     pub files: Box<dyn LogFiles>,
+    /// Set if the output is read to be quoted, and may contain secrets.
+    pub mask: Option<Arc<Mask>>,
 }
 
 /// Access to the files of one log. All methods block.

@@ -118,10 +118,10 @@ impl Merge {
             cost += TIME_BYTES;
         }
         part.details.is_unterminated = is_unterminated && self.options.partial_lines;
-        cursor.take(count, &mut part);
+        let taken = cursor.take(count, &mut part);
         parts.push(part);
         *budget = budget.saturating_sub(cost);
-        Ok(Some(()))
+        taken.map(Some)
     }
 }
 

@@ -13,7 +13,7 @@ mod tests;
 mod timestamp;
 
 use super::CallHandler;
-use crate::host::{TaskDirectory, build_log_sandbox};
+use crate::host::{Masks, TaskDirectory, build_log_directory};
 use aurora_base::backoff::Backoff;
 use aurora_base::clock;
 use aurora_executor::checkpoint::{Record, Tail};
@@ -45,7 +45,8 @@ pub(super) async fn read(
     let wait = Duration::from_millis(query.wait_ms.min(WAIT_MS_MAX).into());
     let until = clock::now() + wait;
     let tasks = handler.host.tasks_dir().to_owned();
-    let reader = rt::unblock(move || Arc::new(Reader::open(&tasks, query))).await;
+    let masks = handler.host.masks();
+    let reader = rt::unblock(move || Arc::new(Reader::open(&tasks, query, masks))).await;
     let mut delay = Duration::ZERO;
     loop {
         let permit = handler.response_permits.acquire_arc().await;
@@ -73,6 +74,8 @@ struct Reader {
 struct LogFilter {
     process: Option<String>,
     outputs: Vec<Output>,
+    /// Set if the caller quotes the output.
+    masks: Option<Arc<Masks>>,
 }
 
 /// One task and its read position.
@@ -92,9 +95,10 @@ enum TaskLogFiles {
 }
 
 impl Reader {
-    fn open(tasks: &Path, query: LogQuery) -> Self {
+    fn open(tasks: &Path, query: LogQuery, masks: Arc<Masks>) -> Self {
         let filter = LogFilter {
             process: query.process,
+            masks: query.options.masks_secrets.then_some(masks),
             outputs: match query.output {
                 Some(output) => vec![output],
                 None => vec![Output::Stdout, Output::Stderr],
@@ -157,7 +161,7 @@ impl LogFilter {
             Err(error) => return TaskLogFiles::Rejected(error.to_string()),
         };
         let wanted = self.process.as_deref();
-        let build = build_log_sandbox(directory, &order, wanted);
+        let build = build_log_directory(directory, &order, wanted);
         let mut directories = match log_dirs::directories(&order, wanted) {
             Ok(directories) => directories,
             Err(_) if build.is_some() => Vec::new(),
@@ -165,17 +169,35 @@ impl LogFilter {
         };
         // The temporary task of a build has a placeholder of that name.
         directories.retain(|it| build.is_none() || it != Build::PROCESS);
-        let build = build.map(|sandbox| (Build::PROCESS, sandbox, ImageProcess::NAME));
+        let mask_of = |order| self.masks.as_ref().map_or(Ok(None), |it| it.of(order));
+        // Another task may have started the build, with other versions of the secrets.
+        let build_order = build.as_ref().and_then(|it| it.read_order().ok()?);
+        let (mask, build_mask) = match (
+            mask_of(&order),
+            mask_of(build_order.as_ref().unwrap_or(&order)),
+        ) {
+            (Ok(own), Ok(build)) => (own, build),
+            (Err(reason), _) | (_, Err(reason)) => return TaskLogFiles::Rejected(reason),
+        };
+        let build = build.map(|it| {
+            (
+                Build::PROCESS,
+                it.sandbox(),
+                ImageProcess::NAME,
+                &build_mask,
+            )
+        });
         let own = directories
             .iter()
-            .map(|it| (&**it, directory.sandbox(), &**it));
+            .map(|it| (&**it, directory.sandbox(), &**it, &mask));
         let logs = build
             .into_iter()
             .chain(own)
-            .flat_map(|(name, sandbox, process)| {
+            .flat_map(|(name, sandbox, process, mask)| {
                 let log = |output: &Output| Log {
                     process: name.to_owned(),
                     output: *output,
+                    mask: mask.clone(),
                     files: Box::new(LocalFiles {
                         sandbox: sandbox.clone(),
                         process: process.to_owned(),

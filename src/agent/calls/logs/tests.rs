@@ -93,6 +93,7 @@ impl Task {
 /// Reads like a client, carrying its position from call to call.
 struct Follower {
     query: LogQuery,
+    masks: Arc<Masks>,
     text: BTreeMap<(String, Output), String>,
     parts: Vec<LogPart>,
     is_torn: bool,
@@ -123,13 +124,14 @@ impl Follower {
                 options: LogOptions::default(),
             },
             text: BTreeMap::new(),
+            masks: Arc::default(),
             parts: Vec::new(),
             is_torn: false,
         }
     }
 
     fn read(&mut self, task: &Task) -> LogState {
-        let log = Reader::open(task.0.path(), self.query.clone())
+        let log = Reader::open(task.0.path(), self.query.clone(), self.masks.clone())
             .read()
             .remove(0);
         let from = &mut self.query.tasks[0];
@@ -378,6 +380,7 @@ fn streams_are_merged_by_line_across_rotation_runs_and_responses() {
         let mut follower = Follower::new(None);
         follower.query.bytes_max = bytes_max;
         follower.query.options = LogOptions {
+            masks_secrets: false,
             partial_lines: true,
             times: true,
         };
@@ -456,4 +459,34 @@ fn deleted_run_is_reported() {
     task.write("p/2/stdout", "2\n");
     follower.read(&task);
     assert!(follower.is_torn && follower.out() == "0\n2\n");
+}
+
+#[test]
+fn quoted_logs_are_masked_across_reads_or_withheld() {
+    let (task, mut order) = (Task::new(ONE), order(ONE));
+    let (name, version) = ("db".to_owned(), 1);
+    order
+        .runtime
+        .named_secrets
+        .push(aurora_model::SecretRef { name, version });
+    fs::write(task.path(paths::ORDER), order.encode()).unwrap();
+    task.write("p/0/stdout.1", "a password b pass");
+    task.write("p/0/stdout", "word c\n");
+    task.end();
+    assert_eq!(
+        Follower::new(None).read_all(&task),
+        "a password b password c\n"
+    );
+    let value = aurora_model::SecretValue(b"password".to_vec());
+    let secrets = aurora_executor::secrets::Secrets([("A".to_owned(), value)].into());
+    let id = TaskId::new("t");
+    for bytes_max in 2..20 {
+        let mut follower = Follower::new(None);
+        (follower.query.options, follower.query.bytes_max) = (LogOptions::QUOTED, bytes_max);
+        assert!(matches!(follower.read(&task), LogState::Missing(_)));
+        follower
+            .masks
+            .insert(&id, &TaskDirectory::of(task.0.path(), &id), &secrets);
+        assert_eq!(follower.read_all(&task).replace('*', ""), "a  b  c\n");
+    }
 }

@@ -73,22 +73,19 @@ pub(super) async fn prepare(
     provided.await.unwrap_or_else(failed)
 }
 
-/// Returns the sandbox with the log of a task's build, if that belongs to the logs of `process` or of all processes.
-pub(crate) fn log_sandbox(
+/// Returns the directory with the log of a task's build, if that belongs to the logs of `process` or of all processes.
+pub(crate) fn log_directory(
     task: &TaskDirectory,
     order: &Order,
     process: Option<&str>,
-) -> Option<PathBuf> {
+) -> Option<TaskDirectory> {
     let is_wanted = process.map_or_else(
         || task.path().join(WAITED).exists(),
         |it| it == Build::PROCESS,
     );
     let work_dir = task.path().ancestors().nth(2)?;
-    (is_wanted && order::is_key(&order.build_key)).then(|| {
-        BuildStore::new(work_dir)
-            .directory(&order.build_key)
-            .sandbox()
-    })
+    (is_wanted && order::is_key(&order.build_key))
+        .then(|| BuildStore::new(work_dir).directory(&order.build_key))
 }
 
 /// Waits until the build is complete. One of the tasks that need it runs it; if that is killed, another starts over.

@@ -6,6 +6,7 @@ use crate::key::ClusterJob;
 use crate::session::{Session, instance_of};
 use crate::task::{host_of, id_of, label, message_of};
 use aurora_base::format;
+use aurora_protocol::log_details::LogOptions;
 use aurora_protocol::task_calls::{
     LOG_BYTES_MAX, LogQuery, LogStart, LogState, Output, TaskCall, TaskPosition, TaskResponse,
 };
@@ -196,7 +197,7 @@ pub(super) fn read_tails(
             one_by_one: true,
             wait_ms: 0,
             bytes_max: LOG_BYTES_MAX,
-            options: Default::default(),
+            options: LogOptions::QUOTED,
         });
         let log = match session.call_tasks(&key.cluster, &call) {
             Ok(TaskResponse::Logs(mut logs)) => logs.pop(),

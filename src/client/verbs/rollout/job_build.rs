@@ -9,6 +9,7 @@ use crate::key::ClusterJob;
 use crate::session::Session;
 use crate::task::{host_of, id_of, is_active, message_of, was_skipped};
 use crate::temporary;
+use aurora_protocol::log_details::LogOptions;
 use aurora_protocol::task_calls::{
     LOG_BYTES_MAX, LogQuery, LogStart, TaskCall, TaskPosition, TaskResponse,
 };
@@ -119,7 +120,7 @@ impl BuildOutput {
             one_by_one: false,
             wait_ms: 0,
             bytes_max: LOG_BYTES_MAX,
-            options: Default::default(),
+            options: LogOptions::QUOTED,
         });
         // The next poll retries. Only the state of the task decides the outcome.
         let Ok(TaskResponse::Logs(logs)) = session.call_tasks(&key.cluster, &call) else {
