@@ -146,6 +146,11 @@ groups:
         annotations:
           summary: "The TLS certificate of {{ $labels.subject }} expires soon or has expired"
           description: *doctor
+      - alert: AuroraProblemsOmitted
+        expr: max without (instance) (aurora_problem{kind="problems_omitted"})
+        annotations:
+          summary: "Some problems of jobs are not reported"
+          description: *doctor
       - alert: AuroraNotificationFailed
         expr: max without (instance) (aurora_problem{kind="notification_failed"})
         annotations:

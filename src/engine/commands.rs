@@ -5,6 +5,7 @@ use super::cron_runs;
 use super::data;
 use super::expose;
 use super::per_host;
+use super::role_storage;
 use super::secrets;
 use super::step::{Reason, Step};
 use super::strays;
@@ -77,9 +78,10 @@ pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
         Command::StartCronJob { job, user } => cron_runs::start_now(step, job, user),
     };
     let done = done.and_then(|reply| expose::check_ops(&before, &step.ops).map(|()| reply));
-    if let Ok(reply) = &done {
-        versions::record(step, command, reply);
-    }
+    let done = done.and_then(|reply| {
+        versions::record(step, command, &reply);
+        role_storage::check(step, &before, command).map(|()| reply)
+    });
     done.unwrap_or_else(|rejection| rejection)
 }
 

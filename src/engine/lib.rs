@@ -51,6 +51,7 @@ mod reports;
 mod restore;
 mod resume_tasks;
 mod revocable;
+mod role_storage;
 mod routes;
 mod secrets;
 mod spread;

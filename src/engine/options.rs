@@ -29,6 +29,8 @@ pub struct EngineOptions {
     pub closes_task_ports: bool,
     /// Maximum number of instances per job.
     pub max_tasks_per_job: u32,
+    /// Maximum bytes of one role's job versions, and separately of its secrets.
+    pub max_role_storage: u64,
     /// Maximum number of tasks placed per attempt.
     pub max_tasks_per_attempt: usize,
     /// Number of ASSIGNED tasks at which a host is skipped, until half of them have started. The last attempt may
@@ -128,6 +130,7 @@ impl Default for EngineOptions {
             secret_cipher: None,
             closes_task_ports: false,
             max_tasks_per_job: 4_000,
+            max_role_storage: 128 << 20,
             max_tasks_per_attempt: 100,
             max_launches_per_host: 256,
             max_attempts_per_sec: None,

@@ -35,11 +35,12 @@ pub(super) async fn put(request: Request<Shared>) -> tide::Result {
     let Some(body) = &incoming.upload else {
         return Ok(plain(411, "uploads require a Content-Length header\n"));
     };
-    let (status, code, message) = match bundles.upload(&id, body).await {
+    let caller = access::caller(&request);
+    let tables = (!caller.is_root()).then(|| request.state().config.source.tables());
+    let (status, code, message) = match bundles.upload(&id, body, tables).await {
         Ok(()) => (201, "OK", String::new()),
         Err(error) => (status_of(&error), "ERROR", error.to_string()),
     };
-    let caller = access::caller(&request);
     let mut entry = Entry::new(&caller, METHOD, Some(job.to_string()), (code, &message));
     entry.subject = format!("{} ({} bytes)", id.digest(), body.length());
     request.state().config.access.audit.record(entry).await;
@@ -76,7 +77,7 @@ pub(super) fn status_of(error: &BundleError) -> u16 {
         BundleError::TooLarge { .. } => 413,
         BundleError::Disk(..) => 500,
         BundleError::Missing | BundleError::Unavailable(_) => 503,
-        BundleError::NoSpace { .. } => 507,
+        BundleError::NoSpace { .. } | BundleError::OverShare(_) => 507,
     }
 }
 

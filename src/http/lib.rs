@@ -33,6 +33,8 @@ mod proxy;
 mod relay;
 mod routes;
 mod series;
+#[cfg(test)]
+mod share_tests;
 mod startup;
 mod state;
 mod stream;

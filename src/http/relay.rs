@@ -199,7 +199,8 @@ impl Observer {
     async fn call(&self, request: ObserverRequest) -> Result<ObserverReply, RelayError> {
         let task = self.task.clone();
         let call = TaskCall::Observe(ObserverCall { task, request });
-        match tasks::call_agent(&self.app, self.agent.clone(), &call, RESPONSE_TIMEOUT).await {
+        let agent = self.agent.clone();
+        match tasks::call_agent(&self.app, agent, &call, RESPONSE_TIMEOUT, false).await {
             TaskResponse::Observed(ObserverReply::NoSandbox) => Err(RelayError::NoSandbox),
             TaskResponse::Observed(ObserverReply::NotFound) => Err(RelayError::NotFound),
             TaskResponse::Observed(ObserverReply::Invalid(reason)) => {

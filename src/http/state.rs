@@ -221,6 +221,7 @@ pub(super) struct App {
     /// The last hour of metrics.
     pub(super) series: Series,
     pub(super) stderr: StderrCache,
+    pub(super) calls: crate::tasks::CallPools,
 }
 
 /// A handle to [`App`]; cheap to clone.
@@ -233,6 +234,7 @@ impl App {
             process: ProcessClock::start(),
             series: Series::default(),
             stderr: StderrCache::default(),
+            calls: Default::default(),
         })
     }
 

@@ -10,6 +10,8 @@ use super::probe::plain;
 use super::probe::with_body;
 use super::state::{App, Shared};
 use aurora_access::{Caller, Entry, Requirement};
+use aurora_base::share::{Permit, Pool, ROOT};
+use aurora_base::sync::Mutex;
 use aurora_model::{AgentId, InstanceId, JobKey, TaskId};
 use aurora_net::http1::SMALL_BODY_BYTES;
 use aurora_net::rt;
@@ -31,6 +33,24 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const ALL_LOGS_BYTES_MAX: u32 = 4 << 20;
 /// Minimum number of log bytes requested from each host.
 const LOGS_BYTES_MIN: u32 = 4 << 10;
+/// Number of pending calls per agent before shares apply. An agent accepts twice as many.
+const CALLS_COMMON: usize = 256;
+
+/// The pending calls of each agent.
+#[derive(Debug, Default)]
+pub(super) struct CallPools(Mutex<BTreeMap<AgentId, Arc<Pool>>>);
+
+impl CallPools {
+    pub(super) fn take(&self, agent: &AgentId, role: &str) -> Result<Permit, String> {
+        let mut pools = self.0.lock();
+        if !pools.contains_key(agent) {
+            pools.retain(|_, it| Arc::strong_count(it) > 1);
+        }
+        let pool = pools.entry(agent.clone());
+        let permit = pool.or_insert_with(|| Pool::new(CALLS_COMMON)).take(role);
+        permit.map_err(|it| it.explain(role, "followed logs and other calls to its host"))
+    }
+}
 
 pub(super) async fn call(request: Request<Shared>) -> tide::Result {
     let incoming = extensions::incoming(&request);
@@ -85,7 +105,7 @@ async fn authorize_and_forward(
             for job in &jobs {
                 access::require(request, Requirement::Output(job), |_| {}).await?;
             }
-            TaskResponse::Logs(logs(app, query).await)
+            TaskResponse::Logs(logs(app, query, access::caller(request).is_root()).await)
         }
         TaskCall::Command(call) => match find(app, &call.task) {
             Ok(location) => {
@@ -94,7 +114,9 @@ async fn authorize_and_forward(
             }
             Err(reason) => TaskResponse::Rejected(reason),
         },
-        TaskCall::Observe(_) => return Err(plain(400, "this call is reserved for schedulers\n")),
+        TaskCall::Observe(_) | TaskCall::RootCommand(_) => {
+            return Err(plain(400, "this call is reserved for schedulers\n"));
+        }
     })
 }
 
@@ -139,7 +161,7 @@ async fn authorize_command(
 }
 
 /// Reads the logs of tasks from all their hosts.
-async fn logs(app: &Shared, query: LogQuery) -> Vec<TaskLog> {
+async fn logs(app: &Shared, query: LogQuery, is_root: bool) -> Vec<TaskLog> {
     let mut found = Vec::new();
     let mut by_agent: BTreeMap<AgentId, Vec<TaskPosition>> = BTreeMap::new();
     for task in &query.tasks {
@@ -168,7 +190,7 @@ async fn logs(app: &Shared, query: LogQuery) -> Vec<TaskLog> {
         let (app, sender) = (Arc::clone(app), sender.clone());
         // These fibers are dropped with this call, which cancels any that are still running.
         fetches.push(rt::spawn("task call", async move {
-            let logs = fetch_logs(&app, agent, query).await;
+            let logs = fetch_logs(&app, agent, query, is_root).await;
             drop(sender.send(logs).await);
         }));
     }
@@ -199,7 +221,7 @@ fn is_long_poll(call: &TaskCall) -> bool {
                 && call.input.is_none()
                 && call.signal.is_none()
         }
-        TaskCall::Observe(_) => false,
+        TaskCall::Observe(_) | TaskCall::RootCommand(_) => false,
     }
 }
 
@@ -228,10 +250,10 @@ fn find(app: &App, task: &str) -> Result<TaskLocation, String> {
     })
 }
 
-async fn fetch_logs(app: &App, agent: AgentId, query: LogQuery) -> Vec<TaskLog> {
+async fn fetch_logs(app: &App, agent: AgentId, query: LogQuery, is_root: bool) -> Vec<TaskLog> {
     let tasks: Vec<String> = query.tasks.iter().map(|it| it.task.clone()).collect();
     let limit = limit(query.wait_ms);
-    let reason = match call_agent(app, agent, &TaskCall::Logs(query), limit).await {
+    let reason = match call_agent(app, agent, &TaskCall::Logs(query), limit, is_root).await {
         TaskResponse::Logs(mut logs) => {
             for log in &mut logs {
                 if log.state == LogState::Absent {
@@ -278,8 +300,17 @@ async fn command(
             caller.name()
         );
     }
-    let limit = limit(call.wait_ms);
-    call_agent(app, location.agent, &TaskCall::Command(call), limit).await
+    let (agent, limit, is_root) = (location.agent, limit(call.wait_ms), caller.is_root());
+    let retry = (is_root && call.work.is_start()).then(|| TaskCall::RootCommand(call.clone()));
+    let response = call_agent(app, agent.clone(), &TaskCall::Command(call), limit, is_root).await;
+    // Root's share is the second choice, because agents before 0.6.0 reject that call.
+    let (TaskResponse::Rejected(_), Some(retry)) = (&response, retry) else {
+        return response;
+    };
+    match call_agent(app, agent, &retry, limit, is_root).await {
+        TaskResponse::Rejected(_) => response,
+        retried => retried,
+    }
 }
 
 /// Describes a command for the log.
@@ -296,12 +327,25 @@ fn describe(work: &Work) -> String {
     }
 }
 
+/// Sends a call, which counts toward the share of its task's role unless the caller is root.
 pub(super) async fn call_agent(
     app: &App,
     agent: AgentId,
     call: &TaskCall,
     limit: Duration,
+    is_root: bool,
 ) -> TaskResponse {
+    let task = match call {
+        TaskCall::Logs(query) => query.tasks.first().map_or("", |it| &it.task),
+        TaskCall::Command(call) | TaskCall::RootCommand(call) => &call.task,
+        TaskCall::Observe(call) => &call.task,
+    };
+    let location = find(app, task);
+    let role = location.as_ref().map_or("(unknown)", |it| it.job.role());
+    let _permit = match app.calls.take(&agent, if is_root { ROOT } else { role }) {
+        Ok(permit) => permit,
+        Err(reason) => return TaskResponse::Unreachable(reason),
+    };
     let response = app.config.tasks.call(agent, call.encode(), limit).await;
     let response = response.map(|bytes| TaskResponse::decode(&bytes));
     match response {

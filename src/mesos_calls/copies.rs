@@ -5,19 +5,19 @@ use crate::files::FileApi;
 use crate::pack::pack;
 use async_channel::{Receiver, Sender};
 use aurora_base::clock::{self, Instant};
+use aurora_base::share::Pool;
 use aurora_base::sync::Mutex;
 use aurora_net::rt;
 use aurora_protocol::task_calls::{
     CommandCall, CommandOutput, CommandProgress, Output, STEP_BYTES_MAX, WAIT_MS_MAX, Work,
 };
-use smol::lock::Semaphore;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Each copy uses a thread and about 1 MB.
-const RUNNING_MAX: usize = 16;
+/// Number of copies before shares apply. Each uses a thread and about 1 MB.
+const RUNNING_COMMON: usize = 16;
 /// A copy is discarded after this time without a call.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -26,7 +26,7 @@ type Key = (String, String);
 
 pub(crate) struct Copies {
     all: Arc<Mutex<BTreeMap<Key, Copy>>>,
-    threads: Arc<Semaphore>,
+    threads: Arc<Pool>,
 }
 
 struct Copy {
@@ -51,7 +51,7 @@ impl Default for Copies {
     fn default() -> Self {
         Self {
             all: Arc::default(),
-            threads: Arc::new(Semaphore::new(RUNNING_MAX)),
+            threads: Pool::new(RUNNING_COMMON),
         }
     }
 }
@@ -65,6 +65,7 @@ impl Copies {
     pub(crate) fn start(
         &self,
         call: &CommandCall,
+        role: &str,
         api: FileApi,
         task: TaskLocation,
         path: String,
@@ -73,9 +74,8 @@ impl Copies {
         if all.contains_key(&key(call)) {
             return Ok(());
         }
-        let busy =
-            || format!("{RUNNING_MAX} copies from Mesos agents are already running; retry later");
-        let permit = self.threads.try_acquire_arc().ok_or_else(busy)?;
+        let permit = self.threads.take(role);
+        let permit = permit.map_err(|it| it.explain(role, "copies from Mesos agents"))?;
         let (sender, events) = async_channel::bounded(2);
         let stream = Stream {
             events,

@@ -14,6 +14,7 @@ mod log_files;
 mod logs;
 mod pack;
 
+use aurora_base::share::ROOT;
 use aurora_driver::mesos::{AgentApi, MesosDriver};
 use aurora_model::{AgentId, ScheduleStatus, TaskId};
 use aurora_net::rt;
@@ -78,7 +79,8 @@ impl MesosCalls {
                 Ok(TaskCall::Logs(query)) => {
                     logs::read(self, agent, query).await.map(TaskResponse::Logs)
                 }
-                Ok(TaskCall::Command(call)) => self.command(agent, call).await,
+                Ok(TaskCall::Command(call)) => self.command(agent, call, None).await,
+                Ok(TaskCall::RootCommand(call)) => self.command(agent, call, Some(ROOT)).await,
                 Ok(TaskCall::Observe(_)) => Err(NO_PAGES.to_owned()),
                 Err(error) => Ok(TaskResponse::Rejected(error.to_string())),
             }
@@ -88,7 +90,13 @@ impl MesosCalls {
         Ok(response?.encode())
     }
 
-    async fn command(&self, agent: &AgentId, call: CommandCall) -> Result<TaskResponse, String> {
+    /// A copy uses the share of `role`, by default that of its task.
+    async fn command(
+        &self,
+        agent: &AgentId,
+        call: CommandCall,
+        role: Option<&str>,
+    ) -> Result<TaskResponse, String> {
         let started = match &call.work {
             Work::Run(_) => Err(NO_EXEC.to_owned()),
             Work::Unpack(_) => Err(NO_UPLOAD.to_owned()),
@@ -96,7 +104,9 @@ impl MesosCalls {
                 let client = self.agents.connect(agent).await?;
                 let api = files::FileApi::new(client);
                 let location = self.locate(&call.task);
-                location.and_then(|it| self.copies.start(&call, api, it, path.clone()))
+                let task = (self.tables)().task(&TaskId::new(&call.task)).cloned();
+                let role = role.unwrap_or(task.as_ref().map_or("", |it| it.job().role()));
+                location.and_then(|it| self.copies.start(&call, role, api, it, path.clone()))
             }
             Work::Close | Work::Continue | Work::KeepAlive => Ok(()),
         };

@@ -126,11 +126,13 @@ pub enum ProblemKind {
     CertificateExpiring,
     /// A notification cannot be delivered.
     NotificationFailed,
+    /// Some problems of jobs exceed the share of their role, and are not tracked.
+    ProblemsOmitted,
 }
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 29] = [
+    pub const ALL: [Self; 30] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -160,6 +162,7 @@ impl ProblemKind {
         Self::VersionSkew,
         Self::CertificateExpiring,
         Self::NotificationFailed,
+        Self::ProblemsOmitted,
     ];
 
     /// Returns the name used in JSON and metric labels.
@@ -194,6 +197,7 @@ impl ProblemKind {
             Self::VersionSkew => "version_skew",
             Self::CertificateExpiring => "certificate_expiring",
             Self::NotificationFailed => "notification_failed",
+            Self::ProblemsOmitted => "problems_omitted",
         }
     }
 }
@@ -293,7 +297,7 @@ tagged_enum! {
         0 NoLeader, 1 QuorumAtRisk, 2 MemberDown, 3 HostDown, 4 LowDisk, 5 CrashLoop, 6 InstancesMissing,
         7 PortBlocked, 8 CronFailed, 9 CronMissed, 10 RunFailed, 11 Rollback, 12 BackupStale, 13 ClockSkew,
         14 VersionSkew, 15 CertificateExpiring, 16 NotificationFailed, 17 SharedMemoryAtRisk since 6,
-        18 PortOpen since 6,
+        18 PortOpen since 6, 24 ProblemsOmitted since 6,
         29 DuplicateHost since 6, 30 KeysNotRevoked since 6, 31 KeyNotSaved since 6,
         38 FilesLost since 6, 39 FilesCopiesMissing since 6, 40 SecretsUnreadable since 6, 41 RuntimeMissing since 6,
         32 DataUnusable since 6, 33 DataCopies since 6, 34 KeysFromImage since 6,

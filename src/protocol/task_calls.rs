@@ -64,6 +64,8 @@ pub enum TaskCall {
     Command(CommandCall),
     /// Read a page or a file of a task for the web UI. Only schedulers send it.
     Observe(ObserverCall),
+    /// Start a command in root's share of the host's limits. Only schedulers send it.
+    RootCommand(CommandCall),
 }
 
 /// The response to a [`TaskCall`].

@@ -3,6 +3,7 @@
 use super::running::RunningCommand;
 use crate::host::TaskHost;
 use aurora_base::clock::{self, Instant};
+use aurora_base::share::{Capacity, ROOT};
 use aurora_base::sync::Mutex;
 use aurora_model::TaskId;
 use aurora_net::rt;
@@ -15,8 +16,8 @@ use std::time::Duration;
 
 /// Maximum number of concurrent commands per task.
 const TASK_COMMANDS_MAX: usize = 64;
-/// Maximum number of concurrent commands per host. Each holds up to three of the link's calls.
-const HOST_COMMANDS_MAX: usize = 128;
+/// The concurrent commands of a host. Each holds up to three of the link's calls.
+const HOST_COMMANDS: Capacity = Capacity::new(128);
 /// A client that has sent no step for this long is considered gone. Long enough to cover a failover.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout after the client has closed its connection during a step. A live client reconnects immediately.
@@ -43,9 +44,24 @@ pub(super) struct Commands(Arc<Mutex<Table>>);
 
 #[derive(Default)]
 struct Table {
-    slots: BTreeMap<(String, String), Slot>,
+    /// Each command, with the role whose share it uses.
+    slots: BTreeMap<(String, String), (String, Slot)>,
     /// When the link to a scheduler last closed.
     disconnected: Option<Instant>,
+}
+
+impl Table {
+    fn admit(&self, task: &str, role: &str) -> Result<(), String> {
+        let occupied = self.slots.iter().filter(|(_, it)| is_occupied(&it.1));
+        let occupied = occupied.map(|((task, _), (role, _))| (task.as_str(), role.as_str()));
+        if occupied.clone().filter(|it| *it == (task, role)).count() >= TASK_COMMANDS_MAX {
+            return Err(format!(
+                "{TASK_COMMANDS_MAX} commands are already running in this task; retry when one has exited"
+            ));
+        }
+        let admitted = HOST_COMMANDS.admit(role, occupied.map(|it| it.1));
+        admitted.map_err(|it| it.explain(role, "commands on its host"))
+    }
 }
 
 impl std::fmt::Debug for Commands {
@@ -56,8 +72,18 @@ impl std::fmt::Debug for Commands {
 
 impl Commands {
     /// Starts or continues a command.
-    pub(super) async fn step(&self, host: &TaskHost, call: CommandCall) -> TaskResponse {
-        let slot = match self.slot(host, &call) {
+    pub(super) async fn step(
+        &self,
+        host: &TaskHost,
+        call: CommandCall,
+        is_root: bool,
+    ) -> TaskResponse {
+        let mut role = is_root.then(|| ROOT.to_owned());
+        if !is_root && call.work.is_start() {
+            let (host, task) = (host.clone(), TaskId::new(&call.task));
+            role = rt::unblock(move || host.role_of(&task)).await;
+        }
+        let slot = match self.slot(host, &call, role.unwrap_or_default()) {
             Ok(slot) => slot,
             Err(reason) => return TaskResponse::Rejected(reason),
         };
@@ -75,10 +101,10 @@ impl Commands {
         self.0.lock().disconnected = Some(clock::now());
     }
 
-    fn slot(&self, host: &TaskHost, call: &CommandCall) -> Result<Slot, String> {
-        let slots = &mut self.0.lock().slots;
+    fn slot(&self, host: &TaskHost, call: &CommandCall, role: String) -> Result<Slot, String> {
+        let mut table = self.0.lock();
         // The call that starts a command may be retried.
-        if let Some(slot) = slots.get(&key(call)) {
+        if let Some((_, slot)) = table.slots.get(&key(call)) {
             return Ok(Arc::clone(slot));
         }
         if !call.work.is_start() {
@@ -86,20 +112,9 @@ impl Commands {
                 "the command was lost: its agent restarted or lost contact with this client";
             return Err(reason.to_owned());
         }
-        let occupied = || slots.iter().filter(|(_, slot)| is_occupied(slot));
-        let of_task = occupied().filter(|((task, _), _)| *task == call.task);
-        for (count, limit, scope) in [
-            (of_task.count(), TASK_COMMANDS_MAX, "in this task"),
-            (occupied().count(), HOST_COMMANDS_MAX, "on its host"),
-        ] {
-            if count >= limit {
-                return Err(format!(
-                    "{limit} commands are already running {scope}; retry when one has exited"
-                ));
-            }
-        }
+        table.admit(&call.task, &role)?;
         let slot = Slot::default();
-        slots.insert(key(call), Arc::clone(&slot));
+        table.slots.insert(key(call), (role, Arc::clone(&slot)));
         // Run detached from the call, which may be canceled and retried while the command starts.
         let life = self
             .clone()
@@ -182,5 +197,20 @@ mod tests {
             let is_gone = is_client_gone(at(now), at(100), cancelled.map(at), disconnected.map(at));
             assert_eq!(is_gone, expected, "{now} {cancelled:?} {disconnected:?}");
         }
+    }
+
+    #[test]
+    fn commands_of_one_role_leave_room_for_others_and_root() {
+        let mut table = Table::default();
+        let mut fill = |task: &str, role: &str| {
+            let before = table.slots.len();
+            while table.admit(task, role).is_ok() {
+                let key = (task.to_owned(), table.slots.len().to_string());
+                table.slots.insert(key, (role.to_owned(), Slot::default()));
+            }
+            table.slots.len() - before
+        };
+        assert_eq!(["t1", "t2", "t3"].map(|it| fill(it, "a")), [64, 64, 0]);
+        assert_eq!([fill("t4", "b"), fill("t1", ROOT)], [16, 16]);
     }
 }

@@ -59,7 +59,11 @@ impl CallHandler {
                 (TaskResponse::Logs(logs), permit)
             }
             Ok(TaskCall::Command(call)) => {
-                let response = self.commands.step(&self.host, call).await;
+                let response = self.commands.step(&self.host, call, false).await;
+                (response, self.response_permits.acquire_arc().await)
+            }
+            Ok(TaskCall::RootCommand(call)) => {
+                let response = self.commands.step(&self.host, call, true).await;
                 (response, self.response_permits.acquire_arc().await)
             }
             Ok(TaskCall::Observe(call)) => {

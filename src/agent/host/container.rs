@@ -179,7 +179,7 @@ async fn provide(task: &LocalTask, order: &Order, image: String) -> Result<Image
     let name = image.clone();
     let needs_config = order.runtime.image_process.is_some();
     let pulling = async {
-        let permit = task.shared.fetches.acquire_arc().await;
+        let permit = task.shared.fetch_permit(&order.role).await;
         let got = rt::unblock(move || {
             let mut on_progress = |downloaded, all| {
                 *shared_progress.lock() = Some((downloaded, all));

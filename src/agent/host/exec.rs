@@ -36,6 +36,14 @@ fn not_running() -> io::Error {
 }
 
 impl TaskHost {
+    /// Reads the role of a task from its order. Blocks.
+    pub(crate) fn role_of(&self, task: &TaskId) -> Option<String> {
+        let directory = task
+            .is_path_safe()
+            .then(|| TaskDirectory::of(self.tasks_dir(), task))?;
+        Some(directory.read_order().ok()??.role)
+    }
+
     /// Prepares a command. Only a download works without a running executor. Blocks.
     ///
     /// # Errors

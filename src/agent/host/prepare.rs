@@ -141,7 +141,7 @@ async fn fetch_files(task: &LocalTask, order: &Order) -> Option<Result<(), Strin
         is_cancelled: cancel.0.clone(),
     };
     let work = async {
-        let permit = task.shared.fetches.acquire_arc().await;
+        let permit = task.shared.fetch_permit(&order.role).await;
         let fetched = rt::unblock(move || {
             let done = fetch::fetch(&job);
             // Release the permit only now, even after a cancellation, because the fetch has occupied a thread until

@@ -22,9 +22,9 @@ use crate::limits::Limiter;
 use async_channel::{Receiver, Sender};
 use aurora_base::clock::{self, Instant, Timestamp};
 use aurora_base::durable;
+use aurora_base::share::{Permit, Pool};
 use aurora_base::sync::Mutex;
 use aurora_model::{AgentId, TaskId, TaskReport, TaskState};
-use smol::lock::Semaphore;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::os::unix::fs::OpenOptionsExt;
@@ -32,8 +32,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Maximum number of concurrent fetches; far below the size of the blocking thread pool.
-const FETCHES_MAX: usize = 128;
+/// Number of concurrent fetches before shares apply; far below the size of the blocking thread pool.
+const FETCHES_COMMON: usize = 128;
+const FETCH_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Attempts to lock the work directory, and the delay between them. A child that a killed agent had just forked may
 /// briefly hold the lock.
 const LOCK_ATTEMPTS: u32 = 20;
@@ -77,7 +78,7 @@ pub(super) struct Shared {
     pub(super) limiter: Limiter,
     pub(super) usage: UsageTracker,
     /// Limits concurrent fetches, as each occupies a thread.
-    pub(super) fetches: Arc<Semaphore>,
+    fetches: Arc<Pool>,
     /// The fetch cache, if enabled.
     pub(super) cache: Option<Arc<Cache>>,
     /// Runs tasks with Docker containers.
@@ -132,6 +133,16 @@ fn open_cache(config: &HostConfig, agent: &AgentId) -> Option<Arc<Cache>> {
 }
 
 impl Shared {
+    /// Waits until `role` may start another fetch.
+    pub(super) async fn fetch_permit(&self, role: &str) -> Permit {
+        loop {
+            match self.fetches.take(role) {
+                Ok(permit) => return permit,
+                Err(_) => aurora_net::rt::sleep(FETCH_POLL_INTERVAL).await,
+            }
+        }
+    }
+
     /// Locks the work directory and loads its state, except for the tasks.
     pub(super) fn open(
         config: HostConfig,
@@ -167,7 +178,7 @@ impl Shared {
             missing_users: MissingUsers::default(),
             ports: PortMonitor::default(),
             exposed: ExposedTasks::default(),
-            fetches: Arc::new(Semaphore::new(FETCHES_MAX)),
+            fetches: Pool::new(FETCHES_COMMON),
             cache: open_cache(&config, &agent_id),
             docker: Docker::new(&config.containers),
             images: ImageStore::new(&config.containers, &config.work_dir),
@@ -288,5 +299,22 @@ impl Shared {
             // Without a receiver the agent is shutting down; the next agent recovers the report from disk.
             drop(self.reports.send(report).await);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use async_channel::bounded;
+    use futures_lite::future::{block_on, poll_once};
+
+    #[test]
+    fn hanging_fetches_of_one_role_delay_no_other() {
+        let temp = aurora_testkit::temp_dir("fetches");
+        let config = HostConfig::new(temp.path().join("work"), "/bin/false".into(), "h1");
+        let shared = Shared::open(config, bounded(1).0, bounded(1).0).unwrap();
+        let take = |role| block_on(poll_once(shared.fetch_permit(role)));
+        let held = Vec::from_iter(std::iter::from_fn(|| take("a")));
+        assert_eq!((held.len(), take("b").is_some()), (FETCHES_COMMON, true));
     }
 }

@@ -201,6 +201,8 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
         K::CrashLoop | K::InstancesMissing | K::PortBlocked | K::VersionSkew => is_new_leader,
         K::NotificationFailed | K::PortOpen | K::SharedMemoryAtRisk => is_new_leader,
         K::DuplicateHost => is_new_leader,
+        // The grace periods of untracked findings restart with the leader.
+        K::ProblemsOmitted => facts.leader.leading_for < 4 * WARM_UP,
         K::KeysNotRevoked | K::KeyNotSaved | K::KeysFromImage => false,
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,
         K::FilesLost | K::FilesCopiesMissing | K::RuntimeMissing => is_new_leader,

@@ -13,6 +13,7 @@
 use super::{Evaluation, Finding, Notification, Receiver};
 use aurora_base::backoff::Backoff;
 use aurora_base::clock::{Instant, Now, Timestamp};
+use aurora_base::share::Capacity;
 use aurora_model::{JobKey, NotifyUrl, Problem, ProblemKey, ProblemKind, Subject};
 use aurora_storage::{Alert, AlertStatus, JobState, Tables};
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,11 +27,11 @@ const HOLD_MAX: Duration = Duration::from_secs(1_800);
 /// How long a resolved alert is kept to count recurrences and retry its messages.
 const RETENTION: Duration = Duration::from_secs(3_600);
 
-/// Maximum number of job alerts, and maximum number of other alerts.
-const ALERTS_MAX: usize = 500;
+/// The alerts of jobs. The others are bounded by the number of hosts.
+const JOB_ALERTS: Capacity = Capacity::new(500);
 
-/// Maximum number of concurrent requests to job URLs.
-const JOB_REQUESTS_MAX: usize = 8;
+/// The concurrent requests to job URLs.
+const JOB_REQUESTS: Capacity = Capacity::new(8);
 
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
@@ -131,9 +132,16 @@ impl Tracker {
             unknown,
         } = evaluation;
         findings.extend(self.delivery_findings(tables));
-        let found: BTreeSet<_> = findings.iter().map(|it| it.problem.key()).collect();
+        let mut found: BTreeSet<_> = findings.iter().map(|it| it.problem.key()).collect();
         self.candidates.retain(|key, _| found.contains(key));
+        let mut omitted = BTreeMap::new();
         for finding in findings {
+            if let Some(role) = self.handle_finding(now, finding) {
+                *omitted.entry(role).or_default() += 1;
+            }
+        }
+        if let Some(finding) = omission_finding(&omitted) {
+            found.insert(finding.problem.key());
             self.handle_finding(now, finding);
         }
         let (unsaved, has_cluster_url) = (&mut self.unsaved, self.has_cluster_url);
@@ -157,7 +165,12 @@ impl Tracker {
         });
     }
 
-    fn handle_finding(&mut self, now: Now, Finding { mut problem, grace }: Finding) {
+    /// Returns the finding's role if it is omitted for lack of room.
+    fn handle_finding(
+        &mut self,
+        now: Now,
+        Finding { mut problem, grace }: Finding,
+    ) -> Option<String> {
         let key = problem.key();
         if let Some(entry) = self
             .entries
@@ -169,11 +182,17 @@ impl Tracker {
                 self.unsaved.insert(key);
             }
             (entry.alert.problem, entry.absent_since) = (problem, None);
-            return;
+            return None;
         }
         let start = *self.candidates.entry(key.clone()).or_insert(now);
-        if now.mono.since(start.mono) < grace || !self.reserve_slot(&key) {
-            return;
+        if now.mono.since(start.mono) < grace {
+            return None;
+        }
+        if let Some(role) = role_of(&key)
+            && !self.entries.contains_key(&key)
+            && !self.reserve_slot(role)
+        {
+            return Some(role.to_owned());
         }
         self.candidates.remove(&key);
         problem.since = start.wall;
@@ -199,22 +218,26 @@ impl Tracker {
             },
         );
         self.unsaved.insert(key);
+        None
     }
 
-    /// Evicts the oldest resolved alert if the limit requires it. Returns whether `key` fits.
-    fn reserve_slot(&mut self, key: &ProblemKey) -> bool {
-        let is_alike =
-            |(it, _): &(&ProblemKey, &Entry)| it.1.job().is_some() == key.1.job().is_some();
-        let alike = self.entries.iter().filter(is_alike);
-        if self.entries.contains_key(key) || alike.clone().count() < ALERTS_MAX {
-            return true;
+    /// Evicts the oldest resolved alerts if the limit requires it. Returns whether an alert of `role` fits.
+    fn reserve_slot(&mut self, role: &str) -> bool {
+        while JOB_ALERTS
+            .admit(role, self.entries.keys().filter_map(role_of))
+            .is_err()
+        {
+            let evictable = self.entries.iter().filter_map(|(key, it)| {
+                let resolved = it.alert.resolved?;
+                // One role must not cost another its messages.
+                (role_of(key)? == role || !self.is_due(it)).then_some((resolved, key))
+            });
+            let Some(oldest) = evictable.min().map(|(_, key)| key.clone()) else {
+                return false;
+            };
+            self.entries.remove(&oldest);
+            self.unsaved.insert(oldest);
         }
-        let resolved = alike.filter_map(|(key, it)| Some((it.alert.resolved?, key)));
-        let Some(oldest) = resolved.min().map(|(_, key)| key.clone()) else {
-            return false;
-        };
-        self.entries.remove(&oldest);
-        self.unsaved.insert(oldest);
         true
     }
 
@@ -262,11 +285,11 @@ impl Tracker {
 
     /// Whether [`Tracker::poll_notifications`] has work.
     pub fn has_undelivered(&self) -> bool {
-        let is_due = |Entry { alert, .. }: &Entry| {
-            receivers(alert, self.has_cluster_url)
-                .any(|(_, sent)| next_message(alert, sent).is_some())
-        };
-        !self.outboxes.is_empty() || self.entries.values().any(is_due)
+        !self.outboxes.is_empty() || self.entries.values().any(|it| self.is_due(it))
+    }
+
+    fn is_due(&self, Entry { alert, .. }: &Entry) -> bool {
+        receivers(alert, self.has_cluster_url).any(|(_, sent)| next_message(alert, sent).is_some())
     }
 
     /// Takes the messages to send now, at most one per receiver. Each must be passed to [`Tracker::handle_outcome`].
@@ -283,28 +306,35 @@ impl Tracker {
         }
         self.outboxes
             .retain(|receiver, it| it.is_sending || due.contains_key(receiver));
-        let sending = self
-            .outboxes
-            .iter()
-            .filter(|(to, it)| it.is_sending && **to != Receiver::Cluster);
-        let mut slots = JOB_REQUESTS_MAX.saturating_sub(sending.count());
+        let job_of = |receiver: &Receiver| match receiver {
+            Receiver::Cluster => None,
+            Receiver::Job(job) => Some(job.clone()),
+        };
+        let sending = self.outboxes.iter().filter(|(_, it)| it.is_sending);
+        let mut sending: Vec<JobKey> = sending.filter_map(|(to, _)| job_of(to)).collect();
         let mut taken = Vec::new();
         for (receiver, messages) in due {
-            let is_job = receiver != Receiver::Cluster;
+            let (job, roles) = (job_of(&receiver), sending.iter().map(JobKey::role));
+            let is_full = |job: &JobKey| JOB_REQUESTS.admit(job.role(), roles).is_err();
             let outbox = self.outboxes.entry(receiver.clone()).or_default();
-            if outbox.is_sending || now < outbox.retry_at || is_job && slots == 0 {
+            if outbox.is_sending || now < outbox.retry_at || job.as_ref().is_some_and(is_full) {
                 continue;
             }
-            // A message that keeps failing must not hold back the others.
-            let next = messages
-                .into_iter()
-                .min_by_key(|(key, alert, _)| (outbox.attempts.get(*key), alert.problem.since));
+            let mut backlogs = BTreeMap::<_, u64>::new();
+            for (key, ..) in &messages {
+                *backlogs.entry(role_of(key)).or_default() += 1;
+            }
+            // Neither a message that keeps failing nor a role with many messages may hold back the others.
+            let next = messages.into_iter().min_by_key(|(key, alert, _)| {
+                let is_flood = backlogs[&role_of(key)] > JOB_ALERTS.share();
+                (outbox.attempts.get(*key), is_flood, alert.problem.since)
+            });
             if let Some((_, alert, status)) = next {
                 outbox.is_sending = true;
-                slots -= usize::from(is_job);
+                sending.extend(job.clone());
                 taken.push(Notification {
                     receiver,
-                    job_url: alert.job_url.clone().filter(|_| is_job),
+                    job_url: alert.job_url.clone().filter(|_| job.is_some()),
                     status,
                     problem: alert.problem.clone(),
                 });
@@ -349,6 +379,25 @@ impl Tracker {
             self.unsaved.insert(key);
         }
     }
+}
+
+fn role_of((_, subject): &ProblemKey) -> Option<&str> {
+    subject.job().map(JobKey::role)
+}
+
+/// Reports the number of omitted problems of each role.
+fn omission_finding(omitted: &BTreeMap<String, usize>) -> Option<Finding> {
+    let counts = omitted
+        .iter()
+        .map(|(role, it)| format!("{it} of role {role}"));
+    let counts = Vec::from_iter(counts).join(", ");
+    let summary = format!("some problems of jobs are not listed: {counts}");
+    let (common, share) = (JOB_ALERTS.common, JOB_ALERTS.share());
+    let remedy = format!(
+        "Beyond {common} problems, the share of a role is {share}. Fix or kill failing jobs; 'aurora status' lists all."
+    );
+    let kind = ProblemKind::ProblemsOmitted;
+    (!omitted.is_empty()).then(|| Finding::new(kind, Subject::Cluster, &summary, remedy))
 }
 
 fn hold(recurrences: u32) -> Duration {

@@ -165,6 +165,8 @@ table! {
         "Timeout for the registration with the Mesos master, after which the scheduler exits";
     max_reschedule_task_delay_on_startup: Time = "0secs", supported,
         "Period over which the first scheduling attempts are spread after startup (30secs in Apache Aurora)";
+    max_role_storage: Data = "128MB", supported,
+        "Maximum size of the job versions of one role, and separately of its secrets";
     max_saved_backups: Int = "48" [> 0], supported,
         "Maximum number of backups to retain";
     max_schedule_attempts_per_sec: Float = "" [> 0], supported,

@@ -382,6 +382,7 @@ fn engine_options(
         tiers,
         closes_task_ports: flags.is_on("close_task_ports"),
         max_tasks_per_job: flags.count("max_tasks_per_job")?,
+        max_role_storage: flags.size("max_role_storage"),
         cron_zone: cron_zone(flags)?,
         cron_catch_up: flags.time("cron_catch_up_window"),
         sla: SlaRules {

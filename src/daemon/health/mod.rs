@@ -22,6 +22,7 @@ use aurora_storage::ReplyCode;
 use delivery::{Delivered, Delivery};
 use futures_lite::FutureExt;
 use sources::Sources;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -199,14 +200,11 @@ impl Monitor {
 }
 
 fn log_changes(before: &[Problem], after: &[Problem]) {
-    let lacks = |all: &[Problem], one: &Problem| {
-        !all.iter()
-            .any(|it| it.kind == one.kind && it.subject == one.subject)
-    };
-    for problem in after.iter().filter(|it| lacks(before, it)) {
+    let [old, new] = [before, after].map(|it| BTreeSet::from_iter(it.iter().map(Problem::key)));
+    for problem in after.iter().filter(|it| !old.contains(&it.key())) {
         log::info!("problem detected: {}", problem.summary);
     }
-    for problem in before.iter().filter(|it| lacks(after, it)) {
+    for problem in before.iter().filter(|it| !new.contains(&it.key())) {
         log::info!("problem cleared: {}", problem.summary);
     }
 }

@@ -9,14 +9,16 @@ use super::post::Outcome;
 use aurora_base::backoff::Backoff;
 use aurora_base::clock::Instant;
 use aurora_base::rng::Rng;
+use aurora_base::share::{Permit, Pool};
 use aurora_model::TaskId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Maximum number of concurrent requests.
 const REQUESTS_MAX: usize = 8;
-/// Maximum number of queued events.
-const BACKLOG_MAX: usize = 10_000;
+/// Number of undelivered events before shares apply.
+const BACKLOG_COMMON: usize = 10_000;
 /// An event is dropped when it has waited this long.
 const AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// Maximum number of attempts for an event that gets a temporary error status.
@@ -34,6 +36,7 @@ pub(super) struct Delivery {
     /// Number of requests that reached the receiver.
     attempts: u32,
     delay: Duration,
+    permit: Permit,
 }
 
 /// The undelivered events.
@@ -48,6 +51,7 @@ pub(super) struct Queue {
     retries_in_flight: usize,
     /// While the receiver is unreachable: the time of the next connection attempt, and the delay before it.
     outage: Option<(Instant, Duration)>,
+    backlog: Arc<Pool>,
     next_sequence: u64,
     dropped: u64,
     backoff: Backoff,
@@ -62,6 +66,7 @@ impl Queue {
             sending: BTreeSet::new(),
             retries_in_flight: 0,
             outage: None,
+            backlog: Pool::new(BACKLOG_COMMON),
             next_sequence: 0,
             dropped: 0,
             backoff,
@@ -69,14 +74,23 @@ impl Queue {
         }
     }
 
-    /// Adds an event. A full queue drops a retry, or else its oldest event.
-    pub(super) fn push(&mut self, now: Instant, event: Event) {
-        if self.fresh.len() + self.retries.len() >= BACKLOG_MAX {
-            if self.retries.pop_first().is_none() {
-                self.fresh.pop_front();
-            }
-            self.dropped += 1;
+    /// Removes a retry of `role`, or else its oldest event.
+    fn evict(&mut self, role: &str) -> Option<Delivery> {
+        let is_own = |it: &Delivery| it.event.task.job().role() == role;
+        match self.retries.iter().find(|(_, it)| is_own(it)) {
+            Some((&key, _)) => self.retries.remove(&key),
+            None => self.fresh.remove(self.fresh.iter().position(is_own)?),
         }
+    }
+
+    /// Adds an event. A full queue drops an event of the same role.
+    pub(super) fn push(&mut self, now: Instant, event: Event) {
+        let role = event.task.job().role();
+        let permit = self.backlog.take(role).ok();
+        self.dropped += u64::from(permit.is_none());
+        let Some(permit) = permit.or_else(|| Some(self.evict(role)?.permit)) else {
+            return;
+        };
         self.next_sequence += 1;
         self.fresh.push_back(Delivery {
             event,
@@ -84,6 +98,7 @@ impl Queue {
             queued_at: now,
             attempts: 0,
             delay: Duration::ZERO,
+            permit,
         });
     }
 
@@ -249,9 +264,20 @@ mod tests {
 
     #[test]
     fn backlog_is_bounded_in_size_and_age() {
-        let mut queue = queue(std::iter::repeat_n(0, BACKLOG_MAX + 10));
+        let mut queue = queue(std::iter::repeat_n(0, BACKLOG_COMMON + 10));
         assert_eq!((queue.poll_dropped(), queue.fresh[0].sequence), (10, 11));
         assert!(queue.poll(at(0) + AGE_MAX).is_none());
-        assert_eq!(queue.poll_dropped(), BACKLOG_MAX as u64);
+        assert_eq!(queue.poll_dropped(), BACKLOG_COMMON as u64);
+    }
+
+    #[test]
+    fn full_backlog_drops_only_events_of_the_role_that_fills_it() {
+        let (mut queue, mut other) = (queue([]), event(1));
+        let config = Arc::make_mut(&mut Arc::make_mut(&mut other.task).config);
+        config.job = aurora_model::JobKey::new("other", "e", "j").unwrap();
+        queue.push(at(0), other);
+        (0..BACKLOG_COMMON).for_each(|_| queue.push(at(0), event(0)));
+        let oldest = [0, 1].map(|it| queue.fresh[it].sequence);
+        assert_eq!((queue.poll_dropped(), oldest), (1, [1, 3]));
     }
 }

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use thiserror::Error;
 
-/// Maximum number of pending calls per agent.
-const WAITING_MAX: usize = 256;
+/// Maximum number of pending calls per agent. The HTTP layer divides them among the roles.
+const WAITING_MAX: usize = 512;
 
 /// The reason why a call got no response.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

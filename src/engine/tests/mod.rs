@@ -32,6 +32,7 @@ mod readiness;
 mod rename;
 mod restore;
 mod resume_tasks;
+mod role_storage;
 mod scenarios;
 mod secrets;
 mod spread;

@@ -8,13 +8,13 @@ use crate::stream;
 use crate::tide_adapter::TideAdapter;
 use aurora_access::{Claim, Forwarded};
 use aurora_base::clock::{self, Instant};
+use aurora_base::share::{Permit, Pool, ROOT};
 use aurora_base::sync::Mutex;
 use aurora_net::frames::{self, Connection, ConnectionError, FrameWriter};
 use aurora_net::http1::{Body, HandlerOutcome, Method, Request, Response};
 use aurora_net::noise::HandshakeError;
 use aurora_net::{Protocol, rt};
 use futures_lite::FutureExt;
-use smol::lock::{Semaphore, SemaphoreGuardArc};
 use smol::net::TcpStream;
 use std::future::pending;
 use std::io;
@@ -59,8 +59,8 @@ pub(crate) struct Follower {
     options: ForwardOptions,
     idle: Mutex<Vec<IdleLink>>,
     /// Requests in flight, each of which holds a link. Network clients cannot exhaust those of the local socket.
-    network_slots: Arc<Semaphore>,
-    local_slots: Arc<Semaphore>,
+    network_slots: Arc<Pool>,
+    local_slots: Arc<Pool>,
 }
 
 impl Follower {
@@ -69,8 +69,8 @@ impl Follower {
             app,
             options,
             idle: Mutex::default(),
-            network_slots: Arc::new(Semaphore::new(connections_max.div_ceil(4))),
-            local_slots: Arc::new(Semaphore::new(connections_max.div_ceil(16))),
+            network_slots: Pool::new(connections_max.div_ceil(4)),
+            local_slots: Pool::new(connections_max.div_ceil(16)),
         })
     }
 
@@ -95,11 +95,15 @@ impl Follower {
             Some(_) => &self.network_slots,
             None => &self.local_slots,
         };
-        let Some(slot) = slots.try_acquire_arc().map(Arc::new) else {
-            if is_scrape(&request) {
-                return local.route(request, None).await;
-            }
-            return unavailable("too many forwarded requests; retry later or use the leader");
+        let user = match request.peer.uid {
+            Some(0) => ROOT.to_owned(),
+            Some(uid) => format!("user {uid}"),
+            None => "the network".to_owned(),
+        };
+        let slot = match slots.take(&user) {
+            Ok(slot) => Arc::new(slot),
+            Err(_) if is_scrape(&request) => return local.route(request, None).await,
+            Err(full) => return unavailable(&full.explain(&user, "forwarded requests")),
         };
         let access = &self.app.config.access;
         let claim = Claim {
@@ -137,7 +141,7 @@ impl Follower {
         self: &Arc<Self>,
         scrape: &Request,
         forwarded: Forwarded,
-        slot: &Arc<SemaphoreGuardArc>,
+        slot: &Arc<Permit>,
     ) -> Option<LeaderMetrics> {
         let headers = scrape.headers.iter();
         let request = Request {
@@ -183,7 +187,7 @@ impl Follower {
         self: &Arc<Self>,
         request: &Request,
         head: RequestHead,
-        slot: &Arc<SemaphoreGuardArc>,
+        slot: &Arc<Permit>,
     ) -> Option<HandlerOutcome> {
         let head = Message::Request(Box::new(head));
         let mut deadline = clock::now() + LEADER_TIMEOUT;
@@ -231,7 +235,7 @@ impl Follower {
         leader: &str,
         request: &Request,
         head: &Message,
-        slot: &Arc<SemaphoreGuardArc>,
+        slot: &Arc<Permit>,
     ) -> Result<HandlerOutcome, Failure> {
         let given_up = async { Err(Failure::NotSent(self.lost(leader).await)) };
         let opening = rt::timeout(READY_TIMEOUT, self.open(leader, head).or(given_up)).await;
@@ -414,7 +418,7 @@ struct ResponseBody {
     leader: String,
     link: Connection,
     is_reusable: bool,
-    _slot: Arc<SemaphoreGuardArc>,
+    _slot: Arc<Permit>,
 }
 
 impl ResponseBody {

@@ -2,19 +2,20 @@
 
 use super::ForwardOptions;
 use super::link::{self, Frame, Message, ResponseHead};
-use crate::fixture::{TestRoutes, cluster, site_with, unpack};
+use crate::fixture::{TestRoutes, cluster, request, site_with, unpack};
 use crate::state::Source;
 use aurora_base::clock::Instant;
 use aurora_base::sync::Mutex;
 use aurora_engine::view::View;
 use aurora_net::Protocol;
 use aurora_net::frames::Connection;
-use aurora_net::http1::{HandlerOutcome, Method};
+use aurora_net::http1::{Handler, HandlerOutcome, Method, Peer};
 use aurora_net::keys::{KEY_BYTES, KeyKind, SecretKey};
 use aurora_net::listener::{ListenLimits, PeerListener};
 use aurora_net::rt::{self, Fiber, Shutdown};
 use aurora_storage::Tables;
 use futures_lite::FutureExt;
+use futures_lite::future::poll_once;
 use std::future::pending;
 use std::io;
 use std::sync::Arc;
@@ -240,4 +241,26 @@ fn unexecuted_mutation_is_retried_on_next_leader() {
 fn possibly_executed_mutation_is_resent_only_with_request_id() {
     assert_eq!(change_at_frozen_leader(true, &[]), None);
     assert_eq!(change_at_frozen_leader(true, &[WITH_ID]), Some(202));
+}
+
+#[test]
+fn requests_of_one_local_user_leave_room_for_others() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let election = Election::default();
+    election.elect(&silent.local_addr().unwrap().to_string());
+    let site = election.follower(true);
+    let start = |uid| {
+        let mut request = request(Method::Post, "/api", &[], b"call");
+        request.peer = Peer {
+            uid: Some(uid),
+            ..Peer::default()
+        };
+        let mut waiting = Box::pin(site.adapter.handle(request));
+        rt::block_on(poll_once(&mut waiting))
+            .is_none()
+            .then_some(waiting)
+    };
+    let held: Vec<_> = (0..300).map_while(|_| start(1)).collect();
+    assert!((1..300).contains(&held.len()));
+    assert!(start(2).is_some() && start(0).is_some());
 }

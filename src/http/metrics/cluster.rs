@@ -1,9 +1,9 @@
 //! Series for the members of the log, problems and backups.
 
 use super::exposition::{Exposition, metrics};
-use super::{flag, limit, seconds};
+use super::{flag, interleave, limit, seconds};
 use crate::HttpState;
-use aurora_model::ProblemKind;
+use aurora_model::{JobKey, ProblemKind};
 
 metrics! {
     MEMBER_UP "member_up" "Whether a member of the ensemble is reachable.",
@@ -38,17 +38,12 @@ pub(super) fn add_members_and_problems(config: &HttpState, out: &mut Exposition)
         let count = problems.iter().filter(|it| it.kind == kind).count();
         out.add(PROBLEMS, &[("kind", kind.name())], count as f64);
     }
-    // By rank within their kind, so that the limit silences no alert rule.
-    let mut counts = std::collections::BTreeMap::new();
-    let ranked = problems.iter().map(|it| {
-        let rank = counts.entry(it.kind).and_modify(|it| *it += 1).or_insert(0);
-        (*rank, it)
-    });
-    let mut ranked: Vec<_> = ranked.collect();
-    ranked.sort_by_key(|it| it.0);
-    limit(&mut ranked, "problem", out);
+    let (of_jobs, others): (Vec<_>, _) = problems.iter().partition(|it| it.subject.job().is_some());
+    // The limit must silence no alert rule and no role.
+    let mut of_jobs = interleave(of_jobs, |it| (it.kind, it.subject.job().map(JobKey::role)));
+    limit(&mut of_jobs, "problem", out);
     // Summaries and details are not labels: they change, and the read policy may hide them.
-    for (_, problem) in ranked {
+    for problem in others.into_iter().chain(of_jobs) {
         let labels = [
             ("kind", problem.kind.name()),
             ("severity", problem.severity.name()),

@@ -1,7 +1,7 @@
 //! Series for each job.
 
 use super::exposition::{Exposition, Labels, metrics};
-use super::{cores, flag, limit, seconds};
+use super::{cores, flag, interleave, limit, seconds};
 use aurora_api::health::JobStates;
 use aurora_base::clock::{self, Timestamp};
 use aurora_domain::cron::next_run;
@@ -49,11 +49,8 @@ pub(super) fn add(
         );
         is_kept && !active.contains(it.key())
     });
-    let mut keys: Vec<&JobKey> = active
-        .iter()
-        .copied()
-        .chain(idle.map(|it| it.key()))
-        .collect();
+    let keys = active.iter().copied().chain(idle.map(|it| it.key()));
+    let mut keys = interleave(keys.collect(), |it: &&JobKey| it.role());
     limit(&mut keys, "job", out);
     for record in keys.into_iter().filter_map(|key| tables.job_record(key)) {
         let key = record.key();

@@ -18,6 +18,7 @@ use aurora_base::clock::Timestamp;
 use aurora_base::version;
 use aurora_net::rt;
 use exposition::{Exposition, metrics};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tide::Request;
 
@@ -26,7 +27,7 @@ pub(super) const PATH: &str = "/metrics";
 /// Only the cluster's series. Only the leader serves it.
 pub(super) const CLUSTER_PATH: &str = "/metrics/cluster";
 
-/// Cardinality limit: the maximum number of jobs, of hosts and of problems with their own series.
+/// Cardinality limit: the maximum number of jobs, of hosts and of job problems with their own series.
 const SUBJECTS_MAX: usize = 1_000;
 
 const FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -123,6 +124,23 @@ fn limit<T>(subjects: &mut Vec<T>, kind: &str, out: &mut Exposition) {
     let omitted = subjects.len().saturating_sub(SUBJECTS_MAX);
     out.add(OMITTED, &[("type", kind)], omitted as f64);
     subjects.truncate(SUBJECTS_MAX);
+}
+
+/// Orders `subjects` so that their groups take turns, and [`limit`] shortens only the largest groups.
+fn interleave<T, G: Ord>(subjects: Vec<T>, group: impl Fn(&T) -> G) -> Vec<T> {
+    let mut counts = BTreeMap::new();
+    let rank = |it| {
+        (
+            *counts
+                .entry(group(&it))
+                .and_modify(|it| *it += 1)
+                .or_insert(0),
+            it,
+        )
+    };
+    let mut ranked: Vec<_> = subjects.into_iter().map(rank).collect();
+    ranked.sort_by_key(|it| it.0);
+    ranked.into_iter().map(|it| it.1).collect()
 }
 
 fn flag(is_set: bool) -> f64 {

@@ -54,11 +54,12 @@ fn unmeasured_usage_is_absent_and_pending_tasks_reserve_nothing() {
 }
 
 #[test]
-fn cardinality_is_limited_and_every_kind_of_problem_keeps_a_series() {
+fn cardinality_is_limited_and_every_role_and_kind_of_problem_keeps_a_series() {
     let mut source = cluster();
     let mut problems = vec![problem(ProblemKind::NotificationFailed, Subject::Cluster)];
-    for index in 0..SUBJECTS_MAX + 4 {
-        let job = JobKey::new("r", "e", &format!("j{index}")).unwrap();
+    for index in 0..SUBJECTS_MAX + 5 {
+        let role = if index == SUBJECTS_MAX { "z" } else { "r" };
+        let job = JobKey::new(role, "e", &format!("j{index}")).unwrap();
         problems.push(problem(ProblemKind::CrashLoop, Subject::Job(job.clone())));
         let task = tasks::task(index, ScheduleStatus::Pending, 0, |it| it.job = job);
         let tables = Arc::make_mut(&mut source.tables);
@@ -67,13 +68,19 @@ fn cardinality_is_limited_and_every_kind_of_problem_keeps_a_series() {
     let text = site_with(source, |state| state.health.publish(problems))
         .get(PATH)
         .2;
-    for (name, kind) in [("job_instances_desired", "job"), ("problem", "problem")] {
+    for (name, kind, exempt, omitted) in [
+        ("job_instances_desired", "job", 0, 6),
+        ("problem", "problem", 1, 5),
+    ] {
         assert_eq!(
             text.matches(&format!("aurora_{name}{{")).count(),
-            SUBJECTS_MAX
+            SUBJECTS_MAX + exempt
         );
-        assert!(text.contains(&format!("aurora_metrics_omitted{{type=\"{kind}\"}} 5\n")));
+        assert!(text.contains(&format!(
+            "aurora_metrics_omitted{{type=\"{kind}\"}} {omitted}\n"
+        )));
     }
+    assert!(text.contains("aurora_role=\"z\"") && text.contains("subject=\"z/e/"));
     assert!(text.contains("aurora_problem{kind=\"notification_failed\""));
 }
 

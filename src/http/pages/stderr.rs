@@ -164,7 +164,8 @@ async fn fetch(app: Shared, agent: AgentId, source: Source) {
         bytes_max: FETCH_BYTES_MAX,
         options: LogOptions::QUOTED,
     };
-    let response = tasks::call_agent(&app, agent, &TaskCall::Logs(query), FETCH_TIMEOUT).await;
+    let response =
+        tasks::call_agent(&app, agent, &TaskCall::Logs(query), FETCH_TIMEOUT, false).await;
     if let TaskResponse::Logs(logs) = response {
         let parts = logs.iter().flat_map(|it| &it.parts);
         let bytes: Vec<u8> = parts.flat_map(|it| it.bytes.iter().copied()).collect();

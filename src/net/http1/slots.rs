@@ -7,7 +7,8 @@ use aurora_base::sync::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// One user may hold this fraction of the local reserve, so that no user can lock out the others.
+/// One user may hold this fraction of the local reserve, so that no user can lock out the others. Root gets it
+/// even if the reserve is full.
 const USER_SHARE: usize = 4;
 
 /// The connection slots of one server.
@@ -57,7 +58,7 @@ impl Slots {
             used.general += 1;
             Pool::General
         } else if let Some(uid) = peer.uid
-            && used.local.len() < self.reserve
+            && (uid == 0 || used.local.len() < self.reserve)
             && used.local.iter().filter(|it| **it == uid).count() * USER_SHARE < self.reserve
         {
             used.local.push(uid);
@@ -116,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn local_reserve_is_bounded_per_user_and_in_total() {
+    fn local_reserve_is_bounded_per_user_and_has_room_for_root() {
         let slots = Slots::new(&Limits {
             connections_max: 0,
             connections_reserved: 4,
@@ -128,9 +129,12 @@ mod tests {
                 ..Peer::default()
             })
         };
-        let held = [1, 1, 2, 3, 4, 5].map(take);
+        let held = [1, 1, 2, 3, 4, 5, 0, 0].map(take);
         let restricted = held.each_ref().map(Slot::is_probe_only);
-        assert_eq!(restricted, [false, true, false, false, false, true]);
+        assert_eq!(
+            restricted,
+            [false, true, false, false, false, true, false, true]
+        );
         drop(held);
         assert_eq!(slots.open(), 0);
     }

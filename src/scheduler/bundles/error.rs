@@ -38,6 +38,9 @@ pub enum BundleError {
         /// Bytes that must stay free.
         reserve: u64,
     },
+    /// The bundle would use disk space that is kept for other roles.
+    #[error("{0}")]
+    OverShare(String),
     /// The bundle exceeds `-max_files_size`.
     #[error(
         "{} exceed the limit of {} for one Files(); exclude files, or raise the scheduler's -max_files_size",

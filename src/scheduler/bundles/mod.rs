@@ -5,6 +5,7 @@
 //! - `sync` is the leader's periodic repair and garbage collection pass over all schedulers.
 //! - `inventory` reports the lost bundles, and the members that lack copies.
 //! - `listing` summarizes the files of a bundle.
+//! - `shares` keeps one role from filling the disk.
 //! - `owner` completes the copies before a learner votes or a voter leaves.
 //!
 //! **Durability.** An upload, and later the submission of a job, succeeds only when a quorum of the current members has
@@ -21,6 +22,7 @@ mod listing;
 mod owner;
 mod replicate;
 mod serve;
+mod shares;
 pub(crate) mod store;
 mod sync;
 #[cfg(test)]
@@ -86,6 +88,8 @@ struct Shared {
     /// Wakes the sync of a cluster that had no bundles.
     used: Notify,
     listing: smol::lock::Mutex<()>,
+    /// Held from the check of a share until the write has started, so that concurrent uploads count each other.
+    admission: smol::lock::Mutex<()>,
 }
 
 /// The bundles of the cluster. Cheap to clone.
@@ -108,6 +112,7 @@ impl Bundles {
             repair: Notify::default(),
             used: Notify::default(),
             listing: smol::lock::Mutex::default(),
+            admission: smol::lock::Mutex::default(),
         }))
     }
 
@@ -179,10 +184,17 @@ impl Bundles {
 
     /// Stores an upload on a quorum. Limits are checked before the body is read.
     ///
+    /// With `tables`, the upload must also fit into its role's share.
+    ///
     /// # Errors
     ///
     /// Fails if the bundle could not be made durable. Any copies are garbage-collected later.
-    pub async fn upload(&self, id: &BundleId, body: &Upload) -> Result<(), BundleError> {
+    pub async fn upload(
+        &self,
+        id: &BundleId,
+        body: &Upload,
+        tables: Option<Arc<Tables>>,
+    ) -> Result<(), BundleError> {
         let (size, limit) = (body.length(), self.0.options.bytes_max);
         let level = self.0.log.feature_level();
         if level < RuntimeConfig::LEVEL {
@@ -191,7 +203,20 @@ impl Bundles {
         if size > limit {
             return Err(BundleError::TooLarge { size, limit });
         }
-        let mut writer = self.on_disk(id, move |it, id| it.write(id, size)).await?;
+        let turn = self.0.admission.lock().await;
+        let start = move |store: &Arc<Store>, id: &BundleId| {
+            // ORDER: a full disk is the better explanation, so the write starts before the share is checked.
+            let (disk, writer) = (store.disk_use(), store.write(id, size)?);
+            if let Some((disk, tables)) = disk.zip(tables) {
+                let is_shared = tables
+                    .stored_records()
+                    .any(|it| it.key().role() != id.role());
+                disk.admit((id, size), &referenced_by(&tables), is_shared)?;
+            }
+            Ok::<_, BundleError>(writer)
+        };
+        let mut writer = self.on_disk(id, start).await?;
+        drop(turn);
         while writer.remaining > 0 {
             writer = link::append(writer, body.read().await?).await?;
         }

@@ -7,6 +7,7 @@
 
 use super::error::BundleError;
 use super::listing::{self, Listing};
+use super::shares::DiskUse;
 use aurora_base::clock::{self, Instant};
 use aurora_base::durable::sync_directory;
 use aurora_base::missing::MissingOk;
@@ -34,6 +35,8 @@ pub(crate) const SYNC_BYTES: u64 = 8 << 20;
 /// The in-memory status of a stored bundle. A restart starts a new grace period.
 #[derive(Clone, Copy, Debug)]
 struct Status {
+    /// Read on first use.
+    size: Option<u64>,
     used: Instant,
     verified: Option<Instant>,
     /// A corrupt file counts as missing. It is not deleted, because the read error may be temporary.
@@ -43,6 +46,7 @@ struct Status {
 impl Status {
     fn new() -> Self {
         Self {
+            size: None,
             used: clock::now(),
             verified: None,
             is_corrupt: false,
@@ -56,6 +60,8 @@ pub(crate) struct Store {
     dir: PathBuf,
     /// Also locked while a file is added or removed, so that garbage collection cannot race with a use.
     statuses: Mutex<BTreeMap<BundleId, Status>>,
+    /// The writes in progress, with their final sizes.
+    partial: Mutex<BTreeMap<PathBuf, (BundleId, u64)>>,
     next_partial: AtomicU64,
 }
 
@@ -69,6 +75,7 @@ impl Store {
         Arc::new(Self {
             statuses: Mutex::new(stored.map(|id| (id, Status::new())).collect()),
             dir,
+            partial: Mutex::default(),
             next_partial: AtomicU64::new(0),
         })
     }
@@ -84,6 +91,26 @@ impl Store {
     /// The number of stored bundles.
     pub(super) fn count(&self) -> usize {
         self.statuses.lock().len()
+    }
+
+    /// Measures the store. Returns `None` before the first write, or if the file system reports no size.
+    pub(super) fn disk_use(&self) -> Option<DiskUse> {
+        let (free, reserve) = free_space(&self.dir).ok()??;
+        let length = |path: &PathBuf| fs::metadata(path).map_or(0, |it| it.len());
+        // ORDER: first, so that a write that completes meanwhile is not missed.
+        let partial = self.partial.lock().clone();
+        let mut space = free.saturating_sub(reserve) + partial.keys().map(length).sum::<u64>();
+        let (mut stored, partial) = (Vec::new(), partial.into_values().collect());
+        for (id, status) in self.statuses.lock().iter_mut() {
+            let size = *status.size.get_or_insert_with(|| length(&self.path(id)));
+            stored.push((id.clone(), size));
+            space += size;
+        }
+        Some(DiskUse {
+            space,
+            stored,
+            partial,
+        })
     }
 
     /// Restarts the grace period of a bundle and returns its size, unless it is missing or corrupt.
@@ -156,10 +183,12 @@ impl Store {
         let path = partial.join(number.to_string());
         let mut options = File::options();
         options.write(true).create(true).truncate(true).mode(0o600);
+        let file = options.open(&path).map_err(|it| self.error(it))?;
+        self.partial.lock().insert(path.clone(), (id.clone(), size));
         Ok(Writer {
             store: Arc::clone(self),
             id: id.clone(),
-            file: options.open(&path).map_err(|it| self.error(it))?,
+            file,
             path,
             remaining: size,
             unsynced: 0,
@@ -211,16 +240,22 @@ fn create_dir(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Fails if `size` more bytes in `dir` would use the space that is reserved for the log.
-pub(crate) fn check_space(dir: &Path, size: u64) -> Result<(), BundleError> {
+/// Returns the free bytes in `dir`, and how many of them are reserved for the log.
+fn free_space(dir: &Path) -> Result<Option<(u64, u64)>, BundleError> {
     let disk = statvfs(dir).map_err(|errno| BundleError::Disk(dir.to_owned(), errno.into()))?;
     let free = disk.blocks_available().saturating_mul(disk.fragment_size());
     let total = disk.blocks().saturating_mul(disk.fragment_size());
     let reserve = (total / 10).min(RESERVE_BYTES_MAX);
     // Some virtual file systems report no size.
-    if total == 0 || size.saturating_add(reserve) <= free {
+    Ok((total > 0).then_some((free, reserve)))
+}
+
+/// Fails if `size` more bytes in `dir` would use the space that is reserved for the log.
+pub(crate) fn check_space(dir: &Path, size: u64) -> Result<(), BundleError> {
+    let is_short = |(free, reserve): &(u64, u64)| size.saturating_add(*reserve) > *free;
+    let Some((free, reserve)) = free_space(dir)?.filter(is_short) else {
         return Ok(());
-    }
+    };
     Err(BundleError::NoSpace {
         path: dir.to_owned(),
         size,
@@ -339,6 +374,7 @@ impl Writer {
 
 impl Drop for Writer {
     fn drop(&mut self) {
+        self.store.partial.lock().remove(&self.path);
         if let Err(error) = fs::remove_file(&self.path).missing_ok() {
             log::warn!("cannot remove {}: {error}", self.path.display());
         }

@@ -1,7 +1,8 @@
 //! Tests of the store on a real disk. `tests/e2e/files.rs` covers replication.
 
+use super::shares::DiskUse;
 use super::store::{Store, check_space};
-use super::{BundleError, BundleId};
+use super::{BundleError, BundleId, References};
 use aurora_base::clock;
 use aurora_testkit::temp_dir;
 use sha2::{Digest, Sha256};
@@ -101,4 +102,51 @@ fn write_that_would_fill_the_disk_is_rejected() {
         error.to_string().contains("reserved for the log"),
         "{error}"
     );
+}
+
+#[test]
+fn uploads_of_one_role_leave_room_for_others() {
+    let old = id_of("a", b"old");
+    let (unused, kept) = (
+        References::new(),
+        References::from([(old.clone(), [].into())]),
+    );
+    let disk = DiskUse {
+        space: 400 << 20,
+        stored: vec![(old, 290 << 20)],
+        partial: Vec::new(),
+    };
+    for (role, megabytes, references, is_shared, fits) in [
+        ("a", 10, &unused, false, true),
+        ("a", 11, &unused, false, false),
+        ("b", 50, &unused, true, true),
+        ("a", 100, &kept, false, true),
+        ("a", 60, &kept, true, true),
+        ("a", 61, &kept, true, false),
+    ] {
+        let admitted = disk.admit(
+            (&id_of(role, b"new"), megabytes << 20),
+            references,
+            is_shared,
+        );
+        assert_eq!(admitted.is_ok(), fits, "{role} {megabytes}: {admitted:?}");
+    }
+}
+
+#[test]
+fn upload_in_progress_counts_with_its_final_size() {
+    let temp = temp_dir("concurrent");
+    let store = Store::open(temp.path().to_owned());
+    let (space, id) = (4 << 20, put(&store, "a", b"small"));
+    let fits = || {
+        let disk = DiskUse {
+            space,
+            ..store.disk_use().unwrap()
+        };
+        disk.admit((&id, 1), &References::new(), false).is_ok()
+    };
+    let writer = store.write(&id_of("a", b""), 3 << 20).unwrap();
+    assert!(!fits());
+    drop(writer);
+    assert!(fits());
 }

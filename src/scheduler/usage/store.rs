@@ -2,12 +2,13 @@
 
 use super::history::History;
 use aurora_base::clock::{Instant, Now, Timestamp};
+use aurora_base::share::Capacity;
 use aurora_model::{AgentId, InstanceId, JobKey, Resources, TaskId};
 use aurora_protocol::usage::{DiskSpace, ProcessFailure, REPORT_INTERVAL, UsageReport};
 use aurora_storage::Tables;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Maximum number of jobs, and of hosts, with a history. Each takes about 5 KB.
+/// Number of hosts with a history, and of jobs before shares apply. Each takes about 5 KB.
 pub const HISTORIES_MAX: usize = 1_000;
 
 /// A report expires after this many report intervals.
@@ -145,6 +146,8 @@ pub struct UsageStore {
     jobs: BTreeMap<JobKey, JobUsage>,
     host_histories: BTreeMap<String, History>,
     job_histories: BTreeMap<JobKey, History>,
+    /// Roles that get no further history until the next pruning. This saves a count for each report.
+    full_roles: BTreeSet<String>,
     pruned_at: Instant,
     report_count: u64,
 }
@@ -226,15 +229,28 @@ impl UsageStore {
         let tasks = previous.iter().flat_map(|it| &it.tasks).chain(&usage.tasks);
         for key in tasks.map(|it| &it.job).collect::<BTreeSet<_>>() {
             let totals = self.jobs.get(key).map(|it| it.totals).unwrap_or_default();
-            record(&mut self.job_histories, key, now.mono, &totals);
+            if self.job_histories.contains_key(key) || self.admits_history(key.role()) {
+                let history = self.job_histories.entry(key.clone()).or_default();
+                history.record(now.mono, &totals);
+            }
         }
-        record(
-            &mut self.host_histories,
-            &usage.host,
-            now.mono,
-            &usage.totals,
-        );
+        if self.host_histories.len() < HISTORIES_MAX || self.host_histories.contains_key(host) {
+            let history = self.host_histories.entry(host.to_owned()).or_default();
+            history.record(now.mono, &usage.totals);
+        }
         self.hosts.insert(agent.clone(), usage);
+    }
+
+    fn admits_history(&mut self, role: &str) -> bool {
+        let (capacity, jobs) = (
+            Capacity::new(HISTORIES_MAX as u64),
+            self.job_histories.keys(),
+        );
+        if !self.full_roles.contains(role) && capacity.admit(role, jobs.map(JobKey::role)).is_err()
+        {
+            self.full_roles.insert(role.to_owned());
+        }
+        !self.full_roles.contains(role)
     }
 
     /// Removes the report of an agent, and keeps the histories.
@@ -253,6 +269,7 @@ impl UsageStore {
             return;
         }
         self.pruned_at = now;
+        self.full_roles.clear();
         let lifetime = REPORT_INTERVAL * REPORT_LIFETIME_INTERVALS;
         let hosts = self.hosts.iter();
         let expired = hosts.filter(|(_, it)| now.since(it.received) > lifetime);
@@ -264,12 +281,6 @@ impl UsageStore {
         let has_points = |history: &History| history.points(now).next().is_some();
         self.host_histories.retain(|_, it| has_points(it));
         self.job_histories.retain(|_, it| has_points(it));
-    }
-}
-
-fn record<K: Clone + Ord>(all: &mut BTreeMap<K, History>, key: &K, now: Instant, totals: &Totals) {
-    if all.len() < HISTORIES_MAX || all.contains_key(key) {
-        all.entry(key.clone()).or_default().record(now, totals);
     }
 }
 

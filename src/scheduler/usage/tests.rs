@@ -106,3 +106,23 @@ fn one_delayed_report_is_not_clock_skew() {
     });
     assert_eq!(offsets, [0, 0, 0, 30_000]);
 }
+
+#[test]
+fn histories_of_one_role_leave_room_for_others() {
+    let mut fixture = Fixture::new();
+    let job = |index| JobKey::new("a", "e", &format!("j{index}")).unwrap();
+    let last = HISTORIES_MAX + 2;
+    for index in 2..=last {
+        let mut task = tasks::task(index, ScheduleStatus::Running, 0, |it| it.job = job(index));
+        Arc::make_mut(&mut task).agent = Some(AgentId::new("a1"));
+        Arc::make_mut(&mut task).host = Some("a1".into());
+        fixture.tables.apply(&Op::RestoreTask(task)).unwrap();
+        fixture.report(1, "a1", &[(&format!("t{index}"), 0)]);
+    }
+    fixture.report(1, "a0", &[("t0", 0)]);
+    let jobs = [job(last - 1), job(last), fixture.job];
+    assert_eq!(
+        jobs.map(|it| fixture.store.job_history(&it).is_some()),
+        [true, false, true]
+    );
+}

@@ -75,6 +75,8 @@ pub struct Tables {
     updates: Updates,
     secrets: Secrets,
     records: Trie<JobRecord>,
+    /// The encoded size of the configurations in `records`, by role.
+    version_bytes: OrdMap<String, u64>,
     data: DataPins,
     removed_hosts: RemovedHosts,
     keys: HostKeys,

@@ -135,6 +135,7 @@ impl Snapshot {
             reply_ages: _,
             exposed: _,
             temporary: _,
+            version_bytes: _,
         } = &*self.tables;
         match next {
             Next::Leader => {

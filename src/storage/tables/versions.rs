@@ -3,7 +3,7 @@
 use super::Tables;
 use super::trie::Keyed;
 use crate::op::ApplyError;
-use crate::versions::{JobKind, JobRecord, JobState, VersionOp, VersionOutcome};
+use crate::versions::{JobKind, JobRecord, JobState, JobVersion, VersionOp, VersionOutcome};
 use aurora_base::{frame, tagged::Encoder};
 use aurora_model::{CronJob, InstanceId, InstanceRange, JobKey, ScheduleStatus, TaskConfig};
 use std::collections::BTreeSet;
@@ -148,8 +148,28 @@ impl Tables {
             .chain(paused.map(|record| &record.current().job.task))
     }
 
+    /// Returns the encoded size of the configurations in a role's stored versions.
+    pub fn version_bytes(&self, role: &str) -> u64 {
+        self.version_bytes.get(role).copied().unwrap_or(0)
+    }
+
+    /// Returns the size of the stored versions that `op` adds, replaces or removes.
+    fn affected_bytes(&self, op: &VersionOp) -> u64 {
+        let is_affected = |it: &&Arc<JobVersion>| match op {
+            VersionOp::Put(version) => it.number == version.number,
+            VersionOp::Evict { number, .. } => it.number == *number,
+            _ => matches!(op, VersionOp::Remove { .. }),
+        };
+        let size = |it: &Arc<JobVersion>| Encoder::message(Vec::new()).finish(&it.job).len() as u64;
+        let sum = |it: &Arc<JobRecord>| it.versions().iter().filter(is_affected).map(size).sum();
+        self.stored_record(op.job()).map_or(0, sum)
+    }
+
     pub(super) fn apply_version_op(&mut self, op: &VersionOp) -> Result<(), ApplyError> {
-        let key = op.job().sort_key();
+        let (key, role) = (op.job().sort_key(), op.job().role());
+        let unaffected = self
+            .version_bytes(role)
+            .saturating_sub(self.affected_bytes(op));
         match (op, self.records.get_mut(key)) {
             (VersionOp::Remove { .. }, _) => drop(self.records.remove(key)),
             (_, Some(record)) => Arc::make_mut(record).apply(op),
@@ -159,6 +179,10 @@ impl Tables {
             }
             (_, None) => return Err(ApplyError::UnknownJob(op.job().clone())),
         }
+        match unaffected + self.affected_bytes(op) {
+            0 => self.version_bytes.remove(role),
+            bytes => self.version_bytes.insert(role.to_owned(), bytes),
+        };
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 
 mod jobs;
 mod notifications;
+mod shares;
 
 use super::*;
 use aurora_base::clock::{Instant, Now};
