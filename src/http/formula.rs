@@ -10,7 +10,8 @@ const DEPTH_MAX: usize = 50;
 #[derive(Clone, Debug)]
 pub(super) enum Formula {
     Apply(fn(f64) -> f64, Box<Formula>),
-    Combine(fn(f64, f64) -> f64, Box<[Formula; 2]>),
+    /// Operations from left to right. As a tree, a long chain would overflow the stack despite [`DEPTH_MAX`].
+    Chain(Box<Formula>, Vec<(fn(f64, f64) -> f64, Formula)>),
     Number(f64),
     /// Change per second, over a window of this many seconds.
     Rate(f64, Box<Formula>),
@@ -88,27 +89,27 @@ impl Parser<'_, '_> {
     }
 
     fn sum(&mut self, depth: usize) -> Result<Formula, String> {
-        let mut left = self.product(depth)?;
+        let (first, mut rest) = (self.product(depth)?, Vec::new());
         while let Some(operator) = self.take(&['+', '-']) {
             let combine: fn(f64, f64) -> f64 = match operator {
                 '+' => |a, b| a + b,
                 _ => |a, b| a - b,
             };
-            left = Formula::Combine(combine, Box::new([left, self.product(depth)?]));
+            rest.push((combine, self.product(depth)?));
         }
-        Ok(left)
+        Ok(first.chain(rest))
     }
 
     fn product(&mut self, depth: usize) -> Result<Formula, String> {
-        let mut left = self.operand(depth)?;
+        let (first, mut rest) = (self.operand(depth)?, Vec::new());
         while let Some(operator) = self.take(&['*', '/']) {
             let combine: fn(f64, f64) -> f64 = match operator {
                 '*' => |a, b| a * b,
                 _ => |a, b| a / b,
             };
-            left = Formula::Combine(combine, Box::new([left, self.operand(depth)?]));
+            rest.push((combine, self.operand(depth)?));
         }
-        Ok(left)
+        Ok(first.chain(rest))
     }
 
     fn operand(&mut self, depth: usize) -> Result<Formula, String> {
@@ -190,6 +191,14 @@ fn number(mut chars: Peekable<CharIndices<'_>>) -> Option<usize> {
 }
 
 impl Formula {
+    fn chain(self, rest: Vec<(fn(f64, f64) -> f64, Self)>) -> Self {
+        if rest.is_empty() {
+            self
+        } else {
+            Self::Chain(Box::new(self), rest)
+        }
+    }
+
     /// Returns the values at `times`, which are in milliseconds. Unknown values are NaN.
     ///
     /// # Errors
@@ -205,11 +214,14 @@ impl Formula {
                 let inner = inner.values(times, of)?;
                 inner.into_iter().map(function).collect()
             }
-            Self::Combine(combine, both) => {
-                let [left, right] = &**both;
-                let (left, right) = (left.values(times, of)?, right.values(times, of)?);
-                let pairs = left.into_iter().zip(right);
-                pairs.map(|(a, b)| combine(a, b)).collect()
+            Self::Chain(first, rest) => {
+                let mut values = first.values(times, of)?;
+                for (combine, operand) in rest {
+                    for (left, right) in values.iter_mut().zip(operand.values(times, of)?) {
+                        *left = combine(*left, right);
+                    }
+                }
+                values
             }
             Self::Number(number) => vec![*number; times.len()],
             Self::Rate(window, inner) => rates(times, &inner.values(times, of)?, *window),
@@ -280,6 +292,12 @@ mod tests {
             [16.0, 10.0, 400.0]
         );
         assert_eq!(last(" ,"), Ok(vec![]));
+    }
+
+    #[test]
+    fn long_chains_do_not_overflow_the_stack() {
+        let text = format!("a{}{}", "*1".repeat(16_000), "-1".repeat(16_000));
+        assert_eq!(last(&text), Ok(vec![16.0 - 16_000.0]));
     }
 
     #[test]
