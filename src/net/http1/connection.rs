@@ -157,9 +157,11 @@ where
             if self.skip_empty_lines() {
                 scan = Scan::default();
             }
-            match scan.advance(&self.wire.buf) {
-                Ok(Some(len)) if len <= limits.head_bytes_max => return self.take_head(len),
-                Ok(None) if self.wire.buf.len() < limits.head_bytes_max => {}
+            // Bytes beyond the limit must not decide the status, because they may or may not have arrived.
+            let end = self.wire.buf.len().min(limits.head_bytes_max);
+            match scan.advance(&self.wire.buf[..end]) {
+                Ok(Some(len)) => return self.take_head(len),
+                Ok(None) if end < limits.head_bytes_max => {}
                 Ok(_) => return Err(ReadError::Reject(431, "request head too large".to_owned())),
                 Err(error) => return Err(head_rejection(error)),
             }

@@ -71,6 +71,15 @@ fn responses_do_not_depend_on_input_splitting() {
 }
 
 #[test]
+fn error_beyond_the_head_limit_does_not_change_the_status() {
+    let input = format!("GET /{} HTTP/1.1\n", "a".repeat(5_000));
+    for piece in [100, 100_000] {
+        let response = responses(input.as_bytes(), piece);
+        assert!(response.starts_with("HTTP/1.1 431 "), "{response}");
+    }
+}
+
+#[test]
 fn request_line_can_arrive_slowly() {
     // The grace period expires many times between the bytes, but applies only to a complete line.
     assert!(responses(b"GET /health HTTP/1.0\r\n", 1).ends_with("OK\n"));
