@@ -17,18 +17,18 @@ const IDEMPOTENT: [&str; 6] = ["GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE
 
 /// The connection has no further boundaries: it is not HTTP/1, was upgraded, or ends with this message.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Opaque;
+pub struct Opaque;
 
 /// The state of both directions.
 #[derive(Debug, Default)]
-pub(crate) struct Tracker {
+pub struct Tracker {
     requests: Framing,
     responses: Framing,
     pending: VecDeque<Request>,
     /// All request bytes since the connection was idle, while they are few and unanswered.
     replay: Option<Vec<u8>>,
     /// Whether all those requests may be processed twice.
-    pub(crate) is_idempotent: bool,
+    pub is_idempotent: bool,
     retries: u8,
     /// Request bytes since the connection was idle.
     request_bytes: usize,
@@ -43,21 +43,22 @@ struct Request {
 
 impl Tracker {
     /// Whether every request is complete and has received its response.
-    pub(crate) fn is_idle(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         self.is_between_requests() && self.responses.is_at_boundary() && self.pending.is_empty()
     }
 
-    pub(crate) fn is_between_requests(&self) -> bool {
+    /// Whether the next byte from the client starts a request.
+    pub fn is_between_requests(&self) -> bool {
         self.requests.is_at_boundary()
     }
 
     /// Whether the current requests fit into any receive window.
-    pub(crate) fn is_small(&self) -> bool {
+    pub fn is_small(&self) -> bool {
         self.request_bytes <= REPLAY_BYTES_MAX
     }
 
     /// Returns the bytes to replay to another backend, if this one has not responded.
-    pub(crate) fn retry(&mut self) -> Option<&[u8]> {
+    pub fn retry(&mut self) -> Option<&[u8]> {
         self.retries = self.retries.saturating_add(1);
         self.replay
             .as_deref()
@@ -65,7 +66,7 @@ impl Tracker {
     }
 
     /// Observes bytes from the client.
-    pub(crate) fn observe_request(&mut self, bytes: &[u8]) -> Result<(), Opaque> {
+    pub fn observe_request(&mut self, bytes: &[u8]) -> Result<(), Opaque> {
         if self.is_idle() {
             (self.replay, self.retries, self.request_bytes) = (Some(Vec::new()), 0, 0);
             self.is_idempotent = true;
@@ -98,7 +99,7 @@ impl Tracker {
     }
 
     /// Observes bytes from the backend.
-    pub(crate) fn observe_response(&mut self, bytes: &[u8]) -> Result<(), Opaque> {
+    pub fn observe_response(&mut self, bytes: &[u8]) -> Result<(), Opaque> {
         self.replay = None;
         self.responses.observe(bytes, |bytes| {
             let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
@@ -263,11 +264,18 @@ impl Framing {
 }
 
 fn chunk_size(bytes: &[u8]) -> Parsed {
-    let parsed = complete(httparse::parse_chunk_size(bytes))?;
-    Ok(parsed.map(|(length, size)| match size {
-        0 => (length, Part::Trailer),
-        size => (length, Part::Chunk(size)),
-    }))
+    // httparse accepts a missing size, and line feeds in an extension. Backends disagree about both.
+    let Some(end) = bytes.iter().position(|byte| *byte == b'\n') else {
+        return Ok(None);
+    };
+    let parsed = complete(httparse::parse_chunk_size(&bytes[..=end]))?;
+    match parsed
+        .filter(|_| bytes[0].is_ascii_hexdigit())
+        .ok_or(Opaque)?
+    {
+        (length, 0) => Ok(Some((length, Part::Trailer))),
+        (length, size) => Ok(Some((length, Part::Chunk(size)))),
+    }
 }
 
 /// Parses a line. A non-empty line is an error unless `after_text` is set.
@@ -328,7 +336,7 @@ mod tests {
     #[test]
     fn ambiguous_framing_is_opaque() {
         let post = |headers: &str| format!("POST / HTTP/1.1\r\n{headers}\r\n\r\n");
-        let cases: [(&str, &str); 14] = [
+        let cases: [(&str, &str); 16] = [
             ("\x16\x03\x01", ""),
             ("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", ""),
             ("CONNECT a:443 HTTP/1.1\r\n\r\n", ""),
@@ -336,6 +344,8 @@ mod tests {
             (&post("Content-Length: +1"), ""),
             (&post("Content-Length: 1\r\nTransfer-Encoding: chunked"), ""),
             (&post("Transfer-Encoding: chunked\r\n\r\n1\r\ntoo long"), ""),
+            (&post("Transfer-Encoding: chunked\r\n\r\n"), ""),
+            (&post("Transfer-Encoding: chunked\r\n\r\n0;a\nb"), ""),
             (&post(&format!("A: {}", "b".repeat(HEAD_BYTES_MAX))), ""),
             (&GET.repeat(PIPELINE_MAX + 1), ""),
             ("GET / HTTP/1.0\r\n\r\n", OK),

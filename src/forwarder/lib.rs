@@ -13,7 +13,7 @@ mod connection;
 pub mod control;
 mod dial;
 pub mod dummy;
-mod http;
+pub mod http;
 mod link;
 mod networks;
 pub mod nft;
