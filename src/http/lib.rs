@@ -64,4 +64,4 @@ pub use forward::ForwardOptions;
 pub use proxy::TrustedProxies;
 pub use startup::serve_opening;
 pub use state::{HttpState, LogLevels, Operator, Source, TaskPeers};
-pub use tide_adapter::serve;
+pub use tide_adapter::{handler, serve};

@@ -95,6 +95,11 @@ pub async fn serve(
     drained
 }
 
+/// Returns the handler that [`serve`] runs, for use without sockets.
+pub fn handler(state: HttpState, limits: &Limits) -> impl Handler + use<> {
+    TideAdapter::new(App::new(state), limits)
+}
+
 /// Limits connections, including reserved ones, to half of the open file limit, so that the log never runs out of file
 /// descriptors.
 fn apply_open_file_limit(mut limits: Limits) -> Limits {

@@ -150,11 +150,9 @@ async fn dispatch(
         log::debug!("{peer}: no preamble: {error}");
         return;
     }
-    let for_host = Protocol::from_host_preamble(&preamble);
     let route = Protocol::from_preamble(&preamble)
-        .or(for_host)
-        .and_then(|p| Some((p, routes.get(&p)?)));
-    let Some((protocol, route)) = route else {
+        .and_then(|(protocol, is_host)| Some((protocol, is_host, routes.get(&protocol)?)));
+    let Some((protocol, is_host, route)) = route else {
         log::debug!("{peer}: unknown protocol");
         if HTTP_METHODS.iter().any(|it| preamble.starts_with(it)) {
             let result = pending.guard(direct_to_http_port(stream)).await;
@@ -166,7 +164,7 @@ async fn dispatch(
         stream,
         peer,
         protocol,
-        is_host: for_host.is_some(),
+        is_host,
         pending,
     };
     match route.try_send(incoming) {
@@ -220,10 +218,8 @@ impl Incoming {
     ///
     /// If the dialer times out or the connection fails.
     pub async fn read_token_id(&mut self) -> Result<u64, ConnectionError> {
-        let mut id = [0; 8];
-        let read = async { Ok(self.stream.read_exact(&mut id).await?) };
-        self.pending.guard(read).await?;
-        Ok(u64::from_be_bytes(id))
+        let read = async { Ok(super::noise::read_key_id(&mut self.stream).await?) };
+        self.pending.guard(read).await
     }
 
     /// Performs the handshake. The connection rejects frames over `limit` bytes.

@@ -179,6 +179,17 @@ pub async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
     Ok(cipher)
 }
 
+/// Reads the ID that [`dial`] sends after the preamble if its key has one.
+///
+/// # Errors
+///
+/// If the connection fails or closes.
+pub async fn read_key_id(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<u64> {
+    let mut id = [0; 8];
+    stream.read_exact(&mut id).await?;
+    Ok(u64::from_be_bytes(id))
+}
+
 /// Runs the acceptor's side, after the preamble has been read. Calls `on_authenticated` once the first message has been
 /// verified: it may be a replay, but was created with one of the keys. `is_host` comes from the preamble. Has no
 /// timeout of its own.

@@ -61,19 +61,15 @@ impl Protocol {
         }
     }
 
-    /// Returns the protocol with this preamble.
-    pub(crate) fn from_preamble(bytes: &[u8; PREAMBLE_BYTES]) -> Option<Self> {
-        Self::ALL.into_iter().find(|p| p.preamble() == bytes)
-    }
-
-    /// Returns the protocol with this preamble, if it has the [`HOST_PREFIX`].
-    pub(crate) fn from_host_preamble(bytes: &[u8]) -> Option<Self> {
-        let name = bytes.strip_prefix(HOST_PREFIX)?;
-        Self::ALL.into_iter().find(|p| p.preamble().ends_with(name))
+    /// Returns the protocol with this preamble, and whether the dialer also proves a host key.
+    pub fn from_preamble(bytes: &[u8; PREAMBLE_BYTES]) -> Option<(Self, bool)> {
+        let name = bytes.strip_prefix(HOST_PREFIX);
+        let is_match = |it: &Self| it.preamble().ends_with(name.unwrap_or(bytes));
+        Some((Self::ALL.into_iter().find(is_match)?, name.is_some()))
     }
 
     /// Returns the kind of key that the protocol uses.
-    pub(crate) const fn key_kind(self) -> KeyKind {
+    pub const fn key_kind(self) -> KeyKind {
         match self {
             Self::Agent | Self::AgentFiles | Self::Calls => KeyKind::Agent,
             Self::Control | Self::Forward | Self::Replica | Self::ReplicaFiles => KeyKind::Replica,
@@ -89,7 +85,10 @@ mod tests {
     #[test]
     fn only_valid_preambles_are_recognized() {
         for protocol in Protocol::ALL {
-            assert_eq!(Protocol::from_preamble(protocol.preamble()), Some(protocol));
+            assert_eq!(
+                Protocol::from_preamble(protocol.preamble()),
+                Some((protocol, false))
+            );
         }
         assert_eq!(Protocol::from_preamble(b"GET / HTTP/1.1\r\n"), None);
         assert_eq!(Protocol::from_preamble(&[0; PREAMBLE_BYTES]), None);

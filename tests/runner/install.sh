@@ -72,10 +72,14 @@ fi
 if for_any workloads; then stages="$stages deployment "; fi
 
 PATH=$PATH:/usr/sbin:/sbin
-need bash:bash monit:monit promtool:prometheus sshd:openssh-server ssh:openssh-client readelf:binutils curl:curl \
-    openssl:openssl krb5kdc:krb5-kdc kadmin.local:krb5-admin-server kinit:krb5-user ip:iproute2 strace:strace \
-    pgrep:procps
-python3 -c 'import ensurepip' 2>/dev/null || need :python3-venv
+# Fuzzing alone needs none of these, and some of them start services.
+if [ "$*" != "tools fuzz" ]; then
+    need bash:bash monit:monit promtool:prometheus sshd:openssh-server ssh:openssh-client readelf:binutils curl:curl \
+        openssl:openssl krb5kdc:krb5-kdc kadmin.local:krb5-admin-server kinit:krb5-user ip:iproute2 strace:strace \
+        pgrep:procps
+    python3 -c 'import ensurepip' 2>/dev/null || need :python3-venv
+fi
+if for_any fuzz; then need c++:g++; fi
 if for_any e2e mesos deployment; then
     need java:default-jre-headless /usr/share/java/zookeeper.jar:zookeeper prometheus:prometheus mmdebstrap:mmdebstrap
     need slirp4netns:slirp4netns nft:nftables
@@ -107,6 +111,10 @@ if for_any mesos; then check "Mesos" tests/mesos/start "$work" build; fi
 if for_any web && [ ! -e "$work/web/node_modules/html-validate" ] && ! lacks npm; then
     check "npm packages" npm install --no-audit --no-fund --no-save --loglevel=error --prefix "$work/web" \
         puppeteer-core@24 axe-core@4 html-validate@9
+fi
+if for_any fuzz && lacks cargo-fuzz && [ ! -x "$work/cargo-fuzz/bin/cargo-fuzz" ]; then
+    # It only calls Cargo, so optimizing it gains nothing.
+    check "cargo-fuzz" cargo install --quiet --locked --debug --root "$work/cargo-fuzz" cargo-fuzz@0.13.2
 fi
 if for_any vm && ! lacks apt-get; then check "kernel" sh tests/vm/kernel; fi
 

@@ -17,6 +17,8 @@ FAILED_LINE = re.compile(r"^(?:FAILED|FAIL|ERROR): ", re.M)
 LIBTEST_SUMMARY = re.compile(r"\. (\d+) passed; (\d+) failed; \d+ ignored; \d+ measured")
 # The virtual machine repeats tests as an unprivileged user, and fails on a skip that it does not expect.
 GUEST_SKIPS = re.compile(r"^guest: expected skips: (\d+)", re.M)
+# A measurement that is printed even if its job passes.
+SUMMARY_LINE = re.compile(r"^summary: (.*)", re.M)
 # A job that takes this long is printed when it ends, and moved forward in the queue.
 SLOW_SECS = 5
 
@@ -70,6 +72,7 @@ class Results:
         self.skips: dict[str, str] = {}
         self.failures: list[str] = []
         self.causes: dict[str, str] = {}
+        self.summaries: list[str] = []
         self.slow: dict[str, float] = {}
         self.durations = (work / "durations").open("w", buffering=1)
         self.durations.write("seconds\tprocessor seconds\tname\n")
@@ -87,6 +90,7 @@ class Results:
             return
         skips = {it[0] or it[2]: it[1] or it[3] for it in reversed(SKIPPED_LINE.findall(output))}
         self.skips |= {f"{job.stage}: {name}": reason for name, reason in skips.items()}
+        self.summaries += [f"{job.title}: {it}" for it in SUMMARY_LINE.findall(output)]
         passed, failed = count(run, output, len(skips))
         totals.passed += passed
         totals.failed += failed
@@ -121,6 +125,8 @@ class Results:
         print(f"total time: {time.monotonic() - self.started:.0f} s\n")
         slowest = sorted(self.slow.items(), key=lambda it: -it[1])
         (self.work / "slow-tests").write_text("".join(f"{secs:.0f} {title}\n" for title, secs in slowest))
+        for summary in self.summaries:
+            print(summary)
         for name, reason in self.skips.items():
             print(f"skipped: {name}: {reason}")
         for title in self.failures:

@@ -206,10 +206,21 @@ def quickstart() -> Iterator[Job]:
     yield Job("quickstart", "release build", command, is_exclusive=True)
 
 
+def fuzz() -> Iterator[Job]:
+    """The parsers that read from the network before authentication, under libFuzzer."""
+    if not shutil.which("cargo-fuzz"):
+        require_download(WORK / "cargo-fuzz/bin/cargo-fuzz", "cargo-fuzz")
+    require("c++")
+    script = [*PYTHON, "tests/fuzz/run.py"]
+    fuzzer = Job("build", "fuzzer", [*script, "build"])
+    for name in subprocess.check_output([*script, "list"], text=True).split():
+        yield Job("fuzz", name, [*script, name], after=[fuzzer], stage_slots=max(CORES // 2, 1))
+
+
 Stage = Callable[[], Iterator[Job]]
 QUICK: dict[str, Stage] = {"format": formatting, "unit": unit, "integration": integration, "loader": loader}
 FULL = QUICK | {
     it.__name__: it for it in (lint, e2e, web, mesos, static, mistakes, deployment, workloads, packages, vm)
 }
-LONG = FULL | {"bench": bench, "quickstart": quickstart}
-WITHOUT_BUILD = {"tools", "format", "mistakes", "bench", "quickstart"}
+LONG = FULL | {"bench": bench, "quickstart": quickstart, "fuzz": fuzz}
+WITHOUT_BUILD = {"tools", "format", "mistakes", "bench", "quickstart", "fuzz"}

@@ -53,6 +53,6 @@ pub use limits::Limits;
 pub use listen::Listeners;
 pub use message::{Body, Handler, HandlerOutcome, Headers, Method, Request, Response, Version};
 pub use peer::Peer;
-pub use server::{Drained, serve};
+pub use server::{Drained, serve, serve_stream};
 pub use socket::Socket;
 pub use upload::{Upload, UploadDemand};

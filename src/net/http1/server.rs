@@ -11,8 +11,8 @@ use super::slots::Slots;
 use super::socket::Socket;
 use crate::rt::{self, Shutdown};
 use async_channel::Sender;
-use futures_lite::FutureExt;
 use futures_lite::future::yield_now;
+use futures_lite::{AsyncRead, AsyncWrite, FutureExt};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -92,6 +92,23 @@ pub async fn serve<H: Handler>(
     };
     cutter.fire();
     Ok(Drained { cut: left })
+}
+
+/// Serves one established connection until either side closes it.
+///
+/// # Errors
+///
+/// If the stream fails.
+pub async fn serve_stream<H: Handler>(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send,
+    peer: Peer,
+    handler: Arc<H>,
+    limits: Limits,
+) -> io::Result<()> {
+    let (shared, (_trigger, shutdown)) = (Shared::new(handler, limits), Shutdown::new());
+    Connection::new(stream, peer, &shared, &shutdown)
+        .run()
+        .await
 }
 
 /// Accepts connections and spawns a fiber for each. Never returns. Each fiber holds a clone of `alive`.
