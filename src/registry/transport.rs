@@ -2,7 +2,8 @@
 
 use crate::{RegistryError, RegistryOptions};
 use aurora_base::{clock, terminal};
-use aurora_net::web::{Web, explain, is_certificate_error};
+use aurora_net::tls::TlsFailure;
+use aurora_net::web::{Web, explain, is_certificate_error, tls_failure};
 use serde_json::Value;
 use std::io::Read;
 use std::time::Duration;
@@ -144,10 +145,9 @@ impl Transport {
         };
         response.map_err(|error| {
             let (server, cause) = (url.origin(), explain(&error, None));
-            if cause.contains("InvalidContentType") {
-                let cause = "the server does not use TLS".to_owned();
-                RegistryError::Tls { server, cause }
-            } else if is_certificate_error(&error) {
+            if tls_failure(&error).is_some_and(TlsFailure::is_plain_text)
+                || is_certificate_error(&error)
+            {
                 RegistryError::Tls { server, cause }
             } else {
                 RegistryError::Connection { server, cause }

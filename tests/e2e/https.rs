@@ -175,3 +175,16 @@ fn default_netrc_entry_is_a_fallback_on_the_local_socket() {
         );
     }
 }
+
+#[test]
+fn self_signed_certificate_is_trusted_through_the_environment() {
+    let mut world = World::new("self-signed");
+    start_self_signed(&mut world, &[]);
+    let trusted = run_client(&world, "", &[("SSL_CERT_FILE", &world.path("own.pem"))]);
+    assert!(trusted.status.success(), "{}", text(&trusted));
+    let error = text(&run_client(&world, "", &[]));
+    assert!(
+        error.contains("it is self-signed") && !error.contains('('),
+        "{error}"
+    );
+}

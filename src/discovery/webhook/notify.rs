@@ -51,7 +51,9 @@ impl NotificationSender {
 fn describe(error: &ureq::Error) -> String {
     match error {
         ureq::Error::Other(other) if other.is::<Forbidden>() => other.to_string(),
-        _ if web::is_certificate_error(error) => "its TLS certificate is not trusted".to_owned(),
+        _ if web::is_certificate_error(error) => {
+            "its TLS certificate is not trusted, has expired or names another host".to_owned()
+        }
         ureq::Error::Timeout(_) => "timeout".to_owned(),
         ureq::Error::BadUri(_) | ureq::Error::Http(_) => "the URL is invalid".to_owned(),
         ureq::Error::Io(error) if error.raw_os_error().is_some() => error.to_string(),

@@ -6,7 +6,7 @@ use aurora_base::address::HostPort;
 use aurora_net::http1::Socket;
 use aurora_net::http1::client::{self, Client, ClientError, ClientLimits};
 use aurora_net::rt;
-use aurora_net::tls::{ClientTls, TlsFiles, Verification};
+use aurora_net::tls::{ClientTls, TlsFailure, TlsFiles, Verification};
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
@@ -160,7 +160,9 @@ impl Transport {
             "if Mesos requires TLS, set LIBPROCESS_SSL_ENABLED=true for the scheduler";
         let is_plain = self.tls.is_none();
         match error {
-            ClientError::Tls(cause) if cause.to_string().contains("invalid peer certificate") => {
+            ClientError::Tls(cause)
+                if TlsFailure::of(cause).is_some_and(TlsFailure::is_certificate) =>
+            {
                 format!(
                     "{error}: {cause}; check LIBPROCESS_SSL_CA_FILE and the names in the certificate"
                 )

@@ -1,5 +1,6 @@
 //! A stream that supports half-close.
 
+use crate::tls::TlsFailure;
 use futures_lite::{AsyncRead, AsyncWrite};
 use futures_rustls::client::TlsStream;
 use smol::Async;
@@ -64,7 +65,7 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         buf: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        stream!(&mut self.0, it => Pin::new(it).poll_read(cx, buf))
+        stream!(&mut self.0, it => Pin::new(it).poll_read(cx, buf)).map_err(TlsFailure::wrap)
     }
 }
 

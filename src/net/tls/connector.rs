@@ -76,7 +76,10 @@ impl ClientTls {
         let name = ServerName::try_from(host.to_owned()).unwrap_or_else(|_| ip.into());
         let config = self.config(ip).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::new(config));
-        connector.connect(name, stream).await
+        connector
+            .connect(name, stream)
+            .await
+            .map_err(super::TlsFailure::wrap)
     }
 
     /// Returns the configuration for [`Verification::Disabled`].

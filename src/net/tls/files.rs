@@ -45,7 +45,7 @@ pub enum TlsError {
         source: io::Error,
     },
     /// A file is not valid PEM.
-    #[error("{} is not valid PEM: {source}", .path.display())]
+    #[error("{} is not valid PEM: a BEGIN or END line, or the text between them, is damaged", .path.display())]
     Malformed {
         /// The path of the file.
         path: PathBuf,
@@ -96,7 +96,7 @@ pub enum TlsError {
     )]
     Mismatch(TlsFiles),
     /// The certificate is invalid.
-    #[error("the certificate in {} cannot be used: {source}", .path.display())]
+    #[error("the certificate in {} cannot be used: {}", .path.display(), super::failure::describe(.source))]
     Certificate {
         /// The path of the file.
         path: PathBuf,

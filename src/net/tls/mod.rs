@@ -5,12 +5,14 @@
 
 pub(super) mod client;
 mod connector;
+mod failure;
 mod files;
 #[cfg(test)]
 pub(crate) mod tests;
 mod x509;
 
 pub use connector::{ClientTls, Verification};
+pub use failure::TlsFailure;
 pub use files::{TlsError, TlsFiles};
 
 use crate::rt;
@@ -125,7 +127,11 @@ impl ServerTls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        self.inner.acceptor.accept(stream).await
+        self.inner
+            .acceptor
+            .accept(stream)
+            .await
+            .map_err(TlsFailure::wrap)
     }
 
     /// Periodically checks for renewed files. Never returns.

@@ -16,8 +16,8 @@ pub(crate) mod trust;
 
 pub use socket::Dialer;
 
+use crate::tls::TlsFailure;
 use connect::{Connect, ProxyAwareResolver};
-use futures_rustls::rustls;
 use proxies::Proxies;
 use std::path::Path;
 use std::sync::Arc;
@@ -135,16 +135,17 @@ impl Web {
 
 /// Whether the server's certificate was rejected, or the trusted certificates could not be loaded.
 pub fn is_certificate_error(error: &ureq::Error) -> bool {
-    let io = match error {
-        ureq::Error::Other(other) if other.is::<TrustError>() => return true,
-        ureq::Error::Other(other) => other.downcast_ref::<std::io::Error>(),
-        ureq::Error::Io(io) => Some(io),
+    matches!(error, ureq::Error::Other(other) if other.is::<TrustError>())
+        || tls_failure(error).is_some_and(TlsFailure::is_certificate)
+}
+
+/// Returns the TLS failure that caused `error`.
+pub fn tls_failure(error: &ureq::Error) -> Option<&TlsFailure> {
+    match error {
+        ureq::Error::Other(other) => TlsFailure::of(other.downcast_ref()?),
+        ureq::Error::Io(io) => TlsFailure::of(io),
         _ => None,
-    };
-    matches!(
-        io.and_then(|it| it.get_ref()?.downcast_ref()),
-        Some(rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented)
-    )
+    }
 }
 
 /// Formats an error for users. `only` is the CA file, if trust was restricted to one.
@@ -155,8 +156,7 @@ pub fn explain(error: &ureq::Error, only: Option<&Path>) -> String {
         ureq::Error::Io(error) => error.to_string(),
         other => other.to_string(),
     };
-    // rustls reports an untrusted self-signed certificate as a misused CA.
-    let is_untrusted = text.contains("UnknownIssuer") || text.contains("CaUsedAsEndEntity");
+    let is_untrusted = tls_failure(error).is_some_and(TlsFailure::is_untrusted);
     match only {
         _ if !is_untrusted => text,
         Some(only) => format!(
@@ -164,7 +164,7 @@ pub fn explain(error: &ureq::Error, only: Option<&Path>) -> String {
             only.display()
         ),
         None => format!(
-            "{text}; add the issuer's certificate to the system trust store, or set SSL_CERT_FILE to its path"
+            "{text}; add it or its issuer to the system trust store, or set SSL_CERT_FILE to its path"
         ),
     }
 }

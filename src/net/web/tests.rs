@@ -169,7 +169,7 @@ fn private_ca_is_trusted_when_configured() {
     assert!(super::is_certificate_error(&error));
     let error = super::explain(&error, None);
     assert!(
-        error.contains("UnknownIssuer") && error.contains("SSL_CERT_FILE"),
+        error.contains("issuer is not trusted") && error.contains("SSL_CERT_FILE"),
         "{error}"
     );
     assert_eq!(

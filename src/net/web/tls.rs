@@ -1,5 +1,6 @@
 //! TLS over any connection. `ureq`'s own connector does not accept a custom certificate verifier.
 
+use crate::tls::TlsFailure;
 use aurora_base::address::strip_brackets;
 use futures_rustls::pki_types::ServerName;
 use futures_rustls::rustls::{ClientConfig, ClientConnection, Stream};
@@ -34,7 +35,11 @@ impl TlsTransport {
             buffers: LazyBuffers::new(sizes.input_buffer_size(), sizes.output_buffer_size()),
         };
         new.inner.set_timeout(details.timeout);
-        match new.session.complete_io(&mut new.inner) {
+        match new
+            .session
+            .complete_io(&mut new.inner)
+            .map_err(TlsFailure::wrap)
+        {
             Ok(_) => Ok(new),
             // Not a network failure: a retry would fail as well.
             Err(error) if error.kind() == ErrorKind::InvalidData => Err(Error::Other(error.into())),
@@ -57,14 +62,18 @@ impl Transport for TlsTransport {
     fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), Error> {
         self.inner.set_timeout(timeout);
         let mut stream = Stream::new(&mut self.session, &mut self.inner);
-        stream.write_all(&self.buffers.output()[..amount])?;
-        Ok(stream.flush()?)
+        stream
+            .write_all(&self.buffers.output()[..amount])
+            .map_err(TlsFailure::wrap)?;
+        Ok(stream.flush().map_err(TlsFailure::wrap)?)
     }
 
     fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
         self.inner.set_timeout(timeout);
         let mut stream = Stream::new(&mut self.session, &mut self.inner);
-        let count = stream.read(self.buffers.input_append_buf())?;
+        let count = stream
+            .read(self.buffers.input_append_buf())
+            .map_err(TlsFailure::wrap)?;
         self.buffers.input_appended(count);
         Ok(count > 0)
     }

@@ -101,7 +101,7 @@ fn add(path: &Path, found: &mut BTreeSet<Vec<u8>>) -> Result<(), String> {
                 }
                 Ok(_) => {}
                 Err(_) if path != file => {}
-                Err(error) => return Err(named(error.to_string())),
+                Err(_) => return Err(named("the file is not valid PEM".to_owned())),
             }
         }
     }
