@@ -141,6 +141,11 @@ groups:
         annotations:
           summary: "Schedulers and agents run different releases"
           description: *doctor
+      - alert: AuroraFlagsDiffer
+        expr: max without (instance) (aurora_problem{kind="flags_differ"})
+        annotations:
+          summary: "Schedulers have different security or policy flags"
+          description: *doctor
       - alert: AuroraCertificateExpiring
         expr: max without (instance) (aurora_problem{kind="certificate_expiring"})
         annotations:

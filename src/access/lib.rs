@@ -186,6 +186,8 @@ pub struct AccessOptions {
     /// The sources of users and permissions. It is sufficient for any one of them to authenticate a user or grant a
     /// permission.
     pub realms: Vec<RealmSource>,
+    /// Whether users of the local socket control the role of their own name with every mechanism.
+    pub local_users_own_roles: bool,
     /// The key that verifies Kerberos tickets, for [`Mechanism::Negotiate`].
     pub kerberos: Option<ServerKey>,
     /// The read policy. Must be public with [`Mechanism::Open`].
@@ -202,6 +204,7 @@ pub struct Access {
     kerberos: Option<Acceptor>,
     read_policy: ReadPolicy,
     local_users: LocalUsers,
+    local_users_own_roles: bool,
     credential_cache: CredentialCache,
     /// The results for requests that are between [`Access::preauthenticate`] and [`Access::identify`].
     early_results: CredentialCache<Result<Caller, AccessError>>,
@@ -219,6 +222,7 @@ impl Default for Access {
             kerberos: None,
             read_policy: ReadPolicy::Public,
             local_users: LocalUsers::default(),
+            local_users_own_roles: false,
             credential_cache: CredentialCache::default(),
             early_results: CredentialCache::default(),
             rate_limiter: RateLimiter::default(),
@@ -261,6 +265,7 @@ impl Access {
             kerberos: kerberos.map_err(|error| error.to_string())?,
             realms,
             read_policy: options.read_policy,
+            local_users_own_roles: options.local_users_own_roles,
             audit,
             ..Self::default()
         })
@@ -429,7 +434,8 @@ impl Access {
         role: Option<&str>,
     ) -> Result<bool, AccessError> {
         self.require_authentication(caller)?;
-        let owns = self.mechanism == Mechanism::Local && role == Some(caller.name());
+        let is_local = self.local_users_own_roles && caller.peer().uid.is_some();
+        let owns = (self.mechanism == Mechanism::Local || is_local) && role == Some(caller.name());
         if caller.is_root() || owns {
             return Ok(true);
         }
@@ -458,20 +464,25 @@ impl Access {
         if self.has_permission(caller, required, role).await? {
             return Ok(());
         }
-        Err(self.deny(caller, required, role.is_some()))
+        Err(self.deny(caller, required, role))
     }
 
-    fn deny(&self, caller: &Caller, required: &str, is_for_job: bool) -> AccessError {
+    fn deny(&self, caller: &Caller, required: &str, role: Option<&str>) -> AccessError {
         stats::global().counter(FAILURES).increment();
         let user = caller.name();
         // COMPAT: upstream has two wordings, and scripts match on them.
-        let mut text = if is_for_job {
+        let mut text = if role.is_some() {
             format!("Subject {user} is not permitted to {required}.")
         } else {
             format!("Subject {user} lacks permission {required}")
         };
         if self.mechanism == Mechanism::Local {
             text.push_str(" (Local users can only change jobs of the role with their own name; root can change all jobs.)");
+        } else if role == Some(user) && caller.peer().uid.is_some() {
+            text.push_str(
+                " (Authentication is enabled. Grant this permission in the security file, or start the schedulers \
+                 with -local_users_own_roles=true so that local users control the role of their own name.)",
+            );
         }
         AccessError::Forbidden(text)
     }

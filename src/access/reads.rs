@@ -60,7 +60,7 @@ impl Access {
         if self.reveals(caller, job).await? {
             return Ok(());
         }
-        Err(self.deny(caller, &job_permission(UPDATE, job), true))
+        Err(self.deny(caller, &job_permission(UPDATE, job), Some(job.role())))
     }
 
     async fn reveals(&self, caller: &Caller, job: &JobKey) -> Result<bool, AccessError> {

@@ -274,3 +274,15 @@ fn hung_realm_program_does_not_block_file_users() {
         );
     }
 }
+
+#[test]
+fn local_users_keep_their_roles_only_with_the_option() {
+    let mut access = Arc::into_inner(basic(false)).unwrap();
+    let steve = Caller::named("steve", local(1_000).peer);
+    let denial = kill(&access, &steve, "steve").unwrap_err().to_string();
+    assert!(denial.contains("-local_users_own_roles=true"), "{denial}");
+    access.local_users_own_roles = true;
+    assert_eq!(kill(&access, &steve, "steve"), Ok(()));
+    assert!(kill(&access, &steve, "www").is_err());
+    assert!(kill(&access, &Caller::named("steve", remote_peer()), "steve").is_err());
+}

@@ -1,6 +1,7 @@
 //! Client credentials: a Kerberos ticket or a password from `.netrc`.
 
 use super::context::Settings;
+use super::http::host_of;
 use super::netrc;
 use aurora_base::{base64, config_file};
 use aurora_net::gssapi;
@@ -19,13 +20,15 @@ pub(crate) enum Authentication {
     Password(String),
     /// User name and password from the `default` entry of `.netrc`.
     Default(String),
+    /// User name and password from the entry for `host`, another scheduler of the cluster.
+    Shared { header: String, host: String },
     /// No credentials are configured.
     Anonymous,
 }
 
 impl Authentication {
     /// Looks up the credentials for the scheduler on `host`.
-    pub(crate) fn find(settings: &Settings, host: &str) -> Self {
+    fn find(settings: &Settings, host: &str) -> Self {
         let found = if settings.is_kerberos {
             gssapi::authorization_header(host)
                 .map(Self::Ticket)
@@ -36,6 +39,46 @@ impl Authentication {
             Ok(Self::Anonymous)
         };
         found.unwrap_or_else(Self::Unavailable)
+    }
+
+    /// Looks up the credentials for `url`, one of the cluster's `schedulers`. An entry for any of them applies.
+    pub(crate) fn for_scheduler(settings: &Settings, url: &str, schedulers: &[String]) -> Self {
+        let own = Self::find(settings, &host_of(url).unwrap_or_default());
+        if !matches!(own, Self::Anonymous | Self::Default(_)) {
+            return own;
+        }
+        let configured = settings.scheduler_uri.iter().flat_map(|it| it.split(','));
+        let others = configured
+            .map(str::trim)
+            .chain(schedulers.iter().map(String::as_str));
+        // A password for HTTPS is never sent in clear text.
+        let others = others.filter(|it| url.starts_with("https://") || it.starts_with("http://"));
+        let shared = |host: String| match Self::find(settings, &host) {
+            Self::Password(header) => Some(Self::Shared { header, host }),
+            _ => None,
+        };
+        others.filter_map(host_of).find_map(shared).unwrap_or(own)
+    }
+
+    /// Returns the credentials after a redirect from `host` to `url`. A host outside the cluster gets only its own.
+    pub(crate) fn redirected(
+        self,
+        settings: &Settings,
+        host: String,
+        url: &str,
+        is_in_cluster: bool,
+    ) -> Self {
+        match (
+            Self::find(settings, &host_of(url).unwrap_or_default()),
+            self,
+        ) {
+            (Self::Anonymous | Self::Default(_), _) if !is_in_cluster => Self::Anonymous,
+            (Self::Anonymous | Self::Default(_), Self::Password(header)) => {
+                Self::Shared { header, host }
+            }
+            (Self::Anonymous | Self::Default(_), shared @ Self::Shared { .. }) => shared,
+            (own, _) => own,
+        }
     }
 
     fn from_netrc(path: &Path, host: &str) -> Result<Self, Box<dyn std::error::Error>> {
@@ -57,7 +100,10 @@ impl Authentication {
     /// Returns the value of the `Authorization` header.
     pub(crate) fn header(&self) -> Option<&str> {
         match self {
-            Self::Ticket(header) | Self::Password(header) | Self::Default(header) => Some(header),
+            Self::Ticket(header)
+            | Self::Password(header)
+            | Self::Default(header)
+            | Self::Shared { header, .. } => Some(header),
             Self::Unavailable(_) | Self::Anonymous => None,
         }
     }
@@ -73,6 +119,9 @@ impl Authentication {
                 "Kerberos is required: set auth_mechanism to KERBEROS in clusters.json".to_owned()
             }
             Self::Password(_) => format!("the credentials for {host} in {netrc} were rejected"),
+            Self::Shared { host, .. } => {
+                format!("the credentials for {host} in {netrc} were rejected")
+            }
             Self::Default(_) => format!(
                 "the default entry in {netrc} was rejected; add: machine {host} login NAME password PASSWORD"
             ),

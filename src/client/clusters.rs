@@ -1,6 +1,7 @@
 //! Cluster definitions from `clusters.json`.
 
 use super::context::Settings;
+use super::learned::Learned;
 use super::tunnel::{self, Destination};
 use super::zookeeper;
 use aurora_base::address::{HostPort, UrlParts};
@@ -65,6 +66,8 @@ pub struct Cluster {
     pub properties: Map<String, Value>,
     /// File and line of the definition.
     location: String,
+    /// Replaces a `scheduler_uri` that the packages or `aurora host join` have set.
+    learned_uri: Option<String>,
 }
 
 impl Cluster {
@@ -101,6 +104,7 @@ impl Cluster {
         let Some(uri) = self.text("scheduler_uri")? else {
             return Err(self.property_error("neither scheduler_uri nor zk is set".to_owned()));
         };
+        let uri = self.learned_uri.as_deref().unwrap_or(uri);
         let mut uris = Vec::new();
         let is_ssh = uri
             .split(',')
@@ -163,6 +167,7 @@ impl Cluster {
         let own = self.text("ca_file")?.map(PathBuf::from);
         Ok(Settings {
             ca_bundle: own.or_else(|| settings.ca_bundle.clone()),
+            scheduler_uri: self.text("scheduler_uri").ok().flatten().map(str::to_owned),
             is_kerberos: self.text("auth_mechanism")? == Some("KERBEROS"),
             ..settings.clone()
         })
@@ -190,6 +195,10 @@ impl Cluster {
     /// Returns whether the cluster has the address of the packaged default entries.
     fn is_packaged(&self) -> bool {
         self.text("scheduler_uri") == Ok(Some(PACKAGED_URI))
+    }
+
+    fn learned(&self) -> Option<Learned> {
+        Learned::read(self.text("slave_root").ok()??.as_ref())
     }
 
     fn property_error(&self, reason: String) -> ClusterError {
@@ -243,7 +252,20 @@ impl Clusters {
     fn read_joined(&mut self, path: &Path) -> Result<(), ClusterError> {
         let mut joined = Self::default();
         joined.read(path)?;
-        for (name, cluster) in joined.known {
+        for own in self.known.values_mut().filter(|it| it.is_packaged()) {
+            own.learned_uri = own.learned().and_then(|learned| {
+                // The agent may belong to another cluster than the local scheduler.
+                let is_member = learned.includes_local_scheduler();
+                let uri = learned.update(PACKAGED_URI, is_member);
+                uri.filter(|_| is_member || !super::local::has_scheduler())
+            });
+        }
+        // On a scheduler's host, the first address leads to the local socket.
+        let is_scheduler = path.with_file_name("scheduler.flags").exists();
+        for (name, mut cluster) in joined.known {
+            let uri = cluster.text("scheduler_uri").ok().flatten();
+            let uri = uri.filter(|it| it.starts_with("http"));
+            cluster.learned_uri = uri.and_then(|it| cluster.learned()?.update(it, is_scheduler));
             let settings = cluster.properties.iter().filter(|it| it.0 != "name");
             for own in self.known.values_mut().filter(|it| it.is_packaged()) {
                 let settings = settings
@@ -251,6 +273,7 @@ impl Clusters {
                     .map(|(key, value)| (key.clone(), value.clone()));
                 own.properties.extend(settings);
                 own.location.clone_from(&cluster.location);
+                own.learned_uri.clone_from(&cluster.learned_uri);
             }
             self.known.entry(name).or_insert(cluster);
         }
@@ -318,6 +341,7 @@ impl Clusters {
                 name,
                 properties,
                 location,
+                learned_uri: None,
             };
             self.known.insert(cluster.name.clone(), cluster);
         }

@@ -55,6 +55,8 @@ pub struct Settings {
     pub ca_bundle: Option<PathBuf>,
     /// Socket of the scheduler on this host. It need not exist.
     pub scheduler_socket: PathBuf,
+    /// The cluster's configured `scheduler_uri`, whose `.netrc` entries apply to all its schedulers.
+    pub scheduler_uri: Option<String>,
     /// Whether to authenticate with Kerberos. Set from the cluster's `auth_mechanism`.
     pub is_kerberos: bool,
     /// Whether stderr is a terminal, so that progress can be drawn.
@@ -98,6 +100,7 @@ impl Settings {
                 .map(PathBuf::from),
             scheduler_socket: var("AURORA_SCHEDULER_SOCKET")
                 .map_or(local::SOCKET.into(), PathBuf::from),
+            scheduler_uri: None,
             is_kerberos: false,
             bypass_leader_redirect: false,
             interactive: std::io::IsTerminal::is_terminal(&std::io::stderr()),

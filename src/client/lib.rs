@@ -25,6 +25,7 @@ pub mod http;
 mod images;
 pub mod jobfile;
 mod key;
+mod learned;
 mod local;
 mod names;
 mod netrc;

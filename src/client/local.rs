@@ -1,25 +1,121 @@
 //! The socket of the local scheduler. The kernel identifies the caller there, so no credentials are needed.
 
-use aurora_base::address::resolves_to_local_host;
-use std::net::{Ipv4Addr, TcpStream};
+use aurora_base::address::UrlParts;
+use nix::unistd::{User, geteuid};
+use std::fs::File;
+use std::io::{BufRead, BufReader};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::fs::FileTypeExt;
+use std::os::unix::net::{self as unix, UnixDatagram};
 use std::path::Path;
 use std::time::Duration;
-use ureq::http::Uri;
 
 /// Socket path of the packaged scheduler.
 pub(crate) const SOCKET: &str = "/run/aurora/scheduler.sock";
+/// Exists if the scheduler's package is installed.
+const STARTUP_SCRIPT: &str = "/usr/bin/aurora-scheduler-startup";
 
 /// Returns whether a scheduler is installed on this host, or a manually started one may be using the default port.
 pub(crate) fn has_scheduler() -> bool {
-    let address = (Ipv4Addr::LOCALHOST, 8081).into();
-    Path::new("/usr/bin/aurora-scheduler-startup").exists()
-        || TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok()
+    Path::new(STARTUP_SCRIPT).exists() || is_open(&(Ipv4Addr::LOCALHOST, 8081).into())
+}
+
+fn is_open(address: &SocketAddr) -> bool {
+    TcpStream::connect_timeout(address, Duration::from_secs(1)).is_ok()
+}
+
+/// Returns whether a scheduler is meant to listen on `socket`. A restart may remove the file and its directory.
+pub(crate) fn is_configured(socket: &Path) -> bool {
+    match socket.metadata() {
+        Ok(file) => file.file_type().is_socket(),
+        Err(_) => {
+            socket != Path::new(SOCKET)
+                || Path::new(STARTUP_SCRIPT).exists()
+                || socket.parent().is_some_and(Path::exists)
+        }
+    }
 }
 
 /// Returns whether `url` points to a port on this host. A URL without a port most likely points to a proxy.
 pub(crate) fn is_local(url: &str) -> bool {
-    let uri: Uri = url.parse().unwrap_or_default();
-    uri.port().is_some() && uri.host().is_some_and(resolves_to_local_host)
+    !local_addresses(url).is_empty()
+}
+
+fn local_addresses(url: &str) -> Vec<SocketAddr> {
+    let address = UrlParts::split(url)
+        .host_port()
+        .filter(|it| it.port.is_some());
+    let resolved = address.into_iter().flat_map(|it| it.resolve());
+    resolved
+        .filter(|it| is_own(it.ip().to_canonical()))
+        .collect()
+}
+
+fn is_own(ip: IpAddr) -> bool {
+    // With `ip_nonlocal_bind` any address can be bound, but only a local one can be the source of a route.
+    UdpSocket::bind((ip, 0)).is_ok_and(|it| it.connect((ip, 1)).is_ok())
+}
+
+/// Checks that the port of a local `url` may stand in for `socket`, because any user can take a free port.
+///
+/// # Errors
+///
+/// Nothing listens there, or a program of a user other than this one, root and the packaged scheduler's.
+pub(crate) fn check_port(url: &str, socket: &Path) -> Result<(), String> {
+    // The certificate identifies the server.
+    if url.starts_with("https://") {
+        return Ok(());
+    }
+    let addresses = local_addresses(url);
+    let port = addresses.first().map_or(0, SocketAddr::port);
+    let is_trusted = |uid: &u32| {
+        [0, geteuid().as_raw()].contains(uid)
+            || matches!(User::from_name("aurora"), Ok(Some(it)) if it.uid.as_raw() == *uid)
+    };
+    let owners = listener_owners(port);
+    let owner = match owners.iter().find(|it| !is_trusted(it)) {
+        Some(uid) => format!("uid {uid}"),
+        None if is_exposed(port) => "a job".to_owned(),
+        None if !owners.is_empty() => return Ok(()),
+        None if addresses.iter().any(is_open) => "an unknown user".to_owned(),
+        None => return Err("connection refused".to_owned()),
+    };
+    Err(format!(
+        "{}, and port {port} belongs to {owner} (if you trust that program, set AURORA_SCHEDULER_SOCKET=/dev/null)",
+        not_listening(socket)
+    ))
+}
+
+/// The agent listens on exposed ports as root, and marks each with an abstract socket.
+fn is_exposed(port: u16) -> bool {
+    let marker = unix::SocketAddr::from_abstract_name(format!("aurora-port-{port}"));
+    marker
+        .and_then(|it| UnixDatagram::unbound()?.connect_addr(&it))
+        .is_ok()
+}
+
+pub(crate) fn not_listening(socket: &Path) -> String {
+    format!("no scheduler is listening on {}", socket.display())
+}
+
+fn listener_owners(port: u16) -> Vec<u32> {
+    let (suffix, mut owners) = (format!(":{port:04X}"), Vec::new());
+    for table in ["/proc/net/tcp", "/proc/net/tcp6"]
+        .iter()
+        .flat_map(File::open)
+    {
+        for line in BufReader::new(table).lines().map_while(Result::ok) {
+            let fields: Vec<&str> = line.split_whitespace().collect();
+            // State 0A is LISTEN.
+            if let [_, address, _, "0A", _, _, _, uid, ..] = fields[..]
+                && address.ends_with(&suffix)
+            {
+                owners.push(uid.parse().unwrap_or(u32::MAX));
+            }
+        }
+    }
+    owners
 }
 
 #[cfg(test)]
@@ -33,7 +129,7 @@ mod tests {
             ("https://127.0.0.1:8081/", true),
             ("http://localhost/api", false),
             ("http://192.0.2.1:8081/", false),
-            ("http://0.0.0.0:8081/", false),
+            ("http://0.0.0.0:8081/", true),
             ("no address", false),
         ] {
             assert_eq!(is_local(url), here, "{url}");

@@ -311,6 +311,11 @@ impl Scheduler {
         })
     }
 
+    /// Sends a GET request without retries.
+    pub(crate) fn read_page_once(&mut self, path: &str) -> Option<Vec<u8>> {
+        self.transport.read_page(path).ok()
+    }
+
     /// Like [`Scheduler::read_page`], for a page that older schedulers lack.
     pub(crate) fn read_optional_page(
         &mut self,

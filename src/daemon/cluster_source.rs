@@ -45,7 +45,9 @@ impl ClusterSource for LogCluster {
         members.retain(|it| !it.is_witness && !it.address.is_empty());
         let sender = members.iter().find(|it| it.is_local);
         let cluster = self.log.cluster_id().map(|id| format!("{id:032x}"));
+        let url = |it: &MemberInfo| Some((it.address.clone(), it.settings.as_ref()?.url.clone()));
         Membership {
+            urls: members.iter().filter_map(url).collect(),
             cluster: cluster.unwrap_or_default(),
             sender: sender.map(|it| it.address.clone()),
             addresses: members.into_iter().map(|it| it.address).collect(),

@@ -32,7 +32,7 @@ use aurora_net::listener::PeerListener;
 use aurora_net::rt::{self, Fiber, Shutdown, ShutdownTrigger};
 use aurora_net::tls::ServerTls;
 use aurora_protocol::driver::{Driver, DriverEvent};
-use aurora_replog::{LogEvent, LogHandle, NetworkSetup, Role, Standing};
+use aurora_replog::{LogEvent, LogHandle, NetworkSetup, Role, SchedulerSettings, Standing};
 use aurora_scheduler::backups::Backups;
 use aurora_scheduler::bundles::Bundles;
 use aurora_scheduler::coordinator;
@@ -566,6 +566,7 @@ fn start_metrics(plan: &SchedulerPlan, handle: &Handle, log: &LogHandle) {
     rt::spawn("log statistics", publish_log(log.clone())).detach();
 }
 
+/// Reports this scheduler's URL and flags to its peers, and returns the server that does so for joining hosts.
 fn join_server(
     plan: &SchedulerPlan,
     advertised: &Advertised,
@@ -575,6 +576,11 @@ fn join_server(
 ) -> join::Server {
     let scheme = ServerTls::scheme(plan.tls.as_ref());
     let http = HostPort::parse_with_port(&advertised.http).map(|it| it.to_string());
+    let url = format!("{scheme}://{}", http.unwrap_or_default());
+    log.set_settings(SchedulerSettings {
+        url: url.clone(),
+        flags: plan.policy_flags.clone(),
+    });
     join::Server {
         scheduler: handle.clone(),
         log: log.clone(),
@@ -582,7 +588,7 @@ fn join_server(
         agent_key: plan.agents_key.0.clone(),
         replica_key: plan.replica_key.as_ref().map(|(key, _)| key.clone()),
         cluster: plan.cluster.clone(),
-        url: format!("{scheme}://{}", http.unwrap_or_default()),
+        url,
         flags: plan.shared_flags.clone(),
     }
 }

@@ -99,6 +99,19 @@ pub(super) async fn ready(request: Request<Shared>) -> tide::Result {
     Ok(plain(if ready { 200 } else { 503 }, text))
 }
 
+/// Reports the leader's URL, which a client does not see if its requests are forwarded.
+pub(super) async fn leader(request: Request<Shared>) -> tide::Result {
+    let config = &request.state().config;
+    let (address, is_self) = match request.state().leadership() {
+        Leadership::Here => (config.advertised.clone(), true),
+        Leadership::Other(address) => (address, false),
+        Leadership::Nobody => return Ok(plain(503, "no leader is known\n")),
+    };
+    let url = format!("{}://{address}", config.scheme);
+    let body = serde_json::json!({"url": url, "is_self": is_self}).to_string();
+    Ok(uncached(with_body(200, "application/json", body)))
+}
+
 pub(super) async fn leader_health(request: Request<Shared>) -> tide::Result {
     const HELP: &str = "Status codes:\n200: this scheduler is the leader\n502: no leader is known\n503: another scheduler is the \
          leader\n";

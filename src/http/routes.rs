@@ -205,6 +205,7 @@ pub(super) fn routes(app: Shared) -> Routes {
     add_health_checks(&mut server);
     add_operator_routes(&mut server);
     server.guarded("/whoami", PerRequest).get(access::whoami);
+    server.at("/leader").get(probe::leader);
     server.at("/vars").get(vars::text);
     server.at("/vars.json").get(vars::json);
     server.at(metrics::PATH).get(metrics::metrics);

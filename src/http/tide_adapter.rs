@@ -187,7 +187,9 @@ impl TideAdapter {
                 Leadership::Other(leader) => {
                     let scheme = self.app.config.scheme;
                     let location = format!("{scheme}://{leader}{}", request.target);
-                    return Some(http1::Response::empty(307).with("location", location));
+                    // The client takes its credentials along only if a scheduler redirects it.
+                    let response = http1::Response::empty(307).with("server", "aurora");
+                    return Some(response.with("location", location));
                 }
                 Leadership::Nobody if routes::is_table(request.path()) => {
                     let reason = "There is no leading scheduler or the leader is unknown.\n";

@@ -122,6 +122,8 @@ pub enum ProblemKind {
     ClockSkew,
     /// The daemons run different releases.
     VersionSkew,
+    /// The schedulers have different security or policy flags.
+    FlagsDiffer,
     /// A TLS certificate expires soon or has expired.
     CertificateExpiring,
     /// A notification cannot be delivered.
@@ -132,7 +134,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 30] = [
+    pub const ALL: [Self; 31] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -160,6 +162,7 @@ impl ProblemKind {
         Self::BackupStale,
         Self::ClockSkew,
         Self::VersionSkew,
+        Self::FlagsDiffer,
         Self::CertificateExpiring,
         Self::NotificationFailed,
         Self::ProblemsOmitted,
@@ -195,6 +198,7 @@ impl ProblemKind {
             Self::BackupStale => "backup_stale",
             Self::ClockSkew => "clock_skew",
             Self::VersionSkew => "version_skew",
+            Self::FlagsDiffer => "flags_differ",
             Self::CertificateExpiring => "certificate_expiring",
             Self::NotificationFailed => "notification_failed",
             Self::ProblemsOmitted => "problems_omitted",
@@ -297,7 +301,7 @@ tagged_enum! {
         0 NoLeader, 1 QuorumAtRisk, 2 MemberDown, 3 HostDown, 4 LowDisk, 5 CrashLoop, 6 InstancesMissing,
         7 PortBlocked, 8 CronFailed, 9 CronMissed, 10 RunFailed, 11 Rollback, 12 BackupStale, 13 ClockSkew,
         14 VersionSkew, 15 CertificateExpiring, 16 NotificationFailed, 17 SharedMemoryAtRisk since 6,
-        18 PortOpen since 6, 24 ProblemsOmitted since 6,
+        18 PortOpen since 6, 19 FlagsDiffer since 6, 24 ProblemsOmitted since 6,
         29 DuplicateHost since 6, 30 KeysNotRevoked since 6, 31 KeyNotSaved since 6,
         38 FilesLost since 6, 39 FilesCopiesMissing since 6, 40 SecretsUnreadable since 6, 41 RuntimeMissing since 6,
         32 DataUnusable since 6, 33 DataCopies since 6, 34 KeysFromImage since 6,

@@ -2,7 +2,7 @@
 
 use super::handle::{Command, LogHandle, PublishedState};
 use super::peers::{Network, PeerInfo};
-use super::wire::{Change, NO_CHANGE, Response};
+use super::wire::{Change, NO_CHANGE, Response, SchedulerSettings};
 use aurora_base::{clock, version};
 use aurora_net::rt;
 use aurora_paxos::{ReplicaId, Status};
@@ -61,6 +61,8 @@ pub struct MemberInfo {
     pub version: Option<String>,
     /// The public host key of another member. Releases before 0.6.0 do not report it.
     pub host_key: Option<String>,
+    /// Witnesses and releases before 0.6.0 report none.
+    pub settings: Option<Arc<SchedulerSettings>>,
     /// The highest feature level that the member supports.
     pub feature_level: Option<u32>,
     /// The reason why a learner cannot be promoted, other than an even number of voters. Known on the leader, and on a
@@ -101,6 +103,13 @@ impl LogHandle {
         }
     }
 
+    /// Reports this scheduler's settings to the peers.
+    pub fn set_settings(&self, settings: SchedulerSettings) {
+        if let Some(network) = &self.network {
+            network.set_settings(settings);
+        }
+    }
+
     /// Returns the cluster ID, once the ensemble is formed. A restore or `force-new-ensemble` changes it.
     pub fn cluster_id(&self) -> Option<u128> {
         let shown = self.shared.lock();
@@ -133,7 +142,11 @@ impl LogHandle {
     pub fn members(&self) -> Vec<MemberInfo> {
         let shown = self.shared.lock().clone();
         let known = self.network.as_ref().map(Network::known);
-        members(&shown, &known.unwrap_or_default())
+        let mut members = members(&shown, &known.unwrap_or_default());
+        if let Some(own) = members.iter_mut().find(|it| it.is_local) {
+            own.settings = self.network.as_ref().and_then(Network::settings);
+        }
+        members
     }
 
     /// Removes the voter or learner at `address`. A learner that is ready takes a voter's place in
@@ -214,6 +227,7 @@ fn members(shown: &PublishedState, known: &BTreeMap<ReplicaId, PeerInfo>) -> Vec
             lag: peer.map(|it| newest.saturating_sub(it.pulse.learned.0)),
             version: profile.map(|it| it.version.to_string()),
             host_key: peer.and_then(|it| it.host_key.clone()),
+            settings: peer.and_then(|it| it.settings.clone()),
             feature_level: peer.map(|it| it.hello.feature_level),
             obstacle: ensemble.obstacles.get(&id).cloned(),
         };

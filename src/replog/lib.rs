@@ -43,7 +43,7 @@ pub use handle::{EnsembleStatus, LogEvent, LogHandle, LogStats, ReplicaStatus};
 pub use layout::{FILES_DIRECTORY, initialize};
 pub use open::{LogOptions, NetworkSetup, is_initialized, is_unused, open};
 pub use peer_list::Peers;
-pub use wire::{MemberStatus, Role};
+pub use wire::{MemberStatus, Role, SchedulerSettings};
 
 /// Maximum size of an entry.
 pub(crate) const ENTRY_BYTES_MAX: usize = 16 << 20;

@@ -11,6 +11,7 @@ mod plan;
 mod reach;
 mod rejections;
 mod ssh;
+mod strangers;
 mod waiting;
 
 use aurora_base::clock::{Instant, Timestamp};
@@ -161,6 +162,7 @@ fn run_over(dir: impl AsRef<Path>, line: &str, connect: Connect<'_>) -> CommandR
         zone: jiff::tz::TimeZone::UTC,
         netrc: Some(dir.join("netrc")),
         ca_bundle: Some(dir.join("ca.pem")).filter(|path| path.exists()),
+        scheduler_uri: None,
         scheduler_socket: dir.join("scheduler.sock"),
         is_kerberos: false,
         interactive: false,

@@ -8,7 +8,7 @@ use aurora_thrift::api::ResponseCode;
 use aurora_thrift::service::Request;
 use std::time::Duration;
 
-fn at(uri: &str) -> TestDir {
+pub(crate) fn at(uri: &str) -> TestDir {
     let dir = TestDir::new();
     let clusters = format!(r#"[{{"name": "west", "scheduler_uri": "{uri}"}}]"#);
     dir.file("clusters.json", &clusters);

@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
 
 /// Sends the same response on every connection, and reports the request heads.
-fn serve<S>(
+pub(crate) fn serve<S>(
     mut accept: impl FnMut() -> S + Send + 'static,
     status: &str,
     text: &str,
@@ -26,12 +26,16 @@ where
         loop {
             let mut stream = accept();
             let mut reader = BufReader::new(&stream);
+            // The client also connects just to check for a listener.
+            if reader.fill_buf().unwrap().is_empty() {
+                continue;
+            }
             let mut head = String::new();
             while !head.ends_with("\r\n\r\n") {
                 assert_ne!(reader.read_line(&mut head).unwrap(), 0, "{head}");
             }
             let head = head.to_lowercase();
-            let (_, length) = head.split_once("content-length: ").unwrap();
+            let (_, length) = head.split_once("content-length: ").unwrap_or(("", "0\r"));
             let length = length.split_once('\r').unwrap().0.parse().unwrap();
             reader.read_exact(&mut vec![0; length]).unwrap();
             sender.send(head).unwrap();
@@ -53,7 +57,7 @@ fn at_port(status: &str, text: &str) -> (TestDir, Receiver<String>) {
     (dir, heads)
 }
 
-fn run_killall(dir: &TestDir) -> CommandResult {
+pub(crate) fn run_killall(dir: &TestDir) -> CommandResult {
     run(dir.0.path(), "job killall west/www/prod/hello")
 }
 

@@ -134,6 +134,8 @@ fn follower_serves_local_users_and_browsers_during_failover() {
     let follower = (leader + 1) % 3;
     let port = ensemble.members[follower].http;
     deploy_and_inspect(&ensemble.world, |args| client(&ensemble, follower, args));
+    let found = client(&ensemble, follower, &["admin", "get_scheduler", "local"]).output();
+    assert!(text(&found.unwrap()).contains(&format!(":{}", ensemble.members[leader].http)));
     let entry = audit_entry(&ensemble, leader, "uploadFiles");
     assert_eq!(entry["user"], role());
     assert_eq!(entry["via"], format!("127.0.0.1:{port}"));

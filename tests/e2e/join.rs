@@ -174,6 +174,20 @@ impl Drop for Host {
     }
 }
 
+/// The first host's client is configured only with its own scheduler.
+fn assert_client_fails_over(one: &Host) {
+    wait("the agent to learn the schedulers", || {
+        let search = format!("{AS_USER} grep http://three /var/lib/aurora/agent/schedulers");
+        one.run(&search).status.success()
+    });
+    one.ok("systemctl stop aurora-scheduler");
+    one.prints(
+        &format!("{AS_USER} aurora admin get_scheduler local"),
+        "at: http://t",
+    );
+    one.start();
+}
+
 #[test]
 fn cluster_grows_to_three_schedulers_and_readmits_removed_host() {
     let Some(network) = Network::new() else {
@@ -215,6 +229,7 @@ fn cluster_grows_to_three_schedulers_and_readmits_removed_host() {
     assert_eq!(three.state(), joined);
     assert_eq!(one.state(), before);
     three.rejects(&one.invite(""), "already a scheduler");
+    assert_client_fails_over(&one);
 
     three.ok("aurora job killall prod/games/prod/three");
     one.ok("aurora host drain three && aurora host remove three");

@@ -1,11 +1,14 @@
-//! The cluster that this agent belongs to and its schedulers, as stored in the work directory.
+//! The cluster that this agent belongs to and its schedulers, as stored in the work directory. The client
+//! of every local user reads the file too.
 
 use aurora_base::durable;
 use aurora_base::missing::MissingOk;
 use aurora_protocol::agent::Membership;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, Permissions};
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 /// The name of the file.
@@ -19,6 +22,8 @@ struct Stored {
     members: BTreeSet<String>,
     /// The addresses of `-scheduler`, each with the member that last responded there.
     configured: BTreeMap<String, Option<String>>,
+    /// The URLs of the members for clients.
+    urls: BTreeMap<String, String>,
 }
 
 /// The configured and the learned schedulers.
@@ -30,7 +35,7 @@ pub(super) struct KnownMembers {
 }
 
 fn read(work_dir: &Path) -> io::Result<Stored> {
-    match std::fs::read(work_dir.join(FILE)).missing_ok()? {
+    match fs::read(work_dir.join(FILE)).missing_ok()? {
         Some(bytes) => Ok(serde_json::from_slice(&bytes)?),
         None => Ok(Stored::default()),
     }
@@ -42,7 +47,7 @@ fn read(work_dir: &Path) -> io::Result<Stored> {
 ///
 /// The file cannot be removed.
 pub fn forget_members(work_dir: &Path) -> io::Result<()> {
-    let removed = std::fs::remove_file(work_dir.join(FILE));
+    let removed = fs::remove_file(work_dir.join(FILE));
     let synced = removed.and_then(|()| durable::sync_directory(work_dir));
     synced.missing_ok().map(drop)
 }
@@ -95,6 +100,10 @@ impl KnownMembers {
         }
         self.state.cluster.clone_from(&membership.cluster);
         self.state.members.clear();
+        // A new leader does not know the URL of a member that is down.
+        let urls = &mut self.state.urls;
+        urls.extend(membership.urls.clone());
+        urls.retain(|member, _| membership.addresses.contains(member));
         self.extend(scheduler, membership);
     }
 
@@ -121,7 +130,10 @@ impl KnownMembers {
             return;
         };
         let text = serde_json::to_string_pretty(&self.state).map_err(io::Error::from);
-        match text.and_then(|text| durable::write(work_dir, FILE, (text + "\n").as_bytes())) {
+        let written =
+            text.and_then(|text| durable::write(work_dir, FILE, (text + "\n").as_bytes()));
+        let publish = |()| fs::set_permissions(work_dir.join(FILE), Permissions::from_mode(0o644));
+        match written.and_then(publish) {
             Ok(()) => self.saved = self.state.clone(),
             Err(error) => log::warn!("cannot write {}: {error}", work_dir.join(FILE).display()),
         }
@@ -170,7 +182,7 @@ mod tests {
         assert!(open(&["a:1", "c:1"]).is_foreign(Some(&other)));
         assert_eq!(addresses(&open(&["z:1"])), ["z:1"]);
         assert!(!open(&["a:1"]).is_foreign(Some(&other)));
-        std::fs::write(dir.path().join(FILE), "{").unwrap();
+        fs::write(dir.path().join(FILE), "{").unwrap();
         assert_eq!(addresses(&open(&["a:1"])), ["a:1"]);
     }
 }

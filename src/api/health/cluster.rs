@@ -41,6 +41,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let hosts = merge(facts.tables, facts.members.to_vec());
     let mut found = Vec::from_iter(quorum(facts));
     found.extend(backups(facts));
+    found.extend(flags_differ(facts));
     found.extend(version_skew(facts, &hosts));
     for host in hosts.iter().filter(|it| !it.record.is_some_and(is_drained)) {
         found.extend(host.member.as_ref().and_then(|it| member_down(host, it)));
@@ -351,6 +352,37 @@ fn version_skew(facts: &Facts<'_>, hosts: &[Host<'_>]) -> Option<Finding> {
                       the versions.";
         Finding::new(ProblemKind::VersionSkew, Subject::Cluster, &summary, remedy.to_owned())
             .after(CHANGE_GRACE)
+    })
+}
+
+fn flags_differ(facts: &Facts<'_>) -> Option<Finding> {
+    // A flag that a release lacks is not a difference.
+    let mut flags = BTreeMap::<&str, BTreeMap<&str, Vec<&str>>>::new();
+    for (member, reported) in &facts.leader.member_flags {
+        for (name, value) in reported {
+            let values = flags.entry(name).or_default();
+            values.entry(value).or_default().push(member);
+        }
+    }
+    flags.retain(|_, values| values.len() > 1);
+    let parts = flags.iter().flat_map(|(name, values)| {
+        let values = values.iter();
+        values.map(move |(value, members)| format!("-{name}={value} on {}", members.join(", ")))
+    });
+    let detail = Vec::from_iter(parts).join("; ");
+    (!flags.is_empty()).then(|| {
+        let names = list(flags.keys().copied());
+        let summary =
+            format!("the schedulers' flags differ, so a failover changes the rules: {names}");
+        let remedy = "Set the same values on all schedulers, and restart them one at a time.";
+        Finding::new(
+            ProblemKind::FlagsDiffer,
+            Subject::Cluster,
+            &summary,
+            remedy.to_owned(),
+        )
+        .with_detail(Some(&detail))
+        .after(CHANGE_GRACE)
     })
 }
 

@@ -34,7 +34,7 @@ use aurora_scheduler::usage::Usage;
 use aurora_storage::Tables;
 use aurora_storage::secrets::SecretCipher;
 use aurora_thrift::api::MemberSummary;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -76,6 +76,8 @@ pub struct Leader {
     pub uses_mesos: bool,
     /// Whether the replica key with which it started came in a disk image.
     pub had_image_key: bool,
+    /// The security and policy flags of each scheduler that has reported them, by peer address.
+    pub member_flags: BTreeMap<String, BTreeMap<String, String>>,
     /// The quorum size.
     pub quorum: usize,
     /// Time since it became the leader.
@@ -200,7 +202,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
         }
         K::CrashLoop | K::InstancesMissing | K::PortBlocked | K::VersionSkew => is_new_leader,
         K::NotificationFailed | K::PortOpen | K::SharedMemoryAtRisk => is_new_leader,
-        K::DuplicateHost => is_new_leader,
+        K::DuplicateHost | K::FlagsDiffer => is_new_leader,
         // The grace periods of untracked findings restart with the leader.
         K::ProblemsOmitted => facts.leader.leading_for < 4 * WARM_UP,
         K::KeysNotRevoked | K::KeyNotSaved | K::KeysFromImage => false,

@@ -4,7 +4,7 @@ use super::command::ParsedCommand;
 use super::{Admin, AdminResult, fail};
 use crate::exit::CommandError;
 use crate::scheduler::Retry;
-use crate::zookeeper;
+use crate::{tunnel, zookeeper};
 use aurora_base::secret::hide;
 use aurora_thrift::service::{NoArguments, Request};
 use serde_json::{Map, Value};
@@ -13,25 +13,32 @@ pub(super) fn get_scheduler(admin: &mut Admin<'_, '_>) -> AdminResult {
     let uri = admin.session.cluster(&admin.cluster)?.scheduler_uri()?;
     let uri = match uri.strip_prefix(zookeeper::SCHEME) {
         Some(place) => zookeeper::find(place).map_err(fail)?,
-        None if uri.contains(',') && uri.starts_with("http") => leader_among(admin)?.unwrap_or(uri),
-        None => uri,
+        None => find_leader(admin, uri.contains(','))?.unwrap_or(uri),
     };
     let uri = hide(uri.trim_end_matches('/')).into_owned();
     admin.print(&format!("Found leading scheduler at: {uri}"));
     Ok(())
 }
 
-/// Finds the leader among several addresses: followers redirect API requests to it.
-fn leader_among(admin: &mut Admin<'_, '_>) -> Result<Option<String>, CommandError> {
-    let request = Request::GetTierConfigs(Box::new(NoArguments));
-    admin
-        .session
-        .call(&admin.cluster, &request, Retry::Always)?;
-    let (scheduler, _) = admin.session.connect(&admin.cluster)?;
-    let url = scheduler
+/// Returns the leader's URL, unless the configured address already names it.
+fn find_leader(admin: &mut Admin<'_, '_>, is_list: bool) -> Result<Option<String>, CommandError> {
+    let (scheduler, ctx) = admin.session.connect(&admin.cluster)?;
+    // COMPAT: a single address is printed even if its scheduler is down.
+    if is_list {
+        let request = Request::GetTierConfigs(Box::new(NoArguments));
+        scheduler.call(ctx, &request, Retry::Always)?;
+    }
+    // Schedulers before 0.6.0 reveal the leader only by a redirect.
+    let redirected = scheduler
         .last_url()
-        .and_then(|url| url.strip_suffix("/api"));
-    Ok(url.map(str::to_owned))
+        .filter(|it| !it.starts_with(tunnel::URL));
+    let redirected = redirected.and_then(|it| Some(it.strip_suffix("/api")?.to_owned()));
+    let page = scheduler.read_page_once("leader").unwrap_or_default();
+    let leader: Value = serde_json::from_slice(&page).unwrap_or_default();
+    let url = leader["url"].as_str().map(str::to_owned);
+    Ok(url
+        .filter(|_| is_list || leader["is_self"] == false)
+        .or(redirected))
 }
 
 pub(super) fn get_cluster_config(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {

@@ -15,6 +15,8 @@ const INI: &str = "INI_AUTHNZ";
 /// Upstream's name for the Kerberos realm, which authenticates but does not authorize.
 const KERBEROS: &str = "KERBEROS5_AUTHN";
 
+const OWN_ROLES: &str = "local_users_own_roles";
+
 /// Reads the authentication and authorization flags.
 ///
 /// # Errors
@@ -44,6 +46,7 @@ pub(crate) fn access(flags: &Values) -> Result<AccessOptions, Failure> {
     Ok(AccessOptions {
         mechanism,
         realms,
+        local_users_own_roles: flags.has(OWN_ROLES) && flags.is_on(OWN_ROLES),
         kerberos: server_key(flags, mechanism)?,
         read_policy: read_policy(flags, mechanism),
         audit: if flags.has("audit_log") {
@@ -106,14 +109,17 @@ fn server_key(flags: &Values, mechanism: Mechanism) -> Result<Option<ServerKey>,
     }))
 }
 
+/// Maps upstream's class names to their short names.
+pub(super) fn realm_name(name: &str) -> &str {
+    match name.strip_prefix("org.apache.aurora.scheduler.http.api.security.") {
+        Some("IniShiroRealmModule") => INI,
+        Some("Kerberos5ShiroRealmModule") => KERBEROS,
+        _ => name,
+    }
+}
+
 fn realms(flags: &Values, mechanism: Mechanism) -> Result<Vec<RealmSource>, Failure> {
-    let names = flags.list("shiro_realm_modules").map(|name| {
-        match name.strip_prefix("org.apache.aurora.scheduler.http.api.security.") {
-            Some("IniShiroRealmModule") => INI,
-            Some("Kerberos5ShiroRealmModule") => KERBEROS,
-            _ => name,
-        }
-    });
+    let names = flags.list("shiro_realm_modules").map(realm_name);
     // With Kerberos, tickets already authenticate users.
     let names = names.filter(|name| mechanism != Mechanism::Negotiate || *name != KERBEROS);
     let realms: Vec<RealmSource> = names
@@ -171,6 +177,16 @@ pub(crate) fn warning(options: &AccessOptions, http: SocketAddr) -> Option<Strin
              to true (see security.md)",
             http.port()
         )
+    })
+}
+
+/// Returns a warning if authentication replaces protected mode, and the operator has not decided about local users.
+pub(crate) fn lockout_warning(flags: &Values, options: &AccessOptions) -> Option<String> {
+    let is_replaced = flags.is_on("protected_mode") && options.mechanism != Mechanism::Local;
+    (is_replaced && flags.text(OWN_ROLES).is_none()).then(|| {
+        "with authentication, local users need a permission even for the role of their own name; set \
+         -local_users_own_roles=true to let them keep it, or -local_users_own_roles=false to confirm this"
+            .to_owned()
     })
 }
 

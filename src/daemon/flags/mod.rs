@@ -41,6 +41,7 @@ mod join_file;
 mod legacy;
 mod mesos;
 mod observer;
+mod policy;
 mod properties;
 mod quickstart;
 #[cfg(test)]

@@ -151,6 +151,8 @@ table! {
         "Kerberos principal of the scheduler, as HTTP/HOST@REALM";
     local_socket: Text = "", supported,
         "Unix socket for local clients, which are authenticated by their Unix user";
+    local_users_own_roles: Bool = "", supported,
+        "With HTTP authentication, let each user on -local_socket control the role of the same name, as in protected mode; default: false";
     log_level: Text = "INFO", supported,
         "Log level: OFF, ERROR, WARN, INFO, DEBUG or TRACE; /logconfig changes it at run time";
     max_files_size: Data = "256MB", supported,

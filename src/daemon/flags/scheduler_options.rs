@@ -1,6 +1,6 @@
 //! Converts the scheduler's flags to options. Supported flags are read only in this module and its siblings.
 
-use super::access::{access, local_socket, warning};
+use super::access::{access, local_socket, lockout_warning, warning};
 use super::mesos::{check_driver, check_without_master, mesos_options};
 use super::shared::{address, hostname, log_level, tls};
 use super::{Values, containers, zookeeper};
@@ -86,6 +86,8 @@ pub(crate) struct SchedulerPlan {
     pub exits_with_parent: bool,
     /// The flags that a joining scheduler receives.
     pub shared_flags: Vec<(String, String)>,
+    /// The flags that the leader compares between schedulers.
+    pub policy_flags: std::collections::BTreeMap<String, String>,
     /// Warnings about settings without effect.
     pub warnings: Vec<String>,
 }
@@ -110,7 +112,7 @@ impl SchedulerPlan {
         let tiers = tiers(flags)?;
         let http = SocketAddr::new(ip, flags.count("http_port")?);
         let access = access(flags)?;
-        warnings.extend(warning(&access, http));
+        warnings.extend(warning(&access, http).or_else(|| lockout_warning(flags, &access)));
         let mut engine = engine_options(flags, &hostname, executor, tiers.clone())?;
         let mut api = api_config(flags, tiers)?;
         let mesos = mesos_plan(flags, &hostname, &mut engine, &mut api, &mut warnings)?;
@@ -156,6 +158,7 @@ impl SchedulerPlan {
             log_level: log_level(flags, "log_level")?,
             exits_with_parent: flags.is_on("exit_with_parent"),
             shared_flags: crate::daemon::join::shared_flags(flags),
+            policy_flags: super::policy::canonical(flags),
             warnings,
         })
     }

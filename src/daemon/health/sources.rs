@@ -70,7 +70,10 @@ impl Sources {
         leading_for: Duration,
         open: &BTreeSet<ProblemKey>,
     ) -> Evaluation {
+        let members = self.log.members().into_iter();
+        let flags = members.filter_map(|it| Some((it.address, it.settings?.flags.clone())));
         let leader = Leader {
+            member_flags: flags.collect(),
             cluster: self.cluster.clone(),
             version: version::version().to_owned(),
             uses_mesos: self.uses_mesos,

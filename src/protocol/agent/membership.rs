@@ -1,6 +1,7 @@
 //! Cluster information that a scheduler reports to agents.
 
 use aurora_base::tagged_struct;
+use std::collections::BTreeMap;
 
 /// A scheduler's view of its cluster, and of one agent's status in it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +22,8 @@ pub struct Membership {
     pub ticket: Option<aurora_model::SecretValue>,
     /// Whether another agent with this ID has stayed connected while this one was waiting.
     pub is_agent_duplicate: bool,
+    /// The URLs for clients by peer address, as far as the sender knows them.
+    pub urls: BTreeMap<String, String>,
 }
 
 impl Membership {
@@ -31,5 +34,6 @@ impl Membership {
 tagged_struct! {
     Membership {
         0 cluster, 1 addresses, 2 sender, 3 is_blank, 4 knows_agent, 5 is_agent_removed, 6 ticket, 7 is_agent_duplicate,
+        8 urls,
     }
 }

@@ -139,7 +139,11 @@ async fn dial(inner: &Arc<Inner>, address: &Arc<str>) -> Result<ReplicaId, DialE
             send(&mut connection, &Frame::Claim(inner.claim())).await?;
             return Err(DialError::Foreign);
         }
-        Frame::HostKey(_) | Frame::Message(_) | Frame::Profile(_) | Frame::Pulse(_) => {
+        Frame::HostKey(_)
+        | Frame::Message(_)
+        | Frame::Profile(_)
+        | Frame::Pulse(_)
+        | Frame::Settings(_) => {
             return Err(DialError::UnexpectedFrame);
         }
     };
@@ -260,7 +264,8 @@ async fn accept(inner: Arc<Inner>, incoming: Incoming) {
             | Frame::Message(_)
             | Frame::Profile(_)
             | Frame::Pulse(_)
-            | Frame::Rejected(_),
+            | Frame::Rejected(_)
+            | Frame::Settings(_),
         ) => Err(DialError::UnexpectedFrame),
         Err(error) => Err(error),
     };

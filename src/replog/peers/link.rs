@@ -67,7 +67,7 @@ pub(super) async fn run(
         queue: Arc::clone(&established.queue),
         version: None,
         sends_profile: established.hello.supports_join(),
-        sends_host_key: established.hello.feature_level >= Frame::HOST_KEY_LEVEL,
+        supports_level_6: established.hello.feature_level >= Frame::HOST_KEY_LEVEL,
         activity,
     };
     let sending = sender.run(writer, hangup.clone());
@@ -115,11 +115,15 @@ async fn receive_all(
             }
             Ok(Frame::Profile(profile)) => {
                 let profile = Arc::new(profile);
-                inner.note_profile(established, &profile);
+                inner.update_peer(established, |it| it.profile = Some(Arc::clone(&profile)));
                 inner.events.send(PeerEvent::Profile(profile)).await.is_ok()
             }
             Ok(Frame::HostKey(key)) => {
-                inner.note_host_key(established, key);
+                inner.update_peer(established, |it| it.host_key = Some(key));
+                true
+            }
+            Ok(Frame::Settings(settings)) => {
+                inner.update_peer(established, |it| it.settings = Some(settings));
                 true
             }
             Ok(Frame::Claim(claim)) => {
@@ -156,11 +160,27 @@ struct LinkWriter {
     /// Version of the last `Hello` sent. The one from the handshake may already be stale.
     version: Option<u64>,
     sends_profile: bool,
-    sends_host_key: bool,
+    supports_level_6: bool,
     activity: ActivityCounters,
 }
 
 impl LinkWriter {
+    /// Queues this replica's description, as far as the peer can decode it.
+    fn describe(&self, writer: &mut FrameWriter) {
+        writer.feed(&Frame::Hello(self.inner.hello()).encode());
+        if self.supports_level_6 {
+            if let Some(key) = &self.inner.keyring.host {
+                writer.feed(&Frame::HostKey(key.public()).encode());
+            }
+            if let Some(settings) = self.inner.settings() {
+                writer.feed(&Frame::Settings(settings).encode());
+            }
+        }
+        if self.sends_profile {
+            writer.feed(&Frame::Profile(self.inner.profile()).encode());
+        }
+    }
+
     /// Sends queued messages. Returns the reason for closing the connection, or `None` if the log has closed.
     async fn run(mut self, mut writer: FrameWriter, hangup: Hangup) -> Option<String> {
         let mut sequence = 0;
@@ -188,19 +208,7 @@ impl LinkWriter {
                 return Some("no data received for a second".to_owned());
             }
             if self.version.replace(version) != Some(version) {
-                writer.feed(&Frame::Hello(self.inner.hello()).encode());
-                if let Some(key) = self
-                    .inner
-                    .keyring
-                    .host
-                    .as_ref()
-                    .filter(|_| self.sends_host_key)
-                {
-                    writer.feed(&Frame::HostKey(key.public()).encode());
-                }
-                if self.sends_profile {
-                    writer.feed(&Frame::Profile(self.inner.profile()).encode());
-                }
+                self.describe(&mut writer);
             } else if now >= due || (!batch.is_empty() && sequence != pulse.sequence) {
                 writer.feed(&Frame::Pulse(pulse).encode());
             }

@@ -5,7 +5,7 @@ use super::history::{self, PeerHistory};
 use super::link::{self, Established};
 use super::queue::Queue;
 use crate::handle::Shared;
-use crate::wire::{Claim, Hello, Keepalive, MEMBERS_MAX, Profile, Rejection};
+use crate::wire::{Claim, Hello, Keepalive, MEMBERS_MAX, Profile, Rejection, SchedulerSettings};
 use async_channel::{Receiver, Sender};
 use aurora_base::clock::{self, Instant};
 use aurora_base::rng::Rng;
@@ -76,6 +76,8 @@ pub(crate) struct PeerInfo {
     pub profile: Option<Arc<Profile>>,
     /// The peer's public host key, if it has one.
     pub host_key: Option<String>,
+    /// The settings of the peer's scheduler, if it reports them.
+    pub settings: Option<Arc<SchedulerSettings>>,
     /// The peer's latest keepalive.
     pub pulse: Keepalive,
     /// Time of the last `Hello` or keepalive from the peer.
@@ -106,6 +108,7 @@ pub(super) struct Inner {
 struct State {
     me: Hello,
     profile: Profile,
+    settings: Option<Arc<SchedulerSettings>>,
     is_joiner: bool,
     /// Incremented when the profile changes, or anything in `me` except the keepalive.
     version: u64,
@@ -151,6 +154,7 @@ impl Network {
                     version: aurora_base::version::version().into(),
                     ..Profile::default()
                 },
+                settings: None,
                 is_joiner: false,
                 version: 0,
                 links: BTreeMap::new(),
@@ -220,6 +224,17 @@ impl Network {
         }
         state.me = hello;
         announce(state);
+    }
+
+    /// Sends the scheduler's settings to all current and future peers.
+    pub(crate) fn set_settings(&self, settings: SchedulerSettings) {
+        let mut state = self.0.lock();
+        state.settings = Some(Arc::new(settings));
+        announce(state);
+    }
+
+    pub(crate) fn settings(&self) -> Option<Arc<SchedulerSettings>> {
+        self.0.settings()
     }
 
     /// Updates the profile, and sends it to all peers if it has changed.
@@ -304,6 +319,10 @@ impl Inner {
         let uptime = clock::now().since(self.started).as_millis();
         hello.uptime_ms = u64::try_from(uptime).unwrap_or(u64::MAX);
         hello
+    }
+
+    pub(super) fn settings(&self) -> Option<Arc<SchedulerSettings>> {
+        self.lock().settings.clone()
     }
 
     pub(super) fn profile(&self) -> Profile {
@@ -447,16 +466,14 @@ impl Inner {
         true
     }
 
-    /// Records the profile of a connected replica.
-    pub(super) fn note_profile(&self, established: &Established, profile: &Arc<Profile>) {
+    /// Updates the record of a connected replica.
+    pub(super) fn update_peer(
+        &self,
+        established: &Established,
+        update: impl FnOnce(&mut PeerInfo),
+    ) {
         if let Some(known) = self.lock().known.get_mut(&established.hello.member.id) {
-            known.profile = Some(Arc::clone(profile));
-        }
-    }
-
-    pub(super) fn note_host_key(&self, established: &Established, key: String) {
-        if let Some(known) = self.lock().known.get_mut(&established.hello.member.id) {
-            known.host_key = Some(key);
+            update(known);
         }
     }
 
@@ -547,6 +564,7 @@ impl State {
             hello: Arc::clone(hello),
             profile: before.and_then(|it| it.profile.clone()),
             host_key: before.and_then(|it| it.host_key.clone()),
+            settings: before.and_then(|it| it.settings.clone()),
             pulse,
             last_contact: now,
             is_connected: true,

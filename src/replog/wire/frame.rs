@@ -8,7 +8,7 @@ use crate::removals::Removals;
 use aurora_logstore::append;
 use aurora_paxos::{Ballot, Member, Message, Position, ReplicaId, Status};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Maximum length of a rejection message.
@@ -16,6 +16,9 @@ const REASON_BYTES_MAX: usize = 2048;
 
 /// Maximum length of a version string.
 const VERSION_CHARS_MAX: usize = 64;
+
+/// Maximum number of [`SchedulerSettings::flags`].
+const FLAGS_MAX: usize = 1024;
 
 /// A replica's self-description, sent when a connection starts and whenever it changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,6 +85,15 @@ pub(crate) struct Profile {
     pub is_witness: bool,
     /// The removals known to the sender.
     pub removals: Removals,
+}
+
+/// The configuration that a scheduler reports to its peers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SchedulerSettings {
+    /// The URL for clients.
+    pub url: String,
+    /// The flags that should be equal on all schedulers, with canonical values and without secrets.
+    pub flags: BTreeMap<String, String>,
 }
 
 /// The response to a [`Hello`] from another cluster, since feature level 4.
@@ -151,6 +163,8 @@ pub(crate) enum Frame {
     Profile(Profile),
     /// The sender's public host key. Only for a peer that supports [`Frame::HOST_KEY_LEVEL`].
     HostKey(String),
+    /// Only for a peer that supports [`Frame::HOST_KEY_LEVEL`].
+    Settings(Arc<SchedulerSettings>),
     /// The state of the sender.
     Pulse(Keepalive),
     /// The last frame on a rejected connection.
@@ -182,6 +196,11 @@ enum FrameV1<'a> {
         is_joiner: bool,
     },
     HostKey(&'a str),
+    Settings {
+        url: &'a str,
+        #[serde(deserialize_with = "bounded::list::<_, _, FLAGS_MAX>")]
+        flags: Vec<(String, String)>,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -339,7 +358,7 @@ impl From<RejectionV1<'_>> for Rejection {
 }
 
 impl Frame {
-    /// The feature level that introduced [`Frame::HostKey`].
+    /// The feature level that introduced [`Frame::HostKey`] and [`Frame::Settings`].
     pub(crate) const HOST_KEY_LEVEL: u32 = 6;
 
     /// Encodes the frame.
@@ -362,6 +381,10 @@ impl Frame {
                 version: &it.version,
                 is_witness: it.is_witness,
                 removals: it.removals.iter().map(|(id, at)| (id.0, at.0)).collect(),
+            },
+            Self::Settings(it) => FrameV1::Settings {
+                url: &it.url,
+                flags: it.flags.clone().into_iter().collect(),
             },
             Self::HostKey(key) => FrameV1::HostKey(key),
             Self::Hello(hello) => FrameV1::Hello(hello.into()),
@@ -410,6 +433,10 @@ impl Frame {
                         .collect(),
                 })
             }
+            FrameV1::Settings { url, flags } => Self::Settings(Arc::new(SchedulerSettings {
+                url: printable(url),
+                flags: flags.into_iter().collect(),
+            })),
             FrameV1::HostKey(key) => Self::HostKey(key.chars().take(64).collect()),
             FrameV1::Hello(hello) => Self::Hello(hello.try_into().map_err(malformed)?),
             FrameV1::Message(message) => Self::Message(message.try_into().map_err(malformed)?),

@@ -16,6 +16,7 @@ mod values;
 
 pub(crate) use control::{Change, Request, Response};
 pub use control::{MemberStatus, Role, StatusReport};
+pub use frame::SchedulerSettings;
 pub(crate) use frame::{Claim, Frame, Hello, Keepalive, MemberSlot, Profile, Rejection};
 
 use serde::{Deserialize, Serialize};

@@ -270,6 +270,16 @@ fn frames_of_feature_level_4_are_frozen() {
 }
 
 #[test]
+fn settings_frame_is_frozen() {
+    let frame = Frame::Settings(Arc::new(SchedulerSettings {
+        url: "u".into(),
+        flags: [("f".into(), "v".into())].into(),
+    }));
+    assert_eq!(frame.encode(), [0, 7, 1, b'u', 1, 1, b'f', 1, b'v']);
+    assert_eq!(Frame::decode(&frame.encode()), Ok(frame));
+}
+
+#[test]
 fn invalid_frames_are_rejected() {
     let mut newer = Frame::Pulse(pulse()).encode();
     newer[0] = 1;

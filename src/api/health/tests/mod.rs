@@ -375,6 +375,24 @@ fn certificate_becomes_critical_before_it_expires() {
 }
 
 #[test]
+fn flags_differ_only_between_schedulers_that_report_them() {
+    let mut cluster = Cluster::new();
+    cluster.set_members(&[true; 3]);
+    let mut report = |member: &str, name: &str, value: &str| {
+        let flags = [(name.to_owned(), value.to_owned())].into();
+        cluster.leader.member_flags.insert(member.to_owned(), flags);
+        cluster.find(K::FlagsDiffer).and_then(|it| it.detail)
+    };
+    assert_eq!(report("a", "public_reads", "false"), None);
+    assert_eq!(report("b", "newer_flag", "true"), None);
+    assert_eq!(
+        report("c", "public_reads", "true").unwrap(),
+        "-public_reads=false on a; -public_reads=true on c"
+    );
+    assert_eq!(report("c", "public_reads", "false"), None);
+}
+
+#[test]
 fn version_skew_names_the_hosts() {
     let mut cluster = Cluster::new();
     cluster.set_agent(true, "");

@@ -69,9 +69,12 @@ fn upstream(
         return Ok(Some((Web::through(tunnel), tunnel::URL.to_owned())));
     }
     let socket = &settings.scheduler_socket;
-    let here = uri
+    // While the scheduler is down, the browser must not be sent to its port.
+    let needs_socket = |url| socket.exists() || local::check_port(url, socket).is_err();
+    let mut urls = uri
         .split(',')
-        .find(|it| socket.exists() && local::is_local(it));
+        .filter(|_| local::is_configured(socket) && uri.starts_with("http"));
+    let here = urls.find(|it| local::is_local(it) && needs_socket(*it));
     Ok(here.map(|url| (Web::over(socket), url.to_owned())))
 }
 

@@ -1,18 +1,20 @@
 //! HTTP transport for binary Thrift calls and all other requests to schedulers.
 
+mod error;
+
 use super::auth::Authentication;
 use super::context::Settings;
 use super::local;
 use super::scheduler::{BundleStatus, Download, Reply, Transport, TransportError, Upload};
-use super::tunnel::{self, Tunnel, TunnelError};
+use super::tunnel::{self, Tunnel};
 use aurora_base::address::UrlParts;
-use aurora_base::secret::hide;
-use aurora_net::web::{self, Web};
+use aurora_net::web::Web;
 use aurora_thrift::api::{Response, ResponseCode};
 use aurora_thrift::message::{self, Protocol};
 use aurora_thrift::service::Request;
-use std::io::{self, Read, Seek, Write};
-use std::path::Path;
+use error::classify;
+use std::io::{Read, Seek, Write};
+use std::os::unix::net::UnixStream;
 use std::time::Duration;
 use ureq::config::ConfigBuilder;
 use ureq::http::{self, HeaderValue, StatusCode, header};
@@ -47,8 +49,12 @@ pub struct HttpTransport {
     agent: ureq::Agent,
     /// Agent with persistent connections, for idempotent requests.
     pooled: Option<ureq::Agent>,
-    /// Agent for the socket of this host's scheduler, if there is one.
-    local: Option<ureq::Agent>,
+    /// Agent for the socket of this host's scheduler.
+    local: ureq::Agent,
+    /// The address that the socket has served. Its port is not used afterwards.
+    socket_address: Option<String>,
+    /// Whether the last attempt to connect to the socket failed.
+    is_socket_down: bool,
     /// For an `ssh://` address: the counterparts of `agent` and `pooled`.
     tunnel: Option<[ureq::Agent; 2]>,
     /// Scheduler URIs, each with a trailing slash.
@@ -66,8 +72,8 @@ pub struct HttpTransport {
     response_timeout: Duration,
 }
 
-/// Use of the `default` entry of `.netrc` on the local socket. The entry is often meant for other servers, so it is
-/// only a fallback for requests that the Unix user is not authorized to make.
+/// Use of the `default` entry of `.netrc`, or another scheduler's, on the local socket. It is meant for other servers,
+/// so it is only a fallback for requests that the Unix user is not authorized to make.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum DefaultCredentials {
     Unused,
@@ -84,16 +90,18 @@ impl HttpTransport {
             [web().agent(config()), web().pooled_agent(config())]
         });
         let uri = if tunnel.is_some() { tunnel::URL } else { uri };
-        let socket = Some(&settings.scheduler_socket).filter(|it| tunnel.is_none() && it.exists());
+        let socket = &settings.scheduler_socket;
         let endpoints: Vec<String> = uri.split(',').map(str::to_owned).collect();
-        let home = socket.filter(|_| endpoints.len() > 1);
+        let home = Some(socket).filter(|it| endpoints.len() > 1 && local::is_configured(it));
         let home = home.and_then(|_| endpoints.iter().position(|it| local::is_local(it)));
         Self {
             // Each call opens a new connection: if the scheduler had closed an idle one, we could not determine whether
             // it received the call.
             agent: web.agent(config()),
             pooled: None,
-            local: socket.map(|it| Web::over(it).agent(config())),
+            local: Web::over(socket).agent(config()),
+            socket_address: None,
+            is_socket_down: false,
             tunnel,
             endpoints,
             current: home.unwrap_or(0),
@@ -114,43 +122,73 @@ impl HttpTransport {
         message: &HttpRequest<'_>,
     ) -> Result<http::Response<ureq::Body>, TransportError> {
         self.last_url = Some(url.to_owned());
-        let trusted = self.settings.ca_bundle.as_deref();
         if let Some([agent, pooled]) = self.tunnel_to(url) {
             let agent = if message.is_repeatable { pooled } else { agent };
             let result = self.post_by(agent, url, auth, message);
             return result.map_err(|error| classify(&error, None));
         }
-        if let Some(local) = &self.local
+        let has_socket =
+            self.socket_address.is_some() || local::is_configured(&self.settings.scheduler_socket);
+        // A redirect out of a tunnel is not meant for this host's socket.
+        if self.tunnel.is_some() && local::is_local(url) {
+            local::check_port(url, &self.settings.scheduler_socket)
+                .map_err(TransportError::NotSent)?;
+        } else if has_socket
             && local::is_local(url)
+            && let Some(response) = self.post_locally(url, auth, message)?
         {
-            let withholds = matches!(auth, Authentication::Default(_))
-                && self.default_credentials != DefaultCredentials::Sent;
-            let auth = if withholds {
-                &Authentication::Anonymous
-            } else {
-                auth
-            };
-            match self.post_by(local, url, auth, message) {
-                // Nothing is listening on the socket, or it belongs to a scheduler with a different port.
-                Err(ureq::Error::ConnectionFailed) => {}
-                Ok(response) if response.status() == StatusCode::MISDIRECTED_REQUEST => {}
-                result => {
-                    let is_final = result
-                        .as_ref()
-                        .is_ok_and(|it| !it.status().is_redirection());
-                    if withholds && is_final {
-                        self.default_credentials = DefaultCredentials::Withheld;
-                    }
-                    return result.map_err(|error| classify(&error, trusted));
-                }
-            }
+            return Ok(response);
         }
         if let Some(reason) = &self.unusable {
             return Err(TransportError::Certificate(reason.clone()));
         }
         let pooled = self.pooled.as_ref().filter(|_| message.is_repeatable);
         let result = self.post_by(pooled.unwrap_or(&self.agent), url, auth, message);
-        result.map_err(|error| classify(&error, trusted))
+        result.map_err(|error| classify(&error, self.settings.ca_bundle.as_deref()))
+    }
+
+    /// Sends a request for a port on this host to the socket. Returns `None` if it may go to the port instead.
+    fn post_locally(
+        &mut self,
+        url: &str,
+        auth: &Authentication,
+        message: &HttpRequest<'_>,
+    ) -> Result<Option<http::Response<ureq::Body>>, TransportError> {
+        let withholds = matches!(
+            auth,
+            Authentication::Default(_) | Authentication::Shared { .. }
+        ) && self.default_credentials != DefaultCredentials::Sent;
+        let auth = if withholds {
+            &Authentication::Anonymous
+        } else {
+            auth
+        };
+        let result = self.post_by(&self.local, url, auth, message);
+        let (socket, address) = (
+            &self.settings.scheduler_socket,
+            UrlParts::split(url).authority,
+        );
+        self.is_socket_down = matches!(result, Err(ureq::Error::ConnectionFailed));
+        if self.is_socket_down {
+            if self.socket_address.as_deref() == Some(address) {
+                return Err(TransportError::NotSent(local::not_listening(socket)));
+            }
+            local::check_port(url, socket).map_err(TransportError::NotSent)?;
+            return Ok(None);
+        }
+        let response = result.map_err(|error| classify(&error, None))?;
+        // The socket belongs to a scheduler with a different port.
+        if response.status() == StatusCode::MISDIRECTED_REQUEST {
+            return Ok(None);
+        }
+        // Health checks, and a scheduler that is starting, respond regardless of the port.
+        if response.status().is_success() && message.path != "health" {
+            self.socket_address = Some(address.to_owned());
+        }
+        if withholds && !response.status().is_redirection() {
+            self.default_credentials = DefaultCredentials::Withheld;
+        }
+        Ok(Some(response))
     }
 
     /// Returns the tunnel's agents if `url` goes through it. A leader that predates forwarding redirects to a URL
@@ -442,17 +480,7 @@ fn is_denied(message: &HttpRequest<'_>, result: &Result<HttpResponse, TransportE
 impl HttpTransport {
     /// Sends a request, and retries it with the [`DefaultCredentials`] if it was denied without them.
     fn send(&mut self, message: &HttpRequest<'_>) -> Result<HttpResponse, TransportError> {
-        let mut first = self.send_to_any(message);
-        // After a failover, the current scheduler may be unable to identify the Unix user.
-        if let Some(home) = self.home.filter(|it| *it != self.current)
-            && is_denied(message, &first)
-        {
-            let elsewhere = std::mem::replace(&mut self.current, home);
-            match self.follow(message) {
-                Err(TransportError::NotSent(_)) => self.current = elsewhere,
-                result => first = result,
-            }
-        }
+        let first = self.send_as_local_user(message);
         if self.default_credentials != DefaultCredentials::Withheld || !is_denied(message, &first) {
             return first;
         }
@@ -463,6 +491,51 @@ impl HttpTransport {
             return first;
         }
         second
+    }
+
+    /// Prefers the socket, because no port can identify the Unix user.
+    fn send_as_local_user(
+        &mut self,
+        message: &HttpRequest<'_>,
+    ) -> Result<HttpResponse, TransportError> {
+        let socket = self.settings.scheduler_socket.clone();
+        let is_back = |it: &Self| it.is_socket_down && UnixStream::connect(&socket).is_ok();
+        if is_back(self) {
+            self.current = self.home.unwrap_or(self.current);
+        }
+        let first = self.send_to_any(message);
+        let home = self.home.unwrap_or(self.current);
+        let is_rejected =
+            is_denied(message, &first) || matches!(first, Err(TransportError::Certificate(_)));
+        // A starting scheduler may open its port before its socket.
+        if !is_rejected || home == self.current && !is_back(self) {
+            return first;
+        }
+        let elsewhere = std::mem::replace(&mut self.current, home);
+        let second = self.follow(message);
+        let Err(TransportError::NotSent(_)) = second else {
+            return second;
+        };
+        self.current = elsewhere;
+        let auth = Authentication::for_scheduler(
+            &self.settings,
+            &self.endpoints[elsewhere],
+            &self.endpoints,
+        );
+        let others = match (&first, auth) {
+            _ if !self.is_socket_down => return first,
+            (Err(TransportError::Certificate(reason)), _) => reason.as_str(),
+            // The denial itself would recommend disabling access control.
+            (_, Authentication::Anonymous | Authentication::Default(_)) => {
+                "it cannot identify your Unix user (run the command on its host, or through ssh://)"
+            }
+            _ => return first,
+        };
+        let reason = format!(
+            "{}; tried another scheduler: {others}",
+            local::not_listening(&socket)
+        );
+        Err(TransportError::NotSent(reason))
     }
 
     /// Tries each scheduler in turn until one accepts the request.
@@ -484,19 +557,47 @@ impl HttpTransport {
         Err(last.expect("there is at least one endpoint, and each has failed"))
     }
 
+    /// COMPAT: the redirects of upstream and of releases before 0.6.0 do not identify their sender.
+    fn is_old_follower(&mut self, base: &str) -> bool {
+        let probe = HttpRequest {
+            path: "leaderhealth",
+            media: "*/*",
+            id: None,
+            method: Method::Get,
+            is_repeatable: true,
+        };
+        let response = self.post(
+            &format!("{base}{}", probe.path),
+            &Authentication::Anonymous,
+            &probe,
+        );
+        let text = response.ok().and_then(|mut it| reason(&mut it));
+        text.is_some_and(|it| it.contains("Another instance is the leading scheduler"))
+    }
+
     /// Calls the current scheduler and follows its redirects.
     fn follow(&mut self, message: &HttpRequest<'_>) -> Result<HttpResponse, TransportError> {
         let mut url = format!("{}{}", self.endpoints[self.current], message.path);
+        let mut auth = match self.tunnel {
+            Some(_) => Authentication::Anonymous,
+            None => Authentication::for_scheduler(&self.settings, &url, &self.endpoints),
+        };
+        let mut is_in_cluster = true;
         for _ in 0..=MAX_REDIRECTS {
             let host = host_of(&url).unwrap_or_default();
-            let auth = match self.tunnel_to(&url) {
-                Some(_) => Authentication::Anonymous,
-                None => Authentication::find(&self.settings, &host),
-            };
             let mut response = self.post(&url, &auth, message)?;
             let status = response.status();
             if status.is_redirection() {
-                url = redirect(&url, response.headers().get(header::LOCATION))?;
+                let target = redirect(&url, response.headers().get(header::LOCATION))?;
+                let from = std::mem::replace(&mut url, target);
+                // A scheduler redirects only to its leader, but a proxy may redirect anywhere.
+                let is_listed = self.endpoints.iter().any(|it| host_of(it) == host_of(&url));
+                is_in_cluster &= is_listed
+                    || status == StatusCode::TEMPORARY_REDIRECT
+                        && (is_aurora(response.headers())
+                            || auth.header().is_some()
+                                && self.is_old_follower(from.trim_end_matches(message.path)));
+                auth = auth.redirected(&self.settings, host, &url, is_in_cluster);
                 continue;
             }
             if !matches!(
@@ -560,8 +661,12 @@ fn decode(bytes: &[u8], request: &Request, sequence: i32) -> Result<Response, Tr
 
 /// Returns whether the scheduler deduplicates request IDs. Ours either identifies itself or echoes the ID.
 fn keeps_ids(headers: &http::HeaderMap) -> bool {
+    headers.contains_key(REQUEST_ID) || is_aurora(headers)
+}
+
+fn is_aurora(headers: &http::HeaderMap) -> bool {
     let server = headers.get(header::SERVER).and_then(|v| v.to_str().ok());
-    headers.contains_key(REQUEST_ID) || server.is_some_and(|s| s.starts_with("aurora"))
+    server.is_some_and(|s| s.starts_with("aurora"))
 }
 
 fn redirect(from: &str, location: Option<&HeaderValue>) -> Result<String, TransportError> {
@@ -579,77 +684,7 @@ fn redirect(from: &str, location: Option<&HeaderValue>) -> Result<String, Transp
     }
 }
 
-/// Distinguishes calls that were never sent from calls that may have been executed. `trusted` is the custom CA bundle,
-/// if any.
-fn classify(error: &ureq::Error, trusted: Option<&Path>) -> TransportError {
-    let text = describe_error(error, trusted);
-    if let ureq::Error::Other(other) = error
-        && let Some(tunnel) = other.downcast_ref::<TunnelError>()
-    {
-        return if tunnel.is_permanent {
-            TransportError::Ssh(text)
-        } else {
-            TransportError::NotSent(text)
-        };
-    }
-    match error {
-        _ if web::is_certificate_error(error) => TransportError::Certificate(text),
-        ureq::Error::Io(io) if is_lookup(io) && !is_temporary_lookup(io) => {
-            TransportError::UnknownHost(text)
-        }
-        ureq::Error::HostNotFound => TransportError::UnknownHost(text),
-        ureq::Error::Io(io) if is_refusal(io.kind()) || is_lookup(io) => {
-            TransportError::NotSent(text)
-        }
-        ureq::Error::ConnectionFailed
-        | ureq::Error::ConnectProxyFailed(_)
-        | ureq::Error::Timeout(ureq::Timeout::Connect | ureq::Timeout::Resolve) => {
-            TransportError::NotSent(text)
-        }
-        ureq::Error::Http(_)
-        | ureq::Error::BadUri(_)
-        | ureq::Error::Protocol(_)
-        | ureq::Error::InvalidProxyUrl
-        | ureq::Error::Other(_)
-        | ureq::Error::Tls(_)
-        | ureq::Error::Rustls(_) => TransportError::Refused(text),
-        _ => TransportError::Broken(text),
-    }
-}
-
-fn is_refusal(kind: io::ErrorKind) -> bool {
-    matches!(
-        kind,
-        io::ErrorKind::ConnectionRefused
-            | io::ErrorKind::HostUnreachable
-            | io::ErrorKind::NetworkUnreachable
-            | io::ErrorKind::AddrNotAvailable
-    )
-}
-
-/// Returns whether name resolution failed. The standard library has no error kind for this, only a message.
-fn is_lookup(error: &io::Error) -> bool {
-    error.to_string().starts_with("failed to lookup address")
-}
-
-/// Returns whether name resolution failed with `EAI_AGAIN`, based on the glibc and musl messages.
-fn is_temporary_lookup(error: &io::Error) -> bool {
-    let text = error.to_string();
-    text.contains("Temporary failure") || text.contains("Try again")
-}
-
-fn describe_error(error: &ureq::Error, trusted: Option<&Path>) -> String {
-    match error {
-        ureq::Error::Io(io) if is_lookup(io) => format!("host not found: {io}"),
-        ureq::Error::Io(io) if io.kind() == io::ErrorKind::ConnectionRefused => {
-            "connection refused".to_owned()
-        }
-        // Some messages include the URL, which may contain a password.
-        other => hide(&web::explain(other, trusted)).into_owned(),
-    }
-}
-
-fn host_of(url: &str) -> Option<String> {
+pub(crate) fn host_of(url: &str) -> Option<String> {
     let uri: http::Uri = url.parse().ok()?;
     uri.host().map(str::to_owned)
 }
@@ -672,32 +707,5 @@ mod tests {
         assert!(to("other").is_err() && redirect("http://a", None).is_err());
         let describe_error = HeaderValue::from_static("http://b/api");
         assert!(redirect("https://a/api", Some(&describe_error)).is_err());
-    }
-
-    #[test]
-    fn lookup_failures_are_permanent_or_temporary() {
-        let lookup = |detail| {
-            let text = format!("failed to lookup address information: {detail}");
-            classify(&ureq::Error::Io(io::Error::other(text)), None)
-        };
-        let unknown = lookup("Name or service not known");
-        assert!(matches!(unknown, TransportError::UnknownHost(_)));
-        let temporary = lookup("Temporary failure in name resolution");
-        assert!(matches!(temporary, TransportError::NotSent(_)));
-    }
-
-    #[test]
-    fn unresolvable_host_counts_as_not_sent() {
-        // The resolver handles `.invalid` locally, without a name server.
-        let looked_up = std::net::ToSocketAddrs::to_socket_addrs("no.such.host.invalid:1");
-        let error = ureq::Error::Io(looked_up.unwrap_err());
-        for error in [error, ureq::Error::HostNotFound] {
-            let (TransportError::UnknownHost(text) | TransportError::NotSent(text)) =
-                classify(&error, None)
-            else {
-                panic!("{error}");
-            };
-            assert!(text.starts_with("host not found"), "{text}");
-        }
     }
 }

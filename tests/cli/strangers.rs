@@ -1,0 +1,127 @@
+//! Requests and credentials reach only the cluster's schedulers.
+
+use crate::rejections::{run_killall, serve};
+use crate::{TestDir, reach::at};
+use std::net::TcpListener;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram, UnixListener};
+use std::sync::mpsc::Receiver;
+
+const DENIED: &str = "403 Forbidden";
+
+/// Returns the URL of a server with a fixed response, and the heads of its requests.
+fn server(ip: &str, status: &str) -> (String, Receiver<String>) {
+    let listener = TcpListener::bind((ip, 0)).unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    (
+        url,
+        serve(move || listener.accept().unwrap().0, status, "by the port"),
+    )
+}
+
+fn assert_waits(dir: &TestDir, reason: &str) {
+    let done = run_killall(dir);
+    assert!(done.status == 9 && done.err.contains(reason), "{done:?}");
+    assert!(!done.err.contains("by the port"), "{done:?}");
+}
+
+#[test]
+fn port_of_another_user_is_skipped() {
+    if !aurora_testkit::require_root() {
+        return;
+    }
+    let stranger = std::thread::spawn(|| {
+        rustix::thread::set_thread_uid(rustix::thread::Uid::from_raw(65_534)).unwrap();
+        server("127.0.0.1", DENIED)
+    });
+    let (url, heads) = stranger.join().unwrap();
+    let (follower, _heads) = server("127.0.0.2", &format!("307 Moved\r\nLocation: {url}/api"));
+    for uri in [&url, &follower] {
+        assert_waits(&at(uri), "belongs to uid 65534");
+    }
+    let fake = crate::fake::Fake::start();
+    let dir = at(&format!("{url},http://{}", fake.address));
+    assert_eq!(crate::run(&dir.0, "job list west").status, 0);
+    assert_eq!(heads.try_iter().count(), 0);
+    // A path that is not a socket disables the check, as /dev/null does.
+    dir.file("scheduler.sock", "");
+    assert_eq!(run_killall(&dir).status, 30);
+}
+
+#[test]
+fn exposed_port_of_a_job_is_skipped() {
+    let (url, _heads) = server("127.0.0.1", DENIED);
+    let name = format!("aurora-port-{}", url.rsplit_once(':').unwrap().1);
+    let _marker = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(name).unwrap()).unwrap();
+    assert_waits(&at(&url), "belongs to a job");
+}
+
+#[test]
+fn denial_by_another_scheduler_waits_for_the_socket() {
+    let (other, _heads) = server("127.0.0.2", DENIED);
+    let dir = at(&format!("http://127.0.0.1:1,{other}"));
+    assert_waits(&dir, "cannot identify your Unix user");
+}
+
+#[test]
+fn socket_that_appears_during_a_command_is_used() {
+    let port = TcpListener::bind("127.0.0.1:0").unwrap();
+    let dir = at(&format!("http://{}", port.local_addr().unwrap()));
+    let (path, mut sockets) = (dir.0.path().join("scheduler.sock"), Vec::new());
+    let accept = move || {
+        let (stream, _) = port.accept().unwrap();
+        let socket = UnixListener::bind(&path).unwrap();
+        sockets.push(serve(
+            move || socket.accept().unwrap().0,
+            DENIED,
+            "by the socket",
+        ));
+        stream
+    };
+    let _heads = serve(accept, DENIED, "by the port");
+    assert!(run_killall(&dir).err.contains("by the socket"));
+}
+
+#[test]
+fn password_stays_within_the_cluster() {
+    let (target, heads) = server("127.0.0.2", DENIED);
+    let redirect = |by| {
+        server(
+            "127.0.0.1",
+            &format!("307 Moved\r\nServer: {by}\r\nLocation: {target}/api"),
+        )
+    };
+    let (follower, proxy) = (redirect("aurora"), redirect("proxy"));
+    // Older followers are recognized by the text of /leaderhealth.
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let old = format!("http://{}", listener.local_addr().unwrap());
+    let _heads = serve(
+        move || listener.accept().unwrap().0,
+        &format!("307 Moved\r\nLocation: {target}/api"),
+        "Current status: Another instance is the leading scheduler.",
+    );
+    for (uri, entry, is_sent) in [
+        (&old, "default", true),
+        (&follower.0, "machine 127.0.0.1", true),
+        (&follower.0, "default", true),
+        (&proxy.0, "machine 127.0.0.1", false),
+        (&proxy.0, "default", false),
+        (&proxy.0, "machine 127.0.0.2", true),
+        (
+            &format!("http://127.0.0.1:1,{target}"),
+            "machine 127.0.0.1",
+            true,
+        ),
+        (
+            &format!("{target},https://127.0.0.1:1"),
+            "machine 127.0.0.1",
+            false,
+        ),
+    ] {
+        let dir = at(uri);
+        dir.file("netrc", &format!("{entry} login sally password apple"));
+        assert_eq!(run_killall(&dir).status, 30, "{uri} {entry}");
+        let head = heads.try_iter().last().unwrap();
+        assert_eq!(head.contains("authorization"), is_sent, "{uri} {entry}");
+    }
+}
