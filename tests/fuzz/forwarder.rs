@@ -8,11 +8,12 @@ const TURNS_MAX: usize = 16;
 /// Two partial heads and a replay, in buffers that grow by doubling.
 const MEMORY_BYTES_MAX: usize = 224 << 10;
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug)]
 struct State {
     is_idle: bool,
     is_between_requests: bool,
-    is_idempotent: bool,
+    /// Set if the requests can be replayed. After an early response, that depends on where a read ends.
+    is_idempotent: Option<bool>,
 }
 
 /// Returns the state after each turn, until the connection becomes opaque.
@@ -37,15 +38,16 @@ fn track(input: &[u8], split: Split) -> Vec<State> {
                     return;
                 }
             }
-            states.push(State {
-                is_idle: tracker.is_idle(),
-                is_between_requests: tracker.is_between_requests(),
-                is_idempotent: tracker.is_idempotent,
-            });
-            if let Some(replay) = tracker.retry() {
+            let replay = tracker.retry();
+            if let Some(replay) = replay {
                 assert!(!is_answered, "an answered request is replayed");
                 assert_eq!(replay, sent, "the replay differs from the requests");
             }
+            states.push(State {
+                is_idempotent: replay.is_some().then_some(tracker.is_idempotent),
+                is_idle: tracker.is_idle(),
+                is_between_requests: tracker.is_between_requests(),
+            });
         }
     });
     states
@@ -54,11 +56,13 @@ fn track(input: &[u8], split: Split) -> Vec<State> {
 pub(crate) fn check(input: &[u8]) {
     let (expected, found) = (track(input, whole), track(input, fragmented));
     let common = expected.len().min(found.len());
-    assert_eq!(
-        expected[..common],
-        found[..common],
-        "the split changes the result"
-    );
+    for (a, b) in expected.iter().zip(&found) {
+        let is_same = (a.is_idle, a.is_between_requests) == (b.is_idle, b.is_between_requests)
+            && a.is_idempotent
+                .zip(b.is_idempotent)
+                .is_none_or(|(a, b)| a == b);
+        assert!(is_same, "the split changes {a:?} to {b:?}");
+    }
     // An error in a partial line may be noticed only at its end. The connection must not move meanwhile.
     let mut rest = expected[common..].iter().chain(&found[common..]);
     assert!(
