@@ -9,7 +9,7 @@ use crate::temporary::{build_hosts, check_limit, launch};
 use crate::timers::Timer;
 use crate::view::View;
 use crate::{Engine, secrets};
-use aurora_base::clock::{Now, Timestamp};
+use aurora_base::clock::Now;
 use aurora_domain::placement::AgentHost;
 use aurora_domain::temporary::{build_config, has_same_build, name_prefix};
 use aurora_model::{AgentId, Cause, JobKey, ScheduleStatus, ScheduledTask, TaskConfig};
@@ -21,6 +21,8 @@ use std::time::Duration;
 /// Delays before a build that nothing waits for is repeated, after it failed and after it was interrupted.
 const RETRY_FAILED: Duration = Duration::from_secs(3_600);
 const RETRY_INTERRUPTED: Duration = Duration::from_secs(30);
+/// While the clock is behind the start of a change, no outcome is recent enough for it.
+const RETRY_MIN: Duration = Duration::from_secs(3);
 
 /// The state of one build on all hosts.
 #[derive(Default)]
@@ -37,7 +39,6 @@ pub(crate) struct Progress {
     pub(crate) awaited: Vec<AgentId>,
     /// The first failure, with its host.
     pub(crate) failure: Option<String>,
-    is_ready_anywhere: bool,
 }
 
 impl Builds {
@@ -54,10 +55,13 @@ impl Builds {
             else {
                 continue;
             };
+            let was_drained = task.events.iter().any(|it| it.cause == Some(Cause::Drain));
             let known = builds.ended.get(&agent);
             if task.status.is_active() {
                 builds.active.insert(agent);
-            } else if known.is_none_or(|it| it.last_event_at() <= task.last_event_at()) {
+            } else if !was_drained
+                && known.is_none_or(|it| it.last_event_at() <= task.last_event_at())
+            {
                 builds.ended.insert(agent, Arc::clone(task));
             }
         }
@@ -68,29 +72,42 @@ impl Builds {
         (self.ended.get(agent)).is_some_and(|it| it.status == ScheduleStatus::Finished)
     }
 
-    /// A failure before `since` does not count, so that each change gets a new attempt.
-    pub(crate) fn progress(&self, hosts: &[&AgentHost], since: Timestamp) -> Progress {
+    /// Describes the latest build on a host if it did not succeed. A host without the role's user runs no task either.
+    fn failure(&self, agent: &AgentId) -> Option<String> {
+        let task = self.ended.get(agent).filter(|_| !self.is_ready(agent))?;
+        let event = (task.events.last()).filter(|it| it.cause != Some(Cause::MissingUser))?;
+        let message = event.message.as_deref().unwrap_or("Build interrupted.");
+        Some(format!("on {}: {message}", task.host.as_ref()?))
+    }
+
+    /// Only the outcomes that `counts` accepts are final, so that each change gets a new attempt.
+    pub(crate) fn progress(
+        &self,
+        hosts: &[&AgentHost],
+        counts: impl Fn(&ScheduledTask) -> bool,
+    ) -> Progress {
         let mut progress = Progress::default();
         for AgentHost { agent, .. } in hosts {
-            let ended = self.ended.get(agent);
-            match ended.filter(|it| it.last_event_at() >= Some(since)) {
-                _ if self.is_ready(agent) => progress.is_ready_anywhere = true,
-                Some(task) if cause(task) == Some(Cause::MissingUser) => {}
-                Some(task) if !self.active.contains(agent) => {
-                    progress.failure.get_or_insert_with(|| describe(task));
-                }
-                _ => progress.awaited.push(agent.clone()),
+            if self.active.contains(agent) || !self.ended.get(agent).is_some_and(|it| counts(it)) {
+                progress.awaited.push(agent.clone());
+            } else if progress.failure.is_none() {
+                progress.failure = self.failure(agent);
             }
         }
         progress
     }
 
-    /// Starts the build on those of `agents` that are not running it, unless the role is at its limit.
+    /// Starts the build on those of `agents` that run no other build of the role, since builds have no resource limits.
     pub(crate) fn start(&self, step: &mut Step<'_>, config: &TaskConfig, agents: &[AgentId]) {
-        let connections = step.context.connections.clone();
-        let idle = agents.iter().filter(|it| !self.active.contains(it));
+        let (connections, role) = (step.context.connections.clone(), config.job.role());
+        let idle = agents.iter().filter(|agent| {
+            let mut tasks = step.tables.tasks_on_agent(agent);
+            let ended = self.ended.get(*agent).and_then(|it| it.last_event_at());
+            !tasks.any(|it| is_build(it) && it.job().role() == role)
+                && ended.is_none_or(|at| step.age(at) >= RETRY_MIN)
+        });
         let hosts = Vec::from_iter(idle.filter_map(|it| connections.get(it)));
-        if hosts.is_empty() || check_limit(step, config.job.role(), true).is_err() {
+        if hosts.is_empty() || check_limit(step, role, true).is_err() {
             return;
         }
         let key = key(&config.job, &format!("{:.8}", step.context.rng.uuid()));
@@ -114,12 +131,6 @@ fn key(job: &JobKey, suffix: &str) -> Option<JobKey> {
 
 fn cause(task: &ScheduledTask) -> Option<Cause> {
     task.events.last()?.cause
-}
-
-fn describe(task: &ScheduledTask) -> String {
-    let message = task.events.last().and_then(|it| it.message.as_deref());
-    let host = task.host.as_deref().unwrap_or_default();
-    format!("on {host}: {}", message.unwrap_or("Build interrupted."))
 }
 
 pub(crate) fn is_build(task: &ScheduledTask) -> bool {
@@ -158,10 +169,13 @@ pub(crate) fn drain_wait(
         return None;
     }
     let hosts = build_hosts(tables, connections, config, [task.instance]);
-    let progress = Builds::of(tables, config).progress(&hosts, request.created);
-    let is_hopeless = progress.failure.is_some() && !progress.is_ready_anywhere;
-    (is_hopeless || !progress.awaited.is_empty() || connections.is_incomplete(tables))
-        .then_some(progress)
+    // An earlier result may be useless: hosts are often drained in turn to upgrade their distribution.
+    let is_recent = |it: &ScheduledTask| it.last_event_at() >= Some(request.created);
+    let progress = Builds::of(tables, config).progress(&hosts, is_recent);
+    (progress.failure.is_some()
+        || !progress.awaited.is_empty()
+        || connections.is_incomplete(tables))
+    .then_some(progress)
 }
 
 impl View {
@@ -171,9 +185,7 @@ impl View {
         let instances = 0..record.current().job.instance_count;
         let hosts = build_hosts(tables, &connections, config, instances);
         let builds = Builds::of(tables, config);
-        let mut ended = hosts.iter().filter_map(|it| builds.ended.get(&it.agent));
-        let failed = ended.find(|it| it.status == ScheduleStatus::Failed)?;
-        Some(describe(failed))
+        hosts.iter().find_map(|it| builds.failure(&it.agent))
     }
 
     /// If a task on a draining host waits for its build on other hosts, returns the failure of that build, if any.
@@ -192,14 +204,9 @@ impl Engine {
         }
     }
 
-    /// Starts the builds that hosts lack. Each host gets one at a time, since builds have no resource limits.
+    /// Starts the builds that hosts lack.
     pub(crate) fn review_builds(&mut self, now: Now) {
         let (tables, connections) = (self.head.clone(), self.connections(now));
-        let tasks = tables
-            .temporary_jobs()
-            .flat_map(|it| tables.active_tasks_of_job(it));
-        let tasks = tasks.filter(|it| is_build(it));
-        let mut busy = BTreeSet::from_iter(tasks.filter_map(|it| it.agent.clone()));
         for record in tables.stored_records() {
             let Some(config) = standing(&tables, record) else {
                 continue;
@@ -218,7 +225,7 @@ impl Engine {
             let instances = 0..record.current().job.instance_count;
             let hosts = build_hosts(&tables, &connections, config, instances);
             let mut agents = Vec::from_iter(hosts.into_iter().map(|it| it.agent.clone()));
-            agents.retain(|it| builds.ended.get(it).is_none_or(is_due) && busy.insert(it.clone()));
+            agents.retain(|it| builds.ended.get(it).is_none_or(is_due));
             if !agents.is_empty() {
                 self.context.connections = connections.clone();
                 self.run_step(now, |step| builds.start(step, config, &agents));

@@ -2,7 +2,7 @@
 //!
 //! Decisions depend only on the stored cursor and the wall clock, never on in-memory state. Each is one step, so its
 //! outcome, the cursor and the new tasks share one log entry. If the leader fails before the entry is learned, the
-//! decision has no effect.
+//! next one either learns it or decides again.
 //!
 //! The queue is ordered by wall-clock time, which may jump. It is checked on every loop iteration to detect jumps.
 //! After the clock is set back, times that were already handled recur: see [`rewound`].

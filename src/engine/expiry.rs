@@ -67,9 +67,7 @@ impl Engine {
     pub(super) fn expire(&mut self, now: Now, timer: Timer) {
         self.context.count("async_tasks_completed", 1);
         match timer {
-            Timer::Affinity { instance } => {
-                self.reservation_for_instance_expires(now, &instance);
-            }
+            Timer::Affinity { instance } => self.reservation_for_instance_expires(now, &instance),
             Timer::Agent { agent, session } => self.agent_gone(now, &agent, session),
             Timer::Builds => self.review_builds(now),
             Timer::FirstRoutes => self.leader.routes.stop_awaiting_all(),

@@ -9,7 +9,7 @@ use crate::step::{Reason, Step};
 use crate::{Engine, TaskChange};
 use aurora_base::clock::{Instant, Now};
 use aurora_domain::placement::{AgentHost, satisfies};
-use aurora_domain::update::{Diff, diff};
+use aurora_domain::update::{Diff, RECONNECT_GRACE, diff};
 use aurora_model::{
     AgentId, AgentState, Cause, HostAttributes, InstanceId, InstanceRange, JobKey, MaintenanceMode,
     ScheduleStatus, ScheduledTask, TaskConfig, UpdateStatus,
@@ -29,6 +29,15 @@ pub(crate) struct Connections {
     pub(crate) hosts: OrdMap<AgentId, Arc<AgentHost>>,
     /// Whether an agent may be about to reconnect.
     pub(crate) expects_agents: bool,
+    pub(crate) absences: Absences,
+}
+
+/// Tells a host that has just left from one that is down.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Absences {
+    since: OrdMap<AgentId, Instant>,
+    term_start: Instant,
+    now: Instant,
 }
 
 impl Connections {
@@ -42,7 +51,14 @@ impl Connections {
 
     /// Whether a host is missing whose agent may be about to reconnect.
     pub(crate) fn is_incomplete(&self, tables: &Tables) -> bool {
-        self.expects_agents && !tables.hosts().all(|it| self.is_connected(it))
+        let Absences {
+            since,
+            term_start,
+            now,
+        } = &self.absences;
+        let absent = tables.hosts().filter(|it| !self.is_connected(it));
+        let mut times = absent.map(|it| since.get(&it.agent).unwrap_or(term_start));
+        self.expects_agents && times.any(|at| now.since(*at) < RECONNECT_GRACE)
     }
 
     /// Whether a host accepts tasks, or may be about to.
@@ -251,6 +267,11 @@ impl Engine {
         Connections {
             hosts: self.leader.hosts.snapshot(),
             expects_agents: self.expects_agents(now),
+            absences: Absences {
+                since: self.leader.disconnects.clone(),
+                term_start: self.leader.leading_since,
+                now: now.mono,
+            },
         }
     }
 

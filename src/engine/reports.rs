@@ -142,6 +142,7 @@ impl Engine {
             self.leader.hosts.disconnect(agent);
             self.leader.surveys.latest.remove(agent);
             self.leader.disconnected_at = now.mono;
+            self.leader.disconnects.insert(agent.clone(), now.mono);
             if let Some(index) = self.leader.preemption.index() {
                 index.disconnect(agent);
             }

@@ -46,6 +46,8 @@ pub(super) struct LeaderState {
     pub(super) last_retry_soon: Instant,
     /// Time of the last agent disconnect, or the start of the term.
     pub(super) disconnected_at: Instant,
+    /// When each agent lost its latest connection in this term.
+    pub(super) disconnects: imbl::OrdMap<AgentId, Instant>,
     /// Start of the term.
     pub(super) leading_since: Instant,
     pub(super) timers: Timers,

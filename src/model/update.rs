@@ -384,6 +384,8 @@ pub enum UpdateFailureCause {
     InstanceDown,
     /// A process kept failing within a running task.
     CrashLoop,
+    /// The new `Build` failed on a host, before any instance was changed.
+    BuildFailed,
 }
 
 /// The failure that ended an update or its rollback.
@@ -472,7 +474,7 @@ tagged_enum! {
         1 Updated, 2 RolledBack, 3 Updating, 4 RollingBack, 5 UpdateFailed, 6 RollbackFailed,
     }
     UpdateFailureCause {
-        0 TaskExited, 1 Unplaceable, 2 NotReady, 3 HostUnreachable, 4 InstanceDown, 5 CrashLoop,
+        0 TaskExited, 1 Unplaceable, 2 NotReady, 3 HostUnreachable, 4 InstanceDown, 5 CrashLoop, 6 BuildFailed,
     }
     PulseStatus { 0 Ok, 1 Finished }
     UpdateStrategy {

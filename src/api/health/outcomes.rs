@@ -151,6 +151,7 @@ fn explain(states: &JobStates<'_>, update: &Arc<UpdateRecord>, summary: &str) ->
             F::HostUnreachable => "needs an unreachable host",
             F::InstanceDown => "was down",
             F::CrashLoop => "was in a crash loop",
+            F::BuildFailed => "could not be built",
         };
         summary.push_str(&format!(" (instance {} {what})", failure.instance));
         let task = failure

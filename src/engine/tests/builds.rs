@@ -6,6 +6,7 @@ use super::temporary::{cluster, hosts, join};
 use super::updates::{settings, start};
 use super::world::{World, config, create, key, kill};
 use crate::command::Command;
+use aurora_model::UpdateFailureCause::BuildFailed;
 use aurora_model::{Build, ScheduleStatus, ScheduledTask, TaskConfig, TaskState, UpdateStatus};
 use std::sync::Arc;
 
@@ -68,7 +69,10 @@ fn update_waits_for_every_host_and_changes_nothing_if_one_fails() {
         end_build(&mut world, "a", TaskState::Finished);
         fail_over(&mut world);
         end_build(&mut world, "b", TaskState::Failed);
-        assert_eq!(world.conclude(&update).0, UpdateStatus::RolledBack);
+        assert_eq!(
+            world.conclude(&update),
+            (UpdateStatus::RolledBack, vec![(BuildFailed, 0)])
+        );
         assert_eq!(world.member(0), old);
 
         let update = world.started(&command);
@@ -103,6 +107,19 @@ fn drain_waits_until_another_host_has_the_build() {
         world.skip(5);
         assert_eq!(hosts(&world, "j"), ["b"]);
     }
+}
+
+#[test]
+fn drain_checks_an_earlier_result_and_needs_every_host() {
+    let mut world = grown();
+    end_build(&mut world, "b", TaskState::Finished);
+    join(&mut world, "c");
+    let old = world.member(0);
+    world.submit(&drain(&["a"], 86_400));
+    world.skip(5);
+    end_build(&mut world, "b", TaskState::Finished);
+    end_build(&mut world, "c", TaskState::Failed);
+    assert_eq!(world.member(0), old);
 }
 
 #[test]

@@ -85,6 +85,9 @@ fn build_runs_on_eligible_hosts_and_takes_no_capacity() {
     let mut world = cluster(&["a", "b", "drained", "gone"]);
     world.agent_up("old");
     disconnect(&mut world, "gone", build(1));
+    // Another agent's reconnect does not renew the wait for a host that is down.
+    world.agent_down("b");
+    world.agent_up("b");
     world.submit(&drain(&["drained"], 0));
     start(&mut world, "first", build(1));
     assert_eq!(hosts(&world, "first"), ["a", "b"]);

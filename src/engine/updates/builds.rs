@@ -6,7 +6,7 @@ use crate::builds::Builds;
 use crate::temporary::build_hosts;
 use aurora_base::clock::Now;
 use aurora_domain::temporary::has_same_build;
-use aurora_model::{UpdateFailure, UpdateFailureCause, UpdateStatus};
+use aurora_model::{ScheduleStatus, UpdateFailure, UpdateFailureCause, UpdateStatus};
 use aurora_storage::UpdateRecord;
 
 const WAITING: &str = "Waiting for the build.";
@@ -19,7 +19,10 @@ impl Engine {
             new.config.runtime.build.is_some()
                 && status == UpdateStatus::RollingForward
                 && record.instance_events().is_empty()
-                && (update.initial.iter()).any(|old| !has_same_build(&old.config, &new.config))
+                && (update.initial.iter()).any(|old| {
+                    !has_same_build(&old.config, &new.config)
+                        || old.config.constraints != new.config.constraints
+                })
         });
         let Some(desired) = desired else {
             return false;
@@ -28,7 +31,9 @@ impl Engine {
         let (config, connections) = (&desired.config, &self.context.connections);
         let hosts = build_hosts(&self.head, connections, config, desired.instances());
         let builds = Builds::of(&self.head, config);
-        let progress = builds.progress(&hosts, record.created());
+        let progress = builds.progress(&hosts, |it| {
+            it.status == ScheduleStatus::Finished || it.last_event_at() >= Some(record.created())
+        });
         let is_waiting = !progress.awaited.is_empty() || connections.is_incomplete(&self.head);
         let last = record.events().last();
         let was_waiting = last.is_some_and(|it| it.message.as_deref() == Some(WAITING));
@@ -36,7 +41,7 @@ impl Engine {
             if let Some(failure) = &progress.failure {
                 let message = format!("no task was stopped; {failure}");
                 let failure = Some(UpdateFailure {
-                    cause: UpdateFailureCause::Unplaceable,
+                    cause: UpdateFailureCause::BuildFailed,
                     instance: desired.instances().next().unwrap_or_default(),
                     task: None,
                 });
@@ -47,7 +52,7 @@ impl Engine {
             // The second event also restarts the progress deadline.
             match (was_waiting, is_waiting) {
                 (false, true) => set_status(step, key, status, None, Some(WAITING)),
-                (true, false) => set_status(step, key, status, None, Some("The build is ready.")),
+                (true, false) => set_status(step, key, status, None, Some("Finished waiting.")),
                 _ => {}
             }
         });

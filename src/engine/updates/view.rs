@@ -92,6 +92,7 @@ impl<'a> UpdatedJob<'a> {
         let deadline = format::duration(deadline.unwrap_or_default());
         match failure.cause {
             Cause::TaskExited => format!("Latest failure: instance {instance} exited."),
+            Cause::BuildFailed => format!("{name} could not be built"),
             Cause::CrashLoop => format!("{name} is in a crash loop{detail}"),
             Cause::Unplaceable if status == ScheduleStatus::Running => {
                 let new = self.record.update().desired.as_ref();

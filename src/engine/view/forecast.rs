@@ -142,6 +142,7 @@ impl Forecast {
         Connections {
             hosts: self.hosts.clone(),
             expects_agents: self.expects_agents,
+            ..Connections::default()
         }
     }
 

@@ -12,6 +12,7 @@ thrift_enum! {
         HostUnreachable "HOST_UNREACHABLE" = 3,
         InstanceDown "INSTANCE_DOWN" = 4,
         CrashLoop "CRASH_LOOP" = 5,
+        BuildFailed "BUILD_FAILED" = 6,
     }
 
     /// Whether an update can start each new task before it stops the old one, or why not.

@@ -171,6 +171,7 @@ pub fn update_failure_to_wire(failure: &model::UpdateFailure) -> api::JobUpdateF
         Cause::HostUnreachable => Wire::HostUnreachable,
         Cause::InstanceDown => Wire::InstanceDown,
         Cause::CrashLoop => Wire::CrashLoop,
+        Cause::BuildFailed => Wire::BuildFailed,
     };
     api::JobUpdateFailure {
         cause: Some(cause),
