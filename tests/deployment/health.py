@@ -108,6 +108,9 @@ def lost_leader_is_reported_after_the_failover(cluster):
 def outage_and_missed_cron_run_are_reported(cluster):
     survivor, monitors = cluster.scraped, cluster.monitors
     others = [host for host in cluster.hosts if host is not survivor]
+    # A slow failover in the previous step may have missed a run too.
+    wait_for("no missed run", lambda: monitors.statuses("cron_missed", REPORT)[-1:] != ["firing"], timeout=300)
+    monitors.messages.clear()
     others[0].append("/etc/monit/monitrc", "set daemon 2\nset httpd unixsocket /run/monit.sock allow admin:monit\n")
     others[0].run(documented("packaging/manual/health.md", "monit reload"))
     for host in others:
