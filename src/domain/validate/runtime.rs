@@ -496,6 +496,19 @@ mod tests {
     }
 
     #[test]
+    fn cluster_can_require_limits() {
+        let rules = Rules {
+            allow_burst: false,
+            ..Rules::default()
+        };
+        let mut task = task();
+        assert!(rules.populate_runtime(&mut task).is_ok());
+        task.runtime.burst.disk = true;
+        assert!(rules.populate_runtime(&mut task).is_err());
+        assert!(Rules::default().populate_runtime(&mut task).is_ok());
+    }
+
+    #[test]
     fn has_stop_signal_follows_the_executor_data() {
         assert!(validate(false, |_| {}).unwrap().has_stop_signal);
         let without = validate(false, |it| {
