@@ -458,26 +458,8 @@ fn secrets_need_a_permission_for_the_whole_environment() {
     }
 
     log_in("team");
-    let pty = openpty(None, None).unwrap();
-    let side = || pty.slave.try_clone().unwrap();
-    let mut prompt = command(&world, "secret set shop/prod/db");
-    let mut child = prompt
-        .stdin(side())
-        .stdout(side())
-        .stderr(side())
-        .spawn()
-        .unwrap();
-    drop((prompt, pty.slave));
-    let (mut terminal, mut shown) = (File::from(pty.master), Vec::new());
-    while !contains(&shown, "(hidden): ") {
-        let mut byte = [0];
-        terminal.read_exact(&mut byte).unwrap();
-        shown.extend(byte);
-    }
-    terminal.write_all(format!("{MARK}\r").as_bytes()).unwrap();
-    // Reading a terminal fails once its last process has exited.
-    drop(terminal.read_to_end(&mut shown));
-    assert!(child.wait().unwrap().success());
+    let shown = set_at_prompt(&world, "shop/prod/db");
+    assert!(!contains(&shown, "already use"));
     assert!(contains(&shown, "is unchanged") && !contains(&shown, MARK));
 }
 
@@ -521,4 +503,39 @@ fn variables_reach_containers_but_not_their_configuration() {
     for directory in [&world.dir, &engine.dir] {
         assert_eq!(files_with(directory, MARK), [] as [PathBuf; 0]);
     }
+}
+
+/// Types a value at the prompt, and returns what the terminal showed.
+fn set_at_prompt(world: &World, name: &str) -> Vec<u8> {
+    let pty = openpty(None, None).unwrap();
+    let side = || pty.slave.try_clone().unwrap();
+    let mut prompt = command(world, &format!("secret set {name}"));
+    let mut child = prompt
+        .stdin(side())
+        .stdout(side())
+        .stderr(side())
+        .spawn()
+        .unwrap();
+    drop((prompt, pty.slave));
+    let (mut terminal, mut shown) = (File::from(pty.master), Vec::new());
+    while !contains(&shown, "(hidden): ") {
+        let mut byte = [0];
+        terminal.read_exact(&mut byte).unwrap();
+        shown.extend(byte);
+    }
+    terminal.write_all(format!("{MARK}\r").as_bytes()).unwrap();
+    // Reading a terminal fails once its last process has exited.
+    drop(terminal.read_to_end(&mut shown));
+    assert!(child.wait().unwrap().success());
+    shown
+}
+
+#[test]
+fn prompt_warns_before_replacing_a_secret_in_use() {
+    let world = crate::deploy::started("secret-in-use");
+    let name = crate::deploy::key("db");
+    set_at_prompt(&world, &name);
+    let job = "job('nightly', 'true', cron_schedule='0 3 * * *', env={'A': Secret('db')})";
+    crate::deploy::deploy(&world, job, &[], 0);
+    assert!(contains(&set_at_prompt(&world, &name), "already use"));
 }

@@ -106,6 +106,16 @@ fn set(session: &mut Session<'_, '_>, args: &SecretSet) -> Outcome {
     let (cluster, key) = parse_key(session, &args.key, args.environment.as_deref())?;
     let name = full_name(&cluster, Some(&key));
     warn_if_unencrypted(session, &cluster)?;
+    // Every project has a `db`, and a replaced value cannot be read back.
+    if io::stdin().is_terminal() {
+        let used = used_names(session, &cluster, &key).unwrap_or_default();
+        if key.name.iter().any(|it| used.contains(it)) {
+            session.ctx.warn(
+                "Jobs already use this secret, and get the new value with their next deploy. For another project, \
+                 press Ctrl-C and choose another name.",
+            );
+        }
+    }
     let value = secret_input::read(session.ctx, &name)?;
     // `CLUSTER/ROLE/ENV` without a name has the form of `ROLE/ENV/NAME`.
     if let [first, _, _] = args.key.split('/').collect::<Vec<_>>()[..]
