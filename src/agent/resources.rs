@@ -198,7 +198,7 @@ fn detect_cpus() -> MilliCpus {
 
 fn detect_ram_mb() -> i64 {
     let info = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let mut total_mb = total_ram_kb(&info).unwrap_or(0) / 1024;
+    let mut total_mb = meminfo_kb(&info, "MemTotal:").unwrap_or(0) / 1024;
     // In a container, the cgroup limit may be below the host's memory.
     for limit in [
         "/sys/fs/cgroup/memory.max",
@@ -213,8 +213,16 @@ fn detect_ram_mb() -> i64 {
     after_headroom(total_mb, RAM_HEADROOM_MB)
 }
 
-fn total_ram_kb(info: &str) -> Option<i64> {
-    let line = info.lines().find_map(|l| l.strip_prefix("MemTotal:"))?;
+/// Returns the memory limit of a build in bytes, or 0 for none. Without swap, a build that exhausts the host's memory
+/// can get a larger service killed in its place.
+pub(crate) fn build_memory(info: &str) -> u64 {
+    let has_swap = meminfo_kb(info, "SwapFree:").is_some_and(|it| it > 0);
+    let available = meminfo_kb(info, "MemAvailable:").filter(|_| !has_swap);
+    available.map_or(0, |kb| (kb.unsigned_abs() << 10) / 10 * 9)
+}
+
+fn meminfo_kb(info: &str, label: &str) -> Option<i64> {
+    let line = info.lines().find_map(|l| l.strip_prefix(label))?;
     line.split_whitespace().next()?.parse().ok()
 }
 
@@ -241,6 +249,15 @@ fn detect_disk_mb(work_dir: &Path) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn build_is_limited_to_available_memory_unless_it_can_swap() {
+        let limit = |swap| build_memory(&format!("MemAvailable:  1000 kB\nSwapFree:  {swap} kB\n"));
+        assert_eq!(
+            [limit(0), limit(4_096), build_memory("")],
+            [900 << 10, 0, 0]
+        );
+    }
 
     #[test]
     fn parses_mesos_resource_syntax() {
@@ -273,7 +290,7 @@ mod tests {
         assert_eq!(ports.0, [DEFAULT_PORTS]);
         assert_eq!(total.ports, 1001);
         assert_eq!(
-            total_ram_kb("MemTotal:       2048 kB\nMemFree: 1 kB\n"),
+            meminfo_kb("MemTotal:       2048 kB\nMemFree: 1 kB\n", "MemTotal:"),
             Some(2048)
         );
         assert_eq!(

@@ -97,7 +97,7 @@ impl Builds {
         progress
     }
 
-    /// Starts the build on those of `agents` that run no other build of the role, since builds have no resource limits.
+    /// Starts the build on those of `agents` that run no other build of the role, since builds reserve no resources.
     pub(crate) fn start(&self, step: &mut Step<'_>, config: &TaskConfig, agents: &[AgentId]) {
         let (connections, role) = (step.context.connections.clone(), config.job.role());
         let idle = agents.iter().filter(|agent| {

@@ -190,6 +190,11 @@ impl Limiter {
     /// Returns the memory limit of a task in bytes; zero means unlimited.
     fn memory_limit(&self, order: &Order) -> u64 {
         match u64::try_from(order.ram_mb).unwrap_or(0) {
+            // Only a build reserves nothing.
+            0 if order.runtime.burst.ram => {
+                let info = fs::read_to_string("/proc/meminfo");
+                crate::resources::build_memory(&info.unwrap_or_default())
+            }
             ram_mb if ram_mb == 0 || order.runtime.burst.ram => 0,
             ram_mb => ram_mb
                 .saturating_mul(MB)
