@@ -54,6 +54,14 @@ fn guarded_update_ops() -> Vec<Op> {
         .collect()
 }
 
+fn build_failure() -> Op {
+    let mut op = guarded_update_ops().remove(0);
+    if let Op::Update(UpdateOp::Event { event, .. }) = &mut op {
+        event.failure.as_mut().unwrap().cause = UpdateFailureCause::BuildFailed;
+    }
+    op
+}
+
 fn overlap_ops() -> Vec<Op> {
     let secondary = ScheduledTask {
         is_secondary: true,
@@ -247,6 +255,7 @@ pub(super) fn records() -> Vec<Record> {
         batch(data_ops()),
         batch(key_ops()),
         batch(source_ops()),
+        batch(vec![build_failure()]),
     ]
 }
 
