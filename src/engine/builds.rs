@@ -36,7 +36,7 @@ pub(crate) struct Builds {
 #[derive(Default)]
 pub(crate) struct Progress {
     /// The hosts whose build has yet to end.
-    pub(crate) awaited: Vec<AgentId>,
+    pub(crate) pending: Vec<AgentId>,
     /// The first failure, with its host.
     pub(crate) failure: Option<String>,
 }
@@ -89,7 +89,7 @@ impl Builds {
         let mut progress = Progress::default();
         for AgentHost { agent, .. } in hosts {
             if self.active.contains(agent) || !self.ended.get(agent).is_some_and(|it| counts(it)) {
-                progress.awaited.push(agent.clone());
+                progress.pending.push(agent.clone());
             } else if progress.failure.is_none() {
                 progress.failure = self.failure(agent);
             }
@@ -173,7 +173,7 @@ pub(crate) fn drain_wait(
     let is_recent = |it: &ScheduledTask| it.last_event_at() >= Some(request.created);
     let progress = Builds::of(tables, config).progress(&hosts, is_recent);
     (progress.failure.is_some()
-        || !progress.awaited.is_empty()
+        || !progress.pending.is_empty()
         || connections.is_incomplete(tables))
     .then_some(progress)
 }

@@ -197,7 +197,7 @@ fn drain_host(step: &mut Step<'_>, host: &str) -> Remaining {
         if remaining_ms(&request, &|at| step.age(at)) > 0
             && let Some(progress) = drain_wait(&step.tables, &step.context.connections, &task)
         {
-            Builds::of(&step.tables, &task.config).start(step, &task.config, &progress.awaited);
+            Builds::of(&step.tables, &task.config).start(step, &task.config, &progress.pending);
             remaining.waiting.insert(task.job().clone());
             continue;
         }

@@ -34,7 +34,7 @@ impl Engine {
         let progress = builds.progress(&hosts, |it| {
             it.status == ScheduleStatus::Finished || it.last_event_at() >= Some(record.created())
         });
-        let is_waiting = !progress.awaited.is_empty() || connections.is_incomplete(&self.head);
+        let is_waiting = !progress.pending.is_empty() || connections.is_incomplete(&self.head);
         let last = record.events().last();
         let was_waiting = last.is_some_and(|it| it.message.as_deref() == Some(WAITING));
         self.run_step(now, |step| {
@@ -48,7 +48,7 @@ impl Engine {
                 let status = UpdateStatus::RollingBack;
                 return set_status_after(step, key, status, None, Some(&message), failure);
             }
-            builds.start(step, config, &progress.awaited);
+            builds.start(step, config, &progress.pending);
             // The second event also restarts the progress deadline.
             match (was_waiting, is_waiting) {
                 (false, true) => set_status(step, key, status, None, Some(WAITING)),
