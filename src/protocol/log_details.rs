@@ -1,4 +1,4 @@
-//! Extensions of log calls since 0.4.0: times, unfinished lines and masking.
+//! Extensions of log calls since 0.4.0: times and unfinished lines.
 //!
 //! They follow the frozen message as a trailer. Older schedulers and agents ignore trailing bytes and respond without a
 //! trailer, so mixed versions need no negotiation.
@@ -19,17 +19,15 @@ pub struct LogOptions {
     pub partial_lines: bool,
     /// Fill [`PartDetails::times`].
     pub times: bool,
-    /// Replace the values of the task's secrets. Since 0.6.0, in a second trailer.
-    #[serde(skip)]
-    pub masks_secrets: bool,
 }
 
 impl LogOptions {
-    /// For output that becomes part of a message or a page.
+    /// For output that becomes part of a message or a page. The agent masks the task's secrets in it.
+    ///
+    /// COMPAT: 0.5.0 quotes with these options too, while its `task logs` asks for partial lines.
     pub const QUOTED: Self = Self {
         partial_lines: false,
         times: false,
-        masks_secrets: true,
     };
 }
 
@@ -75,19 +73,10 @@ pub(crate) fn append_options(bytes: &mut Vec<u8>, options: LogOptions) {
     if options != LogOptions::default() {
         append(bytes, options);
     }
-    if options.masks_secrets {
-        append(bytes, true);
-    }
 }
 
 pub(crate) fn read_options(trailer: &[u8]) -> LogOptions {
-    match postcard::take_from_bytes(trailer) {
-        Ok((Trailer::V1(options), rest)) => LogOptions {
-            masks_secrets: read(rest),
-            ..options
-        },
-        Err(_) => LogOptions::default(),
-    }
+    read(trailer)
 }
 
 /// Appends the details of all parts, in the order of the message.

@@ -545,10 +545,6 @@ mod tests {
         };
         assert!(query.options.partial_lines && !query.options.times);
         assert_eq!(TaskCall::Logs(query).encode(), call);
-        let quoted = [&call[..8], &[0, 0, 0, 0, 1]].concat();
-        let decoded = TaskCall::decode(&quoted).unwrap();
-        assert!(matches!(&decoded, TaskCall::Logs(it) if it.options == LogOptions::QUOTED));
-        assert_eq!(decoded.encode(), quoted);
         let future = [&call[..8], &[9, 9]].concat();
         assert_eq!(TaskCall::decode(&future), TaskCall::decode(&call[..8]));
         let message = [0, 0, 1, 1, b't', 1, 1, b'x', 1, b'p', 1, 2, 3, 4, 1, 1];

@@ -321,7 +321,6 @@ impl<'a> Reader<'a> {
             options: LogOptions {
                 partial_lines: true,
                 times: self.args.timestamps,
-                masks_secrets: false,
             },
         }
     }

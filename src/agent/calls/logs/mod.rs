@@ -98,7 +98,7 @@ impl Reader {
     fn open(tasks: &Path, query: LogQuery, masks: Arc<Masks>) -> Self {
         let filter = LogFilter {
             process: query.process,
-            masks: query.options.masks_secrets.then_some(masks),
+            masks: (query.options == LogOptions::QUOTED).then_some(masks),
             outputs: match query.output {
                 Some(output) => vec![output],
                 None => vec![Output::Stdout, Output::Stderr],

@@ -380,7 +380,6 @@ fn streams_are_merged_by_line_across_rotation_runs_and_responses() {
         let mut follower = Follower::new(None);
         follower.query.bytes_max = bytes_max;
         follower.query.options = LogOptions {
-            masks_secrets: false,
             partial_lines: true,
             times: true,
         };
@@ -473,10 +472,9 @@ fn quoted_logs_are_masked_across_reads_or_withheld() {
     task.write("p/0/stdout.1", "a password b pass");
     task.write("p/0/stdout", "word c\n");
     task.end();
-    assert_eq!(
-        Follower::new(None).read_all(&task),
-        "a password b password c\n"
-    );
+    let mut exact = Follower::new(None);
+    exact.query.options.partial_lines = true;
+    assert_eq!(exact.read_all(&task), "a password b password c\n");
     let value = aurora_model::SecretValue(b"password".to_vec());
     let secrets = aurora_executor::secrets::Secrets([("A".to_owned(), value)].into());
     let id = TaskId::new("t");
