@@ -31,7 +31,10 @@ impl Mask {
         let mut pieces = BTreeSet::new();
         for value in secrets.0.values() {
             let value = String::from_utf8_lossy(&value.0);
-            let lines = value.split(['\n', '\r']).chain(url_password(&value));
+            let password = url_password(&value).unwrap_or_default();
+            let (decoded, _) = decode(password.as_bytes(), Some((b'%', percent)));
+            let decoded = String::from_utf8_lossy(&decoded);
+            let lines = value.split(['\n', '\r']).chain([password, &decoded]);
             // Skip empty lines, and the braces of a JSON document.
             let is_content = |it: &&str| {
                 it.len() >= MATCH_BYTES_MIN || *it == value || it.contains(char::is_alphanumeric)
@@ -226,7 +229,14 @@ pub(crate) mod tests {
     fn parts_of_values_are_masked_and_other_text_is_kept() {
         let document = "{\r\n  first line\r\n\r\n  second line\r\n}\r\n";
         let long: String = (100..200).map(|it| it.to_string()).collect();
-        let mask = mask(&[document, &long, "db://u:hunter2@h/x", "ter2000", "42"]);
+        let mask = mask(&[
+            document,
+            &long,
+            "db://u:hunter2@h/x",
+            "db://u:p%40ss@h",
+            "ter2000",
+            "42",
+        ]);
         for (text, expected) in [
             ("> second line\n> }\n", "> ***\n> }\n"),
             (r"{first line\nsecond line}", r"{***\n***}"),
@@ -234,6 +244,7 @@ pub(crate) mod tests {
             (&format!("{})", &long[10..]), "***)"),
             ("db://u:hunter2@h/x password=hunter2.", "*** password=***."),
             ("overlap hunter2000.", "overlap ***."),
+            ("as p@ss.", "as ***."),
             ("42, 1420", "**, 1420"),
             ("a hunter 100% \\ &x; fir", "a hunter 100% \\ &x; fir"),
         ] {

@@ -400,7 +400,12 @@ fn prepare(
         });
     match supervisor {
         Ok((definition, supervisor, announcer)) => Ok(Ok(RunnerSetup {
-            mask: Mask::new(&context.secrets),
+            // Only the results of checks are quoted here.
+            mask: if definition.probes.is_empty() {
+                Mask::default()
+            } else {
+                Mask::new(&context.secrets)
+            },
             shell: shell(&order.identity),
             environment: context
                 .environment

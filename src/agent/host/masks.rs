@@ -41,6 +41,9 @@ impl Masks {
 
     /// Drops the masks of removed directories.
     pub(super) fn prune(&self) {
-        self.0.lock().retain(|_, it| it.0.has_order());
+        // Launches must not wait for the disk.
+        let mut removed = self.0.lock().clone();
+        removed.retain(|_, it| !it.0.has_order());
+        self.0.lock().retain(|task, _| !removed.contains_key(task));
     }
 }

@@ -13,7 +13,7 @@ use aurora_model::{AgentId, ScheduledTask, TaskId};
 use aurora_net::rt;
 use aurora_protocol::log_details::LogOptions;
 use aurora_protocol::task_calls::{
-    LogQuery, LogStart, Output, TaskCall, TaskPosition, TaskResponse,
+    LogQuery, LogStart, LogState, Output, TaskCall, TaskPosition, TaskResponse,
 };
 use futures_lite::future::block_on;
 use maud::{Markup, html};
@@ -167,6 +167,11 @@ async fn fetch(app: Shared, agent: AgentId, source: Source) {
     let response =
         tasks::call_agent(&app, agent, &TaskCall::Logs(query), FETCH_TIMEOUT, false).await;
     if let TaskResponse::Logs(logs) = response {
+        if let Some(LogState::Missing(reason)) = logs.first().map(|it| &it.state) {
+            return app
+                .stderr
+                .store(&source, format!("Logs are unavailable: {reason}"));
+        }
         let parts = logs.iter().flat_map(|it| &it.parts);
         let bytes: Vec<u8> = parts.flat_map(|it| it.bytes.iter().copied()).collect();
         app.stderr
