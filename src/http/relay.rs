@@ -59,6 +59,7 @@ impl RelayError {
 
 /// The observer of one task.
 struct Observer {
+    caller: aurora_access::Caller,
     app: Shared,
     agent: AgentId,
     task: String,
@@ -71,7 +72,7 @@ pub(super) async fn serve(request: Request<Shared>) -> tide::Result {
         task: path::parameter(&request, "task")?,
         instance: None,
     };
-    let result = match locate(request.state(), &page).await {
+    let result = match locate(&request, &page).await {
         Ok((observer, job, instance)) => {
             if let Err(rejected) = authorize(&request, &observer.agent, &job).await {
                 return Ok(rejected);
@@ -116,10 +117,12 @@ async fn authorize(
 
 /// Finds the task's agent and job. A sandbox can outlive the task's history, so the host's agent is the fallback.
 async fn locate(
-    app: &Shared,
+    request: &Request<Shared>,
     page: &RelayedPage,
 ) -> Result<(Observer, JobKey, InstanceId), RelayError> {
+    let app = request.state();
     let observer = |agent| Observer {
+        caller: access::caller(request),
         app: Arc::clone(app),
         agent,
         task: page.task.clone(),
@@ -200,7 +203,7 @@ impl Observer {
         let task = self.task.clone();
         let call = TaskCall::Observe(ObserverCall { task, request });
         let agent = self.agent.clone();
-        match tasks::call_agent(&self.app, agent, &call, RESPONSE_TIMEOUT, false).await {
+        match tasks::call_agent(&self.app, agent, &call, RESPONSE_TIMEOUT, &self.caller).await {
             TaskResponse::Observed(ObserverReply::NoSandbox) => Err(RelayError::NoSandbox),
             TaskResponse::Observed(ObserverReply::NotFound) => Err(RelayError::NotFound),
             TaskResponse::Observed(ObserverReply::Invalid(reason)) => {

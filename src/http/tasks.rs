@@ -105,7 +105,7 @@ async fn authorize_and_forward(
             for job in &jobs {
                 access::require(request, Requirement::Output(job), |_| {}).await?;
             }
-            TaskResponse::Logs(logs(app, query, access::caller(request).is_root()).await)
+            TaskResponse::Logs(logs(app, query, &access::caller(request)).await)
         }
         TaskCall::Command(call) => match find(app, &call.task) {
             Ok(location) => {
@@ -161,7 +161,7 @@ async fn authorize_command(
 }
 
 /// Reads the logs of tasks from all their hosts.
-async fn logs(app: &Shared, query: LogQuery, is_root: bool) -> Vec<TaskLog> {
+async fn logs(app: &Shared, query: LogQuery, caller: &Caller) -> Vec<TaskLog> {
     let mut found = Vec::new();
     let mut by_agent: BTreeMap<AgentId, Vec<TaskPosition>> = BTreeMap::new();
     for task in &query.tasks {
@@ -188,9 +188,10 @@ async fn logs(app: &Shared, query: LogQuery, is_root: bool) -> Vec<TaskLog> {
             ..query
         };
         let (app, sender) = (Arc::clone(app), sender.clone());
+        let caller = caller.clone();
         // These fibers are dropped with this call, which cancels any that are still running.
         fetches.push(rt::spawn("task call", async move {
-            let logs = fetch_logs(&app, agent, query, is_root).await;
+            let logs = fetch_logs(&app, agent, query, &caller).await;
             drop(sender.send(logs).await);
         }));
     }
@@ -250,10 +251,10 @@ fn find(app: &App, task: &str) -> Result<TaskLocation, String> {
     })
 }
 
-async fn fetch_logs(app: &App, agent: AgentId, query: LogQuery, is_root: bool) -> Vec<TaskLog> {
+async fn fetch_logs(app: &App, agent: AgentId, query: LogQuery, caller: &Caller) -> Vec<TaskLog> {
     let tasks: Vec<String> = query.tasks.iter().map(|it| it.task.clone()).collect();
     let limit = limit(query.wait_ms);
-    let reason = match call_agent(app, agent, &TaskCall::Logs(query), limit, is_root).await {
+    let reason = match call_agent(app, agent, &TaskCall::Logs(query), limit, caller).await {
         TaskResponse::Logs(mut logs) => {
             for log in &mut logs {
                 if log.state == LogState::Absent {
@@ -302,12 +303,12 @@ async fn command(
     }
     let (agent, limit, is_root) = (location.agent, limit(call.wait_ms), caller.is_root());
     let retry = (is_root && call.work.is_start()).then(|| TaskCall::RootCommand(call.clone()));
-    let response = call_agent(app, agent.clone(), &TaskCall::Command(call), limit, is_root).await;
+    let response = call_agent(app, agent.clone(), &TaskCall::Command(call), limit, caller).await;
     // Root's share is the second choice, because agents before 0.6.0 reject that call.
     let (TaskResponse::Rejected(_), Some(retry)) = (&response, retry) else {
         return response;
     };
-    match call_agent(app, agent, &retry, limit, is_root).await {
+    match call_agent(app, agent, &retry, limit, caller).await {
         TaskResponse::Rejected(_) => response,
         retried => retried,
     }
@@ -327,13 +328,13 @@ fn describe(work: &Work) -> String {
     }
 }
 
-/// Sends a call, which counts toward the share of its task's role unless the caller is root.
+/// Sends a call, which counts toward the share of the caller, or else of its task's role.
 pub(super) async fn call_agent(
     app: &App,
     agent: AgentId,
     call: &TaskCall,
     limit: Duration,
-    is_root: bool,
+    caller: &Caller,
 ) -> TaskResponse {
     let task = match call {
         TaskCall::Logs(query) => query.tasks.first().map_or("", |it| &it.task),
@@ -342,7 +343,15 @@ pub(super) async fn call_agent(
     };
     let location = find(app, task);
     let role = location.as_ref().map_or("(unknown)", |it| it.job.role());
-    let _permit = match app.calls.take(&agent, if is_root { ROOT } else { role }) {
+    // Anonymous readers must not use up the share of the role's own user.
+    let owner = if caller.is_root() {
+        ROOT.to_owned()
+    } else if caller.is_authenticated() {
+        format!("user {}", caller.name())
+    } else {
+        format!("role {role}")
+    };
+    let _permit = match app.calls.take(&agent, &owner) {
         Ok(permit) => permit,
         Err(reason) => return TaskResponse::Unreachable(reason),
     };

@@ -11,6 +11,7 @@ use aurora_base::clock::{self, Timestamp};
 use aurora_net::rt;
 use futures_lite::FutureExt;
 use nix::sys::statvfs::statvfs;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -30,13 +31,28 @@ fn job_of(directory: &Path) -> String {
     name.rsplitn(7, '-').nth(6).unwrap_or_default().to_owned()
 }
 
+/// Roles can contain hyphens, so the name does not tell.
+fn role_of(path: &Path) -> Option<String> {
+    let task = aurora_model::TaskId::new(path.file_name()?.to_str()?);
+    Some(
+        TaskDirectory::of(path.parent()?, &task)
+            .read_order()
+            .ok()??
+            .role,
+    )
+}
+
 /// Takes the directories to remove: those that are too old and, if there are too many, the oldest of the job that has
-/// the most. A job that runs every minute therefore does not evict a nightly job's failure.
+/// the most within the role that has the most.
+///
+/// `roles` caches the role of each job. This order keeps a job that runs every minute from evicting a nightly job's
+/// failure.
 fn take_due(
     kept: &mut RetainedSandboxes,
     now: Timestamp,
     age_max: Duration,
     count_max: usize,
+    roles: &mut BTreeMap<String, String>,
 ) -> Vec<PathBuf> {
     let mut due = Vec::new();
     while let Some((at, _)) = kept.first()
@@ -47,19 +63,28 @@ fn take_due(
     if kept.len() <= count_max {
         return due;
     }
-    let mut counts = BTreeMap::<String, usize>::new();
-    for (_, path) in kept.iter() {
-        *counts.entry(job_of(path)).or_default() += 1;
+    let (mut jobs, mut counts) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, usize>::new());
+    for entry in kept.iter().rev() {
+        let job = job_of(&entry.1);
+        let role = roles
+            .entry(job.clone())
+            .or_insert_with(|| role_of(&entry.1).unwrap_or_default());
+        *counts.entry(role.clone()).or_default() += 1;
+        jobs.entry(job).or_default().push(entry.clone());
     }
+    roles.retain(|job, _| jobs.contains_key(job));
     while kept.len() > count_max {
-        let most = counts.values().max().copied();
-        let is_next = |(_, path): &&(_, PathBuf)| counts.get(&job_of(path)).copied() == most;
-        let Some(next) = kept.iter().find(is_next).cloned() else {
+        let largest = jobs.iter_mut().max_by_key(|(job, all)| {
+            (
+                counts[&roles[*job]],
+                all.len(),
+                Reverse(all.last().map(|it| it.0)),
+            )
+        });
+        let Some((job, next)) = largest.and_then(|(job, all)| Some((job, all.pop()?))) else {
             break;
         };
-        counts
-            .entry(job_of(&next.1))
-            .and_modify(|count| *count -= 1);
+        counts.entry(roles[job].clone()).and_modify(|it| *it -= 1);
         kept.remove(&next);
         due.push(next.1);
     }
@@ -99,6 +124,7 @@ async fn remove(shared: Weak<Shared>, path: PathBuf) {
 
 /// Collects garbage periodically and whenever a task is forgotten.
 pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut kept: RetainedSandboxes) {
+    let mut roles = BTreeMap::new();
     loop {
         let Some(host) = shared.upgrade() else {
             return;
@@ -111,7 +137,9 @@ pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut kept: Ret
         let masks = host.masks.clone();
         rt::unblock(move || masks.prune()).await;
         super::builds::collect(host, free_percent(&tasks_dir) < headroom).await;
-        for paths in take_due(&mut kept, clock::wall(), age, count).chunks(CONCURRENT_REMOVALS) {
+        for paths in
+            take_due(&mut kept, clock::wall(), age, count, &mut roles).chunks(CONCURRENT_REMOVALS)
+        {
             let start =
                 |path: &PathBuf| rt::spawn("sandbox removal", remove(shared.clone(), path.clone()));
             for removal in Vec::from_iter(paths.iter().map(start)) {
@@ -157,6 +185,30 @@ pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut kept: Ret
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn take_due(
+        kept: &mut RetainedSandboxes,
+        now: Timestamp,
+        age: Duration,
+        count: usize,
+    ) -> Vec<PathBuf> {
+        let mut roles = [("other".to_owned(), "other".to_owned())].into();
+        super::take_due(kept, now, age, count, &mut roles)
+    }
+
+    #[test]
+    fn many_jobs_of_one_role_evict_nothing_of_another() {
+        let entry = |at, job: &str| {
+            (
+                Timestamp(at),
+                PathBuf::from(format!("{job}-{at}-a-b-c-d-e")),
+            )
+        };
+        let mut kept = RetainedSandboxes::from([entry(0, "other"), entry(1, "other")]);
+        kept.extend((2..7).map(|at| entry(at, &format!("job{at}"))));
+        let due = take_due(&mut kept, Timestamp(9), RECENT_AGE, 5);
+        assert_eq!(due, [entry(2, "job2").1, entry(3, "job3").1]);
+    }
 
     #[test]
     fn oldest_are_removed_by_age_and_count() {

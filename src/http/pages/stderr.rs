@@ -126,7 +126,12 @@ impl Context {
         let source = Source { task, process };
         if self.app.stderr.claim(&source) {
             let (start, (done, finished)) = (clock::now(), async_channel::bounded::<()>(1));
-            let fetching = fetch(Arc::clone(&self.app), agent.clone(), source.clone());
+            let fetching = fetch(
+                Arc::clone(&self.app),
+                agent.clone(),
+                source.clone(),
+                self.caller.clone(),
+            );
             rt::spawn(
                 "stderr excerpt",
                 async move { drop((fetching.await, done)) },
@@ -147,7 +152,7 @@ impl Context {
     }
 }
 
-async fn fetch(app: Shared, agent: AgentId, source: Source) {
+async fn fetch(app: Shared, agent: AgentId, source: Source, caller: aurora_access::Caller) {
     let query = LogQuery {
         tasks: vec![TaskPosition {
             task: source.task.to_string(),
@@ -165,7 +170,7 @@ async fn fetch(app: Shared, agent: AgentId, source: Source) {
         options: LogOptions::QUOTED,
     };
     let response =
-        tasks::call_agent(&app, agent, &TaskCall::Logs(query), FETCH_TIMEOUT, false).await;
+        tasks::call_agent(&app, agent, &TaskCall::Logs(query), FETCH_TIMEOUT, &caller).await;
     if let TaskResponse::Logs(logs) = response {
         if let Some(LogState::Missing(reason)) = logs.first().map(|it| &it.state) {
             return app

@@ -25,6 +25,10 @@ impl DiskUse {
         references: &References,
         is_shared: bool,
     ) -> Result<(), BundleError> {
+        // Restoring lost content is always allowed.
+        if references.contains_key(id) {
+            return Ok(());
+        }
         let role = id.role();
         let sum = |bundles: &[&(BundleId, u64)], min: u64| {
             let own = bundles.iter().filter(|it| it.0.role() == role);
@@ -47,10 +51,10 @@ impl DiskUse {
                  free disk space on the leader, or retry once they expire after -files_grace_period"
             )));
         }
-        // A role could otherwise fill the disk by referencing its uploads. Restoring lost content is always allowed.
+        // A role could otherwise fill the disk by referencing its uploads.
         let share = (space + own_kept) / 8 * 7;
-        if is_shared && own_kept + size > share && !references.contains_key(id) {
-            let [needed, share] = [own_kept + size, share].map(format::bytes);
+        if is_shared && own_kept + held + size > share {
+            let [needed, share] = [own_kept + held + size, share].map(format::bytes);
             return Err(BundleError::OverShare(format!(
                 "the Files of role {role} would take {needed}, and its share is {share}; free disk space on the \
                  leader, or remove unused jobs with 'aurora job remove'"
