@@ -39,7 +39,11 @@ pub(super) fn listen(flag: &str, address: SocketAddr) -> io::Result<TcpListener>
     let same_port = || stored.iter().filter(|it| it.ends_with(&port));
     let listener = if same_port().next().is_some() {
         // After a change of `User=`, the placeholder would block every further start.
-        let shared = bind_shared(address).inspect_err(|_| same_port().for_each(release))?;
+        let shared = bind_shared(address).inspect_err(|error| {
+            if error.kind() == io::ErrorKind::AddrInUse {
+                same_port().for_each(release);
+            }
+        })?;
         socket::listen(&shared, Backlog::MAXALLOWABLE)?;
         shared.into()
     } else {
