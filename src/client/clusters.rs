@@ -257,7 +257,7 @@ impl Clusters {
                 // The agent may belong to another cluster than the local scheduler.
                 let is_member = learned.includes_local_scheduler();
                 let uri = learned.update(PACKAGED_URI, is_member);
-                uri.filter(|_| is_member || !super::local::has_scheduler())
+                uri.filter(|_| is_member || !super::local::has_trusted_scheduler(PACKAGED_URI))
             });
         }
         // On a scheduler's host, the first address leads to the local socket.

@@ -21,6 +21,11 @@ pub(crate) fn has_scheduler() -> bool {
     Path::new(STARTUP_SCRIPT).exists() || is_open(&(Ipv4Addr::LOCALHOST, 8081).into())
 }
 
+/// Like [`has_scheduler`], but a listener of another user does not count.
+pub(crate) fn has_trusted_scheduler(url: &str) -> bool {
+    Path::new(STARTUP_SCRIPT).exists() || check_port(url, Path::new(SOCKET)).is_ok()
+}
+
 fn is_open(address: &SocketAddr) -> bool {
     TcpStream::connect_timeout(address, Duration::from_secs(1)).is_ok()
 }
@@ -82,14 +87,15 @@ pub(crate) fn check_port(url: &str, socket: &Path) -> Result<(), String> {
         None => return Err("connection refused".to_owned()),
     };
     Err(format!(
-        "{}, and port {port} belongs to {owner} (if you trust that program, set AURORA_SCHEDULER_SOCKET=/dev/null)",
-        not_listening(socket)
+        "port {port} belongs to {owner}, not to a scheduler on {} (if you trust that program, set \
+         AURORA_SCHEDULER_SOCKET=/dev/null)",
+        socket.display()
     ))
 }
 
 /// The agent listens on exposed ports as root, and marks each with an abstract socket.
 fn is_exposed(port: u16) -> bool {
-    let marker = unix::SocketAddr::from_abstract_name(format!("aurora-port-{port}"));
+    let marker = unix::SocketAddr::from_abstract_name(aurora_protocol::routes::port_marker(port));
     marker
         .and_then(|it| UnixDatagram::unbound()?.connect_addr(&it))
         .is_ok()

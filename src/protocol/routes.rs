@@ -3,6 +3,11 @@
 use aurora_base::tagged_struct;
 use aurora_model::{AgentId, ExposedPort, JobKey, TaskId};
 
+/// Returns the name of the abstract socket with which an agent marks a port that it exposes.
+pub fn port_marker(port: u16) -> String {
+    format!("aurora-port-{port}")
+}
+
 /// All exposed ports of the cluster. Each table replaces the previous one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RouteTable {

@@ -53,7 +53,12 @@ fn exposed_port_of_a_job_is_skipped() {
     let (url, _heads) = server("127.0.0.1", DENIED);
     let name = format!("aurora-port-{}", url.rsplit_once(':').unwrap().1);
     let _marker = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(name).unwrap()).unwrap();
-    assert_waits(&at(&url), "belongs to a job");
+    let dir = at(&url);
+    assert_waits(&dir, "belongs to a job");
+    // The scheduler has moved to another port.
+    let socket = UnixListener::bind(dir.0.path().join("scheduler.sock")).unwrap();
+    let _heads = serve(move || socket.accept().unwrap().0, "421 Misdirected", "");
+    assert_waits(&dir, "belongs to a job");
 }
 
 #[test]

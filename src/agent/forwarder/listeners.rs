@@ -187,7 +187,7 @@ impl Listeners {
 }
 
 fn marker(port: u16) -> io::Result<unix::SocketAddr> {
-    unix::SocketAddr::from_abstract_name(format!("aurora-port-{port}"))
+    unix::SocketAddr::from_abstract_name(aurora_protocol::routes::port_marker(port))
 }
 
 /// Binds both address families or neither, so that `localhost` cannot reach two different programs.

@@ -179,6 +179,7 @@ impl HttpTransport {
         let response = result.map_err(|error| classify(&error, None))?;
         // The socket belongs to a scheduler with a different port.
         if response.status() == StatusCode::MISDIRECTED_REQUEST {
+            local::check_port(url, socket).map_err(TransportError::NotSent)?;
             return Ok(None);
         }
         // Health checks, and a scheduler that is starting, respond regardless of the port.
