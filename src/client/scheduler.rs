@@ -312,8 +312,8 @@ impl Scheduler {
     }
 
     /// Sends a GET request without retries.
-    pub(crate) fn read_page_once(&mut self, path: &str) -> Option<Vec<u8>> {
-        self.transport.read_page(path).ok()
+    pub(crate) fn read_page_once(&mut self, path: &str) -> Result<Vec<u8>, TransportError> {
+        self.transport.read_page(path)
     }
 
     /// Like [`Scheduler::read_page`], for a page that older schedulers lack.

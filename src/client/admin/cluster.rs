@@ -3,7 +3,7 @@
 use super::command::ParsedCommand;
 use super::{Admin, AdminResult, fail};
 use crate::exit::CommandError;
-use crate::scheduler::Retry;
+use crate::scheduler::{Retry, TransportError};
 use crate::{tunnel, zookeeper};
 use aurora_base::secret::hide;
 use aurora_thrift::service::{NoArguments, Request};
@@ -33,7 +33,11 @@ fn find_leader(admin: &mut Admin<'_, '_>, is_list: bool) -> Result<Option<String
         .last_url()
         .filter(|it| !it.starts_with(tunnel::URL));
     let redirected = redirected.and_then(|it| Some(it.strip_suffix("/api")?.to_owned()));
-    let page = scheduler.read_page_once("leader").unwrap_or_default();
+    let page = match scheduler.read_page_once("leader") {
+        // An election is in progress.
+        Err(TransportError::Unavailable(_)) => scheduler.read_page(ctx, "leader")?,
+        page => page.unwrap_or_default(),
+    };
     let leader: Value = serde_json::from_slice(&page).unwrap_or_default();
     let url = leader["url"].as_str().map(str::to_owned);
     Ok(url

@@ -558,7 +558,8 @@ impl HttpTransport {
         Err(last.expect("there is at least one endpoint, and each has failed"))
     }
 
-    /// COMPAT: the redirects of upstream and of releases before 0.6.0 do not identify their sender.
+    /// COMPAT: the redirects of upstream and of releases before 0.6.0 do not identify their sender, and a proxy may
+    /// replace that header.
     fn is_old_follower(&mut self, base: &str) -> bool {
         let probe = HttpRequest {
             path: "leaderhealth",
@@ -573,7 +574,7 @@ impl HttpTransport {
             &probe,
         );
         let text = response.ok().and_then(|mut it| reason(&mut it));
-        text.is_some_and(|it| it.contains("Another instance is the leading scheduler"))
+        text.is_some_and(|it| it.contains("Current status:"))
     }
 
     /// Calls the current scheduler and follows its redirects.
