@@ -17,21 +17,26 @@ const BY_VALUE: &[&str] = &[
     "local_users_own_roles",
     "max_files_size",
     "max_role_storage",
+    "max_sla_duration_secs",
     "max_tasks_per_job",
     "max_update_instance_failures",
+    "min_required_instances_for_sla_check",
     "notify_allowed_addresses",
     "private_image_networks",
     "protected_mode",
     "public_reads",
     "rotate_task_logs",
     "shiro_realm_modules",
+    "sla_aware_kill_non_prod",
 ];
 
 /// Flags whose values may be secret or specific to a host, so only their presence is compared.
 const BY_PRESENCE: &[&str] = &[
     "audit_log",
+    "custom_executor_config",
     "default_docker_parameters",
     "notify_url",
+    "thermos_executor_flags",
     "tier_config",
     "tls_certificate_file",
     "trusted_proxies",
@@ -51,6 +56,7 @@ fn value(flags: &Values, &Flag { name, kind, .. }: &Flag) -> Option<String> {
     let is_compared =
         name.starts_with("allow") || name.starts_with("require_") || BY_VALUE.contains(&name);
     let has_effect = match flags.text("http_authentication_mechanism") {
+        _ if name == "public_reads" => !flags.is_on("require_login_to_read"),
         Some("NONE") => !["local_users_own_roles", "shiro_realm_modules"].contains(&name),
         _ => name != "protected_mode",
     };
@@ -58,7 +64,8 @@ fn value(flags: &Values, &Flag { name, kind, .. }: &Flag) -> Option<String> {
         Kind::Bool => flags.is_on(name).to_string(),
         Kind::Data => format!("{}B", flags.size(name)),
         Kind::Int => flags.int(name).to_string(),
-        Kind::Float | Kind::Text | Kind::Time => {
+        Kind::Time => format!("{}secs", flags.time(name).as_secs()),
+        Kind::Float | Kind::Text => {
             let items = flags.list(name).map(|item| match name {
                 "shiro_realm_modules" if item.starts_with('/') => "(program)".into(),
                 "shiro_realm_modules" => super::access::realm_name(item).into(),
