@@ -169,6 +169,7 @@ fi
 if [ "$1" -ge 1 ] && %{is_before_0_6}; then
     check_flags_for_downgrade aurora-scheduler
     keep_network_defaults
+    drop_new_scheduler_flags
 fi
 %{shared_script prepare-downgrade}
 if [ "$1" = 0 ]; then
