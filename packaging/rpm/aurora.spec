@@ -417,6 +417,14 @@ fi
 - Stale Python bytecode is no longer uploaded. The next deploy of a tree that has some restarts its services and runs
   its batch jobs again
 - New commands run and init. Every command accepts short job names, and the common ones exist at the top level
+- Secret values are masked wherever output of a task is quoted
+- The client waits for the local socket, and sends no plain HTTP to a local port of another user or of a job unless
+  AURORA_SCHEDULER_SOCKET=/dev/null. systemd holds the ports across restarts
+- Roles have shares of all bounded pools in limits.md. The job versions of a role are limited by -max_role_storage, and
+  so are its secrets
+- One .netrc entry covers a cluster; a default entry does not follow a redirect out of it. Clients learn the schedulers
+  from their agent. New flag -local_users_own_roles. doctor reports schedulers whose flags differ
+- A long formula in a request for time series no longer crashes the scheduler
 
 * Sat Dec 26 2026 The Aurora developers <aurora@aurora.invalid> - 0.5.0-1
 - Container jobs without processes run the image as built, in a user namespace and with Docker's isolation. Expose can
