@@ -12,11 +12,19 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 use tide::Request;
 
+/// How many names a request may have beyond the number of metrics.
+const REPEATS_MAX: usize = 32;
+
 pub(super) async fn data(request: Request<Shared>) -> tide::Result {
     let series = &request.state().series;
     let Some(metrics) = path::query(&request, "metrics") else {
         return json_response(&request, &json!(series.names()));
     };
+    // Each name costs an hour of samples, and the route may be public.
+    if metrics.split(',').count() > series.names().len() + REPEATS_MAX {
+        let error = json!({ "error": "Too many metrics; name each one once" });
+        return Ok(with_body(400, "application/json", error.to_string()));
+    }
     let since = path::query(&request, "since").and_then(|ms| ms.parse().ok());
     let since = since.unwrap_or(i64::MIN);
     let mut names = vec!["time".to_owned()];

@@ -586,6 +586,8 @@ fn process_routes_report_metrics_threads_and_services() {
         (status, body.as_str()),
         (500, "{\"error\":\"Unknown metric no\"}")
     );
+    let repeated = format!("/graphdata?metrics={}", "no,".repeat(100));
+    assert_eq!(site.get(&repeated).0, 400);
     assert_eq!(site.get("/graphview").0, 200);
     assert_eq!(site.get("/graphview?query=no").0, 404);
 }
