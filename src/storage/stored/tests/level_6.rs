@@ -62,6 +62,16 @@ fn build_failure() -> Op {
     op
 }
 
+fn access_ops() -> Vec<Op> {
+    let remove = |kind| Op::RemoveAlert {
+        kind,
+        subject: Subject::Cluster,
+    };
+    [ProblemKind::FlagsDiffer, ProblemKind::ProblemsOmitted]
+        .map(remove)
+        .into()
+}
+
 fn overlap_ops() -> Vec<Op> {
     let secondary = ScheduledTask {
         is_secondary: true,
@@ -256,6 +266,7 @@ pub(super) fn records() -> Vec<Record> {
         batch(key_ops()),
         batch(source_ops()),
         batch(vec![build_failure()]),
+        batch(access_ops()),
     ]
 }
 
