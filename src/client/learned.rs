@@ -1,6 +1,6 @@
 //! The current schedulers of this host's cluster, which its agent learns from the leader.
 
-use aurora_base::address::{HostPort, UrlParts, is_loopback};
+use aurora_base::address::{UrlParts, is_loopback};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -30,11 +30,6 @@ impl Learned {
     pub(crate) fn update(&self, uri: &str, keeps_first: bool) -> Option<String> {
         let is_complete = self.members.iter().all(|it| self.urls.contains_key(it));
         let is_downgrade = |url: &str| uri.contains("https://") && !url.starts_with("https://");
-        // A scheduler's name may not resolve here, unlike its peer address. A certificate would not cover that.
-        let by_address = Vec::from_iter(self.urls.iter().filter_map(|(member, url)| {
-            let (host, (scheme, port)) = (host(member), service(url));
-            (scheme == Some("http")).then(|| format!("http://{}", HostPort { host, port }))
-        }));
         let is_current = |url: &&str| {
             let same_host = self
                 .urls
@@ -50,7 +45,7 @@ impl Learned {
         let mut configured = uri.split(',').map(str::trim);
         let mut urls = Vec::from_iter(configured.by_ref().take(keeps_first.into()));
         urls.extend(configured.filter(is_current));
-        for url in self.urls.values().chain(&by_address) {
+        for url in self.urls.values() {
             // Another host's loopback address would lead to this host.
             if !is_downgrade(url) && !is_loopback(host(url)) && !urls.contains(&url.as_str()) {
                 urls.push(url);
@@ -76,12 +71,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn list_follows_a_new_scheme_or_port_and_has_peer_addresses() {
+    fn list_follows_a_new_scheme_or_port() {
         let text = r#"{"members": ["a:3", "10.0.0.2:3"], "configured": {},
             "urls": {"a:3": "https://a:1", "10.0.0.2:3": "http://b:2"}}"#;
         let learned: Learned = serde_json::from_str(text).unwrap();
         let updated = learned.update("http://a:1,http://b:1", false).unwrap();
-        assert_eq!(updated, "http://b:2,https://a:1,http://10.0.0.2:2");
+        assert_eq!(updated, "http://b:2,https://a:1");
     }
 
     #[test]

@@ -188,7 +188,7 @@ impl TideAdapter {
                     let scheme = self.app.config.scheme;
                     let location = format!("{scheme}://{leader}{}", request.target);
                     // The client takes its credentials along only if a scheduler redirects it.
-                    let response = http1::Response::empty(307).with("server", "aurora");
+                    let response = http1::Response::empty(307).with("x-aurora-follower", "true");
                     return Some(response.with("location", location));
                 }
                 Leadership::Nobody if routes::is_table(request.path()) => {

@@ -93,10 +93,13 @@ fn password_stays_within_the_cluster() {
     let redirect = |by| {
         server(
             "127.0.0.1",
-            &format!("307 Moved\r\nServer: {by}\r\nLocation: {target}/api"),
+            &format!("307 Moved\r\n{by}\r\nLocation: {target}/api"),
         )
     };
-    let (follower, proxy) = (redirect("aurora"), redirect("proxy"));
+    let (follower, proxy) = (
+        redirect("X-Aurora-Follower: true"),
+        redirect("Server: proxy"),
+    );
     // Older followers are recognized by the text of /leaderhealth.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let old = format!("http://{}", listener.local_addr().unwrap());

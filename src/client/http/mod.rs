@@ -558,8 +558,7 @@ impl HttpTransport {
         Err(last.expect("there is at least one endpoint, and each has failed"))
     }
 
-    /// COMPAT: the redirects of upstream and of releases before 0.6.0 do not identify their sender, and a proxy may
-    /// replace that header.
+    /// COMPAT: the redirects of upstream and of releases before 0.6.0 do not identify their sender.
     fn is_old_follower(&mut self, base: &str) -> bool {
         let probe = HttpRequest {
             path: "leaderhealth",
@@ -574,7 +573,7 @@ impl HttpTransport {
             &probe,
         );
         let text = response.ok().and_then(|mut it| reason(&mut it));
-        text.is_some_and(|it| it.contains("Current status:"))
+        text.is_some_and(|it| it.contains("Another instance is the leading scheduler"))
     }
 
     /// Calls the current scheduler and follows its redirects.
@@ -596,7 +595,7 @@ impl HttpTransport {
                 let is_listed = self.endpoints.iter().any(|it| host_of(it) == host_of(&url));
                 is_in_cluster &= is_listed
                     || status == StatusCode::TEMPORARY_REDIRECT
-                        && (is_aurora(response.headers())
+                        && (response.headers().contains_key("x-aurora-follower")
                             || auth.header().is_some()
                                 && self.is_old_follower(from.trim_end_matches(message.path)));
                 auth = auth.redirected(&self.settings, host, &url, is_in_cluster);
@@ -663,12 +662,8 @@ fn decode(bytes: &[u8], request: &Request, sequence: i32) -> Result<Response, Tr
 
 /// Returns whether the scheduler deduplicates request IDs. Ours either identifies itself or echoes the ID.
 fn keeps_ids(headers: &http::HeaderMap) -> bool {
-    headers.contains_key(REQUEST_ID) || is_aurora(headers)
-}
-
-fn is_aurora(headers: &http::HeaderMap) -> bool {
     let server = headers.get(header::SERVER).and_then(|v| v.to_str().ok());
-    server.is_some_and(|s| s.starts_with("aurora"))
+    headers.contains_key(REQUEST_ID) || server.is_some_and(|s| s.starts_with("aurora"))
 }
 
 fn redirect(from: &str, location: Option<&HeaderValue>) -> Result<String, TransportError> {
