@@ -25,8 +25,8 @@ impl DiskUse {
         references: &References,
         is_shared: bool,
     ) -> Result<(), BundleError> {
-        // Restoring lost content is always allowed.
-        if references.contains_key(id) {
+        // Restoring lost content is always allowed, but not in parallel.
+        if references.contains_key(id) && self.partial.iter().all(|it| it.0 != *id) {
             return Ok(());
         }
         let role = id.role();
