@@ -216,7 +216,7 @@ fn detect_ram_mb() -> i64 {
 /// Returns the memory limit of a build in bytes, or 0 for none. Without swap, a build that exhausts the host's memory
 /// can get a larger service killed in its place.
 pub(crate) fn build_memory(info: &str) -> u64 {
-    let has_swap = meminfo_kb(info, "SwapFree:").is_some_and(|it| it > 0);
+    let has_swap = meminfo_kb(info, "SwapFree:").is_some_and(|kb| kb >= 256 << 10);
     let available = meminfo_kb(info, "MemAvailable:").filter(|_| !has_swap);
     available.map_or(0, |kb| (kb.unsigned_abs() << 10) / 10 * 9)
 }
@@ -254,7 +254,7 @@ mod tests {
     fn build_is_limited_to_available_memory_unless_it_can_swap() {
         let limit = |swap| build_memory(&format!("MemAvailable:  1000 kB\nSwapFree:  {swap} kB\n"));
         assert_eq!(
-            [limit(0), limit(4_096), build_memory("")],
+            [limit(4), limit(1 << 20), build_memory("")],
             [900 << 10, 0, 0]
         );
     }

@@ -25,6 +25,10 @@ const OOM_SCORE_MAX: u64 = 1_000;
 pub(crate) const UNLIMITED_OOM: &str = "The host ran out of memory and the kernel killed this task, which has no \
     memory limit. Set `ram` on the job to reserve what it needs, or add memory.";
 
+/// The same for a build, which ignores `ram`.
+pub(crate) const BUILD_OOM: &str =
+    "It needs more memory than the host has available. Add memory or swap.";
+
 /// Returns the minimum `oom_score_adj` of a task's processes.
 ///
 /// The kernel adds a process's share of the host's memory. Subtracting the reserved share ranks tasks without a limit

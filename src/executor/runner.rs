@@ -355,7 +355,11 @@ impl Runner {
         if self.start.order.runtime.burst.ram {
             // A lost task would be replaced without limit, although it probably caused the shortage.
             if is_killed && counters.kills > seen && self.runs.contains_key(&pid) {
-                supervisor.fail(now, crate::memory::UNLIMITED_OOM.to_owned());
+                let message = match self.start.order.ram_mb {
+                    0 => crate::memory::BUILD_OOM,
+                    _ => crate::memory::UNLIMITED_OOM,
+                };
+                supervisor.fail(now, message.to_owned());
             }
         } else if let Some(exceeded) = counters.exceeded().filter(|_| is_ours) {
             supervisor.fail(now, exceeded.to_string());
