@@ -214,8 +214,13 @@ impl Engine {
             let builds = Builds::of(&tables, config);
             let is_due = |task: &Arc<ScheduledTask>| {
                 let age = (self.context.ages).of(now, task.last_event_at().unwrap_or_default());
+                let left = task
+                    .agent
+                    .as_ref()
+                    .and_then(|it| self.leader.disconnects.get(it));
                 match task.status {
-                    ScheduleStatus::Finished => false,
+                    // The host may have been upgraded or cleaned up while it was away.
+                    ScheduleStatus::Finished => left.is_some_and(|at| now.mono.since(*at) < age),
                     ScheduleStatus::Lost if cause(task) != Some(Cause::MissingUser) => {
                         age >= RETRY_INTERRUPTED
                     }

@@ -155,6 +155,11 @@ fn host_catches_up_one_build_at_a_time_and_is_remembered() {
     fail_over(&mut world);
     world.skip(3_600);
     assert!(building(&world, "a").is_empty() && building(&world, "b").is_empty());
+    world.agent_down("b");
+    world.agent_up("b");
+    world.skip(2);
+    (0..2).for_each(|_| end_build(&mut world, "b", TaskState::Finished));
+    assert!(building(&world, "a").is_empty() && building(&world, "b").is_empty());
     world.submit(&kill("j"));
     world.submit(&kill("k"));
     world.skip(5);
