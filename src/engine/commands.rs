@@ -1,6 +1,7 @@
 //! User commands.
 
 use super::admin;
+use super::builds::drain_wait;
 use super::cron_runs;
 use super::data;
 use super::expose;
@@ -218,6 +219,17 @@ pub(super) fn restart_shards(
     let tasks = active(step, job, shards);
     if tasks.len() != shards.len() {
         return Err(Reply::invalid("Not all requested shards are active."));
+    }
+    let connections = &step.context.connections;
+    if let Some(task) = tasks
+        .iter()
+        .find(|it| drain_wait(&step.tables, connections, it).is_some())
+    {
+        let (instance, host) = (task.instance, task.host.as_deref().unwrap_or_default());
+        return Err(Reply::invalid(format!(
+            "Instance {instance} might not start again: {host} is draining, and another host lacks its build. Wait \
+             for the drain, which restarts it, or see 'aurora doctor'."
+        )));
     }
     for task in tasks {
         let reason = Reason::new(Cause::Restart, format!("Restarted by {user}")).by(user);

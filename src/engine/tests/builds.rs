@@ -119,6 +119,14 @@ fn drain_checks_an_earlier_result_and_needs_every_host() {
     world.skip(5);
     end_build(&mut world, "b", TaskState::Finished);
     end_build(&mut world, "c", TaskState::Failed);
+    let reply = world.submit(&restart());
+    assert!(reply.messages[0].contains("a is draining"), "{reply:?}");
+    let mut edited = service("j", "one");
+    edited.priority += 1;
+    let update = world.started(&start(edited, 1, settings(1)));
+    world.skip(5);
+    end_build(&mut world, "c", TaskState::Failed);
+    assert_eq!(world.conclude(&update).0, UpdateStatus::RolledBack);
     assert_eq!(world.member(0), old);
 }
 
@@ -127,11 +135,7 @@ fn restart_prefers_a_host_with_the_build() {
     let mut world = grown();
     for _ in 0..3 {
         let old = world.member(0);
-        world.submit(&Command::RestartShards {
-            job: key("j"),
-            shards: [0].into(),
-            user: "me".to_owned(),
-        });
+        world.submit(&restart());
         world.skip(5);
         world.skip(5);
         world.run_all();
@@ -165,4 +169,12 @@ fn host_catches_up_one_build_at_a_time_and_is_remembered() {
     world.skip(5);
     world.skip(61);
     assert_eq!(world.tables().temporary_jobs().count(), 0);
+}
+
+fn restart() -> Command {
+    Command::RestartShards {
+        job: key("j"),
+        shards: [0].into(),
+        user: "me".to_owned(),
+    }
 }

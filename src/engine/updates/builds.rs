@@ -15,6 +15,11 @@ impl Engine {
     /// Returns whether the update must skip this turn. If the build has failed, it is rolled back with no task changed.
     pub(super) fn hold_for_build(&mut self, now: Now, record: &UpdateRecord) -> bool {
         let (key, update, status) = (record.key(), record.update(), record.status());
+        let mut hosts = self
+            .head
+            .active_tasks_of_job(&key.job)
+            .filter_map(|it| it.host.as_ref());
+        let mut must_move = || hosts.any(|it| self.head.maintenance(it).is_some());
         let desired = update.desired.as_ref().filter(|new| {
             new.config.runtime.build.is_some()
                 && status == UpdateStatus::RollingForward
@@ -22,8 +27,10 @@ impl Engine {
                 && (update.initial.iter()).any(|old| {
                     !has_same_build(&old.config, &new.config)
                         || old.config.constraints != new.config.constraints
+                        || must_move()
                 })
         });
+        drop(hosts);
         let Some(desired) = desired else {
             return false;
         };
