@@ -19,7 +19,12 @@ pub const CONTEXT_BYTES: usize = PIECE_BYTES_MAX * ESCAPE_BYTES_MAX;
 
 /// Decodes what follows the first byte of an escape sequence. Returns the result and the number of bytes consumed.
 type Unescape = fn(&str) -> Option<(Vec<u8>, usize)>;
-const ENCODINGS: [(u8, Unescape); 3] = [(b'%', percent), (b'\\', backslash), (b'&', entity)];
+const ENCODINGS: [(u8, Unescape); 4] = [
+    (b'%', percent),
+    (b'\\', backslash),
+    (b'&', entity),
+    (b'\'', shell_quote),
+];
 
 /// The sorted pieces of a task's secret values.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -172,6 +177,14 @@ fn backslash(text: &str) -> Option<(Vec<u8>, usize)> {
     }
 }
 
+/// An apostrophe within single quotes, as `set -x` prints it.
+fn shell_quote(text: &str) -> Option<(Vec<u8>, usize)> {
+    let rest = [r"\''", r#""'"'"#]
+        .into_iter()
+        .find(|it| text.starts_with(it))?;
+    Some((vec![b'\''], rest.len()))
+}
+
 /// HTML, as in the error page of a web framework.
 fn entity(text: &str) -> Option<(Vec<u8>, usize)> {
     let name = text.split_once(';')?.0;
@@ -235,6 +248,7 @@ pub(crate) mod tests {
             "db://u:hunter2@h/x",
             "db://u:p%40ss@h",
             "ter2000",
+            "it's",
             "42",
         ]);
         for (text, expected) in [
@@ -245,6 +259,7 @@ pub(crate) mod tests {
             ("db://u:hunter2@h/x password=hunter2.", "*** password=***."),
             ("overlap hunter2000.", "overlap ***."),
             ("as p@ss.", "as ***."),
+            (r#"'it'\''s' 'it'"'"'s'."#, "'***' '***'."),
             ("42, 1420", "**, 1420"),
             ("a hunter 100% \\ &x; fir", "a hunter 100% \\ &x; fir"),
         ] {
