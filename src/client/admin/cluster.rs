@@ -36,6 +36,12 @@ fn find_leader(admin: &mut Admin<'_, '_>, is_list: bool) -> Result<Option<String
     let page = match scheduler.read_page_once("leader") {
         // An election is in progress.
         Err(TransportError::Unavailable(_)) => scheduler.read_page(ctx, "leader")?,
+        Err(error) if !is_list => {
+            admin.warn(&format!(
+                "This is the configured address; cannot confirm that it leads: {error}"
+            ));
+            Vec::new()
+        }
         page => page.unwrap_or_default(),
     };
     let leader: Value = serde_json::from_slice(&page).unwrap_or_default();
