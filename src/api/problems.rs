@@ -6,24 +6,44 @@ use aurora_access::Caller;
 use aurora_base::sync::Mutex;
 use aurora_base::terminal;
 use aurora_model::{Capability, Problem, ReadPolicy};
+use aurora_storage::Tables;
 use aurora_thrift::api::{self, GetProblemsResult};
 use std::sync::Arc;
 
 /// Shares the current problems between the monitor and its readers. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct Health(Arc<Mutex<Arc<[Problem]>>>);
+pub struct Health(Arc<Mutex<(u64, Arc<[Problem]>)>>);
 
 impl Health {
     /// The current problems, most severe first. A follower has those that the leader stored.
     pub fn problems(&self) -> Arc<[Problem]> {
-        Arc::clone(&self.0.lock())
+        Arc::clone(&self.0.lock().1)
+    }
+
+    /// Uses the stored problems until the monitor has seen this term, because it starts without any.
+    fn problems_at(&self, tables: &Tables) -> Arc<[Problem]> {
+        let (term, problems) = self.0.lock().clone();
+        if term >= tables.term() {
+            return problems;
+        }
+        sorted(Self::stored(tables).collect())
+    }
+
+    /// The open problems that a leader has stored.
+    pub fn stored(tables: &Tables) -> impl Iterator<Item = Problem> {
+        let open = tables.alerts().filter(|it| it.resolved.is_none());
+        open.map(|it| it.problem.clone())
     }
 
     /// Replaces the current problems.
-    pub fn publish(&self, mut problems: Vec<Problem>) {
-        problems.sort_by_key(|it| (it.severity, it.key()));
-        *self.0.lock() = problems.into();
+    pub fn publish(&self, term: u64, problems: Vec<Problem>) {
+        *self.0.lock() = (term, sorted(problems));
     }
+}
+
+fn sorted(mut problems: Vec<Problem>) -> Arc<[Problem]> {
+    problems.sort_by_key(|it| (it.severity, it.key()));
+    problems.into()
 }
 
 impl Api {
@@ -40,7 +60,7 @@ impl Api {
             notes = health::ports::open_ports(&tables, &self.scheduler.view());
             // The caller may be verifying a fix, which the regular reports would show only after a minute.
             self.scheduler.usage().refresh();
-            self.health.problems()
+            self.health.problems_at(&tables)
         } else {
             let quorum = self.members.as_ref().map_or(1, |it| it.quorum() as usize);
             [health::no_leader(&self.log_members(), quorum, &self.scheduler.view()).problem].into()

@@ -252,7 +252,7 @@ pub(super) fn site_with(source: Fixed, change: impl FnOnce(&mut HttpState)) -> T
         )
     };
     state.live.renew(state.source.tables().tasks());
-    state.health.publish(vec![crash_loop()]);
+    state.health.publish(u64::MAX, vec![crash_loop()]);
     change(&mut state);
     TestRoutes {
         adapter: TideAdapter::new(App::new(state), &Default::default()),

@@ -389,3 +389,20 @@ fn rejections_name_their_remedy() {
         expect(&world, &["deploy", "--dry-run", &file], 10, &[remedy]);
     }
 }
+
+#[test]
+fn problem_is_reported_from_the_first_moment_after_a_restart() {
+    let mut world = crate::deploy::started("problem-restart");
+    crate::deploy::deploy(&world, "job('broken', 'false')", &[], 4);
+    let is_reported =
+        |world: &World| text(&world.client(&["doctor", "--json"])).contains("run_failed");
+    wait("the problem", || is_reported(&world));
+    // A later change is stored after the problem.
+    crate::deploy::deploy(&world, "job('fine', 'true')", &[], 0);
+    for _ in 0..3 {
+        world.kill_scheduler();
+        world.start_scheduler();
+        world.wait_for_leader();
+        assert!(is_reported(&world));
+    }
+}

@@ -122,10 +122,9 @@ impl Monitor {
             problems.extend(term.tracker.problems().cloned());
             log_changes(&self.health.problems(), &problems);
         } else {
-            let open = tables.alerts().filter(|it| it.resolved.is_none());
-            problems.extend(open.map(|it| it.problem.clone()));
+            problems.extend(Health::stored(&tables));
         }
-        self.health.publish(problems);
+        self.health.publish(tables.term(), problems);
         let is_settled = is_leading || self.sources.scheduler.view().leader.is_some();
         let mut trackers = self
             .term

@@ -22,7 +22,9 @@ fn scheduler_without_a_leader_reports_that_and_no_stale_jobs() {
     let mut source = cluster();
     Arc::make_mut(&mut source.view).lifecycle = Lifecycle::StoragePrepared;
     let no_leader = problem(ProblemKind::NoLeader, Subject::Cluster);
-    let site = site_with(source, |state| state.health.publish(vec![no_leader]));
+    let site = site_with(source, |state| {
+        state.health.publish(u64::MAX, vec![no_leader])
+    });
     let (status, _, text) = site.get(PATH);
     assert_eq!((status, site.get(CLUSTER_PATH).0), (200, 503));
     for line in [
@@ -65,7 +67,7 @@ fn cardinality_is_limited_and_every_role_and_kind_of_problem_keeps_a_series() {
         let tables = Arc::make_mut(&mut source.tables);
         tables.apply(&Op::RestoreTask(task)).unwrap();
     }
-    let text = site_with(source, |state| state.health.publish(problems))
+    let text = site_with(source, |state| state.health.publish(u64::MAX, problems))
         .get(PATH)
         .2;
     for (name, kind, exempt, omitted) in [
