@@ -37,6 +37,9 @@ const RESENDS_MAX: u32 = 2;
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(2);
 const IDLE_LINKS_MAX: usize = 32;
 
+/// From this feature level on, every leader accepts forwarded requests.
+const FORWARD_LEVEL: u32 = 4;
+
 /// Why an attempt returned no response.
 enum Failure {
     /// The request did not run.
@@ -201,6 +204,12 @@ impl Follower {
                     match self.attempt(&leader, request, &head, slot).await {
                         Ok(outcome) => return Some(outcome),
                         Err(Failure::NotSent(error)) => reason = Some(error),
+                        // The leader is busy. A redirect would lose the identity of a local user.
+                        Err(Failure::Unsupported)
+                            if self.app.config.source.tables().level() >= FORWARD_LEVEL =>
+                        {
+                            reason = Some(io::ErrorKind::ConnectionReset.into());
+                        }
                         // A leader that crashes also closes connections, but then refuses the next one.
                         Err(Failure::Unsupported) if was_unsupported => break None,
                         Err(Failure::Unsupported) => was_unsupported = true,
