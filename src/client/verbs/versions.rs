@@ -98,7 +98,9 @@ fn version_json(version: &JobVersion, is_current: bool, zone: &TimeZone) -> Valu
 
 pub(crate) fn revert(session: &mut Session<'_, '_>, args: &JobRevert) -> Outcome {
     let key = resolve(session, &args.job)?;
-    build_version(session, &key, args.version)?;
+    let remedy = "\nNothing was changed. If the host is at fault, repair it or run 'aurora host drain' for it.";
+    build_version(session, &key, args.version)
+        .map_err(|it| CommandError::new(it.exit, it.message + remedy))?;
     let request = Request::RevertJob(Box::new(RevertJob {
         job: Some(convert::job_key(&key.job)),
         version: args.version,

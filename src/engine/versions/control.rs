@@ -156,7 +156,7 @@ fn revert_target(record: &JobRecord, number: Option<u32>) -> Result<&JobVersion,
     let (key, current) = (record.key(), record.current());
     let Some(number) = number else {
         let message = format!(
-            "Job {key} has no good version before version {}.",
+            "Job {key} has no good version before version {}. Name one of those that 'aurora job versions' lists.",
             current.number
         );
         return record
