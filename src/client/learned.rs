@@ -26,6 +26,16 @@ impl Learned {
         self.members.len() > 1 && local.any(|it| self.members.contains(it))
     }
 
+    /// A host that cannot resolve a member's name reaches it under another address.
+    fn is_address_of(&self, member: &String, url: &str) -> bool {
+        let aliases = self
+            .configured
+            .iter()
+            .filter(|it| it.1.as_ref() == Some(member));
+        let mut addresses = aliases.map(|it| it.0).chain([member]);
+        addresses.any(|it| host(it) == host(url))
+    }
+
     /// Adds new schedulers to a list of URLs, and drops removed ones. Returns `None` if none remains.
     pub(crate) fn update(&self, uri: &str, keeps_first: bool) -> Option<String> {
         let is_complete = self.members.iter().all(|it| self.urls.contains_key(it));
@@ -34,7 +44,7 @@ impl Learned {
             let same_host = self
                 .urls
                 .iter()
-                .filter(|it| [host(it.0), host(it.1)].contains(&host(url)));
+                .filter(|it| host(it.1) == host(url) || self.is_address_of(it.0, url));
             let mut current = same_host.map(|it| it.1).peekable();
             match current.peek() {
                 // The scheduler may have enabled TLS or changed its port.
