@@ -9,7 +9,7 @@ use crate::temporary::{build_hosts, check_limit, launch};
 use crate::timers::Timer;
 use crate::view::View;
 use crate::{Engine, secrets};
-use aurora_base::clock::Now;
+use aurora_base::clock::{Now, Timestamp};
 use aurora_domain::placement::AgentHost;
 use aurora_domain::temporary::{build_config, has_same_build, name_prefix};
 use aurora_model::{AgentId, Cause, JobKey, ScheduleStatus, ScheduledTask, TaskConfig};
@@ -129,6 +129,11 @@ fn key(job: &JobKey, suffix: &str) -> Option<JobKey> {
     JobKey::new(job.role(), job.environment(), &name).ok()
 }
 
+/// An attempt from before a change may have failed for a reason that the user has fixed since.
+pub(crate) fn started(task: &ScheduledTask) -> Option<Timestamp> {
+    task.events.first().map(|it| it.at)
+}
+
 fn cause(task: &ScheduledTask) -> Option<Cause> {
     task.events.last()?.cause
 }
@@ -170,7 +175,10 @@ pub(crate) fn drain_wait(
     }
     let hosts = build_hosts(tables, connections, config, [task.instance]);
     // An earlier result may be useless: hosts are often drained in turn to upgrade their distribution.
-    let is_recent = |it: &ScheduledTask| it.last_event_at() >= Some(request.created);
+    let is_recent = |it: &ScheduledTask| match it.status {
+        ScheduleStatus::Finished => it.last_event_at() >= Some(request.created),
+        _ => started(it) >= Some(request.created),
+    };
     let progress = Builds::of(tables, config).progress(&hosts, is_recent);
     (progress.failure.is_some()
         || !progress.pending.is_empty()

@@ -94,6 +94,9 @@ fn drain_waits_until_another_host_has_the_build() {
         world.skip(5);
         fail_over(&mut world);
         end_build(&mut world, "b", TaskState::Failed);
+        // That attempt predates the drain.
+        world.skip(5);
+        end_build(&mut world, "b", TaskState::Failed);
         world.skip(900);
         assert_eq!(world.member(0), old);
         assert!(building(&world, "b").is_empty());
@@ -167,7 +170,7 @@ fn host_catches_up_one_build_at_a_time_and_is_remembered() {
     world.submit(&kill("j"));
     world.submit(&kill("k"));
     world.skip(5);
-    world.skip(61);
+    world.skip(700);
     assert_eq!(world.tables().temporary_jobs().count(), 0);
 }
 

@@ -2,7 +2,7 @@
 
 use super::super::Engine;
 use super::{set_status, set_status_after};
-use crate::builds::Builds;
+use crate::builds::{Builds, started};
 use crate::temporary::build_hosts;
 use aurora_base::clock::Now;
 use aurora_domain::temporary::has_same_build;
@@ -39,7 +39,7 @@ impl Engine {
         let hosts = build_hosts(&self.head, connections, config, desired.instances());
         let builds = Builds::of(&self.head, config);
         let progress = builds.progress(&hosts, |it| {
-            it.status == ScheduleStatus::Finished || it.last_event_at() >= Some(record.created())
+            it.status == ScheduleStatus::Finished || started(it) >= Some(record.created())
         });
         let is_waiting = !progress.pending.is_empty() || connections.is_incomplete(&self.head);
         let last = record.events().last();
