@@ -15,9 +15,12 @@ impl Engine {
     /// Returns whether the update must skip this turn. If the build has failed, it is rolled back with no task changed.
     pub(super) fn hold_for_build(&mut self, now: Now, record: &UpdateRecord) -> bool {
         let (key, update, status) = (record.key(), record.update(), record.status());
+        let last = record.events().last();
+        let was_waiting = last.is_some_and(|it| it.message.as_deref() == Some(WAITING));
         let mut hosts = self
             .head
             .active_tasks_of_job(&key.job)
+            .filter(|it| update.affects(it.instance))
             .filter_map(|it| it.host.as_ref());
         let mut must_move = || hosts.any(|it| self.head.maintenance(it).is_some());
         let desired = update.desired.as_ref().filter(|new| {
@@ -27,6 +30,7 @@ impl Engine {
                 && (update.initial.iter()).any(|old| {
                     !has_same_build(&old.config, &new.config)
                         || old.config.constraints != new.config.constraints
+                        || was_waiting
                         || must_move()
                 })
         });
@@ -42,8 +46,6 @@ impl Engine {
             it.status == ScheduleStatus::Finished || started(it) >= Some(record.created())
         });
         let is_waiting = !progress.pending.is_empty() || connections.is_incomplete(&self.head);
-        let last = record.events().last();
-        let was_waiting = last.is_some_and(|it| it.message.as_deref() == Some(WAITING));
         self.run_step(now, |step| {
             if let Some(failure) = &progress.failure {
                 let message = format!("no task was stopped; {failure}");
