@@ -8,7 +8,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 /// `say STREAM TEXT` returns once the line is in its log, which fixes the order without sleeping.
-const SAY: &str = r#"say() { echo "$2" >/dev/$1; until cat .logs/p/*/$1* | grep -qx "$2"; do sleep 0.01; done; }"#;
+const SAY: &str =
+    r#"say() { echo "$2" >/dev/$1; until grep -qsx "$2" .logs/p/*/$1*; do sleep 0.01; done; }"#;
 
 fn key(name: &str) -> String {
     format!("local/{}/devel/{name}", role())
