@@ -55,8 +55,11 @@ class Network:
         shell(f"ip link add br-{name} up type bridge; ip address add {self.outside}/24 dev br-{name}")
 
     def start_server(self, name, command):
-        with open(self.work / "logs" / f"{self.name}-{name}.server", "w") as log:
+        """Returns the path of the server's log."""
+        path = self.work / "logs" / f"{self.name}-{name}.server"
+        with path.open("w") as log:
             self.servers.append(subprocess.Popen(command, stdout=log, stderr=log))
+        return path
 
     def stop_servers(self):
         for server in self.servers:

@@ -177,6 +177,7 @@ def traffic_continues_without_agents(cluster):
 
 
 def the_same_holds_beside_docker(cluster):
+    logs = []
     for host in cluster.hosts:
         directory = host.root.parent / "docker"
         directory.mkdir()
@@ -185,9 +186,10 @@ def the_same_holds_beside_docker(cluster):
         command = ["nsenter", f"--net=/run/netns/{host.id}", "unshare", "--mount-proc", "--pid", "--kill-child"]
         command += ["sh", "-c", 'mount -t tmpfs run /run; exec dockerd "$@"', "sh", "--storage-driver=vfs"]
         command += [f"--config-file={directory}/config", f"--data-root={directory}/data"]
-        cluster.network.start_server(f"{host.name}-docker", command)
-    for host in cluster.hosts:
-        wait_for("Docker's rules", lambda host=host: "-A POSTROUTING" in foreign_rules(host))
+        logs.append(cluster.network.start_server(f"{host.name}-docker", command))
+    # It adds its rules one at a time.
+    wait_for("Docker's startup", lambda: all("API listen on" in it.read_text() for it in logs))
+    assert all("-A POSTROUTING" in foreign_rules(it) for it in cluster.hosts)
     check_beside_other_rules(cluster, DAEMON_PORTS | PUBLIC_PORTS)
 
 
@@ -208,7 +210,7 @@ def check_beside_other_rules(cluster, expected_ports):
     check_ports(cluster, expected_ports)
     before = list(map(foreign_rules, cluster.hosts))
     check_all(cluster, expected_ports)
-    assert list(map(foreign_rules, cluster.hosts)) == before
+    assert (after := list(map(foreign_rules, cluster.hosts))) == before, (before, after)
 
 
 def firewall_that_blocks_links_is_reported(cluster):
