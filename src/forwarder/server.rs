@@ -9,6 +9,7 @@ use crate::pool::Pool;
 use crate::socket::Socket;
 use crate::source::Origin;
 use aurora_base::clock::{self, Instant};
+use aurora_base::share::Capacity;
 use aurora_model::TaskId;
 use rustix::buffer::spare_capacity;
 use rustix::event::Timespec;
@@ -79,6 +80,8 @@ struct Slot {
     timer: Option<Instant>,
     /// The entry in [`Forwarder::anonymous`].
     anonymous_since: Option<Instant>,
+    /// Whether [`Forwarder::admitted`] counts it.
+    is_admitted: bool,
     is_held: bool,
     is_queued: bool,
 }
@@ -96,6 +99,8 @@ pub struct Forwarder {
     /// The slots of links that are not authenticated yet, oldest first.
     anonymous: BTreeSet<(Instant, usize)>,
     pools: BTreeMap<u16, Pool>,
+    /// The number of connections of each port.
+    admitted: BTreeMap<u16, u64>,
     /// The number of connections of each port that wait for a backend.
     held: BTreeMap<u16, usize>,
     slots: Vec<Option<Box<Slot>>>,
@@ -131,6 +136,7 @@ impl Forwarder {
             link_port: None,
             anonymous: BTreeSet::new(),
             pools: BTreeMap::new(),
+            admitted: BTreeMap::new(),
             held: BTreeMap::new(),
             slots: Vec::new(),
             free: Vec::new(),
@@ -255,7 +261,10 @@ impl Forwarder {
             return;
         };
         let port = slot.connection.port;
-        let mut progress = slot.connection.advance(&mut Context {
+        // The port of a link is unknown until it has named its task.
+        let is_named = !slot.connection.is_anonymous();
+        slot.is_admitted = slot.is_admitted || is_named && self.admit(port);
+        let mut context = Context {
             now: self.now,
             epoll: self.epoll.as_fd(),
             backend_token: token(BACKEND, index),
@@ -263,7 +272,12 @@ impl Forwarder {
             pool: self.pools.get_mut(&port),
             dialer: &mut self.dialer,
             warnings: &mut self.warnings,
-        });
+        };
+        let mut progress = if is_named && !slot.is_admitted {
+            Progress::Closed
+        } else {
+            slot.connection.advance(&mut context)
+        };
         let is_anonymous = progress != Progress::Closed && slot.connection.is_anonymous();
         if let Some(since) = slot.anonymous_since.take_if(|_| !is_anonymous) {
             self.anonymous.remove(&(since, index));
@@ -291,6 +305,9 @@ impl Forwarder {
             }
             self.timers.extend(timer.map(|at| (at, index)));
         }
+        if slot.is_admitted && progress == Progress::Closed {
+            self.admitted.entry(port).and_modify(|it| *it -= 1);
+        }
         slot.is_queued = progress == Progress::Yielded;
         match progress {
             Progress::Closed => return self.free.push(index),
@@ -300,13 +317,36 @@ impl Forwarder {
         self.slots[index] = Some(slot);
     }
 
+    fn connections_max(&self) -> usize {
+        // Each connection may need a backend socket, and each commit duplicates the listeners.
+        let fixed = self.listeners.len() + self.dialer.networks.namespaces.len() * (1 + BATCH);
+        (self.descriptors_max.saturating_sub(RESERVED_DESCRIPTORS) / 2).saturating_sub(fixed)
+    }
+
+    /// Counts a new connection, unless its port would use the descriptors that are kept for other ports.
+    fn admit(&mut self, port: u16) -> bool {
+        let (total, used) = (
+            self.connections_max() as u64,
+            self.connection_count() as u64,
+        );
+        let (common, reserve) = (total - total / 4, total / 4);
+        let count = self.admitted.get(&port).copied().unwrap_or(0);
+        let fits = Capacity { common, reserve }.allows("", count + 1, used);
+        if fits {
+            self.admitted.insert(port, count + 1);
+        } else {
+            self.warn_of_overload(format!(
+                "port {port} has {count} of {total} possible connections; closing further ones. Raise the agent's \
+                 open file limit to allow more"
+            ));
+        }
+        fits
+    }
+
     fn accept(&mut self, listener: usize, count_max: usize) -> io::Result<()> {
         for _ in 0..count_max {
-            // Each connection may need a backend socket, and each commit duplicates the listeners.
             let networks = self.dialer.networks.namespaces.len();
-            let needed =
-                2 * (self.connection_count() + 1 + self.listeners.len() + networks * (1 + BATCH));
-            if needed + RESERVED_DESCRIPTORS > self.descriptors_max {
+            if self.connection_count() >= self.connections_max() {
                 return self.pause_accepting(Errno::MFILE);
             }
             let Listener {
@@ -365,6 +405,7 @@ impl Forwarder {
             connection: Connection::new(port, client, origin, is_http, self.now),
             timer: None,
             anonymous_since,
+            is_admitted: false,
             is_held: false,
             is_queued: false,
         }));

@@ -532,6 +532,33 @@ fn clients_wait_in_the_backlog_at_the_descriptor_limit() {
 }
 
 #[test]
+fn flooded_port_leaves_descriptors_for_another() {
+    let server = Server::new();
+    // Room for 16 connections and 2 listeners.
+    let mut forwarder = Fixture::with_descriptors(false, &[], 100);
+    let other = listen(loopback(0), &[]).unwrap();
+    let address = other.local_addr().unwrap();
+    forwarder.listeners.push(other);
+    forwarder.extra = vec![Message::Route(route(
+        address.port(),
+        false,
+        vec![server.backend()],
+    ))];
+    forwarder.set(&[server.backend()]);
+    let _flood = [(); 12].map(|()| (forwarder.connect(), server.accept()));
+    let _excess = TcpStream::connect(loopback(forwarder.port));
+    let warning = format!("{:?}", forwarder.receive(&mut Vec::new()));
+    assert!(warning.contains("has 12 of 16"), "{warning}");
+    // The share is one connection, so the second needs the first one's place.
+    for _ in 0..2 {
+        let (client, task) = (TcpStream::connect(address).unwrap(), server.accept());
+        pass(&client, &task, "data");
+        reset(client);
+        expect_reset(&task);
+    }
+}
+
+#[test]
 fn exits_after_its_last_listener_and_connection() {
     let server = Server::new();
     let mut forwarder = Fixture::new(false, &[server.backend()]);
