@@ -22,6 +22,7 @@ pub mod resources;
 mod runner;
 mod secrets;
 pub mod session;
+mod share;
 mod stop;
 
 pub use calls::logs;

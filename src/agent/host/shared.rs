@@ -34,7 +34,6 @@ use std::time::Duration;
 
 /// Number of concurrent fetches before shares apply; far below the size of the blocking thread pool.
 const FETCHES_COMMON: usize = 128;
-const FETCH_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Attempts to lock the work directory, and the delay between them. A child that a killed agent had just forked may
 /// briefly hold the lock.
 const LOCK_ATTEMPTS: u32 = 20;
@@ -135,12 +134,7 @@ fn open_cache(config: &HostConfig, agent: &AgentId) -> Option<Arc<Cache>> {
 impl Shared {
     /// Waits until `role` may start another fetch.
     pub(super) async fn fetch_permit(&self, role: &str) -> Permit {
-        loop {
-            match self.fetches.take(role) {
-                Ok(permit) => return permit,
-                Err(_) => aurora_net::rt::sleep(FETCH_POLL_INTERVAL).await,
-            }
-        }
+        crate::share::acquire(&self.fetches, role).await
     }
 
     /// Locks the work directory and loads its state, except for the tasks.

@@ -6,20 +6,21 @@ use super::scheduler_url::SchedulerUrl;
 use super::target::Target;
 use super::tasks::{self, TaskView};
 use super::{Inner, Observer, TaskRoot, follow, route};
+use aurora_base::share::{Permit, Pool};
 use aurora_net::rt;
 use aurora_protocol::observer::{
     CHUNK_BYTES_MAX, FileChunk, ObserverCall, ObserverReply, ObserverRequest, TIMEOUT_MS,
 };
 use aurora_protocol::task_calls::{MESSAGE_BYTES_MAX, TaskResponse};
-use smol::lock::{Semaphore, SemaphoreGuardArc};
+use smol::lock::Semaphore;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Maximum number of concurrent requests; this bounds their threads and memory.
-const REQUESTS_MAX: usize = 4;
+/// Number of concurrent requests before shares apply; this bounds their threads and memory.
+const REQUESTS_COMMON: usize = 4;
 
 /// Maximum page size. A message above the link's limit would close the link.
 const PAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX - (64 << 10);
@@ -28,7 +29,8 @@ const PAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX - (64 << 10);
 #[derive(Clone, Debug)]
 pub(crate) struct Relay {
     inner: Arc<Inner>,
-    permits: Arc<Semaphore>,
+    lookups: Arc<Semaphore>,
+    readers: Arc<Pool>,
 }
 
 impl Relay {
@@ -37,17 +39,23 @@ impl Relay {
         let observer = Observer::at(TaskRoot::WorkDir(work_dir), String::new(), None);
         Self {
             inner: observer.inner,
-            permits: Arc::new(Semaphore::new(REQUESTS_MAX)),
+            lookups: Arc::new(Semaphore::new(REQUESTS_COMMON)),
+            readers: Pool::new(REQUESTS_COMMON),
         }
     }
 
+    /// Keeps only the role, because many calls may wait and a task's order can be large.
+    async fn role_of(&self, task: String) -> String {
+        let (_permit, work_dir) = (self.lookups.acquire().await, self.inner.work_dir());
+        let role = rt::unblock(move || Some(tasks::one(&work_dir, &task)?.order.role));
+        role.await.unwrap_or_default()
+    }
+
     /// Serves a call. The response counts against the concurrency limit until its permit is dropped.
-    pub(crate) async fn serve(
-        &self,
-        call: ObserverCall,
-    ) -> (TaskResponse, Option<SemaphoreGuardArc>) {
+    pub(crate) async fn serve(&self, call: ObserverCall) -> (TaskResponse, Option<Permit>) {
         let serving = async {
-            let permit = self.permits.acquire_arc().await;
+            let role = self.role_of(call.task.clone()).await;
+            let permit = crate::share::acquire(&self.readers, &role).await;
             let inner = Arc::clone(&self.inner);
             rt::unblock(move || (respond(&inner, call), Some(permit))).await
         };

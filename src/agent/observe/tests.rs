@@ -397,6 +397,27 @@ fn relayed_get(temp: &TempDir, route: &str, path: &str, query: &str) -> Observer
 }
 
 #[test]
+fn slow_pages_of_one_role_block_no_other() {
+    let temp = temp_dir("relay");
+    observer(&temp);
+    let other = Order {
+        role: "other".to_owned(),
+        ..order("t2")
+    };
+    fs::write(
+        temp.path().join("agent/tasks/t2").join(paths::ORDER),
+        other.encode(),
+    )
+    .unwrap();
+    let relay = Relay::new(temp.path().join("agent"));
+    let permits = ["t1", "t1", "t1", "t1", "t2"].map(|task| {
+        let (task, request) = (task.to_owned(), ObserverRequest::Identify);
+        rt::block_on(relay.serve(ObserverCall { task, request })).1
+    });
+    assert!(permits.iter().all(Option::is_some));
+}
+
+#[test]
 fn relay_is_confined_to_the_named_task() {
     let temp = temp_dir("relay");
     observer(&temp);
