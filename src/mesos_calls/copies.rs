@@ -192,6 +192,34 @@ mod tests {
     use super::*;
 
     #[test]
+    fn copies_of_one_role_leave_room_for_others() {
+        let copies = Copies::default();
+        let _running = [(); RUNNING_COMMON].map(|()| copies.threads.take("a").unwrap());
+        let start = |role: &str| {
+            let call = CommandCall {
+                task: role.to_owned(),
+                command: String::new(),
+                work: Work::Continue,
+                terminal: None,
+                input: None,
+                output_from: None,
+                signal: None,
+                wait_ms: 0,
+            };
+            let task = TaskLocation {
+                directory: String::new(),
+                status: aurora_model::ScheduleStatus::Running,
+                is_docker: false,
+            };
+            rt::block_on(async {
+                copies.start(&call, role, FileApi::unreachable(), task, ".".to_owned())
+            })
+        };
+        assert!(start("a").unwrap_err().contains("a has 16 of 16"));
+        assert_eq!([start("b"), start("root")], [Ok(()), Ok(())]);
+    }
+
+    #[test]
     fn chunk_is_resent_until_next_is_requested() {
         let (sender, events) = async_channel::bounded(3);
         for text in ["ab", "c"] {

@@ -95,6 +95,13 @@ impl FileApi {
         Self(Arc::new(Mutex::new(Ok(client))))
     }
 
+    #[cfg(test)]
+    pub(crate) fn unreachable() -> Self {
+        Self(Arc::new(Mutex::new(Err(Failure::Unreachable(
+            String::new(),
+        )))))
+    }
+
     /// Returns the error that makes all further requests fail, if any.
     pub(crate) fn failure(&self) -> Option<Failure> {
         self.0.lock().as_ref().err().cloned()
