@@ -57,7 +57,10 @@ impl Authentication {
             Self::Password(header) => Some(Self::Shared { header, host }),
             _ => None,
         };
-        others.filter_map(host_of).find_map(shared).unwrap_or(own)
+        let mut hosts = others
+            .filter_map(host_of)
+            .chain(settings.netrc_alias.clone());
+        hosts.find_map(shared).unwrap_or(own)
     }
 
     /// Returns the credentials after a redirect from `host` to `url`. A host outside the cluster gets only its own.
@@ -111,7 +114,10 @@ impl Authentication {
     /// Returns a hint for resolving an authentication failure. `challenge` is the value of `WWW-Authenticate`.
     pub(crate) fn hint(&self, settings: &Settings, host: &str, challenge: &str) -> String {
         let netrc = settings.netrc.as_deref().unwrap_or("~/.netrc".as_ref());
-        let netrc = netrc.display();
+        let (netrc, machine) = (
+            netrc.display(),
+            settings.netrc_alias.as_deref().unwrap_or(host),
+        );
         match self {
             Self::Ticket(_) => "your Kerberos ticket was rejected; check it with klist".to_owned(),
             Self::Unavailable(reason) => reason.clone(),
@@ -123,10 +129,10 @@ impl Authentication {
                 format!("the credentials for {host} in {netrc} were rejected")
             }
             Self::Default(_) => format!(
-                "the default entry in {netrc} was rejected; add: machine {host} login NAME password PASSWORD"
+                "the default entry in {netrc} was rejected; add: machine {machine} login NAME password PASSWORD"
             ),
             Self::Anonymous => {
-                format!("add this line to {netrc}: machine {host} login NAME password PASSWORD")
+                format!("add this line to {netrc}: machine {machine} login NAME password PASSWORD")
             }
         }
     }

@@ -165,9 +165,11 @@ impl Cluster {
     /// Fails if either is not a string.
     pub fn settings(&self, settings: &Settings) -> Result<Settings, ClusterError> {
         let own = self.text("ca_file")?.map(PathBuf::from);
+        let uri = self.text("scheduler_uri").ok().flatten();
         Ok(Settings {
             ca_bundle: own.or_else(|| settings.ca_bundle.clone()),
-            scheduler_uri: self.text("scheduler_uri").ok().flatten().map(str::to_owned),
+            scheduler_uri: uri.map(str::to_owned),
+            netrc_alias: uri.is_none().then(|| self.name.clone()),
             is_kerberos: self.text("auth_mechanism")? == Some("KERBEROS"),
             ..settings.clone()
         })
@@ -473,6 +475,23 @@ mod tests {
             "{text}"
         );
         assert!(load("3").is_err() && load("[3]").is_err());
+    }
+
+    #[test]
+    fn netrc_entry_with_the_name_of_a_zookeeper_cluster_covers_any_leader() {
+        let temp = aurora_testkit::temp_dir("netrc");
+        let netrc = temp.path().join("netrc");
+        std::fs::write(&netrc, "machine west login a password b").unwrap();
+        let settings = Settings {
+            netrc: Some(netrc),
+            ..Settings::from_env()
+        };
+        for (property, expected) in [("zk", Some("Basic YTpi")), ("scheduler_uri", None)] {
+            let clusters = load(&format!(r#"[{{"name": "west", "{property}": "one"}}]"#)).unwrap();
+            let settings = clusters.get("west").unwrap().settings(&settings).unwrap();
+            let found = crate::auth::Authentication::for_scheduler(&settings, "http://two:1/", &[]);
+            assert_eq!(found.header(), expected);
+        }
     }
 
     #[test]

@@ -57,6 +57,8 @@ pub struct Settings {
     pub scheduler_socket: PathBuf,
     /// The cluster's configured `scheduler_uri`, whose `.netrc` entries apply to all its schedulers.
     pub scheduler_uri: Option<String>,
+    /// The name of a cluster without a `scheduler_uri`, which stands for its schedulers in `.netrc`.
+    pub netrc_alias: Option<String>,
     /// Whether to authenticate with Kerberos. Set from the cluster's `auth_mechanism`.
     pub is_kerberos: bool,
     /// Whether stderr is a terminal, so that progress can be drawn.
@@ -101,6 +103,7 @@ impl Settings {
             scheduler_socket: var("AURORA_SCHEDULER_SOCKET")
                 .map_or(local::SOCKET.into(), PathBuf::from),
             scheduler_uri: None,
+            netrc_alias: None,
             is_kerberos: false,
             bypass_leader_redirect: false,
             interactive: std::io::IsTerminal::is_terminal(&std::io::stderr()),

@@ -163,6 +163,7 @@ fn run_over(dir: impl AsRef<Path>, line: &str, connect: Connect<'_>) -> CommandR
         netrc: Some(dir.join("netrc")),
         ca_bundle: Some(dir.join("ca.pem")).filter(|path| path.exists()),
         scheduler_uri: None,
+        netrc_alias: None,
         scheduler_socket: dir.join("scheduler.sock"),
         is_kerberos: false,
         interactive: false,
