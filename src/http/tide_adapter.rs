@@ -95,9 +95,11 @@ pub async fn serve(
     drained
 }
 
-/// Returns the handler that [`serve`] runs, for use without sockets.
+/// Returns the handler that [`serve`] runs, for use without sockets. Its graphs have one sample.
 pub fn handler(state: HttpState, limits: &Limits) -> impl Handler + use<> {
-    TideAdapter::new(App::new(state), limits)
+    let app = App::new(state);
+    app.series.record(clock::wall(), &vars::collect(&app));
+    TideAdapter::new(app, limits)
 }
 
 /// Limits connections, including reserved ones, to half of the open file limit, so that the log never runs out of file

@@ -166,7 +166,8 @@ pub(crate) fn check(input: &[u8]) {
 
 const TARGETS: &str = "\
     / /health /readyz?verbose /whoami /vars.json?pretty=true /metrics /state /quotas?role=test /pendingtasks /backup \
-    /graphdata?metrics=time,a&since=1 /graphview?query=rate(5,abs(-1e3))/(2%2B1),a /graphview?query=1*1~~\x02\x7f \
+    /graphdata?metrics=time,jvm_uptime_secs&since=1 \
+    /graphview?query=rate(5,abs(-1e3))/(2%2B1),jvm_uptime_secs /graphview?query=1*1~~\x02\x7f \
     /cron?job=test/test/test /endpoints/test/test/test?wait=1&version=a /http_sd/test?port=http /search?q=<x> \
     /search?q=test/test/test /jobs?q=<x>&sort=name&state=a&kind=a&from=1 /updates?from=1&until=1&show=all \
     /scheduler?refresh=5&login /scheduler/<x> /scheduler/test/test /scheduler/test/test/test/0 \
@@ -252,6 +253,8 @@ fn seeds_reach_the_state_and_the_job_checks() {
     let job = format!("POST /apibeta/populateJobConfig HTTP/1.0\r\n\r\n{JOB}");
     for (request, expected) in [
         ("GET /scheduler/test/test/test HTTP/1.0", HOST),
+        ("GET /graphview?query=jvm_uptime_secs*2 HTTP/1.0", "<svg"),
+        ("GET /graphdata HTTP/1.0", "jvm_uptime_secs"),
         (&job, "populateJobResult"),
     ] {
         let response = String::from_utf8(PUBLIC_READS(&with_length(request.as_bytes()))).unwrap();
