@@ -187,13 +187,17 @@ pub(crate) fn drain_wait(
 }
 
 impl View {
-    /// Describes a failure of the job's build on a host that may have to run it.
-    pub fn failed_build(&self, tables: &Tables, record: &JobRecord) -> Option<String> {
+    /// Describes a failure of the job's build on a host that may have to run it, and whether it was only interrupted.
+    pub fn failed_build(&self, tables: &Tables, record: &JobRecord) -> Option<(String, bool)> {
         let (config, connections) = (standing(tables, record)?, self.connections());
         let instances = 0..record.current().job.instance_count;
         let hosts = build_hosts(tables, &connections, config, instances);
         let builds = Builds::of(tables, config);
-        hosts.iter().find_map(|it| builds.failure(&it.agent))
+        let failures = hosts.iter().filter_map(|it| {
+            let is_interrupted = builds.ended.get(&it.agent)?.status == ScheduleStatus::Lost;
+            Some((builds.failure(&it.agent)?, is_interrupted))
+        });
+        failures.min_by_key(|it| it.1)
     }
 
     /// If a task on a draining host waits for its build on other hosts, returns the failure of that build, if any.

@@ -8,6 +8,8 @@ use aurora_storage::JobRecord;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+/// Longer than the wait before an interrupted build is repeated.
+const BUILD_GRACE: Duration = Duration::from_secs(180);
 /// Longer than a sync of the copies, and than a key rotation.
 const GRACE: Duration = Duration::from_secs(2);
 /// Longer than the restart of a Docker engine.
@@ -104,13 +106,15 @@ fn unreadable_secrets(facts: &Facts<'_>) -> Option<Finding> {
 }
 
 fn failed_build(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
-    let (job, failure) = (record.key(), facts.view.failed_build(facts.tables, record)?);
+    let (job, (failure, is_interrupted)) =
+        (record.key(), facts.view.failed_build(facts.tables, record)?);
     let summary = format!("{job} cannot start on a host where its build failed");
     let remedy = "Run 'aurora deploy' for it, which repeats the build and prints its output. Install what it needs on \
                   that host, or exclude the host with a constraint.";
     let (kind, subject) = (ProblemKind::RuntimeMissing, Subject::Job(job.clone()));
     let finding = Finding::new(kind, subject, &summary, remedy.to_owned());
-    Some(finding.with_detail(Some(&failure)).after(GRACE))
+    let grace = if is_interrupted { BUILD_GRACE } else { GRACE };
+    Some(finding.with_detail(Some(&failure)).after(grace))
 }
 
 /// Finds a job whose hosts no longer support its container, or a cron job that no host could run.

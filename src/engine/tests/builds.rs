@@ -86,6 +86,18 @@ fn update_waits_for_every_host_and_changes_nothing_if_one_fails() {
 }
 
 #[test]
+fn interrupted_build_is_told_from_a_failed_one() {
+    for (state, is_interrupted) in [(TaskState::Lost, true), (TaskState::Failed, false)] {
+        let mut world = grown();
+        end_build(&mut world, "b", state);
+        let tables = world.tables();
+        let record = tables.stored_record(&key("j")).unwrap();
+        let failure = world.engine.view().failed_build(&tables, record);
+        assert_eq!(failure.unwrap().1, is_interrupted);
+    }
+}
+
+#[test]
 fn drain_waits_until_another_host_has_the_build() {
     for is_forced in [false, true] {
         let mut world = grown();

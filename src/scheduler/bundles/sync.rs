@@ -115,10 +115,11 @@ impl Bundles {
         if ids.is_empty() && inventories.iter().all(is_empty) {
             return false;
         }
-        let is_repairing = inventories
-            .iter()
-            .flatten()
-            .any(|it| it.missing > lost_count);
+        let is_repairing = !self.incomplete_members().is_empty()
+            || inventories
+                .iter()
+                .flatten()
+                .any(|it| it.missing > lost_count);
         let backoff = Backoff::new(POLL_INTERVAL, REPAIR_INTERVAL_MAX);
         *retry = if is_repairing {
             backoff.double(*retry)
