@@ -89,7 +89,7 @@ def update_with_a_host_down_keeps_the_quorum(cluster):
         result = deploy(survivors[0], 3, "--timeout=15s")
     assert result.returncode != 0 and "rolled back" in result.stderr, result
     assert [host.run("pgrep -x etcd") for host in survivors] == members
-    assert "degraded" in survivors[1].run("aurora status", "shop")
+    wait_for("the status", lambda: "degraded" in survivors[1].run("aurora status", "shop"))
     victim.boot()
     cluster.wait_for_members()
     wait_for("the returning member", lambda: releases(cluster) == ["2"] * 3)

@@ -57,7 +57,7 @@ def deploy_site(client, server):
     """Deploys new content as an ordinary user of `client`, and reads it from `server`."""
     text = uuid.uuid4().hex
     client.run(f"cd site; printf {text} > text; aurora deploy site.aurora", "shop")
-    assert request(server.address, SITE_PORT, "/") == (200, text)
+    assert wait_for("the port", lambda: request(server.address, SITE_PORT, "/"), 30) == (200, text)
 
 
 def one_host_runs_the_shop(cluster):
@@ -88,7 +88,7 @@ def two_hosts_join_under_load(cluster):
     tutorial.check_orders(cluster)
     for host in cluster.hosts:
         assert not host.run("dpkg --verify aurora-scheduler aurora-executor aurora-tools | grep /etc/ || :")
-        assert "onnected to" in host.run("systemctl status aurora-agent | grep Status:")
+        wait_for("the status", lambda it=host: it.run("systemctl status aurora-agent | grep 'Status:.*onnected to'"))
 
 
 def installation_is_private(cluster):

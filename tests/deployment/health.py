@@ -58,13 +58,15 @@ def every_dashboard_query_returns_data(cluster):
 
 def failing_jobs_and_hosts_are_reported(cluster):
     """Independent problems are injected together, because each takes up to a minute to appear or clear."""
-    client, leader, host = cluster.scraped, cluster.leader(), other_follower(cluster)
+    client, host = cluster.scraped, other_follower(cluster)
     everywhere(cluster, "touch /srv/faults/worker /srv/faults/report")
     client.run("aurora job restart local/shop/prod/worker --watch-secs=0 || :", "shop")
     client.run("aurora cron start local/shop/prod/report", "shop")
-    assert client.attempt("sed 's/http.server/missing/' faults.aurora > bad; aurora deploy bad web", "shop").returncode
+    edit = "s/http.server/missing/; s/watch_secs=2/watch_secs=15/"
+    assert client.attempt(f"sed '{edit}' faults.aurora > bad; aurora deploy bad web", "shop").returncode
 
-    leader.run(f"chmod 0500 {setup.STATE}/backups; ! aurora_admin scheduler_backup_now local")
+    everywhere(cluster, f"chmod 0500 {setup.STATE}/backups")
+    client.run("! aurora_admin scheduler_backup_now local")
     host.run(
         """
         mkdir -p /var/lib/aurora/data; mount -t tmpfs -o size=10m small /var/lib/aurora/data
@@ -82,7 +84,8 @@ def failing_jobs_and_hosts_are_reported(cluster):
         everywhere(cluster, "rm /srv/faults/*")
         client.run("aurora cron start local/shop/prod/report", "shop")
         client.run(f"sed -i 's/ram=64/ram=65/' faults.aurora; {DEPLOY} web worker", "shop")
-        leader.run(f"chmod 0750 {setup.STATE}/backups; aurora_admin scheduler_backup_now local")
+        everywhere(cluster, f"chmod 0750 {setup.STATE}/backups")
+        client.run("aurora_admin scheduler_backup_now local")
         setup.issue_certificate(cluster, host)
         host.run("rm /var/lib/aurora/data/filler; cp thermos /etc/default; systemctl restart aurora-agent")
     own = [(it["kind"], it["status"]) for path, it in cluster.monitors.messages if path == "/job"]

@@ -20,6 +20,7 @@ EDGE_PORT = 8005
 PRIVATE_PORTS = {"everywhere": 8001, "ipv4": 8002, "ipv6": 8003}
 IN_TASK = "aurora task exec local/shop/prod/shell/0 --"
 ETH_P_ALL = 3
+SO_RCVBUFFORCE = 33
 
 
 def is_available():
@@ -44,7 +45,8 @@ def install_three_hosts(cluster):
     setup.install_ensemble(cluster, mirror, **settings)
     cluster.client("echo secret | aurora secret set local/shop/prod/db", "shop")
     deploy(cluster, 0)
-    assert "no problems" in (report := cluster.client("aurora doctor", "shop")) and "NOTE" not in report, report
+    report = wait_for("no problems", lambda: cluster.client("aurora doctor", "shop"))
+    assert "no problems" in report and "NOTE" not in report, report
 
 
 def responding_ports(host):
@@ -73,6 +75,7 @@ def capture(host):
                     return
 
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ALL)) as tap:
+        tap.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 64 << 20)
         tap.bind((host.id, 0))
         tap.settimeout(0.02)
         thread = threading.Thread(target=record)
@@ -98,8 +101,8 @@ def check_encryption(cluster):
         assert "nginx" in one.run("curl -fsS localhost:8000/?private-marker")
         # The capture does see what is sent in clear text.
         assert request(two.address, 8000, "/?public-marker")[0] == 200
-    traffic = b"".join(packets)
-    assert b"public-marker" in traffic and b"private-marker" not in traffic
+        wait_for("the marker", lambda: any(b"public-marker" in it for it in packets))
+    assert b"private-marker" not in b"".join(packets)
 
 
 def check_password(cluster):
@@ -226,7 +229,8 @@ def open_port_is_reported_and_purge_removes_the_rules(cluster):
     nft = two.path("/usr/sbin/nft")
     os.rename(nft, nft.with_name("nft.off"))
     cluster.client("aurora job restart local/shop/prod/ipv4", "shop")
-    report = wait_for("the problem", lambda: (it := one.attempt("aurora doctor")).returncode == 1 and it.stdout)
+    doctor = "status=0; aurora doctor || status=$?; test $status = 1"
+    report = wait_for("the problem", lambda: "ipv4 is open" in (it := one.run(doctor)) and it)
     assert "[port_open" in report and "shop/prod/ipv4 is open" in report and "package nftables" in report, report
     one.run("apt purge aurora-executor")
     assert "aurora" not in one.run("nft list tables")

@@ -10,6 +10,7 @@ db.execute('PRAGMA journal_mode=WAL')
 db.execute('CREATE TABLE IF NOT EXISTS rows (release)')
 while True:
     db.execute('INSERT INTO rows VALUES (?)', [sys.argv[2]])
+    open(sys.argv[1] + '/written', 'w').close()
     time.sleep(0.05)
 """
 
@@ -45,8 +46,10 @@ def cron_job_backs_up_sqlite_during_a_deploy(cluster):
     client.run("mkdir -p ledger/code", "shop")
     for name, text in {"code/ledger.py": SERVICE, "code/snapshot.py": BACKUP, "ledger.aurora": JOBS}.items():
         client.write(f"/home/shop/ledger/{name}", text)
-    client.run("cd ledger; aurora deploy ledger.aurora; aurora cron start local/shop/prod/snapshot", "shop")
+    client.run("cd ledger; aurora deploy ledger.aurora", "shop")
     host = host_of(cluster, "ledger")
+    wait_for("the first row", host.path(f"{DATA}/ledger/0/rows/written").exists)
+    client.run("aurora cron start local/shop/prod/snapshot", "shop")
     wait_for("the backup to begin", host.path(f"{DATA}/ledger/0/rows/began").exists)
     client.run("cd ledger; sed -i 's/} first/} second/' ledger.aurora; aurora deploy ledger.aurora", "shop")
     wait_for("the backup", lambda: cluster.tasks("snapshot", "FINISHED"))

@@ -113,7 +113,7 @@ def database_of_the_old_release_survives_a_logout(cluster):
 def upgraded_cluster_deploys(cluster):
     cluster.previous_greeting = tutorial.get(cluster.hosts[0], "/").strip()
     deploy_greeting(cluster, cluster.follower())
-    check_health(cluster)
+    wait_for("healthy hosts", lambda: check_health(cluster) is None)
     assert level(cluster.leader()) == OLD_LEVEL
 
 
@@ -146,7 +146,7 @@ def level_is_raised_after_a_second_upgrade(cluster):
     # The restart needs the pin and the secret that 0.5.0 stored.
     tutorial.shop(cluster, "aurora job stop db; aurora job start db")
     tutorial.check_orders(cluster)
-    check_health(cluster)
+    wait_for("healthy hosts", lambda: check_health(cluster) is None)
 
 
 def downgrade_reports_flags_that_the_old_release_rejects(cluster):

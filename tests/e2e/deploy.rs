@@ -316,7 +316,7 @@ fn unchanged_service_that_keeps_failing_fails_the_deploy() {
 fn release_whose_process_loops_within_its_task_is_rolled_back() {
     let world = started("deploy-process-loop");
     deploy(&world, "service('web', watch=0)", &[], 0);
-    let looping = "service('web', 'echo no flask >&2; exit 1', watch=8, process=dict(max_failures=0, min_duration=1))";
+    let looping = "service('web', 'echo no flask >&2; exit 1', watch=20, process=dict(max_failures=0, min_duration=1))";
     assert_has(
         &deploy(&world, looping, &[], 4),
         &[

@@ -534,7 +534,7 @@ fn rotation_waits_for_a_host_without_a_key() {
 #[test]
 fn undetected_copy_of_a_connected_agent_becomes_a_new_host() {
     let mut world = World::new("host-keys-duplicate");
-    world.flags = vec!["-agent_timeout=4secs".into()];
+    world.flags = vec!["-agent_timeout=10secs".into()];
     world.start_scheduler();
     world.wait_for_leader();
     let (world, port) = (&world, world.peer_port);

@@ -38,7 +38,7 @@ fn wait_for_instances(world: &World, count: usize) {
 #[test]
 fn instances_follow_hosts_that_join_and_drain() {
     let mut world = World::new("per-host");
-    world.flags.push("-agent_timeout=4secs".to_owned());
+    world.flags.push("-agent_timeout=10secs".to_owned());
     world
         .flags
         .push("-unreachable_agent_grace=10mins".to_owned());

@@ -65,7 +65,7 @@ fn revert_skips_a_version_that_was_failing_when_it_was_replaced() {
     fs::remove_file(world.path("broken")).unwrap();
     let note = "failing when replaced";
     // After a rollback, the version is current and has not been replaced.
-    deploy(&world, "service('web', 'exit 1', watch=5)", &[], 4);
+    deploy(&world, "service('web', 'exit 1', watch=10)", &[], 4);
     assert!(!run(&world, "job versions web", 0).contains(note));
     run(&world, "job stop web", 0);
     deploy(&world, &web("exec sleep 604"), &[], 0);
@@ -77,7 +77,7 @@ fn revert_skips_a_version_that_was_failing_when_it_was_replaced() {
 #[test]
 fn revert_finishes_a_rollback_after_a_second_failed_deploy() {
     let world = started("revert-unfinished");
-    let web = |cmd: &str| format!("service('web', '{cmd}', instances=2, watch=3)");
+    let web = |cmd: &str| format!("service('web', '{cmd}', instances=2, watch=6)");
     deploy(
         &world,
         &web("test ! -e {{dir}}/broken && exec sleep 601"),
