@@ -22,6 +22,8 @@ use aurora_logstore::disk::{Disk, InitialState};
 use aurora_logstore::evidence::{EvidenceFile, EvidenceOpenError};
 use aurora_logstore::wal;
 use aurora_paxos::{Ballot, Configuration, Incarnation, Member, Replica, ReplicaId};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::io::Errno;
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
@@ -210,13 +212,12 @@ pub(crate) fn set_aside(path: &Path, me: Option<Member>) -> io::Result<PathBuf> 
 ///
 /// If a file system operation fails.
 pub(crate) fn restore_aside(path: &Path) -> io::Result<()> {
-    use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
     let (aside, replica) = (aside_path(path), replica_path(path));
-    let flags = RenameFlags::RENAME_EXCHANGE;
-    let replaced = match renameat2(AT_FDCWD, &aside, AT_FDCWD, &replica, flags) {
-        // No atomic exchange on this file system. A crash between the renames leaves no replica,
+    let flags = RenameFlags::EXCHANGE;
+    let replaced = match renameat_with(CWD, &aside, CWD, &replica, flags) {
+        // No atomic exchange on this kernel or file system. A crash between the renames leaves no replica,
         // but keeps the one that was set aside.
-        Err(nix::errno::Errno::EINVAL) => {
+        Err(Errno::INVAL | Errno::NOSYS) => {
             let unfinished = path.join(UNFINISHED);
             fs::rename(&replica, &unfinished)?;
             fs::rename(&aside, &replica)?;
@@ -303,11 +304,10 @@ fn create_directory(directory: &Path, owner: &fs::Metadata) -> io::Result<()> {
 
 /// Renames a finished directory into place, unless the target exists.
 fn publish(draft: &Path, directory: &Path) -> io::Result<()> {
-    use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
-    let flags = RenameFlags::RENAME_NOREPLACE;
-    match renameat2(AT_FDCWD, draft, AT_FDCWD, directory, flags) {
-        // Some file systems do not support this flag. A plain rename can replace only an empty directory.
-        Err(nix::errno::Errno::EINVAL) => fs::rename(draft, directory),
+    let flags = RenameFlags::NOREPLACE;
+    match renameat_with(CWD, draft, CWD, directory, flags) {
+        // Some kernels and file systems lack this flag. A plain rename can replace only an empty directory.
+        Err(Errno::INVAL | Errno::NOSYS) => fs::rename(draft, directory),
         renamed => Ok(renamed?),
     }
 }
