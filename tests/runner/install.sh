@@ -1,8 +1,9 @@
 #!/bin/sh
-# Usage: sh tests/runner/install.sh compilers | STAGE...
+# Usage: sh tests/runner/install.sh compilers | toolchain | STAGE...
 #
 # Installs what the build or the stages need: Debian packages if it runs as root, and downloads below target/.
 # A stage that still lacks something afterwards reports that as the reason for its skip.
+# `toolchain` installs the tools for release builds; `. tests/runner/toolchain.sh` selects them.
 set -u
 cd "$(dirname "$0")/../.." || exit 2
 work=$PWD/target/tests
@@ -58,6 +59,40 @@ venv() {
     "$python" -c "$(printf 'import %s; ' "$@")" 2>/dev/null ||
         { python3 -m venv --clear "${python%/bin/*}" && "$python" -m pip install --quiet "$@"; }
 }
+
+# conda NAME PACKAGE...: installs exactly these packages from conda-forge, without their dependencies.
+conda() {
+    prefix=$work/$1
+    shift
+    for package in "$@"; do
+        grep -qsxF "$package" "$prefix/installed" && continue
+        rm -rf "$prefix"
+        micromamba create --yes --no-deps --prefix "$prefix" --override-channels --channel conda-forge "$@" || return
+        printf '%s\n' "$@" > "$prefix/installed"
+    done
+}
+
+# cross_rust TARGET...: the oldest supported Rust, so that every cross build also verifies that version.
+cross_rust() {
+    version=$(sed -n 's/^rust-version = "\(.*\)"/\1.0/p' Cargo.toml)
+    # shellcheck disable=SC2046
+    conda cross/rust "rust=$version" $(printf "rust-std-%s=$version\n" "$(uname -m)-unknown-linux-gnu" "$@" | sort -u)
+}
+
+# Zig links for macOS without an SDK, and for an older glibc than the host's.
+cross_linker() {
+    [ -x "$work/cross/zig/bin/cargo-zigbuild" ] ||
+        python3 -m pip install --quiet --upgrade --target "$work/cross/zig" cargo-zigbuild==0.23.0 ziglang==0.15.2
+}
+
+release_toolchain() {
+    cross_rust aarch64-apple-darwin x86_64-apple-darwin aarch64-unknown-linux-gnu x86_64-unknown-linux-gnu && cross_linker
+}
+
+if for_any toolchain; then
+    release_toolchain
+    exit
+fi
 
 if for_any compilers; then
     need python3:python3 cc:gcc /usr/include/stdio.h:libc6-dev git:git
