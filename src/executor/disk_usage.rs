@@ -3,8 +3,8 @@
 //! The task may modify the tree during the walk, so symlinks are never followed and each entry is opened relative to
 //! its open parent.
 
+use crate::os::is_mount_point;
 use nix::libc::{O_DIRECTORY, O_NOFOLLOW};
-use rustix::fs::{AtFlags, StatxAttributes, StatxFlags, statx};
 use std::collections::BTreeSet;
 use std::fs::{DirEntry, File, OpenOptions, ReadDir, read_dir};
 use std::io;
@@ -33,17 +33,6 @@ impl Level {
         // The task cannot redirect this path.
         let entries = read_dir(format!("/proc/self/fd/{}", directory.as_raw_fd()))?;
         Ok(Self { directory, entries })
-    }
-
-    /// A volume may be on the same device as the sandbox. Always false before Linux 5.8.
-    fn is_mount_point(&self) -> bool {
-        statx(
-            &self.directory,
-            "",
-            AtFlags::EMPTY_PATH,
-            StatxFlags::empty(),
-        )
-        .is_ok_and(|it| it.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
     }
 }
 
@@ -98,7 +87,9 @@ impl DiskUsage {
             }
         } else if self.levels.len() < DEPTH_MAX
             && let Ok(next) = Level::open(&entry.path())
-            && !next.is_mount_point()
+            && let Some(parent) = self.levels.last()
+            // A volume may be on the same device as the sandbox.
+            && !is_mount_point(&parent.directory, &next.directory)
         {
             self.levels.push(next);
         }

@@ -169,7 +169,8 @@ impl Socket {
         keep_alive(&socket, address)?;
         if let Some(source) = source {
             // A port that `bind` selects could not be shared between backends, or reused during TIME_WAIT.
-            setsockopt(&socket, IpBindAddressNoPort, &true)?;
+            // Kernels before 4.2 lack the option, and only run out of ports sooner.
+            setsockopt(&socket, IpBindAddressNoPort, &true).unwrap_or_default();
             rustix::net::bind(&socket, &SocketAddr::new(source, 0))?;
         }
         match rustix::net::connect(&socket, &address) {
@@ -354,9 +355,9 @@ impl Socket {
         written
     }
 
-    /// Whether the peer has received all data, so that a reset would discard none.
+    /// Whether the peer is known to have received all data, so that a reset would discard none.
     pub(crate) fn is_delivered(&self) -> bool {
-        self.pending.is_empty() && TcpInfo::of(&self.stream).is_none_or(|it| it.is_delivered)
+        self.pending.is_empty() && TcpInfo::of(&self.stream).is_some_and(|it| it.is_delivered)
     }
 
     /// The position of the next byte to send.

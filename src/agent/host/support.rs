@@ -1,6 +1,7 @@
 //! The capabilities that depend on this host's kernel, file systems and programs.
 
 use aurora_base::sync::Mutex;
+use aurora_executor::os::proc;
 use aurora_executor::{network, root};
 use aurora_model::{Capabilities, Capability};
 use aurora_net::rt;
@@ -66,6 +67,11 @@ impl SupportMonitor {
                     .obstacles
                     .insert(capability as u32, error.to_string());
             }
+        }
+        if !proc::can_find_inside() {
+            let obstacle = "Docker containers need Linux 4.1, and other images and volumes need Linux 5.12: upgrade the kernel";
+            let obstacles = &mut new.fixed.obstacles;
+            obstacles.insert(Capability::Docker as u32, obstacle.to_owned());
         }
         new
     }

@@ -361,6 +361,7 @@ fn capabilities(offering: &OfferState) -> Capabilities {
     ];
     all.into_iter()
         .chain(offering.has_engine.then_some(Capability::Docker))
+        .filter(|it| !offering.support.obstacles.contains_key(&(*it as u32)))
         .chain(runs_images_as_built.then_some(Capability::ImageProcess))
         .fold(probed, Capabilities::with)
 }

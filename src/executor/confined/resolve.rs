@@ -1,6 +1,7 @@
 //! Path resolution that cannot leave a directory.
 
 use super::entry::Entry;
+use crate::os::is_mount_point;
 use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, fstat, open, openat, openat2, readlinkat};
 use rustix::io::Errno;
 use std::ffi::{OsStr, OsString};
@@ -107,7 +108,6 @@ impl Root {
 
     /// Resolves one component at a time. The kernel never follows a symlink or `..`, so no race can redirect it.
     pub(super) fn walk(&self, path: &Path, flags: OFlags, missing: Missing) -> io::Result<OwnedFd> {
-        let device = fstat(&self.directory)?.st_dev;
         let is_chroot = self.rules.contains(ResolveFlags::IN_ROOT);
         let open = |parent: &OwnedFd, name: &OsStr, flags: OFlags| {
             openat(
@@ -151,7 +151,7 @@ impl Root {
                 }
                 push_components(&mut pending, readlinkat(&next, "", Vec::new())?.as_bytes());
             } else if kind.is_dir() {
-                if stat.st_dev != device && self.rules.contains(ResolveFlags::NO_XDEV) {
+                if self.rules.contains(ResolveFlags::NO_XDEV) && is_mount_point(parent, &next) {
                     return Err(Errno::XDEV.into());
                 }
                 levels.push(next);

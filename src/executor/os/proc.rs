@@ -61,6 +61,11 @@ pub fn find_inside(
     found.copied()
 }
 
+/// Whether [`find_inside`] works, which needs Linux 4.1.
+pub fn can_find_inside() -> bool {
+    fs::read_to_string("/proc/self/status").map_or(true, |it| it.contains("\nNSpid:"))
+}
+
 /// Returns the PID of a process in its own PID namespace.
 fn innermost_pid(pid: i32) -> Option<i32> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;

@@ -45,8 +45,12 @@ fn try_all(scratch: &Path, store: &Path, capability: &mut Capability) -> io::Res
     mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?;
     // The store is created by the first pull.
     let existing = store.ancestors().find_map(|it| File::open(it).ok());
-    let store_tree = Tree::take_top(existing.ok_or(io::ErrorKind::NotFound)?)?.restrict(false).map_err(|error| {
-        io::Error::other(format!("{error}. An image without processes needs Linux 5.19: upgrade the kernel, or use a Docker engine"))
+    let store_tree = Tree::take_top(existing.ok_or(io::ErrorKind::NotFound)?);
+    let store_tree = store_tree.and_then(|it| it.restrict(false)).map_err(|error| {
+        io::Error::other(format!(
+            "cannot clone a mount: {error}. Images and volumes need Linux 5.12, and an image without processes needs \
+             Linux 5.19: upgrade the kernel, or use a Docker engine"
+        ))
     })?;
 
     *capability = Capability::ImageLayers;

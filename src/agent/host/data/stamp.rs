@@ -3,10 +3,9 @@
 //! They are an extended attribute of the directory, which follows snapshots and `cp -a` and adds no entry to it. A
 //! [`Record`] beside the directory covers file systems and copies without extended attributes.
 
+use aurora_executor::os::is_mount_point;
 use nix::unistd::Uid;
-use rustix::fs::{
-    AtFlags, CWD, StatxAttributes, StatxFlags, XattrFlags, fsetxattr, lgetxattr, statx,
-};
+use rustix::fs::{Mode, OFlags, XattrFlags, fsetxattr, lgetxattr, open};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
@@ -53,8 +52,12 @@ fn parent_inode(path: &Path) -> u64 {
 }
 
 pub(super) fn is_mounted(path: &Path) -> bool {
-    let found = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty());
-    found.is_ok_and(|it| it.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+    let open =
+        |path: &Path, flags| open(path, flags | OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok();
+    let parent = path.parent().and_then(|it| open(it, OFlags::empty()));
+    parent
+        .zip(open(path, OFlags::NOFOLLOW))
+        .is_some_and(|(parent, child)| is_mount_point(parent, child))
 }
 
 pub(super) fn is_empty(path: &Path) -> bool {
