@@ -1,6 +1,6 @@
 """Prints the license notices of everything that is linked into the binaries.
 
-Usage, from the top of the source tree: python3 packaging/notices.py [TARGET]
+Usage, from the top of the source tree: python3 packaging/notices.py [--client] [TARGET]
 
 It fails if a crate needs a license that the packages do not declare.
 """
@@ -28,6 +28,12 @@ Rust standard library
     MIT OR Apache-2.0; Unicode-3.0 for its character tables. Copyright The Rust Project Contributors.
     Source: https://github.com/rust-lang/rust
 
+Runtime libraries of Zig and LLVM, in binaries that Zig linked
+    MIT, Copyright (c) Zig contributors; Apache-2.0 WITH LLVM-exception. Source: https://ziglang.org/
+
+{executor}The crates below are unmodified. The source of each is at https://crates.io/crates/NAME/VERSION.
+"""
+EXECUTOR = """\
 GNU C Library {glibc}, linked statically into aurora-executor
     LGPL-2.1-or-later, whose text is at the end of this file. Copyright Free Software Foundation, Inc., and others.
     Source: https://www.gnu.org/software/libc/, and the glibc source package of the distribution that built this
@@ -37,7 +43,6 @@ GNU C Library {glibc}, linked statically into aurora-executor
 GCC runtime library, linked statically into aurora-executor
     GPL-3.0-or-later WITH GCC-exception-3.1. Copyright Free Software Foundation, Inc. Source: https://gcc.gnu.org/
 
-The crates below are unmodified. The source of each is at https://crates.io/crates/NAME/VERSION.
 """
 
 
@@ -45,10 +50,10 @@ def output(*command: str) -> str:
     return subprocess.check_output(command, text=True)
 
 
-def linked_crates(target: str) -> list[dict[str, Any]]:
+def linked_crates(package: str, target: str) -> list[dict[str, Any]]:
     options = ["--locked", "--quiet"]
     # Unlike the metadata, the tree omits the features and crates of tests and macros.
-    edges = ["--package=aurora", "--edges=normal,no-proc-macro", "--prefix=none", f"--target={target}"]
+    edges = [f"--package={package}", "--edges=normal,no-proc-macro", "--prefix=none", f"--target={target}"]
     linked = {tuple(line.split()[:2]) for line in output("cargo", "tree", *options, *edges).splitlines()}
     metadata = output("cargo", "metadata", *options, "--format-version=1", f"--filter-platform={target}")
     crates = [it for it in json.loads(metadata)["packages"] if it["source"]]
@@ -95,13 +100,16 @@ def section(title: str, text: str) -> str:
 
 
 def main() -> None:
-    target = sys.argv[1] if len(sys.argv) > 1 else output("rustc", "-vV").split("host: ")[1].split()[0]
+    is_client = "--client" in sys.argv
+    targets = [it for it in sys.argv[1:] if it != "--client"]
+    target = targets[0] if targets else output("rustc", "-vV").split("host: ")[1].split()[0]
     declared = set(re.findall(r"^%global linked_licenses (.*)", SPEC.read_text("utf-8"), re.M)[0].split(" AND "))
-    parts = [INTRODUCTION.format(glibc=output("getconf", "GNU_LIBC_VERSION").split()[-1]), "\n"]
+    executor = "" if is_client else EXECUTOR.format(glibc=output("getconf", "GNU_LIBC_VERSION").split()[-1])
+    parts = [INTRODUCTION.format(executor=executor), "\n"]
     # Compare words, because copies of a license differ in whitespace.
     texts: dict[str, str] = {}
     users: dict[str, list[str]] = defaultdict(list)
-    for crate in linked_crates(target):
+    for crate in linked_crates("aurora-client" if is_client else "aurora", target):
         name = f"{crate['name']} {crate['version']}"
         if not is_declared(crate["license"] or "", declared):
             sys.exit(f"{name} needs {crate['license']}: declare it in {SPEC} and debian/copyright, or avoid the crate")
@@ -112,13 +120,15 @@ def main() -> None:
             if name not in users[words]:
                 users[words].append(name)
     parts += [section(", ".join(users[words]), text) for words, text in texts.items()]
-    lgpl = system_text(
-        "/usr/share/common-licenses/LGPL-2.1",
-        "/usr/share/licenses/glibc/COPYING.LIB",
-        "/usr/share/licenses/glibc/COPYING.LESSERv2",
-        "/usr/share/licenses/spdx/LGPL-2.1-or-later.txt",
-    )
-    sys.stdout.buffer.write("".join([*parts, section("GNU C Library", lgpl)]).encode())
+    if not is_client:
+        lgpl = system_text(
+            "/usr/share/common-licenses/LGPL-2.1",
+            "/usr/share/licenses/glibc/COPYING.LIB",
+            "/usr/share/licenses/glibc/COPYING.LESSERv2",
+            "/usr/share/licenses/spdx/LGPL-2.1-or-later.txt",
+        )
+        parts.append(section("GNU C Library", lgpl))
+    sys.stdout.buffer.write("".join(parts).encode())
 
 
 if __name__ == "__main__":

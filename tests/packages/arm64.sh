@@ -3,7 +3,7 @@
 #
 #     tests/packages/arm64.sh [OPTION...]
 #
-# The options go to packaging/build. Rust needs the target's standard library: from rustup, or else from conda-forge.
+# The options go to packaging/build. It needs `sh tests/runner/install.sh toolchain`.
 set -u
 cd "$(dirname "$0")/../.." || exit 2
 . tests/packages/check.sh
@@ -19,21 +19,14 @@ done
 rm -rf "$tree" "$work/out"
 mkdir -p "$work"
 
-has_target() { [ -d "$(rustc --print target-libdir --target $target)" ]; }
-[ ! -d "$work/rust" ] || PATH=$work/rust/bin:$PATH
-if ! has_target && [ "${AURORA_INSTALL:-1}" = 1 ]; then
-    # The compiler and the library must have the same version, which conda does not enforce.
-    rustup target add $target || micromamba create -y -p "$work/rust" -c conda-forge --no-deps \
-        rust=1.94.0 rust-std-$target=1.94.0 "rust-std-$(uname -m)-unknown-linux-gnu=1.94.0"
-    PATH=$work/rust/bin:$PATH
-fi > "$work/rust.log" 2>&1
-has_target || skip_script arm64 "Rust's standard library for $target is not installed"
+. tests/runner/toolchain.sh
+command -v cargo-zigbuild >/dev/null || skip_script arm64 "needs --install and micromamba to download the cross toolchain"
 
 export CARGO_TARGET_DIR="$work/target"
-must "arm64 packages are built" packaging/build deb rpm --target $target --out "$work/out" "$@"
+must "arm64 packages are built" packaging/build deb rpm --portable --target $target --out "$work/out" "$@"
 deb=$(echo "$work"/out/aurora-tools_*.deb)
-check "the deb is for arm64 and needs only libc and libgcc" [ \
-    "$(dpkg-deb -W --showformat '${Architecture} ${Depends}' "$deb" | sed 's/ ([^)]*)//g')" = "arm64 libc6, libgcc-s1" ]
+check "the deb is for arm64 and needs only glibc 2.17" [ \
+    "$(dpkg-deb -W --showformat '${Architecture} ${Depends}' "$deb")" = "arm64 libc6 (>= 2.17)" ]
 check "the RPM is for aarch64" [ "$(rpm -qp --qf '%{ARCH}' "$work"/out/aurora-tools-*.rpm)" = aarch64 ]
 
 must "an arm64 system is downloaded" mmdebstrap --quiet --variant=extract --architectures=arm64 \

@@ -36,7 +36,7 @@ fi
 needs_little() {
     for library in $(readelf -d "$programs/aurora" | sed -n 's/.*(NEEDED).*\[\(.*\)\]/\1/p'); do
         case $library in
-            libc.so.6 | libm.so.6 | libgcc_s.so.1 | ld-linux*.so.*) ;;
+            libc.so.6 | libm.so.6 | libdl.so.2 | libpthread.so.0 | librt.so.1 | libutil.so.1 | libgcc_s.so.1 | ld-linux*.so.*) ;;
             *) echo "needs $library"; return 1 ;;
         esac
     done
@@ -112,7 +112,7 @@ else
     check "shellcheck: scripts" shellcheck -S warning -e SC1090,SC1091,SC2034,SC2069,SC2154 packaging/build \
         packaging/generate packaging/install packaging/repo packaging/bin/* packaging/init.d/aurora-* debian/*.p* \
         tests/packages/*.sh tests/deployment/run tests/deployment/prepare tests/vm/kernel tests/run \
-        tests/runner/*.sh tests/runner/programs
+        tests/runner/*.sh tests/runner/programs packaging/client.sh tests/platforms/*.sh tests/vm/debian11
 fi
 variables() {
     # shellcheck disable=SC2013
@@ -270,7 +270,7 @@ case $kinds in *deb*)
     fi
     depends() {
         [ "$(dpkg-deb -f "$out"/aurora-tools_"$first"_*.deb Depends |
-            sed 's/ ([^)]*)//g')" = "libc6, libgcc-s1" ] &&
+            sed 's/ ([^)]*)//g; s/, libgcc-s1//')" = libc6 ] &&
             [ "$(dpkg-deb -f "$out"/aurora-tools_"$first"_*.deb Recommends)" = python3 ]
     }
     check "it depends on libc6 and libgcc-s1 only" depends ;;

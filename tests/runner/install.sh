@@ -60,14 +60,14 @@ venv() {
         { python3 -m venv --clear "${python%/bin/*}" && "$python" -m pip install --quiet "$@"; }
 }
 
-# conda NAME PACKAGE...: installs exactly these packages from conda-forge, without their dependencies.
+# conda NAME [--no-deps] PACKAGE...: creates an environment from conda-forge, unless it already has these packages.
 conda() {
     prefix=$work/$1
     shift
     for package in "$@"; do
-        grep -qsxF "$package" "$prefix/installed" && continue
+        grep -qsxF -e "$package" "$prefix/installed" && continue
         rm -rf "$prefix"
-        micromamba create --yes --no-deps --prefix "$prefix" --override-channels --channel conda-forge "$@" || return
+        micromamba create --yes --prefix "$prefix" --override-channels --channel conda-forge "$@" || return
         printf '%s\n' "$@" > "$prefix/installed"
     done
 }
@@ -76,13 +76,15 @@ conda() {
 cross_rust() {
     version=$(sed -n 's/^rust-version = "\(.*\)"/\1.0/p' Cargo.toml)
     # shellcheck disable=SC2046
-    conda cross/rust "rust=$version" $(printf "rust-std-%s=$version\n" "$(uname -m)-unknown-linux-gnu" "$@" | sort -u)
+    conda cross/rust --no-deps "rust=$version" \
+        $(printf "rust-std-%s=$version\n" "$(uname -m)-unknown-linux-gnu" "$@" | sort -u)
 }
 
 # Zig links for macOS without an SDK, and for an older glibc than the host's.
 cross_linker() {
-    [ -x "$work/cross/zig/bin/cargo-zigbuild" ] ||
-        python3 -m pip install --quiet --upgrade --target "$work/cross/zig" cargo-zigbuild==0.23.0 ziglang==0.15.2
+    [ ! -x "$work/cross/zig/bin/cargo-zigbuild" ] || return 0
+    venv cross/pip pip &&
+        "$python" -m pip install --quiet --upgrade --target "$work/cross/zig" cargo-zigbuild==0.23.0 ziglang==0.15.2
 }
 
 release_toolchain() {
@@ -124,6 +126,10 @@ fi
 if for_any mesos; then need g++:g++ pip3:python3-pip; fi
 if for_any web; then need node:nodejs npm:npm chromium:chromium; fi
 if for_any vm; then need qemu-system-x86_64:qemu-system-x86 cpio:cpio; fi
+if for_any platforms; then need /usr/bin/python3:python3; fi
+if for_any platforms vm && [ "${AURORA_LONG:-0}" = 1 ]; then
+    need dh:debhelper patchelf:patchelf mmdebstrap:mmdebstrap apt-ftparchive:apt-utils gpg:gnupg
+fi
 if for_any deployment; then need dh:debhelper iptables:iptables; fi
 if for_any workloads; then
     need /usr/bin/python3:python3 pip3:python3-pip
@@ -152,6 +158,17 @@ if for_any fuzz && lacks cargo-fuzz && [ ! -x "$work/cargo-fuzz/bin/cargo-fuzz" 
     check "cargo-fuzz" cargo install --quiet --locked --debug --root "$work/cargo-fuzz" cargo-fuzz@0.13.2
 fi
 if for_any vm && ! lacks apt-get; then check "kernel" sh tests/vm/kernel; fi
+if lacks micromamba; then
+    say "micromamba is not installed; it downloads the cross toolchain"
+elif [ "${AURORA_LONG:-0}" = 1 ]; then
+    if for_any platforms vm packages; then check "release toolchain" release_toolchain; fi
+    if for_any platforms; then
+        for glibc in 2.17 2.28; do check "glibc $glibc" conda glibc-$glibc --no-deps sysroot_linux-64=$glibc; done
+        check "Python 3.6" conda python-3.6 python=3.6
+    fi
+elif for_any platforms; then
+    check "Rust for macOS" cross_rust aarch64-apple-darwin
+fi
 
 may_use_apt || exit 0
 if for_any e2e mesos deployment && lacks dockerd && [ ! -x "$work/docker/usr/sbin/dockerd" ]; then

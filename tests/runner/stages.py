@@ -13,6 +13,7 @@ import build
 from jobs import CORES, Job
 
 WORK = Path("target/tests")
+PORTABLE = str(WORK / "portable")
 PYTHON = [sys.executable, "-B", "-u"]
 # Its own network and /run, so that neither fixed ports nor sockets collide.
 ISOLATE = [
@@ -150,10 +151,58 @@ def mistakes() -> Iterator[Job]:
     yield Job("mistakes", "injected bugs", ["env", *variables, *test], "libtest", is_background=True)
 
 
+@functools.cache
+def portable_packages() -> Job:
+    options = f"--portable --target x86_64-unknown-linux-gnu --out {PORTABLE}"
+    script = f". tests/runner/toolchain.sh && rm -rf {PORTABLE} && packaging/build deb {options}"
+    return Job("build", "portable packages", ["sh", "-c", script], is_background=True)
+
+
+def with_toolchain(job: Job, *downloads: str) -> Job:
+    """Skips a job unless the cross compiler and these other downloads exist."""
+    if all((WORK / it).exists() for it in ("cross/rust/installed", *downloads)):
+        return job
+    return skipped(job.stage, job.name, "needs --install and micromamba to download the cross toolchain")
+
+
+def can_run_old_linux() -> bool:
+    return os.uname().machine == "x86_64" and can_isolate()
+
+
+def platforms() -> Iterator[Job]:
+    """The client's archives, macOS, and older Linux."""
+
+    def script(name: str, *arguments: str) -> list[str]:
+        return ["sh", f"tests/platforms/{name}.sh", *arguments]
+
+    client = build.find("bin", "aurora-cli").path
+    yield Job("platforms", "client archive", script("client_archive", os.path.dirname(client)), "lines")
+    yield with_toolchain(Job("platforms", "macOS type check", script("check_macos"), is_background=True))
+    if is_long():
+        link = script("link_macos", "--help-from", client)
+        yield with_toolchain(Job("platforms", "macOS archives", link, is_background=True), "cross/zig")
+    if not can_run_old_linux():
+        yield skipped("platforms", "older Linux", "needs root on x86-64")
+        return
+    for kernel, glibc in ("3.10", "2.17"), ("4.18", "2.28"):
+        scenario = script("process_job", str(WORK / "programs"), "--old-kernel")
+        command = [*PYTHON, "tests/platforms/old_kernel.py", kernel, *scenario]
+        yield isolated(Job("platforms", f"system calls of Linux {kernel}", command, "lines", after=[programs()]))
+        if is_long():
+            command = script("old_glibc", PORTABLE, glibc, kernel)
+            job = isolated(Job("platforms", f"glibc {glibc}", command, "lines", after=[portable_packages()]))
+            yield with_toolchain(job, "cross/zig", f"glibc-{glibc}", "python-3.6")
+
+
 def vm() -> Iterator[Job]:
-    """The agent's tests in a virtual machine that has only cgroup v2."""
+    """The agent's tests in a virtual machine that has only cgroup v2, and the packages on an older distribution."""
     require_download(WORK / "vm/kernel", "a kernel")
     yield Job("vm", "cgroup v2", ["sh", "tests/vm/run"], "libtest")
+    if is_long() and can_run_old_linux():
+        job = Job("vm", "Debian 11", ["sh", "tests/vm/debian11", PORTABLE], "lines", after=[portable_packages()])
+        yield with_toolchain(job, "cross/zig")
+    elif is_long():
+        yield skipped("vm", "Debian 11", "needs root on x86-64")
 
 
 def web() -> Iterator[Job]:
@@ -220,7 +269,7 @@ def fuzz() -> Iterator[Job]:
 Stage = Callable[[], Iterator[Job]]
 QUICK: dict[str, Stage] = {"format": formatting, "unit": unit, "integration": integration, "loader": loader}
 FULL = QUICK | {
-    it.__name__: it for it in (lint, e2e, web, mesos, static, mistakes, deployment, workloads, packages, vm)
+    it.__name__: it for it in (lint, e2e, web, mesos, static, mistakes, deployment, workloads, packages, platforms, vm)
 }
 LONG = FULL | {"bench": bench, "quickstart": quickstart, "fuzz": fuzz}
 WITHOUT_BUILD = {"tools", "format", "mistakes", "bench", "quickstart", "fuzz"}

@@ -1,0 +1,12 @@
+#!/bin/sh
+# Builds the client's archives for macOS, and inspects the binaries. The options go to packaging/build.
+set -eu
+cd "$(dirname "$0")/../.."
+. tests/runner/toolchain.sh
+out=target/tests/macos
+rm -rf $out
+for target in aarch64-apple-darwin x86_64-apple-darwin; do
+    packaging/build client --target $target --out $out "$@"
+    tar -xOf $out/*-$target.tar.gz --wildcards '*/bin/aurora' > $out/aurora
+    python3 -B tests/platforms/macho.py $out/aurora
+done
