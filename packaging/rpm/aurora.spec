@@ -57,6 +57,8 @@ aurora-scheduler and aurora-executor. This package starts no service. Python
 job files require python3.
 
 %package scheduler
+# An older systemd does not know the unit's groups of system calls, and would allow almost none.
+Conflicts:      systemd < 239
 BuildArch:      noarch
 Requires(pre):  shadow-utils
 Summary:        Scheduler service for the Aurora job scheduler
@@ -68,6 +70,7 @@ The service, configuration and user of the scheduler, which assigns tasks to
 hosts. The replicated log of a new cluster must be initialized once.
 
 %package executor
+Conflicts:      systemd < 239
 BuildArch:      noarch
 Summary:        Agent service for the Aurora job scheduler
 Group:          System Environment/Daemons
