@@ -141,6 +141,11 @@ groups:
         annotations:
           summary: "Schedulers and agents run different releases"
           description: *doctor
+      - alert: AuroraSecurityFile
+        expr: max without (instance) (aurora_problem{kind="security_file"})
+        annotations:
+          summary: "The security file is invalid, or has entries that grant nothing"
+          description: *doctor
       - alert: AuroraFlagsDiffer
         expr: max without (instance) (aurora_problem{kind="flags_differ"})
         annotations:

@@ -23,12 +23,22 @@ fn stamp(file: &Metadata) -> FileVersion {
     )
 }
 
+/// A mistake in the security file of a running daemon.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FileDefect {
+    /// Some permissions or roles grant nothing.
+    Ineffective,
+    /// The last reload failed.
+    Invalid,
+}
+
 #[derive(Debug)]
 pub(super) struct FileRealm {
     path: PathBuf,
     content: RwLock<Arc<SecurityFile>>,
     /// The last version read, whether valid or not. `None` if the file was unreadable.
     seen: Mutex<Option<FileVersion>>,
+    defect: Mutex<Option<FileDefect>>,
 }
 
 impl FileRealm {
@@ -39,11 +49,12 @@ impl FileRealm {
     /// If the file is unreadable or invalid.
     pub(super) fn open(path: &Path) -> Result<Self, String> {
         let seen = fs::metadata(path).ok().as_ref().map(stamp);
-        let content = read(path)?;
+        let (content, defect) = read(path)?;
         Ok(Self {
             path: path.to_owned(),
             content: RwLock::new(Arc::new(content)),
             seen: Mutex::new(seen),
+            defect: Mutex::new(defect),
         })
     }
 
@@ -59,16 +70,22 @@ impl FileRealm {
             *seen = now;
         }
         match read(&self.path) {
-            Ok(content) => {
+            Ok((content, defect)) => {
                 log::info!("reloaded {}", self.path.display());
                 *self.content.write() = Arc::new(content);
+                *self.defect.lock() = defect;
                 true
             }
             Err(error) => {
                 log::error!("{error}; keeping the previous rules");
+                *self.defect.lock() = Some(FileDefect::Invalid);
                 false
             }
         }
+    }
+
+    pub(super) fn defect(&self) -> Option<FileDefect> {
+        *self.defect.lock()
     }
 
     pub(super) fn content(&self) -> Arc<SecurityFile> {
@@ -90,23 +107,34 @@ impl FileRealm {
     }
 }
 
-fn read(path: &Path) -> Result<SecurityFile, String> {
+/// Reads a security file and returns the warnings that a daemon would log, each starting with the path. Blocks.
+///
+/// # Errors
+///
+/// If the file is unreadable or invalid.
+pub fn check_security_file(path: &Path) -> Result<Vec<String>, String> {
     let content = config_file::load(path, SecurityFile::parse)?;
-    for (role, user) in content.undefined_roles() {
-        log::warn!(
-            "{}: {user} has the undefined role {role}, which grants no permissions",
-            path.display()
-        );
-    }
+    Ok(warnings(path, &content))
+}
+
+fn warnings(path: &Path, content: &SecurityFile) -> Vec<String> {
+    let mut all = content.ineffective_entries();
     let is_public = fs::metadata(path).is_ok_and(|it| it.mode() & 0o004 != 0);
     if is_public && content.has_plain_passwords() {
-        log::warn!(
-            "{}: the file is world-readable and contains plaintext passwords; run chmod o-r, or use hashes \
-             (aurora-scheduler hash-password)",
-            path.display()
-        );
+        let text = "the file is world-readable and contains plaintext passwords; run chmod o-r, or use hashes \
+                    (aurora-scheduler hash-password)";
+        all.push(text.to_owned());
     }
-    Ok(content)
+    Vec::from_iter(all.iter().map(|it| format!("{}: {it}", path.display())))
+}
+
+fn read(path: &Path) -> Result<(SecurityFile, Option<FileDefect>), String> {
+    let content = config_file::load(path, SecurityFile::parse)?;
+    for warning in warnings(path, &content) {
+        log::warn!("{warning}");
+    }
+    let defect = (!content.ineffective_entries().is_empty()).then_some(FileDefect::Ineffective);
+    Ok((content, defect))
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ mod audit;
 mod auth_cache;
 mod authenticate;
 mod caller;
+mod catalog;
 mod file;
 #[cfg(any(test, feature = "testing"))]
 pub mod fixture;
@@ -27,6 +28,7 @@ mod tests;
 
 pub use audit::{AuditLog, AuditTarget, Entry};
 pub use caller::{Caller, Claim};
+pub use file::{FileDefect, check_security_file};
 pub use forwarded::{Forwarded, Identity};
 pub use password::hash_password;
 
@@ -293,6 +295,14 @@ impl Access {
             }
         };
         following.or(shutdown.wait()).await;
+    }
+
+    /// Returns what was wrong with the security file when it was last read.
+    pub fn file_defect(&self) -> Option<FileDefect> {
+        self.realms.iter().find_map(|realm| match realm {
+            Realm::File(file) => file.defect(),
+            Realm::Program(_) => None,
+        })
     }
 
     /// Returns the `WWW-Authenticate` challenge, if the mechanism has one.

@@ -8,7 +8,7 @@ use serde::Deserialize;
 #[serde(try_from = "String")]
 pub(super) struct Permission {
     /// An empty list of alternatives is a wildcard.
-    parts: Vec<Vec<String>>,
+    pub(super) parts: Vec<Vec<String>>,
 }
 
 impl Permission {

@@ -65,8 +65,25 @@ impl SecurityFile {
         granted.any(|permission| permission.covers(required))
     }
 
+    /// Describes the roles and permissions that grant nothing.
+    pub(super) fn ineffective_entries(&self) -> Vec<String> {
+        let mut found = Vec::new();
+        for (role, user) in self.undefined_roles() {
+            found.push(format!(
+                "{user} has the undefined role {role}, which grants no permissions"
+            ));
+        }
+        for (role, permissions) in &self.roles {
+            for (number, permission) in (1..).zip(permissions) {
+                let reason = super::catalog::mismatch(permission);
+                found.extend(reason.map(|it| format!("role {role}, permission {number}: {it}")));
+            }
+        }
+        found
+    }
+
     /// Returns the roles that are assigned but not defined, which are likely typos, each with one of its users.
-    pub(super) fn undefined_roles(&self) -> BTreeMap<&str, &str> {
+    fn undefined_roles(&self) -> BTreeMap<&str, &str> {
         let pairs = self.users.iter().flat_map(|(name, user)| {
             let roles = user.roles.iter();
             roles.map(move |role| (role.as_str(), name.as_str()))

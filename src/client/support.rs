@@ -106,13 +106,18 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<()
     };
     let known = result.task_config.unwrap_or_default();
     let dropped_notify = (has_notify && known.notify.is_none()).then_some("notify");
+    let has_format = job.job["notify"]["format"].is_string();
+    let dropped_format =
+        (has_format && known.notify_format.is_none()).then_some("Notify(format=...)");
     let known = known.runtime;
     let dropped = |feature: fn(&RuntimeConfig) -> Option<&'static str>| {
         runtime
             .and_then(feature)
             .filter(|_| known.as_ref().and_then(feature).is_none())
     };
-    let level_6 = dropped(level_6_feature).zip(Some("0.6.0"));
+    let level_6 = dropped(level_6_feature)
+        .or(dropped_format)
+        .zip(Some("0.6.0"));
     let level_5 = dropped(level_5_feature)
         .or(dropped_notify)
         .zip(Some("0.5.0"));

@@ -283,7 +283,7 @@ async fn serve(
     start_metrics(&plan, &handle, &log);
     log::info!("serving {scheme}://{address}, agents on {}", plan.peers);
     let stores = (&backups, &bundles, cluster.clone() as _);
-    let health = health::start(&plan, &handle, &log, stores, shutdown.clone());
+    let health = health::start(&plan, &handle, &log, &access, stores, shutdown.clone());
     let calls = Peers::new(calls, mesos.as_ref().map(|it| &it.0), handle.clone());
     let stores = (backups, bundles, cluster, health);
     let mut state = http_state(&plan, advertised, handle, stores, &access, &trigger);

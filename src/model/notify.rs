@@ -1,4 +1,4 @@
-//! The destination of a job's notifications.
+//! The destination and format of a job's notifications.
 
 use aurora_base::address::UrlParts;
 use aurora_base::tagged_enum;
@@ -46,7 +46,63 @@ impl fmt::Display for NotifyUrl {
     }
 }
 
-tagged_enum!(NotifyUrl { 0 Plain(url), 1 Secret(name) });
+/// The payload that a receiver expects.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum NotifyFormat {
+    /// The fields of the problem, with text for Slack, Mattermost and Discord.
+    #[default]
+    Json,
+    /// A message for an ntfy topic.
+    Ntfy,
+    /// A text message for a Google Chat space.
+    GoogleChat,
+    /// An Adaptive Card for a Microsoft Teams workflow.
+    Teams,
+}
+
+impl NotifyFormat {
+    /// Returns the name used in job files, flags and the API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Json => "json",
+            Self::Ntfy => "ntfy",
+            Self::GoogleChat => "google-chat",
+            Self::Teams => "teams",
+        }
+    }
+
+    /// Parses a name.
+    ///
+    /// # Errors
+    ///
+    /// Returns the violated rule.
+    pub fn parse(name: &str) -> Result<Self, &'static str> {
+        let all = [Self::Json, Self::Ntfy, Self::GoogleChat, Self::Teams];
+        let found = all.into_iter().find(|it| it.name() == name);
+        found.ok_or("must be json, ntfy, google-chat or teams")
+    }
+
+    /// Returns the usual format for the URL of a known service. It is only advice, because an ntfy template or a
+    /// custom workflow can read the default one.
+    pub fn suggest(url: &str) -> Option<Self> {
+        let authority = url.split(['/', '?']).nth(2)?;
+        let host = authority.rsplit('@').next()?.split(':').next()?;
+        let host = format!(".{}", host.to_ascii_lowercase());
+        let domains = [
+            (".ntfy.sh", Self::Ntfy),
+            (".chat.googleapis.com", Self::GoogleChat),
+            (".logic.azure.com", Self::Teams),
+            (".api.powerplatform.com", Self::Teams),
+        ];
+        let found = domains.into_iter().find(|it| host.ends_with(it.0));
+        found.map(|it| it.1)
+    }
+}
+
+tagged_enum! {
+    NotifyUrl { 0 Plain(url), 1 Secret(name) }
+    NotifyFormat { 0 Json, 1 Ntfy, 2 GoogleChat, 3 Teams }
+}
 
 #[cfg(test)]
 mod tests {

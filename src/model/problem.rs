@@ -124,6 +124,8 @@ pub enum ProblemKind {
     VersionSkew,
     /// The schedulers have different security or policy flags.
     FlagsDiffer,
+    /// The security file is invalid, or has entries that grant nothing.
+    SecurityFile,
     /// A TLS certificate expires soon or has expired.
     CertificateExpiring,
     /// A notification cannot be delivered.
@@ -134,7 +136,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 31] = [
+    pub const ALL: [Self; 32] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -163,6 +165,7 @@ impl ProblemKind {
         Self::ClockSkew,
         Self::VersionSkew,
         Self::FlagsDiffer,
+        Self::SecurityFile,
         Self::CertificateExpiring,
         Self::NotificationFailed,
         Self::ProblemsOmitted,
@@ -199,6 +202,7 @@ impl ProblemKind {
             Self::ClockSkew => "clock_skew",
             Self::VersionSkew => "version_skew",
             Self::FlagsDiffer => "flags_differ",
+            Self::SecurityFile => "security_file",
             Self::CertificateExpiring => "certificate_expiring",
             Self::NotificationFailed => "notification_failed",
             Self::ProblemsOmitted => "problems_omitted",
@@ -304,7 +308,7 @@ tagged_enum! {
         18 PortOpen since 6, 19 FlagsDiffer since 6, 24 ProblemsOmitted since 6,
         29 DuplicateHost since 6, 30 KeysNotRevoked since 6, 31 KeyNotSaved since 6,
         38 FilesLost since 6, 39 FilesCopiesMissing since 6, 40 SecretsUnreadable since 6, 41 RuntimeMissing since 6,
-        32 DataUnusable since 6, 33 DataCopies since 6, 34 KeysFromImage since 6,
+        32 DataUnusable since 6, 33 DataCopies since 6, 34 KeysFromImage since 6, 48 SecurityFile since 6,
     }
     Severity { 0 Critical, 1 Warning }
     Subject { 0 Cluster, 1 Member(address), 2 Host(name), 3 Job(job) }

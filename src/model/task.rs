@@ -5,7 +5,7 @@ use super::container::Container;
 use super::event::TaskEvent;
 use super::host::AgentId;
 use super::job::JobKey;
-use super::notify::NotifyUrl;
+use super::notify::{NotifyFormat, NotifyUrl};
 use super::resources::{NamedPorts, Resources};
 use super::runtime::RuntimeConfig;
 use super::status::ScheduleStatus;
@@ -196,6 +196,8 @@ pub struct TaskConfig {
     pub runtime: RuntimeConfig,
     /// The destination of notifications about the job.
     pub notify: Option<NotifyUrl>,
+    /// The format of those notifications, if the job specifies one.
+    pub notify_format: Option<NotifyFormat>,
 }
 
 impl TaskConfig {
@@ -229,6 +231,7 @@ impl TaskConfig {
             container: Container::default(),
             runtime: RuntimeConfig::default(),
             notify: None,
+            notify_format: None,
         }
     }
 }
@@ -295,7 +298,7 @@ tagged_struct! {
         0 job, 1 owner, 2 is_service, 3 priority, 4 max_task_failures, 5 production, 6 tier, 7 resources,
         8 port_names, 9 names_gpus, 10 constraints, 11 fetcher_uris, 12 task_links, 13 contact_email,
         14 executor, 15 metadata, 16 partition_policy, 17 sla_policy, 18 container,
-        19 runtime since 3, 20 notify since 5,
+        19 runtime since 3, 20 notify since 5, 21 notify_format since 6,
     }
     ScheduledTask {
         0 id, 1 config, 2 instance, 3 status, 4 failure_count, 5 times_partitioned, 6 ancestor, 7 agent,

@@ -1,7 +1,7 @@
 //! Individual HTTP requests and the mapping of their errors.
 
 use crate::{RegistryError, RegistryOptions};
-use aurora_base::{clock, terminal};
+use aurora_base::terminal;
 use aurora_net::tls::TlsFailure;
 use aurora_net::web::{Web, explain, is_certificate_error, tls_failure};
 use serde_json::Value;
@@ -180,17 +180,9 @@ pub(crate) fn status_error(response: Response, server: String) -> RegistryError 
     RegistryError::Status {
         server,
         status: response.status().as_u16(),
-        retry_after: header(&response, "retry-after").and_then(parse_retry_after),
+        retry_after: aurora_net::web::retry_after(response.headers()),
         detail: detail(response),
     }
-}
-
-fn parse_retry_after(text: &str) -> Option<Duration> {
-    if let Ok(seconds) = text.trim().parse() {
-        return Some(Duration::from_secs(seconds));
-    }
-    let at = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(text);
-    Some(clock::Timestamp(at.ok()?.as_millisecond()).since(clock::wall()))
 }
 
 /// Returns the message of an error response in parentheses, or an empty string.
@@ -243,13 +235,5 @@ mod tests {
         for location in ["file:///etc/passwd", "http://localhost:1@t.example"] {
             assert!(url.join(location).is_err(), "{location}");
         }
-    }
-
-    #[test]
-    fn retry_after_accepts_seconds_or_date() {
-        assert_eq!(parse_retry_after("7"), Some(Duration::from_secs(7)));
-        let past = "Sun, 06 Nov 1994 08:49:37 GMT";
-        assert_eq!(parse_retry_after(past), Some(Duration::ZERO));
-        assert_eq!(parse_retry_after("soon"), None);
     }
 }

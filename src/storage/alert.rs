@@ -2,7 +2,7 @@
 
 use aurora_base::clock::Timestamp;
 use aurora_base::{tagged_enum, tagged_struct};
-use aurora_model::{NotifyUrl, Problem, ProblemKind, Subject};
+use aurora_model::{NotifyFormat, NotifyUrl, Problem, ProblemKind, Subject};
 
 /// A problem that is open or was resolved recently.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +15,8 @@ pub struct Alert {
     pub recurrences: u32,
     /// The job's destination. Kept here because the job may be gone before the last message is sent.
     pub job_url: Option<NotifyUrl>,
+    /// The format for `job_url`.
+    pub job_format: Option<NotifyFormat>,
     /// The last message that the cluster's destination received.
     pub sent_to_cluster: Option<AlertStatus>,
     /// The last message that the job's destination received.
@@ -49,6 +51,6 @@ impl AlertStatus {
 }
 
 tagged_struct! {
-    Alert { 0 problem, 1 resolved, 2 recurrences, 3 job_url, 4 sent_to_cluster, 5 sent_to_job }
+    Alert { 0 problem, 1 resolved, 2 recurrences, 3 job_url, 4 sent_to_cluster, 5 sent_to_job, 6 job_format since 6 }
 }
 tagged_enum!(AlertStatus { 0 Firing, 1 Resolved });

@@ -96,14 +96,14 @@ fn job(name: &str) -> String {
     format!("{}/devel/{name}", role())
 }
 
-fn succeed(world: &World, line: &str) -> String {
+pub(crate) fn succeed(world: &World, line: &str) -> String {
     let output = world.client(&Vec::from_iter(line.split(' ')));
     assert!(output.status.success(), "{line}: {}", text(&output));
     text(&output)
 }
 
 /// Writes a job file. Returns the job's key and the file, as commands take them.
-fn write_job(world: &World, name: &str, process: &str, fields: &str) -> String {
+pub(crate) fn write_job(world: &World, name: &str, process: &str, fields: &str) -> String {
     let file = world.path(&format!("{name}.aurora"));
     let content = format!(
         "jobs = [Job(cluster='local', role='{}', environment='devel', name='{name}', {fields}, task=Task(\n\
@@ -128,7 +128,7 @@ pub(crate) fn await_doctor(world: &World, kind: &str, count: usize) -> (i32, Vec
     found
 }
 
-fn set_secret(world: &World, name: &str, value: &str) {
+pub(crate) fn set_secret(world: &World, name: &str, value: &str) {
     let mut command = Command::new(AURORA);
     command.args(["secret", "set", &format!("local/{}", job(name))]);
     command

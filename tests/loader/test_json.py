@@ -25,6 +25,25 @@ class JsonFiles(LoaderTest):
         answer = self.load_json(JOB)
         self.assertEqual("p", answer["jobs"][0]["key"]["name"])
 
+    def test_duplicate_keys_warn_and_the_last_value_wins(self):
+        job = json.dumps(dict(JOB, instances=3, tier=None, service=True, priority=-1))
+        job = job.replace('"cpu"', '\n"cpu": 0.5,\n"\\u0063pu"').replace("{", '{"instances": 2,', 1)
+        answer = self.load_json('{"jobs": [%s,\n%s]}' % (json.dumps(dict(JOB, name="other")), job))
+        self.assertEqual(3, answer["jobs"][1]["config"]["instanceCount"])
+        first, second = answer["warnings"]
+        self.assertIn(':2: duplicate key "instances"', first)
+        self.assertIn(':3: duplicate key "cpu"', second)
+
+    def test_fractions_are_truncated_with_a_warning(self):
+        for answer in self.load_json(dict(JOB, instances=2.7)), self.load(self.text("instances=2.7")):
+            self.assertEqual(2, answer["jobs"][0]["config"]["instanceCount"])
+            [warning] = answer["warnings"]
+            self.assertIn("Job.instances: 2.7 is truncated to 2", warning)
+        [warning] = self.load(self.text(process="min_duration=0.5"))["warnings"]
+        self.assertIn(":2: Job.task.processes[0].min_duration: 0.5 is truncated to 0", warning)
+        harmless = self.text("instances=2.0", "resources=Resources(cpu=0.5, ram=0.1*GB, disk=0.1*GB)")
+        self.assertEqual([], self.load(harmless)["warnings"])
+
     def test_list_of_jobs(self):
         answer = self.load_file("jobs.json", is_json=True, bindings=[["x", "y"]])
         self.assertEqual(["p", "q"], [job["key"]["name"] for job in answer["jobs"]])

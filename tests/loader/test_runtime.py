@@ -114,6 +114,16 @@ class Syntax(LoaderTest):
             self.assertEqual(expected, task(job)["notify"])
             self.assertNotIn("notify", executor_data(job))
 
+    def test_notify_format_is_suggested_but_never_inferred(self) -> None:
+        notify = "notify=Notify('https://a.logic.azure.com:443/workflows/x'%s)"
+        answer = self.load(self.text(notify % ""))
+        self.assertNotIn("notifyFormat", task(answer["jobs"][0]))
+        self.assertIn("expects format='teams'", answer["warnings"][0])
+        for name in "json", "ntfy", "google-chat", "teams":
+            answer = self.load(self.text(notify % (", format=%r" % name)))
+            self.assertEqual((name, []), (task(answer["jobs"][0])["notifyFormat"], answer["warnings"]))
+        self.refused("type", "Job.notify.format", "must be json, ntfy", job=notify % ", format='irc'")
+
     def test_stop_timeout_is_part_of_the_runtime(self) -> None:
         job = self.one("stop_timeout_secs=86400")
         self.assertEqual(86400, task(job)["runtime"]["stopTimeoutSecs"])

@@ -157,6 +157,8 @@ if for_any fuzz && lacks cargo-fuzz && [ ! -x "$work/cargo-fuzz/bin/cargo-fuzz" 
     # It only calls Cargo, so optimizing it gains nothing.
     check "cargo-fuzz" cargo install --quiet --locked --debug --root "$work/cargo-fuzz" cargo-fuzz@0.13.2
 fi
+# Debian 12 has no ntfy package.
+if for_any e2e && lacks ntfy && ! lacks micromamba; then check "ntfy" conda ntfy ntfy; fi
 if for_any vm && ! lacks apt-get; then check "kernel" sh tests/vm/kernel; fi
 if lacks micromamba; then
     say "micromamba is not installed; it downloads the cross toolchain"

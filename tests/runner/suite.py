@@ -24,7 +24,7 @@ SLOW_TESTS = Path("tests/runner/slow-tests")
 BACKGROUND_TIMEOUT_SECS = 3600
 LONG_TIMEOUT_SECS = 36000
 # Where install.sh unpacks programs.
-UNPACKED = ["docker/usr/sbin", "docker/usr/bin", "docker/bin", "nginx/usr/sbin"]
+UNPACKED = ["docker/usr/sbin", "docker/usr/bin", "docker/bin", "nginx/usr/sbin", "ntfy/bin"]
 
 
 @dataclass

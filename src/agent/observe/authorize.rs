@@ -30,7 +30,10 @@ fn content(target: &Target) -> Option<Content> {
     };
     Some(match parts.as_slice() {
         ["health"] => return None,
-        ["vars" | "vars.json" | "assets" | "favicon.ico", ..] => Content::Metrics,
+        [
+            "metrics" | "vars" | "vars.json" | "assets" | "favicon.ico",
+            ..,
+        ] => Content::Metrics,
         [] | ["main", ..] | ["j", "task_ids" | "task_id_count", ..] => Content::States,
         ["j", "task", ids] => listed(ids),
         ["j", _] => listed(target.query("task_id").unwrap_or_default()),

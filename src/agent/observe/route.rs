@@ -44,6 +44,7 @@ fn dispatch(context: &PageRequest<'_>, parts: &[&str], target: &Target) -> Optio
         ["profile"] => Some(Response::text(200, threads::profile())),
         ["favicon.ico"] => Some(Response::empty(204)),
         ["assets", name] => pages::asset(name),
+        ["metrics"] => Some(metrics(inner)),
         ["vars"] => Some(Response::text(200, vars_text(inner))),
         ["vars.json"] => Some(json_response(&Value::Object(vars(inner)))),
         ["vars", name] => vars(inner)
@@ -301,6 +302,16 @@ fn vars_text(inner: &Inner) -> String {
     vars.iter()
         .map(|(name, value)| format!("{name} {value}\n"))
         .collect()
+}
+
+/// Returns the same variables in the Prometheus text format.
+fn metrics(inner: &Inner) -> Response {
+    let gauge = |(name, value)| {
+        let series = format!("aurora_{name}");
+        format!("# HELP {series} The variable {name}.\n# TYPE {series} gauge\n{series} {value}\n")
+    };
+    let text: String = vars(inner).into_iter().map(gauge).collect();
+    Response::bytes(200, "text/plain; version=0.0.4; charset=utf-8", text)
 }
 
 fn json_response(value: &Value) -> Response {

@@ -265,6 +265,8 @@ fn standalone_observer_finds_work_dir_under_root() {
     fs::write(root.join("lib/agent/agent_id"), "id").unwrap();
     assert_eq!(get_json(&alone, "/j/task_id_count")["all"], 2);
     assert_eq!(get(&alone, "/task/t1").0, 200);
+    let (_, metrics) = get(&alone, "/metrics");
+    assert!(metrics.contains(" gauge\naurora_observer_tasks_all 2\n"));
     assert_eq!(get(&alone, "/vars/agent_connected").0, 404);
     let (_, page) = get(&alone, "/");
     assert!(page.contains("lib/agent"), "{page}");
@@ -336,6 +338,7 @@ fn authenticated_output_is_restricted_to_the_role() {
         "/",
         "/j/task_ids",
         "/vars",
+        "/metrics",
         "/task/t1",
         output,
         "/download/t1/.logs",

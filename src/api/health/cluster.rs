@@ -3,6 +3,7 @@
 use super::{Disk, Facts, Finding};
 use crate::hosts::live_agent;
 use crate::hosts::merge::{Host, merge};
+use aurora_access::FileDefect;
 use aurora_base::clock::Timestamp;
 use aurora_base::format;
 use aurora_engine::view::View;
@@ -42,6 +43,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = Vec::from_iter(quorum(facts));
     found.extend(backups(facts));
     found.extend(flags_differ(facts));
+    found.extend(facts.leader.security_file.map(security_file));
     found.extend(version_skew(facts, &hosts));
     for host in hosts.iter().filter(|it| !it.record.is_some_and(is_drained)) {
         found.extend(host.member.as_ref().and_then(|it| member_down(host, it)));
@@ -424,4 +426,21 @@ fn backups(facts: &Facts<'_>) -> Option<Finding> {
     );
     let finding = Finding::new(ProblemKind::BackupStale, Subject::Cluster, &summary, remedy);
     Some(finding.with_detail(leader.backups.error.as_deref()))
+}
+
+/// Quotes nothing from the file, because problems have more readers than it does.
+fn security_file(defect: FileDefect) -> Finding {
+    let summary = match defect {
+        FileDefect::Invalid => {
+            "the leader's security file is invalid or unreadable: the previous rules apply, and a restart would fail"
+        }
+        FileDefect::Ineffective => {
+            "the leader's security file has permissions or roles that grant nothing"
+        }
+    };
+    let remedy =
+        "Correct the entries that the leader's log names. The file is reloaded automatically.";
+    let kind = ProblemKind::SecurityFile;
+    Finding::new(kind, Subject::Cluster, summary, remedy.to_owned())
+        .critical_if(defect == FileDefect::Invalid)
 }

@@ -20,7 +20,7 @@ mod tracker;
 
 pub use cluster::no_leader;
 pub use instances::is_failure;
-pub use message::{Notification, Receiver};
+pub use message::{Notification, Payload, Receiver};
 pub use state::{CauseKind, JobCause, JobHealth, JobStates};
 pub use tracker::{DeliveryError, Tracker};
 
@@ -76,6 +76,8 @@ pub struct Leader {
     pub uses_mesos: bool,
     /// Whether the replica key with which it started came in a disk image.
     pub had_image_key: bool,
+    /// What is wrong with its security file.
+    pub security_file: Option<aurora_access::FileDefect>,
     /// The security and policy flags of each scheduler that has reported them, by peer address.
     pub member_flags: BTreeMap<String, BTreeMap<String, String>>,
     /// The quorum size.
@@ -208,7 +210,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
         K::KeysNotRevoked | K::KeyNotSaved | K::KeysFromImage => false,
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,
         K::FilesLost | K::FilesCopiesMissing | K::RuntimeMissing => is_new_leader,
-        K::SecretsUnreadable => false,
+        K::SecretsUnreadable | K::SecurityFile => false,
         K::DataUnusable | K::DataCopies => is_new_leader,
         K::CronFailed | K::CronMissed | K::RunFailed | K::Rollback => false,
     }

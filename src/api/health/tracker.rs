@@ -14,7 +14,7 @@ use super::{Evaluation, Finding, Notification, Receiver};
 use aurora_base::backoff::Backoff;
 use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::share::Capacity;
-use aurora_model::{JobKey, NotifyUrl, Problem, ProblemKey, ProblemKind, Subject};
+use aurora_model::{JobKey, Problem, ProblemKey, ProblemKind, Subject};
 use aurora_storage::{Alert, AlertStatus, JobState, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -206,6 +206,7 @@ impl Tracker {
                 .as_ref()
                 .map_or(0, |it| it.recurrences.saturating_add(1)),
             job_url: None,
+            job_format: None,
             sent_to_cluster: previous.as_ref().and_then(|it| carry(it.sent_to_cluster)),
             sent_to_job: previous.as_ref().and_then(|it| carry(it.sent_to_job)),
         };
@@ -248,12 +249,12 @@ impl Tracker {
                 Receiver::Cluster => (
                     Subject::Cluster,
                     "notifications to -notify_url are not being delivered".to_owned(),
-                    "Check the URL, and that the leader can reach it.",
+                    "Check the URL and its format, and that the leader can reach it.",
                 ),
                 Receiver::Job(job) if is_active(tables, job) => (
                     Subject::Job(job.clone()),
                     format!("notifications for {job} are not being delivered"),
-                    "Check the url of the job's Notify, and that the leader can reach it.",
+                    "Check the url and format of the job's Notify, and that the leader can reach it.",
                 ),
                 Receiver::Job(_) => return None,
             };
@@ -335,6 +336,7 @@ impl Tracker {
                 taken.push(Notification {
                     receiver,
                     job_url: alert.job_url.clone().filter(|_| job.is_some()),
+                    job_format: alert.job_format,
                     status,
                     problem: alert.problem.clone(),
                 });
@@ -423,7 +425,7 @@ fn resolve(alert: &mut Alert, at: Timestamp, has_cluster_url: bool) {
     }
 }
 
-/// Applies changes to the job's `Notify`. Returns whether the URL changed.
+/// Applies changes to the job's `Notify`. Returns whether it changed.
 fn update_job_url(alert: &mut Alert, tables: &Tables) -> bool {
     let Some(record) = alert
         .problem
@@ -436,10 +438,14 @@ fn update_job_url(alert: &mut Alert, tables: &Tables) -> bool {
     // The update that was rolled back may be the one that added it.
     let rolled_back = (alert.problem.kind == ProblemKind::Rollback).then(|| record.newest());
     let mut versions = std::iter::once(record.current()).chain(rolled_back);
-    let url: Option<&NotifyUrl> = versions.find_map(|it| it.job.task.notify.as_ref());
-    let is_changed = alert.job_url.as_ref() != url;
+    let task = versions
+        .find(|it| it.job.task.notify.is_some())
+        .map(|it| &it.job.task);
+    let url = task.and_then(|it| it.notify.as_ref());
+    let format = task.and_then(|it| it.notify_format);
+    let is_changed = (alert.job_url.as_ref(), alert.job_format) != (url, format);
     if is_changed {
-        alert.job_url = url.cloned();
+        (alert.job_url, alert.job_format) = (url.cloned(), format);
     }
     is_changed
 }

@@ -34,8 +34,11 @@ pub(super) fn read(request: &LoadRequest, exports: &Value) -> Result<JobFile, Lo
             line,
         )
     })?;
+    let warnings = super::duplicates::warnings(&file, &text);
     if exports.is_object() && data.get("processes").is_some() {
-        return from_task(request, data, exports);
+        let mut file = from_task(request, data, exports)?;
+        file.warnings = warnings;
+        return Ok(file);
     }
     let invalid = |message| error(FileErrorKind::Type, message, None);
     let bindings = bindings(&request.bindings).map_err(invalid)?;
@@ -54,6 +57,7 @@ pub(super) fn read(request: &LoadRequest, exports: &Value) -> Result<JobFile, Lo
     });
     let mut file = JobFile::shape(&file, given, bindings)?;
     file.application = application;
+    file.warnings = warnings;
     Ok(file)
 }
 

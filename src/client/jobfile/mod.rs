@@ -4,6 +4,7 @@
 //! returns their jobs in the format of JSON job files. From there on, both formats are processed identically; see
 //! `rules`.
 
+mod duplicates;
 mod json;
 mod lines;
 mod loader;

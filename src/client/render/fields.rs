@@ -62,6 +62,7 @@ fn api_fields(config: &TaskConfig) -> Value {
     if let Value::Object(fields) = &mut json {
         fields.remove("runtime");
         fields.remove("notify");
+        fields.remove("notifyFormat");
         fields.extend(
             runtime_fields(config)
                 .into_iter()
@@ -80,6 +81,8 @@ pub(crate) fn runtime_fields(config: &TaskConfig) -> Vec<(String, String)> {
         NotifyUrl::Secret(name) => format!("secret {name}"),
     });
     fields.extend(notify.map(|text| ("notify".to_owned(), text)));
+    let format = config.notify_format.clone();
+    fields.extend(format.map(|name| ("notify.format".to_owned(), name)));
     fields
 }
 

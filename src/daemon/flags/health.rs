@@ -2,7 +2,7 @@
 
 use super::Values;
 use crate::daemon::exit::Failure;
-use aurora_model::NotifyUrl;
+use aurora_model::{NotifyFormat, NotifyUrl};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -11,6 +11,8 @@ use std::time::Duration;
 pub(crate) struct HealthOptions {
     /// Receives all notifications. The URL is a secret.
     pub notify_url: Option<String>,
+    /// The format for `notify_url`, if one is specified.
+    pub notify_format: Option<NotifyFormat>,
     /// Restricted addresses that the URLs of jobs may use.
     pub allowed_addresses: Vec<SocketAddr>,
     /// The longest interval between two automatic backups.
@@ -27,6 +29,10 @@ pub(super) fn options(flags: &Values) -> Result<HealthOptions, Failure> {
     let url = flags.text("notify_url");
     let checked = url.map(NotifyUrl::check).transpose();
     checked.map_err(|rule| Failure::new(format!("-notify_url {rule}")))?;
+    let format = flags
+        .text("notify_format")
+        .map(NotifyFormat::parse)
+        .transpose();
     let parse = |entry: &str| {
         let message = || format!("-notify_allowed_addresses: '{entry}' is not IP:PORT");
         entry.parse().map_err(|_| Failure::new(message()))
@@ -34,6 +40,7 @@ pub(super) fn options(flags: &Values) -> Result<HealthOptions, Failure> {
     let allowed = flags.list("notify_allowed_addresses").map(parse);
     Ok(HealthOptions {
         notify_url: url.map(str::to_owned),
+        notify_format: format.map_err(|rule| Failure::new(format!("-notify_format {rule}")))?,
         allowed_addresses: allowed.collect::<Result<_, _>>()?,
         // A backup waits for the first snapshot after its own interval.
         backup_interval: flags

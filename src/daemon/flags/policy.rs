@@ -22,6 +22,7 @@ const BY_VALUE: &[&str] = &[
     "max_update_instance_failures",
     "min_required_instances_for_sla_check",
     "notify_allowed_addresses",
+    "notify_format",
     "private_image_networks",
     "protected_mode",
     "public_reads",

@@ -217,6 +217,8 @@ table! {
         "ZooKeeper path for replica discovery; ignored if -native_log_peers is set";
     notify_allowed_addresses: Text = "", supported,
         "Comma-separated IP:PORT pairs that a job's Notify may use even if they are loopback, link-local or on the scheduler's host";
+    notify_format: Text = "", supported,
+        "Format of the messages to -notify_url: json (the default; also for Slack, Mattermost and Discord), ntfy, google-chat or teams";
     notify_url: Text = "", supported,
         "Webhook to notify when any problem starts or clears; set it on every scheduler";
     offer_filter_duration: Time = "5secs", supported,

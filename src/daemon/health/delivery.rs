@@ -1,9 +1,11 @@
 //! Sends notifications on other threads, and collects their outcomes.
 
 use crate::daemon::flags::SchedulerPlan;
-use aurora_api::health::{DeliveryError, Notification, Receiver};
+use aurora_api::health::{DeliveryError, Notification, Payload, Receiver};
+use aurora_base::clock;
 use aurora_base::stats::{self, Counter};
 use aurora_discovery::webhook::{NotificationSender, Outcome, UrlSource};
+use aurora_model::NotifyFormat;
 use aurora_net::rt;
 use aurora_storage::Tables;
 use aurora_storage::secrets::SecretCipher;
@@ -23,6 +25,7 @@ pub(super) struct Delivered {
 pub(super) struct Delivery {
     cluster: String,
     cluster_url: Option<String>,
+    cluster_format: Option<NotifyFormat>,
     cipher: Option<Arc<SecretCipher>>,
     sender: NotificationSender,
     outcomes: (
@@ -35,9 +38,21 @@ pub(super) struct Delivery {
 
 impl Delivery {
     pub(super) fn new(plan: &SchedulerPlan) -> Self {
+        let suggested = plan
+            .health
+            .notify_url
+            .as_deref()
+            .and_then(NotifyFormat::suggest);
+        if let (Some(format), None) = (suggested, plan.health.notify_format) {
+            log::warn!(
+                "the service at -notify_url expects the format {}; set it with -notify_format",
+                format.name()
+            );
+        }
         Self {
             cluster: plan.cluster.clone(),
             cluster_url: plan.health.notify_url.clone(),
+            cluster_format: plan.health.notify_format,
             cipher: plan.engine.secret_cipher.clone(),
             sender: NotificationSender::new(plan.health.allowed_addresses.clone()),
             outcomes: async_channel::bounded(OUTCOMES_MAX),
@@ -53,7 +68,13 @@ impl Delivery {
     /// Starts a request. Its outcome arrives through [`Delivery::next`].
     pub(super) fn start(&self, term: Option<u64>, notification: Notification, tables: &Tables) {
         let (destination, sender) = (self.destination(&notification, tables), self.sender.clone());
-        let (id, body) = (notification.id(), notification.body(&self.cluster));
+        let format = match notification.receiver {
+            Receiver::Cluster => self.cluster_format,
+            Receiver::Job(_) => notification.job_format,
+        };
+        let Payload { headers, body } =
+            notification.payload(format.unwrap_or_default(), &self.cluster);
+        let id = notification.id();
         let (outcomes, sent, failed) = (
             self.outcomes.0.clone(),
             self.sent.clone(),
@@ -62,11 +83,15 @@ impl Delivery {
         let request = async move {
             let outcome = match destination {
                 Ok(Some((source, url))) => {
-                    let outcome =
-                        classify(rt::unblock(move || sender.send(source, &url, &id, body)).await);
-                    let counter = if outcome.is_ok() { sent } else { failed };
-                    counter.increment();
-                    outcome
+                    if let Some(paused) = sender.pause(clock::now(), &url) {
+                        classify(paused)
+                    } else {
+                        let send = move || sender.send(source, &url, &id, &headers, body);
+                        let outcome = classify(rt::unblock(send).await);
+                        let counter = if outcome.is_ok() { sent } else { failed };
+                        counter.increment();
+                        outcome
+                    }
                 }
                 Ok(None) => Ok(()),
                 Err(message) => Err(DeliveryError::Temporary(message)),
@@ -99,6 +124,13 @@ impl Delivery {
             .secrets()
             .reader(self.cipher.as_deref(), &self.cluster);
         let url = secrets.notify_url(job, url)?;
+        // The client cannot give this warning for a URL in a secret.
+        if let (Some(format), None) = (NotifyFormat::suggest(&url), notification.job_format) {
+            log::warn!(
+                "the service in the Notify of {job} expects format='{}'",
+                format.name()
+            );
+        }
         Ok((self.cluster_url.as_ref() != Some(&url)).then_some((UrlSource::Job, url)))
     }
 
@@ -111,6 +143,10 @@ fn classify(outcome: Outcome) -> Result<(), DeliveryError> {
     Err(match outcome {
         Outcome::Delivered => return Ok(()),
         Outcome::Failed(status) => DeliveryError::Temporary(format!("HTTP status {status}")),
+        Outcome::Throttled(status, pause) => DeliveryError::Temporary(format!(
+            "HTTP status {status}; the receiver requested a pause, which ends in {}s",
+            pause.as_secs()
+        )),
         Outcome::Unreachable(reason) => DeliveryError::Temporary(reason),
         Outcome::NoResponse(reason) => DeliveryError::NoResponse(format!("no response: {reason}")),
         Outcome::Rejected(status @ 300..400) => {

@@ -42,12 +42,13 @@ pub(super) fn start(
     plan: &SchedulerPlan,
     scheduler: &Handle,
     log: &LogHandle,
-    (backups, bundles, members): (&Backups, &Bundles, Arc<dyn aurora_api::LogMembers>),
+    access: &Arc<aurora_access::Access>,
+    stores: (&Backups, &Bundles, Arc<dyn aurora_api::LogMembers>),
     shutdown: Shutdown,
 ) -> Health {
     let (health, delivery) = (Health::default(), Delivery::new(plan));
     let monitor = Monitor {
-        sources: Sources::new(plan, scheduler, log, backups, bundles, members),
+        sources: Sources::new(plan, scheduler, log, access, stores),
         health: health.clone(),
         leaderless: Tracker::new([], delivery.has_cluster_url()),
         delivery,

@@ -1,6 +1,7 @@
 //! Collects the facts of the health model from the running scheduler.
 
 use crate::daemon::flags::SchedulerPlan;
+use aurora_access::Access;
 use aurora_api::LogMembers;
 use aurora_api::health::{self, Disk, Evaluation, Facts, HostReport, Leader};
 use aurora_base::clock::Timestamp;
@@ -23,6 +24,7 @@ use std::time::Duration;
 pub(super) struct Sources {
     pub(super) scheduler: Handle,
     pub(super) log: LogHandle,
+    access: Arc<Access>,
     cluster: String,
     members: Arc<dyn LogMembers>,
     backups: Backups,
@@ -40,13 +42,13 @@ impl Sources {
         plan: &SchedulerPlan,
         scheduler: &Handle,
         log: &LogHandle,
-        backups: &Backups,
-        bundles: &Bundles,
-        members: Arc<dyn LogMembers>,
+        access: &Arc<Access>,
+        (backups, bundles, members): (&Backups, &Bundles, Arc<dyn LogMembers>),
     ) -> Self {
         Self {
             scheduler: scheduler.clone(),
             log: log.clone(),
+            access: Arc::clone(access),
             cluster: plan.cluster.clone(),
             members,
             backups: backups.clone(),
@@ -78,6 +80,7 @@ impl Sources {
             version: version::version().to_owned(),
             uses_mesos: self.uses_mesos,
             had_image_key: self.had_image_key,
+            security_file: self.access.file_defect(),
             quorum: self.members.quorum() as usize,
             leading_for,
             backups: self.backups.status(),

@@ -2,7 +2,11 @@
 
 use super::guard::{Forbidden, Guard};
 use super::post::{Outcome, agent, post};
+use aurora_base::clock::{self, Instant};
+use aurora_base::sync::Mutex;
 use aurora_net::web::{self, Web};
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +27,9 @@ pub enum UrlSource {
 pub struct NotificationSender {
     for_operator: ureq::Agent,
     for_jobs: ureq::Agent,
+    /// The status and end of each `Retry-After`. Several jobs may share a URL. It is secret, so the key is its hash.
+    pauses: Arc<Mutex<BTreeMap<u64, (u16, Instant)>>>,
+    hasher: RandomState,
 }
 
 impl NotificationSender {
@@ -33,17 +40,43 @@ impl NotificationSender {
         Self {
             for_operator: agent(web, TIMEOUT),
             for_jobs: agent(Web::filtered(Arc::new(Guard { allowed })), TIMEOUT),
+            pauses: Arc::default(),
+            hasher: RandomState::new(),
         }
     }
 
-    /// Posts JSON once, and blocks for at most ten seconds. The outcome contains no part of the URL.
-    pub fn send(&self, source: UrlSource, url: &str, id: &str, body: String) -> Outcome {
+    /// Returns [`Outcome::Throttled`] with the remaining time if nothing may be sent to `url` yet.
+    pub fn pause(&self, now: Instant, url: &str) -> Option<Outcome> {
+        let mut pauses = self.pauses.lock();
+        pauses.retain(|_, (_, end)| now < *end);
+        let (status, end) = pauses.get(&self.hasher.hash_one(url))?;
+        Some(Outcome::Throttled(*status, end.since(now)))
+    }
+
+    /// Posts a message once, and blocks for at most ten seconds. The outcome contains no part of the URL.
+    pub fn send(
+        &self,
+        source: UrlSource,
+        url: &str,
+        id: &str,
+        headers: &[(&str, &str)],
+        body: String,
+    ) -> Outcome {
         let agent = match source {
             UrlSource::Operator => &self.for_operator,
             UrlSource::Job => &self.for_jobs,
         };
-        let request = agent.post(url).header("Content-Type", "application/json");
-        post(request, id, body.into_bytes(), describe)
+        let mut request = agent.post(url);
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        let outcome = post(request, id, body.into_bytes(), describe);
+        if let Outcome::Throttled(status, pause) = outcome {
+            let mut pauses = self.pauses.lock();
+            let entry = pauses.entry(self.hasher.hash_one(url)).or_default();
+            *entry = (status, entry.1.max(clock::now() + pause));
+        }
+        outcome
     }
 }
 

@@ -12,6 +12,9 @@ use std::time::Duration;
 use ureq::typestate::WithBody;
 use ureq::{RequestBuilder, SendBody};
 
+/// The longest `Retry-After` that is honored, so that one response cannot make messages expire.
+const PAUSE_MAX: Duration = Duration::from_secs(15 * 60);
+
 /// The result of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
@@ -23,15 +26,18 @@ pub enum Outcome {
     NoResponse(String),
     /// A status that a retry would not change.
     Rejected(u16),
+    /// A temporary error status with `Retry-After`: the receiver accepts no request for this long.
+    Throttled(u16, Duration),
     /// The event was not sent, because there is no connection.
     Unreachable(String),
 }
 
 impl Outcome {
-    fn of_status(status: u16) -> Self {
-        match status {
-            200..=299 => Self::Delivered,
-            408 | 425 | 429 | 500..=599 => Self::Failed(status),
+    fn of_response(status: u16, retry_after: Option<Duration>) -> Self {
+        match (status, retry_after) {
+            (200..=299, _) => Self::Delivered,
+            (429 | 503, Some(pause)) => Self::Throttled(status, pause.min(PAUSE_MAX)),
+            (408 | 425 | 429 | 500..=599, _) => Self::Failed(status),
             _ => Self::Rejected(status),
         }
     }
@@ -62,7 +68,10 @@ pub(super) fn post(
         .header("Content-Length", body.get_ref().len())
         .send(SendBody::from_reader(&mut body));
     match response {
-        Ok(response) => Outcome::of_status(response.status().as_u16()),
+        Ok(response) => Outcome::of_response(
+            response.status().as_u16(),
+            web::retry_after(response.headers()),
+        ),
         // A timeout error does not name its phase, but the body is only read once there is a connection.
         Err(error) if body.position() == 0 => Outcome::Unreachable(describe(&error)),
         Err(error) => Outcome::NoResponse(describe(&error)),
@@ -131,6 +140,13 @@ impl Post {
             Outcome::Failed(status) | Outcome::Rejected(status) => (
                 &self.counters.user_errors,
                 Some(format!("HTTP status {status}")),
+            ),
+            Outcome::Throttled(status, pause) => (
+                &self.counters.user_errors,
+                Some(format!(
+                    "HTTP status {status}; pausing for {}s",
+                    pause.as_secs()
+                )),
             ),
             Outcome::NoResponse(reason) => (
                 &self.counters.errors,

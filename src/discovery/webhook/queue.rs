@@ -1,8 +1,8 @@
 //! Decides which event is sent next. Does no I/O.
 //!
 //! The first attempts for one task are made in order. Retries wait in a separate queue and use at most half of the
-//! requests, so an event that keeps failing delays no other. While the receiver is unreachable, all events wait and
-//! keep their order.
+//! requests, so an event that keeps failing delays no other. While the receiver is unreachable or has requested a
+//! pause, all events wait and keep their order.
 
 use super::event::Event;
 use super::post::Outcome;
@@ -51,6 +51,8 @@ pub(super) struct Queue {
     retries_in_flight: usize,
     /// While the receiver is unreachable: the time of the next connection attempt, and the delay before it.
     outage: Option<(Instant, Duration)>,
+    /// The end of the receiver's `Retry-After`. Unlike an outage, the success of a concurrent request does not end it.
+    paused_until: Instant,
     backlog: Arc<Pool>,
     next_sequence: u64,
     dropped: u64,
@@ -66,6 +68,7 @@ impl Queue {
             sending: BTreeSet::new(),
             retries_in_flight: 0,
             outage: None,
+            paused_until: Instant::ZERO,
             backlog: Pool::new(BACKLOG_COMMON),
             next_sequence: 0,
             dropped: 0,
@@ -105,6 +108,7 @@ impl Queue {
     /// Takes the next event to send. It must be passed to [`Queue::handle_outcome`] afterwards.
     pub(super) fn poll(&mut self, now: Instant) -> Option<Delivery> {
         let limit = match self.outage {
+            _ if now < self.paused_until => 0,
             None => REQUESTS_MAX,
             Some((until, _)) => usize::from(until <= now),
         };
@@ -139,7 +143,11 @@ impl Queue {
     /// Returns the time of the next poll, unless an event or an outcome arrives earlier.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         let retry = self.retries.keys().next().map(|(due, _)| *due);
-        let times = [self.outage.map(|(until, _)| until), retry];
+        let times = [
+            self.outage.map(|(until, _)| until),
+            Some(self.paused_until),
+            retry,
+        ];
         times.into_iter().flatten().filter(|at| *at > now).min()
     }
 
@@ -157,6 +165,10 @@ impl Queue {
         }
         let attempts_max = match outcome {
             Outcome::Unreachable(_) => return self.handle_unreachable(now, delivery),
+            Outcome::Throttled(_, pause) => {
+                self.paused_until = self.paused_until.max(now + *pause);
+                return self.handle_unreachable(now, delivery);
+            }
             Outcome::Delivered | Outcome::Rejected(_) => 1,
             Outcome::Failed(_) => ERROR_ATTEMPTS_MAX,
             Outcome::NoResponse(_) => TIMEOUT_ATTEMPTS_MAX,
@@ -259,6 +271,21 @@ mod tests {
             assert!(queue.deadline(at(secs * 2)).is_some());
         }
         assert_eq!(drain(&mut queue, 60, &Outcome::Delivered), [1, 2, 3]);
+        assert_eq!(queue.poll_dropped(), 0);
+    }
+
+    #[test]
+    fn retry_after_pauses_all_events_and_drops_none() {
+        let (mut queue, busy) = (queue(0..3), Outcome::Throttled(429, DELAY * 20));
+        let concurrent = queue.poll(at(0)).unwrap();
+        assert_eq!(drain(&mut queue, 0, &busy), [2]);
+        queue.handle_outcome(at(1), concurrent, &Outcome::Delivered);
+        for end in (20..200).step_by(20) {
+            assert!(queue.poll(at(end - 1)).is_none());
+            assert_eq!(queue.deadline(at(end - 1)), Some(at(end)));
+            assert_eq!(drain(&mut queue, end, &busy), [2]);
+        }
+        assert_eq!(drain(&mut queue, 200, &Outcome::Delivered), [2, 3]);
         assert_eq!(queue.poll_dropped(), 0);
     }
 

@@ -56,7 +56,8 @@ pub(super) fn event(number: u32) -> Event {
     }
 }
 
-/// Reads one request per connection and responds with the next status. Status 0 sends no response.
+/// Reads one request per connection and responds with the next status. Status 0 sends no response. Responses to
+/// the path `/hook/busy` request a pause of one day.
 fn serve(listener: TcpListener, statuses: Vec<u16>, requests: SyncSender<String>) {
     let mut unanswered = Vec::new();
     for status in statuses {
@@ -71,8 +72,15 @@ fn serve(listener: TcpListener, statuses: Vec<u16>, requests: SyncSender<String>
         if status == 0 {
             unanswered.push(stream);
         } else {
-            let response =
-                format!("HTTP/1.1 {status} X\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+            let is_busy = request.starts_with(b"POST /hook/busy");
+            let pause = if is_busy {
+                "retry-after: 86400\r\n"
+            } else {
+                ""
+            };
+            let response = format!(
+                "HTTP/1.1 {status} X\r\n{pause}content-length: 0\r\nconnection: close\r\n\r\n"
+            );
             stream.write_all(response.as_bytes()).unwrap();
         }
         requests.send(String::from_utf8(request).unwrap()).unwrap();
@@ -151,4 +159,20 @@ fn refused_connection_does_not_count_as_sent() {
     drop(listener);
     let outcome = post.send(&event(0));
     assert!(matches!(outcome, Outcome::Unreachable(_)), "{outcome:?}");
+}
+
+#[test]
+fn retry_after_is_bounded_and_pauses_only_its_url() {
+    let bound = Duration::from_secs(900);
+    for (status, is_paused) in [(429, true), (503, true), (500, false), (200, false)] {
+        let (config, _requests) = receiver(vec![status], 1);
+        let address = config.authority.parse().unwrap();
+        let sender = NotificationSender::new(vec![address]);
+        let (url, start) = (format!("{}/busy", config.url), clock::now());
+        let outcome = sender.send(UrlSource::Job, &url, "id", &[], "{{}}".to_owned());
+        assert_eq!(outcome == Outcome::Throttled(status, bound), is_paused);
+        assert_eq!(sender.pause(start + bound / 2, &url).is_some(), is_paused);
+        assert_eq!(sender.pause(start, &config.url), None);
+        assert_eq!(sender.pause(clock::now() + bound, &url), None);
+    }
 }

@@ -256,6 +256,7 @@ fn check_notify(config: &TaskConfig) -> Result<(), Invalid> {
         Some(NotifyUrl::Secret(name)) if !is_identifier(name) => reject(
             "The secret name in Notify must have 1 to 255 ASCII letters, digits, '_', '-' or '.'.",
         ),
+        None if config.notify_format.is_some() => reject("Notify has a format but no url."),
         Some(NotifyUrl::Secret(_)) | None => Ok(()),
     }
 }

@@ -62,6 +62,10 @@ fn fields(config: &TaskConfig) -> BTreeMap<String, String> {
         ("Tier", config.tier.clone()),
         ("Contact", config.contact_email.clone()),
         ("Notify", config.notify.as_ref().map(ToString::to_string)),
+        (
+            "Notify format",
+            config.notify_format.map(|it| it.name().to_owned()),
+        ),
         ("Container", container(&config.container)),
         (
             "SLA policy",
@@ -178,6 +182,7 @@ pub(super) fn facts(config: &TaskConfig) -> Markup {
             }
             @if let Some(owner) = &config.owner { dt { "Owner" } dd { (text::truncate(owner, CHARS)) } }
             @if let Some(url) = &config.notify { dt { "Notify" } dd { (text::truncate(&url.to_string(), CHARS)) } }
+            @if let Some(format) = config.notify_format { dt { "Notify format" } dd { (format.name()) } }
             @for (name, value) in config.runtime.describe() { dt { (name) } dd { (text::truncate(&value, CHARS)) } }
             @for process in JobData::parse(data.unwrap_or_default()).into_processes() {
                 dt { "Process " (process.name) }

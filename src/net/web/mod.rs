@@ -8,12 +8,14 @@ mod connect;
 mod forward;
 mod no_proxy;
 mod proxies;
+mod retry_after;
 mod socket;
 #[cfg(test)]
 mod tests;
 mod tls;
 pub(crate) mod trust;
 
+pub use retry_after::retry_after;
 pub use socket::Dialer;
 
 use crate::tls::TlsFailure;

@@ -230,6 +230,7 @@ thrift_struct! {
         29 container "container": opt Container = Some(Container::Mesos(MesosContainer::default())),
         100 runtime "runtime": opt RuntimeConfig,
         101 notify "notify": opt NotifyUrl,
+        102 notify_format "notifyFormat": opt String,
     }
 
     /// A change of a task's state.

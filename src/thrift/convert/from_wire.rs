@@ -15,6 +15,9 @@ pub enum ConvertError {
     /// An unknown network.
     #[error("network must be 'host' or 'private'.")]
     Network,
+    /// An unknown notification format.
+    #[error("The format of Notify {0}.")]
+    NotifyFormat(&'static str),
     /// An instance range that is reversed or starts below zero.
     #[error("Instance range {0} to {1} is invalid.")]
     Range(i32, i32),
@@ -103,6 +106,8 @@ pub fn job_configuration(job: &api::JobConfiguration) -> Converted<model::JobCon
 pub fn task_config(config: &api::TaskConfig) -> Converted<model::TaskConfig> {
     let (resources, port_names) = resources(&config.resources);
     let executor = config.executor_config.as_ref();
+    let format = config.notify_format.as_deref();
+    let format = format.map(model::NotifyFormat::parse).transpose();
     Ok(model::TaskConfig {
         job: job_key(config.job.as_ref())?,
         owner: owner(config.owner.as_ref()),
@@ -139,6 +144,7 @@ pub fn task_config(config: &api::TaskConfig) -> Converted<model::TaskConfig> {
             None => model::Container::default(),
         },
         runtime: super::runtime_config(config.runtime.as_ref())?,
+        notify_format: format.map_err(ConvertError::NotifyFormat)?,
         notify: config.notify.clone().map(|url| match url {
             api::NotifyUrl::Url(url) => model::NotifyUrl::Plain(url),
             api::NotifyUrl::Secret(name) => model::NotifyUrl::Secret(name),

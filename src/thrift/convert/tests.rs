@@ -16,6 +16,7 @@ proptest! {
     fn conversion_is_idempotent(seed: u64) {
         let config = api::TaskConfig {
             job: Some(key()),
+            notify_format: seed.is_multiple_of(2).then(|| "teams".to_owned()),
             ..api::TaskConfig::sample(&mut Rng::from_seed(seed))
         };
         if let Ok(first) = task_config(&config) {

@@ -125,6 +125,7 @@ pub fn task_config_to_wire(config: &aurora_model::TaskConfig) -> api::TaskConfig
         sla_policy: config.sla_policy.as_ref().map(sla_policy),
         container: Some(container(&config.container)),
         runtime: super::runtime_config_to_wire(&config.runtime),
+        notify_format: config.notify_format.map(|it| it.name().to_owned()),
         notify: config.notify.clone().map(|url| match url {
             aurora_model::NotifyUrl::Plain(url) => api::NotifyUrl::Url(url),
             aurora_model::NotifyUrl::Secret(name) => api::NotifyUrl::Secret(name),

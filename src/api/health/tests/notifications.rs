@@ -1,6 +1,8 @@
 //! The delivery of alerts and resolutions.
 
 use super::*;
+use aurora_model::NotifyFormat;
+use serde_json::{Value, json};
 
 /// A leader with one possible problem, of a job that has a URL.
 struct Monitor {
@@ -13,8 +15,12 @@ struct Monitor {
 impl Monitor {
     fn new() -> Self {
         let url = Some(NotifyUrl::Secret("hook".to_owned()));
-        let config =
-            JobVersion::configuration(&Arc::new(tasks::config("j", |it| it.notify = url)), 1);
+        let config = JobVersion::configuration(
+            &Arc::new(tasks::config("j", |it| {
+                (it.notify, it.notify_format) = (url, Some(NotifyFormat::Teams))
+            })),
+            1,
+        );
         let version = JobVersion::new(config, "ann", at(0), VersionOutcome::Deployed);
         let mut tables = Tables::default();
         tables
@@ -122,6 +128,8 @@ fn messages_survive_receiver_outage_and_job_removal() {
     for receiver in [Receiver::Cluster, Receiver::Job(job())] {
         assert_eq!(monitor.statuses(&receiver), PAIR);
     }
+    let mut to_job = monitor.requests.iter().filter(|it| it.job_url.is_some());
+    assert!(to_job.all(|it| it.job_format == Some(NotifyFormat::Teams)));
     assert!(monitor.tracker.is_idle() && !monitor.tracker.has_undelivered());
 }
 
@@ -142,14 +150,7 @@ fn user_text_cannot_mention_link_or_format() {
         "`<!channel>` @everyone [a](b) &\u{202e}{}",
         "@\u{1f4a5}".repeat(999)
     );
-    let finding = Finding::new(K::CrashLoop, Subject::Job(job()), &hostile, hostile.clone());
-    let notification = Notification {
-        receiver: Receiver::Cluster,
-        job_url: None,
-        status: AlertStatus::Firing,
-        problem: finding.with_detail(Some(&hostile)).problem,
-    };
-    let body: serde_json::Value = serde_json::from_str(&notification.body(&hostile)).unwrap();
+    let body: Value = render(NotifyFormat::Json, &hostile).parse().unwrap();
     let (text, content) = (
         body["text"].as_str().unwrap(),
         body["content"].as_str().unwrap(),
@@ -160,5 +161,61 @@ fn user_text_cannot_mention_link_or_format() {
     );
     assert_eq!(content.matches('`').count(), 8);
     assert!(content.encode_utf16().count() <= 2_000);
-    assert_eq!(body["allowed_mentions"]["parse"], serde_json::json!([]));
+    assert_eq!(body["allowed_mentions"]["parse"], json!([]));
+}
+
+/// Returns the body of a message with `text` in every part.
+fn render(format: NotifyFormat, text: &str) -> String {
+    let finding = Finding::new(K::CrashLoop, Subject::Job(job()), text, text.to_owned());
+    let notification = Notification {
+        receiver: Receiver::Cluster,
+        job_url: None,
+        job_format: None,
+        status: AlertStatus::Firing,
+        problem: finding.with_detail(Some(text)).problem,
+    };
+    notification.payload(format, text).body
+}
+
+#[test]
+fn google_chat_gets_only_text_without_tags() {
+    let body = render(NotifyFormat::GoogleChat, "`<users/all> &");
+    let part = "`'\u{2039}users/all\u{203a} &`";
+    let text = format!("WARNING in {part}: {part}\nCause: {part}\nRemedy: {part}");
+    assert_eq!(body, json!({"text": text}).to_string());
+}
+
+#[test]
+fn teams_gets_a_card_of_literal_text() {
+    let body: Value = render(NotifyFormat::Teams, "[a](b)\n<at>{{DATE")
+        .parse()
+        .unwrap();
+    let card = &body["attachments"][0];
+    assert_eq!(body["type"], "message");
+    assert_eq!(
+        card["contentType"],
+        "application/vnd.microsoft.card.adaptive"
+    );
+    let text = "Remedy: [a](b) \u{2039}at\u{203a}{\u{200b}{\u{200b}DATE";
+    let run = json!({"type": "TextRun", "text": text, "weight": "default"});
+    assert_eq!(
+        card["content"]["body"][2],
+        json!({"type": "RichTextBlock", "inlines": [run]})
+    );
+}
+
+#[test]
+fn messages_fit_the_limit_of_each_service() {
+    for (format, limit) in [
+        (NotifyFormat::Ntfy, 4_096),
+        (NotifyFormat::GoogleChat, 32_000),
+        (NotifyFormat::Teams, 28_000),
+    ] {
+        for text in ["\u{1f4a5}", "\u{20ac}", "<", "{", "@", "\""] {
+            assert!(
+                render(format, &text.repeat(40_000)).len() < limit,
+                "{format:?} {text}"
+            );
+        }
+    }
 }

@@ -108,10 +108,30 @@ pub(super) fn config(
             }),
             runtime: runtime_config_to_wire(runtime),
             notify: notify_url(&job["notify"]["url"])?,
+            notify_format: notify_format(&job["notify"]["format"])?,
             ..TaskConfig::default()
         }),
         cron_timezone: text(&job["cron_timezone"]),
     })
+}
+
+fn notify_format(given: &Value) -> Result<Option<String>, ValidationError> {
+    let parsed = given
+        .as_str()
+        .map(aurora_model::NotifyFormat::parse)
+        .transpose();
+    parsed.map_err(|rule| ValidationError::new(".notify.format", rule))?;
+    Ok(text(given))
+}
+
+/// Returns a warning if a job would send the default format to a service that expects another.
+pub(super) fn notify_warning(job: &Value) -> Option<ValidationError> {
+    let notify = job.get("notify").filter(|it| it["format"].is_null())?;
+    let name = aurora_model::NotifyFormat::suggest(notify["url"].as_str()?)?.name();
+    let message = format!(
+        "this service expects format='{name}'; set it, or format='json' to keep the default"
+    );
+    Some(ValidationError::new(".notify", message))
 }
 
 fn notify_url(given: &Value) -> Result<Option<NotifyUrl>, ValidationError> {

@@ -70,6 +70,8 @@ pub struct JobFile {
     name: String,
     jobs: Vec<Job>,
     bindings: Vec<Binding>,
+    /// Warnings about the file as a whole.
+    pub(super) warnings: Vec<String>,
     /// Names of the file's hooks.
     pub(super) hooks: Vec<String>,
     /// The value of the file-level `application`, which need not be a valid name.
@@ -91,6 +93,7 @@ impl JobFile {
             name: name.to_owned(),
             jobs: Vec::new(),
             bindings,
+            warnings: Vec::new(),
             hooks: Vec::new(),
             application: None,
             omits_keys: false,
@@ -165,7 +168,7 @@ impl JobFile {
         }
         let mut response = LoadResponse {
             jobs: Vec::new(),
-            warnings: Vec::new(),
+            warnings: self.warnings.clone(),
         };
         for job in self.chosen(select)? {
             let loaded = self.convert(job, user, &mut response.warnings)?;
@@ -275,6 +278,8 @@ impl JobFile {
             whole["instances"] = RuntimeConfig::PER_HOST.into();
         }
         checks::check_identifiers(&whole).map_err(invalid)?;
+        renderer.warnings.extend(convert::notify_warning(&whole));
+        warnings.extend(renderer.warnings.iter().map(|it| self.describe(job, it)));
         warnings.extend(short::fixed_port_warning(&whole));
         short::expand(&mut whole).map_err(invalid)?;
         runtime::normalize_stop_signals(&mut whole).map_err(invalid)?;

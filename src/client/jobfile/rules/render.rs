@@ -10,6 +10,9 @@ use serde_json::{Map, Value};
 const MAX_PASSES: usize = 100;
 const MAX_REPLACEMENTS: usize = 20_000;
 
+/// Sizes in bytes, where `0.1 * GB` is common and the fraction is irrelevant.
+const BYTE_FIELDS: [&str; 3] = [".ram", ".disk", ".log_size"];
+
 /// A name bound to a string.
 #[derive(Clone, Debug)]
 pub(in crate::jobfile) struct Binding {
@@ -44,6 +47,8 @@ pub(super) struct Renderer<'a> {
     bindings: &'a [Binding],
     /// Unbound references found so far.
     pub open: Vec<UnboundRef>,
+    /// Values that are accepted, but probably not as intended.
+    pub warnings: Vec<ValidationError>,
 }
 
 /// The structs that enclose a value, outermost first.
@@ -54,6 +59,7 @@ impl<'a> Renderer<'a> {
         Self {
             bindings,
             open: Vec::new(),
+            warnings: Vec::new(),
         }
     }
 
@@ -116,6 +122,7 @@ impl<'a> Renderer<'a> {
             error
         };
         let Value::String(text) = raw else {
+            self.warnings.extend(truncation_warning(kind, raw, field));
             return typed(kind, raw).ok_or_else(|| at(unexpected(kind, raw)));
         };
         let (text, left) = self
@@ -225,6 +232,19 @@ impl<'a> Renderer<'a> {
         let value = Value::from(text);
         Ok(pyjson::text(&typed(*kind, &value).unwrap_or(value)))
     }
+}
+
+/// COMPAT: upstream truncates with Python's `int`, so a fraction is not an error.
+fn truncation_warning(kind: Kind, raw: &Value, field: &str) -> Option<ValidationError> {
+    let is_truncated = matches!(kind, Kind::Integer) && raw.as_f64()?.fract() != 0.0;
+    if !is_truncated || BYTE_FIELDS.iter().any(|it| field.ends_with(it)) {
+        return None;
+    }
+    let message = format!(
+        "{raw} is truncated to {}; use a whole number",
+        integer(raw)?
+    );
+    Some(ValidationError::new(field, message))
 }
 
 fn cycle_error(reference: &Ref) -> String {

@@ -20,6 +20,7 @@ fn alert_ops() -> Vec<Op> {
             resolved: Some(Timestamp(2_000)),
             recurrences: 2,
             job_url: Some(job_url),
+            job_format: None,
             sent_to_cluster: Some(AlertStatus::Resolved),
             sent_to_job: Some(AlertStatus::Firing),
         }))

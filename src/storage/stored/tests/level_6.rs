@@ -249,6 +249,37 @@ fn source_ops() -> Vec<Op> {
     ]
 }
 
+fn notify_ops() -> Vec<Op> {
+    use aurora_model::NotifyFormat::{GoogleChat, Json, Ntfy, Teams};
+    let with_format = |format| {
+        let mut op = add_task(|_| {});
+        if let Op::AddTasks { config, .. } = &mut op {
+            Arc::make_mut(config).notify_format = Some(format);
+        }
+        op
+    };
+    let alert = crate::Alert {
+        problem: aurora_model::Problem {
+            kind: ProblemKind::SecurityFile,
+            subject: Subject::Cluster,
+            severity: aurora_model::Severity::Warning,
+            summary: "summary".into(),
+            detail: None,
+            remedy: "remedy".into(),
+            since: Timestamp(7),
+        },
+        resolved: None,
+        recurrences: 0,
+        job_url: None,
+        job_format: Some(Teams),
+        sent_to_cluster: None,
+        sent_to_job: None,
+    };
+    let mut ops = Vec::from([Json, Ntfy, GoogleChat, Teams].map(with_format));
+    ops.push(Op::SetAlert(Arc::new(alert)));
+    ops
+}
+
 #[test]
 fn stop_timeout_requires_level_6() {
     assert_eq!(required_level(&[stop_timeout()]), 6);
@@ -267,6 +298,7 @@ pub(super) fn records() -> Vec<Record> {
         batch(source_ops()),
         batch(vec![build_failure()]),
         batch(access_ops()),
+        batch(notify_ops()),
     ]
 }
 
@@ -281,6 +313,7 @@ fn every_operation_requires_level_6() {
         .chain(key_ops())
         .chain(data_ops())
         .chain(source_ops())
+        .chain(notify_ops())
     {
         assert_eq!(required_level(std::slice::from_ref(&op)), 6, "{op:?}");
     }
