@@ -8,6 +8,8 @@
 %define shared_script() %([ ! -e "%{SOURCE0}" ] || tar -xOf "%{SOURCE0}" "%{name}-%{version}/packaging/bin/%1")
 # In a downgrade, the older programs are installed before the scriptlets of the newer package run.
 %global is_before_0_6 /usr/bin/aurora --version | grep -q " 0[.][0-5][.]"
+# No scriptlet runs if a dependency is missing, so the name in the package manager's error must be the remedy.
+%global tools_remedy aurora-tools(add-its-rpm-file-to-this-command)
 %global debug_package %{nil}
 # The binaries are already stripped.
 %global __os_install_post %{nil}
@@ -47,6 +49,7 @@ This package installs all components.
 Summary:        Binaries and documentation for the Aurora job scheduler
 License:        %{linked_licenses}
 Group:          Applications/System
+Provides:       %{tools_remedy} = %{version}-%{release}
 Recommends:     python3
 Suggests:       krb5-libs
 Suggests:       openssh-clients
@@ -64,6 +67,7 @@ Requires(pre):  shadow-utils
 Summary:        Scheduler service for the Aurora job scheduler
 Group:          System Environment/Daemons
 Requires:       aurora-tools = %{version}-%{release}
+Requires:       %{tools_remedy} = %{version}-%{release}
 
 %description scheduler
 The service, configuration and user of the scheduler, which assigns tasks to
@@ -75,6 +79,7 @@ BuildArch:      noarch
 Summary:        Agent service for the Aurora job scheduler
 Group:          System Environment/Daemons
 Requires:       aurora-tools = %{version}-%{release}
+Requires:       %{tools_remedy} = %{version}-%{release}
 Recommends:     nftables
 Recommends:     slirp4netns
 
@@ -213,7 +218,7 @@ fi
 
 %post executor
 [ "$1" = 1 ] || %{link_init_script} aurora-agent before
-rm -f /var/lib/aurora/agent/end-tasks
+rm -f /var/lib/aurora/agent/end-tasks /var/lib/aurora/agent/delete-state
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload >/dev/null 2>&1 || :
 fi
@@ -232,13 +237,16 @@ fi
 if [ "$1" = 0 ]; then
     if [ -d /var/lib/aurora/agent/tasks ]; then
         cp %{lib_dir}/aurora/end-tasks /var/lib/aurora/agent/end-tasks || :
+        cat > /var/lib/aurora/agent/delete-state <<'END'
+%{shared_script delete-state}
+END
         cat <<END
 
 Tasks on this host keep running, and a reinstalled agent recovers them. To stop them and delete
 everything except the job data in /var/lib/aurora/data:
 
     sudo sh /var/lib/aurora/agent/end-tasks &&
-        sudo rm -rf /var/lib/aurora/agent /var/lib/aurora/scheduler /var/log/aurora /var/log/thermos /etc/aurora/joined
+        sudo sh /var/lib/aurora/agent/delete-state /var/lib/aurora/agent /var/lib/aurora/scheduler /var/log/aurora /var/log/thermos /etc/aurora/joined
 
 END
         users=$(ls /var/lib/aurora/agent/lingering 2>/dev/null | paste -sd ' ')

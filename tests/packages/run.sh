@@ -112,7 +112,7 @@ else
     check "shellcheck: scripts" shellcheck -S warning -e SC1090,SC1091,SC2034,SC2069,SC2154 packaging/build \
         packaging/generate packaging/install packaging/repo packaging/bin/* packaging/init.d/aurora-* debian/*.p* \
         tests/packages/*.sh tests/deployment/run tests/deployment/prepare tests/vm/kernel tests/run \
-        tests/runner/*.sh tests/runner/programs packaging/client.sh tests/platforms/*.sh tests/vm/debian11
+        tests/runner/*.sh tests/runner/programs debian/*.sh packaging/client.sh tests/platforms/*.sh tests/vm/debian11
 fi
 variables() {
     # shellcheck disable=SC2013
@@ -361,7 +361,8 @@ if lacks ip || lacks curl; then
     skip "package lifecycle" "ip or curl is not installed"
     exit
 fi
-case $kinds in *deb*) life deb || : ;; esac
+order_and_mounts() { sh tests/packages/order_and_mounts.sh "$1" "$base" "$out" "$work/stubs"; }
+case $kinds in *deb*) life deb || :; order_and_mounts deb ;; esac
 case $kinds in
 *rpm*)
     if lacks dnf || lacks createrepo_c; then
@@ -369,6 +370,7 @@ case $kinds in
     else
         must "stubs for dnf" stubs
         life rpm || :
+        order_and_mounts rpm
         sh tests/packages/init_directory.sh "$base" "$programs" "$out"
     fi ;;
 esac
