@@ -109,6 +109,7 @@ class Syntax(LoaderTest):
         for given, expected in [
             ("'https://chat.example/{{name}}'", {"url": "https://chat.example/n"}),
             ("url=Secret('{{name}}-hook')", {"secret": "n-hook"}),
+            ("Secret('hook')", {"secret": "hook"}),
         ]:
             job = self.one("notify=Notify(%s)" % given)
             self.assertEqual(expected, task(job)["notify"])

@@ -229,7 +229,9 @@ class ExtensionStruct(Struct):
     """A struct that also takes its attributes by position."""
 
     def _set(self, args: Sequence[Any], kw: Dict[str, Any]) -> None:
-        if not args or isinstance(args[0], (dict, Struct)):
+        # Any other struct in the first position is a template to copy.
+        is_url = "url" in type(self)._fields and any(type(one).__name__ == "Secret" for one in args[:1])
+        if not args or (isinstance(args[0], (dict, Struct)) and not is_url):
             super()._set(args, kw)
             return
         cls = type(self)
