@@ -1,13 +1,15 @@
 # shellcheck shell=sh
 # The client's archive and its Homebrew formula. Sourced by packaging/build.
 
-build_client() {
+build_client() (
     # Stamping would invalidate the code signature that macOS requires.
     [ "$version$level" = "$source_version" ] || fail "the client's archive cannot override the version or level"
     platform=${target:-$host}
     client_version=$version${revision:+-$revision}
     name=aurora-cli-$client_version-$platform
     tree=$work/$name
+    # The client has no build script that would find the commit.
+    export AURORA_COMMIT="${AURORA_COMMIT:-${commit:-$(grep -x '[0-9a-f]*' .commit || :)}}"
     built=$from
     [ -n "$built" ] || build_binary "$target" aurora-client aurora-cli
     case $platform:$(od -An -N8 -tx1 "$built/aurora-cli" | tr -d ' \n') in
@@ -24,7 +26,7 @@ build_client() {
     gzip -n "$tree.tar"
     mv "$tree.tar.gz" "$out"
     formula > "$out/aurora-cli.rb"
-}
+)
 
 # add_client_documentation DIRECTORY
 add_client_documentation() {
