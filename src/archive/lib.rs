@@ -10,6 +10,7 @@
 
 mod access;
 mod file;
+mod listing;
 mod pack;
 mod reader;
 #[cfg(test)]
@@ -19,6 +20,7 @@ mod unpack;
 mod writer;
 
 pub use access::{Devices, FileAccess};
+pub use listing::{Listing, list};
 pub use pack::pack;
 pub use reader::{TarMember, read_tar};
 pub use unpack::{block_staging, unpack};

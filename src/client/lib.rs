@@ -36,6 +36,7 @@ mod render;
 pub mod scheduler;
 mod secret_input;
 pub mod session;
+pub mod stdout;
 mod support;
 mod task;
 mod temporary;

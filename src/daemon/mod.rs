@@ -28,14 +28,13 @@ mod quickstart;
 mod replica_key;
 mod scheduler;
 mod signals;
-mod stdout;
 mod thermos;
 mod tier_config;
 
+use aurora_client::stdout::{self, ClosedPipe};
 use exit::Failure;
-use std::io::{LineWriter, Write};
+use std::io::Write;
 use std::process::ExitCode;
-use stdout::{ClosedPipe, Stdout};
 
 /// A program of this multi-call binary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,20 +134,13 @@ pub fn main() -> ExitCode {
     if program == Program::CopyHelper && !requests_version(&args) {
         return aurora_agent::copy_helper::main(&args);
     }
-    let mut out = LineWriter::new(Stdout::new(match program {
+    let closed_pipe = match program {
         Program::Admin | Program::Client => ClosedPipe::Fail,
         _ => ClosedPipe::Discard,
-    }));
-    let mut err = std::io::stderr();
-    let status = run(program, &args, &mut out, &mut err);
-    // `Stdout` records a failure.
-    out.flush().unwrap_or_default();
-    let Some(error) = out.get_ref().error() else {
-        return ExitCode::from(status);
     };
-    let name = program.name();
-    writeln!(err, "{name}: cannot write to standard output: {error}").unwrap_or_default();
-    ExitCode::from(status.max(exit::FAILED))
+    stdout::run(program.name(), closed_pipe, |out, err| {
+        run(program, &args, out, err)
+    })
 }
 
 /// The abbreviated commit that this binary was built from, or `unknown`.

@@ -2,8 +2,8 @@
 
 use super::review::Contents;
 use super::tree::{Entry, Tree};
+use aurora_archive::Listing;
 use aurora_base::format;
-use aurora_scheduler::bundles::{self, Listing};
 use aurora_thrift::api::Bundle;
 use sha2::{Digest, Sha256};
 use std::cmp::Reverse;
@@ -140,7 +140,7 @@ impl Archive {
 
     pub(super) fn list(&self) -> io::Result<Listing> {
         (&self.file).rewind()?;
-        bundles::list(io::BufReader::new(&self.file))
+        aurora_archive::list(io::BufReader::new(&self.file))
     }
 
     /// The reference to it in a job's configuration.

@@ -6,8 +6,8 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::scheduler::{Download, Retry, Upload, expect_ok};
 use crate::session::Session;
 use crate::verbs::host;
+use aurora_backup::{LoadError, Verified};
 use aurora_base::{durable, format};
-use aurora_scheduler::backups::{self, LoadError, Verified};
 use aurora_thrift::api::ResponseCode;
 use aurora_thrift::service::{NoArguments, Request, StageRecovery};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
@@ -64,7 +64,7 @@ fn require_regular_file(metadata: fs::Metadata) -> io::Result<()> {
 fn verify(path: &Path) -> Result<Verified, CommandError> {
     let metadata = fs::metadata(path).and_then(require_regular_file);
     metadata.map_err(file_error(path))?;
-    backups::verify(path).map_err(|error| {
+    aurora_backup::verify(path).map_err(|error| {
         let path = path.display();
         CommandError::failure(match error {
             LoadError::Corrupt { cause, .. } => {
@@ -78,7 +78,8 @@ fn verify(path: &Path) -> Result<Verified, CommandError> {
 
 /// Describes the content that the jobs of a backup need and that the file lacks, if any.
 fn lacking_files(path: &Path) -> Result<Option<String>, CommandError> {
-    let jobs = backups::lacking_files(path).map_err(|it| CommandError::failure(it.to_string()))?;
+    let jobs =
+        aurora_backup::lacking_files(path).map_err(|it| CommandError::failure(it.to_string()))?;
     let lines = Vec::from_iter(
         jobs.iter()
             .map(|(job, files)| format!("\n  {job}: {files}")),
@@ -208,7 +209,7 @@ fn restore(session: &mut Session<'_, '_>, args: &BackupRestore) -> Result<(), Co
             "Nothing was changed: confirm with --yes",
         ));
     }
-    let name = backups::upload_name();
+    let name = aurora_backup::upload_name();
     let (scheduler, ctx) = session.connect(&cluster)?;
     let template = "Uploading {wide_bar} {bytes}/{total_bytes} ({eta})";
     let upload = Upload {

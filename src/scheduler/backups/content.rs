@@ -1,152 +1,33 @@
-//! Bundles inside backup files. All functions here block.
-//!
-//! A backup with bundles consists of a magic string, then a header frame (name and size) and the content of each
-//! bundle, then an empty frame, then a regular backup. The tables come last, so that a truncated file is always
-//! rejected.
+//! Copies bundles between the store and backup files. All functions here block.
 
 use crate::bundles::store::{SYNC_BYTES, Store, check_space};
 use crate::bundles::{BundleError, BundleId};
-use aurora_base::frame;
-use aurora_protocol::bundles::{CHUNK_BYTES, decode, encode};
-use sha2::{Digest, Sha256};
+use aurora_backup::{Archive, Entry, bundle_header, section_end};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::FileExt;
+use std::io::{self, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-const MAGIC: &[u8] = b"aurora backup with files\n";
-/// An upper bound on the size of a header frame.
-const HEADER_BYTES_MAX: usize = 512;
-
-/// A bundle in a backup.
-#[derive(Debug)]
-struct Entry {
-    id: BundleId,
-    size: u64,
-    offset: u64,
+fn import_entry(archive: &Archive, entry: &Entry, store: &Arc<Store>) -> Result<(), BundleError> {
+    let mut writer = store.write(&entry.id, entry.size)?;
+    archive.for_each_chunk(entry, |chunk| writer.append(chunk))?;
+    writer.commit()
 }
 
-/// An open backup file.
-#[derive(Debug)]
-pub(super) struct Archive {
-    file: File,
-    entries: Vec<Entry>,
-    tables_offset: u64,
-}
-
-impl Archive {
-    /// Reads the list of bundles, which is empty for any other file.
-    pub(super) fn open(path: &Path) -> io::Result<Self> {
-        let mut archive = Self {
-            file: File::open(path)?,
-            entries: Vec::new(),
-            tables_offset: 0,
-        };
-        if archive.read_at(0, MAGIC.len())? != MAGIC {
-            return Ok(archive);
-        }
-        let mut at = MAGIC.len() as u64;
-        loop {
-            let bytes = archive.read_at(at, HEADER_BYTES_MAX)?;
-            let Ok(Some((header, length))) = frame::decode(&bytes, 0, HEADER_BYTES_MAX) else {
-                let message = format!("it is truncated or corrupt at or before byte {at}");
-                return Err(io::Error::new(io::ErrorKind::InvalidData, message));
-            };
-            let offset = at + length as u64;
-            if header.is_empty() {
-                archive.tables_offset = offset;
-                return Ok(archive);
-            }
-            let (id, size) = decode(header)?;
-            archive.entries.push(Entry { id, size, offset });
-            at = offset.saturating_add(size);
-        }
+/// Writes a copy that has only these bundles.
+fn copy(archive: Archive, entries: &[Entry], to: &mut File) -> io::Result<()> {
+    let mut section = Section::new(to);
+    for entry in entries {
+        section.begin(&entry.id, entry.size)?;
+        archive.for_each_chunk(entry, |chunk| section.append(chunk))?;
     }
-
-    fn read_at(&self, offset: u64, limit: usize) -> io::Result<Vec<u8>> {
-        let mut bytes = Vec::new();
-        (&self.file).seek(SeekFrom::Start(offset))?;
-        (&self.file).take(limit as u64).read_to_end(&mut bytes)?;
-        Ok(bytes)
-    }
-
-    /// Returns the file, positioned at the regular backup.
-    pub(super) fn into_tables(mut self) -> io::Result<File> {
-        self.file.seek(SeekFrom::Start(self.tables_offset))?;
-        Ok(self.file)
-    }
-
-    fn for_each_chunk<E: From<io::Error>>(
-        &self,
-        entry: &Entry,
-        mut visit: impl FnMut(&[u8]) -> Result<(), E>,
-    ) -> Result<(), E> {
-        let mut buffer = vec![0; CHUNK_BYTES];
-        for start in (0..entry.size).step_by(CHUNK_BYTES) {
-            let chunk = &mut buffer[..(entry.size - start).min(CHUNK_BYTES as u64) as usize];
-            self.file.read_exact_at(chunk, entry.offset + start)?;
-            visit(chunk)?;
-        }
-        Ok(())
-    }
-
-    pub(super) fn ids(&self) -> impl Iterator<Item = &BundleId> {
-        self.entries.iter().map(|it| &it.id)
-    }
-
-    /// Returns the offset of the regular backup.
-    pub(super) fn tables_offset(&self) -> u64 {
-        self.tables_offset
-    }
-
-    /// Whether every bundle matches its digest.
-    pub(super) fn is_intact(&self) -> io::Result<bool> {
-        for entry in &self.entries {
-            let mut hash = Sha256::new();
-            self.for_each_chunk(entry, |chunk| hash.write_all(chunk))?;
-            if hex::encode(hash.finalize()) != entry.id.digest() {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
-    fn import(&self, entry: &Entry, store: &Arc<Store>) -> Result<(), BundleError> {
-        let mut writer = store.write(&entry.id, entry.size)?;
-        self.for_each_chunk(entry, |chunk| writer.append(chunk))?;
-        writer.commit()
-    }
-
-    /// Writes a copy that has only these bundles.
-    fn copy(self, entries: &[Entry], to: &mut File) -> io::Result<()> {
-        let mut section = Section::new(to);
-        for entry in entries {
-            section.begin(&entry.id, entry.size)?;
-            self.for_each_chunk(entry, |chunk| section.append(chunk))?;
-        }
-        section.finish()?;
-        let metadata = self.file.metadata()?;
-        io::copy(&mut self.into_tables()?, to)?;
-        // The modification time determines a backup's age.
-        to.set_modified(metadata.modified()?)?;
-        to.sync_all()
-    }
-}
-
-/// Returns the bytes that precede a bundle's content.
-pub(super) fn bundle_header(id: &BundleId, size: u64, is_first: bool) -> Vec<u8> {
-    let mut bytes = if is_first { MAGIC.to_vec() } else { Vec::new() };
-    frame::encode(&encode(&(id, size)), &mut bytes);
-    bytes
-}
-
-/// Returns the bytes that follow the last bundle.
-pub(super) fn section_end() -> Vec<u8> {
-    let mut bytes = Vec::new();
-    frame::encode(&[], &mut bytes);
-    bytes
+    section.finish()?;
+    let mut tables = archive.into_tables()?;
+    io::copy(&mut tables, to)?;
+    // The modification time determines a backup's age.
+    to.set_modified(tables.metadata()?.modified()?)?;
+    to.sync_all()
 }
 
 /// Writes the bundle section at the start of a file. Writes nothing if there are no bundles.
@@ -239,7 +120,7 @@ pub(super) fn import(
             if !wanted.contains(&entry.id) {
                 continue;
             }
-            match archive.import(entry, store) {
+            match import_entry(&archive, entry, store) {
                 Ok(()) => {
                     log::info!("imported files {} from {}", entry.id, path.display());
                     wanted.remove(&entry.id);
@@ -283,7 +164,7 @@ pub(super) fn deduplicate(
             }
         }
         if entries.len() < count {
-            archive.copy(&entries, &mut create(draft)?)?;
+            copy(archive, &entries, &mut create(draft)?)?;
             fs::rename(draft, &path)?;
         }
         newer.extend(entries.into_iter().map(|it| it.id));

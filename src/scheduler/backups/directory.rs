@@ -1,19 +1,22 @@
 //! The backup directory. All functions here block.
 
-use super::content::{self, Archive};
+use super::content;
 use crate::bundles::store::Store;
-use crate::bundles::{BundleError, BundleId, FilesByJob, needed_files, referenced_by};
+use crate::bundles::{BundleError, BundleId};
+use aurora_backup::{
+    Archive, LoadError, UPLOAD_PREFIX, load, needed_files, referenced_by, summarize,
+};
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::durable;
 use aurora_base::missing::MissingOk;
 use aurora_base::{advice, frame};
 use aurora_storage::Tables;
-use aurora_storage::backup::{Backup, BackupError, BackupSummary, Decoder, Encoder, Header};
+use aurora_storage::backup::{Backup, BackupError, Encoder, Header};
 use jiff::tz::TimeZone;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,8 +29,6 @@ const PREFIX: &str = "scheduler-backup-";
 /// The name prefix of temporary files.
 const UNFINISHED: &str = "temp_";
 
-/// The name prefix of backups uploaded by a client. They are not listed.
-pub(super) const UPLOAD_PREFIX: &str = "temp_upload-";
 /// How long an upload is kept if its restore is not confirmed.
 const UPLOAD_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -37,9 +38,6 @@ const DIRECTORY_MODE: u32 = 0o750;
 
 /// Seconds per minute, which is the resolution of backup names.
 const MINUTE: i64 = 60;
-
-/// The read buffer size in bytes.
-const READ_BUFFER_BYTES: usize = 1 << 20;
 
 /// Space budget for duplicate bundles. The newest backups that fit into it are self-contained.
 const DUPLICATE_BYTES_MAX: u64 = 512 << 20;
@@ -74,44 +72,6 @@ pub enum SaveError {
         /// The file, which has been removed.
         path: PathBuf,
         /// The corruption that was detected.
-        cause: BackupError,
-    },
-}
-
-/// An error while loading a backup. No state was changed.
-#[derive(Debug, Error)]
-pub enum LoadError {
-    /// The name is not a plain file name.
-    #[error(
-        "'{id}' is not the name of a backup; copy the file into {dir} and specify only its file name",
-        dir = dir.display()
-    )]
-    Name {
-        /// The name that was given.
-        id: String,
-        /// The backup directory.
-        dir: PathBuf,
-    },
-    /// The file does not exist.
-    #[error("Backup {path} does not exist.", path = path.display())]
-    Missing {
-        /// The file.
-        path: PathBuf,
-    },
-    /// A file system operation failed.
-    #[error("Failed to read backup {path}: {cause}", path = path.display())]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// The underlying error.
-        cause: io::Error,
-    },
-    /// The file is corrupt or is not a backup.
-    #[error("Failed to decode backup {path}: it {cause}. Nothing was changed.", path = path.display())]
-    Corrupt {
-        /// The file.
-        path: PathBuf,
-        /// The decoding error.
         cause: BackupError,
     },
 }
@@ -397,100 +357,6 @@ impl BackupDirectory {
     }
 }
 
-/// Reads the backup in a file.
-///
-/// # Errors
-///
-/// See [`LoadError`].
-fn load(path: &Path) -> Result<Backup, LoadError> {
-    let mut decoder = Decoder::new();
-    feed(path, |bytes| decoder.take(bytes))?;
-    decoder.finish().map_err(corrupt(path))
-}
-
-/// An intact backup file.
-#[derive(Clone, Debug)]
-pub struct Verified {
-    /// The backup's header.
-    pub header: Header,
-    /// Number of bundles in the file.
-    pub bundle_count: usize,
-    /// The file size.
-    pub bytes: u64,
-}
-
-/// Checks every byte of a backup file, including its bundles, without loading the tables.
-///
-/// # Errors
-///
-/// See [`LoadError`].
-pub fn verify(path: &Path) -> Result<Verified, LoadError> {
-    let summary = summarize(path)?;
-    let io = |cause| LoadError::Io {
-        path: path.to_owned(),
-        cause,
-    };
-    let archive = Archive::open(path).map_err(io)?;
-    if !archive.is_intact().map_err(io)? {
-        let message = "the content of uploaded Files does not match its digest";
-        return Err(io(io::Error::new(io::ErrorKind::InvalidData, message)));
-    }
-    Ok(Verified {
-        header: summary.header,
-        bundle_count: archive.ids().count(),
-        bytes: archive.tables_offset() + summary.bytes,
-    })
-}
-
-/// Returns the jobs of a backup that could not start after a restore from this file alone. Loads the tables.
-///
-/// # Errors
-///
-/// See [`LoadError`].
-pub fn lacking_files(path: &Path) -> Result<FilesByJob, LoadError> {
-    let tables = load(path)?.tables;
-    let archive = Archive::open(path).map_err(|cause| LoadError::Io {
-        path: path.to_owned(),
-        cause,
-    })?;
-    let included: BTreeSet<_> = archive.ids().collect();
-    Ok(needed_files(&tables, |id| !included.contains(id)))
-}
-
-/// Checks the tables of a backup file.
-fn summarize(path: &Path) -> Result<BackupSummary, LoadError> {
-    let mut decoder = Decoder::verify_only();
-    feed(path, |bytes| decoder.take(bytes))?;
-    decoder.finish_summary().map_err(corrupt(path))
-}
-
-fn feed(
-    path: &Path,
-    mut take: impl FnMut(&[u8]) -> Result<(), BackupError>,
-) -> Result<(), LoadError> {
-    let io = |cause: io::Error| match cause.kind() {
-        io::ErrorKind::NotFound => LoadError::Missing {
-            path: path.to_path_buf(),
-        },
-        _ => LoadError::Io {
-            path: path.to_path_buf(),
-            cause,
-        },
-    };
-    let tables = Archive::open(path).and_then(Archive::into_tables);
-    let mut file = tables.map_err(io)?;
-    let mut chunk = vec![0; READ_BUFFER_BYTES];
-    loop {
-        let count = match file.read(&mut chunk) {
-            Ok(0) => return Ok(()),
-            Ok(count) => count,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => return Err(io(error)),
-        };
-        take(chunk.get(..count).unwrap_or_default()).map_err(corrupt(path))?;
-    }
-}
-
 /// The length and the checksum of a file that was written.
 struct Written {
     bytes: u64,
@@ -556,11 +422,6 @@ fn verify_written(path: &Path, written: &Written) -> Result<(), SaveError> {
     } else {
         Err(unverified(BackupError::Sum))
     }
-}
-
-fn corrupt(path: &Path) -> impl FnOnce(BackupError) -> LoadError {
-    let path = path.to_path_buf();
-    move |cause| LoadError::Corrupt { path, cause }
 }
 
 /// Removes a file that is no longer needed. A failure is harmless, and the next backup retries.

@@ -14,6 +14,7 @@ mod service;
 mod tests;
 mod transfer;
 
-pub use directory::{BackupDirectory, LoadError, SaveError, Verified, lacking_files, verify};
+pub use aurora_backup::LoadError;
+pub use directory::{BackupDirectory, SaveError};
 pub use service::{BackupOptions, BackupStatus, Backups, RecoveryError};
-pub use transfer::{Export, UploadError, upload_name};
+pub use transfer::{Export, UploadError};

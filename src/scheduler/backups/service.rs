@@ -1,8 +1,9 @@
 //! Periodic backups, and the backup that is staged for a restore.
 
-use super::directory::{BackupDirectory, LoadError, SaveError};
+use super::directory::{BackupDirectory, SaveError};
 use crate::bundles::{BundleError, Bundles, references};
 use async_channel::{Receiver, Sender, bounded};
+use aurora_backup::LoadError;
 use aurora_base::clock::{self, Instant, Timestamp};
 use aurora_base::stats::{self, Counter};
 use aurora_base::sync::Mutex;
@@ -234,7 +235,7 @@ impl Backups {
         let Some(bundles) = &self.bundles else {
             return Vec::new();
         };
-        let jobs = Bundles::by_job(bundles.fetch_all(staged).await);
+        let jobs = aurora_backup::by_job(bundles.fetch_all(staged).await);
         let summary = (!jobs.is_empty()).then(|| {
             format!(
                 "The backup is missing files of {} job(s), in their current or an earlier version. Copy a newer \

@@ -1,11 +1,11 @@
 //! Backup downloads from the leader and uploads to it.
 
-use super::directory::{LoadError, UPLOAD_PREFIX, create, discard, verify};
-use super::{Backups, content};
+use super::Backups;
+use super::directory::{create, discard};
 use crate::bundles::store::{Reader, SYNC_BYTES, Store, check_space};
 use crate::bundles::{BundleError, BundleId, references};
+use aurora_backup::{LoadError, UPLOAD_PREFIX, bundle_header, section_end, verify};
 use aurora_base::clock;
-use aurora_base::rng::Rng;
 use aurora_net::http1::Upload;
 use aurora_net::rt;
 use aurora_storage::Tables;
@@ -39,11 +39,6 @@ pub enum UploadError {
     Store(#[from] BundleError),
 }
 
-/// Generates a name under which a backup can be uploaded and then staged.
-pub fn upload_name() -> String {
-    format!("{UPLOAD_PREFIX}{:016x}", Rng::from_os().next_u64())
-}
-
 /// Produces the bytes of a backup file without writing one, so it works on a full disk.
 #[derive(Debug)]
 pub struct Export {
@@ -70,10 +65,10 @@ impl Export {
         if let Some((id, store)) = self.pending.pop().zip(self.store.as_ref()) {
             let size = self.current.insert(store.read(&id)?).size;
             let is_first = !std::mem::replace(&mut self.is_in_section, true);
-            return Ok(Some(content::bundle_header(&id, size, is_first)));
+            return Ok(Some(bundle_header(&id, size, is_first)));
         }
         if std::mem::take(&mut self.is_in_section) {
-            return Ok(Some(content::section_end()));
+            return Ok(Some(section_end()));
         }
         Ok(self.tables.next())
     }

@@ -1,34 +1,12 @@
 //! The leader's knowledge of missing bundles, for the health checks.
 
-use super::{BundleId, Bundles, used_by};
-use aurora_model::JobKey;
+use super::{BundleId, Bundles};
+use aurora_backup::{FilesByJob, needed_files};
 use aurora_replog::{ReplicaId, Role};
 use aurora_storage::Tables;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Jobs, each with some of its `Files` entries as a job file spells them.
-pub type FilesByJob = BTreeMap<JobKey, String>;
-
-/// Returns the jobs that cannot start without the bundles that satisfy `is_missing`. Earlier versions do not count,
-/// because no deploy may be able to replace their content.
-pub(crate) fn needed_files(tables: &Tables, is_missing: impl Fn(&BundleId) -> bool) -> FilesByJob {
-    let mut used = used_by(tables.live_configs());
-    used.retain(|id, _| is_missing(id));
-    Bundles::by_job(used)
-}
-
 impl Bundles {
-    /// Groups references by job.
-    pub(crate) fn by_job(references: super::References) -> FilesByJob {
-        let mut jobs = BTreeMap::<_, BTreeSet<_>>::new();
-        for (job, path) in references.into_values().flatten() {
-            let files = format!("Files('{}')", path.escape_debug());
-            jobs.entry(job).or_default().insert(files);
-        }
-        let join = |(job, files)| (job, Vec::from_iter(files).join(", "));
-        jobs.into_iter().map(join).collect()
-    }
-
     /// Returns the bundles that could not be repaired and have not been uploaded since. Blocks.
     pub(super) fn lost(&self) -> BTreeSet<BundleId> {
         let mut lost = self.0.lost.lock().clone();

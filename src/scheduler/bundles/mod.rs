@@ -4,7 +4,6 @@
 //! - `replicate` copies a bundle to a quorum, and fetches one that is missing locally.
 //! - `sync` is the leader's periodic repair and garbage collection pass over all schedulers.
 //! - `inventory` reports the lost bundles, and the members that lack copies.
-//! - `listing` summarizes the files of a bundle.
 //! - `shares` keeps one role from filling the disk.
 //! - `owner` completes the copies before a learner votes or a voter leaves.
 //!
@@ -18,7 +17,6 @@
 mod error;
 mod inventory;
 mod link;
-mod listing;
 mod owner;
 mod replicate;
 mod serve;
@@ -28,18 +26,18 @@ mod sync;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub use aurora_backup::FilesByJob;
 pub use aurora_protocol::bundles::BundleId;
 pub use error::BundleError;
-pub use inventory::FilesByJob;
-pub(crate) use inventory::needed_files;
-pub use listing::{Listing, list};
 
 use crate::Handle;
 use crate::backups::BackupDirectory;
 use async_channel::Receiver;
+use aurora_archive::Listing;
+use aurora_backup::{References, referenced_by};
 use aurora_base::stats;
 use aurora_base::sync::Mutex;
-use aurora_model::{JobKey, RuntimeConfig, TaskConfig};
+use aurora_model::RuntimeConfig;
 use aurora_net::http1::Upload;
 use aurora_net::keys::SecretKey;
 use aurora_net::listener::Incoming;
@@ -288,36 +286,6 @@ impl Bundles {
         }
         missing
     }
-}
-
-/// Bundles, each with the jobs that use it and its path in their sandboxes.
-pub(crate) type References = BTreeMap<BundleId, BTreeSet<(JobKey, String)>>;
-
-/// The bundles of all configurations that may still start.
-pub(crate) fn referenced_by(tables: &Tables) -> References {
-    used_by(tables.referenced_configs())
-}
-
-fn used_by<'a>(configs: impl Iterator<Item = &'a Arc<TaskConfig>>) -> References {
-    let mut references = References::new();
-    let mut previous: Option<&Arc<TaskConfig>> = None;
-    for config in configs {
-        let (job, files) = (&config.job, config.runtime.bundles());
-        // The instances of a job usually share one configuration.
-        if previous
-            .replace(config)
-            .is_some_and(|it| Arc::ptr_eq(it, config))
-        {
-            continue;
-        }
-        for bundle in files {
-            if let Some(id) = BundleId::new(job.role(), &bundle.digest) {
-                let user = (job.clone(), bundle.path.clone());
-                references.entry(id).or_default().insert(user);
-            }
-        }
-    }
-    references
 }
 
 pub(crate) async fn references(tables: &Arc<Tables>) -> References {

@@ -6,8 +6,8 @@
 //! ```
 
 use super::error::BundleError;
-use super::listing::{self, Listing};
 use super::shares::DiskUse;
+use aurora_archive::Listing;
 use aurora_base::clock::{self, Instant};
 use aurora_base::durable::sync_directory;
 use aurora_base::missing::MissingOk;
@@ -153,7 +153,7 @@ impl Store {
     /// Lists the entries of a bundle.
     pub(super) fn list(self: &Arc<Self>, id: &BundleId) -> Result<Listing, BundleError> {
         let file = io::BufReader::new(self.read(id)?.file);
-        Ok(listing::list(file)?)
+        Ok(aurora_archive::list(file)?)
     }
 
     /// Reads an entire bundle to detect corruption.

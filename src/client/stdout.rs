@@ -1,36 +1,48 @@
 //! Standard output of all commands. It records write errors, so that no command can exit with 0 after losing output.
 
+use crate::exit::Exit;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use std::io::{self, Write};
+use std::io::{self, LineWriter, Write};
 use std::os::fd::AsFd;
+use std::process::ExitCode;
 
 /// Behavior when the reader of the output exits, as `head` does. This is never reported as an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ClosedPipe {
+pub enum ClosedPipe {
     /// Writes succeed, so the program finishes its work.
     Discard,
     /// Writes fail, so the program can stop a stream.
     Fail,
 }
 
-/// Unbuffered stdout. Bypasses [`io::Stdout`], which hides `EBADF`.
-#[derive(Debug)]
-pub(super) struct Stdout {
+/// Runs the program `name` with stdout and stderr. Returns its exit status, or a failure if output was lost.
+pub fn run(
+    name: &str,
     closed_pipe: ClosedPipe,
-    error: Option<Errno>,
+    program: impl FnOnce(&mut dyn Write, &mut dyn Write) -> u8,
+) -> ExitCode {
+    let mut out = LineWriter::new(Stdout {
+        closed_pipe,
+        error: None,
+    });
+    let mut err = io::stderr();
+    let status = program(&mut out, &mut err);
+    // `Stdout` records a failure.
+    out.flush().unwrap_or_default();
+    let Some(error) = out.get_ref().error.map(io::Error::from) else {
+        return ExitCode::from(status);
+    };
+    writeln!(err, "{name}: cannot write to standard output: {error}").unwrap_or_default();
+    ExitCode::from(status.max(Exit::Failure.code()))
 }
 
-impl Stdout {
-    pub(super) fn new(closed_pipe: ClosedPipe) -> Self {
-        let error = None;
-        Self { closed_pipe, error }
-    }
-
-    /// Returns the first write error other than a closed pipe.
-    pub(super) fn error(&self) -> Option<io::Error> {
-        self.error.map(Into::into)
-    }
+/// Unbuffered stdout. Bypasses [`io::Stdout`], which hides `EBADF`.
+#[derive(Debug)]
+struct Stdout {
+    closed_pipe: ClosedPipe,
+    /// The first write error other than a closed pipe.
+    error: Option<Errno>,
 }
 
 impl Write for Stdout {

@@ -1,6 +1,6 @@
 //! Summarizes an archive, so that two can be compared without their content.
 
-use aurora_archive::read_tar;
+use crate::read_tar;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::io::{self, Read};

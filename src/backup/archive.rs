@@ -1,0 +1,130 @@
+//! Bundles inside backup files. All functions here block.
+//!
+//! A backup with bundles consists of a magic string, then a header frame (name and size) and the content of each
+//! bundle, then an empty frame, then a regular backup. The tables come last, so that a truncated file is always
+//! rejected.
+
+use aurora_base::frame;
+use aurora_protocol::bundles::{BundleId, CHUNK_BYTES, decode, encode};
+use sha2::{Digest, Sha256};
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+const MAGIC: &[u8] = b"aurora backup with files\n";
+/// An upper bound on the size of a header frame.
+const HEADER_BYTES_MAX: usize = 512;
+
+/// A bundle in a backup.
+#[derive(Debug)]
+pub struct Entry {
+    /// Its role and digest.
+    pub id: BundleId,
+    /// Its size in bytes.
+    pub size: u64,
+    /// The position of its content in the file.
+    pub offset: u64,
+}
+
+/// An open backup file.
+#[derive(Debug)]
+pub struct Archive {
+    file: File,
+    /// The bundles, in file order.
+    pub entries: Vec<Entry>,
+    tables_offset: u64,
+}
+
+impl Archive {
+    /// Reads the list of bundles, which is empty for any other file.
+    pub fn open(path: &Path) -> io::Result<Self> {
+        let mut archive = Self {
+            file: File::open(path)?,
+            entries: Vec::new(),
+            tables_offset: 0,
+        };
+        if archive.read_at(0, MAGIC.len())? != MAGIC {
+            return Ok(archive);
+        }
+        let mut at = MAGIC.len() as u64;
+        loop {
+            let bytes = archive.read_at(at, HEADER_BYTES_MAX)?;
+            let Ok(Some((header, length))) = frame::decode(&bytes, 0, HEADER_BYTES_MAX) else {
+                let message = format!("it is truncated or corrupt at or before byte {at}");
+                return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+            };
+            let offset = at + length as u64;
+            if header.is_empty() {
+                archive.tables_offset = offset;
+                return Ok(archive);
+            }
+            let (id, size) = decode(header)?;
+            archive.entries.push(Entry { id, size, offset });
+            at = offset.saturating_add(size);
+        }
+    }
+
+    fn read_at(&self, offset: u64, limit: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        (&self.file).seek(SeekFrom::Start(offset))?;
+        (&self.file).take(limit as u64).read_to_end(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    /// Returns the file, positioned at the regular backup.
+    pub fn into_tables(mut self) -> io::Result<File> {
+        self.file.seek(SeekFrom::Start(self.tables_offset))?;
+        Ok(self.file)
+    }
+
+    /// Reads the content of a bundle.
+    pub fn for_each_chunk<E: From<io::Error>>(
+        &self,
+        entry: &Entry,
+        mut visit: impl FnMut(&[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut buffer = vec![0; CHUNK_BYTES];
+        for start in (0..entry.size).step_by(CHUNK_BYTES) {
+            let chunk = &mut buffer[..(entry.size - start).min(CHUNK_BYTES as u64) as usize];
+            self.file.read_exact_at(chunk, entry.offset + start)?;
+            visit(chunk)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn ids(&self) -> impl Iterator<Item = &BundleId> {
+        self.entries.iter().map(|it| &it.id)
+    }
+
+    /// Returns the offset of the regular backup.
+    pub(crate) fn tables_offset(&self) -> u64 {
+        self.tables_offset
+    }
+
+    /// Whether every bundle matches its digest.
+    pub fn is_intact(&self) -> io::Result<bool> {
+        for entry in &self.entries {
+            let mut hash = Sha256::new();
+            self.for_each_chunk(entry, |chunk| hash.write_all(chunk))?;
+            if hex::encode(hash.finalize()) != entry.id.digest() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// Returns the bytes that precede a bundle's content.
+pub fn bundle_header(id: &BundleId, size: u64, is_first: bool) -> Vec<u8> {
+    let mut bytes = if is_first { MAGIC.to_vec() } else { Vec::new() };
+    frame::encode(&encode(&(id, size)), &mut bytes);
+    bytes
+}
+
+/// Returns the bytes that follow the last bundle.
+pub fn section_end() -> Vec<u8> {
+    let mut bytes = Vec::new();
+    frame::encode(&[], &mut bytes);
+    bytes
+}
