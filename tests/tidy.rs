@@ -212,6 +212,22 @@ fn executor_links_no_runtime_tls_or_database() {
 }
 
 #[test]
+fn client_links_no_daemon_or_database() {
+    let banned = [
+        "aurora-agent",
+        "aurora-engine",
+        "aurora-executor",
+        "aurora-logstore",
+        "aurora-paxos",
+        "aurora-replog",
+        "aurora-scheduler",
+        "fjall",
+        "tide",
+    ];
+    check_dependencies("aurora-client", "ureq", &banned);
+}
+
+#[test]
 fn top_level_has_only_expected_entries() {
     for entry in fs::read_dir(root()).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();

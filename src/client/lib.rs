@@ -57,10 +57,15 @@ use session::{Connect, Session};
 use std::io::Write;
 
 /// Runs the client with the settings of the process environment and returns its exit status. `args` excludes the
-/// executable's name.
-pub fn main(args: &[String], out: &mut dyn Write, err: &mut dyn Write, join: JoinHost) -> u8 {
+/// executable's name. `join` is `None` in the client-only binary.
+pub fn main(
+    args: &[String],
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+    join: Option<JoinHost>,
+) -> u8 {
     let mut context = Context::new(out, err, &RealTime, Settings::from_env());
-    context.join_host = Some(join);
+    context.join_host = join;
     let status = run(args, &mut context, &zookeeper::transport);
     tunnel::close_all();
     status
@@ -97,6 +102,7 @@ fn command(args: &[String], context: &mut Context<'_>, connect: Connect<'_>) -> 
         }
         return Ok(exit::Exit::Ok);
     }
+    args::reject_server_program(args)?;
     let mut hooks = Hooks::default();
     let hooks::Dispatched { args, options } = hooks.dispatch(context, args)?;
     match args::read(&args, &options)? {

@@ -162,7 +162,7 @@ fn run(program: Program, args: &[String], out: &mut dyn Write, err: &mut dyn Wri
             return aurora_client::admin::main(args, out, err);
         }
         Program::Agent => agent::run(args, out),
-        Program::Client => return aurora_client::main(args, out, err, join::run),
+        Program::Client => return aurora_client::main(args, out, err, Some(join::run)),
         // Only their version is printed here.
         Program::CopyHelper | Program::Executor => Ok(()),
         Program::Log => return log_tool::run(args, out, err),

@@ -2,6 +2,7 @@
 
 use super::noun::Aurora;
 use super::spelling::{commands, long_path, program};
+use crate::exit::{CommandError, Exit};
 use argh::{CommandInfoWithArgs, FromArgs};
 
 /// The help for the shared options, which argh does not parse.
@@ -44,6 +45,25 @@ const PROGRAMS: [(&str, &str); 7] = [
 
 /// The line width of argh's help.
 const COLUMNS: usize = 80;
+
+/// The error of a command that the client-only binary lacks.
+pub(crate) fn needs_server(command: &str) -> CommandError {
+    let message = format!(
+        "\"aurora {command}\" is not part of this client-only installation. Run it on a Linux host that has the \
+         Aurora packages. To use that host's cluster from here, set scheduler_uri to ssh://USER@HOST in \
+         ~/.aurora/clusters.json."
+    );
+    CommandError::new(Exit::InvalidCommand, message)
+}
+
+/// Fails if `args` name one of [`PROGRAMS`], which an executable that has it would have dispatched.
+pub(crate) fn reject_server_program(args: &[String]) -> Result<(), CommandError> {
+    let is_help = args.first().is_some_and(|it| it == "help");
+    match args.get(usize::from(is_help)) {
+        Some(word) if PROGRAMS.iter().any(|it| it.0 == word) => Err(needs_server(word)),
+        _ => Ok(()),
+    }
+}
 
 /// Returns the help of a command.
 pub(super) fn text(path: &[&str]) -> String {

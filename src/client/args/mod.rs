@@ -25,6 +25,7 @@ pub(crate) use cron::{CronDeschedule, CronHistory, CronSchedule, CronShow, CronS
 pub(crate) use data::{DataList, DataMove, DataRemove, DataVerb};
 pub(crate) use deploy::Deploy;
 pub(crate) use doctor::Doctor;
+pub(crate) use help::{needs_server, reject_server_program};
 pub(crate) use host::{
     HostActivate, HostDrain, HostInvite, HostJoin, HostList, HostRemove, HostVerb,
 };

@@ -1,6 +1,6 @@
 //! `aurora host invite` and `aurora host join`.
 
-use crate::args::{HostInvite, HostJoin};
+use crate::args::{HostInvite, HostJoin, needs_server};
 use crate::context::Context;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::scheduler::Retry;
@@ -91,6 +91,7 @@ pub(super) fn invite(session: &mut Session<'_, '_>, args: &HostInvite) -> Outcom
 }
 
 pub(super) fn join(ctx: &mut Context<'_>, args: &HostJoin) -> Outcome {
+    let join = ctx.join_host.ok_or_else(|| needs_server("host join"))?;
     let address = address(&args.address, DEFAULT_PEER_PORT)?;
     let token = match args.token.as_deref() {
         Some("-") | None => {
@@ -110,9 +111,6 @@ pub(super) fn join(ctx: &mut Context<'_>, args: &HostJoin) -> Outcome {
         advertise: args.advertise.clone(),
         timeout: Duration::from_secs(args.timeout.0),
     };
-    let unavailable =
-        || CommandError::new(Exit::InvalidCommand, "This executable cannot join a host");
-    let join = ctx.join_host.ok_or_else(unavailable)?;
     let joined = join(&options, ctx);
     let summary = joined.map_err(|error| CommandError::failure(format!("Cannot join: {error}")))?;
     ctx.print(&summary);
