@@ -1,8 +1,13 @@
 //! Opens files after checking their type, without a race between the two.
+//!
+//! That needs Linux. Other systems run only the client, which opens the files of its own user.
 
-use rustix::fs::{AtFlags, CWD, Mode, OFlags, linkat, major, minor, open, openat};
+#[cfg(target_os = "linux")]
+use rustix::fs::{AtFlags, CWD, linkat, openat};
+use rustix::fs::{Mode, OFlags, major, minor, open};
 use std::fs::{File, Metadata};
 use std::io;
+#[cfg(target_os = "linux")]
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
@@ -20,6 +25,7 @@ pub enum Devices {
 #[derive(Debug)]
 pub struct FileAccess {
     /// `/proc/self/fd`
+    #[cfg(target_os = "linux")]
     descriptors: File,
     devices: Devices,
 }
@@ -27,9 +33,10 @@ pub struct FileAccess {
 impl FileAccess {
     /// Must be called while the host's `/proc` is visible.
     pub fn new(devices: Devices) -> io::Result<Self> {
-        let path = Path::new("/proc/self/fd");
         Ok(Self {
-            descriptors: File::open(path).map_err(crate::at(path))?,
+            #[cfg(target_os = "linux")]
+            descriptors: File::open("/proc/self/fd")
+                .map_err(crate::at(Path::new("/proc/self/fd")))?,
             devices,
         })
     }
@@ -43,15 +50,17 @@ impl FileAccess {
     /// Opens and truncates an existing file, or opens a pipe or device.
     pub(crate) fn write(&self, path: &Path) -> io::Result<File> {
         let check = |found: &Metadata| {
-            let kind = found.file_type();
-            let is_null =
-                kind.is_char_device() && (major(found.rdev()), minor(found.rdev())) == (1, 3);
+            let (kind, device) = (found.file_type(), found.rdev() as _);
+            let is_null = kind.is_char_device() && (major(device), minor(device)) == (1, 3);
             kind.is_file() || kind.is_fifo() || is_null || self.devices == Devices::All
         };
         let message = "cannot write to a device or socket in a container; use `aurora task exec`";
         self.open(path, OFlags::WRONLY | OFlags::TRUNC, check, message)
     }
+}
 
+#[cfg(target_os = "linux")]
+impl FileAccess {
     fn open(
         &self,
         path: &Path,
@@ -69,10 +78,47 @@ impl FileAccess {
         Ok(openat(&self.descriptors, number, flags, Mode::empty())?.into())
     }
 
-    /// Gives an `O_TMPFILE` file a name.
+    /// Creates a file without a name, if the file system supports that.
+    pub(crate) fn create_unnamed(directory: &Path, mode: u32) -> Option<File> {
+        let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+        open(directory, flags, Mode::from_raw_mode(mode))
+            .ok()
+            .map(File::from)
+    }
+
+    /// Gives such a file a name.
     pub(crate) fn link(&self, file: &File, path: &Path) -> io::Result<()> {
         let number = file.as_raw_fd().to_string();
         let flags = AtFlags::SYMLINK_FOLLOW;
         Ok(linkat(&self.descriptors, number, CWD, path, flags)?)
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+impl FileAccess {
+    fn open(
+        &self,
+        path: &Path,
+        flags: OFlags,
+        check: impl FnOnce(&Metadata) -> bool,
+        message: &str,
+    ) -> io::Result<File> {
+        if !check(&path.metadata()?) {
+            return Err(io::Error::other(message));
+        }
+        Ok(open(
+            path,
+            flags | OFlags::CLOEXEC | OFlags::NOCTTY,
+            Mode::empty(),
+        )?
+        .into())
+    }
+
+    pub(crate) fn create_unnamed(_directory: &Path, _mode: u32) -> Option<File> {
+        None
+    }
+
+    pub(crate) fn link(&self, _file: &File, _path: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 }

@@ -2,10 +2,10 @@
 
 use crate::{FileAccess, STAGING_PREFIX, parent};
 use aurora_base::missing::MissingOk;
-use rustix::fs::{Mode, OFlags, lgetxattr, open};
+use rustix::fs::lgetxattr;
 use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Seek};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::Path;
 use tempfile::{Builder, TempPath};
 
@@ -19,13 +19,12 @@ pub(crate) struct StagedFile {
 impl StagedFile {
     /// Creates a staged file in `directory`. The umask applies to `mode`.
     pub(crate) fn create(directory: &Path, mode: u32) -> io::Result<Self> {
-        let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-        if let Ok(file) = open(directory, flags, Mode::from_raw_mode(mode)) {
-            let (file, name) = (file.into(), None);
-            return Ok(Self { file, name });
+        if let Some(file) = FileAccess::create_unnamed(directory, mode) {
+            return Ok(Self { file, name: None });
         }
-        let flags = OFlags::CREATE | OFlags::EXCL | OFlags::RDWR | OFlags::CLOEXEC;
-        let create = |path: &Path| Ok(File::from(open(path, flags, Mode::from_raw_mode(mode))?));
+        let mut options = File::options();
+        options.read(true).write(true).create_new(true).mode(mode);
+        let create = |path: &Path| options.open(path);
         let created = Builder::new()
             .prefix(STAGING_PREFIX)
             .make_in(directory, create);
@@ -65,8 +64,11 @@ pub(crate) fn replace(
     existing: &Metadata,
     rename: impl FnOnce() -> io::Result<()>,
 ) -> io::Result<()> {
-    let has_acl = lgetxattr(target, "system.posix_acl_access", &mut [0_u8; 0]).is_ok();
-    let can_rename = existing.nlink() == 1 && !has_acl && copy_attributes(existing, new).is_ok();
+    // macOS does not expose ACLs as attributes, so every writable file is overwritten there.
+    let may_have_acl = lgetxattr(target, "system.posix_acl_access", &mut [0_u8; 0]).is_ok()
+        || cfg!(target_os = "macos") && !existing.permissions().readonly();
+    let can_rename =
+        existing.nlink() == 1 && !may_have_acl && copy_attributes(existing, new).is_ok();
     // The rename fails on a mount point, and in a directory that is not writable.
     if can_rename && rename().is_ok() {
         return Ok(());

@@ -4,7 +4,7 @@ use crate::file::replace;
 use crate::unpack::{modified, receive_content};
 use crate::{FileAccess, STAGING_PREFIX, TarMember, at};
 use aurora_base::missing::MissingOk;
-use rustix::fs::{CWD, Mode, OFlags, mkfifoat, open};
+use rustix::fs::{Mode, OFlags, open};
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind};
@@ -124,7 +124,7 @@ impl StagedTree {
             }
             EntryType::Symlink => symlink(link, path),
             EntryType::Link => fs::hard_link(self.root.join(self.resolve(&link)?), path),
-            EntryType::Fifo => Ok(mkfifoat(CWD, path, Mode::from_raw_mode(mode))?),
+            EntryType::Fifo => create_fifo(&path, mode),
             // Devices are never created.
             _ => Ok(()),
         }
@@ -171,6 +171,11 @@ impl Directory {
         let mode = found.mode() & (self.mode | !OWNER);
         directory.set_permissions(Permissions::from_mode(mode))
     }
+}
+
+fn create_fifo(path: &Path, mode: u32) -> io::Result<()> {
+    let mode = nix::sys::stat::Mode::from_bits_truncate(mode as _);
+    Ok(nix::unistd::mkfifo(path, mode)?)
 }
 
 fn names(directory: &Path) -> io::Result<Vec<OsString>> {
@@ -240,7 +245,7 @@ fn move_entry(access: &FileAccess, from: &Path, to: &Path) -> io::Result<bool> {
     if staged.is_symlink() {
         symlink(fs::read_link(from)?, to)?;
     } else if staged.file_type().is_fifo() {
-        mkfifoat(CWD, to, Mode::from_raw_mode(mode))?;
+        create_fifo(to, mode)?;
     } else {
         fs::copy(from, to)?;
     }

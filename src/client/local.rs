@@ -5,9 +5,7 @@ use nix::unistd::{User, geteuid};
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::FileTypeExt;
-use std::os::unix::net::{self as unix, UnixDatagram};
 use std::path::Path;
 use std::time::Duration;
 
@@ -81,6 +79,7 @@ pub(crate) fn check_port(url: &str, socket: &Path) -> Result<(), String> {
     let owners = listener_owners(port);
     let owner = match owners.iter().find(|it| !is_trusted(it)) {
         Some(uid) => format!("uid {uid}"),
+        #[cfg(target_os = "linux")]
         None if is_exposed(port) => "a job".to_owned(),
         None if !owners.is_empty() => return Ok(()),
         None if addresses.iter().any(is_open) => "an unknown user".to_owned(),
@@ -94,7 +93,11 @@ pub(crate) fn check_port(url: &str, socket: &Path) -> Result<(), String> {
 }
 
 /// The agent listens on exposed ports as root, and marks each with an abstract socket.
+#[cfg(target_os = "linux")]
 fn is_exposed(port: u16) -> bool {
+    use std::os::linux::net::SocketAddrExt;
+    use std::os::unix::net::{self as unix, UnixDatagram};
+
     let marker = unix::SocketAddr::from_abstract_name(aurora_protocol::routes::port_marker(port));
     marker
         .and_then(|it| UnixDatagram::unbound()?.connect_addr(&it))
@@ -105,6 +108,7 @@ pub(crate) fn not_listening(socket: &Path) -> String {
     format!("no scheduler is listening on {}", socket.display())
 }
 
+/// Empty without `/proc`, as on macOS, so that no listener is trusted there.
 fn listener_owners(port: u16) -> Vec<u32> {
     let (suffix, mut owners) = (format!(":{port:04X}"), Vec::new());
     for table in ["/proc/net/tcp", "/proc/net/tcp6"]

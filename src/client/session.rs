@@ -296,7 +296,12 @@ impl<'w, 'a> Session<'w, 'a> {
     /// Opens `url` in a browser, or prints it if no browser can be started.
     pub(crate) fn open_browser(&mut self, url: &str) {
         let own = self.ctx.settings.browser.clone();
-        let browser = own.unwrap_or_else(|| "xdg-open".to_owned());
+        let default = if cfg!(target_os = "macos") {
+            "open"
+        } else {
+            "xdg-open"
+        };
+        let browser = own.unwrap_or_else(|| default.to_owned());
         let started = Command::new(&browser)
             .arg(url)
             .stdin(Stdio::null())

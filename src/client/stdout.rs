@@ -1,10 +1,9 @@
 //! Standard output of all commands. It records write errors, so that no command can exit with 0 after losing output.
 
 use crate::exit::Exit;
+use crate::tty;
 use nix::errno::Errno;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::io::{self, LineWriter, Write};
-use std::os::fd::AsFd;
 use std::process::ExitCode;
 
 /// Behavior when the reader of the output exits, as `head` does. This is never reported as an error.
@@ -53,10 +52,7 @@ impl Write for Stdout {
                 Ok(count) => return Ok(count),
                 Err(Errno::EINTR) => {}
                 // Another process has made the shared pipe or terminal non-blocking.
-                Err(Errno::EAGAIN) => {
-                    let mut fds = [PollFd::new(stdout.as_fd(), PollFlags::POLLOUT)];
-                    poll(&mut fds, PollTimeout::NONE).unwrap_or_default();
-                }
+                Err(Errno::EAGAIN) => tty::wait_for_stdout(),
                 Err(Errno::EPIPE) if self.closed_pipe == ClosedPipe::Discard => {
                     return Ok(bytes.len());
                 }

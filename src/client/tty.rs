@@ -4,9 +4,11 @@ use aurora_base::proc_stat::ignores_signal;
 use aurora_base::sync::Mutex;
 use aurora_base::terminal;
 use aurora_protocol::task_calls::Terminal;
+use nix::sys::select::{FD_SETSIZE, FdSet, select};
 use nix::sys::signal::{SigSet, Signal, raise};
 use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 use std::io;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::sync::Arc;
 use terminal_size::{Height, Width, terminal_size};
 
@@ -33,6 +35,25 @@ impl Drop for RawMode {
             tcsetattr(io::stdin(), SetArg::TCSADRAIN, before).unwrap_or_default();
         }
     }
+}
+
+/// Waits until `fd` is readable, or a signal arrives. On macOS, `poll` does not support terminals.
+pub(crate) fn wait_for_input(fd: BorrowedFd<'_>) {
+    // A descriptor beyond the limit is one of our own pipes, whose reads block.
+    if usize::try_from(fd.as_raw_fd()).is_ok_and(|it| it < FD_SETSIZE) {
+        select(None, &mut set_of(fd), None, None, None).unwrap_or_default();
+    }
+}
+
+/// Waits until stdout is writable, or a signal arrives.
+pub(crate) fn wait_for_stdout() {
+    select(None, None, &mut set_of(io::stdout().as_fd()), None, None).unwrap_or_default();
+}
+
+fn set_of(fd: BorrowedFd<'_>) -> FdSet<'_> {
+    let mut set = FdSet::new();
+    set.insert(fd);
+    set
 }
 
 /// Returns the height and width of the terminal.
@@ -83,7 +104,7 @@ impl InterruptNotice {
     /// Must be called before the spinner thread starts. Programs that start later inherit the blocked signals.
     pub(crate) fn install() -> Self {
         let text = Arc::new(Mutex::new(String::new()));
-        // SIGINT is ignored in a background job of a script.
+        // SIGINT is ignored in a background job of a script. Linux would still deliver it while it is blocked.
         let is_fatal = |it: &Signal| !ignores_signal(nix::unistd::getpid().as_raw(), *it as i32);
         let signals = SigSet::from_iter(
             [Signal::SIGINT, Signal::SIGTERM]

@@ -3,11 +3,11 @@
 use super::{Event, Shared, signals};
 use crate::http::HttpTransport;
 use crate::scheduler::Transport;
+use crate::tty;
 use aurora_base::clock;
 use aurora_protocol::task_calls::{
     CommandCall, CommandProgress, Input, STEP_BYTES_MAX, TaskCall, TaskResponse, WAIT_MS_MAX, Work,
 };
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::Signal;
 use std::io::{ErrorKind, Read};
 use std::os::fd::AsFd;
@@ -138,8 +138,7 @@ impl Connection {
         let mut offset = 0;
         loop {
             // Reading a terminal from the background would stop this process, even if nothing is typed.
-            let mut fds = [PollFd::new(input.as_fd(), PollFlags::POLLIN)];
-            poll(&mut fds, PollTimeout::NONE).unwrap_or_default();
+            tty::wait_for_input(input.as_fd());
             if self.shared.is_over() {
                 return;
             }

@@ -7,7 +7,7 @@ use aurora_protocol::task_calls::Terminal;
 use nix::sys::signal::{SigSet, Signal, raise};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::{Receiver, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::thread;
 use std::time::Duration;
 
@@ -15,6 +15,8 @@ use std::time::Duration;
 const TERMINATION_GRACE: Duration = Duration::from_secs(5);
 /// Time for the main thread to react to an interrupt. It may be blocked on a pipe.
 const EXIT_GRACE: Duration = Duration::from_secs(1);
+/// How often the size of the terminal is checked. macOS discards a SIGWINCH that has no handler.
+const RESIZE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Handles the signals in `held`, which are blocked. Unless `forwards` is set, each one interrupts the client.
 pub(super) fn start(
@@ -52,11 +54,21 @@ pub(super) fn start(
 
 fn forward(shared: &Arc<Shared>, queued: &Receiver<Signal>, mut terminal: Option<Terminal>) {
     let mut connection = None;
-    for (number, signal) in (1..).zip(queued) {
+    let mut number = 0;
+    loop {
+        let signal = match queued.recv_timeout(RESIZE_INTERVAL) {
+            Ok(signal) => signal,
+            Err(RecvTimeoutError::Timeout) => Signal::SIGWINCH,
+            Err(RecvTimeoutError::Disconnected) => return,
+        };
         let mut call = shared.step.clone();
         if signal != Signal::SIGWINCH {
+            number += 1;
             call.signal = Some((number, signal as i32));
-        } else if let (Some(terminal), Some(size)) = (&mut terminal, tty::size()) {
+        } else if let Some(terminal) = &mut terminal
+            && let Some(size) = tty::size()
+            && size != (terminal.rows, terminal.columns)
+        {
             (terminal.rows, terminal.columns) = size;
             call.terminal = Some(terminal.clone());
         } else {

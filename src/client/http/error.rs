@@ -60,7 +60,7 @@ fn is_lookup(error: &io::Error) -> bool {
     error.to_string().starts_with("failed to lookup address")
 }
 
-/// Returns whether name resolution failed with `EAI_AGAIN`, based on the glibc and musl messages.
+/// Returns whether name resolution failed with `EAI_AGAIN`, based on the glibc, macOS and musl messages.
 fn is_temporary_lookup(error: &io::Error) -> bool {
     let text = error.to_string();
     text.contains("Temporary failure") || text.contains("Try again")

@@ -4,9 +4,8 @@ use super::mux::{self, Mux};
 use super::{DIAL_STDIO, Destination, GREETING};
 use crate::exit::{CommandError, Exit};
 use aurora_base::sync::Mutex;
-use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{SigSet, Signal, kill};
-use nix::unistd::{Pid, getppid};
+use nix::unistd::Pid;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;
@@ -75,7 +74,6 @@ pub(super) fn start(destination: &Destination) -> Result<Arc<Mux>, String> {
     let failed = |error: io::Error| format!("cannot start ssh: {error}");
     let (report, started) = sync_channel(1);
     let destination = destination.clone();
-    // The parent-death signal fires when the spawning thread exits, so that thread must last as long as ssh.
     mux::spawn(move || {
         if let Err(error) = supervise(&destination, &report) {
             report.try_send(Err(failed(error))).unwrap_or_default();
@@ -101,6 +99,7 @@ fn supervise(
     running.retain(|it| it.exited.try_recv() == Err(std::sync::mpsc::TryRecvError::Empty));
     running.push(Running { pid, stdio, exited });
     drop(running);
+    let watchdog = Watchdog::start(pid)?;
     let errors_relayed = relay_errors(&mut child)?;
     let is_greeted = skip_to_greeting(&mut input);
     if is_greeted {
@@ -110,6 +109,7 @@ fn supervise(
     }
     input.get_ref().shutdown(Shutdown::Both).unwrap_or_default();
     let status = child.wait()?;
+    drop(watchdog);
     // With a timeout, because a `ProxyCommand` may keep the pipe open.
     errors_relayed
         .recv_timeout(EXIT_TIMEOUT / 4)
@@ -119,6 +119,27 @@ fn supervise(
         report.try_send(Err(reason)).unwrap_or_default();
     }
     Ok(())
+}
+
+/// Terminates ssh if the client is killed. ssh does not notice the end of its input while it connects or prompts.
+struct Watchdog(Child);
+
+impl Watchdog {
+    fn start(ssh: Pid) -> io::Result<Self> {
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", &format!("read -r line; kill {ssh}")]);
+        // In its own group, it survives the Ctrl-C that kills the client.
+        command.process_group(0).stdin(Stdio::piped());
+        command.stdout(Stdio::null()).stderr(Stdio::null());
+        command.spawn().map(Self)
+    }
+}
+
+impl Drop for Watchdog {
+    fn drop(&mut self) {
+        self.0.kill().unwrap_or_default();
+        drop(self.0.wait());
+    }
 }
 
 /// Copies ssh's stderr to ours; the returned channel disconnects at EOF. ssh must not inherit stderr, because it would
@@ -140,9 +161,13 @@ fn relay_errors(child: &mut Child) -> io::Result<Receiver<()>> {
 
 /// Spawns ssh, which opens the terminal itself for prompts.
 fn spawn(destination: &Destination, stdio: UnixStream) -> io::Result<Child> {
-    let mut command = Command::new("/proc/self/exe");
-    command.arg0("aurora").arg(EXEC_SSH);
-    command.arg(std::process::id().to_string()).args(OPTIONS);
+    let mut command = if cfg!(target_os = "linux") {
+        // This path still works after an upgrade has replaced the file.
+        Command::new("/proc/self/exe")
+    } else {
+        Command::new(std::env::current_exe()?)
+    };
+    command.arg0("aurora").arg(EXEC_SSH).args(OPTIONS);
     command.stderr(Stdio::piped());
     if IS_BATCH.load(Ordering::Relaxed) {
         command.arg("-oBatchMode=yes").stderr(Stdio::null());
@@ -184,21 +209,13 @@ fn explain(destination: &Destination, status: Option<i32>) -> String {
     }
 }
 
-/// Replaces this process with ssh. `args` are the client's PID and the ssh arguments.
+/// Replaces this process with ssh.
 pub(super) fn exec_ssh(args: &[String]) -> CommandError {
-    let prepare = || {
-        let (parent, args) = args.split_first().ok_or(io::ErrorKind::InvalidInput)?;
-        set_pdeathsig(Signal::SIGTERM)?;
-        if getppid().to_string() != *parent {
-            return Err(io::Error::other("the client has exited"));
-        }
-        // The terminal sends these to the whole process group, and `task exec` needs ssh to relay them.
-        SigSet::from_iter([Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT]).thread_set_mask()?;
-        Ok(args)
-    };
-    let error = match prepare() {
-        Ok(args) => Command::new("ssh").args(args).exec(),
-        Err(error) => error,
+    // The terminal sends these to the whole process group, and `task exec` needs ssh to relay them.
+    let blocked = SigSet::from_iter([Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT]);
+    let error = match blocked.thread_set_mask() {
+        Ok(()) => Command::new("ssh").args(args).exec(),
+        Err(error) => error.into(),
     };
     CommandError::new(Exit::Child(NO_SSH), format!("ssh: {error}"))
 }

@@ -8,10 +8,11 @@ use crate::progress::Progress;
 use crate::session::Session;
 use aurora_archive::{Devices, FileAccess, contents_header, pack, source_name, unpack};
 use aurora_protocol::task_calls::{CommandOutput, Output, STEP_BYTES_MAX, Work};
+#[cfg(target_os = "linux")]
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::signal::Signal;
 use std::fs::{self, File};
-use std::io::{self, Cursor, ErrorKind, PipeWriter, Read, Write};
+use std::io::{self, Cursor, ErrorKind, PipeWriter, Read, Seek, Write};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::sync_channel;
@@ -224,6 +225,8 @@ impl Source {
         }
         let mut spool = tempfile::tempfile()?;
         io::copy(&mut File::open(path)?, &mut spool)?;
+        // On macOS, a file that is opened through /dev/fd shares its position.
+        spool.rewind()?;
         spool.set_permissions(metadata.permissions())?;
         Ok(Self::Spooled(spool, path.to_owned()))
     }
@@ -235,9 +238,7 @@ impl Source {
                 return io::copy(&mut io::stdin(), &mut out).map(drop);
             }
             Self::Path(path) => (path.clone(), path),
-            Self::Spooled(file, named) => {
-                (format!("/proc/self/fd/{}", file.as_raw_fd()).into(), named)
-            }
+            Self::Spooled(file, named) => (format!("/dev/fd/{}", file.as_raw_fd()).into(), named),
         };
         let access = FileAccess::new(Devices::All)?;
         pack(&access, &path, source_name(named), out, warn)
@@ -258,6 +259,7 @@ fn upload(session: &mut Session<'_, '_>, source: &Path, (name, mut path): Remote
     }
     let (input, archive) = io::pipe().map_err(|error| failed(what, error))?;
     // Size the pipe for one request. Failure only reduces throughput.
+    #[cfg(target_os = "linux")]
     fcntl(&archive, FcntlArg::F_SETPIPE_SZ(STEP_BYTES_MAX as i32)).unwrap_or_default();
     let command = RemoteCommand::start(session, &task, Work::Unpack(path), None, input)?;
     let (sender, packed) = sync_channel(1);

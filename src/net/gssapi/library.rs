@@ -1,6 +1,6 @@
 //! Safe wrappers around the system's GSSAPI library. All unsafe Kerberos code is in this module.
 //!
-//! The types follow RFC 2744, as defined in MIT's headers for 32-bit and 64-bit Linux.
+//! The types follow RFC 2744, as defined in MIT's headers for 32-bit and 64-bit Linux, and in Apple's.
 #![expect(
     unsafe_code,
     reason = "a C library loaded at run time has no safe interface"
@@ -14,7 +14,11 @@ use std::path::Path;
 use std::ptr::{null, null_mut};
 use std::sync::OnceLock;
 
-const FILE: &CStr = c"libgssapi_krb5.so.2";
+const FILE: &CStr = if cfg!(target_os = "macos") {
+    c"/System/Library/Frameworks/GSS.framework/GSS"
+} else {
+    c"libgssapi_krb5.so.2"
+};
 
 /// 1.2.840.113554.1.2.2
 const KERBEROS: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 0x01, 0x02, 0x02];
@@ -43,7 +47,9 @@ struct Buffer {
     value: *mut c_void,
 }
 
+/// Apple packs all these structures on Intel processors, which moves a field only in this one.
 #[repr(C)]
+#[cfg_attr(all(target_os = "macos", target_arch = "x86_64"), repr(packed(2)))]
 struct Oid {
     length: u32,
     elements: *const c_void,
@@ -93,22 +99,24 @@ impl Oid {
     }
 }
 
+type AcquireFrom = unsafe extern "C" fn(
+    *mut u32,
+    Handle,
+    u32,
+    *const OidSet,
+    c_int,
+    *const Settings,
+    *mut Handle,
+    *mut *mut OidSet,
+    *mut u32,
+) -> u32;
 type Release = unsafe extern "C" fn(*mut u32, *mut Handle) -> u32;
 
 /// The required functions of the library, which is never unloaded.
 pub(super) struct Library {
     import_name: unsafe extern "C" fn(*mut u32, *const Buffer, *const Oid, *mut Handle) -> u32,
-    acquire_cred_from: unsafe extern "C" fn(
-        *mut u32,
-        Handle,
-        u32,
-        *const OidSet,
-        c_int,
-        *const Settings,
-        *mut Handle,
-        *mut *mut OidSet,
-        *mut u32,
-    ) -> u32,
+    /// Only servers need it, and macOS lacks it.
+    acquire_cred_from: Result<AcquireFrom, String>,
     accept_sec_context: unsafe extern "C" fn(
         *mut u32,
         *mut Handle,
@@ -256,7 +264,7 @@ impl Library {
         }
         let library = Self {
             import_name: function(handle, c"gss_import_name")?,
-            acquire_cred_from: function(handle, c"gss_acquire_cred_from")?,
+            acquire_cred_from: function(handle, c"gss_acquire_cred_from"),
             accept_sec_context: function(handle, c"gss_accept_sec_context")?,
             init_sec_context: function(handle, c"gss_init_sec_context")?,
             display_name: function(handle, c"gss_display_name")?,
@@ -275,6 +283,7 @@ impl Library {
         principal: &str,
         keytab: &Path,
     ) -> Result<Credential, String> {
+        let acquire_cred_from = self.acquire_cred_from.clone()?;
         let name = self.name(principal, PRINCIPAL)?;
         let file = CString::new([b"FILE:", keytab.as_os_str().as_bytes()].concat());
         let file = file.map_err(|_| "its path contains a NUL byte".to_owned())?;
@@ -295,7 +304,7 @@ impl Library {
         let mut minor = 0;
         // SAFETY: all pointers are valid for the duration of the call, and the last two may be null.
         let major = unsafe {
-            (self.acquire_cred_from)(
+            acquire_cred_from(
                 &mut minor,
                 name.handle,
                 INDEFINITE,

@@ -8,6 +8,7 @@ use super::socket::Socket;
 use crate::rt;
 use crate::tls::ServerTls;
 use futures_rustls::server::TlsStream;
+#[cfg(target_os = "linux")]
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use smol::Async;
 use std::io;
@@ -82,9 +83,12 @@ impl Listener {
             }
             Self::Unix(listener) => {
                 let (stream, _) = listener.accept().await?;
-                let credentials = getsockopt(&stream, PeerCredentials)?;
+                #[cfg(target_os = "linux")]
+                let uid = getsockopt(&stream, PeerCredentials)?.uid();
+                #[cfg(not(target_os = "linux"))]
+                let uid = nix::unistd::getpeereid(&stream)?.0.as_raw();
                 let peer = Peer {
-                    uid: Some(credentials.uid()),
+                    uid: Some(uid),
                     ..Peer::default()
                 };
                 Ok((Socket::unix(stream), peer))

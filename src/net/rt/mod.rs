@@ -14,16 +14,20 @@ mod executor;
 mod notify;
 mod pool;
 mod priority;
+#[cfg(target_os = "linux")]
 mod reactor;
 mod shutdown;
+#[cfg(target_os = "linux")]
 mod worker;
 
 pub use alarm::Alarm;
 pub use allocator::{limit_arenas, trim_heap};
 pub use channel::{QueueSender, next, queue};
 pub use notify::{Notified, Notify};
+#[cfg(target_os = "linux")]
 pub use reactor::Watched;
 pub use shutdown::{Shutdown, ShutdownTrigger};
+#[cfg(target_os = "linux")]
 pub use worker::{Worker, spawn_dedicated};
 
 use aurora_base::clock::{self, Instant};

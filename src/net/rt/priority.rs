@@ -21,6 +21,10 @@ thread_local! {
 ///
 /// Without the required privilege this does nothing, and latency may be higher on a busy host. The packaged systemd
 /// unit grants the privilege.
+#[cfg_attr(
+    not(target_os = "linux"),
+    expect(dead_code, reason = "only daemons have workers")
+)]
 pub(crate) fn raise() {
     if let Ok(usual) = getpriority_process(None) {
         DEFAULT_PRIORITY.get_or_init(|| usual);

@@ -3,7 +3,7 @@
 //! rustls rejects a server certificate that is marked as a CA, which `openssl req -x509` does by default. Like curl,
 //! we accept a certificate that is itself in the trust store, if it is valid now and for the host.
 
-use super::x509;
+use super::{keychain, x509};
 use futures_rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use futures_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
@@ -17,18 +17,26 @@ use futures_rustls::rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Trusted certificates, as DER.
 pub(super) type Trusted = BTreeSet<Vec<u8>>;
 
 /// Returns a client configuration that trusts these DER certificates, or Mozilla's roots if there are none.
-pub(crate) fn config(trusted: BTreeSet<Vec<u8>>) -> Result<ClientConfig, Error> {
+pub(crate) fn config(
+    trusted: BTreeSet<Vec<u8>>,
+    keychain: Option<&Path>,
+) -> Result<ClientConfig, Error> {
+    let verifier = Verifier {
+        keychain: keychain.map(Path::to_owned),
+        ..Verifier::new(trusted)
+    };
     Ok(
         ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Verifier::new(trusted)))
+            .with_custom_certificate_verifier(Arc::new(verifier))
             .with_no_client_auth(),
     )
 }
@@ -37,6 +45,8 @@ pub(crate) fn config(trusted: BTreeSet<Vec<u8>>) -> Result<ClientConfig, Error> 
 pub(super) struct Verifier {
     trusted: Trusted,
     roots: RootCertStore,
+    /// The program that decides on a chain that `roots` reject.
+    keychain: Option<PathBuf>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -51,6 +61,7 @@ impl Verifier {
         Self {
             trusted,
             roots,
+            keychain: None,
             algorithms: ring::default_provider().signature_verification_algorithms,
         }
     }
@@ -115,7 +126,15 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.verify_issuer(certificate, intermediates, now)?;
+        if let Err(error) = self.verify_issuer(certificate, intermediates, now) {
+            let chain = std::iter::once(certificate).chain(intermediates);
+            let is_trusted =
+                |program| keychain::is_trusted(program, chain, &host.to_str()).unwrap_or(false);
+            if !self.keychain.as_deref().is_some_and(is_trusted) {
+                return Err(error);
+            }
+            verify_validity(certificate, now)?;
+        }
         if self.trusted.contains(&certificate[..]) {
             verify_name(certificate, host)?;
         } else {
@@ -170,6 +189,35 @@ mod tests {
         verifier
             .verify_server_cert(&chain[0], &chain[1..], &host, &[], now)
             .is_ok()
+    }
+
+    #[test]
+    fn keychain_decides_only_on_the_issuer() {
+        if require_program("openssl").is_none() {
+            return;
+        }
+        let files = TestCa::new();
+        files.issue("issued", RSA);
+        let leaf = CertificateDer::from_pem_file(files.path("issued.pem")).unwrap();
+        for (program, host, expected) in [
+            ("true", "localhost", true),
+            ("true", "other", false),
+            ("false", "localhost", false),
+            ("/missing", "localhost", false),
+        ] {
+            let verifier = Verifier {
+                keychain: Some(program.into()),
+                ..Verifier::new(Trusted::new())
+            };
+            let result = verifier.verify_server_cert(
+                &leaf,
+                &[],
+                &host.try_into().unwrap(),
+                &[],
+                UnixTime::now(),
+            );
+            assert_eq!(result.is_ok(), expected, "{program} {host}");
+        }
     }
 
     #[test]

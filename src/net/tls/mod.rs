@@ -7,6 +7,7 @@ pub(super) mod client;
 mod connector;
 mod failure;
 mod files;
+pub(super) mod keychain;
 #[cfg(test)]
 pub(crate) mod tests;
 mod x509;

@@ -56,6 +56,14 @@ fn explain(error: io::Error, reason: Timeout) -> Error {
     }
 }
 
+/// macOS rejects options once the peer has closed the socket, although its response can still be read.
+fn ignore_closed(error: io::Error) -> io::Result<()> {
+    match error.raw_os_error().map(Errno::from_raw) {
+        Some(Errno::EINVAL) => Ok(()),
+        _ => Err(error),
+    }
+}
+
 impl Transport for Socket {
     fn buffers(&mut self) -> &mut dyn Buffers {
         &mut self.buffers
@@ -63,7 +71,8 @@ impl Transport for Socket {
 
     fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), Error> {
         self.stream
-            .set_write_timeout(timeout.not_zero().map(|it| *it))?;
+            .set_write_timeout(timeout.not_zero().map(|it| *it))
+            .or_else(ignore_closed)?;
         let output = &self.buffers.output()[..amount];
         let written = self.stream.write_all(output);
         written.map_err(|error| explain(error, timeout.reason))
@@ -71,7 +80,8 @@ impl Transport for Socket {
 
     fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
         self.stream
-            .set_read_timeout(timeout.not_zero().map(|it| *it))?;
+            .set_read_timeout(timeout.not_zero().map(|it| *it))
+            .or_else(ignore_closed)?;
         let count = loop {
             match self.stream.read(self.buffers.input_append_buf()) {
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}

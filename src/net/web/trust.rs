@@ -1,5 +1,6 @@
 //! The trusted CAs, read from the same locations as OpenSSL uses.
 
+use crate::tls::keychain;
 use aurora_base::config_file;
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use ureq::tls::{PemItem, parse_pem};
 
-/// The CA bundle paths of common distributions.
+/// The CA bundle paths of common distributions. The last is also that of macOS.
 const SYSTEM: [&str; 5] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
@@ -49,6 +50,17 @@ impl Trust {
         }
     }
 
+    /// As in OpenSSL, each variable replaces one half of the system store: its file or its directory. Both halves hold
+    /// the same CAs, so the store applies unless both are replaced.
+    fn includes_system(&self) -> bool {
+        matches!(self, Self::System { file, directories, .. } if file.is_none() || directories.is_empty())
+    }
+
+    /// Returns the program that consults the keychains, which are part of the system store.
+    pub(crate) fn keychain(&self) -> Option<&'static Path> {
+        keychain::program().filter(|_| self.includes_system())
+    }
+
     /// Reads the certificates, as DER.
     ///
     /// # Errors
@@ -66,9 +78,7 @@ impl Trust {
                 for path in file.iter().chain(directories) {
                     add(path, &mut found)?;
                 }
-                // As in OpenSSL, each variable replaces one half of the system store: its file or its directory. Both
-                // halves hold the same CAs, so the store applies unless both are replaced.
-                if file.is_none() || directories.is_empty() {
+                if self.includes_system() {
                     store.as_ref().map_or(Ok(()), |it| add(it, &mut found))?;
                 }
             }

@@ -88,8 +88,10 @@ fn announce(session: &mut Session<'_, '_>, args: &Ui, url: &str, browser_url: &s
         session.ctx.print(url);
     }
     let is_set = |name| std::env::var_os(name).is_some_and(|it| !it.is_empty());
-    let has_browser =
-        session.ctx.settings.browser.is_some() || is_set("DISPLAY") || is_set("WAYLAND_DISPLAY");
+    let has_browser = session.ctx.settings.browser.is_some()
+        || is_set("DISPLAY")
+        || is_set("WAYLAND_DISPLAY")
+        || cfg!(target_os = "macos") && !is_set("SSH_CONNECTION");
     if has_browser && !args.no_browser {
         session.open_browser(browser_url);
     }
