@@ -23,6 +23,7 @@ pub use access::{Devices, FileAccess};
 pub use listing::{Listing, list};
 pub use pack::pack;
 pub use reader::{TarMember, read_tar};
+pub use tree::is_alias;
 pub use unpack::{block_staging, unpack};
 pub use writer::{Attributes, TarWriter, contents_header};
 

@@ -2,7 +2,7 @@
 
 use crate::file::replace;
 use crate::unpack::{modified, receive_content};
-use crate::{FileAccess, STAGING_PREFIX, TarMember, at};
+use crate::{FileAccess, STAGING_PREFIX, TarMember, at, parent};
 use aurora_base::missing::MissingOk;
 use rustix::fs::{Mode, OFlags, open};
 use std::ffi::OsString;
@@ -96,6 +96,12 @@ impl StagedTree {
     pub(crate) fn add(&mut self, member: &mut TarMember<'_, '_>) -> io::Result<()> {
         let relative = self.resolve(&member.path()?)?;
         let target = self.target.join(&relative);
+        if is_alias(&self.root.join(&relative)) {
+            return Err(at(&target)(io::Error::other(
+                "another name in the source differs only in case or Unicode form, and this file system cannot store \
+                 both; copy them separately, or use - as the target to get a tar archive",
+            )));
+        }
         self.create_member(relative, member).map_err(at(&target))
     }
 
@@ -171,6 +177,12 @@ impl Directory {
         let mode = found.mode() & (self.mode | !OWNER);
         directory.set_permissions(Permissions::from_mode(mode))
     }
+}
+
+/// Whether `path` exists only under another spelling, which the file system takes for the same name.
+pub fn is_alias(path: &Path) -> bool {
+    let is_unlisted = |name| names(parent(path)).is_ok_and(|all| all.iter().all(|it| it != name));
+    fs::symlink_metadata(path).is_ok() && path.file_name().is_some_and(is_unlisted)
 }
 
 fn create_fifo(path: &Path, mode: u32) -> io::Result<()> {

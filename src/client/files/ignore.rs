@@ -23,6 +23,11 @@ struct Pattern {
 }
 
 impl IgnoreFile {
+    /// Excludes what the Finder leaves in a directory. Looking at a folder must not change its digest.
+    pub(super) fn finder() -> Self {
+        Self::parse(".DS_Store\n._*", Path::new("")).expect("the patterns are valid")
+    }
+
     /// Reads the ignore file in `directory`. A missing file has no patterns.
     pub(super) fn load(directory: &Path, base: &Path) -> Result<Self, String> {
         let path = &directory.join(FILE_NAME);
@@ -162,6 +167,26 @@ fn literal(c: char) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn finder_files_are_excluded_unless_negated() {
+        let files = [
+            IgnoreFile::finder(),
+            IgnoreFile::parse("!._kept", Path::new("")).unwrap(),
+        ];
+        for (path, expected) in [
+            ("a/.DS_Store", true),
+            ("._a", true),
+            ("a._b", false),
+            ("._kept", false),
+        ] {
+            assert_eq!(
+                is_excluded(&files, Path::new(path), false),
+                expected,
+                "{path}"
+            );
+        }
+    }
 
     #[test]
     fn patterns_match_as_in_git() {

@@ -4,6 +4,7 @@ use super::archive::BLOCK;
 use super::tree::{Tree, parents};
 use super::{Archive, build_outputs, credentials};
 use crate::jobfile::LoadedJob;
+use aurora_archive::is_alias;
 use aurora_base::format;
 use aurora_thrift::api::Resource;
 use std::collections::BTreeMap;
@@ -23,6 +24,8 @@ enum Hazard {
     Link,
     Shebang,
     Crlf,
+    Decomposed,
+    Alias,
 }
 
 impl Hazard {
@@ -45,6 +48,15 @@ impl Hazard {
             Self::Crlf => (
                 "scripts with CRLF line endings",
                 "They would fail on Linux. Convert them to LF, for example with dos2unix",
+            ),
+            Self::Decomposed => (
+                "names in decomposed Unicode, as macOS creates them",
+                "Neither Linux nor .auroraignore matches them with the same name as it is typed. Rename them, for \
+                 example with \"convmv -r -f utf8 -t utf8 --nfc --notest .\"",
+            ),
+            Self::Alias => (
+                "paths that the job file spells differently than the disk",
+                "Hosts and .auroraignore see the job file's spelling, and distinguish case. Use the same in both",
             ),
         }
     }
@@ -70,18 +82,25 @@ impl Contents {
             return Ok(contents);
         }
         let (mut contents, mut head) = (Self::default(), Vec::new());
+        let tree = &archive.tree;
+        if tree
+            .source
+            .ancestors()
+            .take_while(|it| *it != tree.base)
+            .any(is_alias)
+        {
+            contents.report(Hazard::Alias, tree, &tree.source);
+        }
         archive.read(|entry| {
             let path = entry.path()?.into_owned();
+            if is_decomposed(&path) {
+                contents.report(Hazard::Decomposed, tree, &tree.source_of(&path));
+            }
             let node = if entry.header().entry_type().is_file() {
                 head.clear();
                 entry.take(HEAD_BYTES).read_to_end(&mut head)?;
                 let is_executable = entry.header().mode()? & 0o100 != 0;
-                contents.examine(
-                    &archive.tree,
-                    &path,
-                    &String::from_utf8_lossy(&head),
-                    is_executable,
-                );
+                contents.examine(tree, &path, &String::from_utf8_lossy(&head), is_executable);
                 Node::File { size: entry.size() }
             } else {
                 entry
@@ -102,12 +121,22 @@ impl Contents {
             (Hazard::Crlf, is_crlf_script(path, head, is_executable)),
         ];
         for (hazard, _) in checks.into_iter().filter(|it| it.1) {
-            self.hazards
-                .entry(hazard)
-                .or_default()
-                .push(tree.shown(&source));
+            self.report(hazard, tree, &source);
         }
     }
+
+    fn report(&mut self, hazard: Hazard, tree: &Tree, source: &Path) {
+        self.hazards
+            .entry(hazard)
+            .or_default()
+            .push(tree.shown(source));
+    }
+}
+
+/// Whether a file name has a combining accent, a separate Hangul vowel, or a separate voicing mark of kana.
+fn is_decomposed(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.contains(|it| matches!(it, '\u{300}'..='\u{36f}' | '\u{1161}'..='\u{1175}' | '\u{3099}' | '\u{309a}'))
 }
 
 fn has_local_interpreter(tree: &Tree, head: &str) -> bool {

@@ -122,7 +122,9 @@ impl Tree {
                 self.source.display()
             ));
         }
-        let mut ignores = vec![IgnoreFile::load(&self.base, Path::new(""))?];
+        // Not on Linux, where existing uploads would change.
+        let mut ignores = Vec::from_iter(cfg!(target_os = "macos").then(IgnoreFile::finder));
+        ignores.push(IgnoreFile::load(&self.base, Path::new(""))?);
         for name in parents(&self.name) {
             ignores.push(IgnoreFile::load(&self.base.join(name), name)?);
         }
