@@ -11,6 +11,7 @@ mod plan;
 mod reach;
 mod rejections;
 mod ssh;
+mod standalone;
 mod strangers;
 mod waiting;
 
@@ -116,7 +117,8 @@ impl Fixture {
 
     /// Returns a command for the real binary, for tests that need a separate process.
     fn program(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_aurora"));
+        let mut command =
+            Command::new(standalone::program().unwrap_or(env!("CARGO_BIN_EXE_aurora").into()));
         command
             .args(args)
             .env("AURORA_CONFIG_ROOT", self.dir.0.path())

@@ -22,11 +22,11 @@ def copy_site(host):
     host.run("cp -r /opt/site .", "shop")
 
 
-def new_host(cluster, name, packages="*.deb"):
+def new_host(cluster, name, install="apt install /srv/packages/current/*.deb"):
     """Boots a host that is not part of the cluster yet."""
     host = cluster.network.add_host(name, is_member=False)
     host.boot()
-    host.run(f"apt install /srv/packages/current/{packages}; useradd --create-home shop")
+    host.run(f"{install}; useradd --create-home shop")
     copy_site(host)
     return host
 
@@ -106,7 +106,8 @@ def installation_is_private(cluster):
 
 
 def laptop_works_through_ssh(cluster):
-    server, laptop = cluster.follower(), new_host(cluster, "laptop", "aurora-tools_*.deb")
+    server = cluster.follower()
+    laptop = new_host(cluster, "laptop", "install /srv/packages/aurora-cli /usr/local/bin/aurora")
     enable_ssh_access(laptop, "shop", server)
     deploy_site(laptop, server)
     laptop.run(f"aurora task logs -f {SITE} > followed 2>&1 & echo $! > pid", "shop")
@@ -116,7 +117,13 @@ def laptop_works_through_ssh(cluster):
     laptop.run("kill $(cat pid)", "shop")
     assert laptop.run(f"echo hello | aurora task exec {SITE} -- cat /dev/stdin", "shop") == "hello"
     assert laptop.run(f"aurora task cp {SITE}:. sandbox >&2; cat sandbox/private", "shop") == "private"
-    assert server.run("journalctl --sync; journalctl -u ssh | grep -c 'Accepted publickey'") == "4", "one per command"
+    laptop.run(f"aurora task cp site {SITE}:copy; aurora task cp {SITE}:copy back; diff -r site back", "shop")
+    laptop.write("/usr/local/bin/browser", '#!/bin/sh\nexec curl -fsSL -c cookies -o page "$1"\n')
+    laptop.path("/usr/local/bin/browser").chmod(0o755)
+    laptop.run("BROWSER=browser aurora ui local/shop/prod/site > served 2>&1 & echo $! > pid", "shop")
+    wait_for("the job's page", lambda: laptop.run("grep -c shop/prod/site page && grep -ci running page", "shop"))
+    laptop.run("kill $(cat pid)", "shop")
+    assert server.run("journalctl --sync; journalctl -u ssh | grep -c 'Accepted publickey'") == "7", "one per command"
     wait_for("ssh to exit", lambda: not laptop.run("pgrep -x ssh || :"))
     laptop.run("aurora job stop site", "shop")
     laptop.destroy()

@@ -1,7 +1,7 @@
 //! `aurora deploy` with the real binaries.
 
 use crate::ensemble::Ensemble;
-use crate::world::{AURORA, World, free_port, role, text, wait};
+use crate::world::{AURORA, World, client_program, free_port, role, text, wait};
 use aurora_testkit::require_root;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -33,7 +33,7 @@ pub(crate) fn started(name: &str) -> World {
 pub(crate) fn command(world: &World, jobs: &str, more: &[&str]) -> Command {
     let file = world.path("app.aurora");
     fs::write(&file, format!("{PRELUDE}jobs = [{jobs}]\n")).unwrap();
-    let mut command = Command::new(AURORA);
+    let mut command = Command::new(client_program());
     command
         .arg("deploy")
         .arg(file)

@@ -2,7 +2,7 @@
 
 use crate::containers::{self, job_file, sleeping};
 use crate::job::{job_of, status_of, tasks_with_retries};
-use crate::world::{AURORA, World, processes_below, text, wait};
+use crate::world::{AURORA, World, client_program, processes_below, text, wait};
 use crate::{engine, releases};
 use aurora_testkit::require_root;
 use aurora_thrift::api::ScheduleStatus;
@@ -35,7 +35,7 @@ impl<'w> Task<'w> {
     }
 
     fn at(world: &'w World, key: &str) -> Self {
-        let (client, key) = (AURORA.into(), key.to_owned());
+        let (client, key) = (client_program(), key.to_owned());
         Self { world, client, key }
     }
 

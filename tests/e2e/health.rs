@@ -1,7 +1,7 @@
 //! Problems in `aurora doctor`, `aurora status`, the overview page and notifications.
 
 use crate::ensemble::Ensemble;
-use crate::world::{AURORA, World, role, text, wait};
+use crate::world::{AURORA, World, client_program, role, text, wait};
 use aurora_testkit::{repository, require_program};
 use serde_json::Value;
 use std::fs;
@@ -129,7 +129,7 @@ pub(crate) fn await_doctor(world: &World, kind: &str, count: usize) -> (i32, Vec
 }
 
 pub(crate) fn set_secret(world: &World, name: &str, value: &str) {
-    let mut command = Command::new(AURORA);
+    let mut command = Command::new(client_program());
     command.args(["secret", "set", &format!("local/{}", job(name))]);
     command
         .env("AURORA_CONFIG_ROOT", &world.dir)

@@ -2,7 +2,7 @@
 
 use crate::ensemble::Ensemble;
 use crate::hosts::{Agent, agent_args, expect, list, wait_for};
-use crate::world::{AURORA, World, processes_below, role, text, wait};
+use crate::world::{AURORA, World, client_program, processes_below, role, text, wait};
 use aurora_net::host_key::HostKey;
 use aurora_net::keyring::{self, Renewal};
 use aurora_net::keys::{self, KeyKind};
@@ -61,7 +61,7 @@ fn set_secret(world: &World, name: &str) {
 
 fn set_secret_to(world: &World, name: &str, value: &str) {
     fs::write(world.path("value"), value).unwrap();
-    let output = Command::new(AURORA)
+    let output = Command::new(client_program())
         .args(["secret", "set", &format!("local/{}/prod/{name}", role())])
         .env("AURORA_CONFIG_ROOT", &world.dir)
         .stdin(fs::File::open(world.path("value")).unwrap())
@@ -365,7 +365,7 @@ fn next_leader_completes_a_removal_without_the_client() {
     wait("the follower's key", || read(world, &file) == current);
     let gone = ensemble.wait_for_leader();
     let (world, file) = (&ensemble.world, format!("replica{}.key", (gone + 1) % 3));
-    let mut client = Command::new(AURORA);
+    let mut client = Command::new(client_program());
     client
         .args(["host", "remove", &ensemble.address(gone)])
         .env("AURORA_CONFIG_ROOT", &world.dir);

@@ -1,7 +1,7 @@
 //! `aurora host`, and agents that learn the member list, with the real binaries.
 
 use crate::ensemble::Ensemble;
-use crate::world::{AURORA, World, free_port, role, text, wait};
+use crate::world::{AURORA, World, client_program, free_port, role, text, wait};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -85,7 +85,7 @@ pub(crate) fn wait_for(world: &World, host: &str, pointer: &str, value: &Value) 
 
 /// Starts a drain and interrupts it after it has reported progress. Returns its output.
 fn interrupt_drain(world: &World, host: &str) -> String {
-    let mut client = Command::new(AURORA)
+    let mut client = Command::new(client_program())
         .args(["host", "drain", host])
         .env("AURORA_CONFIG_ROOT", &world.dir)
         .env("HOME", &world.dir)
@@ -233,7 +233,7 @@ fn agent_reports_its_connection_and_waits_for_its_key() {
     let key = world.path("late.key");
     let mut args = agent_args(&world, "one", world.peer_port);
     args.retain(|arg| !arg.starts_with("-agent_key_file="));
-    let mut command = Command::new(AURORA);
+    let mut command = Command::new(client_program());
     command
         .args(args)
         .arg(format!("-agent_key_file={}", key.display()));

@@ -1,6 +1,6 @@
 //! A scheduler with a certificate from a private CA.
 
-use crate::world::{AURORA, World, text};
+use crate::world::{World, client_program, text};
 use aurora_client::context::{RealTime, Settings};
 use aurora_client::http::HttpTransport;
 use aurora_client::scheduler::Transport;
@@ -27,7 +27,7 @@ fn run_client(world: &World, cluster: &str, variables: &[(&str, &Path)]) -> Outp
     let uri = format!("https://localhost:{}", world.http_port);
     let clusters = format!(r#"[{{"name": "local", "scheduler_uri": "{uri}"{cluster}}}]"#);
     fs::write(world.path("clusters.json"), clusters).unwrap();
-    let mut command = Command::new(AURORA);
+    let mut command = Command::new(client_program());
     command.args(["quota", "get", "local/www"]);
     command.env("AURORA_CONFIG_ROOT", &world.dir);
     // These variables take precedence over the system CAs and SSL_CERT_FILE.

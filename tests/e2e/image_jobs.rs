@@ -2,7 +2,7 @@
 
 use crate::containers::{self, last_message, wait_for_terminal_task};
 use crate::engine;
-use crate::world::{AURORA, World, exchange, free_ports, text, wait};
+use crate::world::{World, client_program, exchange, free_ports, text, wait};
 use serde_json::json;
 use std::fs;
 use std::io::{Read, Write};
@@ -68,7 +68,7 @@ pub(crate) fn write_jobs(world: &World, source: &str) -> String {
 }
 
 pub(crate) fn set_secret(world: &World, name: &str, value: &str) {
-    let mut command = Command::new(AURORA);
+    let mut command = Command::new(client_program());
     command.args(["secret", "set", &key(name)]);
     command
         .env("AURORA_CONFIG_ROOT", &world.dir)

@@ -2,7 +2,7 @@
 
 use crate::ensemble::Ensemble;
 use crate::job::{id_of, status_of, tasks_with_retries};
-use crate::world::{AURORA, World, exchange, processes_below, role, text, wait};
+use crate::world::{World, client_program, exchange, processes_below, role, text, wait};
 use crate::{containers, engine};
 use aurora_thrift::api::ScheduleStatus;
 use nix::pty::openpty;
@@ -24,7 +24,7 @@ fn key(name: &str) -> String {
 }
 
 fn command(world: &World, line: &str) -> Command {
-    let mut command = Command::new(AURORA);
+    let mut command = Command::new(client_program());
     command.args(line.split(' ')).current_dir(&world.dir);
     command
         .env("AURORA_CONFIG_ROOT", &world.dir)
@@ -344,7 +344,8 @@ fn cron_runs_get_the_scheduled_secret_also_after_a_failover() {
 fn restore(world: &mut World, backup: &str) -> String {
     world.kill_scheduler();
     fs::remove_dir_all(world.path("db")).unwrap();
-    succeed(world, "log initialize --path=db", "");
+    let path = format!("--path={}", world.path("db").display());
+    assert!(world.log_tool(&["initialize", &path]).status.success());
     world.start_scheduler();
     world.wait_for_leader();
     let line = format!("admin scheduler_restore local {backup} --yes");

@@ -1,7 +1,7 @@
 //! `aurora status` and the job verbs that need no file, and the length of sandbox paths.
 
 use crate::job::{id_of, tasks};
-use crate::world::{AURORA, World, create_shared_dir, free_port, role, text, wait};
+use crate::world::{World, client_program, create_shared_dir, free_port, role, text, wait};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::FileTypeExt;
@@ -263,7 +263,7 @@ fn revert_and_start_use_the_current_secret_value() {
     let set = |value: &str| {
         let file = fixture.0.path("value");
         fs::write(&file, value).unwrap();
-        let output = Command::new(AURORA)
+        let output = Command::new(client_program())
             .args(["secret", "set", &format!("local/{}/devel/db", role())])
             .env("AURORA_CONFIG_ROOT", &fixture.0.dir)
             .env("HOME", &fixture.0.dir)

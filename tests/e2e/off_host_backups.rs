@@ -3,7 +3,7 @@
 use crate::ensemble::Ensemble;
 use crate::forward::{job, prepare, succeed};
 use crate::https::start_self_signed;
-use crate::world::{AURORA, World, exchange, role, text, wait};
+use crate::world::{World, client_program, exchange, role, text, wait};
 use aurora_testkit::require_root;
 use nix::unistd::User;
 use serde_json::json;
@@ -114,7 +114,7 @@ fn reject_corruption(world: &World, saved: &Path) {
         flipped[at] ^= 1;
         for corrupt in [&flipped, &bytes[..at]] {
             fs::write(world.path("damaged"), corrupt).unwrap();
-            let mut verify = Command::new(AURORA);
+            let mut verify = Command::new(client_program());
             verify.args(["backup", "verify"]).arg(world.path("damaged"));
             fail(&mut verify, "is not a usable backup");
         }

@@ -3,7 +3,9 @@
 use crate::forward::{deploy_and_inspect, job, prepare, succeed};
 use crate::program::Program;
 use crate::security::curl;
-use crate::world::{AURORA, World, current_user, free_port, processes_below, role, text, wait};
+use crate::world::{
+    World, client_program, current_user, free_port, processes_below, role, text, wait,
+};
 use aurora_testkit::sshd::Sshd;
 use aurora_testkit::{require_program, require_root};
 use nix::sys::signal::{Signal, killpg};
@@ -58,7 +60,7 @@ impl Remote {
     fn client(&self, args: &[&str]) -> Command {
         let dir = &self.world.dir;
         let path = format!("{}/bin:{}", dir.display(), std::env::var("PATH").unwrap());
-        let mut command = Command::new(AURORA);
+        let mut command = Command::new(client_program());
         command.args(args).current_dir(dir).stdin(Stdio::null());
         command.env("AURORA_CONFIG_ROOT", dir).env("HOME", dir);
         command.env("PATH", path).process_group(0);

@@ -1,6 +1,6 @@
 //! Port conflicts, plans, and what the client and webhooks report.
 
-use crate::world::{AURORA, World, free_ports, role, text, wait};
+use crate::world::{World, free_ports, program_for, role, text, wait};
 use serde_json::Value;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -45,7 +45,7 @@ fn history(world: &World, name: &str) -> Vec<Value> {
 }
 
 fn command(world: &World, args: &[&str]) -> Command {
-    let mut command = Command::new(AURORA);
+    let mut command = Command::new(program_for(args));
     command.args(args).current_dir(&world.dir);
     command.env("AURORA_CONFIG_ROOT", &world.dir);
     command.env("HOME", &world.dir).stdin(Stdio::null());

@@ -2,7 +2,7 @@
 
 use crate::deploy::{assert_has, deploy, key, read, run, started};
 use crate::job;
-use crate::world::{AURORA, World, free_port, role, text, wait};
+use crate::world::{World, client_program, free_port, role, text, wait};
 use aurora_thrift::api::{Build, RuntimeConfig, Temporary};
 use aurora_thrift::protocol::plain_json;
 use aurora_thrift::service::Request;
@@ -12,7 +12,7 @@ use std::io::Read;
 use std::process::{Child, Command, Stdio};
 
 fn command(world: &World, job: &str, script: &str) -> Command {
-    let mut command = Command::new(AURORA);
+    let mut command = Command::new(client_program());
     command.args(["run", job, "--", "sh", "-c", script]);
     command
         .env("AURORA_CONFIG_ROOT", &world.dir)

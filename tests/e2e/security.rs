@@ -1,7 +1,7 @@
 //! Authentication and authorization with real clients: curl, `aurora` and the Apache Thrift library.
 
 use crate::job::{create, key};
-use crate::world::{AURORA, World, text, wait};
+use crate::world::{AURORA, World, client_program, text, wait};
 use aurora_testkit::{require_program, require_root, skip};
 use aurora_thrift::protocol::plain_json;
 use aurora_thrift::service::Request;
@@ -88,7 +88,7 @@ pub(crate) fn client(world: &World, credentials: Option<(&str, &str)>, args: &[&
     let line = credentials
         .map(|(user, password)| format!("machine 127.0.0.1\nlogin {user}\npassword {password}\n"));
     fs::write(&netrc, line.unwrap_or_default()).unwrap();
-    Command::new(AURORA)
+    Command::new(client_program())
         .args(args)
         .env("AURORA_CONFIG_ROOT", &world.dir)
         .env("NETRC", &netrc)

@@ -1,6 +1,6 @@
 //! Task logs, exec and file copies without SSH.
 
-use crate::world::{AURORA, World, create_shared_dir, role, text, wait};
+use crate::world::{World, client_program, create_shared_dir, role, text, wait};
 use nix::pty::{Winsize, openpty};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -66,7 +66,7 @@ impl ExecFixture {
     }
 
     fn start(&self, args: &[&str], out: Stdio) -> Child {
-        let mut command = Command::new(AURORA);
+        let mut command = Command::new(client_program());
         command
             .args(args)
             .env("AURORA_CONFIG_ROOT", &self.world.dir);
@@ -77,7 +77,7 @@ impl ExecFixture {
     /// Runs a command in the first instance with the given input.
     fn exec(&self, command: &[&str], input: &[u8]) -> Output {
         let place = format!("{}/0", self.job);
-        let mut child = Command::new(AURORA)
+        let mut child = Command::new(client_program())
             .args(["task", "exec", &place, "--"])
             .args(command)
             .env("AURORA_CONFIG_ROOT", &self.world.dir)
@@ -237,7 +237,7 @@ pub(crate) fn check_interactive_shell(world: &World, place: &str) {
     };
     let pty = openpty(&size, None).unwrap();
     let side = || Stdio::from(pty.slave.try_clone().unwrap());
-    let mut child = Command::new(AURORA)
+    let mut child = Command::new(client_program())
         .args(["task", "exec", place])
         .env("AURORA_CONFIG_ROOT", &world.dir)
         .env("TERM", "vt100")

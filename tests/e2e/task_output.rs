@@ -1,7 +1,7 @@
 //! `aurora task logs` and the cap on rotated logs, with the binaries of this release and an earlier one.
 
 use crate::releases;
-use crate::world::{AURORA, World, role, text, wait};
+use crate::world::{AURORA, World, client_program, role, text, wait};
 use serde_json::Value;
 use std::fs::{self, File};
 use std::path::Path;
@@ -43,7 +43,7 @@ fn logs_by(world: &World, client: &Path, name: &str, options: &[&str]) -> String
 }
 
 fn logs(world: &World, name: &str, options: &[&str]) -> String {
-    logs_by(world, Path::new(AURORA), name, options)
+    logs_by(world, &client_program(), name, options)
 }
 
 /// A process that is killed when it is dropped.
@@ -57,7 +57,7 @@ impl Drop for Running {
 }
 
 fn follow(world: &World, name: &str, options: &[&str], file: &str) -> Running {
-    let mut command = logs_command(world, Path::new(AURORA), name, options);
+    let mut command = logs_command(world, &client_program(), name, options);
     command.arg("-f").stderr(Stdio::null());
     command.stdout(File::create(world.path(file)).unwrap());
     Running(command.spawn().unwrap())

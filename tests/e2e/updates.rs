@@ -1,7 +1,7 @@
 //! Job updates, started and monitored as the guides describe.
 
 use crate::job::{job_of, status_of, tasks};
-use crate::world::{AURORA, World, role, text, wait};
+use crate::world::{World, client_program, role, text, wait};
 use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
 use std::fs;
 use std::process::{Command, Output, Stdio};
@@ -81,7 +81,7 @@ impl UpdateFixture {
 fn rolling_update_respects_batch_size() {
     let fixture = UpdateFixture::new("rolling");
     let file = fixture.file("exec sleep 86402", 1);
-    let mut client = Command::new(AURORA)
+    let mut client = Command::new(client_program())
         .args([
             "update",
             "start",

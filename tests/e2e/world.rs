@@ -15,6 +15,19 @@ pub(crate) const AURORA: &str = env!("CARGO_BIN_EXE_aurora");
 /// Maximum duration of a wait.
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The client-only binary, which `tests/run` provides. `cargo test` does not build it, and uses the full binary.
+pub(crate) fn client_program() -> PathBuf {
+    std::env::var_os("AURORA_TEST_CLIENT").map_or(AURORA.into(), PathBuf::from)
+}
+
+/// Like [`client_program`], unless the command needs the full binary.
+pub(crate) fn program_for(args: &[&str]) -> PathBuf {
+    match args {
+        ["agent" | "log" | "observer" | "scheduler" | "thermos", ..] => AURORA.into(),
+        _ => client_program(),
+    }
+}
+
 /// A scheduler and an agent that tests can start and kill. All processes are killed on drop.
 pub(crate) struct World {
     pub dir: PathBuf,
@@ -81,7 +94,7 @@ impl World {
 
     /// Runs the client as a user would.
     pub(crate) fn client(&self, args: &[&str]) -> Output {
-        let mut command = Command::new(AURORA);
+        let mut command = Command::new(program_for(args));
         command
             .args(args)
             .env("AURORA_CONFIG_ROOT", &self.dir)

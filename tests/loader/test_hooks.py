@@ -1,5 +1,7 @@
 """Binding of hook arguments for all supported signatures."""
 
+from __future__ import annotations
+
 import unittest
 from collections.abc import Callable
 from typing import Any

@@ -113,7 +113,7 @@ PATH=$PATH:/usr/sbin:/sbin
 if [ "$*" != "tools fuzz" ]; then
     need bash:bash monit:monit promtool:prometheus sshd:openssh-server ssh:openssh-client readelf:binutils curl:curl \
         openssl:openssl krb5kdc:krb5-kdc kadmin.local:krb5-admin-server kinit:krb5-user ip:iproute2 strace:strace \
-        pgrep:procps
+        pgrep:procps lsof:lsof
     python3 -c 'import ensurepip' 2>/dev/null || need :python3-venv
 fi
 if for_any fuzz; then need c++:g++; fi

@@ -70,6 +70,7 @@ def programs() -> Job:
 
 def rust_tests(stage: str, program: build.Artifact) -> Iterator[Job]:
     """Each test is a process, so that it has its own duration and its own place in the queue."""
+    os.environ["AURORA_TEST_CLIENT"] = build.find("bin", "aurora-cli").path
     listing = subprocess.check_output([program.path, "--list", "--format=terse"], text=True)
     prefix = "" if program.name == stage else f"{program.name}::"
     for name in (line.removesuffix(": test") for line in listing.splitlines()):

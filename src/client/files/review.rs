@@ -315,3 +315,20 @@ pub(super) fn check(job: &LoadedJob) -> Result<Vec<String>, String> {
     ]
     .concat())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_decomposed_name_itself_is_reported() {
+        for (path, expected) in [
+            ("a/cafe\u{301}", true),
+            ("\u{304b}\u{3099}", true),
+            ("caf\u{e9}", false),
+            ("cafe\u{301}/a", false),
+        ] {
+            assert_eq!(is_decomposed(Path::new(path)), expected, "{path}");
+        }
+    }
+}
