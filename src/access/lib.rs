@@ -393,9 +393,9 @@ impl Access {
             Mechanism::Basic | Mechanism::Negotiate => Err(AccessError::Unauthenticated),
             Mechanism::Local => Err(AccessError::Forbidden(
                 "this scheduler only accepts changes from local users through its local socket. To allow remote \
-                 changes, start the scheduler with -http_authentication_mechanism=BASIC -shiro_ini_path=FILE to \
-                 enable authentication, or with -protected_mode=false to disable access control; security.md \
-                 explains both"
+                 changes, set -http_authentication_mechanism=BASIC -shiro_ini_path=FILE to \
+                 enable authentication, or -protected_mode=false to disable access control, one flag per line in \
+                 /etc/aurora/scheduler.d/local.flags, and restart the scheduler; security.md explains both"
                     .to_owned(),
             )),
         }
@@ -490,8 +490,9 @@ impl Access {
             text.push_str(" (Local users can only change jobs of the role with their own name; root can change all jobs.)");
         } else if role == Some(user) && caller.peer().uid.is_some() {
             text.push_str(
-                " (Authentication is enabled. Grant this permission in the security file, or start the schedulers \
-                 with -local_users_own_roles=true so that local users control the role of their own name.)",
+                " (Authentication is enabled. Grant this permission in the security file, or restart the schedulers \
+                 with -local_users_own_roles=true in /etc/aurora/scheduler.d/local.flags so that \
+                 local users control the role of their own name.)",
             );
         }
         AccessError::Forbidden(text)

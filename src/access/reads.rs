@@ -35,7 +35,8 @@ impl Access {
             Mechanism::Basic | Mechanism::Negotiate => return Err(AccessError::Unauthenticated),
             Mechanism::Local => {
                 "anonymous callers may read only health, metrics, endpoints and job states. Use `aurora ui` or \
-                 the client, on a scheduler's host or through ssh://, or start the scheduler with -public_reads=true"
+                 the client, on a scheduler's host or through ssh://, or restart the scheduler with \
+                 -public_reads=true in /etc/aurora/scheduler.d/local.flags"
             }
         };
         Err(AccessError::Forbidden(reason.to_owned()))

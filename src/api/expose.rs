@@ -54,8 +54,8 @@ impl ExposeRules {
             let others = self.privileged.iter();
             let others: String = others.map(|it| format!(",{}:{}", it.0, it.1)).collect();
             return reject(format!(
-                "Port {port} is below 1024 and needs an operator's permission: start the schedulers with \
-                 -allow_privileged_ports={role}:{port}{others}"
+                "Port {port} is below 1024 and needs an operator's permission: restart the schedulers with this \
+                 line in /etc/aurora/scheduler.d/local.flags: -allow_privileged_ports={role}:{port}{others}"
             ));
         }
         let taken = |by: &str| {

@@ -31,6 +31,37 @@ pub fn explain(path: &Path, error: &Error) -> String {
     }
 }
 
+/// Like [`explain`], for a file that a daemon only reads, such as a TLS key. The file keeps its owner, and the daemon
+/// its user.
+pub fn explain_read(path: &Path, error: &Error) -> String {
+    let is_denied = error.kind() == ErrorKind::PermissionDenied;
+    match is_denied.then(|| grant_read(path)).flatten() {
+        Some(advice) => format!("{error}: {advice}"),
+        None => error.to_string(),
+    }
+}
+
+fn grant_read(path: &Path) -> Option<String> {
+    let (own, group) = (effective_id("Uid:")?, effective_id("Gid:")?);
+    // The obstacle may be above the target of a link.
+    let target = fs::read_link(path).map_or(path.to_owned(), |it| path.with_file_name(it));
+    let mut above = target.ancestors();
+    let (blocked, found) = above.find_map(|it| Some((it, fs::metadata(it).ok()?)))?;
+    let (shown, mode) = (blocked.display(), if found.is_dir() { "rx" } else { "r" });
+    let (user, group) = (user(own), name_in("/etc/group", group));
+    let command = if found.uid() == own {
+        format!("chmod u+{mode} {shown}")
+    } else if found.gid() == 0 || found.mode() & 0o070 == 0 {
+        format!("chgrp {group} {shown} && chmod g+{mode} {shown}")
+    } else {
+        // Other programs depend on the current group, such as ssl-cert.
+        format!("setfacl -m u:{user}:{mode} {shown}")
+    };
+    Some(format!(
+        "the user {user} needs read access. Run as root: {command}"
+    ))
+}
+
 /// Whether the error is caused by resource limits or permissions and may be temporary. Such an error does not indicate
 /// corrupt data.
 pub fn is_environment_error(error: &Error) -> bool {
@@ -115,7 +146,7 @@ fn unit(groups: &str) -> Option<&str> {
 
 /// Returns a hint for a permission error, or `None` if this user owns the file, since its mode is then intentional.
 fn denied(path: &Path) -> Option<String> {
-    let own = effective_uid()?;
+    let own = effective_id("Uid:")?;
     let user = user(own);
     let shown = path.display();
     match fs::metadata(path) {
@@ -155,19 +186,23 @@ fn denied(path: &Path) -> Option<String> {
     }
 }
 
-/// Returns the effective UID of this process.
-fn effective_uid() -> Option<u32> {
+/// Returns the effective ID of this process in the `field` of its status.
+fn effective_id(field: &str) -> Option<u32> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
-    let ids = status.lines().find_map(|line| line.strip_prefix("Uid:"))?;
+    let ids = status.lines().find_map(|line| line.strip_prefix(field))?;
     ids.split_whitespace().nth(1)?.parse().ok()
 }
 
-/// Returns the name of a user, or the UID if it has no name.
-///
-/// Reads `/etc/passwd` directly, since NSS lookups need shared libraries that a static binary lacks.
 fn user(id: u32) -> String {
-    let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
-    let named = users.lines().find_map(|line| {
+    name_in("/etc/passwd", id)
+}
+
+/// Returns the name of a user or group, or the ID if it has no name.
+///
+/// Reads `database` directly, since NSS lookups need shared libraries that a static binary lacks.
+fn name_in(database: &str, id: u32) -> String {
+    let entries = fs::read_to_string(database).unwrap_or_default();
+    let named = entries.lines().find_map(|line| {
         let mut fields = line.split(':');
         let name = fields.next()?;
         (fields.nth(1)?.parse() == Ok(id)).then(|| name.to_owned())
@@ -247,7 +282,7 @@ mod tests {
         assert!(full.contains("left for /nonexistent/log."), "{full}");
         assert!(full.contains("df -h /)"), "{full}");
         let denied = message(13);
-        let remedy = format!("install -d -o {}", user(effective_uid().unwrap()));
+        let remedy = format!("install -d -o {}", user(effective_id("Uid:").unwrap()));
         assert!(denied.contains(&remedy), "{denied}");
         assert_eq!(message(5), "Input/output error (os error 5)");
         // There is no hint for files that this user owns.

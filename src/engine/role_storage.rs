@@ -53,6 +53,7 @@ fn check_growth(
     };
     Err(Reply::invalid(format!(
         "The {noun} versions of role {role} would take {after}, and its share is {share}. Remove unused {noun}s \
-         with 'aurora {noun} remove'{delay}, or raise the scheduler's -max_role_storage"
+         with 'aurora {noun} remove'{delay}, or raise the scheduler's -max_role_storage in \
+         /etc/aurora/scheduler.d/local.flags"
     )))
 }

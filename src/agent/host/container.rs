@@ -226,8 +226,8 @@ async fn prepare_docker(task: &LocalTask, order: &Order, image: &str) -> Result<
     let is_role = spec.user.is_none() && engine::parameters(order, "user").next().is_none();
     if is_role && order.runtime.image_process.is_some() {
         let message = format!(
-            "Running as user '{}'. If the image needs its own user, start the agent with \
-             -docker_image_user=entrypoint or run the image without an engine.",
+            "Running as user '{}'. If the image needs its own user, restart the agent with \
+             -docker_image_user=entrypoint in /etc/aurora/agent.d/local.flags or run the image without an engine.",
             order.identity.user
         );
         report(task, order, message).await;

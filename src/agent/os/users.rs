@@ -18,7 +18,8 @@ pub(crate) enum UserError {
     },
     /// The user is root, which is not allowed.
     #[error(
-        "Tasks of '{0}' would run as root, which this agent allows only with -allow_root_tasks=true"
+        "Tasks of '{0}' would run as root, which this agent allows only with -allow_root_tasks=true in \
+         /etc/aurora/agent.d/local.flags"
     )]
     Root(String),
     /// The user does not exist.

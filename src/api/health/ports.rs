@@ -39,9 +39,8 @@ pub(crate) fn open_ports(tables: &Tables, view: &View) -> Vec<Finding> {
             let (cause, remedy) = match failures.find(|it| it.port == exposed.port) {
                 _ if !view.closes_task_ports => (
                     "this cluster does not close task ports",
-                    "Start the schedulers with -close_task_ports=true (with the packages, delete \
-                     /etc/aurora/open-task-ports, change the flag in /etc/aurora/joined/scheduler.flags if that \
-                     exists, and restart them), or use a firewall",
+                    "Restart the schedulers with -close_task_ports=true in /etc/aurora/scheduler.d/local.flags, \
+                     or use a firewall",
                 ),
                 Some(it) => (
                     it.reason.as_str(),

@@ -25,7 +25,8 @@ impl std::fmt::Display for Forbidden {
         let class = self.0;
         write!(
             f,
-            "the URL resolves to {class}; an operator can permit it with -notify_allowed_addresses=IP:PORT"
+            "the URL resolves to {class}; an operator can permit it with -notify_allowed_addresses=IP:PORT in \
+             /etc/aurora/scheduler.d/local.flags"
         )
     }
 }

@@ -46,7 +46,9 @@ impl Invalid {
     pub fn lifted_by(flag: &str, message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
-            remedy: Some(format!("To allow it, start the schedulers with {flag}")),
+            remedy: Some(format!(
+                "To allow it, restart the schedulers with this line in /etc/aurora/scheduler.d/local.flags: {flag}"
+            )),
         }
     }
 }

@@ -116,7 +116,7 @@ impl Acceptor {
         let library = Library::open().map_err(KerberosError::Library)?;
         File::open(keytab).map_err(|error| KerberosError::Unreadable {
             path: keytab.clone(),
-            reason: advice::explain(keytab, &error),
+            reason: advice::explain_read(keytab, &error),
         })?;
         let credential = library.acceptor(principal, keytab);
         let credential = credential.map_err(|reason| KerberosError::Keytab {

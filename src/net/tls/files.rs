@@ -37,7 +37,7 @@ pub enum TlsError {
     #[error("{0}")]
     Authorities(String),
     /// A file cannot be read.
-    #[error("cannot read {}: {}", .path.display(), advice::explain(.path, .source))]
+    #[error("cannot read {}: {}", .path.display(), advice::explain_read(.path, .source))]
     Io {
         /// The path of the file.
         path: PathBuf,

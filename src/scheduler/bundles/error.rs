@@ -43,7 +43,8 @@ pub enum BundleError {
     OverShare(String),
     /// The bundle exceeds `-max_files_size`.
     #[error(
-        "{} exceed the limit of {} for one Files(); exclude files, or raise the scheduler's -max_files_size",
+        "{} exceed the limit of {} for one Files(); exclude files, or raise the scheduler's -max_files_size in \
+         /etc/aurora/scheduler.d/local.flags",
         format::bytes(*size), format::bytes(*limit)
     )]
     TooLarge {

@@ -83,8 +83,9 @@ impl AgentsKey {
                 format!(
                     "{file} is missing, but the agents of this log already have a key. Copy it from its previous \
                      location, another scheduler or an agent's host (same owner as the log, mode 0640), and restart \
-                     this scheduler. If no copy exists, restart with -agent_key_replaces={stored_or_none} to generate \
-                     a new key, and distribute it to all schedulers and agents"
+                     this scheduler. If no copy exists, restart with -agent_key_replaces={stored_or_none} in \
+                     /etc/aurora/scheduler.d/local.flags to generate a new key, and distribute it to all \
+                     schedulers and agents"
                 )
             });
         }
@@ -102,8 +103,9 @@ impl AgentsKey {
         Some(format!(
             "{file} does not match the agents' key: they would be rejected and their tasks lost. Copy agent.key from \
              the host of {source} (same owner as the log, mode 0640), and restart this scheduler. To replace their \
-             key with this one, restart with -agent_key_replaces={stored_or_none} and distribute the file to all \
-             schedulers and agents. If this host was removed from the cluster, do neither"
+             key with this one, restart with -agent_key_replaces={stored_or_none} in \
+             /etc/aurora/scheduler.d/local.flags and distribute the key to all schedulers and agents. If this \
+             host was removed from the cluster, do neither"
         ))
     }
 }
