@@ -50,6 +50,7 @@ Summary:        Binaries and documentation for the Aurora job scheduler
 License:        %{linked_licenses}
 Group:          Applications/System
 Provides:       %{tools_remedy} = %{version}-%{release}
+Requires:       gawk
 Recommends:     python3
 Suggests:       krb5-libs
 Suggests:       openssh-clients
@@ -178,6 +179,7 @@ if [ "$1" -ge 1 ] && %{is_before_0_6}; then
     check_flags_for_downgrade aurora-scheduler
     keep_network_defaults
     drop_new_scheduler_flags
+    guard_drop_ins scheduler /etc/sysconfig/aurora-scheduler
 fi
 %{shared_script prepare-downgrade}
 if [ "$1" = 0 ]; then
@@ -232,6 +234,7 @@ fi
 if [ "$1" -ge 1 ] && %{is_before_0_6}; then
     check_flags_for_downgrade aurora-agent
     open_task_ports
+    guard_drop_ins agent /etc/sysconfig/thermos-observer
 fi
 # Tasks keep running, so leave behind the script that stops them.
 if [ "$1" = 0 ]; then
@@ -310,6 +313,7 @@ fi
 %{lib_dir}/firewalld/services
 %dir %{lib_dir}/aurora
 %{lib_dir}/aurora/aurora-executor
+%{lib_dir}/aurora/check-variables
 %{lib_dir}/aurora/end-tasks
 %{lib_dir}/aurora/init-functions
 %{link_init_script}
@@ -336,6 +340,7 @@ fi
 %files scheduler
 %license /usr/share/licenses/aurora-scheduler/LICENSE
 %doc /usr/share/doc/aurora-scheduler/README.md
+%dir /etc/aurora/scheduler.d
 %config(noreplace) /etc/sysconfig/aurora-scheduler
 %config(noreplace) /etc/logrotate.d/aurora-scheduler
 %ghost %attr(0644, root, root) /etc/aurora/public-reads
@@ -365,6 +370,7 @@ fi
 %files executor
 %license /usr/share/licenses/aurora-executor/LICENSE
 %doc /usr/share/doc/aurora-executor/README.md
+%dir /etc/aurora/agent.d
 %config(noreplace) /etc/sysconfig/thermos-observer
 %config(noreplace) /etc/logrotate.d/aurora-executor
 /usr/bin/aurora-agent-startup

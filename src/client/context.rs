@@ -153,6 +153,8 @@ pub struct Context<'a> {
     pub skip_hooks: Option<String>,
     /// The implementation of `aurora host join`.
     pub join_host: Option<crate::JoinHost>,
+    /// The check behind `aurora host config`.
+    pub inspect_host: Option<crate::InspectHost>,
 }
 
 impl<'a> Context<'a> {
@@ -177,6 +179,7 @@ impl<'a> Context<'a> {
             report: Map::new(),
             skip_hooks: None,
             join_host: None,
+            inspect_host: None,
         }
     }
 

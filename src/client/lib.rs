@@ -47,6 +47,7 @@ mod verbs;
 mod wait;
 mod zookeeper;
 
+pub use verbs::host::config::{DaemonConfig, EffectiveFlag, InspectHost};
 pub use verbs::host::join::{JoinHost, JoinOptions};
 
 use aurora_base::rng::Rng;
@@ -57,15 +58,15 @@ use session::{Connect, Session};
 use std::io::Write;
 
 /// Runs the client with the settings of the process environment and returns its exit status. `args` excludes the
-/// executable's name. `join` is `None` in the client-only binary.
+/// executable's name. `host` is `None` in the client-only binary.
 pub fn main(
     args: &[String],
     out: &mut dyn Write,
     err: &mut dyn Write,
-    join: Option<JoinHost>,
+    host: Option<(JoinHost, InspectHost)>,
 ) -> u8 {
     let mut context = Context::new(out, err, &RealTime, Settings::from_env());
-    context.join_host = join;
+    (context.join_host, context.inspect_host) = host.unzip();
     let status = run(args, &mut context, &zookeeper::transport);
     tunnel::close_all();
     status

@@ -170,6 +170,12 @@ impl<'w, 'a> Session<'w, 'a> {
         Ok((found.scheduler_uri()?, found.settings(&self.ctx.settings)?))
     }
 
+    /// Returns a new connection to the scheduler at `uri`.
+    pub(crate) fn connect_to(&mut self, uri: String, settings: &Settings) -> Scheduler {
+        let transport = (self.connect)(&uri, settings);
+        Scheduler::new(transport, uri, Rng::from_seed(self.rng.next_u64()))
+    }
+
     /// Returns the connection to the scheduler of `cluster`.
     pub(crate) fn connect(
         &mut self,
@@ -177,9 +183,7 @@ impl<'w, 'a> Session<'w, 'a> {
     ) -> Result<(&mut Scheduler, &mut Context<'a>), CommandError> {
         if !self.open.contains_key(cluster) {
             let (uri, settings) = self.address(cluster)?;
-            let transport = (self.connect)(&uri, &settings);
-            let rng = Rng::from_seed(self.rng.next_u64());
-            let scheduler = Scheduler::new(transport, uri, rng);
+            let scheduler = self.connect_to(uri, &settings);
             self.open.insert(cluster.to_owned(), scheduler);
         }
         let scheduler = self

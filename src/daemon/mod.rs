@@ -8,6 +8,7 @@ mod agents_key;
 mod awaited_members;
 mod backups;
 mod cluster_source;
+mod configuration;
 mod discovery;
 mod exit;
 mod flags;
@@ -162,7 +163,9 @@ fn run(program: Program, args: &[String], out: &mut dyn Write, err: &mut dyn Wri
             return aurora_client::admin::main(args, out, err);
         }
         Program::Agent => agent::run(args, out),
-        Program::Client => return aurora_client::main(args, out, err, Some(join::run)),
+        Program::Client => {
+            return aurora_client::main(args, out, err, Some((join::run, configuration::inspect)));
+        }
         // Only their version is printed here.
         Program::CopyHelper | Program::Executor => Ok(()),
         Program::Log => return log_tool::run(args, out, err),

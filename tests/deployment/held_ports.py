@@ -39,13 +39,14 @@ def ports_are_held_until_the_scheduler_is_stopped(cluster):
     configuration.write_text(original + "LIBPROCESS_IP=127.0.0.1\n")
     host.run(f"systemctl restart {UNIT}; systemctl is-active listener; systemctl stop listener")
 
-    configuration.write_text(original + "HTTP_PORT=8091\n")
+    configuration.write_text(original)
+    host.set_flags("scheduler", "port", "-http_port=8091\n")
     host.run(f"systemctl restart {UNIT}; curl -f localhost:8091/health")
     check_free(host, 8081)
     assert host.run(f"systemctl show --value -p NFileDescriptorStore {UNIT}") == "2"
     host.run(f"systemctl stop {UNIT}")
     for port in 8083, 8091:
         check_free(host, port)
-    configuration.write_text(original)
+    host.set_flags("scheduler", "port", "")
     host.run(f"systemctl start {UNIT}")
     cluster.wait_for_members()

@@ -122,6 +122,9 @@ class Host:
     def append(self, path, text):
         self.write(path, self.path(path).read_text() + text)
 
+    def set_flags(self, daemon, name, lines):
+        self.write(f"/etc/aurora/{daemon}.d/{name}.flags", lines)
+
     def boot(self):
         shell(f"ip link set {self.id} up")
         command = ["nsenter", f"--net=/run/netns/{self.id}", "sh", PROJECT / "tests/packages/boot.sh", self.root]

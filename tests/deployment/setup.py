@@ -48,8 +48,8 @@ def install_ensemble(cluster, agent_flags="", **client_options):
         for key in f"{STATE}/agent.key", f"{STATE}/replica.key":
             host.write(key, cluster.hosts[0].path(key).read_text())
         host.run(documented(manual, "aurora-log initialize"))
-        host.append("/etc/default/aurora-scheduler", documented(manual, "QUORUM_SIZE=2"))
-        host.append("/etc/default/thermos", "SCHEDULERS=one:8083,two:8083,three:8083\n")
+        host.set_flags("scheduler", "ensemble", documented(manual, "-native_log_quorum_size=2"))
+        host.set_flags("agent", "ensemble", "-scheduler=one:8083,two:8083,three:8083\n")
         if agent_flags:
             host.append("/etc/default/thermos", f'EXTRA_THERMOS_OBSERVER_ARGS="{agent_flags}"\n')
         write_clusters_file(host, "http", **client_options)
@@ -70,16 +70,17 @@ def issue_certificate(cluster, host, days=30):
 
 def enable_tls_and_authentication(cluster):
     manual = "packaging/manual/security.md"
-    tls = documented(manual, "-tls_certificate_file").strip()
-    basic = documented(manual, "-http_authentication_mechanism=BASIC").strip()
+    tls = documented(manual, "-tls_certificate_file")
+    basic = documented(manual, "-http_authentication_mechanism=BASIC")
     users = "".join(f"{user} = {user}-password, {user}\n" for user in [*USERS, "root"])
     roles = "".join(f"{user} = thrift.AuroraSchedulerManager:*:{user}\n" for user in USERS)
     for host in cluster.hosts:
         issue_certificate(cluster, host)
         host.write("/etc/aurora/security.ini", f"[users]\n{users}[roles]\nroot = *\n{roles}")
         host.run("cd /etc/aurora; chown root:aurora security.ini scheduler.key; chmod 0640 security.ini scheduler.key")
-        host.append("/etc/default/aurora-scheduler", f'EXTRA_SCHEDULER_ARGS="$EXTRA_SCHEDULER_ARGS {tls} {basic}"\n')
-        host.append("/etc/default/thermos", f'EXTRA_THERMOS_OBSERVER_ARGS="{tls}"\n')
+        host.set_flags("scheduler", "security", tls + basic)
+        host.set_flags("agent", "security", tls)
+        assert "scheduler.d/security.flags, line 3" in host.run("sudo aurora host config")
         write_clusters_file(host, "https", ca_file="ca.pem")
         for user in [*USERS, "root"]:
             netrc = "".join(f"machine {name} login {user} password {user}-password\n" for name in NAMES)

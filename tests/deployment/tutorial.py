@@ -285,7 +285,7 @@ def caddy_serves_https(cluster):
     deploy = documented(PAGE, "https.aurora").replace("shop.example.com", "localhost")
     result = host.attempt(f"cd shop; {deploy}", "shop")
     assert result.returncode != 0 and "1024" in result.stderr, result
-    host.append("/etc/default/aurora-scheduler", documented(PAGE, "EXTRA_SCHEDULER_ARGS"))
+    host.set_flags("scheduler", "local", documented(PAGE, "-allow_privileged_ports"))
     host.run("systemctl restart aurora-scheduler")
     cluster.wait_for_members()
     shop(cluster, deploy)

@@ -156,7 +156,10 @@ def downgrade_reports_flags_that_the_old_release_rejects(cluster):
     host.append("/etc/default/thermos", "EXTRA_THERMOS_OBSERVER_ARGS=\"-attributes='rack:a'\"\n")
     host.append("/etc/default/aurora-scheduler", 'EXTRA_SCHEDULER_ARGS="$EXTRA_SCHEDULER_ARGS -allow_burst=false"\n')
     host.run("mkdir -p /etc/aurora/joined; echo -local_users_own_roles=true >> /etc/aurora/joined/scheduler.flags")
+    host.set_flags("scheduler", "local", "-require_login_to_read=true\n")
     result = host.attempt("apt install --allow-downgrades /srv/packages/old/*.deb 2>&1")
+    assert "does not read drop-in files" in result.stdout, result
+    assert "does not read drop-in files" in host.attempt("sudo -u aurora aurora-scheduler-startup").stderr
     assert "-allow_burst=false" in result.stdout and "-local_users_own_roles=true" in result.stdout, result
     host.run("! grep own_roles /etc/aurora/joined/scheduler.flags")
     assert set(re.findall(r"^    (-\w+)", result.stdout, re.M)) == {"-allowed_container_types", "-attributes"}, result

@@ -45,10 +45,10 @@ impl Drop for Namespace {
 }
 
 /// An isolated bridge. Its hosts resolve `one` to `four` as 10.0.0.1 to 10.0.0.4.
-struct Network(Namespace);
+pub(crate) struct Network(Namespace);
 
 impl Network {
-    fn new() -> Option<Self> {
+    pub(crate) fn new() -> Option<Self> {
         if !require_root() {
             return None;
         }
@@ -59,7 +59,7 @@ impl Network {
     }
 
     /// A host whose packages are installed. No service runs.
-    fn host(&self, name: &str, number: u8, family: &str) -> Host {
+    pub(crate) fn host(&self, name: &str, number: u8, family: &str) -> Host {
         let script = repository().join("tests/e2e/join_host.sh");
         let (script, root) = (script.to_str().unwrap(), repository().to_str().unwrap());
         let unshare = ["-mnup", "--fork", "--kill-child", "--mount-proc", "sh"];
@@ -87,14 +87,14 @@ impl Network {
     }
 }
 
-struct Host {
+pub(crate) struct Host {
     first_process: String,
     _namespace: Namespace,
 }
 
 impl Host {
     /// Runs a script as root.
-    fn run(&self, script: &str) -> Output {
+    pub(crate) fn run(&self, script: &str) -> Output {
         let mut command = Command::new("nsenter");
         command
             .env_clear()
@@ -106,7 +106,7 @@ impl Host {
 
     /// Returns stdout.
     #[track_caller]
-    fn ok(&self, script: &str) -> String {
+    pub(crate) fn ok(&self, script: &str) -> String {
         let output = self.run(script);
         assert!(output.status.success(), "{script}: {}", text(&output));
         String::from_utf8(output.stdout).unwrap()
@@ -136,7 +136,7 @@ impl Host {
         self.ok("systemctl start aurora-scheduler aurora-agent");
     }
 
-    fn initialize(&self) {
+    pub(crate) fn initialize(&self) {
         self.ok(&format!("aurora log initialize --path={SCHEDULER_DIR}/db"));
         self.start();
         let fence = "test -e /var/lib/aurora/agent/fence";
@@ -194,7 +194,8 @@ fn cluster_grows_to_three_schedulers_and_readmits_removed_host() {
         return;
     };
     let one = network.host("one", 1, "deb");
-    one.ok("printf 'CLUSTER_NAME=prod\nEXTRA_SCHEDULER_ARGS=-max_tasks_per_job=7\n' >> /etc/default/aurora-scheduler");
+    one.ok("echo CLUSTER_NAME=prod >> /etc/default/aurora-scheduler");
+    one.ok("echo -max_tasks_per_job=7 > /etc/aurora/scheduler.d/local.flags");
     one.initialize();
     let before = one.state();
 
@@ -280,9 +281,9 @@ fn rejected_join_changes_nothing() {
     three.rejects(&join.replace(":8083", ":8081"), "responded with HTTP");
     three.rejects(&format!("{join} --advertise cloud"), "--advertise=10.0.0.3");
     three.rejects(&format!("{join} --advertise one"), "in use");
-    three.ok("echo LIBPROCESS_IP=127.0.0.1 >> /etc/default/aurora-scheduler");
+    three.ok("echo -peer_ip=127.0.0.1 > /etc/aurora/scheduler.d/local.flags");
     three.rejects(&join, "one:8083 cannot reach this host");
-    three.ok("sed -i '$d' /etc/default/aurora-scheduler; touch /etc/aurora/unprotected");
+    three.ok("rm /etc/aurora/scheduler.d/local.flags; touch /etc/aurora/unprotected");
     three.rejects(&join, "more permissive than the cluster");
 
     two.create_job("two");

@@ -26,7 +26,7 @@ printf '10.0.0.%s %s\n' 1 one 2 two 3 three 4 four | grep -v " $3\$" >> /etc/hos
 getent passwd aurora > /dev/null || useradd --system --user-group aurora
 
 case $family in deb) init=/etc/init.d ;; *) init=/usr/lib/aurora/init.d ;; esac
-mkdir -p /etc/aurora $init /usr/lib/aurora /var/lib/aurora/agent
+mkdir -p /etc/aurora/scheduler.d /etc/aurora/agent.d $init /usr/lib/aurora /var/lib/aurora/agent
 install -d -m 0750 -o aurora -g aurora /var/lib/aurora/scheduler /var/log/aurora
 install -d -o aurora -g aurora /run/aurora
 for file in /usr/bin/aurora /usr/lib/aurora/aurora-executor; do

@@ -31,6 +31,7 @@ mod files;
 mod forward;
 mod growth;
 mod health;
+mod host_config;
 mod host_faults;
 mod host_keys;
 mod hosts;

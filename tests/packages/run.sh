@@ -328,6 +328,7 @@ Summary: Stands for the libraries and the shell of a distribution
 License: Apache-2.0
 Provides: /bin/sh
 Provides: /bin/bash
+Provides: gawk
 Provides: shadow-utils
 @PROVIDES@
 %description

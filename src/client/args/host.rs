@@ -24,6 +24,7 @@ pub(crate) enum HostVerb {
     Invite(HostInvite),
     Join(HostJoin),
     List(HostList),
+    Config(HostConfig),
     Drain(HostDrain),
     Activate(HostActivate),
     Remove(HostRemove),
@@ -81,6 +82,20 @@ pub(crate) struct HostList {
     /// the cluster, if several are configured
     #[argh(option, arg_name = "name")]
     pub cluster: Option<String>,
+}
+
+/// Check this host's configuration, and print each flag with its source.
+#[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
+#[argh(
+    subcommand,
+    name = "config",
+    example = "aurora host config",
+    note = "The exit status is 1 on warnings, and 2 if a daemon would not start."
+)]
+pub(crate) struct HostConfig {
+    /// also print the built-in defaults
+    #[argh(switch)]
+    pub all: bool,
 }
 
 /// Move all tasks off a host and wait until it is empty.

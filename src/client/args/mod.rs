@@ -27,7 +27,7 @@ pub(crate) use deploy::Deploy;
 pub(crate) use doctor::Doctor;
 pub(crate) use help::{needs_server, reject_server_program};
 pub(crate) use host::{
-    HostActivate, HostDrain, HostInvite, HostJoin, HostList, HostRemove, HostVerb,
+    HostActivate, HostConfig, HostDrain, HostInvite, HostJoin, HostList, HostRemove, HostVerb,
 };
 pub(crate) use job::{
     Add, Create, Diff, Inspect, JobHistory, JobPlan, JobVerb, Kill, KillAll, List, Open, Restart,

@@ -67,6 +67,8 @@ table! {
         "Directory of the cache of fetched files, which lasts until the agent stops; default: in -work_dir";
     fetcher_cache_size: Data = "2GB", supported,
         "Maximum size of the cache of fetched files; 0B disables it";
+    flags_dir: Text = "", supported,
+        "Directory of *.flags files with one flag per line; the packages pass /etc/aurora/agent.d, see configuration.md";
     hostname: Text = "", supported,
         "Hostname to report to schedulers and to use in links; default: the system hostname";
     http_authentication_mechanism: Text = "NONE", supported,

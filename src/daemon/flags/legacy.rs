@@ -1,6 +1,6 @@
 //! What start scripts for Apache Aurora rely on besides plain flags: libprocess variables and default Java classes.
 
-use super::{FlagError, Values, find};
+use super::{FlagError, Source, Values, find};
 
 /// The variables that substitute for flags.
 const VARIABLES: [(&str, &str); 2] = [
@@ -74,7 +74,7 @@ impl Values {
                     expected,
                 });
             }
-            self.set(flag, value)?;
+            self.set(flag, value, &Source::Shell(variable.to_owned()))?;
         }
         let ignored = IGNORED_VARIABLES
             .iter()

@@ -5,7 +5,8 @@
 //! [`FlagSupport`] determines whether it takes effect, is ignored with a warning, or fails startup. Flags that
 //! restrict access or redirect work must never be ignored, or a cluster could appear secure without being so.
 //!
-//! The last value of a repeated flag applies, so that a flag can be added to those that a package already sets.
+//! The last value of a repeated flag applies, so that a flag can be added to those that a package already sets. The
+//! drop-in files count as given in the place of `-flags_dir`.
 
 /// Declares a table of flags: `name: Kind = "default" [bounds], support, "help";`. Bounds are optional: `> 0`,
 /// `>= 0` or `<= other_flag`.
@@ -35,10 +36,13 @@ macro_rules! table {
 mod access;
 mod agent;
 mod bounds;
+#[cfg(test)]
+mod configuration_tests;
 mod containers;
+mod files;
 mod health;
-mod join_file;
 mod legacy;
+mod line;
 mod mesos;
 mod observer;
 mod policy;
@@ -49,6 +53,7 @@ mod remedy_tests;
 mod scheduler;
 mod scheduler_options;
 mod shared;
+mod source;
 #[cfg(test)]
 mod tests;
 mod zookeeper;
@@ -61,14 +66,16 @@ pub(crate) use quickstart::{QUICKSTART_FLAGS, QuickstartOptions};
 pub(crate) use scheduler::SCHEDULER_FLAGS;
 pub(crate) use scheduler_options::SchedulerPlan;
 pub(crate) use shared::system_hostname;
+pub(crate) use source::Source;
 
 use aurora_base::argv::{self, Arg, ArgvError, Arity, Table};
 use aurora_base::secret::{HIDDEN, hide};
 use aurora_base::units;
+use source::Replaced;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thiserror::Error;
 
@@ -133,6 +140,9 @@ pub(crate) struct Flag {
 /// An invalid command line. The message is one line and names the flag.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum FlagError {
+    /// An error in a configuration file.
+    #[error("{0}")]
+    File(String),
     /// A value that is not of the flag's type.
     #[error("-{flag}={value}: {reason}")]
     InvalidValue {
@@ -150,8 +160,10 @@ pub(crate) enum FlagError {
     #[error("a value for the -{0} flag must be supplied")]
     Required(&'static str),
     /// One of [`ACCESS_CONTROL`] given twice with different values.
-    #[error("-{0} is specified more than once, with different values; remove one of them")]
-    Repeated(String),
+    #[error(
+        "-{0} is specified more than once, with different values (first in {1}); remove one of them"
+    )]
+    Repeated(String, Source),
     /// An unsupported flag that must not be ignored.
     #[error("-{flag} is not supported, and ignoring it would {reason}; remove the flag")]
     Unsupported {
@@ -196,12 +208,17 @@ const QUOTED: &[&str] = &[
 ];
 
 /// Parsed and validated flag values.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Values {
     table: &'static [Flag],
     given: BTreeMap<&'static str, String>,
-    /// The values that a later occurrence of their flag replaced.
-    replaced: Vec<(&'static str, String)>,
+    sources: BTreeMap<&'static str, Source>,
+    replaced: Vec<Replaced>,
+    /// A warning for each file in `-flags_dir` that is not a drop-in.
+    skipped: Vec<String>,
+    skips_unreadable: bool,
+    /// The files that [`Values::parse_readable`] left out.
+    pub unreadable: Vec<PathBuf>,
     /// Whether help was requested.
     pub help: bool,
 }
@@ -213,27 +230,66 @@ impl Values {
     ///
     /// Fails on the first flag that is unknown, invalid, conflicting or unsupported.
     pub(crate) fn parse(table: &'static [Flag], args: &[String]) -> Result<Self, FlagError> {
-        let mut values = Self {
+        Self {
             table,
-            given: BTreeMap::new(),
-            replaced: Vec::new(),
-            help: false,
-        };
-        for arg in spellings(table).parse(&without_carriage_returns(args))? {
+            ..Self::default()
+        }
+        .with_arguments(args)
+    }
+
+    /// Like [`Values::parse`], but leaves out the files that this user may not read.
+    pub(crate) fn parse_readable(
+        table: &'static [Flag],
+        args: &[String],
+    ) -> Result<Self, FlagError> {
+        Self {
+            table,
+            skips_unreadable: true,
+            ..Self::default()
+        }
+        .with_arguments(args)
+    }
+
+    fn with_arguments(mut self, args: &[String]) -> Result<Self, FlagError> {
+        let args = without_carriage_returns(args);
+        let marked = args.iter().filter_map(|it| Source::from_marker(it));
+        let sources = std::iter::once(Source::CommandLine).chain(marked);
+        // Parsed separately, so that a flag without its value cannot consume a flag of the next source.
+        for (source, args) in sources.zip(args.split(|it| it.starts_with(source::MARKER))) {
+            self.add(args, &source).map_err(|it| source.locate(it))?;
+        }
+        if self.unreadable.is_empty() {
+            bounds::check_order(&self)?;
+        }
+        Ok(self)
+    }
+
+    fn add(&mut self, args: &[String], source: &Source) -> Result<(), FlagError> {
+        for arg in spellings(self.table).parse(args)? {
             match arg {
                 // The index after the table's last flag is `help`.
-                Arg::Flag { index, value } => match table.get(index) {
-                    Some(flag) => values.set(flag, value)?,
-                    None => values.help = true,
+                Arg::Flag { index, value } => match self.table.get(index) {
+                    Some(flag) if flag.name == files::DIRECTORY_FLAG => {
+                        self.read_directory(Path::new(&value))?;
+                        // An earlier directory stays in effect.
+                        self.given.remove(flag.name);
+                        self.set(flag, value, source)?;
+                    }
+                    Some(flag) => self.set(flag, value, source)?,
+                    None => self.help = true,
                 },
                 Arg::Word(word) => return Err(FlagError::Unexpected(hide(&word).into_owned())),
             }
         }
-        bounds::check_order(&values)?;
-        Ok(values)
+        Ok(())
     }
 
-    fn set(&mut self, flag: &'static Flag, value: String) -> Result<(), FlagError> {
+    fn set(
+        &mut self,
+        flag: &'static Flag,
+        value: String,
+        source: &Source,
+    ) -> Result<(), FlagError> {
         let value = match quote_around(&value) {
             // All of them: each remedy that 0.5.0 derived from a quoted pattern added another pair.
             Some(quote) if QUOTED.contains(&flag.name) => {
@@ -251,12 +307,19 @@ impl Values {
                 reason,
             });
         }
-        let before = self.given.insert(flag.name, value.clone());
-        if let Some(before) = before.filter(|it| *it != value) {
-            if ACCESS_CONTROL.contains(&flag.name) {
-                return Err(FlagError::Repeated(flag.name.to_owned()));
+        let (name, by) = (flag.name, source.clone());
+        let before = self.given.insert(name, value.clone());
+        let before = before.zip(self.sources.insert(name, by.clone()));
+        if let Some((value, source)) = before.filter(|it| it.0 != value) {
+            if ACCESS_CONTROL.contains(&name) && source != Source::Package {
+                return Err(FlagError::Repeated(name.to_owned(), source));
             }
-            self.replaced.push((flag.name, before));
+            self.replaced.push(Replaced {
+                name,
+                value,
+                source,
+                by,
+            });
         }
         Ok(())
     }
@@ -273,10 +336,7 @@ impl Values {
             FlagSupport::Unsupported(_) | FlagSupport::Supported => None,
         };
         let ignored = self.table.iter().filter(is_given).filter_map(warn);
-        let replaced = self.replaced.iter().map(|(name, value)| {
-            let value = redacted(name, value);
-            format!("-{name}={value} has no effect: a later -{name} replaces it; remove it before a downgrade")
-        });
+        let replaced = self.downgrade_warnings().chain(self.lost_settings());
         let quoted = self.given.iter().filter(|it| quote_around(it.1).is_some());
         let quoted = quoted.map(|(name, _)| {
             format!("the quotes around the value of -{name} are part of it; remove them unless that is intended")
@@ -401,7 +461,7 @@ impl Values {
     /// The values to hide from process listings: secrets, and URLs with credentials.
     pub(crate) fn secrets(&self) -> Vec<&str> {
         let is_secret = |name: &str, value: &str| !matches!(redacted(name, value), Cow::Borrowed(it) if it == value);
-        let replaced = self.replaced.iter().map(|(name, value)| (name, value));
+        let replaced = self.replaced.iter().map(|it| (&it.name, &it.value));
         self.given
             .iter()
             .chain(replaced)

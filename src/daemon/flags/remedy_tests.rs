@@ -14,20 +14,20 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// A daemon, with its configuration file and the variable for additional flags in each package family.
-struct Daemon {
+pub(super) struct Daemon {
     name: &'static str,
     table: &'static [Flag],
     deb: (&'static str, &'static str),
     rpm: (&'static str, &'static str),
 }
 
-const SCHEDULER: Daemon = Daemon {
+pub(super) const SCHEDULER: Daemon = Daemon {
     name: "scheduler",
     table: SCHEDULER_FLAGS,
     deb: ("default/aurora-scheduler", "EXTRA_SCHEDULER_ARGS"),
     rpm: ("sysconfig/aurora-scheduler", "AURORA_FLAGS"),
 };
-const AGENT: Daemon = Daemon {
+pub(super) const AGENT: Daemon = Daemon {
     name: "agent",
     table: AGENT_FLAGS,
     deb: ("default/thermos", "EXTRA_THERMOS_OBSERVER_ARGS"),
@@ -38,40 +38,57 @@ const AGENT: Daemon = Daemon {
 enum Place {
     CommandLine,
     Deb,
+    DropIn,
     Rpm,
 }
 
-const PLACES: [Place; 3] = [Place::CommandLine, Place::Deb, Place::Rpm];
+const PLACES: [Place; 4] = [Place::CommandLine, Place::DropIn, Place::Deb, Place::Rpm];
 
 impl Daemon {
     /// Returns the flags that the daemon runs with after `text` is pasted into `place`.
     fn paste(&self, place: Place, text: &str) -> Result<Values, String> {
-        let temp = temp_dir("remedy");
-        let packaging = repository().join("packaging");
-        let startup = |family: &str, file: &str, line: String| {
-            let read = |path: &str| fs::read_to_string(packaging.join(path)).unwrap();
-            fs::write(temp.path().join("settings"), read(file) + &line).unwrap();
-            read(&format!("bin/aurora-{}-startup.{family}", self.name))
-                .replace(&format!("/etc/{file}"), "settings")
-                .replace("/usr/lib/aurora/", r#"sh "$PACKAGING"/bin/"#)
+        match place {
+            Place::CommandLine => self.run(
+                "bash",
+                &format!(r"printf '%s\0' '' {text}"),
+                temp_dir("remedy").path(),
+            ),
+            Place::Deb => self.start("deb", &format!("{}=\"{text}\"", self.deb.1), &[]),
+            Place::DropIn => self.start("deb", "", &[("local.flags", text.as_bytes())]),
+            Place::Rpm => self.start("rpm", &format!("{}+=({text})", self.rpm.1), &[]),
+        }
+    }
+
+    /// Runs the startup script with `line` added to the packaged shell file. Its warnings count as errors.
+    pub(super) fn start(
+        &self,
+        family: &str,
+        line: &str,
+        drop_ins: &[(&str, &[u8])],
+    ) -> Result<Values, String> {
+        let (shell, file) = match family {
+            "deb" => ("sh", self.deb.0),
+            _ => ("bash", self.rpm.0),
         };
-        let (shell, script) = match place {
-            Place::CommandLine => ("bash", format!(r"printf '%s\0' '' {text}")),
-            Place::Deb => {
-                let (file, variable) = self.deb;
-                ("sh", startup("deb", file, format!("{variable}=\"{text}\"")))
-            }
-            Place::Rpm => {
-                let (file, variable) = self.rpm;
-                (
-                    "bash",
-                    startup("rpm", file, format!("{variable}+=({text})")),
-                )
-            }
-        };
+        let (temp, packaging) = (temp_dir("remedy"), repository().join("packaging"));
+        let read = |path: &str| fs::read_to_string(packaging.join(path)).unwrap();
+        fs::write(temp.path().join("settings"), read(file) + line).unwrap();
+        let directory = temp.path().join(format!("{}.d", self.name));
+        fs::create_dir(&directory).unwrap();
+        for (name, content) in drop_ins {
+            fs::write(directory.join(name), content).unwrap();
+        }
+        let script = read(&format!("bin/aurora-{}-startup.{family}", self.name))
+            .replace(&format!("/etc/{file}"), "settings")
+            .replace("/etc/aurora/", "$PWD/")
+            .replace("/usr/lib/aurora/", r#"sh "$PACKAGING"/bin/"#);
+        self.run(shell, &script, temp.path())
+    }
+
+    fn run(&self, shell: &str, script: &str, directory: &Path) -> Result<Values, String> {
         let mut command = Command::new(shell);
-        command.args(["-c", &script]).current_dir(temp.path());
-        command.env("PACKAGING", &packaging);
+        command.args(["-c", script]).current_dir(directory);
+        command.env("PACKAGING", repository().join("packaging"));
         let output = command.env("AURORA_PRINT_FLAGS", "1").output().unwrap();
         if !output.status.success() || !output.stderr.is_empty() {
             return Err(String::from_utf8_lossy(&output.stderr).into_owned());
@@ -240,6 +257,7 @@ fn successive_remedies_allow_every_environment() {
         for environment in ["production", "qa-1.eu"] {
             let remedy = rule.check(environment).unwrap_err().remedy.unwrap();
             pasted.push_str(&remedy[remedy.find(" -").unwrap()..]);
+            pasted.extend(matches!(place, Place::DropIn).then_some('\n'));
             rule = environments(&SCHEDULER.paste(place, &pasted).unwrap());
         }
         for environment in ["prod", "staging1", "production", "qa-1.eu"] {

@@ -97,6 +97,8 @@ table! {
         "Retention period of uploaded Files that no job references";
     first_schedule_delay: Time = "1ms" [> 0], supported,
         "Delay before the first attempt to schedule a new task";
+    flags_dir: Text = "", supported,
+        "Directory of *.flags files with one flag per line; the packages pass /etc/aurora/scheduler.d, see configuration.md";
     flapping_task_threshold: Time = "5mins", supported,
         "Run time below which a task counts as flapping and is rescheduled with a backoff";
     forward_api_requests: Bool = "false", supported,

@@ -219,7 +219,7 @@ fn help_examples_parse() {
 const READERS: &[(&[Flag], &[&str])] = &[
     (
         AGENT_FLAGS,
-        &[include_str!("agent.rs"), include_str!("join_file.rs")],
+        &[include_str!("agent.rs"), include_str!("files.rs")],
     ),
     (OBSERVER_FLAGS, &[include_str!("observer.rs")]),
     (QUICKSTART_FLAGS, &[include_str!("quickstart.rs")]),
@@ -229,7 +229,7 @@ const READERS: &[(&[Flag], &[&str])] = &[
             include_str!("zookeeper.rs"),
             include_str!("mesos.rs"),
             include_str!("health.rs"),
-            include_str!("join_file.rs"),
+            include_str!("files.rs"),
             include_str!("scheduler_options.rs"),
         ],
     ),

@@ -81,8 +81,7 @@ pub(super) fn peer_discovery(
     };
     let port = flags.count("peer_port")?;
     if port == 0 {
-        let reason =
-            "-native_log_zk_group_path needs a fixed port: set LIBPROCESS_PORT or -peer_port";
+        let reason = "-native_log_zk_group_path needs a fixed port: set -peer_port";
         return Err(Failure::new(reason.to_owned()));
     }
     let is_default = |flag| flags.text(flag).is_none();

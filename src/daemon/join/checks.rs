@@ -1,7 +1,7 @@
 //! Preflight checks of a join. None of them changes the host or consumes the token.
 
 use super::contact::{self, CallError, Contact};
-use super::installation::{self, Installation, Membership, SCHEDULER_FLAGS_FILE, generated};
+use super::installation::{Installation, Membership, SCHEDULER_FLAGS_FILE, generated};
 use super::names::HostEntry;
 use super::settings::{self, Inherited};
 use super::wire::{Cluster, LocalLog, Request, Response};
@@ -161,7 +161,6 @@ pub(super) fn scheduler(local: &Installation, cluster: &Cluster) -> Result<Inher
     let missing =
         "this token is for a scheduler, but the aurora-scheduler package is not installed";
     let flags = local.scheduler.as_ref().ok_or(missing)?;
-    let file = installation::scheduler_config_file();
     let conflicting = [
         "mesos_master_address",
         "native_log_join",
@@ -169,11 +168,12 @@ pub(super) fn scheduler(local: &Installation, cluster: &Cluster) -> Result<Inher
         "native_log_quorum_size",
         "native_log_zk_group_path",
     ];
-    match conflicting.into_iter().find(|it| flags.is_changed(it)) {
-        Some(name) => Err(format!(
-            "{file} sets -{name}, which conflicts with joining; restore its default and run this command again"
+    let changed = conflicting.into_iter().find(|it| flags.is_changed(it));
+    match changed.and_then(|name| Some((name, flags.source(name)?))) {
+        Some((name, source)) => Err(format!(
+            "{source} sets -{name}, which conflicts with joining; restore its default and run this command again"
         )),
-        None => settings::inherit(&cluster.flags, flags, file),
+        None => settings::inherit(&cluster.flags, flags, "/etc/aurora/scheduler.d/local.flags"),
     }
 }
 

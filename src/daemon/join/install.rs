@@ -141,7 +141,8 @@ pub(super) fn settings(
     write_flags(SCHEDULER_FLAGS_FILE, &inherited)
 }
 
-fn local_url(flags: &Values, host: &str) -> String {
+/// Returns the scheduler's address for clients on its own host.
+pub(crate) fn local_url(flags: &Values, host: &str) -> String {
     let port = flags.count("http_port").unwrap_or_default();
     let ip = flags
         .text("ip")

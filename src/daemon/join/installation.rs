@@ -3,6 +3,7 @@
 use super::services::{AGENT, SCHEDULER};
 use super::wire::{self, LocalLog, Request, Response};
 use super::{contact, io_error};
+use crate::daemon::configuration::Startup;
 use crate::daemon::flags::{AGENT_FLAGS, DEFAULT_KEY, Flag, SCHEDULER_FLAGS, Values};
 use crate::daemon::log_tool;
 use aurora_base::address::HostPort;
@@ -18,7 +19,6 @@ use std::fs::{self, File, Permissions};
 use std::io::Write;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 /// The directory of all generated files. The startup scripts, the units and the client also refer to it.
@@ -150,8 +150,7 @@ impl Installation {
 
     /// Returns the agent's current key.
     pub(super) fn agent_key(&self) -> Option<SecretKey> {
-        let is_worker = generated(WORKER_MARKER).exists();
-        keys::load(&self.agent_key_file(!is_worker), KeyKind::Agent).ok()
+        keys::load(&self.agent_key_file(!is_worker()), KeyKind::Agent).ok()
     }
 
     pub(super) fn log_path(&self) -> Option<PathBuf> {
@@ -226,14 +225,9 @@ impl Installation {
     }
 }
 
-/// Returns the path of the scheduler's configuration file, for messages.
-pub(super) fn scheduler_config_file() -> &'static str {
-    let rpm = "/etc/sysconfig/aurora-scheduler";
-    if Path::new(rpm).exists() {
-        rpm
-    } else {
-        "/etc/default/aurora-scheduler"
-    }
+/// Whether this host joined without a scheduler.
+pub(crate) fn is_worker() -> bool {
+    generated(WORKER_MARKER).exists()
 }
 
 /// Resolves a path against the root directory, in which the services run.
@@ -241,28 +235,12 @@ fn absolute(path: &str) -> PathBuf {
     Path::new("/").join(path)
 }
 
-/// Runs a startup script in the mode that prints its flags. Returns `None` if its package is not installed.
+/// Returns `None` if the package of `service` is not installed.
 fn configured_flags(service: &str, table: &'static [Flag]) -> Result<Option<Values>, String> {
-    let script = PathBuf::from(format!("/usr/bin/{service}-startup"));
-    if !script.exists() {
-        return Ok(None);
-    }
-    let output = Command::new(&script)
-        .env_clear()
-        .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
-        .env("AURORA_PRINT_FLAGS", "1")
-        .current_dir("/")
-        .output()
-        .map_err(io_error("run", &script))?;
-    let invalid = |cause: &str| format!("the configuration of {service} is invalid: {cause}");
-    if !output.status.success() {
-        return Err(invalid(String::from_utf8_lossy(&output.stderr).trim()));
-    }
-    // The configuration file is a shell script, which may print something first.
-    let stdout = String::from_utf8_lossy(&output.stdout);
-    let args = stdout.split_terminator('\0').skip(1).map(str::to_owned);
-    let flags = Values::parse(table, &args.collect::<Vec<_>>());
-    flags.map(Some).map_err(|it| invalid(&it.to_string()))
+    let parse = |it: Startup| Values::parse(table, &it.args).map_err(|error| error.to_string());
+    let flags = Startup::read(service).map(|it| it.and_then(parse));
+    let invalid = |cause| format!("the configuration of {service} is invalid: {cause}");
+    flags.transpose().map_err(invalid)
 }
 
 /// Reads a stopped log as its owner: opening it may create files, which the scheduler must be able to use.

@@ -19,7 +19,10 @@ mod settings;
 mod wait;
 mod wire;
 
+pub(super) use install::local_url;
+pub(super) use installation::is_worker;
 pub(super) use server::Server;
+pub(super) use services::{AGENT, SCHEDULER};
 pub(super) use settings::shared as shared_flags;
 
 use super::flags::system_hostname;
@@ -30,7 +33,6 @@ use aurora_client::context::Context;
 use checks::LogAction;
 use contact::Contact;
 use installation::{Installation, Membership, State};
-use services::{AGENT, SCHEDULER};
 use std::fs::{File, TryLockError};
 use std::path::Path;
 use wait::HostRole;

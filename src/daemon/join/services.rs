@@ -3,8 +3,8 @@
 use aurora_base::init_script::{self, has_systemd};
 use std::process::{Command, Stdio};
 
-pub(super) const AGENT: &str = "aurora-agent";
-pub(super) const SCHEDULER: &str = "aurora-scheduler";
+pub(crate) const AGENT: &str = "aurora-agent";
+pub(crate) const SCHEDULER: &str = "aurora-scheduler";
 
 /// Stops the services and waits for them to exit. Tasks keep running.
 pub(super) fn stop(services: &[&str]) -> Result<(), String> {

@@ -9,6 +9,7 @@ const PER_HOST: &[&str] = &[
     "audit_log",
     "backup_dir",
     "exit_with_parent",
+    "flags_dir",
     "hostname",
     "http_port",
     "join_file",
@@ -71,7 +72,7 @@ pub(super) struct Inherited {
     pub warnings: Vec<String>,
 }
 
-/// Compares the leader's [`shared`] flags with those of this host, which are configured in `file`.
+/// Compares the leader's [`shared`] flags with those of this host, which should set missing ones in `file`.
 ///
 /// # Errors
 ///
@@ -82,6 +83,10 @@ pub(super) fn inherit(
     file: &str,
 ) -> Result<Inherited, String> {
     let (mut inherited, mut missing) = (Inherited::default(), Vec::new());
+    let source = |name| {
+        own.source(name)
+            .map_or(file.to_owned(), ToString::to_string)
+    };
     for (name, value) in leader {
         let name = name.as_str();
         if !own.has(name) {
@@ -101,9 +106,9 @@ pub(super) fn inherit(
             inherited.warnings.extend((!is_set).then(|| warning.into()));
         } else if name == "cluster_name" || PACKAGE_DEPENDENT.contains(&name) {
             inherited.flags.push((name.to_owned(), value.clone()));
-        } else if is_set && !is_equal {
+        } else if own.is_chosen(name) && !is_equal {
             inherited.warnings.push(format!(
-                "-{name} in {file} differs from the leader's value '{value}' and takes precedence on this host"
+                "-{name} in {} differs from the leader's value '{value}' and takes precedence on this host", source(name)
             ));
         } else if !ACCESS.iter().any(|it| it.0 == name) {
             inherited.flags.push((name.to_owned(), value.clone()));
@@ -111,8 +116,8 @@ pub(super) fn inherit(
     }
     if !missing.is_empty() {
         return Err(format!(
-            "the cluster uses settings that join does not copy. Set {} in {file}, copy the files that they name \
-             to this host, and run this command again",
+            "the cluster uses settings that join does not copy. Set {} in {file}, one per line, copy the files \
+             that they name to this host, and run this command again",
             missing.join(" ")
         ));
     }
@@ -123,7 +128,7 @@ pub(super) fn inherit(
             (true, false) => {
                 return Err(format!(
                     "this scheduler would be more permissive than the cluster, which has -{name}={restrictive}. \
-                     Delete /etc/aurora/{marker} or remove the flag from {file}, and run this command again"
+                     Delete /etc/aurora/{marker} or remove the flag from {}, and run this command again", source(name)
                 ));
             }
             (false, true) => inherited.warnings.push(format!(

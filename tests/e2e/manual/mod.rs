@@ -270,11 +270,12 @@ fn quotas_guide_admits_a_preferred_job_that_preempts() {
 #[test]
 fn constraints_guide_limits_and_dedicates_hosts() {
     let mut reader = Reader::with_scheduler("constraints.md", &[]);
-    let agent_flag = |reader: &mut Reader, expected| {
-        let setting = reader.skip(expected).replace("alice", &role());
-        reader.run(&format!("{setting}printf %s $EXTRA_THERMOS_OBSERVER_ARGS"))
+    let agent_flag = |expected| {
+        let mut lines = include_str!("../../../packaging/manual/constraints.md").lines();
+        let flag = lines.find(|it| it.starts_with("-attributes=") && it.contains(expected));
+        flag.unwrap().replace("alice", &role())
     };
-    let attributes = agent_flag(&mut reader, "disk:ssd");
+    let attributes = agent_flag("disk:ssd");
     reader.start_agent(&[&attributes]);
     reader.step("cache.aurora");
     wait("the limit to apply", || {
@@ -283,7 +284,7 @@ fn constraints_guide_limits_and_dedicates_hosts() {
     });
 
     // The second host has an SSD too, so only its dedication keeps the pending instance away.
-    let attributes = agent_flag(&mut reader, "dedicated") + ";disk:ssd";
+    let attributes = agent_flag("dedicated") + ";disk:ssd";
     let args = reader.agent_args(&[
         &attributes,
         "-hostname=localhost",

@@ -1,5 +1,6 @@
 //! `aurora doctor`: reports the problems known to the leader, and those that only a client can detect.
 
+mod configuration;
 mod daemons;
 
 use super::host::cluster;
@@ -21,7 +22,7 @@ use std::time::Duration;
 
 /// The exit status for a critical problem, and for every failure of the command itself.
 pub(crate) const CRITICAL: Exit = Exit::Child(2);
-const WARNING: Exit = Exit::Child(1);
+pub(crate) const WARNING: Exit = Exit::Child(1);
 
 /// Must exceed the time that a follower waits for a leader.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -34,7 +35,13 @@ const UNREACHABLE: &str = "scheduler_unreachable";
 
 pub(crate) fn doctor(session: &mut Session<'_, '_>, args: &Doctor) -> Outcome {
     let cluster = cluster(session, args.cluster.as_ref());
-    let fetched = cluster.clone().and_then(|it| fetch(session, &it));
+    let configs = session.ctx.inspect_host.map_or_else(Vec::new, |it| it());
+    let fetched = cluster.clone().and_then(|cluster| {
+        let found = fetch(session, &cluster, None)?;
+        let url = configs.iter().find_map(|it| it.url.as_deref());
+        let retry = |url| configuration::fetch_from_other_port(session, &cluster, url, &found.0);
+        Ok(url.and_then(retry).unwrap_or(found))
+    });
     let (mut found, mut notes) = fetched.unwrap_or_else(|error| {
         let remedy = "Fix clusters.json, or specify a cluster with --cluster.";
         let problem = critical(
@@ -53,6 +60,8 @@ pub(crate) fn doctor(session: &mut Session<'_, '_>, args: &Doctor) -> Outcome {
         found.retain(|it| it.kind.as_deref() != Some(DAEMON_DOWN));
     }
     problems.extend(found);
+    problems.extend(configs.iter().flat_map(configuration::problems));
+    notes.extend(configs.iter().filter_map(configuration::note));
     notes.retain(|note| {
         !problems
             .iter()
@@ -99,13 +108,15 @@ fn critical(kind: &str, summary: &str, detail: &str, remedy: &str) -> Problem {
 }
 
 /// Fetches the problems and the notes. Unlike other commands, this waits only briefly for a scheduler, because its
-/// absence is itself the diagnosis.
+/// absence is itself the diagnosis. `url` replaces the cluster's address.
 fn fetch(
     session: &mut Session<'_, '_>,
     cluster: &str,
+    url: Option<&str>,
 ) -> Result<(Vec<Problem>, Vec<Problem>), CommandError> {
-    let (uri, _) = session.address(cluster)?;
-    let (scheduler, ctx) = session.connect(cluster)?;
+    let (uri, settings) = session.address(cluster)?;
+    let uri = url.map_or(uri, str::to_owned);
+    let (mut scheduler, ctx) = (session.connect_to(uri.clone(), &settings), &session.ctx);
     let (time, request) = (ctx.time(), Request::GetProblems(Box::new(NoArguments)));
     let deadline = time.now() + RETRY_PERIOD;
     let mut notes = Vec::new();

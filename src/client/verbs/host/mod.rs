@@ -1,5 +1,6 @@
 //! `aurora host`.
 
+pub(crate) mod config;
 mod drain;
 pub(crate) mod join;
 mod list;
@@ -29,6 +30,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, verb: &HostVerb) -> Outcome {
         HostVerb::Invite(args) => join::invite(session, args),
         HostVerb::Join(args) => join::join(session.ctx, args),
         HostVerb::List(args) => list::list(session, args),
+        HostVerb::Config(args) => config::config(session.ctx, args),
         HostVerb::Drain(args) => drain::drain(session, args),
         HostVerb::Activate(args) => activate(session, args),
         HostVerb::Remove(args) => remove(session, args),

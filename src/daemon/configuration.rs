@@ -1,0 +1,201 @@
+//! The configuration of the packaged daemons on this host, as their next start would read it.
+
+use super::exit::Failure;
+use super::flags::{
+    AGENT_FLAGS, AgentPlan, Flag, SCHEDULER_FLAGS, SchedulerPlan, Source, Values, open_access,
+    system_hostname,
+};
+use super::join::{self, AGENT, SCHEDULER};
+use aurora_base::advice;
+use aurora_client::{DaemonConfig, EffectiveFlag};
+use nix::unistd::{
+    Uid, User, getegid, geteuid, getgroups, initgroups, setegid, seteuid, setgroups,
+};
+use std::ffi::CString;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::process::Command;
+
+/// Belongs to the scheduler's user, even if its unit names another one than the package does.
+const STATE_DIRECTORY: &str = "/var/lib/aurora/scheduler";
+
+/// A packaged daemon.
+struct Daemon {
+    name: &'static str,
+    table: &'static [Flag],
+    /// The shell configuration file of each package family.
+    shell_files: [&'static str; 2],
+    /// Validates the flags together, and the files that they name. Returns the warnings of a start.
+    plan: fn(&Values) -> Result<Vec<String>, Failure>,
+}
+
+const DAEMONS: [Daemon; 2] = [
+    Daemon {
+        name: SCHEDULER,
+        table: SCHEDULER_FLAGS,
+        shell_files: [
+            "/etc/default/aurora-scheduler",
+            "/etc/sysconfig/aurora-scheduler",
+        ],
+        plan: |flags| {
+            let mut plan = SchedulerPlan::new(flags, None)?;
+            // A check must not create the audit log.
+            plan.access.audit = None;
+            open_access(&plan.access)?;
+            Ok(plan.warnings)
+        },
+    },
+    Daemon {
+        name: AGENT,
+        table: AGENT_FLAGS,
+        shell_files: ["/etc/default/thermos", "/etc/sysconfig/thermos-observer"],
+        plan: |flags| AgentPlan::new(flags).map(|_| Vec::new()),
+    },
+];
+
+/// What a startup script would pass to its daemon.
+pub(super) struct Startup {
+    pub args: Vec<String>,
+    warnings: Vec<String>,
+}
+
+impl Startup {
+    /// Runs a startup script in the mode that prints its flags. Returns `None` if its package is not installed.
+    pub(super) fn read(service: &str) -> Option<Result<Self, String>> {
+        let script = format!("/usr/bin/{service}-startup");
+        Path::new(&script).exists().then(|| Self::run(&script))
+    }
+
+    fn run(script: &str) -> Result<Self, String> {
+        let output = Command::new(script)
+            .env_clear()
+            .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
+            .env("AURORA_PRINT_FLAGS", "1")
+            .current_dir("/")
+            .output()
+            .map_err(|error| format!("cannot run {script}: {error}"))?;
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        if !output.status.success() {
+            return Err(format!("{script} failed: {}", stderr.trim()));
+        }
+        // The configuration file is a shell script, which may print something first.
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let args = stdout.split_terminator('\0').skip(1);
+        let warnings = stderr.lines().filter_map(|it| it.strip_prefix("Warning: "));
+        Ok(Self {
+            args: args.map(str::to_owned).collect(),
+            warnings: warnings.map(str::to_owned).collect(),
+        })
+    }
+}
+
+/// Checks the daemons that this host runs, without changing anything.
+pub(super) fn inspect() -> Vec<DaemonConfig> {
+    let runs = |it: &&Daemon| it.name == AGENT || !join::is_worker();
+    let daemons = DAEMONS.iter().filter(runs);
+    daemons.filter_map(Daemon::inspect).collect()
+}
+
+impl Daemon {
+    fn inspect(&self) -> Option<DaemonConfig> {
+        let startup = Startup::read(self.name)?;
+        let mut config = DaemonConfig {
+            name: self.name,
+            ..DaemonConfig::default()
+        };
+        let state = fs::metadata(STATE_DIRECTORY).ok();
+        let state = state.filter(|_| self.name == SCHEDULER);
+        let user = Uid::from_raw(state.map_or(0, |it| it.uid()));
+        let checked = as_service(user, || self.check(startup, geteuid() == user, &mut config));
+        config.error = match checked {
+            Ok(checked) => checked.err().map(|it| it.to_string()),
+            Err(error) => Some(format!("cannot check as the daemon's user: {error}")),
+        };
+        Some(config)
+    }
+
+    /// An unreadable file is an error only if this process `has_same_access` as the daemon.
+    fn check(
+        &self,
+        startup: Result<Startup, String>,
+        has_same_access: bool,
+        config: &mut DaemonConfig,
+    ) -> Result<(), Failure> {
+        for file in self.shell_files {
+            let error = File::open(file).err();
+            match error.filter(|it| it.kind() == ErrorKind::PermissionDenied) {
+                Some(error) if has_same_access => {
+                    let cause = advice::explain_read(Path::new(file), &error);
+                    return Err(Failure::new(format!("cannot read {file}: {cause}")));
+                }
+                Some(_) => {
+                    config.unreadable.push(file.into());
+                    return Ok(());
+                }
+                None => {}
+            }
+        }
+        let startup = startup.map_err(Failure::new)?;
+        config.warnings = startup.warnings;
+        let flags = if has_same_access {
+            Values::parse(self.table, &startup.args)
+        } else {
+            Values::parse_readable(self.table, &startup.args)
+        };
+        let flags = flags?.with_join_file()?;
+        config.unreadable.clone_from(&flags.unreadable);
+        config.warnings.extend(flags.lost_settings());
+        config.notes = flags.warnings();
+        config.notes.retain(|it| !config.warnings.contains(it));
+        for (name, value) in flags.effective() {
+            let source = flags.source(name).map(|source| {
+                // Here, only the startup script contributes to the command line.
+                let is_script = *source == Source::CommandLine;
+                if is_script { &Source::Package } else { source }.to_string()
+            });
+            let value = value.into_owned();
+            config.flags.push(EffectiveFlag {
+                name,
+                value,
+                source,
+            });
+        }
+        if self.name == SCHEDULER {
+            let named = flags.text("hostname").map(str::to_owned);
+            let host = named.map_or_else(system_hostname, Ok)?;
+            config.url = Some(join::local_url(&flags, &host));
+        }
+        config.notes.extend(if has_same_access {
+            (self.plan)(&flags)?
+        } else {
+            vec!["run this command with sudo to also check the flags together, and the files that they name".into()]
+        });
+        Ok(())
+    }
+}
+
+/// Runs `work` in the root directory and, if this process is root, with the file permissions of `user`.
+fn as_service<T>(user: Uid, work: impl FnOnce() -> T) -> io::Result<T> {
+    let (uid, gid, groups) = (geteuid(), getegid(), getgroups()?);
+    let user = User::from_uid(user)?.filter(|it| uid.is_root() && it.uid != uid);
+    let directory = std::env::current_dir();
+    std::env::set_current_dir("/")?;
+    if let Some(user) = &user {
+        initgroups(&CString::new(user.name.as_str())?, user.gid)?;
+        setegid(user.gid)?;
+        seteuid(user.uid)?;
+    }
+    let result = work();
+    if user.is_some() {
+        seteuid(uid)?;
+        setegid(gid)?;
+        setgroups(&groups)?;
+    }
+    // After sudo, the caller may have no access to its working directory.
+    directory
+        .and_then(std::env::set_current_dir)
+        .unwrap_or_default();
+    Ok(result)
+}

@@ -1,0 +1,80 @@
+//! Drop-in files, `aurora host config` and `aurora doctor` on a host with the packages' files.
+
+use crate::join::{Host, Network};
+use crate::world::text;
+
+const FILE: &str = "/etc/aurora/scheduler.d/local.flags";
+
+#[track_caller]
+fn expect(host: &Host, script: &str, status: i32, expected: &str) {
+    let output = host.run(script);
+    let text = text(&output);
+    assert_eq!(output.status.code(), Some(status), "{text}");
+    assert!(text.contains(expected) && !text.contains("TOKEN"), "{text}");
+}
+
+fn as_user(user: &str, command: &str) -> String {
+    format!("setpriv --reuid {user} --regid $(id -g {user}) --init-groups {command}")
+}
+
+#[test]
+fn configuration_is_checked_with_the_permissions_of_the_daemon() {
+    let Some(network) = Network::new() else {
+        return;
+    };
+    let (host, check) = (network.host("one", 1, "rpm"), "aurora host config");
+    expect(&host, &as_user("nobody", check), 0, "-local_socket=");
+    host.ok(&format!(
+        "umask 077; echo -notify_url=http://one/TOKEN > {FILE}"
+    ));
+    let remedy = format!("chgrp aurora {FILE} && chmod g+r {FILE}");
+    expect(&host, check, 2, &remedy);
+    expect(
+        &host,
+        &as_user("aurora", "aurora-scheduler-startup"),
+        1,
+        &remedy,
+    );
+    host.ok(&remedy);
+    expect(&host, check, 0, &format!("# {FILE}, line 1"));
+    expect(&host, &format!("{check} --all --json"), 0, "cron_timezone");
+    expect(&host, &as_user("nobody", check), 1, "incomplete");
+
+    host.ok(&format!(
+        "install -m 0600 /dev/null /etc/tls; printf '%s=/etc/tls\n' -tls_key_file -tls_certificate_file > {FILE}"
+    ));
+    expect(&host, check, 2, "chgrp aurora /etc/tls");
+    host.ok("chmod 0600 /etc/sysconfig/aurora-scheduler");
+    expect(&host, check, 2, "chgrp aurora /etc/sysconfig/");
+    expect(
+        &host,
+        &as_user("aurora", "aurora-scheduler-startup"),
+        1,
+        "cannot read /etc/sysconfig/",
+    );
+}
+
+#[test]
+fn doctor_finds_a_scheduler_on_another_port_and_lost_settings() {
+    let Some(network) = Network::new() else {
+        return;
+    };
+    let host = network.host("one", 1, "deb");
+    host.ok(&format!(
+        "echo -http_port=9081 > {FILE}; sed -i s/8081/9081/ /etc/aurora/clusters.json"
+    ));
+    host.initialize();
+    host.ok(
+        "sed -i s/9081/8081/ /etc/aurora/clusters.json; echo SCHEDULER=a >> /etc/default/thermos",
+    );
+    host.ok("echo -typo > /etc/aurora/agent.d/a.flags");
+    let report = text(&host.run("aurora doctor"));
+    for expected in [
+        "Set scheduler_uri to http://127.0.0.1:9081",
+        "did you mean SCHEDULERS?",
+        "a.flags, line 1",
+    ] {
+        assert!(report.contains(expected), "{report}");
+    }
+    assert!(!report.contains("daemon_down"), "{report}");
+}
