@@ -2,14 +2,16 @@
 
 use super::exit::Failure;
 use super::flags::{
-    AGENT_FLAGS, AgentPlan, Flag, SCHEDULER_FLAGS, SchedulerPlan, Source, Values, open_access,
-    system_hostname,
+    AGENT_FLAGS, AgentPlan, DEFAULT_KEY, Flag, SCHEDULER_FLAGS, SchedulerPlan, Source, Values,
+    open_access, redact_text, system_hostname,
 };
 use super::join::{self, AGENT, SCHEDULER};
 use aurora_base::advice;
 use aurora_client::{DaemonConfig, EffectiveFlag};
+use aurora_net::keys::{self, KeyKind};
 use nix::unistd::{
-    Uid, User, getegid, geteuid, getgroups, initgroups, setegid, seteuid, setgroups,
+    Gid, Group, Uid, User, getegid, geteuid, getgrouplist, getgroups, setgroups, setresgid,
+    setresuid,
 };
 use std::ffi::CString;
 use std::fs::{self, File};
@@ -64,13 +66,21 @@ pub(super) struct Startup {
 impl Startup {
     /// Runs a startup script in the mode that prints its flags. Returns `None` if its package is not installed.
     pub(super) fn read(service: &str) -> Option<Result<Self, String>> {
-        let script = format!("/usr/bin/{service}-startup");
-        Path::new(&script).exists().then(|| Self::run(&script))
+        Self::script(service).map(|it| Self::run(&it))
+    }
+
+    fn script(service: &str) -> Option<String> {
+        Some(format!("/usr/bin/{service}-startup")).filter(|it| Path::new(it).exists())
     }
 
     fn run(script: &str) -> Result<Self, String> {
+        let user = User::from_uid(geteuid()).ok().flatten();
+        let login = user
+            .into_iter()
+            .flat_map(|it| [("HOME", it.dir), ("USER", it.name.into())]);
         let output = Command::new(script)
             .env_clear()
+            .envs(login)
             .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
             .env("AURORA_PRINT_FLAGS", "1")
             .current_dir("/")
@@ -78,7 +88,7 @@ impl Startup {
             .map_err(|error| format!("cannot run {script}: {error}"))?;
         let stderr = String::from_utf8_lossy(&output.stderr);
         if !output.status.success() {
-            return Err(format!("{script} failed: {}", stderr.trim()));
+            return Err(format!("{script} failed: {}", redact_text(stderr.trim())));
         }
         // The configuration file is a shell script, which may print something first.
         let stdout = String::from_utf8_lossy(&output.stdout);
@@ -100,7 +110,7 @@ pub(super) fn inspect() -> Vec<DaemonConfig> {
 
 impl Daemon {
     fn inspect(&self) -> Option<DaemonConfig> {
-        let startup = Startup::read(self.name)?;
+        let script = Startup::script(self.name)?;
         let mut config = DaemonConfig {
             name: self.name,
             ..DaemonConfig::default()
@@ -108,7 +118,9 @@ impl Daemon {
         let state = fs::metadata(STATE_DIRECTORY).ok();
         let state = state.filter(|_| self.name == SCHEDULER);
         let user = Uid::from_raw(state.map_or(0, |it| it.uid()));
-        let checked = as_service(user, || self.check(startup, geteuid() == user, &mut config));
+        let checked = as_service(self.name, user, || {
+            self.check(&script, geteuid() == user, &mut config)
+        });
         config.error = match checked {
             Ok(checked) => checked.err().map(|it| it.to_string()),
             Err(error) => Some(format!("cannot check as the daemon's user: {error}")),
@@ -116,10 +128,25 @@ impl Daemon {
         Some(config)
     }
 
+    /// Finds the mistakes in named files with which the daemon would still start.
+    fn file_warnings(&self, flags: &Values) -> Vec<String> {
+        let file = flags.text("shiro_ini_path").map(Path::new);
+        let mut warnings = file
+            .and_then(|it| aurora_access::check_security_file(it).ok())
+            .unwrap_or_default();
+        // The default key may not exist yet.
+        let key = flags
+            .text("agent_key_file")
+            .filter(|it| self.name == AGENT && *it != DEFAULT_KEY);
+        let error = key.and_then(|it| keys::load(Path::new(it), KeyKind::Agent).err());
+        warnings.extend(error.map(|it| format!("-agent_key_file: {it}")));
+        warnings
+    }
+
     /// An unreadable file is an error only if this process `has_same_access` as the daemon.
     fn check(
         &self,
-        startup: Result<Startup, String>,
+        script: &str,
         has_same_access: bool,
         config: &mut DaemonConfig,
     ) -> Result<(), Failure> {
@@ -137,7 +164,14 @@ impl Daemon {
                 None => {}
             }
         }
-        let startup = startup.map_err(Failure::new)?;
+        let startup = match Startup::run(script) {
+            // The shell file includes one that only the daemon may read.
+            Err(error) if !has_same_access && error.contains("Permission denied") => {
+                config.unreadable.push("a file that it includes".into());
+                return Ok(());
+            }
+            result => result.map_err(Failure::new)?,
+        };
         config.warnings = startup.warnings;
         let flags = if has_same_access {
             Values::parse(self.table, &startup.args)
@@ -168,7 +202,9 @@ impl Daemon {
             config.url = Some(join::local_url(&flags, &host));
         }
         config.notes.extend(if has_same_access {
-            (self.plan)(&flags)?
+let notes = (self.plan)(&flags)?;
+config.warnings.extend(self.file_warnings(&flags));
+notes
         } else {
             vec!["run this command with sudo to also check the flags together, and the files that they name".into()]
         });
@@ -176,21 +212,23 @@ impl Daemon {
     }
 }
 
-/// Runs `work` in the root directory and, if this process is root, with the file permissions of `user`.
-fn as_service<T>(user: Uid, work: impl FnOnce() -> T) -> io::Result<T> {
+/// Runs `work` in the root directory and, if this process is root, as the `user` of `service`.
+fn as_service<T>(service: &str, user: Uid, work: impl FnOnce() -> T) -> io::Result<T> {
     let (uid, gid, groups) = (geteuid(), getegid(), getgroups()?);
     let user = User::from_uid(user)?.filter(|it| uid.is_root() && it.uid != uid);
     let directory = std::env::current_dir();
     std::env::set_current_dir("/")?;
     if let Some(user) = &user {
-        initgroups(&CString::new(user.name.as_str())?, user.gid)?;
-        setegid(user.gid)?;
-        seteuid(user.uid)?;
+        let own = getgrouplist(&CString::new(user.name.as_str())?, user.gid)?;
+        setgroups(&[own, unit_groups(service)].concat())?;
+        // The user may own the shell file. Only the saved IDs stay root's, and an exec replaces them.
+        setresgid(user.gid, user.gid, gid)?;
+        setresuid(user.uid, user.uid, uid)?;
     }
     let result = work();
     if user.is_some() {
-        seteuid(uid)?;
-        setegid(gid)?;
+        setresuid(uid, uid, uid)?;
+        setresgid(gid, gid, gid)?;
         setgroups(&groups)?;
     }
     // After sudo, the caller may have no access to its working directory.
@@ -198,4 +236,27 @@ fn as_service<T>(user: Uid, work: impl FnOnce() -> T) -> io::Result<T> {
         .and_then(std::env::set_current_dir)
         .unwrap_or_default();
     Ok(result)
+}
+
+/// The groups that systemd adds, such as `ssl-cert`.
+fn unit_groups(service: &str) -> Vec<Gid> {
+    let args = [
+        "show",
+        "--value",
+        "--property=Group,SupplementaryGroups",
+        service,
+    ];
+    let output = Command::new("systemctl")
+        .args(args)
+        .output()
+        .map(|it| it.stdout)
+        .unwrap_or_default();
+    let find = |name: &str| match name.parse() {
+        Ok(id) => Some(Gid::from_raw(id)),
+        Err(_) => Some(Group::from_name(name).ok()??.gid),
+    };
+    String::from_utf8_lossy(&output)
+        .split_whitespace()
+        .filter_map(find)
+        .collect()
 }

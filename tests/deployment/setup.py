@@ -68,6 +68,23 @@ def issue_certificate(cluster, host, days=30):
     )
 
 
+def check_configuration_as_the_daemon(host):
+    shell_file, security = "/etc/default/aurora-scheduler", "/etc/aurora/security.ini"
+    host.run("install -m 0600 /dev/null /etc/aurora/private")
+    for file, line, status, expected in [
+        (shell_file, 'BACKUP_DIR="$HOME/$(id -run)"', 0, "-backup_dir=/var/lib/aurora/aurora "),
+        (shell_file, ". /etc/aurora/private", 2, "Permission denied"),
+        (shell_file, "EXTRA_SCHEDULER_ARGS=-ip=:: -notify_url=https://chat/TOKEN", 2, "not found"),
+        (security, "typo = thrift.AuroraAdmin:setQuotas", 1, "'setQuotas' matches nothing"),
+        ("/etc/aurora/agent.d/security.flags", "-agent_key_file=/typo", 1, "WARNING: -agent_key_file"),
+    ]:
+        original = host.path(file).read_text()
+        host.append(file, line + "\n")
+        result = host.attempt("sudo aurora host config")
+        host.write(file, original)
+        assert result.returncode == status and expected in result.stdout and "TOKEN" not in result.stdout, result
+
+
 def enable_tls_and_authentication(cluster):
     manual = "packaging/manual/security.md"
     tls = documented(manual, "-tls_certificate_file")
@@ -81,6 +98,7 @@ def enable_tls_and_authentication(cluster):
         host.set_flags("scheduler", "security", tls + basic)
         host.set_flags("agent", "security", tls)
         assert "scheduler.d/security.flags, line 3" in host.run("sudo aurora host config")
+        check_configuration_as_the_daemon(host)
         write_clusters_file(host, "https", ca_file="ca.pem")
         for user in [*USERS, "root"]:
             netrc = "".join(f"machine {name} login {user} password {user}-password\n" for name in NAMES)

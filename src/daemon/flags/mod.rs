@@ -480,6 +480,18 @@ fn redacted<'a>(name: &str, value: &'a str) -> Cow<'a, str> {
     }
 }
 
+/// Hides the secrets in a shell's error, which may quote a flag.
+pub(crate) fn redact_text(text: &str) -> String {
+    let words = text.split(' ').map(|word| match word.split_once('=') {
+        Some((name, value)) => format!(
+            "{name}={}",
+            redacted(&name.trim_start_matches('-').replace('-', "_"), value)
+        ),
+        None => hide(word).into_owned(),
+    });
+    Vec::from_iter(words).join(" ")
+}
+
 /// Returns the quote that encloses `value`. A period may follow, as it did in the remedies of 0.5.0.
 fn quote_around(value: &str) -> Option<char> {
     let quote = value.chars().next().filter(|it| matches!(it, '\'' | '"'))?;

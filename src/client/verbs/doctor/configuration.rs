@@ -22,7 +22,7 @@ pub(super) fn problems(daemon: &DaemonConfig) -> impl Iterator<Item = Problem> {
     let invalid = daemon.error.iter();
     let invalid = invalid.map(|it| ("config_invalid", "prevents its next start", it));
     let ignored = daemon.warnings.iter();
-    let ignored = ignored.map(|it| ("config_ignored", "has a setting without effect", it));
+    let ignored = ignored.map(|it| ("config_ignored", "has a mistake", it));
     let remedy =
         "Correct it, check the result with 'sudo aurora host config', and restart the daemon.";
     let found = invalid.chain(ignored);
