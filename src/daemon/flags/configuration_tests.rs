@@ -64,6 +64,7 @@ fn assignments_without_effect_are_reported() {
     for (family, text, expected) in [
         ("deb", "HTTP_PROT=secret", "did you mean HTTP_PORT?"),
         ("deb", "export http_port=secret", "did you mean HTTP_PORT?"),
+        ("deb", "https_proxy=secret", "write export"),
         ("deb", "AURORA_FLAGS=secret", "mean EXTRA_SCHEDULER_ARGS?"),
         ("deb", "A=\"${A:-} secret\" # $A", "unknown variable A;"),
         ("deb", "CLUSTER_NAME=secret; CLUSTER_NAME=", "overwrites"),
@@ -83,7 +84,7 @@ fn assignments_without_effect_are_reported() {
 fn deliberate_assignments_are_not_reported() {
     let text = r#"
 base=/srv; BACKUP_DIR=${base}/b; LOGDB_FILE_PATH=$base/l; QUORUM_SIZE=2
-HTTP_PROXY=a no_proxy=b LIBPROCESS_SSL_ENABLED=1
+export HTTP_PROXY=a no_proxy=b; LIBPROCESS_SSL_ENABLED=1
 OWN=1; export OWN OTHER=2
 EXTRA_SCHEDULER_ARGS="-ip=::" # it's the first
 EXTRA_SCHEDULER_ARGS="-hostname=a \

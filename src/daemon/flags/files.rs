@@ -12,6 +12,14 @@ const JOIN_FLAG: &str = "join_file";
 /// The packages' configuration files set these for a single host, so the generated values have to replace them.
 const OVERRIDES: [&str; 3] = ["agent_key_file", "cluster_name", "scheduler"];
 
+/// The same files set these to their defaults.
+const PRESET: [&str; 4] = [
+    "allowed_container_types",
+    "http_port",
+    "native_log_quorum_size",
+    "peer_port",
+];
+
 impl Values {
     /// Adds the flags in `-join_file`, except those that the operator chose.
     ///
@@ -87,7 +95,13 @@ impl Values {
             if self.is_chosen(name) {
                 return Ok(());
             }
-            self.given.remove(name);
+            let lost = self
+                .given
+                .remove(name)
+                .filter(|it| *it != value && !PRESET.contains(&name));
+            if let (Some(lost), Some(Source::Shell(file))) = (lost, self.sources.get(name)) {
+                self.skipped.push(format!("{file}: -{name}={lost} has no effect: {source} replaces a default; move it to a drop-in file"));
+            }
         }
         self.set(flag, value, source)
     }
@@ -136,6 +150,18 @@ mod tests {
         let flags = read(content, &args).unwrap();
         let values = ["cluster_name", "http_port", "peer_port"].map(|it| flags.text(it).unwrap());
         assert_eq!(values, ["a b", "1", "3"]);
+    }
+
+    #[test]
+    fn replaced_default_is_reported_unless_the_package_set_it() {
+        let args = [
+            "-flag_source=file",
+            "-http_port=8081",
+            "-allow_docker_parameters=false",
+        ];
+        let flags = read("-http_port=1\n-allow_docker_parameters=true", &args).unwrap();
+        let [lost] = flags.lost_settings().try_into().unwrap();
+        assert!(lost.starts_with("file: -allow_docker_parameters=false has no effect"));
     }
 
     #[test]

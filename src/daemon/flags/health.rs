@@ -48,3 +48,13 @@ pub(super) fn options(flags: &Values) -> Result<HealthOptions, Failure> {
             .saturating_add(flags.time("dlog_snapshot_interval")),
     })
 }
+
+pub(super) fn format_warning(flags: &Values) -> Option<String> {
+    let url = flags
+        .text("notify_url")
+        .filter(|_| flags.text("notify_format").is_none())?;
+    let name = NotifyFormat::suggest(url)?.name();
+    Some(format!(
+        "the service at -notify_url expects the format {name}; set it with -notify_format"
+    ))
+}

@@ -112,6 +112,7 @@ impl SchedulerPlan {
         let tiers = tiers(flags)?;
         let http = SocketAddr::new(ip, flags.count("http_port")?);
         let access = access(flags)?;
+        warnings.extend(super::health::format_warning(flags));
         warnings.extend(warning(&access, http).or_else(|| lockout_warning(flags, &access)));
         let mut engine = engine_options(flags, &hostname, executor, tiers.clone())?;
         let mut api = api_config(flags, tiers)?;

@@ -38,17 +38,6 @@ pub(super) struct Delivery {
 
 impl Delivery {
     pub(super) fn new(plan: &SchedulerPlan) -> Self {
-        let suggested = plan
-            .health
-            .notify_url
-            .as_deref()
-            .and_then(NotifyFormat::suggest);
-        if let (Some(format), None) = (suggested, plan.health.notify_format) {
-            log::warn!(
-                "the service at -notify_url expects the format {}; set it with -notify_format",
-                format.name()
-            );
-        }
         Self {
             cluster: plan.cluster.clone(),
             cluster_url: plan.health.notify_url.clone(),
