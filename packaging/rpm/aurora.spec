@@ -249,7 +249,7 @@ Tasks on this host keep running, and a reinstalled agent recovers them. To stop 
 everything except the job data in /var/lib/aurora/data:
 
     sudo sh /var/lib/aurora/agent/end-tasks &&
-        sudo sh /var/lib/aurora/agent/delete-state /var/lib/aurora/agent /var/lib/aurora/scheduler /var/log/aurora /var/log/thermos /etc/aurora/joined
+        sudo sh /var/lib/aurora/agent/delete-state /var/lib/aurora/agent /var/lib/aurora/scheduler /var/log/aurora /var/log/thermos /etc/aurora/joined /etc/aurora/agent.d /etc/aurora/scheduler.d
 
 END
         users=$(ls /var/lib/aurora/agent/lingering 2>/dev/null | paste -sd ' ')
