@@ -442,6 +442,13 @@ fi
 - One .netrc entry covers a cluster; a default entry does not follow a redirect out of it. Clients learn the schedulers
   from their agent. New flag -local_users_own_roles. doctor reports schedulers whose flags differ
 - A long formula in a request for time series no longer crashes the scheduler
+- Flags can be set in drop-in files in /etc/aurora/scheduler.d and agent.d. aurora host config and doctor check the
+  configuration. A file in /etc/default or /etc/sysconfig that the daemon cannot read now prevents its start instead of
+  being skipped
+- A client-only binary, also cross-built for macOS. Release binaries need glibc 2.17, and the services systemd 239
+- Notifications honor Retry-After, and have formats for ntfy, Google Chat and Teams. Agents serve /metrics
+- Permissions that match nothing, truncated numbers and duplicate keys in job files cause warnings. A purge works with
+  mounted state directories
 
 * Sat Dec 26 2026 The Aurora developers <aurora@aurora.invalid> - 0.5.0-1
 - Container jobs without processes run the image as built, in a user namespace and with Docker's isolation. Expose can
