@@ -169,7 +169,7 @@ impl Cluster {
         Ok(Settings {
             ca_bundle: own.or_else(|| settings.ca_bundle.clone()),
             scheduler_uri: uri.map(str::to_owned),
-            netrc_alias: uri.is_none().then(|| self.name.clone()),
+            netrc_alias: uri.is_none().then(|| format!("aurora:{}", self.name)),
             is_kerberos: self.text("auth_mechanism")? == Some("KERBEROS"),
             ..settings.clone()
         })
@@ -481,7 +481,11 @@ mod tests {
     fn netrc_entry_with_the_name_of_a_zookeeper_cluster_covers_any_leader() {
         let temp = aurora_testkit::temp_dir("netrc");
         let netrc = temp.path().join("netrc");
-        std::fs::write(&netrc, "machine west login a password b").unwrap();
+        std::fs::write(
+            &netrc,
+            "machine west login x password y machine aurora:west login a password b",
+        )
+        .unwrap();
         let settings = Settings {
             netrc: Some(netrc),
             ..Settings::from_env()

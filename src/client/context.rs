@@ -57,7 +57,7 @@ pub struct Settings {
     pub scheduler_socket: PathBuf,
     /// The cluster's configured `scheduler_uri`, whose `.netrc` entries apply to all its schedulers.
     pub scheduler_uri: Option<String>,
-    /// The name of a cluster without a `scheduler_uri`, which stands for its schedulers in `.netrc`.
+    /// The `.netrc` machine of a cluster without a `scheduler_uri`. No host can have that name.
     pub netrc_alias: Option<String>,
     /// Whether to authenticate with Kerberos. Set from the cluster's `auth_mechanism`.
     pub is_kerberos: bool,
