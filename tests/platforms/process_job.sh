@@ -71,7 +71,7 @@ must "a command sees the secret" prints '^both$' aurora task exec web/0 -- \
 must "a directory is copied out of the task" quietly aurora task cp web/0:site copy
 must "the copy is complete" cmp site/index.html copy/index.html
 if [ "${2:-}" = --old-kernel ]; then
-    must "doctor names what needs a newer kernel" eventually 'Images and volumes need Linux 5.12' aurora doctor
+    must "doctor names what needs a newer kernel" eventually 'Images and volumes need Linux 5.12.*Linux 5.6' aurora doctor
 fi
 
 kill -KILL "$scheduler" "$agent"

@@ -13,6 +13,7 @@ mod seccomp;
 
 pub use ids::IdRange;
 pub(crate) use ids::UserNamespace;
+pub use ports::can_bind_for_tasks;
 pub(crate) use ports::{PortBinder, intercept_bind};
 
 use crate::os::{install_filter, set_ids};

@@ -22,7 +22,7 @@ use std::sync::Arc;
 const ADDRESS_BYTES_MAX: usize = 128;
 
 /// Whether this process can bind the sockets of other users' processes, which needs root and Linux 5.6.
-fn can_bind_for_tasks() -> bool {
+pub fn can_bind_for_tasks() -> bool {
     let own = pidfd_open(rustix::process::getpid(), PidfdFlags::empty());
     let copy = own.and_then(|it| pidfd_getfd(&it, it.as_raw_fd(), PidfdGetfdFlags::empty()));
     rustix::process::geteuid().is_root() && copy.is_ok()
