@@ -64,11 +64,8 @@ pub(crate) fn replace(
     existing: &Metadata,
     rename: impl FnOnce() -> io::Result<()>,
 ) -> io::Result<()> {
-    // macOS does not expose ACLs as attributes, so every writable file is overwritten there.
-    let may_have_acl = lgetxattr(target, "system.posix_acl_access", &mut [0_u8; 0]).is_ok()
-        || cfg!(target_os = "macos") && !existing.permissions().readonly();
-    let can_rename =
-        existing.nlink() == 1 && !may_have_acl && copy_attributes(existing, new).is_ok();
+    let has_acl = lgetxattr(target, "system.posix_acl_access", &mut [0_u8; 0]).is_ok();
+    let can_rename = existing.nlink() == 1 && !has_acl && copy_attributes(existing, new).is_ok();
     // The rename fails on a mount point, and in a directory that is not writable.
     if can_rename && rename().is_ok() {
         return Ok(());
