@@ -99,7 +99,8 @@ fn supervise(
     running.retain(|it| it.exited.try_recv() == Err(std::sync::mpsc::TryRecvError::Empty));
     running.push(Running { pid, stdio, exited });
     drop(running);
-    let watchdog = Watchdog::start(pid)?;
+    // A minimal container has no shell. ssh then still ends with its input, or by `close_all`.
+    let watchdog = Watchdog::start(pid).ok();
     let errors_relayed = relay_errors(&mut child)?;
     let is_greeted = skip_to_greeting(&mut input);
     if is_greeted {
