@@ -9,7 +9,7 @@ use crate::pool::Pool;
 use crate::socket::Socket;
 use crate::source::Origin;
 use aurora_base::clock::{self, Instant};
-use aurora_base::share::Capacity;
+use aurora_base::share::{Capacity, ROOT};
 use aurora_model::TaskId;
 use rustix::buffer::spare_capacity;
 use rustix::event::Timespec;
@@ -331,7 +331,8 @@ impl Forwarder {
         );
         let (common, reserve) = (total - total / 4, total / 4);
         let count = self.admitted.get(&port).copied().unwrap_or(0);
-        let fits = Capacity { common, reserve }.allows("", count + 1, used);
+        // Ports have no owner here, so each may take the last share.
+        let fits = Capacity { common, reserve }.allows(ROOT, count + 1, used);
         if fits {
             self.admitted.insert(port, count + 1);
         } else {

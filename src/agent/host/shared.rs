@@ -19,10 +19,11 @@ use super::usage::UsageTracker;
 use crate::containers::{Docker, ImageStore};
 use crate::fetch::Cache;
 use crate::limits::Limiter;
+use crate::share::WaitingPool;
 use async_channel::{Receiver, Sender};
 use aurora_base::clock::{self, Instant, Timestamp};
 use aurora_base::durable;
-use aurora_base::share::{Permit, Pool};
+use aurora_base::share::Permit;
 use aurora_base::sync::Mutex;
 use aurora_model::{AgentId, TaskId, TaskReport, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,7 +78,7 @@ pub(super) struct Shared {
     pub(super) limiter: Limiter,
     pub(super) usage: UsageTracker,
     /// Limits concurrent fetches, as each occupies a thread.
-    fetches: Arc<Pool>,
+    fetches: WaitingPool,
     /// The fetch cache, if enabled.
     pub(super) cache: Option<Arc<Cache>>,
     /// Runs tasks with Docker containers.
@@ -134,7 +135,7 @@ fn open_cache(config: &HostConfig, agent: &AgentId) -> Option<Arc<Cache>> {
 impl Shared {
     /// Waits until `role` may start another fetch.
     pub(super) async fn fetch_permit(&self, role: &str) -> Permit {
-        crate::share::acquire(&self.fetches, role).await
+        self.fetches.acquire(role).await
     }
 
     /// Locks the work directory and loads its state, except for the tasks.
@@ -172,7 +173,7 @@ impl Shared {
             missing_users: MissingUsers::default(),
             ports: PortMonitor::default(),
             exposed: ExposedTasks::default(),
-            fetches: Pool::new(FETCHES_COMMON),
+            fetches: WaitingPool::new(FETCHES_COMMON),
             cache: open_cache(&config, &agent_id),
             docker: Docker::new(&config.containers),
             images: ImageStore::new(&config.containers, &config.work_dir),

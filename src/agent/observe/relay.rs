@@ -6,7 +6,8 @@ use super::scheduler_url::SchedulerUrl;
 use super::target::Target;
 use super::tasks::{self, TaskView};
 use super::{Inner, Observer, TaskRoot, follow, route};
-use aurora_base::share::{Permit, Pool};
+use crate::share::WaitingPool;
+use aurora_base::share::Permit;
 use aurora_net::rt;
 use aurora_protocol::observer::{
     CHUNK_BYTES_MAX, FileChunk, ObserverCall, ObserverReply, ObserverRequest, TIMEOUT_MS,
@@ -30,7 +31,7 @@ const PAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX - (64 << 10);
 pub(crate) struct Relay {
     inner: Arc<Inner>,
     lookups: Arc<Semaphore>,
-    readers: Arc<Pool>,
+    readers: Arc<WaitingPool>,
 }
 
 impl Relay {
@@ -40,7 +41,7 @@ impl Relay {
         Self {
             inner: observer.inner,
             lookups: Arc::new(Semaphore::new(REQUESTS_COMMON)),
-            readers: Pool::new(REQUESTS_COMMON),
+            readers: Arc::new(WaitingPool::new(REQUESTS_COMMON)),
         }
     }
 
@@ -55,7 +56,7 @@ impl Relay {
     pub(crate) async fn serve(&self, call: ObserverCall) -> (TaskResponse, Option<Permit>) {
         let serving = async {
             let role = self.role_of(call.task.clone()).await;
-            let permit = crate::share::acquire(&self.readers, &role).await;
+            let permit = self.readers.acquire(&role).await;
             let inner = Arc::clone(&self.inner);
             rt::unblock(move || (respond(&inner, call), Some(permit))).await
         };
