@@ -155,7 +155,7 @@ def mistakes() -> Iterator[Job]:
 @functools.cache
 def portable_packages() -> Job:
     options = f"--portable --target x86_64-unknown-linux-gnu --out {PORTABLE}"
-    script = f". tests/runner/toolchain.sh && rm -rf {PORTABLE} && packaging/build deb {options}"
+    script = f". tests/runner/toolchain.sh && rm -rf {PORTABLE} && packaging/build deb client {options}"
     return Job("build", "portable packages", ["sh", "-c", script], is_background=True)
 
 
