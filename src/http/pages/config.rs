@@ -38,6 +38,7 @@ const REPEATED: [&str; 15] = [
 
 /// Returns all fields by name. Two configurations differ exactly where these fields differ.
 fn fields(config: &TaskConfig) -> BTreeMap<String, String> {
+    let format = config.notify_format.map(|it| it.name().to_owned());
     let need = &config.resources;
     let mut fields = BTreeMap::new();
     let mut put = |name: &str, value: String| drop(fields.insert(name.to_owned(), value));
@@ -62,10 +63,7 @@ fn fields(config: &TaskConfig) -> BTreeMap<String, String> {
         ("Tier", config.tier.clone()),
         ("Contact", config.contact_email.clone()),
         ("Notify", config.notify.as_ref().map(ToString::to_string)),
-        (
-            "Notify format",
-            config.notify_format.map(|it| it.name().to_owned()),
-        ),
+        ("Notify format", format),
         ("Container", container(&config.container)),
         (
             "SLA policy",
