@@ -121,8 +121,8 @@ fn warnings(path: &Path, content: &SecurityFile) -> Vec<String> {
     let mut all = content.ineffective_entries();
     let is_public = fs::metadata(path).is_ok_and(|it| it.mode() & 0o004 != 0);
     if is_public && content.has_plain_passwords() {
-        let text = "the file is world-readable and contains plaintext passwords; run chmod o-r, or use hashes \
-                    (aurora-scheduler hash-password)";
+        let text = "the file is world-readable and contains plaintext passwords; give it the daemon's group and \
+                    the mode 0640, or use hashes (aurora-scheduler hash-password)";
         all.push(text.to_owned());
     }
     Vec::from_iter(all.iter().map(|it| format!("{}: {it}", path.display())))

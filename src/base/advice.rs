@@ -144,6 +144,13 @@ fn unit(groups: &str) -> Option<&str> {
     })
 }
 
+/// Whether other programs probably depend on the owners of the files in a directory.
+fn is_shared(directory: &Path) -> bool {
+    directory
+        .parent()
+        .is_none_or(|it| ["/", "/home", "/usr", "/var"].map(Path::new).contains(&it))
+}
+
 /// Returns a hint for a permission error, or `None` if this user owns the file, since its mode is then intentional.
 fn denied(path: &Path) -> Option<String> {
     let own = effective_id("Uid:")?;
@@ -151,6 +158,10 @@ fn denied(path: &Path) -> Option<String> {
     let shown = path.display();
     match fs::metadata(path) {
         Ok(found) if found.uid() == own => None,
+        Ok(found) if found.is_dir() && is_shared(path) => Some(format!(
+            "this program runs as {user}, and needs a directory of its own instead of {shown}, outside /home. Create one \
+             with: install -d -o {user} DIRECTORY"
+        )),
         Ok(found) => {
             let all = if found.is_dir() { "-R " } else { "" };
             let owner = self::user(found.uid());
@@ -244,6 +255,13 @@ mod tests {
         // A mount point matches whole path components, not a string prefix.
         assert_eq!(mount_of(Path::new("/srv/older"), MOUNTS), ("/srv", true));
         assert_eq!(mount_of(Path::new("/srv/old/x"), MOUNTS).0, "/srv/old");
+    }
+
+    #[test]
+    fn system_directories_keep_their_owner() {
+        let found = ["/", "/home", "/home/ann", "/var/lib", "/srv/aurora"]
+            .map(|it| is_shared(Path::new(it)));
+        assert_eq!(found, [true, true, true, true, false]);
     }
 
     #[test]

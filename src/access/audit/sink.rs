@@ -88,7 +88,10 @@ fn explain(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
         io::Error::other(format!(
             "{}: {}",
             path.display(),
-            advice::explain(path, &error)
+            advice::explain(
+                path.parent().filter(|_| !path.exists()).unwrap_or(path),
+                &error
+            )
         ))
     }
 }

@@ -42,7 +42,7 @@ pub fn load<T>(
 ) -> Result<T, String> {
     let path = path.as_ref();
     let text = read(path)
-        .map_err(|error| format!("{}: {}", path.display(), advice::explain(path, &error)))?;
+        .map_err(|error| format!("{}: {}", path.display(), advice::explain_read(path, &error)))?;
     parse(&text).map_err(|error| format!("{}, {error}", path.display()))
 }
 
