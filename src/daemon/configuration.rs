@@ -6,12 +6,12 @@ use super::flags::{
     open_access, redact_text, system_hostname,
 };
 use super::join::{self, AGENT, SCHEDULER};
+use super::service_unit::Unit;
 use aurora_base::advice;
 use aurora_client::{DaemonConfig, EffectiveFlag};
 use aurora_net::keys::{self, KeyKind};
 use nix::unistd::{
-    Gid, Group, Uid, User, getegid, geteuid, getgrouplist, getgroups, setgroups, setresgid,
-    setresuid,
+    Uid, User, getegid, geteuid, getgrouplist, getgroups, setgroups, setresgid, setresuid,
 };
 use std::ffi::CString;
 use std::fs::{self, File};
@@ -105,7 +105,25 @@ impl Startup {
 pub(super) fn inspect() -> Vec<DaemonConfig> {
     let runs = |it: &&Daemon| it.name == AGENT || !join::is_worker();
     let daemons = DAEMONS.iter().filter(runs);
-    daemons.filter_map(Daemon::inspect).collect()
+    let mut configs = Vec::from_iter(daemons.filter_map(Daemon::inspect));
+    if let [scheduler, agent] = &mut configs[..] {
+        scheduler.warnings.extend(port_conflict(scheduler, agent));
+    }
+    configs
+}
+
+fn port_conflict(scheduler: &DaemonConfig, agent: &DaemonConfig) -> Option<String> {
+    let port = &agent
+        .flags
+        .iter()
+        .find(|it| it.name == "observer_port" && it.value != "0")?
+        .value;
+    let is_same =
+        |it: &&EffectiveFlag| ["http_port", "peer_port"].contains(&it.name) && it.value == *port;
+    let name = scheduler.flags.iter().find(is_same)?.name;
+    Some(format!(
+        "-{name} and the agent's -observer_port are both {port}; change one of them"
+    ))
 }
 
 impl Daemon {
@@ -118,8 +136,9 @@ impl Daemon {
         let state = fs::metadata(STATE_DIRECTORY).ok();
         let state = state.filter(|_| self.name == SCHEDULER);
         let user = Uid::from_raw(state.map_or(0, |it| it.uid()));
-        let checked = as_service(self.name, user, || {
-            self.check(&script, geteuid() == user, &mut config)
+        let unit = Unit::read(self.name);
+        let checked = as_service(&unit, user, || {
+            self.check(&script, &unit, geteuid() == user, &mut config)
         });
         config.error = match checked {
             Ok(checked) => checked.err().map(|it| it.to_string()),
@@ -130,10 +149,18 @@ impl Daemon {
 
     /// Finds the mistakes in named files with which the daemon would still start.
     fn file_warnings(&self, flags: &Values) -> Vec<String> {
-        let file = flags.text("shiro_ini_path").map(Path::new);
+        let file = flags
+            .text("shiro_ini_path")
+            .map(|it| Path::new(it.trim_start_matches("file:")));
         let mut warnings = file
             .and_then(|it| aurora_access::check_security_file(it).ok())
             .unwrap_or_default();
+        if file.is_some() && flags.text("http_authentication_mechanism") == Some("NONE") {
+            warnings.push(
+                "-shiro_ini_path has no effect without -http_authentication_mechanism=BASIC"
+                    .to_owned(),
+            );
+        }
         // The default key may not exist yet.
         let key = flags
             .text("agent_key_file")
@@ -147,6 +174,7 @@ impl Daemon {
     fn check(
         &self,
         script: &str,
+        unit: &Unit,
         has_same_access: bool,
         config: &mut DaemonConfig,
     ) -> Result<(), Failure> {
@@ -204,6 +232,7 @@ impl Daemon {
         config.notes.extend(if has_same_access {
 let notes = (self.plan)(&flags)?;
 config.warnings.extend(self.file_warnings(&flags));
+if self.name == SCHEDULER { config.warnings.extend(unit.obstacles(&flags)); }
 notes
         } else {
             vec!["run this command with sudo to also check the flags together, and the files that they name".into()]
@@ -212,15 +241,15 @@ notes
     }
 }
 
-/// Runs `work` in the root directory and, if this process is root, as the `user` of `service`.
-fn as_service<T>(service: &str, user: Uid, work: impl FnOnce() -> T) -> io::Result<T> {
+/// Runs `work` in the root directory and, if this process is root, as the `user` of `unit`.
+fn as_service<T>(unit: &Unit, user: Uid, work: impl FnOnce() -> T) -> io::Result<T> {
     let (uid, gid, groups) = (geteuid(), getegid(), getgroups()?);
     let user = User::from_uid(user)?.filter(|it| uid.is_root() && it.uid != uid);
     let directory = std::env::current_dir();
     std::env::set_current_dir("/")?;
     if let Some(user) = &user {
         let own = getgrouplist(&CString::new(user.name.as_str())?, user.gid)?;
-        setgroups(&[own, unit_groups(service)].concat())?;
+        setgroups(&[own, unit.groups()].concat())?;
         // The user may own the shell file. Only the saved IDs stay root's, and an exec replaces them.
         setresgid(user.gid, user.gid, gid)?;
         setresuid(user.uid, user.uid, uid)?;
@@ -236,27 +265,4 @@ fn as_service<T>(service: &str, user: Uid, work: impl FnOnce() -> T) -> io::Resu
         .and_then(std::env::set_current_dir)
         .unwrap_or_default();
     Ok(result)
-}
-
-/// The groups that systemd adds, such as `ssl-cert`.
-fn unit_groups(service: &str) -> Vec<Gid> {
-    let args = [
-        "show",
-        "--value",
-        "--property=Group,SupplementaryGroups",
-        service,
-    ];
-    let output = Command::new("systemctl")
-        .args(args)
-        .output()
-        .map(|it| it.stdout)
-        .unwrap_or_default();
-    let find = |name: &str| match name.parse() {
-        Ok(id) => Some(Gid::from_raw(id)),
-        Err(_) => Some(Group::from_name(name).ok()??.gid),
-    };
-    String::from_utf8_lossy(&output)
-        .split_whitespace()
-        .filter_map(find)
-        .collect()
 }

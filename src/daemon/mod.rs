@@ -28,6 +28,7 @@ mod probe;
 mod quickstart;
 mod replica_key;
 mod scheduler;
+mod service_unit;
 mod signals;
 mod thermos;
 mod tier_config;

@@ -70,11 +70,16 @@ def issue_certificate(cluster, host, days=30):
 
 def check_configuration_as_the_daemon(host):
     shell_file, security = "/etc/default/aurora-scheduler", "/etc/aurora/security.ini"
-    host.run("install -m 0600 /dev/null /etc/aurora/private")
+    host.run("install -m 0600 /dev/null /etc/aurora/private; install -d -o aurora /srv/own")
     for file, line, status, expected in [
-        (shell_file, 'BACKUP_DIR="$HOME/$(id -run)"', 0, "-backup_dir=/var/lib/aurora/aurora "),
+        (shell_file, 'BACKUP_DIR="$HOME/scheduler/$(id -run)"', 0, "-backup_dir=/var/lib/aurora/scheduler/aurora "),
         (shell_file, ". /etc/aurora/private", 2, "Permission denied"),
         (shell_file, "EXTRA_SCHEDULER_ARGS=-ip=:: -notify_url=https://chat/TOKEN", 2, "not found"),
+        (shell_file, "BACKUP_DIR=/home", 1, "a directory of its own"),
+        (shell_file, "BACKUP_DIR=/srv/own", 1, "ReadWritePaths=/srv/own"),
+        (shell_file, "HTTP_PORT=80", 1, "below 1024"),
+        (shell_file, "HTTP_PORT=1338", 1, "both 1338"),
+        (shell_file, "HTTP_PORT=8083", 2, "both 8083"),
         (security, "typo = thrift.AuroraAdmin:setQuotas", 1, "'setQuotas' matches nothing"),
         ("/etc/aurora/agent.d/security.flags", "-agent_key_file=/typo", 1, "WARNING: -agent_key_file"),
     ]:
@@ -98,7 +103,8 @@ def enable_tls_and_authentication(cluster):
         host.set_flags("scheduler", "security", tls + basic)
         host.set_flags("agent", "security", tls)
         assert "scheduler.d/security.flags, line 3" in host.run("sudo aurora host config")
-        check_configuration_as_the_daemon(host)
+        if host is cluster.hosts[0]:
+            check_configuration_as_the_daemon(host)
         write_clusters_file(host, "https", ca_file="ca.pem")
         for user in [*USERS, "root"]:
             netrc = "".join(f"machine {name} login {user} password {user}-password\n" for name in NAMES)

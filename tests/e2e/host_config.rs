@@ -39,6 +39,12 @@ fn configuration_is_checked_with_the_permissions_of_the_daemon() {
     expect(&host, check, 0, &format!("# {FILE}, line 1"));
     expect(&host, &format!("{check} --all --json"), 0, "cron_timezone");
     expect(&host, &as_user("nobody", check), 1, "incomplete");
+    expect(
+        &host,
+        &format!("chmod o+w {FILE}; {check}"),
+        1,
+        "any user can change",
+    );
 
     host.ok(&format!(
         "install -m 0600 /dev/null /etc/tls; printf '%s=/etc/tls\n' -tls_key_file -tls_certificate_file > {FILE}"

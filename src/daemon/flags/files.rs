@@ -4,6 +4,7 @@ use super::{FlagError, Source, Values, bounds, line};
 use aurora_base::{advice, config_file};
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 pub(super) const DIRECTORY_FLAG: &str = "flags_dir";
@@ -48,7 +49,7 @@ impl Values {
             if path.extension().is_some_and(|it| it == "flags") {
                 self.read_file(path, Source::DropIn)?;
             } else {
-                self.skipped.push(format!(
+                self.file_warnings.push(format!(
                     "{} is not read, because its name does not end in .flags; rename or remove it",
                     path.display()
                 ));
@@ -71,6 +72,12 @@ impl Values {
             Ok(text) => text,
             Err(error) => return self.handle_unreadable(path, &error),
         };
+        if fs::metadata(path).is_ok_and(|it| it.mode() & 0o002 != 0) {
+            let shown = path.display();
+            self.file_warnings.push(format!(
+                "any user can change {shown}; run: chmod o-w {shown}"
+            ));
+        }
         for (number, text) in (1..).zip(text.split(['\n', '\r'])) {
             let source = at(path.to_owned(), number);
             let result = self.read_line(text, &source);
@@ -100,7 +107,7 @@ impl Values {
                 .remove(name)
                 .filter(|it| *it != value && !PRESET.contains(&name));
             if let (Some(lost), Some(Source::Shell(file))) = (lost, self.sources.get(name)) {
-                self.skipped.push(format!("{file}: -{name}={lost} has no effect: {source} replaces a default; move it to a drop-in file"));
+                self.file_warnings.push(format!("{file}: -{name}={lost} has no effect: {source} replaces a default; move it to a drop-in file"));
             }
         }
         self.set(flag, value, source)

@@ -214,8 +214,8 @@ pub(crate) struct Values {
     given: BTreeMap<&'static str, String>,
     sources: BTreeMap<&'static str, Source>,
     replaced: Vec<Replaced>,
-    /// A warning for each file in `-flags_dir` that is not a drop-in, and each default that `-join_file` replaces.
-    skipped: Vec<String>,
+    /// Mistakes in `-flags_dir` and `-join_file` that do not prevent a start.
+    file_warnings: Vec<String>,
     skips_unreadable: bool,
     /// The files that [`Values::parse_readable`] left out.
     pub unreadable: Vec<PathBuf>,

@@ -92,6 +92,19 @@ pub(crate) struct SchedulerPlan {
     pub warnings: Vec<String>,
 }
 
+/// Binding does not detect this while systemd holds the port.
+fn check_distinct(http: SocketAddr, peers: SocketAddr) -> Result<(), Failure> {
+    let overlaps =
+        http.ip() == peers.ip() || http.ip().is_unspecified() || peers.ip().is_unspecified();
+    if overlaps && http.port() == peers.port() && http.port() != 0 {
+        return Err(Failure::new(format!(
+            "-http_port and -peer_port are both {}; change one of them",
+            http.port()
+        )));
+    }
+    Ok(())
+}
+
 impl SchedulerPlan {
     /// Reads the flags, and the files that they name.
     ///
@@ -111,6 +124,7 @@ impl SchedulerPlan {
         let (executor, mut warnings) = executor_setup(flags)?;
         let tiers = tiers(flags)?;
         let http = SocketAddr::new(ip, flags.count("http_port")?);
+        check_distinct(http, SocketAddr::new(peer_ip, peer_port))?;
         let access = access(flags)?;
         warnings.extend(super::health::format_warning(flags));
         warnings.extend(warning(&access, http).or_else(|| lockout_warning(flags, &access)));

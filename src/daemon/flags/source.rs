@@ -95,7 +95,7 @@ impl Values {
                 it.source, it.by
             )
         });
-        self.skipped.iter().cloned().chain(lost).collect()
+        self.file_warnings.iter().cloned().chain(lost).collect()
     }
 
     /// One line for each packaged value that its own file replaces. Only older releases reject that.
