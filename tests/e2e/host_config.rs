@@ -83,4 +83,12 @@ fn doctor_finds_a_scheduler_on_another_port_and_lost_settings() {
         assert!(report.contains(expected), "{report}");
     }
     assert!(!report.contains("daemon_down"), "{report}");
+    // A later address responds, as another scheduler's would.
+    host.ok("sed -i 's|:8081|&,http://localhost:9081|' /etc/aurora/clusters.json");
+    expect(
+        &host,
+        "aurora doctor",
+        2,
+        "where clients do not look for it",
+    );
 }

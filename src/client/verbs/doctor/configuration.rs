@@ -7,6 +7,7 @@ use aurora_base::address::UrlParts;
 use aurora_base::secret::hide;
 use aurora_model::Severity;
 use aurora_thrift::api::Problem;
+use std::path::Path;
 
 fn warning(daemon: &DaemonConfig, kind: &str, state: &str, detail: &str, remedy: &str) -> Problem {
     let summary = format!("the configuration of {} on this host {state}", daemon.name);
@@ -35,6 +36,10 @@ pub(super) fn note(daemon: &DaemonConfig) -> Option<Problem> {
     Some(warning(daemon, "config_unchecked", state, &detail, remedy))
 }
 
+fn first_local(uri: &str) -> Option<&str> {
+    uri.split(',').find(|it| local::is_local(it))
+}
+
 /// If `cluster` was not `found` at its local address, fetches the problems and notes from the scheduler's own `url`.
 pub(super) fn fetch_from_other_port(
     session: &mut Session<'_, '_>,
@@ -44,26 +49,34 @@ pub(super) fn fetch_from_other_port(
 ) -> Option<(Vec<Problem>, Vec<Problem>)> {
     let is_absent = |it: &Problem| matches!(it.kind.as_deref(), Some(DAEMON_DOWN | UNREACHABLE));
     let (uri, _) = session.address(cluster).ok()?;
-    if !found.iter().any(is_absent) || !uri.split(',').all(local::is_local) {
+    // Other schedulers in a list would hide the mistake, but cannot identify local users.
+    let home = first_local(&uri)?;
+    if !found.iter().any(is_absent) && home == uri {
         return None;
     }
     // If another entry leads to that scheduler, this one may be meant for a different one.
     let port = |url: &str| UrlParts::split(url).host_port()?.port;
-    let is_same = |other: &str| port(other) == port(url) && local::is_local(other);
+    let is_same = |other: &str| port(other) == port(url);
     let names = session.cluster_names();
     let mut addresses = names.iter().filter_map(|it| session.address(it).ok());
-    if addresses.any(|it| it.0.split(',').any(is_same)) {
+    if addresses.any(|it| first_local(&it.0).is_some_and(is_same)) {
         return None;
     }
     let (mut problems, notes) = fetch(session, cluster, Some(&format!("{url}/"))).ok()?;
     if problems.iter().any(is_absent) {
         return None;
     }
+    let joined = "/etc/aurora/joined/clusters.json";
+    let remedy = if home != uri && Path::new(joined).exists() {
+        format!("Replace the first address in {joined} with {url} and keep the others.")
+    } else {
+        format!("Set scheduler_uri to {url} in /etc/aurora/clusters.json.")
+    };
     let moved = critical(
         UNREACHABLE,
         &format!("the scheduler on this host is at {url}, where clients do not look for it"),
         &format!("cluster {cluster} has the address {}", hide(&uri)),
-        &format!("Set scheduler_uri to {url} in /etc/aurora/clusters.json."),
+        &remedy,
     );
     problems.insert(0, moved);
     Some((problems, notes))
