@@ -23,6 +23,7 @@ VALUES = {
     "Job.ram": ("8MB", "16MB"),
     "Job.stop_signal": ("INT", "HUP"),
     "Job.workdir": ("/a", "/b"),
+    "Notify.format": ("json", "ntfy"),
     "Notify.url": ("https://a.example", "https://b.example"),
     "Process.stop_signal": ("INT", "HUP"),
     "Resources.disk": (8 * MB, 16 * MB),
