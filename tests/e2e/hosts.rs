@@ -233,7 +233,7 @@ fn agent_reports_its_connection_and_waits_for_its_key() {
     let key = world.path("late.key");
     let mut args = agent_args(&world, "one", world.peer_port);
     args.retain(|arg| !arg.starts_with("-agent_key_file="));
-    let mut command = Command::new(client_program());
+    let mut command = Command::new(AURORA);
     command
         .args(args)
         .arg(format!("-agent_key_file={}", key.display()));

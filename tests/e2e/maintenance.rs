@@ -1,7 +1,7 @@
 //! Maintenance and preemption, with two local agents that have different host names.
 
 use crate::job::{self, Outcome};
-use crate::world::{WAIT_TIMEOUT, World, client_program, free_port, text, wait};
+use crate::world::{AURORA, WAIT_TIMEOUT, World, free_port, text, wait};
 use aurora_thrift::api::*;
 use aurora_thrift::service::Request;
 use futures_rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
@@ -28,7 +28,7 @@ impl Drop for Daemon {
 
 fn start(world: &World, name: &str, args: &[String]) -> Daemon {
     let log = fs::File::create(world.path(&format!("{name}.log"))).unwrap();
-    let mut command = Command::new(client_program());
+    let mut command = Command::new(AURORA);
     command
         .args(args)
         .env("SSL_CERT_FILE", format!("{TLS}/authority.pem"))
