@@ -229,14 +229,16 @@ impl Daemon {
             let host = named.map_or_else(system_hostname, Ok)?;
             config.url = Some(join::local_url(&flags, &host));
         }
-        config.notes.extend(if has_same_access {
-let notes = (self.plan)(&flags)?;
-config.warnings.extend(self.file_warnings(&flags));
-if self.name == SCHEDULER { config.warnings.extend(unit.obstacles(&flags)); }
-notes
-        } else {
-            vec!["run this command with sudo to also check the flags together, and the files that they name".into()]
-        });
+        if !has_same_access {
+            let note = "run this command with sudo to also check the flags together, and the files that they name";
+            config.notes.push(note.into());
+            return Ok(());
+        }
+        config.notes.extend((self.plan)(&flags)?);
+        config.warnings.extend(self.file_warnings(&flags));
+        if self.name == SCHEDULER {
+            config.warnings.extend(unit.obstacles(&flags));
+        }
         Ok(())
     }
 }

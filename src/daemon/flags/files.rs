@@ -107,7 +107,9 @@ impl Values {
                 .remove(name)
                 .filter(|it| *it != value && !PRESET.contains(&name));
             if let (Some(lost), Some(Source::Shell(file))) = (lost, self.sources.get(name)) {
-                self.file_warnings.push(format!("{file}: -{name}={lost} has no effect: {source} replaces a default; move it to a drop-in file"));
+                self.file_warnings.push(format!(
+                    "{file}: -{name}={lost} has no effect: {source} replaces a default; move it to a drop-in file"
+                ));
             }
         }
         self.set(flag, value, source)
