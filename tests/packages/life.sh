@@ -360,6 +360,17 @@ fi
 before=$(scheduler_pid)
 agent=$(agent_pid)
 program_says() { at aurora-scheduler --version | grep -qx "aurora-scheduler $1 (.*)"; }
+if [ "$family" = deb ]; then
+    shell_file=/etc/default/aurora-scheduler
+    at sh -c 'mv /etc/aurora/scheduler.d /srv && ln -s /srv/scheduler.d /etc/aurora'
+else
+    shell_file=/etc/sysconfig/aurora-scheduler
+fi
+at chmod 0600 $shell_file
+is_refused() { ! to_version "$second" && grep -q "chgrp aurora $shell_file" "$root.log" && has_version "$first"; }
+check "$family: an upgrade is refused if the scheduler cannot read its configuration" is_refused
+check "$family: and the scheduler keeps running" test "$(scheduler_pid)" = "$before"
+at chmod 0644 $shell_file
 must "$family: upgrade" to_version "$second"
 check "$family: it is the new version" has_version "$second"
 check "$family: --version agrees" program_says "$second"
@@ -460,6 +471,8 @@ if [ "$family" = deb ]; then
     # Debian also removes the execute permission.
     removed() { quietly at sh /etc/init.d/aurora-scheduler start; }
     check "$family: the init script of a removed package gives 5" gives 5 removed
+    check "$family: a symlink to the drop-in files is kept" test -L "$root/etc/aurora/scheduler.d"
+    at rmdir /srv/scheduler.d && at rm /etc/aurora/scheduler.d
 fi
 must "$family: install again" install_second
 if [ "$family" = rpm ]; then
