@@ -53,7 +53,7 @@ fn access_control_is_never_lost() {
     let temp = temp_dir("drop-ins");
     let link = temp.path().join("a.flags");
     std::os::unix::fs::symlink("unmounted", &link).unwrap();
-    for directory in [temp.path(), &link] {
+    for directory in [temp.path(), &link, &temp.path().join("typo")] {
         let args = [format!("-flags_dir={}", directory.display())];
         assert!(Values::parse(SCHEDULER_FLAGS, &args).is_err());
     }
@@ -68,6 +68,10 @@ fn assignments_without_effect_are_reported() {
         ("deb", "AURORA_FLAGS=secret", "mean EXTRA_SCHEDULER_ARGS?"),
         ("deb", "A=\"${A:-} secret\" # $A", "unknown variable A;"),
         ("deb", "CLUSTER_NAME=secret; CLUSTER_NAME=", "overwrites"),
+        ("deb", "true && CLUSTER_NAME=a; CLUSTER_NAME=", "overwrites"),
+        ("deb", "LIBPROCESS_SSL_ENABLE=1", "LIBPROCESS_SSL_ENABLED?"),
+        ("rpm", "LIBPROCESS_SSL_CAFILE=a", "LIBPROCESS_SSL_CA_FILE?"),
+        ("rpm", ". /dev/null; AURORA_FLAGS=(secret)", "overwrites"),
         ("rpm", "AURORA_FLAG+=(secret)", "mean AURORA_FLAGS?"),
         ("rpm", "AURORA_FLAGS=(secret)", "overwrites"),
     ] {

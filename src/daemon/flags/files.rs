@@ -21,6 +21,9 @@ const PRESET: [&str; 4] = [
     "peer_port",
 ];
 
+/// The directories that the packages always pass. Any other one that is missing is probably misspelled.
+const PACKAGED: [&str; 2] = ["/etc/aurora/agent.d", "/etc/aurora/scheduler.d"];
+
 impl Values {
     /// Adds the flags in `-join_file`, except those that the operator chose.
     ///
@@ -38,10 +41,11 @@ impl Values {
     /// Adds the flags of the drop-in files, in the order of their names.
     pub(super) fn read_directory(&mut self, directory: &Path) -> Result<(), FlagError> {
         let listed = fs::read_dir(directory).and_then(|it| it.map(|it| Ok(it?.path())).collect());
+        // A broken link may lead to a disk that is not mounted.
+        let is_optional = PACKAGED.map(Path::new).contains(&directory) && !directory.is_symlink();
         let mut paths: Vec<PathBuf> = match listed {
             Ok(paths) => paths,
-            // A broken link may lead to a disk that is not mounted.
-            Err(it) if it.kind() == ErrorKind::NotFound && !directory.is_symlink() => Vec::new(),
+            Err(it) if it.kind() == ErrorKind::NotFound && is_optional => Vec::new(),
             Err(error) => return self.handle_unreadable(directory, &error),
         };
         paths.sort();
