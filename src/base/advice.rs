@@ -31,6 +31,19 @@ pub fn explain(path: &Path, error: &Error) -> String {
     }
 }
 
+/// Like [`explain`], for a file that a daemon creates. The other files in its directory keep their owners.
+pub fn explain_file(path: &Path, error: &Error) -> String {
+    let Some(directory) = path.parent().filter(|_| !path.exists()) else {
+        return explain(path, error);
+    };
+    match effective_id("Uid:") {
+        Some(own) if error.kind() == ErrorKind::PermissionDenied && directory.exists() => {
+            format!("{error}: {}", own_directory(directory, &user(own)))
+        }
+        Some(_) | None => explain(directory, error),
+    }
+}
+
 /// Like [`explain`], for a file that a daemon only reads, such as a TLS key. The file keeps its owner, and the daemon
 /// its user.
 pub fn explain_read(path: &Path, error: &Error) -> String {
@@ -49,6 +62,12 @@ fn grant_read(path: &Path) -> Option<String> {
     let (blocked, found) = above.find_map(|it| Some((it, fs::metadata(it).ok()?)))?;
     let (shown, mode) = (blocked.display(), if found.is_dir() { "rx" } else { "r" });
     let (user, group) = (user(own), name_in("/etc/group", group));
+    // The packaged scheduler cannot see home directories, whatever their mode.
+    if own < REGULAR_UID_MIN && ["/home", "/root"].iter().any(|it| target.starts_with(it)) {
+        return Some(format!(
+            "the user {user} has no access to home directories. Move the file to /etc/aurora"
+        ));
+    }
     let command = if found.uid() == own {
         format!("chmod u+{mode} {shown}")
     } else if found.gid() == 0 || found.mode() & 0o070 == 0 {
@@ -88,24 +107,28 @@ fn full(path: &Path) -> String {
     )
 }
 
+/// Explains how to make a directory writable for a systemd service.
+pub fn allow_writes(directory: &Path, unit: &str) -> String {
+    // systemd does not start a unit that names a missing path.
+    let first = if directory.exists() {
+        "Run"
+    } else {
+        "Create that directory, then run"
+    };
+    let directory = directory.display();
+    format!(
+        "the service {unit} may write to {directory} only if its unit allows it. {first}: systemctl edit {unit}, add \
+         the two lines '[Service]' and 'ReadWritePaths={directory}', and run: systemctl restart {unit}"
+    )
+}
+
 /// `mounts` is this process's mount table, which shows the paths that its unit has made read-only.
 fn read_only(path: &Path, mounts: &str, unit: Option<&str>) -> String {
-    let is_file = path.is_file();
-    let directory = path.parent().filter(|_| is_file).unwrap_or(path).display();
     let (mounted_at, is_whole) = mount_of(path, mounts);
+    let path = path.parent().filter(|_| path.is_file()).unwrap_or(path);
+    let directory = path.display();
     match unit {
-        Some(unit) if !is_whole => {
-            let first = if path.exists() {
-                "Run"
-            } else {
-                "Create that directory, then run"
-            };
-            format!(
-                "the service {unit} may write to {directory} only if its unit allows it. {first}: systemctl edit \
-                 {unit}, add the two lines '[Service]' and 'ReadWritePaths={directory}', and run: systemctl restart \
-                 {unit}"
-            )
-        }
+        Some(unit) if !is_whole => allow_writes(path, unit),
         None if !is_whole => format!(
             "{directory} is read-only for this process only, because of its container or its systemd unit (add \
              ReadWritePaths={directory}). Make it writable, then restart this program"
@@ -146,9 +169,17 @@ fn unit(groups: &str) -> Option<&str> {
 
 /// Whether other programs probably depend on the owners of the files in a directory.
 fn is_shared(directory: &Path) -> bool {
-    directory
-        .parent()
-        .is_none_or(|it| ["/", "/home", "/usr", "/var"].map(Path::new).contains(&it))
+    let parents = ["/", "/etc", "/home", "/usr", "/var"].map(Path::new);
+    directory == Path::new("/var/lib/aurora")
+        || directory.parent().is_none_or(|it| parents.contains(&it))
+}
+
+fn own_directory(instead_of: &Path, user: &str) -> String {
+    format!(
+        "this program runs as {user}, and needs a directory of its own instead of {}, outside /home. Create one with: \
+         install -d -o {user} DIRECTORY",
+        instead_of.display()
+    )
 }
 
 /// Returns a hint for a permission error, or `None` if this user owns the file, since its mode is then intentional.
@@ -158,10 +189,7 @@ fn denied(path: &Path) -> Option<String> {
     let shown = path.display();
     match fs::metadata(path) {
         Ok(found) if found.uid() == own => None,
-        Ok(found) if found.is_dir() && is_shared(path) => Some(format!(
-            "this program runs as {user}, and needs a directory of its own instead of {shown}, outside /home. Create one \
-             with: install -d -o {user} DIRECTORY"
-        )),
+        Ok(found) if found.is_dir() && is_shared(path) => Some(own_directory(path, &user)),
         Ok(found) => {
             let all = if found.is_dir() { "-R " } else { "" };
             let owner = self::user(found.uid());

@@ -14,14 +14,10 @@ use nix::unistd::{
     Uid, User, getegid, geteuid, getgrouplist, getgroups, setgroups, setresgid, setresuid,
 };
 use std::ffi::CString;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
-
-/// Belongs to the scheduler's user, even if its unit names another one than the package does.
-const STATE_DIRECTORY: &str = "/var/lib/aurora/scheduler";
 
 /// A packaged daemon.
 struct Daemon {
@@ -133,10 +129,9 @@ impl Daemon {
             name: self.name,
             ..DaemonConfig::default()
         };
-        let state = fs::metadata(STATE_DIRECTORY).ok();
-        let state = state.filter(|_| self.name == SCHEDULER);
-        let user = Uid::from_raw(state.map_or(0, |it| it.uid()));
         let unit = Unit::read(self.name);
+        let user = (self.name == SCHEDULER).then(|| unit.scheduler_user());
+        let user = user.flatten().unwrap_or(Uid::from_raw(0));
         let checked = as_service(&unit, user, || {
             self.check(&script, &unit, geteuid() == user, &mut config)
         });
@@ -155,12 +150,6 @@ impl Daemon {
         let mut warnings = file
             .and_then(|it| aurora_access::check_security_file(it).ok())
             .unwrap_or_default();
-        if file.is_some() && flags.text("http_authentication_mechanism") == Some("NONE") {
-            warnings.push(
-                "-shiro_ini_path has no effect without -http_authentication_mechanism=BASIC"
-                    .to_owned(),
-            );
-        }
         // The default key may not exist yet.
         let key = flags
             .text("agent_key_file")

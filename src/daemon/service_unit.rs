@@ -1,10 +1,12 @@
 //! What a packaged daemon may do, given its user and its systemd unit.
 
 use super::flags::Values;
+use super::join::SCHEDULER;
 use aurora_base::advice;
 use nix::errno::Errno;
-use nix::unistd::{AccessFlags, Gid, Group, access, geteuid};
+use nix::unistd::{AccessFlags, Gid, Group, Uid, User, access, geteuid};
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -15,6 +17,33 @@ const WRITABLE: [(&str, &str); 4] = [
     ("RuntimeDirectory", "/run"),
     ("StateDirectory", "/var/lib"),
 ];
+
+/// The directories that a unit replaces with empty ones, each with the property that does so.
+const HIDDEN: [(&str, &str); 5] = [
+    ("PrivateTmp", "/tmp"),
+    ("PrivateTmp", "/var/tmp"),
+    ("ProtectHome", "/home"),
+    ("ProtectHome", "/root"),
+    ("ProtectHome", "/run/user"),
+];
+/// The scheduler's flags that name a path on its own host.
+const PATH_FLAGS: [&str; 14] = [
+    "agent_key_file",
+    "audit_log",
+    "backup_dir",
+    "custom_executor_config",
+    "framework_authentication_file",
+    "kerberos_server_keytab",
+    "local_socket",
+    "native_log_file_path",
+    "replica_key_file",
+    "shiro_ini_path",
+    "tier_config",
+    "tls_certificate_file",
+    "tls_key_file",
+    "webhook_config",
+];
+const STATE_DIRECTORY: &str = "/var/lib/aurora/scheduler";
 
 /// The properties of a unit. There are none without systemd.
 pub(super) struct Unit(String);
@@ -37,6 +66,19 @@ impl Unit {
         self.words(property).any(|it| it == word)
     }
 
+    /// Without systemd, the owner of the state directory shows the user, unless it is a new disk that belongs to root.
+    pub(super) fn scheduler_user(&self) -> Option<Uid> {
+        let find = |name: &str| match name.parse() {
+            Ok(id) => Some(Uid::from_raw(id)),
+            Err(_) => Some(User::from_name(name).ok()??.uid),
+        };
+        let owner = fs::metadata(STATE_DIRECTORY).map(|it| Uid::from_raw(it.uid()));
+        let named = self.words("User").find_map(find);
+        named
+            .or(owner.ok().filter(|it| !it.is_root()))
+            .or_else(|| find("aurora"))
+    }
+
     /// The groups that the unit adds, such as `ssl-cert`.
     pub(super) fn groups(&self) -> Vec<Gid> {
         let find = |name: &str| match name.parse() {
@@ -51,18 +93,12 @@ impl Unit {
 
     /// Describes the scheduler's paths and ports that it could not use. Call it as the scheduler's user.
     pub(super) fn obstacles(&self, flags: &Values) -> Vec<String> {
-        let paths = ["audit_log", "backup_dir", "native_log_file_path"].map(|name| {
-            let path = flags
-                .text(name)
-                .map(Path::new)
-                .filter(|it| it.is_absolute())?;
-            let directory = path
-                .parent()
-                .filter(|_| name == "audit_log" && !path.exists());
-            Some(format!(
-                "-{name}: {}",
-                self.write_obstacle(directory.unwrap_or(path))?
-            ))
+        let paths = PATH_FLAGS.map(|name| {
+            let path = Path::new(flags.text(name)?.trim_start_matches("file:"));
+            let obstacle = path
+                .is_absolute()
+                .then(|| self.path_obstacle(name, path))??;
+            Some(format!("-{name}: {obstacle}"))
         });
         let first = fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start");
         let first = first
@@ -79,23 +115,34 @@ impl Unit {
         paths.into_iter().chain(ports).flatten().collect()
     }
 
-    fn write_obstacle(&self, path: &Path) -> Option<String> {
+    fn path_obstacle(&self, flag: &str, path: &Path) -> Option<String> {
         let existing = path.ancestors().find(|it| it.exists())?;
-        if let Err(error @ Errno::EACCES) = access(existing, AccessFlags::W_OK) {
-            return Some(advice::explain(path, &error.into()));
-        }
+        let resolved = existing.canonicalize().ok()?;
+        let contains = |it: &Path| it.canonicalize().is_ok_and(|it| resolved.starts_with(it));
         // Under another supervisor, the unit is disabled.
-        let is_confined =
-            self.has("UnitFileState", "enabled") && self.has("ProtectSystem", "strict");
+        let is_set = |name, value| self.has("UnitFileState", "enabled") && self.has(name, value);
+        let hides = |it: &&(_, &str)| is_set(it.0, "yes") && contains(Path::new(it.1));
+        if let Some((property, directory)) = HIDDEN.iter().find(hides) {
+            return Some(format!(
+                "the unit hides {directory} from the scheduler ({property}); use a path below /etc/aurora for \
+                 configuration, or {STATE_DIRECTORY} for data"
+            ));
+        }
+        let explain = match flag {
+            "audit_log" => advice::explain_file,
+            "backup_dir" | "native_log_file_path" => advice::explain,
+            _ => return None,
+        };
+        if let Err(error @ Errno::EACCES) = access(existing, AccessFlags::W_OK) {
+            return Some(explain(path, &error.into()));
+        }
         let listed = WRITABLE.into_iter().flat_map(|(property, base)| {
             self.words(property)
                 .map(move |it| Path::new(base).join(it.trim_start_matches(['-', '+'])))
         });
-        let mut writable = listed.chain(["/dev", "/tmp", "/var/tmp"].map(PathBuf::from));
-        let (resolved, shown) = (existing.canonicalize().ok()?, path.display());
-        let contains = |it: PathBuf| it.canonicalize().is_ok_and(|it| resolved.starts_with(it));
-        (is_confined && !writable.any(contains)).then(|| {
-            format!("the unit makes it read-only; add ReadWritePaths={shown} with 'systemctl edit aurora-scheduler'")
-        })
+        let mut writable = listed.chain([PathBuf::from("/dev")]);
+        let directory = path.parent().filter(|_| flag == "audit_log");
+        (is_set("ProtectSystem", "strict") && !writable.any(|it| contains(&it)))
+            .then(|| advice::allow_writes(directory.unwrap_or(path), SCHEDULER))
     }
 }

@@ -50,6 +50,12 @@ fn configuration_is_checked_with_the_permissions_of_the_daemon() {
         "install -m 0600 /dev/null /etc/tls; printf '%s=/etc/tls\n' -tls_key_file -tls_certificate_file > {FILE}"
     ));
     expect(&host, check, 2, "chgrp aurora /etc/tls");
+    // As on a new disk.
+    host.ok("chown root /var/lib/aurora/scheduler");
+    expect(&host, check, 2, "chgrp aurora /etc/tls");
+    host.ok(&format!("sed -i s,/etc/,/root/, {FILE}"));
+    expect(&host, check, 2, "/root/tls");
+    assert!(!text(&host.run(check)).contains("chgrp"));
     host.ok("chmod 0600 /etc/sysconfig/aurora-scheduler");
     expect(&host, check, 2, "chgrp aurora /etc/sysconfig/");
     expect(
@@ -89,6 +95,6 @@ fn doctor_finds_a_scheduler_on_another_port_and_lost_settings() {
         &host,
         "aurora doctor",
         2,
-        "where clients do not look for it",
+        "8081 with http://127.0.0.1:9081 in /etc/aurora/clusters.json, and keep",
     );
 }

@@ -88,10 +88,7 @@ fn explain(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
         io::Error::other(format!(
             "{}: {}",
             path.display(),
-            advice::explain(
-                path.parent().filter(|_| !path.exists()).unwrap_or(path),
-                &error
-            )
+            advice::explain_file(path, &error)
         ))
     }
 }

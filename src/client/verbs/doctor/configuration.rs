@@ -62,15 +62,34 @@ pub(super) fn fetch_from_other_port(
     if addresses.any(|it| first_local(&it.0).is_some_and(is_same)) {
         return None;
     }
+    // The local address may be that of a proxy.
+    if home != uri
+        && !fetch(session, cluster, Some(home))
+            .ok()?
+            .0
+            .iter()
+            .any(is_absent)
+    {
+        return None;
+    }
     let (mut problems, notes) = fetch(session, cluster, Some(&format!("{url}/"))).ok()?;
     if problems.iter().any(is_absent) {
         return None;
     }
-    let joined = "/etc/aurora/joined/clusters.json";
-    let remedy = if home != uri && Path::new(joined).exists() {
-        format!("Replace the first address in {joined} with {url} and keep the others.")
+    let (joined, own) = (
+        "/etc/aurora/joined/clusters.json",
+        "/etc/aurora/clusters.json",
+    );
+    let remedy = if home == uri {
+        format!("Set scheduler_uri to {url} in {own}.")
     } else {
-        format!("Set scheduler_uri to {url} in /etc/aurora/clusters.json.")
+        let file = if Path::new(joined).exists() {
+            joined
+        } else {
+            own
+        };
+        let home = hide(home.trim_end_matches('/'));
+        format!("Replace {home} with {url} in {file}, and keep the other addresses.")
     };
     let moved = critical(
         UNREACHABLE,
