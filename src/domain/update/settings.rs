@@ -47,9 +47,10 @@ pub fn check_settings(
     if settings.max_failed_instances < 0 {
         return reject("maxFailedInstances must be non-negative.");
     }
-    if i64::from(settings.max_per_instance_failures) * i64::from(instances) > max_failures {
+    let failures = i64::from(settings.max_per_instance_failures) * i64::from(instances);
+    if failures > max_failures {
         return Err(Invalid::lifted_by(
-            "a higher -max_update_instance_failures",
+            &format!("-max_update_instance_failures={failures}"),
             "Your update allows too many failures to occur, consider decreasing the per-instance \
              failures or maxFailedInstances.",
         ));
