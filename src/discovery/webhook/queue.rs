@@ -26,6 +26,8 @@ const ERROR_ATTEMPTS_MAX: u32 = 5;
 /// Maximum number of attempts for an event that gets no response. It is lower because the receiver has probably
 /// processed the event.
 const TIMEOUT_ATTEMPTS_MAX: u32 = 3;
+/// Number of pauses after which an event lets the others go first, because it may be their cause.
+const PAUSES_MAX: u32 = 10;
 
 /// An event and its delivery state.
 #[derive(Debug)]
@@ -35,6 +37,8 @@ pub(super) struct Delivery {
     queued_at: Instant,
     /// Number of requests that reached the receiver.
     attempts: u32,
+    /// Number of responses with `Retry-After`, which do not count as attempts.
+    pauses: u32,
     delay: Duration,
     permit: Permit,
 }
@@ -100,6 +104,7 @@ impl Queue {
             sequence: self.next_sequence,
             queued_at: now,
             attempts: 0,
+            pauses: 0,
             delay: Duration::ZERO,
             permit,
         });
@@ -167,6 +172,7 @@ impl Queue {
             Outcome::Unreachable(_) => return self.handle_unreachable(now, delivery),
             Outcome::Throttled(_, pause) => {
                 self.paused_until = self.paused_until.max(now + *pause);
+                delivery.pauses += 1;
                 return self.handle_unreachable(now, delivery);
             }
             Outcome::Delivered | Outcome::Rejected(_) => 1,
@@ -184,14 +190,20 @@ impl Queue {
         }
     }
 
-    fn handle_unreachable(&mut self, now: Instant, delivery: Delivery) {
+    fn handle_unreachable(&mut self, now: Instant, mut delivery: Delivery) {
         // Requests that were in flight together count as one failure.
         let (until, delay) = self.outage.unwrap_or((now, Duration::ZERO));
         if until <= now {
             let delay = self.backoff.next(delay, &mut self.rng);
             self.outage = Some((now + delay, delay));
         }
-        if delivery.attempts == 0 {
+        if delivery.pauses > PAUSES_MAX {
+            let resumed = self.outage.map_or(now, |it| it.0).max(self.paused_until);
+            delivery.attempts = delivery.attempts.max(1);
+            delivery.delay = self.backoff.next(delivery.delay, &mut self.rng);
+            let key = (resumed + delivery.delay, delivery.sequence);
+            self.retries.insert(key, delivery);
+        } else if delivery.attempts == 0 {
             let is_older = |it: &Delivery| it.sequence < delivery.sequence;
             let index = self.fresh.partition_point(is_older);
             self.fresh.insert(index, delivery);
@@ -287,6 +299,16 @@ mod tests {
         }
         assert_eq!(drain(&mut queue, 200, &Outcome::Delivered), [2, 3]);
         assert_eq!(queue.poll_dropped(), 0);
+    }
+
+    #[test]
+    fn event_that_causes_every_pause_lets_the_others_pass() {
+        let (mut queue, busy) = (queue(0..3), Outcome::Throttled(503, DELAY * 20));
+        for round in 0..=u64::from(PAUSES_MAX) {
+            assert_eq!(drain(&mut queue, round * 20, &busy), [1]);
+        }
+        assert_eq!(drain(&mut queue, 220, &Outcome::Delivered), [2, 3]);
+        assert_eq!(drain(&mut queue, 230, &Outcome::Delivered), [1]);
     }
 
     #[test]
