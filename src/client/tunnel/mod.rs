@@ -15,7 +15,9 @@ use super::context::Settings;
 use super::exit::{CommandError, Exit, Outcome};
 use aurora_base::sync::Mutex;
 use aurora_net::web::Dialer;
+use aurora_protocol::task_calls::STEP_BYTES_MAX;
 use mux::Mux;
+use nix::sys::socket::{setsockopt, sockopt};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
@@ -31,6 +33,17 @@ pub(crate) const URL: &str = "http://localhost/";
 const DIAL_STDIO: &str = "dial-stdio";
 /// Marks the start of the output of [`DIAL_STDIO`], after anything that the remote shell's startup files print.
 const GREETING: &[u8] = b"aurora dial-stdio 1\n";
+
+/// Creates a socket pair for bulk data. The default buffer of macOS is 8 KB, which would bound each frame or request.
+pub(crate) fn socket_pair() -> io::Result<(UnixStream, UnixStream)> {
+    let pair = UnixStream::pair()?;
+    for end in [&pair.0, &pair.1] {
+        // Failure only reduces throughput.
+        setsockopt(end, sockopt::SndBuf, &STEP_BYTES_MAX).unwrap_or_default();
+        setsockopt(end, sockopt::RcvBuf, &STEP_BYTES_MAX).unwrap_or_default();
+    }
+    Ok(pair)
+}
 
 /// No stream was opened, so nothing was sent.
 #[derive(Debug, Error)]

@@ -86,7 +86,7 @@ impl Mux {
             if !error.is_empty() {
                 return Err(io::Error::other(String::from_utf8_lossy(&error)));
             }
-            let (near, far) = UnixStream::pair()?;
+            let (near, far) = super::socket_pair()?;
             let mux = Arc::clone(self);
             spawn(move || mux.relay(id, far, outlet))?;
             Ok(near)

@@ -87,7 +87,7 @@ fn supervise(
     destination: &Destination,
     report: &SyncSender<Result<Arc<Mux>, String>>,
 ) -> io::Result<()> {
-    let (stdio, theirs) = UnixStream::pair()?;
+    let (stdio, theirs) = super::socket_pair()?;
     let (mux, mut input) = (
         Mux::new(stdio.try_clone()?),
         BufReader::new(stdio.try_clone()?),

@@ -6,14 +6,15 @@ use crate::exec::{Event, InstanceName, RemoteCommand, Selection, TargetTask, sig
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::progress::Progress;
 use crate::session::Session;
+use crate::tunnel::socket_pair;
 use aurora_archive::{Devices, FileAccess, contents_header, pack, source_name, unpack};
 use aurora_protocol::task_calls::{CommandOutput, Output, STEP_BYTES_MAX, Work};
 #[cfg(target_os = "linux")]
-use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::signal::Signal;
 use std::fs::{self, File};
-use std::io::{self, Cursor, ErrorKind, PipeWriter, Read, Seek, Write};
+use std::io::{self, Cursor, ErrorKind, Read, Seek, Write};
 use std::os::fd::AsRawFd;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::sync_channel;
 use std::thread;
@@ -231,7 +232,7 @@ impl Source {
         Ok(Self::Spooled(spool, path.to_owned()))
     }
 
-    fn write(self, mut out: &PipeWriter, warn: &mut dyn FnMut(String)) -> io::Result<()> {
+    fn write(self, mut out: &UnixStream, warn: &mut dyn FnMut(String)) -> io::Result<()> {
         let (path, named) = match &self {
             Self::Archive => {
                 out.write_all(&contents_header())?;
@@ -257,10 +258,7 @@ fn upload(session: &mut Session<'_, '_>, source: &Path, (name, mut path): Remote
     if is_archive && !path.ends_with('/') {
         path.push('/');
     }
-    let (input, archive) = io::pipe().map_err(|error| failed(what, error))?;
-    // Size the pipe for one request. Failure only reduces throughput.
-    #[cfg(target_os = "linux")]
-    fcntl(&archive, FcntlArg::F_SETPIPE_SZ(STEP_BYTES_MAX as i32)).unwrap_or_default();
+    let (input, archive) = socket_pair().map_err(|error| failed(what, error))?;
     let command = RemoteCommand::start(session, &task, Work::Unpack(path), None, input)?;
     let (sender, packed) = sync_channel(1);
     thread::spawn(move || {
@@ -269,7 +267,7 @@ fn upload(session: &mut Session<'_, '_>, source: &Path, (name, mut path): Remote
             bytes += warning.len();
             warnings.extend((bytes < MESSAGE_BYTES_MAX).then_some(warning));
         });
-        // ORDER: before the pipe is closed, so that the cause is known when the task reports a truncated archive.
+        // ORDER: before the socket is closed, so that the cause is known when the task reports a truncated archive.
         sender.send((result, warnings)).unwrap_or_default();
     });
     let mut transfer = Transfer::new(command, session.ctx);
@@ -286,8 +284,9 @@ fn upload(session: &mut Session<'_, '_>, source: &Path, (name, mut path): Remote
     for warning in warnings {
         session.ctx.warn(&warning);
     }
+    let closed = [ErrorKind::BrokenPipe, ErrorKind::ConnectionReset];
     match result {
-        Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(failed(what, error)),
+        Err(error) if !closed.contains(&error.kind()) => Err(failed(what, error)),
         _ => outcome,
     }
 }
