@@ -85,11 +85,11 @@ impl Api {
             .iter()
             .filter(|it| it.connected)
             .filter_map(|agent| {
-                let (_, obstacle) = agent
-                    .profile
-                    .obstacles
-                    .iter()
-                    .find(|it| is_relevant(*it.0))?;
+                let obstacles = agent.profile.obstacles.iter();
+                let relevant = obstacles.filter(|it| is_relevant(*it.0));
+                let obstacle = relevant
+                    .map(|it| it.1.clone())
+                    .reduce(|a, b| a + ". " + &b)?;
                 Some(api::Problem {
                     kind: Some("images_unavailable".to_owned()),
                     subject_type: Some("host".to_owned()),

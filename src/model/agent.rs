@@ -30,6 +30,9 @@ pub enum Capability {
     ImageLayers = 9,
     /// Maps the users of an image, as a job without processes needs unless an engine runs it.
     ImageUsers = 10,
+    /// Lets a task bind a [`target`](crate::ExposedPort::target) below 1024, or leaves that to the task's privileges.
+    /// An agent with [`Capability::Init`] reports it.
+    PrivilegedPorts = 11,
     /// Implements [`DataClaim`](crate::DataClaim) and [`DataDirectory::of`](crate::DataDirectory::of).
     DataIdentity = 16,
     /// Implements builds, temporary tasks, rendered files, secret files and the defaults of a string `command`.
@@ -54,6 +57,9 @@ impl Capability {
             }
             Self::ImageProcess => "Agent cannot run a job without processes: upgrade it",
             Self::FixedPorts => "Agent does not support the target of Expose: upgrade it",
+            Self::PrivilegedPorts => {
+                "Agent cannot grant an Expose target below 1024, which needs Linux 5.6: let the task listen on its assigned port"
+            }
             Self::StopTimeout => "Agent does not support stop_timeout_secs: upgrade it",
             Self::PrivateNetwork => {
                 "Agent cannot give an image a private network: install slirp4netns and nftables, upgrade it, or set network='host'"
@@ -113,6 +119,10 @@ impl Capabilities {
             (
                 Capability::FixedPorts,
                 config.runtime.fixed_ports().next().is_some(),
+            ),
+            (
+                Capability::PrivilegedPorts,
+                is_probed && config.runtime.fixed_ports().any(|it| it < 1_024),
             ),
             (
                 Capability::StopTimeout,

@@ -74,10 +74,9 @@ impl SupportMonitor {
             obstacles.insert(Capability::Docker as u32, obstacle.to_owned());
         }
         if Uid::effective().is_root() && !aurora_executor::isolation::can_bind_for_tasks() {
-            // Such a kernel cannot run images either, so it has an obstacle.
-            for obstacle in new.fixed.obstacles.values_mut() {
-                obstacle.push_str(". An Expose target below 1024 needs Linux 5.6: let the task listen on its assigned port");
-            }
+            let obstacle = "An Expose target below 1024 needs Linux 5.6 or Docker: let the task listen on its assigned port";
+            let obstacles = &mut new.fixed.obstacles;
+            obstacles.insert(Capability::PrivilegedPorts as u32, obstacle.to_owned());
         }
         new
     }

@@ -354,6 +354,7 @@ fn capabilities(offering: &OfferState) -> Capabilities {
         Capability::Runtime,
         Capability::ObserverRelay,
         Capability::FixedPorts,
+        Capability::PrivilegedPorts,
         Capability::StopTimeout,
         Capability::Init,
         Capability::DataIdentity,

@@ -35,6 +35,26 @@ fn with_target(port: u16, target: u16) -> TaskConfig {
 }
 
 #[test]
+fn privileged_target_avoids_only_hosts_that_cannot_grant_it() {
+    use Capability::{FixedPorts, Init, PrivilegedPorts, Runtime};
+    for (capabilities, target, is_placed) in [
+        (&[Runtime, FixedPorts][..], 80, true),
+        (&[Runtime, FixedPorts, Init], 80, false),
+        (&[Runtime, FixedPorts, Init], 1024, true),
+        (&[Runtime, FixedPorts, Init, PrivilegedPorts], 80, true),
+    ] {
+        let mut world = World::new(1);
+        let profile = &mut world.agents.entry(AgentId::new("a")).or_default().profile;
+        profile.capabilities = capabilities.iter().copied().collect();
+        world.agent_up("a");
+        world.submit(&create(with_target(8000, target), 1));
+        world.run_until_idle();
+        let found = world.tables().tasks().any(|it| it.status.is_assigned());
+        assert_eq!(found, is_placed, "{capabilities:?} {target}");
+    }
+}
+
+#[test]
 fn fixed_port_admits_one_task_per_host() {
     let mut world = World::new(1);
     let profile = &mut world.agents.entry(AgentId::new("a")).or_default().profile;
