@@ -292,3 +292,46 @@ fn missing_cgroup_prevents_the_start() {
     assert_eq!(task.records(), []);
     assert!(!task.sandbox().join("ran").exists());
 }
+
+#[test]
+fn plain_command_behaves_as_under_the_shell() {
+    let run = |cmdline: &str| {
+        let tasks = Directory::new("birth-plain");
+        let mut task = Task::prepare(&tasks.0, &one(cmdline, ""), |_| {});
+        for (name, text) in [("bare", "echo $0 $1"), ("script", "#!/bin/sh\necho $0 $1")] {
+            fs::write(task.sandbox().join(name), text).unwrap();
+            fs::set_permissions(task.sandbox().join(name), fs::Permissions::from_mode(0o755))
+                .unwrap();
+        }
+        task.start();
+        let ended = |it: &Task| it.processes().into_iter().nth(1).map(|it| it.event);
+        let event = task.wait("the exit", ended);
+        task.wait("the end", |it| {
+            it.states().into_iter().find(|it| it.exit.is_some())
+        });
+        let output = task.log("main", 0, "stdout") + &task.log("main", 0, "stderr");
+        let output = output.replace(tasks.0.to_str().unwrap(), "");
+        // Its value depends on the version of bash.
+        let lines = output.lines().filter(|it| !it.starts_with("SHLVL="));
+        let mut lines = Vec::from_iter(lines.map(str::to_owned));
+        let order = lines.clone();
+        lines.sort();
+        ((event, lines), order)
+    };
+    for cmdline in [
+        "env",
+        "exec env",
+        "./script a",
+        "exec ./script a",
+        "./bare a",
+        "no-such-program",
+        "/etc/passwd",
+        "grep -e SigIgn -e SigBlk -e Umask /proc/self/status",
+    ] {
+        let (plain, shell) = (run(cmdline), run(&format!(" {cmdline}")));
+        assert!(!plain.0.1.is_empty(), "{cmdline}");
+        assert_eq!(plain.0, shell.0, "{cmdline}");
+        // Only the order of the variables shows which way a command took.
+        assert!(cmdline != "env" || plain.1 != shell.1);
+    }
+}

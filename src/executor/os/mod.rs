@@ -14,6 +14,7 @@ mod mounts;
 mod namespaces;
 mod network;
 mod pipe;
+mod plain_command;
 mod poll;
 pub mod proc;
 mod release;

@@ -1,5 +1,6 @@
 //! Spawns a task process with its own session, user and standard streams.
 
+use super::plain_command::PlainCommand;
 use super::reopenable_pipe;
 use crate::confined::as_user;
 use crate::isolation::{Restrictions, intercept_bind};
@@ -93,6 +94,8 @@ struct PreExec {
     restrictions: Option<Arc<Restrictions>>,
     binder: Option<Arc<UnixStream>>,
     is_nested: bool,
+    /// Replaces the shell, whose startup costs as much as that of a small program.
+    plain: Option<PlainCommand>,
 }
 
 impl Spawn<'_> {
@@ -107,6 +110,12 @@ impl Spawn<'_> {
             restrictions: self.restrictions,
             binder: self.binder,
             is_nested: self.is_nested,
+            plain: match self.program {
+                Program::Shell(shell, cmdline) if shell.ends_with("bash") => {
+                    PlainCommand::parse(cmdline, &self.environment)
+                }
+                Program::Argv(_) | Program::Shell(..) => None,
+            },
         };
         // A Docker image can replace /dev with a volume.
         let null = as_user(self.identity, || {
@@ -212,6 +221,7 @@ impl PreExec {
         umask(Mode::from_bits_truncate(0o022));
         default_signals()?;
         sigprocmask(SigmaskHow::SIG_SETMASK, Some(&SigSet::empty()), None)?;
+        self.plain.as_ref().and_then(PlainCommand::exec);
         Ok(())
     }
 }
