@@ -22,7 +22,7 @@ pub(crate) const SECRET_FILES: &str = "secret-files";
 pub const JOURNAL: &str = "executor.log";
 /// The agent's decision that the task has terminated; nothing starts once it exists.
 pub const VERDICT: &str = "verdict";
-/// Marks that all files have been fetched into the sandbox.
+/// Marks that all files have been fetched into the sandbox, and lists the uploaded ones.
 pub const FETCHED: &str = "fetched";
 /// Identifies the task's Docker container, for as long as one may exist.
 pub const CONTAINER: &str = "container";

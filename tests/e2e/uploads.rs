@@ -114,3 +114,43 @@ fn files_have_one_time_that_increases_with_each_content() {
     run(&world, "job revert web", 0);
     assert!(first < second && second < take_time(0));
 }
+
+#[test]
+fn terminated_tasks_keep_only_what_they_wrote() {
+    let mut world = World::new("uploads-terminal");
+    world.start_all();
+    let script = "echo B 1<>app/edited; cp -p app/same app/replaced; mv app/old app/moved; echo own >app/dir/own; \
+                  ln -s /etc app/link; cat app/same; exec sleep 600";
+    let text = format!(
+        "jobs = [Service(cluster='local', role='{}', name='web', files='app', command='{script}',
+                         update_config=UpdateConfig(watch_secs=1))]",
+        role()
+    );
+    fs::write(world.path("app.aurora"), text).unwrap();
+    for directory in ["dir", "deep/er"] {
+        fs::create_dir_all(world.path("app").join(directory)).unwrap();
+    }
+    for name in ["same", "edited", "replaced", "old", "dir/a", "deep/er/a"] {
+        write(&world, name, "A\n");
+    }
+    let find = |expression: &str| {
+        let script = format!("find . {expression} | LC_ALL=C sort | xargs");
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", &script]).current_dir(world.path("agent"));
+        String::from_utf8(shell.output().unwrap().stdout).unwrap()
+    };
+    let files = || find("-path '*/sandbox/app/*' -printf '%f\\n'");
+    run(&world, "deploy FILE", 0);
+    let running = "a a deep dir edited er link moved own replaced same\n";
+    wait("the task's changes", || files() == running);
+    write(&world, "same", "C\n");
+    run(&world, "deploy FILE", 0);
+    wait("the second task", || {
+        run(&world, "task logs web", 0).contains('C')
+    });
+    assert_eq!(find("-path '*cache/*' -type f -printf 'x\\n'"), "x\n");
+    run(&world, "job stop web", 0);
+    let twice = "dir dir edited edited link link moved moved own own replaced replaced\n";
+    wait("the removal of unmodified files", || files() == twice);
+    assert!(run(&world, "task logs web", 0).contains('C'));
+}

@@ -6,6 +6,7 @@ use super::error::Cause;
 use super::extract::{
     self, Guard, MEMBER_BYTES, MEMBERS_MAX, copy, create_symlink, entry_for, member,
 };
+use super::unpacked::Unpacked;
 use super::unpacker::Unpacker;
 use super::zip;
 use aurora_archive::{TarMember, read_tar};
@@ -97,22 +98,25 @@ pub(super) fn unpack(
     })
 }
 
-/// Sets the times of the members of a tar archive that has been unpacked. This is a second pass, because creating a
-/// member changes the time of its directory.
+/// Sets the times of the members of a tar archive that has been unpacked, and lists them in `unpacked`. This is a second
+/// pass, because creating a member changes the time of its directory.
 pub(super) fn set_times(
     mut file: &File,
     root: &Root,
     secs: i64,
+    unpacked: &mut Unpacked,
     guard: &mut dyn Guard,
 ) -> Result<(), Cause> {
     file.rewind()?;
     for found in tar::Archive::new(file).entries_with_seek()? {
         guard.check(0)?;
         let found = found?;
+        let path = found.path()?;
         if !found.header().entry_type().is_pax_global_extensions()
-            && let Some(entry) = entry_for(root, &found.path()?)?
+            && let Some(entry) = entry_for(root, &path)?
         {
             entry.set_times(secs)?;
+            unpacked.add(&path, &entry)?;
         }
     }
     Ok(())

@@ -1,10 +1,11 @@
 //! The content of `Files`: downloads it from the leading scheduler, and unpacks it as the task's user.
 
 use super::archive::{self, Kind};
-use super::cache::{Cache, Key, Lookup};
+use super::cache::{Cache, Key, Lease, Lookup};
 use super::error::{Cause, FetchError};
 use super::extract::Guard;
 use super::sandbox::{Budget, FetchJob};
+use super::unpacked::Unpacked;
 use crate::session::{AgentKey, SessionStatus};
 use aurora_base::backoff::Backoff;
 use aurora_executor::confined::{Root, as_user};
@@ -19,7 +20,7 @@ use futures_lite::FutureExt;
 use sha2::{Digest, Sha256};
 use smol::net::TcpStream;
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -136,6 +137,8 @@ impl BundleSource {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TaskFiles {
     pub(crate) role: String,
+    /// The environment and name of the job.
+    pub(crate) job: String,
     pub(crate) bundles: Vec<Bundle>,
     /// `None` on a host without a scheduler.
     pub(crate) source: Option<BundleSource>,
@@ -144,9 +147,13 @@ pub(crate) struct TaskFiles {
 }
 
 /// Unpacks all bundles in order, into a sandbox that already belongs to the task's user.
-pub(super) fn unpack_all(job: &FetchJob, budget: &mut Budget<'_>) -> Result<(), FetchError> {
+pub(super) fn unpack_all(job: &FetchJob, budget: &mut Budget<'_>) -> Result<Unpacked, FetchError> {
+    let mut unpacked = Unpacked::default();
     for bundle in &job.files.bundles {
-        unpack_with_retries(job, bundle, budget).map_err(|cause| FetchError::Files {
+        let result = with_archive(job, bundle, budget, |file, budget| {
+            unpack(job, bundle, file, &mut unpacked, budget)
+        });
+        result.map_err(|cause| FetchError::Files {
             path: bundle.path.escape_debug().to_string(),
             cause: match cause {
                 Cause::TooLarge(mib) => {
@@ -156,13 +163,23 @@ pub(super) fn unpack_all(job: &FetchJob, budget: &mut Budget<'_>) -> Result<(), 
             },
         })?;
     }
-    Ok(())
+    if let Some(cache) = &job.cache {
+        let TaskFiles { role, bundles, .. } = &job.files;
+        let ids = bundles
+            .iter()
+            .filter_map(|it| BundleId::new(role, &it.digest));
+        let owner = format!("{role}/{}", job.files.job);
+        cache.replace(&owner, &Vec::from_iter(ids.map(Key::Bundle)));
+    }
+    Ok(unpacked)
 }
 
-fn unpack_with_retries(
+/// Gets the archive of a bundle, with retries, and passes it to `work`.
+fn with_archive(
     job: &FetchJob,
     bundle: &Bundle,
     budget: &mut Budget<'_>,
+    mut work: impl FnMut(&File, &mut Budget<'_>) -> Result<(), Cause>,
 ) -> Result<(), Cause> {
     let standalone = || io::Error::other("no scheduler to download from");
     let source = job.files.source.as_ref().ok_or_else(standalone)?;
@@ -170,8 +187,11 @@ fn unpack_with_retries(
     let (mut cache, mut delay, mut attempts) = (job.cache.as_deref(), Duration::ZERO, 1);
     loop {
         let outcome = match cache {
-            Some(cache) => unpack_cached(job, source, (&id, bundle), cache, budget),
-            None => unpack_uncached(job, source, (&id, bundle), budget),
+            Some(cache) => cached(source, &id, bundle.size, cache, budget)
+                .and_then(|it| work(&it.file, budget)),
+            None => {
+                uncached(source, &id, &job.files.scratch, budget).and_then(|it| work(&it, budget))
+            }
         };
         match outcome {
             Err(Cause::CacheUnusable) => cache = None,
@@ -186,53 +206,50 @@ fn unpack_with_retries(
     }
 }
 
-fn unpack_cached(
-    job: &FetchJob,
+fn cached<'a>(
     source: &BundleSource,
-    (id, bundle): (&BundleId, &Bundle),
-    cache: &Cache,
+    id: &BundleId,
+    size: u64,
+    cache: &'a Cache,
     budget: &mut Budget<'_>,
-) -> Result<(), Cause> {
-    let lease = match cache.find(&Key::Bundle(id.clone()), budget)? {
-        Lookup::Hit(lease) if is_intact(&lease.file, id) => lease,
+) -> Result<Lease<'a>, Cause> {
+    match cache.find(&Key::Bundle(id.clone()), budget)? {
+        Lookup::Hit(lease) if is_intact(&lease.file, id) => Ok(lease),
         Lookup::Hit(lease) => {
             log::warn!("the cached copy of files {id} is corrupt; downloading it again");
             lease.discard();
-            return Err(Cause::CacheUnusable);
+            Err(Cause::CacheUnusable)
         }
         Lookup::Missing(mut entry) => {
-            entry
-                .reserve(bundle.size)
-                .map_err(|_| Cause::CacheUnusable)?;
+            entry.reserve(size).map_err(|_| Cause::CacheUnusable)?;
             let write = |chunk: &[u8]| entry.write(chunk).map_err(|_| Cause::CacheUnusable);
             source.download(id, budget, write)?;
-            if entry.written() < bundle.size {
+            if entry.written() < size {
                 return Err(Cause::CacheUnusable);
             }
-            entry.finish()?
+            Ok(entry.finish()?)
         }
-        Lookup::Unusable => return Err(Cause::CacheUnusable),
-    };
-    unpack(job, bundle, &lease.file, budget)
+        Lookup::Unusable => Err(Cause::CacheUnusable),
+    }
 }
 
-fn unpack_uncached(
-    job: &FetchJob,
+fn uncached(
     source: &BundleSource,
-    (id, bundle): (&BundleId, &Bundle),
+    id: &BundleId,
+    scratch: &Path,
     budget: &mut Budget<'_>,
-) -> Result<(), Cause> {
-    let entry = Root::beneath(&job.files.scratch)?.entry(Path::new("download"))?;
+) -> Result<File, Cause> {
+    let entry = Root::beneath(scratch)?.entry(Path::new("download"))?;
     let mut file = entry.create_file(0o600)?;
     // Unlink it immediately, so that no failure leaves it behind.
     entry.remove()?;
     let write = |chunk: &[u8]| file.write_all(chunk).map_err(Cause::Scratch);
     source.download(id, budget, write)?;
-    unpack(job, bundle, &file, budget)
+    Ok(file)
 }
 
-fn is_intact(mut file: &File, id: &BundleId) -> bool {
-    let mut hash = Sha256::new();
+fn is_intact(file: &File, id: &BundleId) -> bool {
+    let (mut hash, mut file) = (Sha256::new(), BufReader::with_capacity(64 << 10, file));
     io::copy(&mut file, &mut hash).is_ok() && hex::encode(hash.finalize()) == id.digest()
 }
 
@@ -240,15 +257,15 @@ fn unpack(
     job: &FetchJob,
     bundle: &Bundle,
     file: &File,
+    unpacked: &mut Unpacked,
     budget: &mut Budget<'_>,
 ) -> Result<(), Cause> {
     let (root, user) = (Root::beneath(&job.sandbox)?, &job.identity);
     as_user(user, || {
-        let name = Path::new("");
-        let unpacked = archive::unpack(file, name, Kind::Tar, &root, user, budget);
-        Ok(unpacked.and_then(|()| match bundle.modified_secs {
+        let result = archive::unpack(file, Path::new(""), Kind::Tar, &root, user, budget);
+        Ok(result.and_then(|()| match bundle.modified_secs {
             0 => Ok(()),
-            secs => archive::set_times(file, &root, secs.cast_signed(), budget),
+            secs => archive::set_times(file, &root, secs.cast_signed(), unpacked, budget),
         }))
     })?
 }

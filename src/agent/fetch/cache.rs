@@ -15,7 +15,7 @@ use aurora_base::sync::Mutex;
 use aurora_executor::confined::remove_tree;
 use aurora_protocol::bundles::BundleId;
 use aurora_protocol::order::Identity;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
@@ -56,6 +56,8 @@ struct Entry {
     readers: u32,
     /// Logical time of the last use.
     used_at: u64,
+    /// The jobs whose latest task has this file among its `Files`.
+    jobs: BTreeSet<String>,
 }
 
 #[derive(Debug, Default)]
@@ -171,6 +173,7 @@ impl Cache {
                         is_complete: false,
                         readers: 0,
                         used_at: now,
+                        jobs: BTreeSet::new(),
                     };
                     state.entries.insert(key.clone(), entry);
                     return Ok(Lookup::Missing(PendingEntry {
@@ -184,6 +187,19 @@ impl Cache {
                 }
             }
         }
+    }
+
+    /// Records the files that `job` uses now, and removes those that only its earlier versions used.
+    pub(super) fn replace(&self, job: &str, keys: &[Key]) {
+        let (mut state, mut obsolete) = (self.state.lock(), Vec::new());
+        for (key, entry) in &mut state.entries {
+            if keys.contains(key) {
+                entry.jobs.insert(job.to_owned());
+            } else if entry.readers == 0 && entry.jobs.remove(job) && entry.jobs.is_empty() {
+                obsolete.extend(entry.is_complete.then(|| key.clone()));
+            }
+        }
+        obsolete.iter().for_each(|key| state.remove(key));
     }
 
     /// Removes all unused files to free disk space. Returns the number of bytes freed.

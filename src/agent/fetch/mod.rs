@@ -26,6 +26,7 @@ mod sandbox;
 mod source;
 #[cfg(test)]
 mod tests;
+mod unpacked;
 mod unpacker;
 mod zip;
 
@@ -33,3 +34,4 @@ pub use bundles::BundleSource;
 pub(super) use bundles::TaskFiles;
 pub(super) use cache::Cache;
 pub(super) use sandbox::{FetchJob, RETRY_DELAY, fetch};
+pub(super) use unpacked::Unpacked;

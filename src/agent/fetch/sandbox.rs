@@ -6,6 +6,7 @@ use super::cache::{Cache, Key, Lease, Lookup, PendingEntry};
 use super::error::{Cause, FetchError};
 use super::extract::{self, Guard};
 use super::source::{self, Source};
+use super::unpacked::Unpacked;
 use aurora_base::backoff::Backoff;
 use aurora_base::clock::{self, Instant};
 use aurora_base::secret::hide;
@@ -102,7 +103,7 @@ impl Guard for Budget<'_> {
 /// # Errors
 ///
 /// The error identifies the URI or the `Files`. The sandbox's content is then unspecified.
-pub(crate) fn fetch(job: &FetchJob) -> Result<(), FetchError> {
+pub(crate) fn fetch(job: &FetchJob) -> Result<Unpacked, FetchError> {
     // Remove leftovers of an interrupted fetch.
     remove_tree(&job.sandbox)?;
     DirBuilder::new().mode(0o700).create(&job.sandbox)?;

@@ -58,7 +58,9 @@ impl Scratch {
     }
 
     pub(super) fn fetch(&self, uris: Vec<Uri>) -> Result<(), String> {
-        fetch(&self.job(uris)).map_err(|error| error.to_string())
+        fetch(&self.job(uris))
+            .map(drop)
+            .map_err(|error| error.to_string())
     }
 
     pub(super) fn read(&self, name: &str) -> String {

@@ -1,6 +1,7 @@
 //! The directory of one task: its order, checkpoint, verdict and lock.
 
 use super::restarts::Restarts;
+use crate::fetch::Unpacked;
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::durable;
 use aurora_base::missing::MissingOk;
@@ -18,7 +19,7 @@ use sha2::{Digest, Sha256};
 use smol::Async;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink};
 use std::os::unix::net::UnixStream;
@@ -240,6 +241,22 @@ impl TaskDirectory {
             Some(parent) => durable::sync_directory(parent),
             None => Ok(()),
         }
+    }
+
+    /// Records that the sandbox is complete.
+    pub(super) fn mark_fetched(&self, unpacked: &Unpacked) -> io::Result<()> {
+        let marker = Root::beneath(&self.path.join("."))?.entry(Path::new(paths::FETCHED))?;
+        marker.create_file(0o600)?.write_all(&unpacked.0)
+    }
+
+    /// Removes the uploaded files that a terminated task has not modified.
+    pub(super) fn remove_uploads(&self) -> io::Result<()> {
+        let unpacked = Unpacked(self.read_file(paths::FETCHED)?);
+        if unpacked.0.is_empty() {
+            return Ok(());
+        }
+        unpacked.remove_unmodified(&self.sandbox())?;
+        self.mark_fetched(&Unpacked::default())
     }
 
     /// Removes the directory. The order is removed first, so that a partial directory is never started.

@@ -4,14 +4,13 @@ use super::container;
 use super::data;
 use super::local_task::{Cancel, LocalTask, Prepared};
 use super::{builds, ports, wrapper};
-use crate::fetch::{self, FetchJob, RETRY_DELAY, TaskFiles};
+use crate::fetch::{self, FetchJob, RETRY_DELAY, TaskFiles, Unpacked};
 use aurora_base::clock;
 use aurora_executor::paths;
 use aurora_executor::secrets::Secrets;
 use aurora_net::rt;
 use aurora_protocol::order::Order;
 use futures_lite::FutureExt;
-use std::fs::File;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +34,7 @@ pub(super) async fn prepare(task: &LocalTask, secrets: &Secrets) -> io::Result<P
         match fetch_files(task, &order).await {
             None => return Ok(Prepared::Killed),
             Some(Err(message)) => return Ok(Prepared::Failed(message)),
-            Some(Ok(())) => drop(File::create(&fetched)?),
+            Some(Ok(unpacked)) => task.directory.mark_fetched(&unpacked)?,
         }
     }
     if let Some(end) = container::prepare(task, &order).await {
@@ -119,7 +118,7 @@ async fn claim_fixed_ports(task: &LocalTask, order: &Order) -> Option<Prepared> 
 }
 
 /// Fetches the order's files. Returns `None` if the task is killed in the meantime.
-async fn fetch_files(task: &LocalTask, order: &Order) -> Option<Result<(), String>> {
+async fn fetch_files(task: &LocalTask, order: &Order) -> Option<Result<Unpacked, String>> {
     let cancel = Cancel(Arc::default());
     let job = FetchJob {
         sandbox: task.directory.sandbox(),
@@ -127,6 +126,7 @@ async fn fetch_files(task: &LocalTask, order: &Order) -> Option<Result<(), Strin
         uris: order.uris.clone(),
         files: TaskFiles {
             role: order.role.clone(),
+            job: format!("{}/{}", order.environment, order.job),
             bundles: order.runtime.files.clone(),
             source: task.shared.config.bundles.clone(),
             scratch: task.directory.path().to_owned(),

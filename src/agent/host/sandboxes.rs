@@ -1,7 +1,7 @@
 //! Garbage collection of the directories of terminated tasks: by age, by count, and when the disk is too full. The
 //! oldest are removed first. The logs of recent ones may not have been read yet, so those are removed only when the
 //! disk is almost full. Directories of running tasks, and of tasks whose terminal state the scheduler has not
-//! acknowledged, are never touched.
+//! acknowledged, are never touched. The others lose their unmodified uploads at once.
 
 use super::directory::TaskDirectory;
 use super::disk_space::DiskSpaceMonitor;
@@ -122,20 +122,34 @@ async fn remove(shared: Weak<Shared>, path: PathBuf) {
     }
 }
 
+fn remove_uploads(sandboxes: &RetainedSandboxes) {
+    for (_, path) in sandboxes {
+        if let Err(error) = TaskDirectory::at(path.clone()).remove_uploads() {
+            log::warn!("cannot remove the uploads in {}: {error}", path.display());
+        }
+    }
+}
+
 /// Collects garbage periodically and whenever a task is forgotten.
-pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut kept: RetainedSandboxes) {
-    let mut roles = BTreeMap::new();
+pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut new: RetainedSandboxes) {
+    let (mut kept, mut roles) = (RetainedSandboxes::new(), BTreeMap::new());
     loop {
         let Some(host) = shared.upgrade() else {
             return;
         };
-        kept.append(&mut host.forgotten.lock());
+        new.append(&mut host.forgotten.lock());
+        let ended = std::mem::take(&mut new);
+        kept.extend(ended.iter().cloned());
         let (age, count) = (host.config.sandbox_age_max, host.config.sandbox_count_max);
         let headroom = f64::from(host.config.disk_headroom_percent);
         let tasks_dir = host.tasks_dir.clone();
         let cache = host.cache.clone();
         let masks = host.masks.clone();
-        rt::unblock(move || masks.prune()).await;
+        rt::unblock(move || {
+            masks.prune();
+            remove_uploads(&ended);
+        })
+        .await;
         super::builds::collect(host, free_percent(&tasks_dir) < headroom).await;
         for paths in
             take_due(&mut kept, clock::wall(), age, count, &mut roles).chunks(CONCURRENT_REMOVALS)

@@ -40,7 +40,8 @@ impl Entry {
         open_directory(&self.parent, OsStr::new("."))
     }
 
-    fn stat(&self) -> Option<fs::Stat> {
+    /// Returns the metadata, if the entry exists.
+    pub fn stat(&self) -> Option<fs::Stat> {
         fs::statat(&self.parent, &self.name, AtFlags::SYMLINK_NOFOLLOW).ok()
     }
 
@@ -154,6 +155,11 @@ impl Entry {
         )?)
     }
 
+    /// Removes the entry, unless it is a directory with contents.
+    pub fn remove_leaf(&self) -> io::Result<()> {
+        remove_leaf(&self.parent, &self.name).map(drop)
+    }
+
     /// Removes the entry recursively, if it exists. Fails at a mount point without entering it.
     ///
     /// The job controls the depth of the tree, so this uses neither recursion nor a file descriptor per level.
@@ -200,7 +206,7 @@ fn open_directory(parent: impl AsFd, name: &OsStr) -> io::Result<File> {
 }
 
 /// Removes a file or an empty directory. Returns false for a directory with contents.
-fn remove_leaf(parent: &File, name: &OsStr) -> io::Result<bool> {
+fn remove_leaf(parent: &impl AsFd, name: &OsStr) -> io::Result<bool> {
     let removed = match fs::unlinkat(parent, name, AtFlags::empty()) {
         Err(Errno::ISDIR) => fs::unlinkat(parent, name, AtFlags::REMOVEDIR),
         removed => removed,

@@ -1,0 +1,73 @@
+//! Remembers what `Files` put into a sandbox, so that a terminated task keeps only what it wrote itself.
+
+use aurora_executor::confined::{Entry, Root};
+use serde::{Deserialize, Serialize};
+use std::ffi::OsStr;
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+/// The identity and state of an entry. Any write, rename or change of mode gives a file another one.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Stamp {
+    Directory {
+        inode: u64,
+    },
+    File {
+        inode: u64,
+        /// A task cannot set this time, but its resolution is a tick of the kernel.
+        changed: (i64, i64),
+        /// Lies in the past, so it also reveals a write within that tick.
+        modified: (i64, i64),
+    },
+}
+
+impl Stamp {
+    fn of(entry: &Entry) -> Option<Self> {
+        let (is_directory, stat) = (entry.file_type()?.is_dir(), entry.stat()?);
+        let inode = stat.st_ino;
+        Some(if is_directory {
+            Self::Directory { inode }
+        } else {
+            Self::File {
+                inode,
+                changed: (stat.st_ctime, stat.st_ctime_nsec as i64),
+                modified: (stat.st_mtime, stat.st_mtime_nsec as i64),
+            }
+        })
+    }
+}
+
+/// The encoded paths and stamps of the unpacked entries, each directory before its content.
+#[derive(Debug, Default)]
+pub(crate) struct Unpacked(pub(crate) Vec<u8>);
+
+impl Unpacked {
+    pub(super) fn add(&mut self, path: &Path, entry: &Entry) -> io::Result<()> {
+        if let Some(stamp) = Stamp::of(entry) {
+            let record = (path.as_os_str().as_bytes(), stamp);
+            postcard::to_io(&record, &mut self.0).map_err(io::Error::other)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the files that are still as they were unpacked, and the directories that this empties.
+    pub(crate) fn remove_unmodified(&self, sandbox: &Path) -> io::Result<()> {
+        let root = Root::beneath(sandbox)?;
+        let (mut records, mut rest) = (Vec::new(), self.0.as_slice());
+        // A crash may have truncated the list.
+        while let Ok((record, after)) = postcard::take_from_bytes::<(&[u8], Stamp)>(rest) {
+            records.push(record);
+            rest = after;
+        }
+        for (path, stamp) in records.into_iter().rev() {
+            if let Ok(entry) = root.entry(Path::new(OsStr::from_bytes(path)))
+                && Stamp::of(&entry) == Some(stamp)
+            {
+                // A file that cannot be removed goes with its sandbox.
+                entry.remove_leaf().unwrap_or_default();
+            }
+        }
+        Ok(())
+    }
+}
