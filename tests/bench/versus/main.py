@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares aurora with supervisord and Nomad, all with default timing, in one run. Needs root.
+"""Compares aurora with supervisord, Nomad and Docker Compose, all with default timing, in one run. Needs root.
 
 The systems run in private network, PID and mount namespaces with only a loopback interface, so nothing reaches another
 host or outlives the run. Figures are printed as `figure NAME VALUE UNIT` and written to target/bench/versus.json.
@@ -8,7 +8,7 @@ Rows:
   idle     CPU and memory without tasks and with --tasks
   start    start, status and stop of one task and of --tasks
   crash    restart after a first and a second SIGKILL
-  update   time per instance of a rolling update
+  edit     from a one-line edit of a web service under load until all --instances serve it, and failed requests
   scale    start time and memory at each of --sizes; aurora only, and not run by default
 """
 
@@ -24,11 +24,11 @@ from pathlib import Path
 import install
 import processes
 import rows
-from systems import Aurora, Nomad, Supervisord, System
+from systems import Aurora, Compose, Nomad, Supervisord, System
 
 REPOSITORY = Path(__file__).resolve().parents[3]
-SYSTEMS: dict[str, type[System]] = {kind.name: kind for kind in (Aurora, Supervisord, Nomad)}
-ROWS = ["idle", "start", "crash", "update", "scale"]
+SYSTEMS: dict[str, type[System]] = {kind.name: kind for kind in (Aurora, Supervisord, Nomad, Compose)}
+ROWS = ["idle", "start", "edit", "crash", "scale"]
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -37,13 +37,14 @@ def parse_arguments() -> argparse.Namespace:
     add("--program", type=Path, default=Path("/usr/bin/aurora"), help="aurora, with aurora-executor installed for it")
     add("--supervisord", type=Path, help=f"default: installs {install.SUPERVISOR} from PyPI")
     add("--nomad", type=Path, help=f"default: installs {install.NOMAD} from conda-forge with micromamba")
+    add("--compose", type=Path, help=f"default: installs {install.COMPOSE} from conda-forge with micromamba")
     add("--systems", default=",".join(SYSTEMS), help="default: %(default)s")
-    add("--rows", default="idle,start,crash,update", help="default: %(default)s")
+    add("--rows", default="idle,start,edit,crash", help="default: %(default)s")
     add("--tasks", type=int, default=200, help="default: %(default)s")
     add("--sizes", default="250,500,1000,2000", help="tasks of the row scale; default: %(default)s")
     add("--runs", type=int, default=5, help="samples of each median; default: %(default)s")
     add("--idle-secs", type=float, default=60, help="window for idle CPU; default: %(default)s")
-    add("--instances", type=int, default=4, help="instances of the rolling update; default: %(default)s")
+    add("--instances", type=int, default=3, help="instances of the web service; default: %(default)s")
     add("--json", type=Path, default=REPOSITORY / "target/bench/versus.json")
     add("--work-dir", type=Path, help=argparse.SUPPRESS)
     options = parser.parse_args()
@@ -59,7 +60,7 @@ def parse_arguments() -> argparse.Namespace:
 
 
 def measure(options: argparse.Namespace) -> None:
-    programs = {Aurora.name: options.program, Supervisord.name: options.supervisord, Nomad.name: options.nomad}
+    programs = {**vars(options), Aurora.name: options.program}
     report = rows.Report()
     try:
         if set(options.rows) - {"scale"}:
@@ -71,8 +72,10 @@ def measure(options: argparse.Namespace) -> None:
             if "start" in options.rows:
                 rows.start(report, systems, 1, options.runs)
                 rows.start(report, systems, options.tasks, options.runs)
-            crashes = options.runs if "crash" in options.rows else 0
-            rows.crash_and_update(report, systems, crashes, options.instances if "update" in options.rows else 0)
+            if "edit" in options.rows:
+                rows.edit(report, systems, options.instances, options.runs)
+            if "crash" in options.rows:
+                rows.crashes(report, systems, options.runs)
             processes.kill_all()
         if "scale" in options.rows:
             sizes = sorted(int(size) for size in options.sizes.split(","))
@@ -111,7 +114,11 @@ def run_in_namespaces(options: argparse.Namespace) -> int:
     if Supervisord.name in options.systems and not options.supervisord:
         arguments.append(f"--supervisord={install.supervisord(peers)}")
     if Nomad.name in options.systems and not options.nomad:
-        arguments.append(f"--nomad={install.nomad(peers)}")
+        arguments.append(f"--nomad={install.conda(peers, install.NOMAD)}")
+    if Compose.name in options.systems:
+        install.docker_engine(peers)
+        if not options.compose:
+            arguments.append(f"--compose={install.conda(peers, install.COMPOSE)}")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
     with tempfile.TemporaryDirectory(prefix="versus", ignore_cleanup_errors=True) as work_dir:
         os.chmod(work_dir, 0o755)

@@ -6,10 +6,10 @@ import time
 from collections import defaultdict
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from itertools import pairwise
 from statistics import median
 
 import processes
+from load import Load
 from systems import Job, System, wait_until
 
 # A slow system gets only this many runs once they have taken so many seconds.
@@ -107,36 +107,46 @@ def crash_twice(system: System, runs: int) -> list[tuple[float, float]]:
         return list(pool.map(run, range(runs), jobs))
 
 
-def update(system: System, old: Job) -> float:
-    """Returns the median interval between the starts of the new instances."""
-    new = system.new_job(old.instances, is_server=True, name=old.name)
-    system.run(system.update_command(new), new.is_running, timeout=120 * new.instances)
-    starts = sorted(path.stat().st_mtime for path in new.pid_dir.iterdir())
-    return median(later - earlier for earlier, later in pairwise(starts))
-
-
-def start_server(system: System, instances: int) -> Job:
-    job = system.new_job(instances, is_server=True)
-    system.start(job)
-    wait_until(lambda: system.is_healthy(job), f"health of {system.name}'s servers")
-    return job
-
-
-def crash_and_update(report: Report, systems: list[System], runs: int, instances: int) -> None:
-    """Both rows mostly wait for timers, so they run at the same time for all systems."""
-    updated = [system for system in systems if instances and system.watch_secs is not None]
-    servers = [start_server(system, instances) for system in updated]
-    with ThreadPoolExecutor(2 * len(systems)) as pool:
-        updates = [pool.submit(update, system, job) for system, job in zip(updated, servers, strict=True)]
-        time.sleep(1)
-        crashes = [(system, pool.submit(crash_twice, system, runs)) for system in systems if runs]
-        for system, result in crashes:
-            first, second = zip(*result.result(), strict=True)
+def crashes(report: Report, systems: list[System], runs: int) -> None:
+    """This row mostly waits for timers, so it runs at the same time for all systems."""
+    with ThreadPoolExecutor(len(systems)) as pool:
+        for system, times in zip(systems, pool.map(lambda it: crash_twice(it, runs), systems), strict=True):
+            first, second = zip(*times, strict=True)
             report.add(f"{system.name}_first_restart_s", median(first), "s")
             report.add(f"{system.name}_second_restart_s", median(second), "s")
-        for system, interval in zip(updated, updates, strict=True):
-            report.add(f"{system.name}_update_per_instance_s", interval.result(), "s")
-            report.add(f"{system.name}_update_beyond_watch_s", interval.result() - (system.watch_secs or 0), "s")
+
+
+def edit_once(system: System, old: Job) -> tuple[Job, float, int]:
+    """Edits a service under load. Returns the new version, the seconds until it serves, and the failed requests."""
+    wait_until(lambda: system.is_healthy(old), f"health of {system.name}'s servers")
+    # supervisorctl fails for programs that have run for less than a second.
+    time.sleep(1)
+    new = system.new_job(old.instances, is_server=True, name=old.name)
+    load, version = Load(lambda: system.ports([old, new])), new.pid_dir.name
+    load.start()
+    began = time.monotonic()
+    system.run(system.update_command(new))
+    wait_until(lambda: old.is_stopped() and load.switched_at(version, new.instances), "the edit", 120 * new.instances)
+    load.is_done.set()
+    load.join()
+    return new, (load.switched_at(version, new.instances) or began) - began, load.failures
+
+
+def edit(report: Report, systems: list[System], instances: int, runs: int) -> None:
+    jobs = {system: system.new_job(instances, is_server=True) for system in systems}
+    seconds: dict[System, list[float]] = defaultdict(list)
+    failures: dict[System, list[int]] = defaultdict(list)
+    for system, job in jobs.items():
+        system.start(job)
+    for run in range(runs):
+        for system in (it for it in systems if run < SLOW_RUNS or sum(seconds[it]) <= SLOW_SECS):
+            jobs[system], took, failed = edit_once(system, jobs[system])
+            seconds[system].append(took)
+            failures[system].append(failed)
+    for system, job in jobs.items():
+        report.add(f"{system.name}_edit_s", median(seconds[system]), "s")
+        report.add(f"{system.name}_edit_failures_max", max(failures[system]), "requests")
+        system.stop(job)
 
 
 def scale(report: Report, create: Callable[[], System], sizes: list[int], runs: int) -> None:

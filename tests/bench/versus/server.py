@@ -1,28 +1,33 @@
-"""The task of the rolling update: an HTTP server that is healthy and has no shutdown endpoint.
+"""The web service: it replies with its version and PID, and finishes its requests after SIGTERM.
 
-Arguments: the directory in which it records its PID once it listens, and its port.
+It listens on $PORT, or on any free port, and then writes that port to a file in PID_DIR that is named after its PID.
 """
 
 import os
-import sys
+import signal
+import threading
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from socketserver import TCPServer
 
+# Each version has its own directory. This is the line that the benchmark edits.
+PID_DIR = Path("")
+
 
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
+        body = f"{PID_DIR.name} {os.getpid()}".encode()
         self.send_response(200)
-        self.send_header("Content-Length", "2")
+        self.send_header("Content-Length", str(len(body)))
         self.end_headers()
-        self.wfile.write(b"ok")
+        self.wfile.write(body)
 
-    def do_POST(self) -> None:
-        self.send_error(404)
+    def log_message(self, *_: object) -> None:
+        pass
 
 
 if __name__ == "__main__":
-    TCPServer.allow_reuse_address = True
-    with TCPServer(("127.0.0.1", int(sys.argv[2])), Handler) as server:
-        Path(sys.argv[1], str(os.getpid())).touch()
-        server.serve_forever()
+    with TCPServer(("127.0.0.1", int(os.environ.get("PORT", "0"))), Handler) as server:
+        signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=server.shutdown).start())
+        (PID_DIR / str(os.getpid())).write_text(str(server.server_address[1]))
+        server.serve_forever(poll_interval=0.02)

@@ -5,7 +5,6 @@ Only addresses, directories and capacities are configured. Every timing setting 
 
 import json
 import os
-import shutil
 import subprocess
 import tempfile
 import time
@@ -18,6 +17,7 @@ from pathlib import Path
 import processes
 
 USER = "nobody"
+PACKAGING = Path(__file__).resolve().parents[3] / "packaging"
 
 
 def wait_until(condition: Callable[[], object], what: str, timeout: float = 120) -> None:
@@ -60,17 +60,19 @@ class Job:
     def is_stopped(self) -> bool:
         return not any(map(processes.is_alive, self.pids()))
 
-    def command(self, port: str) -> list[str]:
-        scripts = self.pid_dir.parent
+    def ports(self) -> list[int]:
+        texts = (processes.read(self.pid_dir / str(pid)) for pid in self.live_pids())
+        return [int(text) for text in texts if text]
+
+    def command(self) -> list[str]:
+        """Runs in the system's directory, or in a copy of its `app`."""
         if self.is_server:
-            return ["/usr/bin/python3", str(scripts / "server.py"), str(self.pid_dir), port]
-        return ["/bin/sh", str(scripts / "sleep.sh"), str(self.pid_dir)]
+            return ["/usr/bin/python3", "app/server.py"]
+        return ["/bin/sh", str(self.pid_dir.parent / "sleep.sh"), str(self.pid_dir)]
 
 
 class System(ABC):
     name: str
-    # How long a rolling update watches each healthy instance by default; None without rolling updates.
-    watch_secs: float | None = None
 
     def __init__(self, program: Path, work_dir: Path) -> None:
         self.program = program.resolve()
@@ -79,7 +81,14 @@ class System(ABC):
         self.directory.chmod(0o755)
         self.job_count = 0
         self.write("sleep.sh", ': > "$1/$$"\nexec sleep 100000\n')
-        shutil.copyfile(Path(__file__).with_name("server.py"), self.directory / "server.py")
+        (self.directory / "app").mkdir()
+        self.environment = {
+            "PATH": "/usr/bin:/bin:/usr/sbin:/sbin",
+            "LANG": "C.UTF-8",
+            "HOME": str(self.directory),
+            "AURORA_CONFIG_ROOT": str(self.directory),
+            "CHECKPOINT_DISABLE": "1",
+        }
 
     def write(self, name: str, text: str) -> str:
         path = self.directory / name
@@ -87,16 +96,9 @@ class System(ABC):
         return str(path)
 
     def spawn(self, command: list[str]) -> "subprocess.Popen[bytes]":
-        environment = {
-            "PATH": "/usr/bin:/bin:/usr/sbin:/sbin",
-            "LANG": "C.UTF-8",
-            "HOME": str(self.directory),
-            "AURORA_CONFIG_ROOT": str(self.directory),
-            "CHECKPOINT_DISABLE": "1",
-        }
         with (self.directory / "log").open("a") as log:
             return subprocess.Popen(
-                command, env=environment, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                command, env=self.environment, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
 
     def check(self, child: "subprocess.Popen[bytes]") -> None:
@@ -122,6 +124,9 @@ class System(ABC):
         pid_dir = self.directory / f"pids{self.job_count}"
         pid_dir.mkdir()
         pid_dir.chmod(0o777)
+        if is_server:
+            source = Path(__file__).with_name("server.py").read_text()
+            self.write("app/server.py", source.replace('Path("")', f'Path("{pid_dir}")'))
         return Job(name or f"job{self.job_count}", instances, pid_dir, is_server)
 
     def start(self, job: Job) -> float:
@@ -153,10 +158,14 @@ class System(ABC):
     def is_healthy(self, job: Job) -> bool:
         return job.is_running()
 
+    def ports(self, versions: list[Job]) -> list[int]:
+        """The ports at which clients reach a service."""
+        return [port for job in versions for port in job.ports()]
+
 
 class Aurora(System):
     name = "aurora"
-    watch_secs = 45
+    PORT = 8000
     URL = "http://127.0.0.1:8081"
 
     def boot(self) -> None:
@@ -164,7 +173,10 @@ class Aurora(System):
         program, log = str(self.program), self.directory / "db"
         address = ["-ip=127.0.0.1", "-hostname=127.0.0.1"]
         self.run([program, "log", "initialize", f"--path={log}"])
-        self.spawn([program, "scheduler", "-cluster_name=local", f"-native_log_file_path={log}", *address])
+        flags = ["-cluster_name=local", f"-native_log_file_path={log}", f"-audit_log={self.directory}/audit", *address]
+        Path("/run/aurora").mkdir(exist_ok=True)
+        flags += subprocess.check_output([PACKAGING / "bin/package-flags", *flags], text=True).split()
+        self.spawn([program, "scheduler", *flags])
         wait_until(lambda: http_get(f"{self.URL}/leaderhealth"), "aurora's scheduler")
         agent = [
             f"-work_dir={self.directory}/agent",
@@ -174,40 +186,28 @@ class Aurora(System):
             "-resources=cpus:256;mem:262144;disk:65536;ports:[31000-32000]",
         ]
         self.spawn([program, "agent", *agent, *address])
-        wait_until(lambda: "127.0.0.1" in http_get(f"{self.URL}/offers"), "aurora's agent")
+        wait_until(lambda: self.spawn([program, "admin", "host_status", "local", "--hosts=127.0.0.1"]).wait() == 0
+                   and "is in state" in processes.read(self.directory / "log"), "aurora's agent")
 
     def own_pids(self) -> set[int]:
         programs = {pid: processes.executable(pid) for pid in processes.all_pids()}
         names = (self.program.name, "aurora-executor")
         return {pid for pid, path in programs.items() if path and path.name in names}
 
-    def key(self, job: Job) -> str:
-        return f"local/{USER}/devel/{job.name}"
-
-    def job_file(self, job: Job) -> str:
-        cmdline = "exec " + " ".join(job.command("{{thermos.ports[health]}}"))
-        text = f"""
-process = Process(name='main', cmdline={cmdline!r})
-task = Task(processes=[process], resources=Resources(cpu=0.01, ram=32*MB, disk=8*MB))
-jobs = [Service(cluster='local', role='{USER}', environment='devel', name='{job.name}', task=task,
-                instances={job.instances})]
-"""
-        return self.write(f"{job.name}.aurora", text)
-
     def start_command(self, job: Job) -> list[str]:
-        return [str(self.program), "job", "create", self.key(job), self.job_file(job)]
+        fields = f"name={job.name!r}, role={USER!r}, command={' '.join(job.command())!r}, instances={job.instances}"
+        if job.is_server:
+            fields += f", files='app', expose={self.PORT}"
+        return [str(self.program), "deploy", self.write(f"{job.name}.aurora", f"jobs = [Service({fields})]")]
 
     def stop_command(self, job: Job) -> list[str]:
-        return [str(self.program), "job", "killall", self.key(job)]
+        return [str(self.program), "stop", job.name]
 
     def status_command(self, job: Job) -> list[str]:
-        return [str(self.program), "job", "status", self.key(job)]
+        return [str(self.program), "status", job.name]
 
-    def update_command(self, job: Job) -> list[str]:
-        return [str(self.program), "update", "start", self.key(job), self.job_file(job)]
-
-    def is_healthy(self, job: Job) -> bool:
-        return job.is_running() and "task_store_STARTING 0\n" in http_get(f"{self.URL}/vars")
+    def ports(self, versions: list[Job]) -> list[int]:
+        return [self.PORT]
 
 
 class Supervisord(System):
@@ -239,7 +239,8 @@ files={self.directory}/*.ini
     def start_command(self, job: Job) -> list[str]:
         text = f"""
 [program:{job.name}]
-command={" ".join(job.command("9%(process_num)03d"))}
+command={" ".join(job.command())}
+directory={self.directory}
 user={USER}
 numprocs={job.instances}
 process_name=%(process_num)d
@@ -253,6 +254,9 @@ process_name=%(process_num)d
     def status_command(self, job: Job) -> list[str]:
         return [*self.client, "status", f"{job.name}:*"]
 
+    def update_command(self, job: Job) -> list[str]:
+        return [*self.client, "restart", f"{job.name}:*"]
+
     def stop(self, job: Job) -> float:
         seconds = super().stop(job)
         # Stopped programs would slow down its main loop in later runs.
@@ -263,7 +267,6 @@ process_name=%(process_num)d
 
 class Nomad(System):
     name = "nomad"
-    watch_secs = 10
     URL = "http://127.0.0.1:4646"
 
     def boot(self) -> None:
@@ -301,7 +304,8 @@ plugin "docker" {{ config {{ endpoint = "unix://{self.directory}/none" }} }}
         return {pid for pid in processes.all_pids() if processes.executable(pid) == self.program}
 
     def start_command(self, job: Job) -> list[str]:
-        command, *arguments = job.command("${NOMAD_PORT_http}")
+        command, *arguments = job.command()
+        arguments = [str(self.directory / it) for it in arguments]
         # A check has no default interval and timeout, so it gets aurora's.
         service = """
     network {
@@ -325,6 +329,11 @@ job "{job.name}" {{
     task "main" {{
       driver = "raw_exec"
       user = "{USER}"
+      # The version makes an edit of the program a change of the job.
+      env {{
+        PORT = "{"${NOMAD_PORT_http}" if job.is_server else ""}"
+        VERSION = "{job.pid_dir.name}"
+      }}
       config {{
         command = "{command}"
         args = {json.dumps(arguments)}
@@ -351,3 +360,49 @@ job "{job.name}" {{
 
     def is_healthy(self, job: Job) -> bool:
         return '"Status":"successful"' in http_get(f"{self.URL}/v1/job/{job.name}/deployment")
+
+
+class Compose(System):
+    """Its containers share the host's network and PIDs, which saves it the time for bridges and port mappings."""
+
+    name = "compose"
+    ENGINE = ("dockerd", "containerd", "containerd-shim-runc-v2")
+
+    def boot(self) -> None:
+        socket = f"unix://{self.directory}/docker.sock"
+        self.environment |= {"DOCKER_HOST": socket, "PATH": os.environ["PATH"]}
+        directories = [f"--data-root={self.directory}/data", f"--exec-root={self.directory}/exec"]
+        network = ["--bridge=none", "--iptables=false"]
+        self.spawn(["dockerd", f"--host={socket}", f"--cgroup-parent=/{self.cgroup}", *directories, *network])
+        wait_until(lambda: self.spawn(["docker", "version"]).wait() == 0, "the Docker engine")
+        # The base image only has links into the host's /usr, so that all systems run the same programs.
+        links = "mkdir base && ln -s usr/bin usr/lib usr/lib64 base && tar -C base -c . | docker import - base"
+        self.run(["sh", "-c", links])
+        self.write("app/Dockerfile", "FROM base\nCOPY server.py /app/\n")
+
+    def own_pids(self) -> set[int]:
+        programs = {pid: processes.executable(pid) for pid in processes.all_pids()}
+        return {pid for pid, path in programs.items() if path and path.name in self.ENGINE}
+
+    def command(self, job: Job, *arguments: str) -> list[str]:
+        return [str(self.program), f"--project-name={job.name}", f"--file={job.name}.yaml", *arguments]
+
+    def start_command(self, job: Job) -> list[str]:
+        service = {
+            **({"build": "app"} if job.is_server else {"image": "base"}),
+            "command": job.command(),
+            "user": "65534",
+            "network_mode": "host",
+            "pid": "host",
+            "restart": "always",
+            "volumes": ["/usr:/usr:ro", f"{self.directory}:{self.directory}"],
+            "deploy": {"replicas": job.instances},
+        }
+        self.write(f"{job.name}.yaml", json.dumps({"services": {"main": service}}))
+        return self.command(job, "up", "--detach", "--build")
+
+    def stop_command(self, job: Job) -> list[str]:
+        return self.command(job, "stop")
+
+    def status_command(self, job: Job) -> list[str]:
+        return self.command(job, "ps")
