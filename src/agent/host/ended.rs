@@ -107,22 +107,22 @@ impl EndedLog {
         self.ids.get(task).copied()
     }
 
-    /// Stores an ID durably, after dropping the oldest ones if there are too many.
+    /// Stores IDs durably, with one sync, after dropping the oldest ones if there are too many.
     ///
     /// # Errors
     ///
-    /// The write failed; the ID is then not recorded.
-    pub(super) fn append(&mut self, task: &TaskId, at: Timestamp) -> io::Result<()> {
+    /// The write failed; the IDs are then not recorded.
+    pub(super) fn append(&mut self, tasks: &[TaskId], at: Timestamp) -> io::Result<()> {
         if self.ids.len() >= IDS_MAX {
             // A failure may leave the open file replaced, so nothing is appended until this has succeeded.
             *self = Self::open(&self.directory)?;
         }
         let mut bytes = Vec::new();
-        encode(task, at, &mut bytes);
+        tasks.iter().for_each(|it| encode(it, at, &mut bytes));
         self.file.write_all_at(&bytes, self.offset)?;
         self.file.sync_data()?;
         self.offset += bytes.len() as u64;
-        self.ids.insert(task.clone(), at);
+        self.ids.extend(tasks.iter().map(|it| (it.clone(), at)));
         Ok(())
     }
 }
@@ -131,14 +131,14 @@ impl EndedLog {
 mod tests {
     use super::*;
     use aurora_testkit::temp_dir;
+    use std::slice::from_ref;
 
     #[test]
     fn ids_persist_and_torn_record_is_dropped() {
         let scratch = temp_dir("ended");
         let (a, b) = (TaskId::new("a"), TaskId::new("b"));
         let mut log = EndedLog::open(scratch.path()).unwrap();
-        log.append(&a, Timestamp(1)).unwrap();
-        log.append(&b, Timestamp(2)).unwrap();
+        log.append(&[a.clone(), b.clone()], Timestamp(1)).unwrap();
         let length = log.offset;
         drop(log);
         let path = scratch.path().join(FILE);
@@ -147,7 +147,7 @@ mod tests {
         let mut log = EndedLog::open(scratch.path()).unwrap();
         assert_eq!(log.ended_at(&a), Some(Timestamp(1)));
         assert_eq!(log.ended_at(&b), None);
-        log.append(&b, Timestamp(3)).unwrap();
+        log.append(from_ref(&b), Timestamp(3)).unwrap();
         drop(log);
         let log = EndedLog::open(scratch.path()).unwrap();
         assert_eq!(log.ended_at(&b), Some(Timestamp(3)));
@@ -163,7 +163,7 @@ mod tests {
         fs::write(scratch.path().join(FILE), &bytes).unwrap();
         let mut log = EndedLog::open(scratch.path()).unwrap();
         for n in IDS_MAX..IDS_MAX + 3 {
-            log.append(&id(n), at(n)).unwrap();
+            log.append(&[id(n)], at(n)).unwrap();
         }
         assert_eq!(log.ids.len(), IDS_MAX / 2 + 2);
         assert!(log.offset < bytes.len() as u64);
@@ -183,11 +183,11 @@ mod tests {
         for name in ["/dev/full", "/dev/null"] {
             let old = std::mem::replace(&mut log.file, device(name));
             good.get_or_insert(old);
-            assert!(log.append(&a, Timestamp(1)).is_err(), "{name}");
+            assert!(log.append(from_ref(&a), Timestamp(1)).is_err(), "{name}");
             assert_eq!(log.ended_at(&a), None, "{name}");
         }
         log.file = good.unwrap();
-        log.append(&a, Timestamp(2)).unwrap();
+        log.append(from_ref(&a), Timestamp(2)).unwrap();
         drop(log);
         let log = EndedLog::open(scratch.path()).unwrap();
         assert_eq!(log.ended_at(&a), Some(Timestamp(2)));

@@ -388,9 +388,16 @@ impl TaskHost {
             return;
         };
         let (shared, ended) = (self.shared.clone(), task.clone());
+        self.shared.ending.lock().push(task.clone());
         let recorded = rt::unblock(move || {
-            let at = clock::wall();
-            shared.ended.lock().append(&ended, at).map(|()| at)
+            // Whoever gets the lock first writes for all that are waiting.
+            let (mut log, at) = (shared.ended.lock(), clock::wall());
+            let waiting = std::mem::take(&mut *shared.ending.lock());
+            if !waiting.is_empty() {
+                log.append(&waiting, at)?;
+            }
+            let failed = || io::Error::other("the write that included it has failed");
+            log.ended_at(&ended).ok_or_else(failed)
         });
         match recorded.await {
             Ok(at) => self.forget(task, at, path),

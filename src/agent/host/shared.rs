@@ -89,6 +89,8 @@ pub(super) struct Shared {
     pub(super) builds: BuildStore,
     tasks: Mutex<BTreeMap<TaskId, Entry>>,
     pub(super) ended: Mutex<EndedLog>,
+    /// Acknowledged tasks that wait for the next write of `ended`.
+    pub(super) ending: Mutex<Vec<TaskId>>,
     pub(super) term: Mutex<u64>,
     reports: Sender<TaskReport>,
     /// Directories of forgotten tasks that the garbage collector has not seen yet.
@@ -184,6 +186,7 @@ impl Shared {
             tasks_dir,
             tasks: Mutex::default(),
             ended: Mutex::new(ended),
+            ending: Mutex::default(),
             term: Mutex::new(term),
             reports,
             forgotten: Mutex::default(),

@@ -33,6 +33,8 @@ const BATCH_BYTES: usize = 256 << 10;
 
 /// Maximum number of launches stored concurrently. Each syncs three times, and concurrent syncs share disk flushes.
 const CONCURRENT_LAUNCHES_MAX: usize = 8;
+/// The same for kills and acknowledgements. Those of terminal states share one sync.
+const CONCURRENT_ENDINGS_MAX: usize = 32;
 
 /// Time to flush the last messages before closing.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -177,12 +179,22 @@ async fn read_messages<R: TaskRunner>(
     }
 }
 
-/// Executes orders in sequence, and consecutive launches concurrently, until the queue is closed.
+/// Whether `next` may run concurrently with the orders in `batch`.
+fn may_join(batch: &[Order], next: &Order) -> bool {
+    let is_ending = |it: &Order| matches!(it, Order::Acknowledge { .. } | Order::Kill { .. });
+    match (&batch[0], next) {
+        (Order::Launch { .. }, Order::Launch { .. }) => batch.len() < CONCURRENT_LAUNCHES_MAX,
+        (first, next) => {
+            is_ending(first) && is_ending(next) && batch.len() < CONCURRENT_ENDINGS_MAX
+        }
+    }
+}
+
+/// Executes orders in sequence, and consecutive ones of a kind concurrently, until the queue is closed.
 async fn execute_orders<R: TaskRunner>(
     orders: &Receiver<Box<(u64, Order)>>,
     handler: &OrderHandler<'_, R>,
 ) -> Result<(), OrderError> {
-    let is_launch = |order: &Order| matches!(order, Order::Launch { .. });
     let mut next = None;
     loop {
         if next.is_none() {
@@ -192,10 +204,10 @@ async fn execute_orders<R: TaskRunner>(
             return Ok(());
         };
         let (term, mut batch) = (first.0, vec![first.1]);
-        while is_launch(&batch[0]) && batch.len() < CONCURRENT_LAUNCHES_MAX {
+        loop {
             next = orders.try_recv().ok();
-            match next.take_if(|it| it.0 == term && is_launch(&it.1)) {
-                Some(launch) => batch.push(launch.1),
+            match next.take_if(|it| it.0 == term && may_join(&batch, &it.1)) {
+                Some(order) => batch.push(order.1),
                 None => break,
             }
         }
