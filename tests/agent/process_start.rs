@@ -304,11 +304,9 @@ fn plain_command_behaves_as_under_the_shell() {
                 .unwrap();
         }
         task.start();
-        let ended = |it: &Task| it.processes().into_iter().nth(1).map(|it| it.event);
-        let event = task.wait("the exit", ended);
-        task.wait("the end", |it| {
-            it.states().into_iter().find(|it| it.exit.is_some())
-        });
+        let ended = |it: &Task| it.states().into_iter().nth(2);
+        task.wait("the end", ended);
+        let event = task.processes().remove(1).event;
         let output = task.log("main", 0, "stdout") + &task.log("main", 0, "stderr");
         let output = output.replace(tasks.0.to_str().unwrap(), "");
         // Its value depends on the version of bash.

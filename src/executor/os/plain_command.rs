@@ -1,9 +1,9 @@
 //! Runs a command line without bash if bash would only look up one program and replace itself with it.
 
-use nix::errno::Errno;
 use nix::unistd::execve;
 use std::collections::BTreeMap;
 use std::ffi::CString;
+use std::path::Path;
 
 /// The keywords and builtins of bash that are plain words. Some also exist as programs, which behave differently.
 const BUILTINS: &str = ". : alias bg bind break builtin caller case cd command compgen complete compopt continue \
@@ -61,35 +61,26 @@ impl PlainCommand {
     /// Replaces this process with the program. Returns on any failure, which the shell then handles in its own way.
     pub(super) fn exec(&self) -> Option<()> {
         let program = &self.words[0];
-        let candidates = if program.contains('/') {
+        let path = if program.contains('/') {
             // `exec` would make the path absolute.
-            (program.starts_with('/') || !self.has_exec).then(|| vec![program.clone()])?
+            (program.starts_with('/') || !self.has_exec).then(|| program.clone())?
         } else {
             let directories = self.environment.get("PATH")?.split(':');
-            let join = |it: &str| {
-                let is_normal = it.starts_with('/') && !it.ends_with('/');
-                is_normal.then(|| format!("{it}/{program}"))
-            };
-            directories.map(join).collect::<Option<_>>()?
+            let is_normal = |it: &&str| it.starts_with('/') && !it.ends_with('/');
+            let mut paths = directories
+                .take_while(is_normal)
+                .map(|it| format!("{it}/{program}"));
+            paths.find(|it| Path::new(it).exists())?
         };
         let directory = std::env::current_dir().ok()?;
         let mut variables =
             Vec::from_iter(self.environment.iter().map(|(a, b)| format!("{a}={b}")));
         variables.extend([format!("PWD={}", directory.to_str()?), "SHLVL=0".to_owned()]);
-        let (words, mut variables) = (c_strings(&self.words)?, c_strings(&variables)?);
-        let common = variables.len();
-        for path in candidates {
-            variables.truncate(common);
-            if !self.has_exec {
-                variables.push(CString::new(format!("_={path}")).ok()?);
-            }
-            let Err(error) = execve(&CString::new(path.as_str()).ok()?, &words, &variables);
-            // A missing interpreter gives the same error as a missing program.
-            if error != Errno::ENOENT || std::path::Path::new(&path).exists() {
-                break;
-            }
-        }
-        None
+        variables.extend((!self.has_exec).then(|| format!("_={path}")));
+        let (words, variables) = (c_strings(&self.words)?, c_strings(&variables)?);
+        execve(&CString::new(path).ok()?, &words, &variables)
+            .ok()
+            .map(drop)
     }
 }
 
