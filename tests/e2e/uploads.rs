@@ -148,7 +148,7 @@ fn terminated_tasks_keep_only_what_they_wrote() {
     wait("the second task", || {
         run(&world, "task logs web", 0).contains('C')
     });
-    assert_eq!(find("-path '*cache/*' -type f -printf 'x\\n'"), "x\n");
+    assert_eq!(find("-path './fetched/*' -type f -printf 'x\\n'"), "x\n");
     run(&world, "job stop web", 0);
     let twice = "dir dir edited edited link link moved moved own own replaced replaced\n";
     wait("the removal of unmodified files", || files() == twice);

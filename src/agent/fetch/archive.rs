@@ -98,8 +98,8 @@ pub(super) fn unpack(
     })
 }
 
-/// Sets the times of the members of a tar archive that has been unpacked, and lists them in `unpacked`. This is a second
-/// pass, because creating a member changes the time of its directory.
+/// Sets the times of the members of a tar archive that has been unpacked, and lists them in `unpacked`. This is a
+/// second pass, because creating a member changes the time of its directory.
 pub(super) fn set_times(
     mut file: &File,
     root: &Root,
