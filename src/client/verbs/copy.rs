@@ -9,7 +9,6 @@ use crate::session::Session;
 use crate::tunnel::socket_pair;
 use aurora_archive::{Devices, FileAccess, contents_header, pack, source_name, unpack};
 use aurora_protocol::task_calls::{CommandOutput, Output, STEP_BYTES_MAX, Work};
-#[cfg(target_os = "linux")]
 use nix::sys::signal::Signal;
 use std::fs::{self, File};
 use std::io::{self, Cursor, ErrorKind, Read, Seek, Write};
