@@ -10,6 +10,7 @@ Rows:
   crash    restart after a first and a second SIGKILL
   edit     from a one-line edit of a web service under load until all --instances serve it, and failed requests
   scale    start time and memory at each of --sizes; aurora only, and not run by default
+  uploads  an unchanged deploy, an edit and the agent's disk use with 20 MB and 200 MB of files; likewise
 """
 
 import argparse
@@ -28,7 +29,8 @@ from systems import Aurora, Compose, Nomad, Supervisord, System
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 SYSTEMS: dict[str, type[System]] = {kind.name: kind for kind in (Aurora, Supervisord, Nomad, Compose)}
-ROWS = ["idle", "start", "edit", "crash", "scale"]
+ROWS = ["idle", "start", "edit", "crash", "scale", "uploads"]
+AURORA_ROWS = {"scale", "uploads"}
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -52,7 +54,7 @@ def parse_arguments() -> argparse.Namespace:
     for given, known in ((options.systems, list(SYSTEMS)), (options.rows, ROWS)):
         if unknown := set(given) - set(known):
             parser.error(f"unknown: {', '.join(sorted(unknown))}; choose from {', '.join(known)}")
-    if options.rows == ["scale"]:
+    if set(options.rows) <= AURORA_ROWS:
         options.systems = [Aurora.name]
     if min(options.tasks, options.runs) < 1 or options.instances < 2:
         parser.error("--tasks and --runs must be at least 1, and --instances at least 2")
@@ -63,7 +65,7 @@ def measure(options: argparse.Namespace) -> None:
     programs = {**vars(options), Aurora.name: options.program}
     report = rows.Report()
     try:
-        if set(options.rows) - {"scale"}:
+        if set(options.rows) - AURORA_ROWS:
             systems = [SYSTEMS[name](programs[name], options.work_dir) for name in options.systems]
             for system in systems:
                 system.boot()
@@ -80,6 +82,8 @@ def measure(options: argparse.Namespace) -> None:
         if "scale" in options.rows:
             sizes = sorted(int(size) for size in options.sizes.split(","))
             rows.scale(report, lambda: Aurora(options.program, options.work_dir), sizes, options.runs)
+        if "uploads" in options.rows:
+            rows.uploads(report, lambda: Aurora(options.program, options.work_dir), options.instances, options.runs)
     finally:
         processes.kill_all()
         options.json.parent.mkdir(parents=True, exist_ok=True)

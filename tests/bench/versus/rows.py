@@ -2,6 +2,7 @@
 
 import os
 import signal
+import subprocess
 import time
 from collections import defaultdict
 from collections.abc import Callable
@@ -17,6 +18,7 @@ SLOW_RUNS = 3
 SLOW_SECS = 30
 # supervisord counts a process as started after one second, and crashes before that differently.
 SECS_BEFORE_CRASH = 3
+UPLOADED_FILES = (2_000, 20_000)
 
 
 class Report:
@@ -172,3 +174,28 @@ def scale(report: Report, create: Callable[[], System], sizes: list[int], runs: 
         for size, cost in zip(sizes, costs, strict=True):
             report.add(f"scale_{size}_{name}_per_task", cost, unit)
         report.add(f"scale_{name}_largest_to_smallest", costs[-1] / costs[0], "times")
+
+
+def uploads(report: Report, create: Callable[[], System], instances: int, runs: int) -> None:
+    """Deploys a web service with many files of 10 KB, each number of them in a new installation."""
+    for count in UPLOADED_FILES:
+        system = create()
+        system.boot()
+        for index in range(count):
+            path = system.directory / f"app/{index // 20}/{index}"
+            path.parent.mkdir(exist_ok=True)
+            path.write_bytes(os.urandom(10_000))
+        job = system.new_job(instances, is_server=True)
+        system.start(job)
+        unchanged, edits = [], []
+        for _ in range(runs):
+            settle(system)
+            unchanged.append(system.run(system.update_command(job)))
+            job, seconds, _ = edit_once(system, job)
+            edits.append(seconds)
+        settle(system)
+        used = subprocess.check_output(["du", "-sm", system.directory / "agent"], text=True)
+        report.add(f"uploads_{count}_unchanged_s", median(unchanged), "s")
+        report.add(f"uploads_{count}_edit_s", median(edits), "s")
+        report.add(f"uploads_{count}_agent_disk_mb", int(used.split()[0]), "MB")
+        processes.kill_all()
