@@ -122,7 +122,6 @@ fi
 
 %pre scheduler
 if [ "$1" -gt 1 ]; then
-%{shared_script check-config-access}
 %{shared_script migrate-protected-mode}
 fi
 if ! getent group aurora >/dev/null 2>&1; then
@@ -195,7 +194,7 @@ fi
 
 %postun scheduler
 # The package does not own these, because a downgrade to 0.5.0 would then erase them.
-[ "$1" != 0 ] || rm -f /etc/aurora/open-task-ports /etc/aurora/host-networks /etc/aurora/downgraded
+[ "$1" != 0 ] || rm -f /etc/aurora/open-task-ports /etc/aurora/host-networks /etc/aurora/downgraded /etc/aurora/skip-unreadable
 if [ "$1" -ge 1 ]; then
     %{keep_init_path aurora-scheduler}
 fi
@@ -445,7 +444,7 @@ fi
 - A long formula in a request for time series no longer crashes the scheduler
 - Flags can be set in drop-in files in /etc/aurora/scheduler.d and agent.d. aurora host config and doctor check the
   configuration. A file in /etc/default or /etc/sysconfig that the daemon cannot read now prevents its start instead of
-  being skipped, and the upgrade is refused until it can
+  being skipped, unless that was already so at the upgrade
 - A client-only binary, also cross-built for macOS. Release binaries need glibc 2.17, and the services systemd 239
 - Notifications honor Retry-After, and have formats for ntfy, Google Chat and Teams. Agents serve /metrics
 - Permissions that match nothing, truncated numbers and duplicate keys in job files cause warnings. A purge works with

@@ -3,7 +3,7 @@
 use super::exit::Failure;
 use super::flags::{
     AGENT_FLAGS, AgentPlan, DEFAULT_KEY, Flag, SCHEDULER_FLAGS, SchedulerPlan, Source, Values,
-    open_access, redact_text, system_hostname,
+    open_access, redact_text, system_hostname, unused_security_file,
 };
 use super::join::{self, AGENT, SCHEDULER};
 use super::service_unit::Unit;
@@ -18,6 +18,9 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::process::Command;
+
+/// Exists if an upgrade has found the scheduler's shell file unreadable.
+const SKIP_MARKER: &str = "/etc/aurora/skip-unreadable";
 
 /// A packaged daemon.
 struct Daemon {
@@ -150,6 +153,7 @@ impl Daemon {
         let mut warnings = file
             .and_then(|it| aurora_access::check_security_file(it).ok())
             .unwrap_or_default();
+        warnings.extend(unused_security_file(flags));
         // The default key may not exist yet.
         let key = flags
             .text("agent_key_file")
@@ -170,6 +174,8 @@ impl Daemon {
         for file in self.shell_files {
             let error = File::open(file).err();
             match error.filter(|it| it.kind() == ErrorKind::PermissionDenied) {
+                // The startup script warns.
+                Some(_) if has_same_access && Path::new(SKIP_MARKER).exists() => {}
                 Some(error) if has_same_access => {
                     let cause = advice::explain_read(Path::new(file), &error);
                     return Err(Failure::new(format!("cannot read {file}: {cause}")));
@@ -225,6 +231,7 @@ impl Daemon {
         }
         config.notes.extend((self.plan)(&flags)?);
         config.warnings.extend(self.file_warnings(&flags));
+        config.notes.retain(|it| !config.warnings.contains(it));
         if self.name == SCHEDULER {
             config.warnings.extend(unit.obstacles(&flags));
         }

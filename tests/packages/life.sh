@@ -360,17 +360,7 @@ fi
 before=$(scheduler_pid)
 agent=$(agent_pid)
 program_says() { at aurora-scheduler --version | grep -qx "aurora-scheduler $1 (.*)"; }
-if [ "$family" = deb ]; then
-    shell_file=/etc/default/aurora-scheduler
-    at sh -c 'mv /etc/aurora/scheduler.d /srv && ln -s /srv/scheduler.d /etc/aurora'
-else
-    shell_file=/etc/sysconfig/aurora-scheduler
-fi
-at chmod 0600 $shell_file
-is_refused() { ! to_version "$second" && grep -q "chgrp aurora $shell_file" "$root.log" && has_version "$first"; }
-check "$family: an upgrade is refused if the scheduler cannot read its configuration" is_refused
-check "$family: and the scheduler keeps running" test "$(scheduler_pid)" = "$before"
-at chmod 0644 $shell_file
+[ "$family" != deb ] || at sh -c 'mv /etc/aurora/scheduler.d /srv && ln -s /srv/scheduler.d /etc/aurora'
 must "$family: upgrade" to_version "$second"
 check "$family: it is the new version" has_version "$second"
 check "$family: --version agrees" program_says "$second"
@@ -428,6 +418,22 @@ check "$family: its task ports and images keep the host's network" network_flags
 check "$family: those are files in /etc" rm "$root/etc/aurora/open-task-ports" "$root/etc/aurora/host-networks"
 must "$family: version change after that exception was deleted" to_version "$first"
 check "$family: reads are restricted again" until_ok 30 answers /state 403
+
+# --- an unreadable configuration, which older releases skipped
+
+shell_file=/etc/sysconfig/aurora-scheduler
+[ "$family" != deb ] || shell_file=/etc/default/aurora-scheduler
+can_start() { quietly at runuser -u aurora -- env AURORA_PRINT_FLAGS=1 aurora-scheduler-startup; }
+at chmod 0600 $shell_file
+check "$family: an unreadable configuration prevents the start" gives 1 can_start
+rm "$root/usr/share/aurora/private-by-default"
+must "$family: upgrade of an older installation with such a file" to_version "$second"
+check "$family: it can still start" can_start
+at chmod 0644 $shell_file
+check "$family: that exception is a file in /etc" rm "$root/etc/aurora/skip-unreadable"
+at sh -c 'cd /etc/aurora && rm public-reads unrotated-task-logs open-task-ports host-networks'
+must "$family: version change with a readable configuration" to_version "$first"
+check "$family: it has the new defaults again" until_ok 30 answers /state 403
 
 # --- a log that only the newer version reads
 

@@ -190,6 +190,14 @@ pub(crate) fn lockout_warning(flags: &Values, options: &AccessOptions) -> Option
     })
 }
 
+/// Warns about a security file in protected mode. An open scheduler rejects it instead.
+pub(crate) fn unused_security_file(flags: &Values) -> Option<String> {
+    flags.text("shiro_ini_path")?;
+    (flags.text("http_authentication_mechanism") == Some("NONE")).then(|| {
+        "-shiro_ini_path has no effect without -http_authentication_mechanism=BASIC".to_owned()
+    })
+}
+
 /// Opens the realms and the audit log.
 ///
 /// # Errors

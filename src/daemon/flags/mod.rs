@@ -58,7 +58,7 @@ mod source;
 mod tests;
 mod zookeeper;
 
-pub(crate) use access::open as open_access;
+pub(crate) use access::{open as open_access, unused_security_file};
 pub(crate) use agent::{AGENT_FLAGS, AgentPlan, DEFAULT_KEY};
 pub(crate) use bounds::Bound;
 pub(crate) use observer::{OBSERVER_FLAGS, ObserverPlan};

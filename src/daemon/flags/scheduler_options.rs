@@ -1,6 +1,6 @@
 //! Converts the scheduler's flags to options. Supported flags are read only in this module and its siblings.
 
-use super::access::{access, local_socket, lockout_warning, warning};
+use super::access::{access, local_socket, lockout_warning, unused_security_file, warning};
 use super::mesos::{check_driver, check_without_master, mesos_options};
 use super::shared::{address, hostname, log_level, tls};
 use super::{Values, containers, zookeeper};
@@ -127,6 +127,7 @@ impl SchedulerPlan {
         check_distinct(http, SocketAddr::new(peer_ip, peer_port))?;
         let access = access(flags)?;
         warnings.extend(super::health::format_warning(flags));
+        warnings.extend(unused_security_file(flags));
         warnings.extend(warning(&access, http).or_else(|| lockout_warning(flags, &access)));
         let mut engine = engine_options(flags, &hostname, executor, tiers.clone())?;
         let mut api = api_config(flags, tiers)?;

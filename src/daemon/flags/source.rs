@@ -95,14 +95,7 @@ impl Values {
                 it.source, it.by
             )
         });
-        let is_unused = self.has("shiro_ini_path")
-            && self.text("shiro_ini_path").is_some()
-            && self.text("http_authentication_mechanism") == Some("NONE");
-        let unused = is_unused.then(|| {
-            "-shiro_ini_path has no effect without -http_authentication_mechanism=BASIC".to_owned()
-        });
-        let files = self.file_warnings.iter().cloned();
-        files.chain(lost).chain(unused).collect()
+        self.file_warnings.iter().cloned().chain(lost).collect()
     }
 
     /// One line for each packaged value that its own file replaces. Only older releases reject that.
