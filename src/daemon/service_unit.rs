@@ -3,6 +3,7 @@
 use super::flags::Values;
 use super::join::SCHEDULER;
 use aurora_base::advice;
+use aurora_executor::isolation::first_unprivileged_port;
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, Gid, Group, Uid, User, access, geteuid};
 use std::fs;
@@ -100,11 +101,7 @@ impl Unit {
                 .then(|| self.path_obstacle(name, path))??;
             Some(format!("-{name}: {obstacle}"))
         });
-        let first = fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start");
-        let first = first
-            .ok()
-            .and_then(|it| it.trim().parse().ok())
-            .unwrap_or(1_024);
+        let first = i64::from(first_unprivileged_port());
         let may_bind =
             geteuid().is_root() || self.has("AmbientCapabilities", "cap_net_bind_service");
         let ports = ["http_port", "peer_port"].map(|name| {

@@ -122,7 +122,9 @@ impl Capabilities {
             ),
             (
                 Capability::PrivilegedPorts,
-                is_probed && config.runtime.fixed_ports().any(|it| it < 1_024),
+                is_probed
+                    && config.job.role() != "root"
+                    && config.runtime.fixed_ports().any(|it| it < 1_024),
             ),
             (
                 Capability::StopTimeout,

@@ -13,8 +13,8 @@ mod seccomp;
 
 pub use ids::IdRange;
 pub(crate) use ids::UserNamespace;
-pub use ports::can_bind_for_tasks;
 pub(crate) use ports::{PortBinder, intercept_bind};
+pub use ports::{can_bind_for_tasks, first_unprivileged_port};
 
 use crate::os::{install_filter, set_ids};
 use aurora_protocol::order::Identity;

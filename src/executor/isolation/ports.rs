@@ -28,6 +28,14 @@ pub fn can_bind_for_tasks() -> bool {
     rustix::process::geteuid().is_root() && copy.is_ok()
 }
 
+/// The lowest port that any user may bind.
+pub fn first_unprivileged_port() -> u16 {
+    let text = fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start");
+    text.ok()
+        .and_then(|it| it.trim().parse().ok())
+        .unwrap_or(1_024)
+}
+
 /// Passes the `bind` calls of this process and its descendants to the [`PortBinder`] at the other end.
 /// Must be called as root: a filter would otherwise need `no_new_privs`, which disables `sudo`.
 pub(crate) fn intercept_bind(binder: &UnixStream) -> io::Result<()> {
