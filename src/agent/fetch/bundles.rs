@@ -137,8 +137,8 @@ impl BundleSource {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TaskFiles {
     pub(crate) role: String,
-    /// The environment and name of the job.
-    pub(crate) job: String,
+    /// The job whose cached archives these replace. A build or a temporary task has none.
+    pub(crate) job: Option<String>,
     pub(crate) bundles: Vec<Bundle>,
     /// `None` on a host without a scheduler.
     pub(crate) source: Option<BundleSource>,
@@ -163,13 +163,12 @@ pub(super) fn unpack_all(job: &FetchJob, budget: &mut Budget<'_>) -> Result<Unpa
             },
         })?;
     }
-    if let Some(cache) = &job.cache {
+    if let (Some(cache), Some(owner)) = (&job.cache, &job.files.job) {
         let TaskFiles { role, bundles, .. } = &job.files;
         let ids = bundles
             .iter()
             .filter_map(|it| BundleId::new(role, &it.digest));
-        let owner = format!("{role}/{}", job.files.job);
-        cache.replace(&owner, &Vec::from_iter(ids.map(Key::Bundle)));
+        cache.replace(owner, &Vec::from_iter(ids.map(Key::Bundle)));
     }
     Ok(unpacked)
 }

@@ -15,7 +15,7 @@
 //!                 /control       the executor's control socket
 //!                 /verdict       a terminal state decided by the agent
 //!                 /executor.log  the executor's own log
-//!                 /fetched       marker: the order's files are in the sandbox
+//!                 /fetched       marker: the order's files are in the sandbox; lists the uploaded ones
 //!                 /data          marker: the task has opened its data directories
 //!                 /container     the name of its Docker container, until that is removed
 //!                 /enter-*       sockets that pass streams to exec commands in a Docker container

@@ -120,13 +120,16 @@ async fn claim_fixed_ports(task: &LocalTask, order: &Order) -> Option<Prepared> 
 /// Fetches the order's files. Returns `None` if the task is killed in the meantime.
 async fn fetch_files(task: &LocalTask, order: &Order) -> Option<Result<Unpacked, String>> {
     let cancel = Cancel(Arc::default());
+    let is_temporary =
+        order.runtime.temporary.is_some() || task.shared.builds.contains(&task.directory);
     let job = FetchJob {
         sandbox: task.directory.sandbox(),
         identity: order.identity.clone(),
         uris: order.uris.clone(),
         files: TaskFiles {
             role: order.role.clone(),
-            job: format!("{}/{}", order.environment, order.job),
+            job: (!is_temporary)
+                .then(|| format!("{}/{}/{}", order.role, order.environment, order.job)),
             bundles: order.runtime.files.clone(),
             source: task.shared.config.bundles.clone(),
             scratch: task.directory.path().to_owned(),
