@@ -13,7 +13,7 @@ const BUILTINS: &str = ". : alias bg bind break builtin caller case cd command c
     unset until wait while";
 /// Prefixes of the variables that bash acts on, changes or removes.
 const SHELL_VARIABLES: &str = "_ BASH COLUMNS COMP_ DIRSTACK EPOCH EUID EXECIGNORE FUNCNAME GROUPS HISTCMD IFS LINE \
-    OLDPWD OPT PIPESTATUS POSIX PPID PS1 PS2 PS4 PWD RANDOM SECONDS SHELLOPTS SHLVL SRANDOM UID";
+    OLDPWD OPT PIPESTATUS POSIX PPID PS1 PS2 PS4 PWD RANDOM SECONDS SHELLOPTS SHLVL SRANDOM SSH UID";
 
 /// A command that needs no shell.
 #[derive(Debug, PartialEq)]
