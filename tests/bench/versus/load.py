@@ -1,9 +1,10 @@
-"""Sends requests to a web service at a constant rate, and records who replies."""
+"""Sends one request after another to a web service, and records who replies."""
 
 import http.client
 import threading
 import time
 from collections.abc import Callable
+from itertools import pairwise
 
 INTERVAL_SECS = 0.01
 
@@ -44,6 +45,10 @@ class Load(threading.Thread):
                 self.replies.append((time.monotonic(), version, pid))
             else:
                 self.failures += 1
+
+    def longest_pause(self) -> float:
+        """A request that is held instead of refused shows only here."""
+        return max(later[0] - earlier[0] for earlier, later in pairwise(self.replies))
 
     def switched_at(self, version: str, instances: int) -> float | None:
         """Returns the time from which all instances had served `version`, and no other version replied."""

@@ -118,36 +118,38 @@ def crashes(report: Report, systems: list[System], runs: int) -> None:
             report.add(f"{system.name}_second_restart_s", median(second), "s")
 
 
-def edit_once(system: System, old: Job) -> tuple[Job, float, int]:
-    """Edits a service under load. Returns the new version, the seconds until it serves, and the failed requests."""
+def edit_once(system: System, old: Job) -> tuple[Job, float, Load]:
+    """Edits a service under load. Returns the new version, the seconds until it serves, and the load."""
     wait_until(lambda: system.is_healthy(old), f"health of {system.name}'s servers")
     # supervisorctl fails for programs that have run for less than a second.
     time.sleep(1)
     new = system.new_job(old.instances, is_server=True, name=old.name)
     load, version = Load(lambda: system.ports([old, new])), new.pid_dir.name
     load.start()
+    wait_until(lambda: load.replies, "the first reply")
     began = time.monotonic()
     system.run(system.update_command(new))
     wait_until(lambda: old.is_stopped() and load.switched_at(version, new.instances), "the edit", 120 * new.instances)
     load.is_done.set()
     load.join()
-    return new, (load.switched_at(version, new.instances) or began) - began, load.failures
+    return new, (load.switched_at(version, new.instances) or began) - began, load
 
 
 def edit(report: Report, systems: list[System], instances: int, runs: int) -> None:
     jobs = {system: system.new_job(instances, is_server=True) for system in systems}
     seconds: dict[System, list[float]] = defaultdict(list)
-    failures: dict[System, list[int]] = defaultdict(list)
+    loads: dict[System, list[Load]] = defaultdict(list)
     for system, job in jobs.items():
         system.start(job)
     for run in range(runs):
         for system in (it for it in systems if run < SLOW_RUNS or sum(seconds[it]) <= SLOW_SECS):
-            jobs[system], took, failed = edit_once(system, jobs[system])
+            jobs[system], took, load = edit_once(system, jobs[system])
             seconds[system].append(took)
-            failures[system].append(failed)
+            loads[system].append(load)
     for system, job in jobs.items():
         report.add(f"{system.name}_edit_s", median(seconds[system]), "s")
-        report.add(f"{system.name}_edit_failures_max", max(failures[system]), "requests")
+        report.add(f"{system.name}_edit_failures_max", max(it.failures for it in loads[system]), "requests")
+        report.add(f"{system.name}_edit_pause_max_s", max(it.longest_pause() for it in loads[system]), "s")
         system.stop(job)
 
 
