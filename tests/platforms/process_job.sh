@@ -2,9 +2,10 @@
 # Runs a process job with every feature that an old system must support. Run it as root, in its own network and mount
 # namespaces:
 #
-#     tests/platforms/process_job.sh PROGRAMS [--old-kernel]
+#     tests/platforms/process_job.sh PROGRAMS [--old-kernel | --linux-5.10]
 #
-# PROGRAMS is a directory with aurora and aurora-executor. With --old-kernel, the host must report that it runs no images.
+# PROGRAMS is a directory with aurora and aurora-executor. With an option, the host must report that it runs no images.
+# --old-kernel is one before Linux 5.6.
 set -u
 . "$(dirname "$0")/../packages/check.sh"
 work=$(mktemp -d)
@@ -70,8 +71,10 @@ must "a command sees the secret" prints '^both$' aurora task exec web/0 -- \
     sh -c 'grep -qx file:sesame conf/word && [ "$WORD" = sesame ] && echo both'
 must "a directory is copied out of the task" quietly aurora task cp web/0:site copy
 must "the copy is complete" cmp site/index.html copy/index.html
-if [ "${2:-}" = --old-kernel ]; then
-    must "doctor names what needs a newer kernel" eventually 'Images and volumes need Linux 5.12.*Linux 5.6' aurora doctor
+if [ -n "${2:-}" ]; then
+    needs='Images and volumes need Linux 5.12'
+    [ "$2" != --old-kernel ] || needs="$needs.*Linux 5.6"
+    must "doctor names what needs a newer kernel" eventually "$needs" aurora doctor
 fi
 
 kill -KILL "$scheduler" "$agent"
