@@ -68,13 +68,17 @@ fn grant_read(path: &Path) -> Option<String> {
             "the user {user} has no access to home directories. Move the file to /etc/aurora"
         ));
     }
+    if found.is_dir() && found.mode() & 0o005 == 0o005 {
+        // The obstacle is behind a link in this directory.
+        return None;
+    }
     let command = if found.uid() == own {
         format!("chmod u+{mode} {shown}")
     } else if found.gid() == 0 || found.mode() & 0o070 == 0 {
         format!("chgrp {group} {shown} && chmod g+{mode} {shown}")
     } else {
         // Other programs depend on the current group, such as ssl-cert.
-        format!("setfacl -m u:{user}:{mode} {shown}")
+        format!("setfacl -m u:{user}:{mode} {shown}  # from the package acl")
     };
     Some(format!(
         "the user {user} needs read access. Run as root: {command}"

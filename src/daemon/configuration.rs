@@ -1,5 +1,6 @@
 //! The configuration of the packaged daemons on this host, as their next start would read it.
 
+use super::abandoned;
 use super::exit::Failure;
 use super::flags::{
     AGENT_FLAGS, AgentPlan, DEFAULT_KEY, Flag, SCHEDULER_FLAGS, SchedulerPlan, Source, Values,
@@ -107,6 +108,7 @@ pub(super) fn inspect() -> Vec<DaemonConfig> {
     let mut configs = Vec::from_iter(daemons.filter_map(Daemon::inspect));
     if let [scheduler, agent] = &mut configs[..] {
         scheduler.warnings.extend(port_conflict(scheduler, agent));
+        agent.warnings.extend(stale_peer_port(scheduler, agent));
     }
     configs
 }
@@ -123,6 +125,22 @@ fn port_conflict(scheduler: &DaemonConfig, agent: &DaemonConfig) -> Option<Strin
     Some(format!(
         "-{name} and the agent's -observer_port are both {port}; change one of them"
     ))
+}
+
+/// Warns if the agent only knows the scheduler on this host, at a port that it has left.
+fn stale_peer_port(scheduler: &DaemonConfig, agent: &DaemonConfig) -> Option<String> {
+    let value = |daemon: &DaemonConfig, name| {
+        let flag = daemon.flags.iter().find(|it| it.name == name)?;
+        Some(flag.value.clone())
+    };
+    let port = value(scheduler, "peer_port")?;
+    let dialed: u16 = value(agent, "scheduler")?
+        .strip_prefix("127.0.0.1:")?
+        .parse()
+        .ok()?;
+    (dialed.to_string() != port).then(|| {
+        format!("the scheduler's -peer_port is {port}, but the agent connects to port {dialed}; set -scheduler=127.0.0.1:{port}")
+    })
 }
 
 impl Daemon {
@@ -234,6 +252,9 @@ impl Daemon {
         config.notes.retain(|it| !config.warnings.contains(it));
         if self.name == SCHEDULER {
             config.warnings.extend(unit.obstacles(&flags));
+            config.warnings.extend(abandoned::log(&flags));
+        } else {
+            config.warnings.extend(abandoned::tasks(&flags));
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 //!
 //! This is the only layer that reads the command line and the environment, and it depends on all the others.
 
+mod abandoned;
 mod advertise;
 mod agent;
 mod agents_key;

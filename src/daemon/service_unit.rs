@@ -7,6 +7,8 @@ use aurora_executor::isolation::first_unprivileged_port;
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, Gid, Group, Uid, User, access, geteuid};
 use std::fs;
+use std::io::ErrorKind;
+use std::net::{IpAddr, UdpSocket};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -95,10 +97,13 @@ impl Unit {
     /// Describes the scheduler's paths and ports that it could not use. Call it as the scheduler's user.
     pub(super) fn obstacles(&self, flags: &Values) -> Vec<String> {
         let paths = PATH_FLAGS.map(|name| {
-            let path = Path::new(flags.text(name)?.trim_start_matches("file:"));
-            let obstacle = path
-                .is_absolute()
-                .then(|| self.path_obstacle(name, path))??;
+            let text = flags.text(name).filter(|it| !it.is_empty())?;
+            if name == "audit_log" && text.split(':').next() == Some("journal") {
+                return None;
+            }
+            // A service starts in the root directory.
+            let path = Path::new("/").join(text.trim_start_matches("file:"));
+            let obstacle = self.path_obstacle(name, &path)?;
             Some(format!("-{name}: {obstacle}"))
         });
         let first = i64::from(first_unprivileged_port());
@@ -109,10 +114,29 @@ impl Unit {
                 format!("-{name}: the scheduler may not bind a port below {first}; see install.md")
             })
         });
-        paths.into_iter().chain(ports).flatten().collect()
+        let addresses = ["ip", "peer_ip"].map(|name| {
+            let ip: IpAddr = flags.text(name)?.parse().ok()?;
+            let error = UdpSocket::bind((ip, 0)).err()?;
+            (error.kind() == ErrorKind::AddrNotAvailable)
+                .then(|| format!("-{name}: {ip} is not an address of this host; see: ip address"))
+        });
+        let all = paths.into_iter().chain(ports).chain(addresses);
+        all.flatten().collect()
     }
 
     fn path_obstacle(&self, flag: &str, path: &Path) -> Option<String> {
+        // These streams of a service are sockets, which cannot be opened.
+        let is_stream = ["/dev/stdout", "/dev/stderr"]
+            .map(Path::new)
+            .contains(&path);
+        if flag == "audit_log"
+            && (path.is_dir() || is_stream && self.has("UnitFileState", "enabled"))
+        {
+            return Some(format!(
+                "the scheduler cannot append to {}; name a file, or journal",
+                path.display()
+            ));
+        }
         let existing = path.ancestors().find(|it| it.exists())?;
         let resolved = existing.canonicalize().ok()?;
         let contains = |it: &Path| it.canonicalize().is_ok_and(|it| resolved.starts_with(it));
@@ -121,8 +145,8 @@ impl Unit {
         let hides = |it: &&(_, &str)| is_set(it.0, "yes") && contains(Path::new(it.1));
         if let Some((property, directory)) = HIDDEN.iter().find(hides) {
             return Some(format!(
-                "the unit hides {directory} from the scheduler ({property}); use a path below /etc/aurora for \
-                 configuration, or {STATE_DIRECTORY} for data"
+                "the unit hides {directory} from the scheduler ({property}), and keeps nothing that it writes there; \
+                 use a path below /etc/aurora for configuration, or {STATE_DIRECTORY} for data"
             ));
         }
         let explain = match flag {

@@ -98,3 +98,35 @@ fn doctor_finds_a_scheduler_on_another_port_and_lost_settings() {
         "8081 with http://127.0.0.1:9081 in /etc/aurora/clusters.json, and keep",
     );
 }
+
+#[test]
+fn changes_that_leave_tasks_or_the_log_behind_are_reported() {
+    let Some(network) = Network::new() else {
+        return;
+    };
+    let (host, check) = (network.host("one", 1, "deb"), "aurora host config");
+    host.initialize();
+    host.ok(
+        "echo \"jobs = [Service(cluster='local', role='nobody', name='a', command='sleep 600')]\" > /run/a.aurora
+         aurora deploy /run/a.aurora",
+    );
+    expect(&host, check, 0, "-work_dir=");
+    let agent = "/etc/aurora/agent.d/local.flags";
+    for (file, flag, expected) in [
+        (
+            agent,
+            "-work_dir=/var/lib/new",
+            "running in /var/lib/aurora/agent,",
+        ),
+        (
+            FILE,
+            "-native_log_file_path=/var/lib/aurora/scheduler/new",
+            "has no log",
+        ),
+        (FILE, "-peer_port=9083", "set -scheduler=127.0.0.1:9083"),
+    ] {
+        host.ok(&format!("echo {flag} > {file}"));
+        expect(&host, check, 1, expected);
+        host.ok(&format!("rm {file}"));
+    }
+}
