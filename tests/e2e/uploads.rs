@@ -120,14 +120,14 @@ fn terminated_tasks_keep_only_what_they_wrote() {
     let mut world = World::new("uploads-terminal");
     world.start_all();
     let script = "echo B 1<>app/edited; cp -p app/same app/replaced; mv app/old app/moved; echo own >app/dir/own; \
-                  ln -s /etc app/link; cat app/same; exec sleep 600";
+                  ln -s /etc app/link; chmod 700 app/out; cat app/same; exec sleep 600";
     let text = format!(
         "jobs = [Service(cluster='local', role='{}', name='web', files='app', command='{script}',
                          update_config=UpdateConfig(watch_secs=1))]",
         role()
     );
     fs::write(world.path("app.aurora"), text).unwrap();
-    for directory in ["dir", "deep/er"] {
+    for directory in ["dir", "deep/er", "out"] {
         fs::create_dir_all(world.path("app").join(directory)).unwrap();
     }
     for name in ["same", "edited", "replaced", "old", "dir/a", "deep/er/a"] {
@@ -141,7 +141,7 @@ fn terminated_tasks_keep_only_what_they_wrote() {
     };
     let files = || find("-path '*/sandbox/app/*' -printf '%f\\n'");
     run(&world, "deploy FILE", 0);
-    let running = "a a deep dir edited er link moved own replaced same\n";
+    let running = "a a deep dir edited er link moved out own replaced same\n";
     wait("the task's changes", || files() == running);
     write(&world, "same", "C\n");
     run(&world, "deploy FILE", 0);
@@ -150,7 +150,7 @@ fn terminated_tasks_keep_only_what_they_wrote() {
     });
     assert_eq!(find("-path './fetched/*' -type f -printf 'x\\n'"), "x\n");
     run(&world, "job stop web", 0);
-    let twice = "dir dir edited edited link link moved moved own own replaced replaced\n";
+    let twice = "dir dir edited edited link link moved moved out out own own replaced replaced\n";
     wait("the removal of unmodified files", || files() == twice);
     assert!(run(&world, "task logs web", 0).contains('C'));
 }

@@ -12,6 +12,7 @@ use std::path::Path;
 enum Stamp {
     Directory {
         inode: u64,
+        mode: u32,
     },
     File {
         inode: u64,
@@ -27,7 +28,10 @@ impl Stamp {
         let (is_directory, stat) = (entry.file_type()?.is_dir(), entry.stat()?);
         let inode = stat.st_ino;
         Some(if is_directory {
-            Self::Directory { inode }
+            Self::Directory {
+                inode,
+                mode: stat.st_mode,
+            }
         } else {
             Self::File {
                 inode,
