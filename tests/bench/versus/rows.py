@@ -196,8 +196,11 @@ def uploads(report: Report, create: Callable[[], System], instances: int, runs: 
             job, seconds, _ = edit_once(system, job)
             edits.append(seconds)
         settle(system)
-        used = subprocess.check_output(["du", "-sm", system.directory / "agent"], text=True)
+        # It fails while the agent is still removing the uploads of terminated tasks.
+        du = ["du", "-sm", str(system.directory / "agent")]
+        while (used := subprocess.run(du, capture_output=True, text=True, check=False)).returncode != 0:
+            settle(system)
         report.add(f"uploads_{count}_unchanged_s", median(unchanged), "s")
         report.add(f"uploads_{count}_edit_s", median(edits), "s")
-        report.add(f"uploads_{count}_agent_disk_mb", int(used.split()[0]), "MB")
+        report.add(f"uploads_{count}_agent_disk_mb", int(used.stdout.split()[0]), "MB")
         processes.kill_all()
