@@ -432,6 +432,8 @@ check "$family: it can still start" can_start
 at chmod 0644 $shell_file
 check "$family: that exception is a file in /etc" rm "$root/etc/aurora/skip-unreadable"
 at sh -c 'cd /etc/aurora && rm public-reads unrotated-task-logs open-task-ports host-networks'
+# The RPM's file has the required flags, so no release runs without it.
+[ "$family" = deb ] || init aurora-scheduler start
 must "$family: version change with a readable configuration" to_version "$first"
 check "$family: it has the new defaults again" until_ok 30 answers /state 403
 
