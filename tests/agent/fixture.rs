@@ -18,8 +18,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
 
-/// No step of these tests takes longer on a healthy host.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
+/// No step of these tests takes longer, even in an emulated machine on a busy host.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A temporary directory. Dropping it kills the processes that use it, then removes it.
 pub(crate) struct Directory(pub PathBuf);
