@@ -1,6 +1,7 @@
 //! Remembers what `Files` put into a sandbox, so that a terminated task keeps only what it wrote itself.
 
 use aurora_executor::confined::{Entry, Root};
+use rustix::fs::FileType;
 use serde::{Deserialize, Serialize};
 use std::ffi::OsStr;
 use std::io;
@@ -25,9 +26,9 @@ enum Stamp {
 
 impl Stamp {
     fn of(entry: &Entry) -> Option<Self> {
-        let (is_directory, stat) = (entry.file_type()?.is_dir(), entry.stat()?);
+        let stat = entry.stat()?;
         let inode = stat.st_ino;
-        Some(if is_directory {
+        Some(if FileType::from_raw_mode(stat.st_mode).is_dir() {
             Self::Directory {
                 inode,
                 mode: stat.st_mode,
