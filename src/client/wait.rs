@@ -142,12 +142,17 @@ impl TargetState {
     }
 }
 
+/// Whether agents reject the role by default: root, and the packages' scheduler user.
+pub(crate) fn has_privileged_role(key: &ClusterJob) -> bool {
+    ["root", "aurora"].contains(&key.job.role())
+}
+
 /// Waits until the given instances, or all, have reached `goal`. Instances without a task count as done. Returns the
 /// instances that have not reached it when `limit`, extended by their `stop_timeout_secs`, expires.
 ///
 /// # Errors
 ///
-/// Fails if there is no response, the query is rejected (status 10), or no available host has the role's user.
+/// Fails if there is no response, the query is rejected (status 10), or no available host accepts the role.
 pub(crate) fn wait(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
@@ -155,7 +160,7 @@ pub(crate) fn wait(
     goal: TargetState,
     limit: Option<Duration>,
 ) -> Result<BTreeSet<u32>, CommandError> {
-    let mut user_missing_since = None;
+    let mut rejected_since = None;
     Waiter::new(session, Pace::Backoff, limit.is_none()).until(session, |session, waiter| {
         let tasks = session.tasks(key, &[], instances, Exit::Api)?;
         let (states, waited) = (newest_states(&tasks), waiter.elapsed(session));
@@ -166,12 +171,12 @@ pub(crate) fn wait(
         if late.is_empty() || limit.is_some_and(|it| waited >= it + stop_timeout(&tasks)) {
             return Ok(Some(late));
         }
-        match missing_user(&tasks).filter(|_| limit.is_none()) {
-            None => user_missing_since = None,
-            // Another host may have the user, so give the scheduler time to try it.
-            Some(message)
-                if waited >= *user_missing_since.get_or_insert(waited) + PENDING_TIMEOUT =>
-            {
+        let rejection = missing_user(&tasks)
+            .or_else(|| launch_failure(&tasks).filter(|_| has_privileged_role(key)));
+        match rejection.filter(|_| limit.is_none()) {
+            None => rejected_since = None,
+            // Another host may accept the role, so give the scheduler time to try it.
+            Some(message) if waited >= *rejected_since.get_or_insert(waited) + PENDING_TIMEOUT => {
                 return Err(CommandError::failure(format!(
                     "{key} is still pending. {message}"
                 )));

@@ -26,10 +26,11 @@ def readme_commands_work_for_root(cluster):
 
 def privileged_roles_are_rejected_with_the_reason(cluster):
     [host] = cluster.hosts
-    # A busy agent answers late.
     agent = host.main_pid("aurora-agent")
-    host.run(f"kill -STOP {agent}; systemd-run sh -c 'sleep 5; kill -CONT {agent}'")
-    for role, options in ("root", ""), ("aurora", "--wait-until=RUNNING"):
+    busy_agent = f"kill -STOP {agent}; systemd-run sh -c 'sleep 5; kill -CONT {agent}'"
+    absent_agent = "systemctl stop aurora-agent; systemd-run sh -c 'sleep 8; systemctl start aurora-agent'"
+    for role, options, delay in ("root", "", busy_agent), ("aurora", "--wait-until=RUNNING", absent_agent):
+        host.run(delay)
         key = f"local/{role}/devel/hello_world"
         result = host.attempt(f"USER={role} aurora job create {options} {key} {EXAMPLE}")
         assert result.returncode != 0 and "succeeded" not in result.stdout and "-allow_" in result.stderr, result

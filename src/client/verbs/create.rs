@@ -9,13 +9,10 @@ use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::scheduler::Retry;
 use crate::session::{JobSource, Session};
-use crate::wait::{TargetState, first_launch_failure, wait};
+use crate::wait::{TargetState, first_launch_failure, has_privileged_role, wait};
 use aurora_thrift::service::{CreateJob, Request};
 use serde_json::json;
 use std::collections::BTreeSet;
-
-/// Roles that agents reject by default: root, and the packages' scheduler user.
-const PRIVILEGED_ROLES: [&str; 2] = ["root", "aurora"];
 
 /// Creates a job from its file, and optionally waits for it.
 pub(crate) fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
@@ -47,7 +44,7 @@ pub(crate) fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
     session.ctx.report("job", key.to_string());
     session.ctx.report("url", url.as_str());
     session.open_job_page(key, args.open_browser)?;
-    if PRIVILEGED_ROLES.contains(&key.job.role())
+    if has_privileged_role(key)
         && let Some(message) = first_launch_failure(session, key)?
     {
         return Err(CommandError::failure(format!(
