@@ -194,7 +194,7 @@ fi
 
 %postun scheduler
 # The package does not own these, because a downgrade to 0.5.0 would then erase them.
-[ "$1" != 0 ] || rm -f /etc/aurora/open-task-ports /etc/aurora/host-networks /etc/aurora/downgraded /etc/aurora/skip-unreadable
+[ "$1" != 0 ] || rm -f /etc/aurora/open-task-ports /etc/aurora/host-networks /etc/aurora/downgraded
 if [ "$1" -ge 1 ]; then
     %{keep_init_path aurora-scheduler}
 fi

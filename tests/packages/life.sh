@@ -423,19 +423,25 @@ check "$family: reads are restricted again" until_ok 30 answers /state 403
 
 shell_file=/etc/sysconfig/aurora-scheduler
 [ "$family" != deb ] || shell_file=/etc/default/aurora-scheduler
-can_start() { quietly at runuser -u aurora -- env AURORA_PRINT_FLAGS=1 aurora-scheduler-startup; }
+startup() { at runuser -u aurora -- env AURORA_PRINT_FLAGS=1 aurora-scheduler-startup 2>&1 > /dev/null; }
 at chmod 0600 $shell_file
-check "$family: an unreadable configuration prevents the start" gives 1 can_start
-rm "$root/usr/share/aurora/private-by-default"
-must "$family: upgrade of an older installation with such a file" to_version "$second"
-check "$family: it can still start" can_start
+check "$family: an unreadable configuration prevents the start" gives 1 quietly startup
 at chmod 0644 $shell_file
-check "$family: that exception is a file in /etc" rm "$root/etc/aurora/skip-unreadable"
-at sh -c 'cd /etc/aurora && rm public-reads unrotated-task-logs open-task-ports host-networks'
 # The RPM's file has the required flags, so no release runs without it.
-[ "$family" = deb ] || init aurora-scheduler start
-must "$family: version change with a readable configuration" to_version "$first"
-check "$family: it has the new defaults again" until_ok 30 answers /state 403
+if [ "$family" = deb ]; then
+    at sh -c "chmod 0700 /root && mv $shell_file /root/hidden && ln -s /root/hidden $shell_file"
+    rm "$root/usr/share/aurora/private-by-default"
+    before=$(scheduler_pid)
+    must "deb: upgrade of an older installation with a link to an inaccessible file" to_version "$second"
+    check "deb: the scheduler has restarted" other_pid
+    check "deb: and leads" until_ok 30 answers /leaderhealth 200
+    at mv /root/hidden $shell_file
+    marker_is_reported() { startup | grep -q 'readable again; delete /etc/aurora/skip-unreadable'; }
+    check "deb: that exception is reported once it is obsolete" marker_is_reported
+    at sh -c 'cd /etc/aurora && rm skip-unreadable public-reads unrotated-task-logs open-task-ports host-networks'
+    must "deb: version change with a readable configuration" to_version "$first"
+    check "deb: it has the new defaults again" until_ok 30 answers /state 403
+fi
 
 # --- a log that only the newer version reads
 
