@@ -1,15 +1,13 @@
 //! Finds the tasks and state that a changed path would leave behind.
 
 use super::flags::Values;
+use super::quickstart;
 use aurora_executor::os::proc;
+use aurora_replog::is_initialized;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-const PACKAGED_EXECUTOR: [&str; 2] = [
-    "/usr/bin/aurora-executor",
-    "/usr/lib/aurora/aurora-executor",
-];
 const PACKAGED_LOG: &str = "/var/lib/aurora/scheduler/db";
 
 /// Warns if tasks run outside the agent's work directory. It would not manage them, and they would run twice.
@@ -26,28 +24,22 @@ pub(super) fn tasks(flags: &Values) -> Option<String> {
     ))
 }
 
-/// The parent of the task directory, if the process is a packaged agent's executor.
+/// The parent of the task directory, if the process is an executor of a system-wide agent.
 fn tasks_directory(pid: i32) -> Option<PathBuf> {
-    // Any user can start a process with such arguments.
-    let process = PathBuf::from(format!("/proc/{pid}"));
-    (process.metadata().ok()?.uid() == 0).then_some(())?;
-    let arguments = fs::read_to_string(process.join("cmdline")).ok()?;
+    let arguments = fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()?;
     let mut arguments = arguments.split('\0');
-    PACKAGED_EXECUTOR
-        .contains(&arguments.next()?)
-        .then_some(())?;
-    let directory = arguments.find_map(|it| it.strip_prefix("--task-dir="))?;
-    Some(Path::new(directory).parent()?.to_owned())
+    let task = Path::new(arguments.find_map(|it| it.strip_prefix("--task-dir="))?);
+    let tasks = task.parent()?;
+    // Any user can start a process with such arguments, or an agent.
+    let is_system_wide =
+        tasks.metadata().ok()?.uid() == 0 && !tasks.join("../..").join(quickstart::MARKER).exists();
+    (is_system_wide && task.exists()).then(|| tasks.to_owned())
 }
 
 /// Warns if the scheduler would find no log, although there is one at the default path.
 pub(super) fn log(flags: &Values) -> Option<String> {
-    let has_log = |path| {
-        let mut entries = fs::read_dir(path).into_iter().flatten().flatten();
-        entries.any(|it| it.file_name() != "lost+found")
-    };
     let path = flags.text("native_log_file_path")?;
-    (!has_log(path) && has_log(PACKAGED_LOG)).then(|| {
+    (!is_initialized(Path::new(path)) && is_initialized(Path::new(PACKAGED_LOG))).then(|| {
         format!(
             "-native_log_file_path: {path} has no log, but {PACKAGED_LOG} has one. To keep this cluster, stop the \
              scheduler and move the log and the keys beside it; do not initialize another"

@@ -106,7 +106,10 @@ pub(super) fn inspect() -> Vec<DaemonConfig> {
     let runs = |it: &&Daemon| it.name == AGENT || !join::is_worker();
     let daemons = DAEMONS.iter().filter(runs);
     let mut configs = Vec::from_iter(daemons.filter_map(Daemon::inspect));
-    if let [scheduler, agent] = &mut configs[..] {
+    if let [scheduler, agent] = &mut configs[..]
+        && scheduler.unreadable.is_empty()
+        && agent.unreadable.is_empty()
+    {
         scheduler.warnings.extend(port_conflict(scheduler, agent));
         agent.warnings.extend(stale_peer_port(scheduler, agent));
     }

@@ -19,7 +19,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 const EXAMPLE: &str = include_str!("../../packaging/examples/hello_world.aurora");
-const MARKER: &str = ".aurora-quickstart";
+pub(super) const MARKER: &str = ".aurora-quickstart";
 
 /// The data directories of jobs, which outlive a run.
 const DATA: &str = "data";

@@ -69,6 +69,11 @@ impl Unit {
         self.words(property).any(|it| it == word)
     }
 
+    /// Under another supervisor, the unit is disabled.
+    fn is_enabled(&self) -> bool {
+        self.has("UnitFileState", "enabled")
+    }
+
     /// Without systemd, the owner of the state directory shows the user, unless it is a new disk that belongs to root.
     pub(super) fn scheduler_user(&self) -> Option<Uid> {
         let find = |name: &str| match name.parse() {
@@ -101,9 +106,10 @@ impl Unit {
             if name == "audit_log" && text.split(':').next() == Some("journal") {
                 return None;
             }
-            // A service starts in the root directory.
-            let path = Path::new("/").join(text.trim_start_matches("file:"));
-            let obstacle = self.path_obstacle(name, &path)?;
+            let path = Path::new(text.trim_start_matches("file:"));
+            // Only the unit's working directory is known.
+            (path.is_absolute() || self.is_enabled()).then_some(())?;
+            let obstacle = self.path_obstacle(name, &Path::new("/").join(path))?;
             Some(format!("-{name}: {obstacle}"))
         });
         let first = i64::from(first_unprivileged_port());
@@ -129,9 +135,7 @@ impl Unit {
         let is_stream = ["/dev/stdout", "/dev/stderr"]
             .map(Path::new)
             .contains(&path);
-        if flag == "audit_log"
-            && (path.is_dir() || is_stream && self.has("UnitFileState", "enabled"))
-        {
+        if flag == "audit_log" && (path.is_dir() || is_stream && self.is_enabled()) {
             return Some(format!(
                 "the scheduler cannot append to {}; name a file, or journal",
                 path.display()
@@ -140,8 +144,7 @@ impl Unit {
         let existing = path.ancestors().find(|it| it.exists())?;
         let resolved = existing.canonicalize().ok()?;
         let contains = |it: &Path| it.canonicalize().is_ok_and(|it| resolved.starts_with(it));
-        // Under another supervisor, the unit is disabled.
-        let is_set = |name, value| self.has("UnitFileState", "enabled") && self.has(name, value);
+        let is_set = |name, value| self.is_enabled() && self.has(name, value);
         let hides = |it: &&(_, &str)| is_set(it.0, "yes") && contains(Path::new(it.1));
         if let Some((property, directory)) = HIDDEN.iter().find(hides) {
             return Some(format!(

@@ -71,6 +71,7 @@ def issue_certificate(cluster, host, days=30):
 def check_configuration_as_the_daemon(host):
     shell_file, security = "/etc/default/aurora-scheduler", "/etc/aurora/security.ini"
     host.run("install -m 0600 /dev/null /etc/aurora/private; install -d -o aurora /srv/own")
+    host.run(f"install -m 0644 {security} /tmp")
     for file, line, status, expected in [
         (shell_file, 'BACKUP_DIR="$HOME/scheduler/$(id -run)"', 0, "-backup_dir=/var/lib/aurora/scheduler/aurora "),
         (shell_file, ". /etc/aurora/private", 2, "Permission denied"),
@@ -81,7 +82,7 @@ def check_configuration_as_the_daemon(host):
         (shell_file, "BACKUP_DIR=/srv/own/new", 1, "Create that directory"),
         (shell_file, "EXTRA_SCHEDULER_ARGS=-audit_log=/srv/own/audit", 1, "'ReadWritePaths=/srv/own'"),
         (shell_file, "EXTRA_SCHEDULER_ARGS=-audit_log=/var/lib/aurora/agent/audit", 1, "a directory of its own"),
-        (shell_file, "EXTRA_SCHEDULER_ARGS=-tier_config=/root/tiers", 2, "/root/tiers"),
+        ("/etc/aurora/scheduler.d/security.flags", "-shiro_ini_path=/tmp/security.ini", 1, "the unit hides /tmp"),
         (shell_file, "BACKUP_DIR=backups", 1, "-backup_dir: "),
         (shell_file, "EXTRA_SCHEDULER_ARGS=-audit_log=/dev/stdout", 1, "name a file, or journal"),
         (shell_file, "EXTRA_SCHEDULER_ARGS=-audit_log=/var/log/aurora", 1, "name a file, or journal"),

@@ -123,6 +123,11 @@ fn changes_that_leave_tasks_or_the_log_behind_are_reported() {
             "-native_log_file_path=/var/lib/aurora/scheduler/new",
             "has no log",
         ),
+        (
+            FILE,
+            "-native_log_file_path=/var/lib/aurora/scheduler",
+            "has no log",
+        ),
         (FILE, "-peer_port=9083", "set -scheduler=127.0.0.1:9083"),
     ] {
         host.ok(&format!("echo {flag} > {file}"));
