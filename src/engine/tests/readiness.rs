@@ -3,7 +3,7 @@
 use super::updates::{settings, start};
 use super::world::{World, config, create, key, kill};
 use aurora_model::{AgentId, Capability, ExposedPort, PartitionPolicy, ScheduleStatus};
-use aurora_model::{TaskConfig, TaskReport, TaskState, UpdateSettings};
+use aurora_model::{JobKey, TaskConfig, TaskReport, TaskState, UpdateSettings};
 use aurora_protocol::driver::DriverEvent;
 use aurora_protocol::routes::RouteTable;
 use std::time::Duration;
@@ -37,20 +37,25 @@ fn with_target(port: u16, target: u16) -> TaskConfig {
 #[test]
 fn privileged_target_avoids_only_hosts_that_cannot_grant_it() {
     use Capability::{FixedPorts, Init, PrivilegedPorts, Runtime};
-    for (capabilities, target, is_placed) in [
-        (&[Runtime, FixedPorts][..], 80, true),
-        (&[Runtime, FixedPorts, Init], 80, false),
-        (&[Runtime, FixedPorts, Init], 1024, true),
-        (&[Runtime, FixedPorts, Init, PrivilegedPorts], 80, true),
+    let old_kernel = [Runtime, FixedPorts, Init];
+    let new_kernel = [Runtime, FixedPorts, Init, PrivilegedPorts];
+    for (capabilities, role, target, is_placed) in [
+        (&[Runtime, FixedPorts][..], "www", 80, true),
+        (&old_kernel, "www", 80, false),
+        (&old_kernel, "www", 1024, true),
+        (&old_kernel, "root", 80, true),
+        (&new_kernel, "www", 80, true),
     ] {
         let mut world = World::new(1);
         let profile = &mut world.agents.entry(AgentId::new("a")).or_default().profile;
         profile.capabilities = capabilities.iter().copied().collect();
         world.agent_up("a");
-        world.submit(&create(with_target(8000, target), 1));
+        let mut config = with_target(8000, target);
+        config.job = JobKey::new(role, "prod", "web").unwrap();
+        world.submit(&create(config, 1));
         world.run_until_idle();
         let found = world.tables().tasks().any(|it| it.status.is_assigned());
-        assert_eq!(found, is_placed, "{capabilities:?} {target}");
+        assert_eq!(found, is_placed, "{capabilities:?} {role} {target}");
     }
 }
 
