@@ -137,8 +137,8 @@ impl BundleSource {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TaskFiles {
     pub(crate) role: String,
-    /// The job whose cached archives these replace. A build or a temporary task has none.
-    pub(crate) job: Option<String>,
+    /// Whose cached archives these replace. A temporary task replaces none.
+    pub(crate) owner: Option<String>,
     pub(crate) bundles: Vec<Bundle>,
     /// `None` on a host without a scheduler.
     pub(crate) source: Option<BundleSource>,
@@ -163,7 +163,7 @@ pub(super) fn unpack_all(job: &FetchJob, budget: &mut Budget<'_>) -> Result<Unpa
             },
         })?;
     }
-    if let (Some(cache), Some(owner)) = (&job.cache, &job.files.job) {
+    if let (Some(cache), Some(owner)) = (&job.cache, &job.files.owner) {
         let TaskFiles { role, bundles, .. } = &job.files;
         let ids = bundles
             .iter()

@@ -120,16 +120,20 @@ async fn claim_fixed_ports(task: &LocalTask, order: &Order) -> Option<Prepared> 
 /// Fetches the order's files. Returns `None` if the task is killed in the meantime.
 async fn fetch_files(task: &LocalTask, order: &Order) -> Option<Result<Unpacked, String>> {
     let cancel = Cancel(Arc::default());
-    let is_temporary =
-        order.runtime.temporary.is_some() || task.shared.builds.contains(&task.directory);
+    let owner = if task.shared.builds.contains(&task.directory) {
+        // The result is kept, so earlier inputs are not needed again.
+        Some(format!("builds of {}", order.role))
+    } else {
+        let job = format!("{}/{}/{}", order.role, order.environment, order.job);
+        order.runtime.temporary.is_none().then_some(job)
+    };
     let job = FetchJob {
         sandbox: task.directory.sandbox(),
         identity: order.identity.clone(),
         uris: order.uris.clone(),
         files: TaskFiles {
             role: order.role.clone(),
-            job: (!is_temporary)
-                .then(|| format!("{}/{}/{}", order.role, order.environment, order.job)),
+            owner,
             bundles: order.runtime.files.clone(),
             source: task.shared.config.bundles.clone(),
             scratch: task.directory.path().to_owned(),
