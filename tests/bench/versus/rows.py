@@ -178,6 +178,13 @@ def scale(report: Report, create: Callable[[], System], sizes: list[int], runs: 
         report.add(f"scale_{name}_largest_to_smallest", costs[-1] / costs[0], "times")
 
 
+def agent_disk_mb(system: System) -> int:
+    du = ["du", "-sm", str(system.directory / "agent")]
+    # It fails while the agent is still removing the uploads of terminated tasks.
+    wait_until(lambda: subprocess.call(du, stdout=subprocess.DEVNULL) == 0, "du")
+    return int(subprocess.check_output(du).split()[0])
+
+
 def uploads(report: Report, create: Callable[[], System], instances: int, runs: int) -> None:
     """Deploys a web service with many files of 10 KB, each number of them in a new installation."""
     for count in UPLOADED_FILES:
@@ -196,11 +203,7 @@ def uploads(report: Report, create: Callable[[], System], instances: int, runs: 
             job, seconds, _ = edit_once(system, job)
             edits.append(seconds)
         settle(system)
-        # It fails while the agent is still removing the uploads of terminated tasks.
-        du = ["du", "-sm", str(system.directory / "agent")]
-        while (used := subprocess.run(du, capture_output=True, text=True, check=False)).returncode != 0:
-            settle(system)
         report.add(f"uploads_{count}_unchanged_s", median(unchanged), "s")
         report.add(f"uploads_{count}_edit_s", median(edits), "s")
-        report.add(f"uploads_{count}_agent_disk_mb", int(used.stdout.split()[0]), "MB")
+        report.add(f"uploads_{count}_agent_disk_mb", agent_disk_mb(system), "MB")
         processes.kill_all()
