@@ -1,11 +1,11 @@
 # shellcheck shell=sh disable=SC2154
-# Checks that the packages in $out are fit to publish. Sourced by run.sh.
+# Checks that the packages in $out are fit to publish. Sourced by inspect.sh.
 
 names_commit() {
     "$programs/aurora" --version | grep -qx "aurora $first ($(printf '%.8s' "${AURORA_COMMIT:-$(git rev-parse HEAD)}"))"
 }
 # Programs from elsewhere may have another commit.
-[ "${1:-}" = --from ] || check "--version names the commit" names_commit
+[ -n "$is_prebuilt" ] || check "--version names the commit" names_commit
 
 has_notices() {
     for text in '^fjall [0-9.]*: MIT OR Apache-2.0$' '^GNU C Library [0-9.]*, linked statically' \
@@ -48,7 +48,9 @@ later_commit_is_an_upgrade() (
         dpkg --compare-versions "$1" lt "$3" && dpkg --compare-versions "$3" lt "${first%.*}.999" &&
         [ "$(rpm --eval "%{lua:print(rpm.vercmp('$2', '$4'))}")" = -1 ]
 )
-if [ "$kinds" = " deb rpm" ]; then
+if [ "$long" != 1 ]; then
+    skip "the order of two commits' versions" "$LONG_ONLY"
+elif [ "$kinds" = " deb rpm" ]; then
     check "apt and dnf see a later commit as an upgrade" later_commit_is_an_upgrade
 fi
 

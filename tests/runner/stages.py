@@ -244,7 +244,10 @@ def workloads() -> Iterator[Job]:
 
 
 def packages() -> Iterator[Job]:
-    yield Job("packages", "deb and rpm", ["sh", "tests/packages/run.sh"], "lines", after=[programs()])
+    script = ["sh", "tests/packages/run.sh"]
+    built = Job("packages", "build", [*script, "build"], "lines", after=[programs()])
+    for part in "inspect", "deb", "rpm", "systemd":
+        yield Job("packages", part, [*script, part], "lines", after=[built])
 
 
 def bench() -> Iterator[Job]:
