@@ -12,7 +12,7 @@ from hosts import wait_for
 PORT = 8000
 # An order opens a database connection, which takes far more processor time than a page. With a load that saturates the
 # machine, every other step is slow too.
-REQUESTS_PER_ORDER = 2 if os.environ.get("AURORA_LONG") == "1" else 5
+REQUESTS_PER_ORDER = 2 if os.environ.get("AURORA_LONG") == "1" else 20
 
 
 class Client(threading.Thread):

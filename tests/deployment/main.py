@@ -167,6 +167,8 @@ def missing_requirement(name):
     if name in workloads.SCENARIOS:
         return workloads.missing_requirement(name)
     requirements = {
+        # `secure` has the same steps.
+        "default": (os.environ.get("AURORA_LONG") == "1", "long mode only"),
         "upgrade": (upgrade.OLD_PACKAGES, "no packages in $AURORA_RELEASES/8173d58"),
         "upgrade3": (upgrade_cluster.OLD_PACKAGES, "no packages in $AURORA_RELEASES/aea4e6b"),
         "zookeeper": (zookeeper.JAR.exists(), "ZooKeeper is not installed"),
