@@ -74,7 +74,8 @@ fn build_runs_once_per_input_and_before_any_change() {
 
     deploy(&world, &project(&world, "two", 4), &[], 0);
     assert_eq!((runs(&world), &*installed(&world)), (3, "two"));
-    let cached = fs::read_dir(world.path("agent/fetched")).unwrap();
+    let mut caches = fs::read_dir(world.path("agent/fetched")).unwrap();
+    let cached = fs::read_dir(caches.next().unwrap().unwrap().path()).unwrap();
     assert_eq!(cached.count(), 2, "only the last deps and install");
     run(&world, "job revert web", 0);
     assert_eq!((runs(&world), &*installed(&world)), (3, "one"));

@@ -125,7 +125,7 @@ fn changes_that_leave_tasks_or_the_log_behind_are_reported() {
         ),
         (
             FILE,
-            "-native_log_file_path=/var/lib/aurora/scheduler",
+            "-native_log_file_path=/var/lib/aurora/agent",
             "has no log",
         ),
         (FILE, "-peer_port=9083", "set -scheduler=127.0.0.1:9083"),
