@@ -148,10 +148,13 @@ class Host:
     def attempt(self, script, user=None):
         """Runs a shell script as root, or in a login shell of `user`."""
         command = ["runuser", "-l", user, "-c", f"set -e; {script}"] if user else ["sh", "-ec", f"cd; {script}"]
-        result = subprocess.run(
-            ["nsenter", "--all", "--target", self.init, "env", "-i", *ENVIRONMENT, *command],
-            stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=300,
-        )
+        try:
+            result = subprocess.run(
+                ["nsenter", "--all", "--target", self.init, "env", "-i", *ENVIRONMENT, *command],
+                stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=300,
+            )
+        except subprocess.TimeoutExpired as error:
+            raise RuntimeError(f"{self.name}: timed out: {script}\n{error.stdout}\n{error.stderr}") from None
         with open(self.logs / f"{self.id}.commands", "a") as log:
             log.write(f"{time.strftime('%T')} {user or 'root'}$ {script}\n{result.stdout}{result.stderr}")
         return result

@@ -117,6 +117,7 @@ SCENARIOS = {
         single.reboot_notifies_the_local_scheduler,
         single.reboot_stops_tasks_of_a_stopped_agent,
         single.privileged_roles_are_rejected_with_the_reason,
+        single.rejection_ends_the_wait_for_a_pending_task,
         single.readme_example_works_for_an_ordinary_user,
         single.installed_manual_has_no_broken_links,
         held_ports.ports_are_held_until_the_scheduler_is_stopped,

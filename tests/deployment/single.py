@@ -26,15 +26,26 @@ def readme_commands_work_for_root(cluster):
 
 def privileged_roles_are_rejected_with_the_reason(cluster):
     [host] = cluster.hosts
+    # A busy agent answers late.
     agent = host.main_pid("aurora-agent")
-    busy_agent = f"kill -STOP {agent}; systemd-run sh -c 'sleep 5; kill -CONT {agent}'"
-    absent_agent = "systemctl stop aurora-agent; systemd-run sh -c 'sleep 8; systemctl start aurora-agent'"
-    for role, options, delay in ("root", "", busy_agent), ("aurora", "--wait-until=RUNNING", absent_agent):
-        host.run(delay)
+    host.run(f"kill -STOP {agent}; systemd-run sh -c 'sleep 5; kill -CONT {agent}'")
+    for role, options in ("root", ""), ("aurora", "--wait-until=RUNNING"):
         key = f"local/{role}/devel/hello_world"
         result = host.attempt(f"USER={role} aurora job create {options} {key} {EXAMPLE}")
         assert result.returncode != 0 and "succeeded" not in result.stdout and "-allow_" in result.stderr, result
         host.run(f"aurora job killall --no-batching {key}")
+
+
+def rejection_ends_the_wait_for_a_pending_task(cluster):
+    [host], key = cluster.hosts, "local/root/devel/hello_world"
+    host.set_flags("agent", "small", "-resources=cpus:0.1\n")
+    host.run("systemctl restart aurora-agent")
+    cluster.wait_for_members()
+    host.run(f"(aurora job create --wait-until=RUNNING {key} {EXAMPLE} || echo failed) > created 2>&1 &")
+    wait_for("the reason", lambda: host.run("grep 'Waiting.*Insufficient' created"))
+    host.run("rm /etc/aurora/agent.d/small.flags; systemctl restart aurora-agent")
+    wait_for("the rejection", lambda: host.run("grep -x failed created && grep allow_root_tasks created"))
+    host.run(f"aurora job killall --no-batching {key}")
 
 
 def stopping_the_units_keeps_tasks(cluster):
