@@ -90,6 +90,7 @@ SCENARIOS = {
         upgrade_cluster.upgraded_cluster_deploys,
         upgrade_cluster.upgrade_is_rolled_back,
         upgrade_cluster.level_is_raised_after_a_second_upgrade,
+        upgrade_cluster.downgrade_keeps_an_unreadable_file_from_hiding_its_guard,
         upgrade_cluster.downgrade_reports_flags_that_the_old_release_rejects,
     ],
     "shop3": [
@@ -121,6 +122,7 @@ SCENARIOS = {
         single.readme_example_works_for_an_ordinary_user,
         single.installed_manual_has_no_broken_links,
         held_ports.ports_are_held_until_the_scheduler_is_stopped,
+        single.agent_moves_to_another_disk,
     ],
     "images": [
         images.install_one_host,
