@@ -132,9 +132,8 @@ fn classify(outcome: Outcome) -> Result<(), DeliveryError> {
     Err(match outcome {
         Outcome::Delivered => return Ok(()),
         Outcome::Failed(status) => DeliveryError::Temporary(format!("HTTP status {status}")),
-        Outcome::Throttled(status, pause) => DeliveryError::Temporary(format!(
-            "HTTP status {status}; the receiver requested a pause, which ends in {}s",
-            pause.as_secs()
+        Outcome::Throttled(status, _) => DeliveryError::Temporary(format!(
+            "HTTP status {status}; the receiver requested a pause"
         )),
         Outcome::Unreachable(reason) => DeliveryError::Temporary(reason),
         Outcome::NoResponse(reason) => DeliveryError::NoResponse(format!("no response: {reason}")),
