@@ -64,8 +64,14 @@ fn grant_read(path: &Path) -> Option<String> {
     let (user, group) = (user(own), name_in("/etc/group", group));
     // The packaged scheduler cannot see home directories, whatever their mode.
     if own < REGULAR_UID_MIN && ["/home", "/root"].iter().any(|it| target.starts_with(it)) {
+        let remedy = if target == path {
+            "Move the file to /etc/aurora".to_owned()
+        } else {
+            let (target, link) = (target.display(), path.display());
+            format!("Replace the link with a copy: cp -p --remove-destination {target} {link}")
+        };
         return Some(format!(
-            "the user {user} has no access to home directories. Move the file to /etc/aurora"
+            "the user {user} has no access to home directories. {remedy}"
         ));
     }
     if found.is_dir() && found.mode() & 0o005 == 0o005 {

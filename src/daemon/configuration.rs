@@ -7,7 +7,7 @@ use super::flags::{
     open_access, redact_text, system_hostname, unused_security_file,
 };
 use super::join::{self, AGENT, SCHEDULER};
-use super::service_unit::Unit;
+use super::service_unit::{Unit, foreign_address};
 use aurora_base::advice;
 use aurora_client::{DaemonConfig, EffectiveFlag};
 use aurora_net::keys::{self, KeyKind};
@@ -250,15 +250,18 @@ impl Daemon {
             config.notes.push(note.into());
             return Ok(());
         }
-        config.notes.extend((self.plan)(&flags)?);
-        config.warnings.extend(self.file_warnings(&flags));
-        config.notes.retain(|it| !config.warnings.contains(it));
+        // These come first, because they may be the cause of an error in the plan.
         if self.name == SCHEDULER {
             config.warnings.extend(unit.obstacles(&flags));
             config.warnings.extend(abandoned::log(&flags));
         } else {
-            config.warnings.extend(abandoned::tasks(&flags));
+            config.warnings.extend(foreign_address(&flags, "ip"));
+            let host = AgentPlan::new(&flags)?.options.host;
+            config.warnings.extend(abandoned::agent(&host));
         }
+        config.notes.extend((self.plan)(&flags)?);
+        config.warnings.extend(self.file_warnings(&flags));
+        config.notes.retain(|it| !config.warnings.contains(it));
         Ok(())
     }
 }

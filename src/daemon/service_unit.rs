@@ -120,12 +120,7 @@ impl Unit {
                 format!("-{name}: the scheduler may not bind a port below {first}; see install.md")
             })
         });
-        let addresses = ["ip", "peer_ip"].map(|name| {
-            let ip: IpAddr = flags.text(name)?.parse().ok()?;
-            let error = UdpSocket::bind((ip, 0)).err()?;
-            (error.kind() == ErrorKind::AddrNotAvailable)
-                .then(|| format!("-{name}: {ip} is not an address of this host; see: ip address"))
-        });
+        let addresses = ["ip", "peer_ip"].map(|name| foreign_address(flags, name));
         let all = paths.into_iter().chain(ports).chain(addresses);
         all.flatten().collect()
     }
@@ -165,8 +160,17 @@ impl Unit {
                 .map(move |it| Path::new(base).join(it.trim_start_matches(['-', '+'])))
         });
         let mut writable = listed.chain([PathBuf::from("/dev")]);
-        let directory = path.parent().filter(|_| flag == "audit_log");
+        // Rotation creates files beside the audit log, and the keys are beside the replicated log.
+        let directory = path.parent().filter(|_| flag != "backup_dir");
         (is_set("ProtectSystem", "strict") && !writable.any(|it| contains(&it)))
             .then(|| advice::allow_writes(directory.unwrap_or(path), SCHEDULER))
     }
+}
+
+/// Warns if a daemon could not listen on the address in a flag.
+pub(super) fn foreign_address(flags: &Values, name: &str) -> Option<String> {
+    let ip: IpAddr = flags.text(name)?.parse().ok()?;
+    let error = UdpSocket::bind((ip, 0)).err()?;
+    (error.kind() == ErrorKind::AddrNotAvailable)
+        .then(|| format!("-{name}: {ip} is not an address of this host; see: ip address"))
 }

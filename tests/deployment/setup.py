@@ -87,6 +87,8 @@ def check_configuration_as_the_daemon(host):
         (shell_file, "EXTRA_SCHEDULER_ARGS=-audit_log=/dev/stdout", 1, "name a file, or journal"),
         (shell_file, "EXTRA_SCHEDULER_ARGS=-audit_log=/var/log/aurora", 1, "name a file, or journal"),
         (shell_file, "EXTRA_SCHEDULER_ARGS=-ip=10.81.0.77", 1, "not an address of this host"),
+        ("/etc/aurora/agent.d/security.flags", "-ip=10.81.0.77", 1, "not an address of this host"),
+        (shell_file, "LOGDB_FILE_PATH=/srv/own/db", 2, "'ReadWritePaths=/srv/own'"),
         (shell_file, "HTTP_PORT=80", 1, "below 1024"),
         (shell_file, "HTTP_PORT=1338", 1, "both 1338"),
         (shell_file, "HTTP_PORT=8083", 2, "both 8083"),

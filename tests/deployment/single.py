@@ -95,6 +95,24 @@ def readme_example_works_for_an_ordinary_user(cluster):
         assert line.startswith("$ ") or expected in output, (line, output)
 
 
+def agent_moves_to_another_disk(cluster):
+    [host] = cluster.hosts
+    command = "cat {{data[d]}}/kept > index.html; exec python3 -m http.server $PORT"
+    job = f"Service(name='moved', command='echo x >> {{{{data[d]}}}}/kept; {command}', data=Data('d'), expose=8001)"
+    host.write("/srv/moved.aurora", f"jobs = [{job}]")
+    host.run("aurora deploy /srv/moved.aurora", "reader")
+    identity = host.run("cat /var/lib/aurora/agent/agent_id")
+    host.run("aurora host drain one")
+    host.set_flags("agent", "disk", "-work_dir=/tmp/agent\n")
+    warnings = host.attempt("aurora host config").stdout
+    assert all(it in warnings for it in ("would stay behind", "has no job data", "deletes files in /tmp")), warnings
+    host.run(documented("packaging/manual/install.md", "/srv/aurora-agent").replace("sudo ", ""))
+    cluster.wait_for_members()
+    host.run("aurora host activate one")
+    wait_for("the data of both starts", lambda: host.run("curl -fsS -m 5 localhost:8001") == "x\nx")
+    assert host.run("cat /srv/aurora-agent/agent_id") == identity
+
+
 def installed_manual_has_no_broken_links(cluster):
     [host] = cluster.hosts
     manual = host.path("/usr/share/doc/aurora-tools/manual")

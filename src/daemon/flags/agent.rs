@@ -22,8 +22,8 @@ use std::path::{Path, PathBuf};
 pub(crate) const DEFAULT_KEY: &str = "/var/lib/aurora/scheduler/agent.key";
 
 /// The work directory of a packaged agent, and the data directory that goes with it.
-const DEFAULT_WORK_DIR: &str = "/var/lib/aurora/agent";
-const DEFAULT_DATA_DIR: &str = "/var/lib/aurora/data";
+pub(crate) const DEFAULT_WORK_DIR: &str = "/var/lib/aurora/agent";
+pub(crate) const DEFAULT_DATA_DIR: &str = "/var/lib/aurora/data";
 
 /// The file name of the executor.
 const EXECUTOR: &str = "aurora-executor";

@@ -59,7 +59,7 @@ mod tests;
 mod zookeeper;
 
 pub(crate) use access::{open as open_access, unused_security_file};
-pub(crate) use agent::{AGENT_FLAGS, AgentPlan, DEFAULT_KEY};
+pub(crate) use agent::{AGENT_FLAGS, AgentPlan, DEFAULT_DATA_DIR, DEFAULT_KEY, DEFAULT_WORK_DIR};
 pub(crate) use bounds::Bound;
 pub(crate) use observer::{OBSERVER_FLAGS, ObserverPlan};
 pub(crate) use quickstart::{QUICKSTART_FLAGS, QuickstartOptions};
