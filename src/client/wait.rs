@@ -171,8 +171,12 @@ pub(crate) fn wait(
         if late.is_empty() || limit.is_some_and(|it| waited >= it + stop_timeout(&tasks)) {
             return Ok(Some(late));
         }
-        let rejection = missing_user(&tasks)
-            .or_else(|| launch_failure(&tasks).filter(|_| has_privileged_role(key)));
+        let is_waiting = |it| matches!(it, &ScheduleStatus::Pending | &ScheduleStatus::Throttled);
+        // As in `first_launch_failure`, which gives up on a task that stays pending.
+        let is_suspect =
+            instances.is_none() && has_privileged_role(key) && states.values().all(is_waiting);
+        let rejection =
+            missing_user(&tasks).or_else(|| launch_failure(&tasks).filter(|_| is_suspect));
         match rejection.filter(|_| limit.is_none()) {
             None => rejected_since = None,
             // Another host may accept the role, so give the scheduler time to try it.
