@@ -59,8 +59,8 @@ def load(cluster, hosts=None, has_orders=True, is_local=False):
     clients = [Client(host, keep_alive, orders, is_local) for host in hosts for keep_alive in (False, True)]
 
     def wait_for_requests():
-        before = [client.requests for client in clients]
-        wait_for("the load", lambda: all(it.requests > count + 4 for it, count in zip(clients, before, strict=True)))
+        goals = [(it, it.requests + max(5, REQUESTS_PER_ORDER)) for it in clients]
+        wait_for("the load", lambda: all(it.requests >= goal for it, goal in goals))
 
     for client in clients:
         client.start()
