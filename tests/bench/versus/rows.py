@@ -179,10 +179,16 @@ def scale(report: Report, create: Callable[[], System], sizes: list[int], runs: 
 
 
 def agent_disk_mb(system: System) -> int:
-    du = ["du", "-sm", str(system.directory / "agent")]
+    outputs: list[bytes] = []
+
+    def measure() -> bool:
+        result = subprocess.run(["du", "-sm", system.directory / "agent"], stdout=subprocess.PIPE, check=False)
+        outputs.append(result.stdout)
+        return result.returncode == 0
+
     # It fails while the agent is still removing the uploads of terminated tasks.
-    wait_until(lambda: subprocess.call(du, stdout=subprocess.DEVNULL) == 0, "du")
-    return int(subprocess.check_output(du).split()[0])
+    wait_until(measure, "du")
+    return int(outputs[-1].split()[0])
 
 
 def uploads(report: Report, create: Callable[[], System], instances: int, runs: int) -> None:
