@@ -68,7 +68,10 @@ fn grant_read(path: &Path) -> Option<String> {
             "Move the file to /etc/aurora".to_owned()
         } else {
             let (target, link) = (target.display(), path.display());
-            format!("Replace the link with a copy: cp -p --remove-destination {target} {link}")
+            format!(
+                "Replace the link with a copy, and repeat that after each change: cp -p --remove-destination \
+                 {target} {link}"
+            )
         };
         return Some(format!(
             "the user {user} has no access to home directories. {remedy}"

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 const PACKAGED_LOG: &str = "/var/lib/aurora/scheduler/db";
 /// The system deletes files in these, at a boot or when they are old.
 const TEMPORARY: [&str; 4] = ["/dev/shm", "/run", "/tmp", "/var/tmp"];
-const MOVE_GUIDE: &str = "see \"Move the agent to another disk\" in install.md";
+const REMEDY: &str = "Restore that value, and see \"Move the agent to another disk\" in install.md";
 
 /// Warns about the agent's directories.
 pub(super) fn agent(host: &HostConfig) -> Vec<String> {
@@ -41,8 +41,7 @@ fn tasks(work_dir: &Path) -> Option<String> {
     let mut used = processes.filter_map(|it| tasks_directory(it.pid));
     let other = used.find(|it| it.ends_with("tasks") && resolve(it) != own)?;
     Some(format!(
-        "-work_dir: tasks are running in {}, where the agent would not manage them. Restore that value, and \
-         {MOVE_GUIDE}",
+        "-work_dir: tasks are running in {}, where the agent would not manage them. {REMEDY}",
         other.parent()?.display()
     ))
 }
@@ -52,7 +51,7 @@ fn identity(work_dir: &Path) -> Option<String> {
     let has_id = |it: &Path| it.join("agent_id").exists();
     (!has_id(work_dir) && has_id(Path::new(DEFAULT_WORK_DIR))).then(|| {
         format!(
-            "-work_dir: this host's identity and exposed ports would stay behind in {DEFAULT_WORK_DIR}; {MOVE_GUIDE}"
+            "-work_dir: this host's identity and exposed ports would stay behind in {DEFAULT_WORK_DIR}. {REMEDY}"
         )
     })
 }
@@ -79,9 +78,15 @@ fn tasks_directory(pid: i32) -> Option<PathBuf> {
     let task = Path::new(arguments.find_map(|it| it.strip_prefix("--task-dir="))?);
     let tasks = task.parent()?;
     // Any user can start a process with such arguments, or an agent.
-    let is_system_wide =
-        tasks.metadata().ok()?.uid() == 0 && !tasks.join("../..").join(quickstart::MARKER).exists();
-    (is_system_wide && task.exists()).then(|| tasks.to_owned())
+    let is_system_wide = match tasks.metadata() {
+        Ok(found) => {
+            let is_quickstart = tasks.join("../..").join(quickstart::MARKER).exists();
+            found.uid() == 0 && task.is_dir() && !is_quickstart
+        }
+        // The directory was moved while its tasks ran.
+        Err(_) => fs::metadata(format!("/proc/{pid}")).ok()?.uid() == 0,
+    };
+    is_system_wide.then(|| tasks.to_owned())
 }
 
 /// Warns if the scheduler would find no log, although there is one at the default path.

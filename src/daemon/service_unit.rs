@@ -161,7 +161,9 @@ impl Unit {
         });
         let mut writable = listed.chain([PathBuf::from("/dev")]);
         // Rotation creates files beside the audit log, and the keys are beside the replicated log.
-        let directory = path.parent().filter(|_| flag != "backup_dir");
+        let directory = path
+            .parent()
+            .filter(|it| flag != "backup_dir" && *it != Path::new("/"));
         (is_set("ProtectSystem", "strict") && !writable.any(|it| contains(&it)))
             .then(|| advice::allow_writes(directory.unwrap_or(path), SCHEDULER))
     }

@@ -106,11 +106,13 @@ def agent_moves_to_another_disk(cluster):
     host.set_flags("agent", "disk", "-work_dir=/tmp/agent\n")
     warnings = host.attempt("aurora host config").stdout
     assert all(it in warnings for it in ("would stay behind", "has no job data", "deletes files in /tmp")), warnings
+    host.run("rm /etc/aurora/agent.d/disk.flags; mkdir /srv/aurora-agent")
     host.run(documented("packaging/manual/install.md", "/srv/aurora-agent").replace("sudo ", ""))
     cluster.wait_for_members()
     host.run("aurora host activate one")
     wait_for("the data of both starts", lambda: host.run("curl -fsS -m 5 localhost:8001") == "x\nx")
     assert host.run("cat /srv/aurora-agent/agent_id") == identity
+    host.run("ls /srv/aurora-agent/tasks/*moved*/sandbox/index.html; aurora host config")
 
 
 def installed_manual_has_no_broken_links(cluster):
