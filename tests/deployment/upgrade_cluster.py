@@ -152,10 +152,10 @@ def level_is_raised_after_a_second_upgrade(cluster):
 def downgrade_keeps_an_unreadable_file_from_hiding_its_guard(cluster):
     host, file = cluster.follower(), "/etc/default/aurora-scheduler"
     host.set_flags("scheduler", "local", "-require_login_to_read=true\n")
-    host.run(f"chmod 0600 {file}; touch /etc/aurora/skip-unreadable")
+    host.run(f"chmod 0600 {file}")
     host.attempt("apt install --allow-downgrades /srv/packages/old/*.deb")
     assert "does not read drop-in files" in host.attempt("sudo -u aurora aurora-scheduler-startup").stderr
-    host.run(f"mv {file}.unreadable {file}; chmod 0644 {file}; rm /etc/aurora/skip-unreadable /etc/aurora/*.d/local*")
+    host.run(f"mv {file}.unreadable {file}; chmod 0644 {file}; rm /etc/aurora/*.d/local*")
     host.run("apt install /srv/packages/current/*.deb; systemctl restart aurora-scheduler aurora-agent")
     cluster.wait_for_members()
 
