@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 const PACKAGED_LOG: &str = "/var/lib/aurora/scheduler/db";
 /// The system deletes files in these, at a boot or when they are old.
 const TEMPORARY: [&str; 4] = ["/dev/shm", "/run", "/tmp", "/var/tmp"];
-const REMEDY: &str = "Restore that value, and see \"Move the agent to another disk\" in install.md";
+const REMEDY: &str =
+    "Restore that value and directory, and see \"Move the agent to another disk\" in install.md";
 
 /// Warns about the agent's directories.
 pub(super) fn agent(host: &HostConfig) -> Vec<String> {
@@ -83,8 +84,12 @@ fn tasks_directory(pid: i32) -> Option<PathBuf> {
             let is_quickstart = tasks.join("../..").join(quickstart::MARKER).exists();
             found.uid() == 0 && task.is_dir() && !is_quickstart
         }
-        // The directory was moved while its tasks ran.
-        Err(_) => fs::metadata(format!("/proc/{pid}")).ok()?.uid() == 0,
+        // The directory was moved while its tasks ran, unless it is in a container.
+        Err(_) => {
+            let id = |path: &str| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
+            fs::metadata(format!("/proc/{pid}")).ok()?.uid() == 0
+                && id(&format!("/proc/{pid}/root")) == id("/")
+        }
     };
     is_system_wide.then(|| tasks.to_owned())
 }

@@ -60,7 +60,7 @@ def load(cluster, hosts=None, has_orders=True, is_local=False):
 
     def wait_for_requests():
         goals = [(it, it.requests + max(5, REQUESTS_PER_ORDER)) for it in clients]
-        wait_for("the load", lambda: all(it.requests >= goal for it, goal in goals))
+        wait_for("the load", lambda: all(it.requests > goal for it, goal in goals))
 
     for client in clients:
         client.start()

@@ -111,8 +111,11 @@ def agent_moves_to_another_disk(cluster):
     cluster.wait_for_members()
     host.run("aurora host activate one")
     wait_for("the data of both starts", lambda: host.run("curl -fsS -m 5 localhost:8001") == "x\nx")
-    assert host.run("cat /srv/aurora-agent/agent_id") == identity
-    host.run("ls /srv/aurora-agent/tasks/*moved*/sandbox/index.html; aurora host config")
+    host.shut_down()
+    host.boot()
+    cluster.wait_for_members()
+    host.run("test /srv/aurora-agent -ef /var/lib/aurora/agent; aurora host config")
+    assert host.run("cat /var/lib/aurora/agent/agent_id") == identity
 
 
 def installed_manual_has_no_broken_links(cluster):

@@ -134,4 +134,8 @@ fn changes_that_leave_tasks_or_the_log_behind_are_reported() {
         expect(&host, check, 1, expected);
         host.ok(&format!("rm {file}"));
     }
+    host.ok(&format!(
+        "mv /var/lib/aurora/agent /var/lib/aurora/moved; echo -work_dir=/var/lib/aurora/moved > {agent}"
+    ));
+    expect(&host, check, 1, "running in /var/lib/aurora/agent,");
 }

@@ -107,7 +107,7 @@ impl DiskSpaceMonitor {
         }
         match &missing {
             Some(reason) => log::error!(
-                "this host is offering no resources: {reason}. Free some space, or give the agent another -work_dir; \
+                "this host is offering no resources: {reason}. Free some space, or move the agent (see install.md); \
                  offers resume automatically. Running tasks are unaffected"
             ),
             None => log::info!("disk space is available again; resuming offers"),
