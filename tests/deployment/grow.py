@@ -123,7 +123,6 @@ def laptop_works_through_ssh(cluster):
     laptop.run("BROWSER=browser aurora ui local/shop/prod/site > served 2>&1 & echo $! > pid", "shop")
     wait_for("the job's page", lambda: laptop.run("grep -c shop/prod/site page && grep -ci running page", "shop"))
     laptop.run("kill $(cat pid)", "shop")
-    # Not by unit: a busy journald finds the process in the user's session already.
     logins = server.run("journalctl --sync; journalctl | grep 'Accepted publickey'")
     assert len(logins.splitlines()) == 7, f"not one per command:\n{logins}"
     wait_for("ssh to exit", lambda: not laptop.run("pgrep -x ssh || :"))

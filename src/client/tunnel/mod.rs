@@ -9,7 +9,7 @@ mod mux;
 mod process;
 
 pub(crate) use destination::{Destination, SCHEME};
-pub(crate) use process::{close_all, disable_prompts};
+pub(crate) use process::disable_prompts;
 
 use super::context::Settings;
 use super::exit::{CommandError, Exit, Outcome};
@@ -33,6 +33,17 @@ pub(crate) const URL: &str = "http://localhost/";
 const DIAL_STDIO: &str = "dial-stdio";
 /// Marks the start of the output of [`DIAL_STDIO`], after anything that the remote shell's startup files print.
 const GREETING: &[u8] = b"aurora dial-stdio 1\n";
+
+/// The tunnels of the current command, by `scheduler_uri`.
+static ALL: LazyLock<Mutex<BTreeMap<String, Arc<Tunnel>>>> = LazyLock::new(Mutex::default);
+
+/// Ends the command's tunnels. Its remaining threads must not reconnect, which would log in and prompt again.
+pub(crate) fn close_all() {
+    for tunnel in std::mem::take(&mut *ALL.lock()).into_values() {
+        tunnel.is_closed.store(true, Ordering::SeqCst);
+    }
+    process::stop_all();
+}
 
 /// Creates a socket pair for bulk data. The default buffer of macOS is 8 KB, which would bound each frame or request.
 pub(crate) fn socket_pair() -> io::Result<(UnixStream, UnixStream)> {
@@ -60,17 +71,18 @@ pub(crate) struct Tunnel {
     hosts: Vec<(Destination, Mutex<Option<Arc<Mux>>>)>,
     current: AtomicUsize,
     was_connected: AtomicBool,
+    is_closed: AtomicBool,
 }
 
 impl Tunnel {
     /// Returns the process-wide tunnel for `uri`, if it is a list of `ssh://` addresses.
     pub(crate) fn of(uri: &str) -> Option<Arc<Self>> {
-        static ALL: LazyLock<Mutex<BTreeMap<String, Arc<Tunnel>>>> = LazyLock::new(Mutex::default);
         let host = |it| Some((Destination::parse(it).ok()?, Mutex::default()));
         let tunnel = Arc::new(Self {
             hosts: uri.split(',').map(host).collect::<Option<_>>()?,
             current: AtomicUsize::new(0),
             was_connected: AtomicBool::new(false),
+            is_closed: AtomicBool::new(false),
         });
         Some(Arc::clone(
             ALL.lock().entry(uri.to_owned()).or_insert(tunnel),
@@ -83,6 +95,9 @@ impl Tunnel {
             let mut session = session.lock();
             match session.as_ref().filter(|it| it.is_open()) {
                 Some(mux) => Arc::clone(mux),
+                None if self.is_closed.load(Ordering::SeqCst) => {
+                    return Err("the command has ended".to_owned());
+                }
                 None => Arc::clone(session.insert(process::start(destination)?)),
             }
         };
@@ -133,4 +148,16 @@ fn dial_stdio(settings: &Settings) -> io::Result<()> {
     let mut output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
     output.write_all(GREETING)?;
     Mux::new(output).run(io::stdin().lock(), Some(&settings.scheduler_socket))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn closed_tunnel_starts_no_ssh() {
+        let tunnel = Tunnel::of("ssh://closed.invalid").unwrap();
+        close_all();
+        assert_eq!(tunnel.open(0).unwrap_err(), "the command has ended");
+    }
 }

@@ -56,7 +56,7 @@ pub(crate) fn disable_prompts() {
 }
 
 /// Stops every ssh process and waits for it.
-pub(crate) fn close_all() {
+pub(super) fn stop_all() {
     let all = std::mem::take(&mut *RUNNING.lock());
     for it in all {
         let is_running = || it.exited.recv_timeout(EXIT_TIMEOUT) == Err(RecvTimeoutError::Timeout);
@@ -99,7 +99,7 @@ fn supervise(
     running.retain(|it| it.exited.try_recv() == Err(std::sync::mpsc::TryRecvError::Empty));
     running.push(Running { pid, stdio, exited });
     drop(running);
-    // A minimal container has no shell. ssh then still ends with its input, or by `close_all`.
+    // A minimal container has no shell. ssh then still ends with its input, or by `stop_all`.
     let watchdog = Watchdog::start(pid).ok();
     let errors_relayed = relay_errors(&mut child)?;
     let is_greeted = skip_to_greeting(&mut input);
