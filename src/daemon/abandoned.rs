@@ -65,8 +65,8 @@ fn data(data_dir: &Path) -> Option<String> {
     };
     (!has_data(data_dir) && has_data(Path::new(DEFAULT_DATA_DIR))).then(|| {
         format!(
-            "-data_dir: {} has no job data, but {DEFAULT_DATA_DIR} has. Set -data_dir={DEFAULT_DATA_DIR}, or stop \
-             the jobs and move the data",
+            "-data_dir: {} has no job data, but {DEFAULT_DATA_DIR} has. Stop the jobs and move the data, or set \
+             -data_dir={DEFAULT_DATA_DIR}",
             data_dir.display()
         )
     })
