@@ -154,8 +154,8 @@ def downgrade_keeps_an_unreadable_file_from_hiding_its_guard(cluster):
     host.set_flags("scheduler", "local", "-require_login_to_read=true\n")
     host.run(f"chmod 0600 {file}")
     host.attempt("apt install --allow-downgrades /srv/packages/old/*.deb")
-    assert "Make it readable first" in host.attempt("sudo -u aurora aurora-scheduler-startup").stderr
-    host.run(f"chmod 0644 {file}.unreadable; mv {file}.unreadable {file}")
+    assert "then rename it back" in host.attempt("sudo -u aurora aurora-scheduler-startup").stderr
+    host.run(f"f={file}.unreadable; chgrp aurora $f; chmod 0640 $f; mv $f {file}")
     assert "does not read drop-in files" in host.attempt("sudo -u aurora aurora-scheduler-startup").stderr
     host.run("rm /etc/aurora/*.d/local*")
     host.run("apt install /srv/packages/current/*.deb; systemctl restart aurora-scheduler aurora-agent")
