@@ -154,7 +154,8 @@ def downgrade_keeps_an_unreadable_file_from_hiding_its_guard(cluster):
     host.set_flags("scheduler", "local", "-require_login_to_read=true\n")
     host.run(f"chmod 0600 {file}")
     host.attempt("apt install --allow-downgrades /srv/packages/old/*.deb")
-    assert "then rename it back" in host.attempt("sudo -u aurora aurora-scheduler-startup").stderr
+    result = host.attempt("sudo -u aurora env AURORA_PRINT_FLAGS=1 aurora-scheduler-startup")
+    assert result.returncode != 0 and "then rename it back" in result.stderr, result
     host.run(f"f={file}.unreadable; chgrp aurora $f; chmod 0640 $f; mv $f {file}")
     assert "does not read drop-in files" in host.attempt("sudo -u aurora aurora-scheduler-startup").stderr
     host.run("rm /etc/aurora/*.d/local*")
