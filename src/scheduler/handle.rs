@@ -58,15 +58,14 @@ pub struct Handle {
     /// Boxed, because the queue preallocates its full capacity.
     commands: Sender<Box<Submission>>,
     reads: Sender<Reader>,
-    /// Returns whether the log currently has no other member that could lead.
-    is_alone: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// Returns the log's feature level, if it currently has no other member that could lead.
+    level_if_alone: Arc<dyn Fn() -> Option<u32> + Send + Sync>,
 }
 
 impl fmt::Debug for Handle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Handle")
-            .field("shared", &self.shared)
-            .finish_non_exhaustive()
+        // Printing the tables would link the formatting code of every stored type.
+        f.debug_struct("Handle").finish_non_exhaustive()
     }
 }
 
@@ -106,14 +105,15 @@ impl Handle {
     }
 
     async fn read_confirmed(&self) -> Result<Arc<Tables>, NotReady> {
-        // No other scheduler can lead, so the local committed state is current.
-        let is_alone = (self.is_alone)();
+        // If no other scheduler can lead, the local committed state is current.
+        let level = (self.level_if_alone)();
         {
             let state = self.lock();
             if !state.ready {
                 return Err(NotReady);
             }
-            if is_alone {
+            // The log raises its level without an event, which an idle loop has not noticed.
+            if level.is_some_and(|it| it <= state.tables.level()) {
                 return Ok(Arc::clone(&state.tables));
             }
         }
@@ -191,7 +191,7 @@ impl Handle {
     /// Creates a handle and the receiving ends of its queues.
     pub(super) fn new(
         queue: usize,
-        is_alone: impl Fn() -> bool + Send + Sync + 'static,
+        level_if_alone: impl Fn() -> Option<u32> + Send + Sync + 'static,
     ) -> (Self, Receivers) {
         let (commands, submissions) = bounded(queue);
         let (reads, readers) = bounded(queue);
@@ -210,7 +210,7 @@ impl Handle {
             shared,
             commands,
             reads,
-            is_alone: Arc::new(is_alone),
+            level_if_alone: Arc::new(level_if_alone),
         };
         let arrivals = Receivers {
             commands: submissions,
@@ -259,7 +259,7 @@ impl Handle {
 impl Handle {
     /// Creates a test handle whose storage is not ready.
     pub fn unready() -> Self {
-        Self::new(1, || true).0
+        Self::new(1, || Some(1)).0
     }
 
     /// Sets the time of the loop's last iteration, for tests.
@@ -285,7 +285,7 @@ impl Handle {
         view: View,
         answer: impl Fn(Option<String>, Command) -> Result<Reply, SubmitError> + Send + 'static,
     ) -> Self {
-        let (handle, Receivers { commands, .. }) = Self::new(16, || true);
+        let (handle, Receivers { commands, .. }) = Self::new(16, || Some(1));
         handle.publish_tables(Arc::new(tables));
         handle.publish_view(view);
         handle.set_ready(true);

@@ -171,7 +171,8 @@ pub fn start<L: LogPort>(
 ) -> (Handle, Fiber<Result<(), RunError>>) {
     let log = Arc::new(log);
     let port = Arc::clone(&log);
-    let (handle, arrivals) = Handle::new(options.queue, move || port.is_alone());
+    let level_if_alone = move || port.is_alone().then(|| port.feature_level());
+    let (handle, arrivals) = Handle::new(options.queue, level_if_alone);
     // Larger than the engine's window, so that the loop never blocks on this queue.
     let (writes, to_write) = bounded(options.engine.window + 16);
     let (rejections, rejected) = bounded(16);

@@ -684,3 +684,23 @@ fn raised_level_applies_to_the_next_command_and_to_the_published_tables() {
         assert_eq!(reply.code, ReplyCode::Ok, "{reply:?}");
     });
 }
+
+#[test]
+fn read_of_an_idle_lone_scheduler_sees_a_raised_level() {
+    rt::block_on(async {
+        let bench = bench();
+        let (handle, ballot) = (&bench.handle, bench.ballot);
+        bench.log.send(LogEvent::Leading { ballot }).await.unwrap();
+        until(handle, |_| handle.is_ready()).await;
+        let (rounds, log) = (bench.rounds.clone(), bench.log.clone());
+        let _confirming = rt::spawn("read rounds", async move {
+            while let Ok((_, token)) = rounds.recv().await {
+                log.send(LogEvent::ReadReady { token }).await.unwrap();
+            }
+        });
+        for level in 2..=version::feature_level() {
+            bench.level.store(level, Ordering::Relaxed);
+            assert_eq!(soon(handle.read()).await.unwrap().level(), level);
+        }
+    });
+}
