@@ -29,8 +29,6 @@ struct Daemon {
     table: &'static [Flag],
     /// The shell configuration file of each package family.
     shell_files: [&'static str; 2],
-    /// Validates the flags together, and the files that they name. Returns the warnings of a start.
-    plan: fn(&Values) -> Result<Vec<String>, Failure>,
 }
 
 const DAEMONS: [Daemon; 2] = [
@@ -41,19 +39,11 @@ const DAEMONS: [Daemon; 2] = [
             "/etc/default/aurora-scheduler",
             "/etc/sysconfig/aurora-scheduler",
         ],
-        plan: |flags| {
-            let mut plan = SchedulerPlan::new(flags, None)?;
-            // A check must not create the audit log.
-            plan.access.audit = None;
-            open_access(&plan.access)?;
-            Ok(plan.warnings)
-        },
     },
     Daemon {
         name: AGENT,
         table: AGENT_FLAGS,
         shell_files: ["/etc/default/thermos", "/etc/sysconfig/thermos-observer"],
-        plan: |flags| AgentPlan::new(flags).map(|_| Vec::new()),
     },
 ];
 
@@ -250,16 +240,20 @@ impl Daemon {
             config.notes.push(note.into());
             return Ok(());
         }
-        // These come first, because they may be the cause of an error in the plan.
+        // The warnings come before the plans, because they may be the cause of an error there.
         if self.name == SCHEDULER {
             config.warnings.extend(unit.obstacles(&flags));
             config.warnings.extend(abandoned::log(&flags));
+            let mut plan = SchedulerPlan::new(&flags, None)?;
+            // A check must not create the audit log.
+            plan.access.audit = None;
+            open_access(&plan.access)?;
+            config.notes.extend(plan.warnings);
         } else {
             config.warnings.extend(foreign_address(&flags, "ip"));
             let host = AgentPlan::new(&flags)?.options.host;
             config.warnings.extend(abandoned::agent(&host));
         }
-        config.notes.extend((self.plan)(&flags)?);
         config.warnings.extend(self.file_warnings(&flags));
         config.notes.retain(|it| !config.warnings.contains(it));
         Ok(())
