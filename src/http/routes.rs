@@ -162,7 +162,17 @@ struct RouteBuilder<'a> {
 impl RouteBuilder<'_> {
     /// `name` is how the `Allow` header lists the method.
     fn on(self, method: Method, name: &'static str, endpoint: impl Endpoint<Shared>) -> Self {
-        let (endpoint, guard) = (Arc::new(endpoint), self.guard);
+        self.on_shared(method, name, Arc::new(endpoint))
+    }
+
+    /// Not generic, so that tide's wrappers are compiled once and not for each endpoint.
+    fn on_shared(
+        self,
+        method: Method,
+        name: &'static str,
+        endpoint: Arc<dyn Endpoint<Shared>>,
+    ) -> Self {
+        let guard = self.guard;
         let guarded = move |request: Request<Shared>| {
             let endpoint = Arc::clone(&endpoint);
             async move { access::guard(request, guard, &*endpoint).await }

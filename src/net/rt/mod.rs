@@ -33,6 +33,7 @@ pub use worker::{Worker, spawn_dedicated};
 use aurora_base::clock::{self, Instant};
 use futures_lite::FutureExt;
 use futures_lite::future::Boxed;
+use std::any::Any;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
@@ -95,11 +96,14 @@ pub fn block_on<T>(future: impl Future<Output = T>) -> T {
 ///
 /// Work that has started runs to completion.
 pub async fn unblock<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    unblock_boxed(Box::new(work)).await
+    let result = unblock_boxed(Box::new(|| Box::new(work()))).await;
+    *result.downcast().expect("the work returned this type")
 }
 
-/// Compiled once for each result type, and not for each closure.
-async fn unblock_boxed<T: Send + 'static>(work: Box<dyn FnOnce() -> T + Send>) -> T {
+/// Not generic, so that the channel is compiled once and not for each result type.
+async fn unblock_boxed(
+    work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>,
+) -> Box<dyn Any + Send> {
     let (sender, result) = async_channel::bounded(1);
     pool::submit(Box::new(move || {
         if !sender.is_closed() {
