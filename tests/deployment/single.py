@@ -107,14 +107,20 @@ def agent_moves_to_another_disk(cluster):
     warnings = host.attempt("aurora host config").stdout
     assert all(it in warnings for it in ("would stay behind", "has no job data", "deletes files in /tmp")), warnings
     host.run("rm /etc/aurora/agent.d/disk.flags; mkdir /srv/aurora-agent")
-    host.run(documented("packaging/manual/install.md", "/srv/aurora-agent").replace("sudo ", ""))
+    move = documented("packaging/manual/install.md", "/srv/aurora-agent").replace("sudo ", "")
+    host.run(move)
     cluster.wait_for_members()
     host.run("aurora host activate one")
     wait_for("the data of both starts", lambda: host.run("curl -fsS -m 5 localhost:8001") == "x\nx")
     host.shut_down()
     host.boot()
     cluster.wait_for_members()
-    host.run("test /srv/aurora-agent -ef /var/lib/aurora/agent; aurora host config")
+    assert "config_changed" not in host.attempt("aurora doctor --json").stdout
+    assert host.attempt(move).returncode != 0
+    host.run("systemctl is-active aurora-agent")
+    # As after an interruption before the mount.
+    host.run("systemctl stop aurora-agent; /usr/lib/aurora/end-tasks; umount /var/lib/aurora/agent")
+    host.run("systemctl start aurora-agent; test /srv/aurora-agent -ef /var/lib/aurora/agent; aurora host config")
     assert host.run("cat /var/lib/aurora/agent/agent_id") == identity
 
 
