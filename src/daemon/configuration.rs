@@ -17,7 +17,8 @@ use nix::unistd::{
 use std::ffi::CString;
 use std::fs::File;
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Exists if an upgrade has found the scheduler's shell file unreadable.
@@ -174,6 +175,24 @@ impl Daemon {
         warnings
     }
 
+    /// Finds a file that is newer than the PID file, which the unit and the init script write at each start.
+    fn changed_file(&self, flags: &Values) -> Option<PathBuf> {
+        // Unlike the modification time, this also shows a file that was moved into place.
+        let changed = |path: &Path| path.metadata().ok().map(|it| (it.ctime(), it.ctime_nsec()));
+        let started = changed(Path::new(&format!("/run/{}.pid", self.name)))?;
+        let drop_ins = self
+            .table
+            .iter()
+            .filter_map(|it| match flags.source(it.name)? {
+                Source::DropIn(path, _) => Some(path.as_path()),
+                _ => None,
+            });
+        let mut files = drop_ins.chain(self.shell_files.map(Path::new));
+        files
+            .find(|it| changed(it) > Some(started))
+            .map(Path::to_owned)
+    }
+
     /// An unreadable file is an error only if this process `has_same_access` as the daemon.
     fn check(
         &self,
@@ -214,6 +233,7 @@ impl Daemon {
         };
         let flags = flags?.with_join_file()?;
         config.unreadable.clone_from(&flags.unreadable);
+        config.changed = self.changed_file(&flags);
         config.warnings.extend(flags.lost_settings());
         config.notes = flags.warnings();
         config.notes.retain(|it| !config.warnings.contains(it));

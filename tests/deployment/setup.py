@@ -113,6 +113,7 @@ def enable_tls_and_authentication(cluster):
         host.write("/etc/aurora/security.ini", f"[users]\n{users}[roles]\nroot = *\n{roles}")
         host.run("cd /etc/aurora; chown root:aurora security.ini scheduler.key; chmod 0640 security.ini scheduler.key")
         host.set_flags("scheduler", "security", tls + basic)
+        assert "security.flags has changed since" in host.attempt("sudo aurora doctor").stdout
         host.set_flags("agent", "security", tls)
         assert "scheduler.d/security.flags, line 3" in host.run("sudo aurora host config")
         if host is cluster.hosts[0]:

@@ -30,10 +30,24 @@ pub(super) fn problems(daemon: &DaemonConfig) -> impl Iterator<Item = Problem> {
     found.map(move |(kind, state, detail)| warning(daemon, kind, state, detail, remedy))
 }
 
-pub(super) fn note(daemon: &DaemonConfig) -> Option<Problem> {
-    let detail = format!("you cannot read {}", daemon.unreadable.first()?.display());
-    let (state, remedy) = ("was not checked", "Run this command with sudo.");
-    Some(warning(daemon, "config_unchecked", state, &detail, remedy))
+pub(super) fn notes(daemon: &DaemonConfig) -> impl Iterator<Item = Problem> {
+    let unchecked = daemon.unreadable.first().map(|file| {
+        let detail = format!("you cannot read {}", file.display());
+        let (state, remedy) = ("was not checked", "Run this command with sudo.");
+        warning(daemon, "config_unchecked", state, &detail, remedy)
+    });
+    let changed = daemon.changed.as_ref().map(|file| {
+        let detail = format!("{} has changed since the daemon started", file.display());
+        let remedy = "Check it with 'sudo aurora host config', and restart the daemon.";
+        warning(
+            daemon,
+            "config_changed",
+            "may not be in effect",
+            &detail,
+            remedy,
+        )
+    });
+    unchecked.into_iter().chain(changed)
 }
 
 fn first_local(uri: &str) -> Option<&str> {

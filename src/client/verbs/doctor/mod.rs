@@ -61,7 +61,7 @@ pub(crate) fn doctor(session: &mut Session<'_, '_>, args: &Doctor) -> Outcome {
     }
     problems.extend(found);
     problems.extend(configs.iter().flat_map(configuration::problems));
-    notes.extend(configs.iter().filter_map(configuration::note));
+    notes.extend(configs.iter().flat_map(configuration::notes));
     notes.retain(|note| {
         !problems
             .iter()

@@ -28,6 +28,8 @@ pub struct DaemonConfig {
     pub notes: Vec<String>,
     /// The files that were left out, because this user cannot read them.
     pub unreadable: Vec<PathBuf>,
+    /// A file that has changed since the running daemon read it.
+    pub changed: Option<PathBuf>,
     /// The address of a scheduler for local clients.
     pub url: Option<String>,
 }
