@@ -42,7 +42,7 @@ use aurora_engine::view::Lifecycle;
 use aurora_engine::{Effect, Engine, EngineOptions};
 use aurora_net::rt::{self, Fiber, Shutdown};
 use aurora_protocol::driver::{Driver, DriverEvent};
-use aurora_replog::{AppendError, Ballot, LogEvent, Position};
+use aurora_replog::{AppendError, Ballot, LogEvent, LogHandle, Position};
 use aurora_storage::Reply;
 use aurora_storage::stored::Interner;
 use aurora_storage::{Leader, ReplayError, Tables};
@@ -161,7 +161,19 @@ pub enum RunError {
 /// Starts the scheduler on an open log and driver.
 ///
 /// The fiber exits on `shutdown` or with a fatal error. The handle then reports [`Lifecycle::Dead`].
-pub fn start<L: LogPort>(
+pub fn start(
+    options: Options,
+    log: LogHandle,
+    log_events: Receiver<LogEvent>,
+    driver: Arc<dyn Driver>,
+    driver_events: Receiver<DriverEvent>,
+    shutdown: Shutdown,
+) -> (Handle, Fiber<Result<(), RunError>>) {
+    // A generic function would put the loop into the calling crate, which the packages optimize for size.
+    start_on(options, log, log_events, driver, driver_events, shutdown)
+}
+
+fn start_on<L: LogPort>(
     options: Options,
     log: L,
     log_events: Receiver<LogEvent>,
