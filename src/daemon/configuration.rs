@@ -15,7 +15,7 @@ use nix::unistd::{
     Uid, User, getegid, geteuid, getgrouplist, getgroups, setgroups, setresgid, setresuid,
 };
 use std::ffi::CString;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -180,17 +180,13 @@ impl Daemon {
         // Unlike the modification time, this also shows a file that was moved into place.
         let changed = |path: &Path| path.metadata().ok().map(|it| (it.ctime(), it.ctime_nsec()));
         let started = changed(Path::new(&format!("/run/{}.pid", self.name)))?;
-        let drop_ins = self
-            .table
-            .iter()
-            .filter_map(|it| match flags.source(it.name)? {
-                Source::DropIn(path, _) => Some(path.as_path()),
-                _ => None,
-            });
-        let mut files = drop_ins.chain(self.shell_files.map(Path::new));
-        files
-            .find(|it| changed(it) > Some(started))
-            .map(Path::to_owned)
+        // The directory itself shows a deleted file.
+        let directory = flags.text("flags_dir").map(PathBuf::from);
+        let drop_ins = directory.iter().flat_map(fs::read_dir).flatten().flatten();
+        let mut files = (drop_ins.map(|it| it.path()))
+            .chain(directory.clone())
+            .chain(self.shell_files.map(PathBuf::from));
+        files.find(|it| changed(it) > Some(started))
     }
 
     /// An unreadable file is an error only if this process `has_same_access` as the daemon.
