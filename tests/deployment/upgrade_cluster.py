@@ -156,7 +156,9 @@ def downgrade_keeps_an_unreadable_file_from_hiding_its_guard(cluster):
     host.attempt("apt install --allow-downgrades /srv/packages/old/*.deb")
     result = host.attempt("sudo -u aurora env AURORA_PRINT_FLAGS=1 aurora-scheduler-startup")
     assert result.returncode != 0 and "then rename it back" in result.stderr, result
-    host.run(f"f={file}.unreadable; chgrp aurora $f; chmod 0640 $f; mv $f {file}")
+    rename = result.stderr.splitlines()[-1]
+    assert "Permission denied" in host.attempt(rename).stderr
+    host.run(f"f={file}.unreadable; chgrp aurora $f; chmod 0640 $f; {rename}")
     assert "does not read drop-in files" in host.attempt("sudo -u aurora aurora-scheduler-startup").stderr
     host.run("rm /etc/aurora/*.d/local*")
     host.run("apt install /srv/packages/current/*.deb; systemctl restart aurora-scheduler aurora-agent")

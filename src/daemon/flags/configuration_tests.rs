@@ -112,6 +112,10 @@ fn older_release_does_not_start_without_the_drop_ins() {
     let script = fs::read_to_string(functions)
         .unwrap()
         .replace("/etc/aurora/", "./")
+        .replace(
+            "/usr/lib/aurora",
+            &repository().join("packaging/bin").to_string_lossy(),
+        )
         + r#"
 mkdir agent.d; printf A=1 > file; echo '# -a' > agent.d/a.flags
 guard_drop_ins agent file; sh -euf file
@@ -120,7 +124,7 @@ guard_drop_ins agent file; sh -euf file && exit 1
 aurora_drop_ins=agent.d sh -euf file
 ln -s "it's/absent" link; guard_drop_ins agent link
 aurora_drop_ins=agent.d bash link && exit 1
-mkdir "it's"; echo B=2 > "it's/absent"; bash link && exit 1
+mkdir "it's"; printf 'B=2\r\n' > "it's/absent"; bash link && exit 1
 rm agent.d/a.flags; . ./file; . ./link; [ $A$B = 12 ]"#;
     let mut command = Command::new("sh");
     command.args(["-ec", &script]).current_dir(temp.path());
