@@ -273,7 +273,7 @@ def fuzz() -> Iterator[Job]:
 Stage = Callable[[], Iterator[Job]]
 QUICK: dict[str, Stage] = {"format": formatting, "unit": unit, "integration": integration, "loader": loader}
 FULL = QUICK | {
-    it.__name__: it for it in (lint, e2e, web, mesos, static, mistakes, deployment, workloads, packages, platforms, vm)
+    it.__name__: it for it in (lint, e2e, web, mesos, static, deployment, workloads, packages, platforms, vm)
 }
-LONG = FULL | {"bench": bench, "quickstart": quickstart, "fuzz": fuzz}
+LONG = FULL | {"mistakes": mistakes, "bench": bench, "quickstart": quickstart, "fuzz": fuzz}
 WITHOUT_BUILD = {"tools", "format", "mistakes", "bench", "quickstart", "fuzz"}
