@@ -256,21 +256,31 @@ impl Daemon {
             config.notes.push(note.into());
             return Ok(());
         }
+        self.check_plan(&flags, unit, config)
+    }
+
+    /// Validates the flags together, and the files that they name.
+    fn check_plan(
+        &self,
+        flags: &Values,
+        unit: &Unit,
+        config: &mut DaemonConfig,
+    ) -> Result<(), Failure> {
         // The warnings come before the plans, because they may be the cause of an error there.
         if self.name == SCHEDULER {
-            config.warnings.extend(unit.obstacles(&flags));
-            config.warnings.extend(abandoned::log(&flags));
-            let mut plan = SchedulerPlan::new(&flags, None)?;
+            config.warnings.extend(unit.obstacles(flags));
+            config.warnings.extend(abandoned::log(flags));
+            let mut plan = SchedulerPlan::new(flags, None)?;
             // A check must not create the audit log.
             plan.access.audit = None;
             open_access(&plan.access)?;
             config.notes.extend(plan.warnings);
         } else {
-            config.warnings.extend(foreign_address(&flags, "ip"));
-            let host = AgentPlan::new(&flags)?.options.host;
+            config.warnings.extend(foreign_address(flags, "ip"));
+            let host = AgentPlan::new(flags)?.options.host;
             config.warnings.extend(abandoned::agent(&host));
         }
-        config.warnings.extend(self.file_warnings(&flags));
+        config.warnings.extend(self.file_warnings(flags));
         config.notes.retain(|it| !config.warnings.contains(it));
         Ok(())
     }
