@@ -18,5 +18,4 @@ pub mod usage;
 pub use backups::Backups;
 pub use handle::{Handle, NotReady};
 pub use metrics::{publish_sla, publish_slots, publish_usage};
-pub use port::LogPort;
 pub use run::{AgentsKey, Options, RunError, SaveKey, SlaCoordinators, start};

@@ -5,7 +5,7 @@ use std::future::Future;
 
 /// The operations that the scheduler needs from the replicated log. The outcome of each entry is delivered as a
 /// [`aurora_replog::LogEvent`].
-pub trait LogPort: Send + Sync + 'static {
+pub(crate) trait LogPort: Send + Sync + 'static {
     /// Appends an entry under a ballot, after all previously appended entries.
     ///
     /// # Errors
