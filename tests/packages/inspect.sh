@@ -213,7 +213,7 @@ if [ "$long" = 1 ]; then
 fi
 small() { [ "$(stat -c %s "$out"/aurora-tools_"$first"_*.deb)" -le 8388608 ]; }
 case $kinds in *deb*)
-    [ "$long" != 1 ] || check "the main package is at most 8 MB" small
+    [ "$long" != 1 ] || check "the main package is at most 8 MiB" small
     if lacks lintian; then skip "lintian" "lintian is not installed"; else
         linted() {
             lintian --allow-root --tag-display-limit 0 --fail-on error,warning \
