@@ -122,7 +122,8 @@ guard_drop_ins agent file; sh -euf file
 echo -require_login_to_read >> agent.d/a.flags
 guard_drop_ins agent file; sh -euf file && exit 1
 aurora_drop_ins=agent.d sh -euf file
-ln -s "it's/absent" link; guard_drop_ins agent link 2>&1 | grep -c 'flags to the file that link includes'
+ln -s "it's/absent" link
+for _ in 1 2; do guard_drop_ins agent link 2>&1 | grep -c 'flags to the file that link includes'; done
 aurora_drop_ins=agent.d bash link && exit 1
 mkdir "it's"; printf 'B=2\r\n' > "it's/absent"; bash link && exit 1
 rm agent.d/a.flags; . ./file; . ./link; [ $A$B = 12 ]"#;
