@@ -165,6 +165,23 @@ def downgrade_keeps_an_unreadable_file_from_hiding_its_guard(cluster):
     cluster.wait_for_members()
 
 
+def downgrade_guards_a_dangling_link(cluster):
+    host, file = cluster.follower(), "/etc/default/aurora-scheduler"
+    startup = "sudo -u aurora env AURORA_PRINT_FLAGS=1 aurora-scheduler-startup"
+    host.set_flags("scheduler", "local", "-require_login_to_read=true\n")
+    host.run(f"mv {file} /srv/unmounted; ln -s /srv/settings {file}")
+    output = host.attempt("apt install --allow-downgrades /srv/packages/old/*.deb")
+    assert "now includes /srv/settings" in output.stdout + output.stderr, output
+    assert "/srv/settings" in host.attempt(startup).stderr
+    host.run("mv /srv/unmounted /srv/settings")
+    assert "does not read drop-in files" in host.attempt(startup).stderr
+    host.run("rm /etc/aurora/*.d/local*")
+    assert "-cluster_name=" in host.run(startup)
+    host.run(f"mv /srv/settings {file}")
+    host.run("apt install /srv/packages/current/*.deb; systemctl restart aurora-scheduler aurora-agent")
+    cluster.wait_for_members()
+
+
 def downgrade_reports_flags_that_the_old_release_rejects(cluster):
     """Runs last, because the downgraded daemons fail."""
     host = cluster.follower()
