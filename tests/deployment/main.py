@@ -91,7 +91,7 @@ SCENARIOS = {
         upgrade_cluster.upgrade_is_rolled_back,
         upgrade_cluster.level_is_raised_after_a_second_upgrade,
         upgrade_cluster.downgrade_keeps_an_unreadable_file_from_hiding_its_guard,
-        upgrade_cluster.downgrade_guards_a_dangling_link,
+        upgrade_cluster.downgrade_keeps_shell_files_from_being_skipped,
         upgrade_cluster.downgrade_reports_flags_that_the_old_release_rejects,
     ],
     "shop3": [

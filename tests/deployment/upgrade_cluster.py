@@ -165,19 +165,20 @@ def downgrade_keeps_an_unreadable_file_from_hiding_its_guard(cluster):
     cluster.wait_for_members()
 
 
-def downgrade_guards_a_dangling_link(cluster):
-    host, file = cluster.follower(), "/etc/default/aurora-scheduler"
-    startup = "sudo -u aurora env AURORA_PRINT_FLAGS=1 aurora-scheduler-startup"
-    host.set_flags("scheduler", "local", "-require_login_to_read=true\n")
-    host.run(f"mv {file} /srv/unmounted; ln -s /srv/settings {file}")
-    output = host.attempt("apt install --allow-downgrades /srv/packages/old/*.deb")
-    assert "now includes /srv/settings" in output.stdout + output.stderr, output
-    assert "/srv/settings" in host.attempt(startup).stderr
-    host.run("mv /srv/unmounted /srv/settings")
-    assert "does not read drop-in files" in host.attempt(startup).stderr
-    host.run("rm /etc/aurora/*.d/local*")
-    assert "-cluster_name=" in host.run(startup)
-    host.run(f"mv /srv/settings {file}")
+def downgrade_keeps_shell_files_from_being_skipped(cluster):
+    """Without drop-in files, all settings are in the shell files."""
+    host, file, link = cluster.follower(), "/etc/default/aurora-scheduler", "/etc/default/thermos"
+    scheduler = "sudo -u aurora env AURORA_PRINT_FLAGS=1 aurora-scheduler-startup"
+    agent = "AURORA_PRINT_FLAGS=1 aurora-agent-startup"
+    host.run(f"chmod 0600 {file}; mv {link} /srv/unmounted; ln -s /srv/settings {link}")
+    host.attempt("apt install --allow-downgrades /srv/packages/old/*.deb")
+    for startup, remedy in (scheduler, "then rename it back"), (agent, "Restore that file"):
+        result = host.attempt(startup)
+        assert result.returncode != 0 and remedy in result.stderr, result
+    host.run(f"chmod 0644 {file}.unreadable; mv {file}.unreadable {file}; {scheduler}")
+    host.run("cp /srv/unmounted /srv/settings; echo OBSERVER_PORT=1339 >> /srv/settings")
+    assert "-observer_port=1339" in host.run(agent)
+    host.run(f"mv /srv/unmounted {link}")
     host.run("apt install /srv/packages/current/*.deb; systemctl restart aurora-scheduler aurora-agent")
     cluster.wait_for_members()
 

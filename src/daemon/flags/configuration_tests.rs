@@ -119,6 +119,8 @@ fn older_release_does_not_start_without_the_drop_ins() {
         + r#"
 mkdir agent.d; printf A=1 > file; echo '# -a' > agent.d/a.flags
 guard_drop_ins agent file; sh -euf file
+ln -s unmounted alone; guard_drop_ins agent alone; sh -euf alone 2>&1 | grep -c 'Restore that file'
+echo 'exit 7' > unmounted; sh -euf alone || status=$?; [ $status = 7 ]
 echo -require_login_to_read >> agent.d/a.flags
 guard_drop_ins agent file; sh -euf file && exit 1
 aurora_drop_ins=agent.d sh -euf file
