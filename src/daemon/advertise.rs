@@ -2,9 +2,9 @@
 //!
 //! Leadership is decided by the log alone. A lost session removes the entry briefly, but does not affect the leader.
 
+use async_channel::Sender;
 use aurora_base::clock::{self, Instant};
 use aurora_base::stats;
-use aurora_base::sync::Mutex;
 use aurora_engine::view::Lifecycle;
 use aurora_net::rt::{self, Shutdown};
 use aurora_scheduler::Handle;
@@ -15,11 +15,10 @@ use aurora_zookeeper::{
 };
 use futures_lite::FutureExt;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-/// Interval between leadership checks.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Delay after the registration's thread could not be started.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Two entries can coexist for a moment during a failover.
 const CONFLICT_GRACE: Duration = Duration::from_secs(2);
 const CONFLICT_REMINDER_INTERVAL: Duration = Duration::from_secs(300);
@@ -41,13 +40,15 @@ pub(super) async fn advertise(
     shutdown: Shutdown,
 ) {
     let endpoint = Endpoint { host, port };
-    let others = Arc::<Mutex<Vec<String>>>::default();
+    let (sender, reports) = async_channel::bounded(1);
     // Followers watch as well, so that the connection gauges are meaningful on every scheduler.
-    let report = report_watch(endpoint.clone(), Arc::clone(&others));
+    let report = report_watch(endpoint.clone(), sender);
     let _watch = Watch::start(advertisement.directory.clone(), report)
         .inspect_err(|error| log::warn!("cannot watch ZooKeeper: {error}"));
-    let (mut keeper, mut conflict_due) = (None, Instant::NEVER);
+    let (mut keeper, mut others, mut conflict_due) = (None, String::new(), Instant::NEVER);
     while !shutdown.is_fired() {
+        // ORDER: before the view is read, so that no change is missed.
+        let changed = handle.on_lifecycle_change();
         let leads = handle.view().lifecycle == Lifecycle::Active;
         if leads && keeper.is_none() {
             let registration = registration(&advertisement, &endpoint);
@@ -62,13 +63,14 @@ pub(super) async fn advertise(
         } else if !leads && let Some(keeper) = keeper.take() {
             rt::unblock(move || drop(keeper)).await;
         }
-        let rivals = if leads {
-            others.lock().join(", ")
-        } else {
-            String::new()
-        };
-        conflict_due = report_conflict(&rivals, conflict_due);
-        rt::sleep(POLL_INTERVAL).or(shutdown.wait()).await;
+        conflict_due = report_conflict(if leads { &others } else { "" }, conflict_due);
+        let mut due = conflict_due;
+        if leads && keeper.is_none() {
+            due = due.min(clock::now() + RETRY_DELAY);
+        }
+        let reported = async { others = rt::next(&reports).await };
+        let woken = changed.or(reported).or(rt::sleep_until(due));
+        woken.or(shutdown.wait()).await;
     }
     rt::unblock(move || drop(keeper)).await;
 }
@@ -128,11 +130,8 @@ fn log_registration(
     }
 }
 
-/// Updates the connection gauges, and the addresses of published schedulers other than `own`.
-fn report_watch(
-    own: Endpoint,
-    others: Arc<Mutex<Vec<String>>>,
-) -> impl FnMut(WatchEvent) + Send + 'static {
+/// Updates the connection gauges, and sends the addresses of published schedulers other than `own`.
+fn report_watch(own: Endpoint, others: Sender<String>) -> impl FnMut(WatchEvent) + Send + 'static {
     move |event| {
         let nodes = match event {
             WatchEvent::Children(nodes) => nodes,
@@ -143,9 +142,8 @@ fn report_watch(
             .iter()
             .filter_map(|node| Some(Member::decode(node)?.service_endpoint));
         let foreign = endpoints.filter(|it| *it != own);
-        *others.lock() = foreign
-            .map(|it| format!("{}:{}", it.host, it.port))
-            .collect();
+        let addresses = Vec::from_iter(foreign.map(|it| format!("{}:{}", it.host, it.port)));
+        drop(others.force_send(addresses.join(", ")));
     }
 }
 

@@ -39,6 +39,7 @@ struct Shared {
     state: Mutex<Published>,
     subscribers: Subscribers,
     became_ready: Notify,
+    lifecycle_changed: Notify,
     usage: Usage,
     /// Time of the loop's last iteration, in nanoseconds of the monotonic clock.
     turned: AtomicU64,
@@ -164,6 +165,11 @@ impl Handle {
         Arc::clone(&self.lock().view)
     }
 
+    /// Completes when a view with another lifecycle is next published.
+    pub fn on_lifecycle_change(&self) -> Notified {
+        self.shared.lifecycle_changed.listen()
+    }
+
     /// The measured usage of jobs and hosts.
     pub fn usage(&self) -> &Usage {
         &self.shared.usage
@@ -203,6 +209,7 @@ impl Handle {
             }),
             subscribers: Subscribers::default(),
             became_ready: Notify::default(),
+            lifecycle_changed: Notify::default(),
             usage: Usage::default(),
             turned: AtomicU64::new(0),
         });
@@ -226,7 +233,12 @@ impl Handle {
 
     /// Publishes a view and returns the previous one.
     pub(super) fn publish_view(&self, view: View) -> Arc<View> {
-        std::mem::replace(&mut self.lock().view, Arc::new(view))
+        let lifecycle = view.lifecycle;
+        let previous = std::mem::replace(&mut self.lock().view, Arc::new(view));
+        if previous.lifecycle != lifecycle {
+            self.shared.lifecycle_changed.notify_all();
+        }
+        previous
     }
 
     pub(super) fn set_ready(&self, ready: bool) {
