@@ -29,7 +29,7 @@ use aurora_net::http1::{Drained, Limits, Listeners};
 use aurora_net::keyring::Keyring;
 use aurora_net::keys::SecretKey;
 use aurora_net::listener::PeerListener;
-use aurora_net::rt::{self, Fiber, Shutdown, ShutdownTrigger};
+use aurora_net::rt::{self, Backlog, Fiber, Shutdown, ShutdownTrigger};
 use aurora_net::tls::ServerTls;
 use aurora_protocol::driver::{Driver, DriverEvent};
 use aurora_replog::{LogEvent, LogHandle, NetworkSetup, Role, SchedulerSettings, Standing};
@@ -391,9 +391,9 @@ async fn finish(
 
 /// Selects the Mesos driver if a master is configured, and the embedded driver otherwise.
 fn choose_driver(
-    mesos: Option<&(MesosDriver, Receiver<DriverEvent>)>,
-    own: (EmbeddedDriver, Receiver<DriverEvent>),
-) -> (Arc<dyn Driver>, Receiver<DriverEvent>) {
+    mesos: Option<&(MesosDriver, Backlog<DriverEvent>)>,
+    own: (EmbeddedDriver, Backlog<DriverEvent>),
+) -> (Arc<dyn Driver>, Backlog<DriverEvent>) {
     match mesos {
         Some((mesos, events)) => (Arc::new(mesos.clone()), events.clone()),
         None => (Arc::new(own.0), own.1),

@@ -160,7 +160,7 @@ impl Live {
             log.clone(),
             log_events,
             driver,
-            driver_events,
+            driver_events.into(),
             shutdown,
         );
         let api = Arc::new(Api::new(handle.clone(), ApiConfig::default()));

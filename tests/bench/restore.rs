@@ -129,7 +129,7 @@ fn start(path: &Path) -> (Handle, LogHandle, ShutdownTrigger) {
         log.clone(),
         log_events,
         driver,
-        driver_events,
+        driver_events.into(),
         shutdown,
     );
     rt::spawn("bench", async move {

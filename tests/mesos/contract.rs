@@ -2,7 +2,6 @@
 
 use crate::cluster::{Mesos, executor};
 use crate::world::{World, current_user, free_ports, role};
-use async_channel::Receiver;
 use aurora_driver::embedded::{EmbeddedDriver, EmbeddedOptions};
 use aurora_driver::mesos::{
     AURORA_EXECUTOR, Leadership, MasterAddress, MesosDriver, MesosOptions, OfferRules, TaskInfos,
@@ -15,7 +14,7 @@ use aurora_model::{
 use aurora_net::Protocol;
 use aurora_net::keys::{self, KeyKind};
 use aurora_net::listener::{ListenLimits, PeerListener};
-use aurora_net::rt::{self, Shutdown};
+use aurora_net::rt::{self, Backlog, Shutdown};
 use aurora_protocol::driver::{
     AgentOffer, Driver, DriverCommand, DriverEvent, KnownTask, KnownWork,
 };
@@ -36,7 +35,7 @@ const NEEDS: Resources = Resources {
 /// A driver and its events. Batched and single reports are treated alike.
 struct DriverUnderTest<'a> {
     driver: &'a dyn Driver,
-    events: Receiver<DriverEvent>,
+    events: Backlog<DriverEvent>,
     offer: Option<AgentOffer>,
     reports: VecDeque<TaskReport>,
 }
@@ -159,7 +158,7 @@ fn launch(offer: &AgentOffer, task: &Arc<ScheduledTask>) -> DriverCommand {
 }
 
 /// Checks the behavior required of every driver.
-fn check_contract(driver: &dyn Driver, events: Receiver<DriverEvent>) {
+fn check_contract(driver: &dyn Driver, events: Backlog<DriverEvent>) {
     let mut side = DriverUnderTest {
         driver,
         events,

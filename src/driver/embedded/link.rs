@@ -7,7 +7,7 @@ use aurora_base::clock;
 use aurora_model::{AgentId, Capability, TaskReport, TaskState};
 use aurora_net::frames::{Connection, ConnectionError, FrameReader, FrameWriter, Hangup};
 use aurora_net::listener::Incoming;
-use aurora_net::rt::{self, Alarm};
+use aurora_net::rt::{self, Alarm, Backlog};
 use aurora_protocol::agent::{
     AgentMessage, Hello, MESSAGE_BYTES_MAX, Membership, Order, ProtoError, SchedulerMessage,
     UNKNOWN_TASK_SEQUENCE, Version,
@@ -25,9 +25,6 @@ const TASKS_MAX: usize = 200_000;
 
 /// Number of buffered bytes that triggers a flush.
 const BATCH_BYTES: usize = 256 << 10;
-
-/// Delay before retrying when the scheduler's event queue or the agent's order queue is full.
-const QUEUE_FULL_DELAY: Duration = Duration::from_millis(5);
 
 /// Heartbeat timeout for an agent that is waiting for a leader.
 const WAITING_TIMEOUT: Duration = Duration::from_secs(60);
@@ -337,7 +334,7 @@ async fn serve_agent(
         needs_routes: link.needs_routes.as_deref(),
         local,
     };
-    let running = registration.run(reader, writer, orders, &hangup);
+    let running = registration.run(reader, writer, orders.into(), &hangup);
     let reason = running
         .or(send_memberships(shared, hello, membership, &link))
         .await;
@@ -400,12 +397,10 @@ async fn register(
     }
     loop {
         // All agents connect to a new leader simultaneously, so a task list is not copied until the queue has capacity.
-        while shared.registry.is_full() {
-            rt::sleep(QUEUE_FULL_DELAY).await;
-        }
+        shared.registry.wait_for_capacity().await;
         match shared.registry.register(term, hello, link, &tasks) {
             Ok(number) => return Ok(number),
-            Err(SendError::Full(_)) => rt::sleep(QUEUE_FULL_DELAY).await,
+            Err(SendError::Full(_)) => {}
             Err(SendError::Over) => return Err(LinkError::Replaced),
         }
     }
@@ -430,7 +425,7 @@ impl Registration<'_> {
         &self,
         reader: FrameReader,
         writer: FrameWriter,
-        orders: Receiver<Vec<SchedulerMessage>>,
+        orders: Backlog<Vec<SchedulerMessage>>,
         hangup: &Hangup,
     ) -> LinkError {
         let reading = async {
@@ -453,7 +448,7 @@ impl Registration<'_> {
     async fn read_loop(
         &self,
         mut reader: FrameReader,
-        orders: &Receiver<Vec<SchedulerMessage>>,
+        orders: &Backlog<Vec<SchedulerMessage>>,
     ) -> Result<(), LinkError> {
         let silence = self.shared.options.agent_timeout;
         // Thousands of agents each send a message every two seconds, so avoid creating a timer per message.
@@ -493,9 +488,7 @@ impl Registration<'_> {
                 }
             };
             // The writer times out if the agent is not reading.
-            while orders.len() >= self.shared.options.orders {
-                rt::sleep(QUEUE_FULL_DELAY).await;
-            }
+            orders.below(self.shared.options.orders).await;
             self.emit(event).await?;
             // Another message may always be ready, so yield to let the writer run.
             future::yield_now().await;
@@ -510,7 +503,7 @@ impl Registration<'_> {
                 Ok(()) => return Ok(()),
                 Err(SendError::Full(back)) => {
                     event = Some(*back);
-                    rt::sleep(QUEUE_FULL_DELAY).await;
+                    registry.wait_for_capacity().await;
                 }
                 Err(SendError::Over) => return Err(LinkError::Replaced),
             }
@@ -520,7 +513,7 @@ impl Registration<'_> {
     async fn write_loop(
         &self,
         mut writer: FrameWriter,
-        orders: &Receiver<Vec<SchedulerMessage>>,
+        orders: &Backlog<Vec<SchedulerMessage>>,
     ) -> Result<(), LinkError> {
         let timeout = self.shared.options.agent_timeout;
         let heartbeat = (timeout / 4).min(HEARTBEAT_MAX);
@@ -615,7 +608,7 @@ impl Registration<'_> {
                     }
                     return;
                 }
-                Err(SendError::Full(_)) => rt::sleep(QUEUE_FULL_DELAY).await,
+                Err(SendError::Full(_)) => registry.wait_for_capacity().await,
                 // The agent has reconnected.
                 Err(SendError::Over) => return,
             }

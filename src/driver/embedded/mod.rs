@@ -23,7 +23,7 @@ use aurora_model::{AgentId, ReadPolicy};
 use aurora_net::Throttle;
 use aurora_net::keys::SecretKey;
 use aurora_net::listener::Incoming;
-use aurora_net::rt::{self, Shutdown, Worker};
+use aurora_net::rt::{self, Backlog, Shutdown, Worker};
 use aurora_protocol::driver::{Driver, DriverCommand, DriverEvent};
 use aurora_protocol::routes::RouteTable;
 use aurora_protocol::usage::UsageSink;
@@ -99,8 +99,9 @@ impl EmbeddedDriver {
         incoming: Receiver<Incoming>,
         options: EmbeddedOptions,
         shutdown: Shutdown,
-    ) -> (Self, Receiver<DriverEvent>) {
+    ) -> (Self, Backlog<DriverEvent>) {
         let (sender, events) = rt::queue(options.events);
+        let events = Backlog::from(events);
         let shared = Arc::new(Shared {
             key,
             options,

@@ -7,7 +7,7 @@ use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_model::{AgentId, AgentSession, TaskReport};
 use aurora_net::frames::Hangup;
-use aurora_net::rt::QueueSender;
+use aurora_net::rt::{Backlog, QueueSender};
 use aurora_protocol::agent::{Hello, Membership, Order, SchedulerMessage, TASKS_PER_RECONCILE};
 use aurora_protocol::driver::{AgentOffer, DriverCommand, DriverEvent};
 use aurora_protocol::routes::RouteTable;
@@ -126,11 +126,11 @@ pub(super) struct Registry {
     state: Mutex<State>,
     events: QueueSender<DriverEvent>,
     /// Used to discard the events of a previous term.
-    unread: Receiver<DriverEvent>,
+    unread: Backlog<DriverEvent>,
 }
 
 impl Registry {
-    pub(super) fn new(events: QueueSender<DriverEvent>, unread: Receiver<DriverEvent>) -> Self {
+    pub(super) fn new(events: QueueSender<DriverEvent>, unread: Backlog<DriverEvent>) -> Self {
         Self {
             state: Mutex::new(State {
                 term: None,
@@ -327,9 +327,9 @@ impl Registry {
             })
     }
 
-    /// Whether the scheduler's queue is full.
-    pub(super) fn is_full(&self) -> bool {
-        self.events.is_full()
+    /// Waits until the scheduler's queue is not full.
+    pub(super) async fn wait_for_capacity(&self) {
+        self.unread.below(self.events.bound()).await;
     }
 
     /// Atomically registers an agent's connection, replacing any previous one, and announces the agent.

@@ -34,10 +34,10 @@ pub use task_info::{
 };
 pub use transport::{Endpoint, Transport};
 
-use async_channel::{Receiver, Sender, TrySendError};
+use async_channel::{Sender, TrySendError};
 use aurora_base::sync::Mutex;
 use aurora_model::Resources;
-use aurora_net::rt::{self, Shutdown, ShutdownTrigger};
+use aurora_net::rt::{self, Backlog, Shutdown, ShutdownTrigger};
 use aurora_protocol::driver::{Driver, DriverCommand, DriverEvent, KnownWork};
 use futures_lite::FutureExt;
 use serde_json::Value;
@@ -45,15 +45,12 @@ use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 use thiserror::Error;
 
 /// Capacity of the scheduler's event queue. When it is full, the master's events wait in the connection.
 const EVENTS: usize = 1_024;
 /// Capacity of the command queue. Reconciliation recovers commands that are dropped when it is full.
 const COMMANDS: usize = 100_000;
-/// Delay before retrying when the scheduler's event queue is full.
-const QUEUE_FULL_DELAY: Duration = Duration::from_millis(5);
 
 /// Options of the Mesos driver.
 #[derive(Clone, Debug)]
@@ -109,7 +106,7 @@ struct Shared {
     state: Mutex<State>,
     events: Sender<DriverEvent>,
     /// Used to discard the events of a previous term.
-    unread: Receiver<DriverEvent>,
+    unread: Backlog<DriverEvent>,
 }
 
 #[derive(Default)]
@@ -134,8 +131,9 @@ impl fmt::Debug for MesosDriver {
 
 impl MesosDriver {
     /// Creates a driver that stays idle until [`Driver::lead`].
-    pub fn new(options: MesosOptions) -> (Self, Receiver<DriverEvent>) {
+    pub fn new(options: MesosOptions) -> (Self, Backlog<DriverEvent>) {
         let (events, unread) = async_channel::bounded(EVENTS);
+        let unread = Backlog::from(unread);
         let shared = Arc::new(Shared {
             options,
             confirm: OnceLock::new(),
@@ -225,7 +223,7 @@ impl Shared {
                     Err(TrySendError::Full(back)) => event = back,
                 }
             }
-            rt::sleep(QUEUE_FULL_DELAY).await;
+            self.unread.below(EVENTS).await;
         }
     }
 }

@@ -21,7 +21,8 @@ impl<T> Clone for QueueSender<T> {
 /// Creates a queue for `bound` values that allocates memory only for the queued ones.
 ///
 /// A bounded channel allocates its full capacity up front and keeps it. With thousands of agents, or a capacity sized
-/// for rare bursts, that would dominate memory use. The tradeoff is that senders cannot wait for capacity.
+/// for rare bursts, that would dominate memory use. The tradeoff is that senders need a
+/// [`Backlog`](super::Backlog) to wait for capacity.
 #[expect(
     clippy::disallowed_methods,
     reason = "the sender enforces the bound of this channel"
@@ -39,15 +40,15 @@ impl<T> QueueSender<T> {
     ///
     /// If the queue is full or closed. The error contains the value.
     pub fn try_send(&self, value: T) -> Result<(), TrySendError<T>> {
-        if self.is_full() && !self.sender.is_closed() {
+        if self.sender.len() >= self.bound && !self.sender.is_closed() {
             return Err(TrySendError::Full(value));
         }
         self.sender.try_send(value)
     }
 
-    /// Whether the queue is full.
-    pub fn is_full(&self) -> bool {
-        self.sender.len() >= self.bound
+    /// The number of values at which the queue is full.
+    pub fn bound(&self) -> usize {
+        self.bound
     }
 
     /// Whether the queue is empty.

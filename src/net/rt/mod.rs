@@ -9,6 +9,7 @@
 
 mod alarm;
 mod allocator;
+mod backlog;
 mod channel;
 mod executor;
 mod notify;
@@ -22,6 +23,7 @@ mod worker;
 
 pub use alarm::Alarm;
 pub use allocator::{limit_arenas, trim_heap};
+pub use backlog::Backlog;
 pub use channel::{QueueSender, next, queue};
 pub use notify::{Notified, Notify};
 #[cfg(target_os = "linux")]

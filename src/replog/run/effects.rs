@@ -10,10 +10,6 @@ use aurora_net::rt;
 use aurora_paxos::{Effect, Message, Position, Record, Run, Value};
 use std::sync::Arc;
 use std::sync::mpsc::TrySendError;
-use std::time::Duration;
-
-/// Retry delay when the writer's queue is full.
-const QUEUE_FULL_DELAY: Duration = Duration::from_millis(1);
 
 impl Runner {
     /// Executes all pending effects of the core.
@@ -156,15 +152,15 @@ impl Runner {
     }
 
     /// Returns `false` if the writer has exited.
-    async fn send_to_writer(&self, mut job: Job) -> bool {
-        loop {
-            match self.jobs.try_send(job) {
-                Ok(()) => return true,
-                Err(TrySendError::Disconnected(_)) => return false,
-                // Rare, since producers stop well below the queue's capacity.
-                Err(TrySendError::Full(kept)) => job = kept,
+    async fn send_to_writer(&self, job: Job) -> bool {
+        match self.jobs.try_send(job) {
+            Ok(()) => true,
+            Err(TrySendError::Disconnected(_)) => false,
+            // Rare, since producers stop well below the queue's capacity.
+            Err(TrySendError::Full(job)) => {
+                let jobs = self.jobs.clone();
+                rt::unblock(move || jobs.send(job).is_ok()).await
             }
-            rt::sleep(QUEUE_FULL_DELAY).await;
         }
     }
 

@@ -6,7 +6,7 @@ use crate::handle::{Reader, Submission};
 use async_channel::Receiver;
 use aurora_base::clock::Instant;
 use aurora_engine::command::SlaReply;
-use aurora_net::rt::{self, Alarm, Shutdown};
+use aurora_net::rt::{self, Alarm, Backlog, Shutdown};
 use aurora_protocol::driver::DriverEvent;
 use aurora_replog::LogEvent;
 use futures_lite::FutureExt;
@@ -17,7 +17,7 @@ pub(super) struct Inputs {
     /// Responses from SLA coordinators.
     pub(super) sla_replies: Option<Receiver<SlaReply>>,
     pub(super) commands: Receiver<Box<Submission>>,
-    pub(super) driver: Receiver<DriverEvent>,
+    pub(super) driver: Backlog<DriverEvent>,
     pub(super) log: Receiver<LogEvent>,
     pub(super) reads: Receiver<Reader>,
     /// Tokens of read rounds that the log rejected.

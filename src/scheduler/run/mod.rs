@@ -40,7 +40,7 @@ use aurora_engine::command::SubmitError;
 use aurora_engine::command::{SlaDecision, SlaReply, SlaRequest};
 use aurora_engine::view::Lifecycle;
 use aurora_engine::{Effect, Engine, EngineOptions};
-use aurora_net::rt::{self, Fiber, Shutdown};
+use aurora_net::rt::{self, Backlog, Fiber, Shutdown};
 use aurora_protocol::driver::{Driver, DriverEvent};
 use aurora_replog::{AppendError, Ballot, LogEvent, LogHandle, Position};
 use aurora_storage::Reply;
@@ -166,7 +166,7 @@ pub fn start(
     log: LogHandle,
     log_events: Receiver<LogEvent>,
     driver: Arc<dyn Driver>,
-    driver_events: Receiver<DriverEvent>,
+    driver_events: Backlog<DriverEvent>,
     shutdown: Shutdown,
 ) -> (Handle, Fiber<Result<(), RunError>>) {
     // A generic function would put the loop into the calling crate, which the packages optimize for size.
@@ -178,7 +178,7 @@ fn start_on<L: LogPort>(
     log: L,
     log_events: Receiver<LogEvent>,
     driver: Arc<dyn Driver>,
-    driver_events: Receiver<DriverEvent>,
+    driver_events: Backlog<DriverEvent>,
     shutdown: Shutdown,
 ) -> (Handle, Fiber<Result<(), RunError>>) {
     let log = Arc::new(log);

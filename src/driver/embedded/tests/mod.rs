@@ -23,7 +23,7 @@ use aurora_net::frames::{self, Connection, ConnectionError, FrameReader, FrameWr
 use aurora_net::keys::KeyKind;
 use aurora_net::listener::{ListenLimits, PeerListener};
 use aurora_net::noise::HandshakeError;
-use aurora_net::rt::{Fiber, ShutdownTrigger};
+use aurora_net::rt::{Backlog, Fiber, ShutdownTrigger};
 use aurora_protocol::agent::{
     AgentMessage, MESSAGE_BYTES_MAX, Order, SchedulerMessage, UNKNOWN_TASK_SEQUENCE,
 };
@@ -237,7 +237,7 @@ fn config(schedulers: &[SocketAddr], session: u64) -> SessionConfig {
 struct TestScheduler {
     address: SocketAddr,
     driver: EmbeddedDriver,
-    events: Receiver<DriverEvent>,
+    events: Backlog<DriverEvent>,
     _trigger: ShutdownTrigger,
 }
 

@@ -208,7 +208,14 @@ fn bench_with(max_leading: Duration, agents_key: Option<AgentsKey>) -> Harness {
         backups: None,
         coordinators: None,
     };
-    let (handle, fiber) = start_on(options, port, log_events, fake, driver_events, shutdown);
+    let (handle, fiber) = start_on(
+        options,
+        port,
+        log_events,
+        fake,
+        driver_events.into(),
+        shutdown,
+    );
     Harness {
         handle,
         fiber,
