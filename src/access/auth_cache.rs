@@ -2,9 +2,9 @@
 
 use aurora_base::clock::Instant;
 use aurora_base::rng::secret_bytes;
+use aurora_base::sha256::Sha256;
 use aurora_base::sync::Mutex;
 use aurora_net::http1::Peer;
-use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -52,8 +52,9 @@ impl<T> Default for CredentialCache<T> {
 impl<T: Clone> CredentialCache<T> {
     /// Returns the fingerprint of an `Authorization` header value.
     pub(super) fn fingerprint(&self, credentials: &str) -> Fingerprint {
-        let digest = Sha256::new_with_prefix(self.secret).chain_update(credentials);
-        digest.finalize().into()
+        let mut hash = Sha256::of(self.secret);
+        hash.update(credentials);
+        hash.digest()
     }
 
     /// Returns the user for recently verified credentials.

@@ -3,9 +3,9 @@
 use argon2::Argon2;
 use argon2::password_hash::phc::PasswordHash;
 use argon2::password_hash::{PasswordHasher, PasswordVerifier};
+use aurora_base::sha256::Sha256;
 use serde::Deserialize;
 use sha_crypt::{PasswordHashRef, ShaCrypt};
-use sha2::{Digest, Sha256};
 use std::fmt;
 use subtle::ConstantTimeEq;
 
@@ -129,10 +129,8 @@ fn invalid_hash(kind: &str, reason: impl fmt::Display) -> String {
 pub(super) fn constant_time_eq(secret: &[u8], given: &[u8]) -> bool {
     #[cfg(test)]
     tests::COMPARED.with(|it| it.set(it.get() + 1));
-    Sha256::digest(secret)
-        .as_slice()
-        .ct_eq(Sha256::digest(given).as_slice())
-        .into()
+    let [secret, given] = [secret, given].map(|it| Sha256::of(it).digest());
+    secret.ct_eq(&given).into()
 }
 
 /// Hashes `password` for the security file.

@@ -1,7 +1,7 @@
 //! Summarizes an archive, so that two can be compared without their content.
 
 use crate::read_tar;
-use sha2::{Digest, Sha256};
+use aurora_base::sha256::Sha256;
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 
@@ -22,12 +22,12 @@ pub fn list(archive: impl Read) -> io::Result<Listing> {
         if member.header().entry_type().is_dir() {
             return Ok(());
         }
-        let mut hash = Sha256::new_with_prefix(member.header().mode()?.to_be_bytes());
+        let mut hash = Sha256::of(member.header().mode()?.to_be_bytes());
         hash.update(member.link_name_bytes().unwrap_or_default());
         io::copy(member, &mut hash)?;
         let path = String::from_utf8(member.path_bytes().into_owned());
         let path = path.unwrap_or_else(|it| it.as_bytes().escape_ascii().to_string());
-        let fingerprint = format!("{:.32x}", hash.finalize());
+        let fingerprint = format!("{:.32}", hash.hex());
         bytes += path.len() + fingerprint.len();
         if bytes > BYTES_MAX {
             return Err(io::Error::other("the archive has too many entries to list"));

@@ -5,8 +5,8 @@
 //! rejected.
 
 use aurora_base::frame;
+use aurora_base::sha256::Sha256;
 use aurora_protocol::bundles::{BundleId, CHUNK_BYTES, decode, encode};
-use sha2::{Digest, Sha256};
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::FileExt;
@@ -105,9 +105,9 @@ impl Archive {
     /// Whether every bundle matches its digest.
     pub fn is_intact(&self) -> io::Result<bool> {
         for entry in &self.entries {
-            let mut hash = Sha256::new();
+            let mut hash = Sha256::default();
             self.for_each_chunk(entry, |chunk| hash.write_all(chunk))?;
-            if hex::encode(hash.finalize()) != entry.id.digest() {
+            if hash.hex() != entry.id.digest() {
                 return Ok(false);
             }
         }

@@ -23,6 +23,7 @@ pub mod proc_stat;
 pub mod record_io;
 pub mod rng;
 pub mod secret;
+pub mod sha256;
 pub mod share;
 pub mod stats;
 pub mod sync;

@@ -5,7 +5,7 @@ use crate::manifest::digest_of;
 use crate::retry::Retry;
 use crate::transport::{Response, header};
 use crate::{Blob, Registry, RegistryError};
-use sha2::{Digest, Sha256};
+use aurora_base::sha256::Sha256;
 use std::io::{self, Read};
 use std::time::Duration;
 use ureq::BodyReader;
@@ -31,7 +31,7 @@ impl<'r, 'a> BlobReader<'r, 'a> {
             blob,
             body: None,
             offset: 0,
-            hash: Sha256::new(),
+            hash: Sha256::default(),
             retry: None,
             failure: None,
         }
@@ -46,7 +46,7 @@ impl<'r, 'a> BlobReader<'r, 'a> {
         drop(io::copy(&mut self, &mut io::sink()));
         match self.failure {
             Some(failure) => Err(failure),
-            None if digest_of(self.hash) == self.blob.digest => Ok(()),
+            None if digest_of(&self.hash) == self.blob.digest => Ok(()),
             None => Err(RegistryError::Digest(self.blob.digest.clone())),
         }
     }

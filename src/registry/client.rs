@@ -9,8 +9,8 @@ use crate::retry::Retry;
 use crate::transport::{DOCUMENT_BYTES_MAX, Response, Transport, header, printable, read_document};
 use crate::{Blob, Credentials, Manifest, Reference, RegistryError, RegistryOptions};
 use aurora_base::address::{HostPort, UrlParts, is_loopback};
+use aurora_base::sha256::Sha256;
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 use std::io::Read;
 use ureq::http::Method;
 
@@ -197,7 +197,7 @@ impl<'a> Registry<'a> {
             let json = serde_json::from_slice(&bytes).ok().filter(Value::is_object);
             let invalid = format!("{server} returned something other than a manifest ({kind})");
             let json = json.ok_or(RegistryError::Invalid(invalid))?;
-            let digest = digest_of(Sha256::new_with_prefix(&bytes));
+            let digest = digest_of(&Sha256::of(&bytes));
             if is_digest(version) && version != digest {
                 return Err(RegistryError::Digest(version.to_owned()));
             }

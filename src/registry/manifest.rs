@@ -3,8 +3,8 @@
 use crate::RegistryError;
 use crate::reference::is_digest;
 use crate::transport::printable;
+use aurora_base::sha256::Sha256;
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 
 /// A layer or the configuration of an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,8 +80,8 @@ impl Blob {
     }
 }
 
-pub(crate) fn digest_of(hash: Sha256) -> String {
-    format!("sha256:{}", hex::encode(hash.finalize()))
+pub(crate) fn digest_of(hash: &Sha256) -> String {
+    format!("sha256:{}", hash.hex())
 }
 
 #[cfg(test)]

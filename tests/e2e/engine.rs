@@ -1,11 +1,11 @@
 //! A real Docker engine and a real registry, with a small image in both.
 
 use crate::world::{free_ports, kill_all_below, wait};
+use aurora_base::sha256::Sha256;
 use aurora_testkit::skip;
 use aurora_testkit::temp_dir;
 use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -311,8 +311,7 @@ impl Engine {
 
     /// Adds a blob to the registry and returns its digest.
     fn upload(&self, bytes: &[u8]) -> String {
-        let hash = Sha256::digest(bytes);
-        let digest: String = hash.iter().map(|it| format!("{it:02x}")).collect();
+        let digest = Sha256::of(bytes).hex();
         let post = self.registry_request("POST", "blobs/uploads/", "text/plain", b"");
         let place = post
             .1
@@ -362,7 +361,7 @@ impl Engine {
         let layers = [&[base.as_slice()], layers].concat();
         let digests = layers
             .iter()
-            .map(|it| format!("sha256:{:x}", Sha256::digest(it)));
+            .map(|it| format!("sha256:{}", Sha256::of(it).hex()));
         let digests: Vec<_> = digests.collect();
         let rootfs = json!({"type": "layers", "diff_ids": digests});
         let config =

@@ -5,9 +5,9 @@ use crate::health::await_doctor;
 use crate::job::{self, Outcome, job_of, status_of};
 use crate::world::{AURORA, World, exchange, free_ports, role, text, wait};
 use crate::{containers, engine, growth};
+use aurora_base::sha256::Sha256;
 use aurora_thrift::api::{Bundle, RuntimeConfig, ScheduleStatus};
 use aurora_thrift::service::Request;
-use sha2::{Digest, Sha256};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -30,7 +30,7 @@ impl Archive {
         let bytes = tar.output().unwrap().stdout;
         Self {
             version,
-            digest: format!("{:x}", Sha256::digest(&bytes)),
+            digest: Sha256::of(&bytes).hex(),
             bytes,
         }
     }

@@ -8,6 +8,7 @@ use super::sandbox::{Budget, FetchJob};
 use super::unpacked::Unpacked;
 use crate::session::{AgentKey, SessionStatus};
 use aurora_base::backoff::Backoff;
+use aurora_base::sha256::Sha256;
 use aurora_executor::confined::{Root, as_user};
 use aurora_model::Bundle;
 use aurora_net::Protocol;
@@ -17,7 +18,6 @@ use aurora_protocol::bundles::{
     BundleId, FRAME_TIMEOUT, MESSAGE_BYTES_MAX, Request, Response, decode, encode,
 };
 use futures_lite::FutureExt;
-use sha2::{Digest, Sha256};
 use smol::net::TcpStream;
 use std::fs::File;
 use std::io::{self, BufReader, Write};
@@ -113,7 +113,7 @@ impl BundleSource {
         };
         let mut transfer = || {
             let (mut connection, size) = self.request(&leader, id, budget)?;
-            let (mut hash, mut received) = (Sha256::new(), 0);
+            let (mut hash, mut received) = (Sha256::default(), 0);
             while received < size {
                 budget.check(0)?;
                 let chunk = self.step(&leader, connection.reader.receive())?;
@@ -121,7 +121,7 @@ impl BundleSource {
                 hash.update(&chunk);
                 write(&chunk)?;
             }
-            if hex::encode(hash.finalize()) != id.digest() {
+            if hash.hex() != id.digest() {
                 return Err(io::Error::other("the content does not match its digest").into());
             }
             Ok(())
@@ -248,8 +248,8 @@ fn uncached(
 }
 
 fn is_intact(file: &File, id: &BundleId) -> bool {
-    let (mut hash, mut file) = (Sha256::new(), BufReader::with_capacity(64 << 10, file));
-    io::copy(&mut file, &mut hash).is_ok() && hex::encode(hash.finalize()) == id.digest()
+    let (mut hash, mut file) = (Sha256::default(), BufReader::with_capacity(64 << 10, file));
+    io::copy(&mut file, &mut hash).is_ok() && hash.hex() == id.digest()
 }
 
 fn unpack(

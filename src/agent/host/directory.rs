@@ -5,6 +5,7 @@ use crate::fetch::Unpacked;
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::durable;
 use aurora_base::missing::MissingOk;
+use aurora_base::sha256::Sha256;
 use aurora_executor::checkpoint::{
     self, Header, ProcessEvent, Record, Tail, TaskRecord, TaskStateRecord,
 };
@@ -15,7 +16,6 @@ use aurora_executor::{paths, states};
 use aurora_model::{TaskId, TaskReport, TaskState};
 use aurora_protocol::order::{Identity, Order};
 use nix::unistd::{Gid, Uid, chown};
-use sha2::{Digest, Sha256};
 use smol::Async;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
@@ -140,7 +140,7 @@ fn name_of(task: &TaskId) -> String {
 }
 
 fn short_name_of(task: &TaskId) -> String {
-    let mut name = format!("{:x}", Sha256::digest(task.as_str()));
+    let mut name = Sha256::of(task.as_str()).hex();
     name.truncate(SHORT_NAME_DIGITS);
     name
 }

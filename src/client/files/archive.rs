@@ -4,8 +4,8 @@ use super::review::Contents;
 use super::tree::{Entry, Tree};
 use aurora_archive::Listing;
 use aurora_base::format;
+use aurora_base::sha256::Sha256;
 use aurora_thrift::api::Bundle;
-use sha2::{Digest, Sha256};
 use std::cmp::Reverse;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Seek, Write};
@@ -17,6 +17,7 @@ use tar::{Builder, EntryType, Header};
 /// 2000-01-01. Not 0, because the zip format and tools that write it reject times before 1980.
 const MODIFIED: u64 = 946_684_800;
 pub(super) const BLOCK: u64 = 512;
+const BUFFER_BYTES: usize = 128 << 10;
 const LARGEST_SHOWN: usize = 5;
 
 /// The size of a tree, computed without reading its files.
@@ -103,11 +104,12 @@ pub(crate) struct Archive {
 impl Archive {
     pub(super) fn pack(tree: &Tree, usage: Usage) -> Result<Self, String> {
         let failed = |error| temporary_file_error(&error).to_string();
-        let mut builder = Builder::new(BufWriter::new(HashingWriter {
+        let writer = HashingWriter {
             file: tempfile::tempfile().map_err(failed)?,
-            hash: Sha256::new(),
+            hash: Sha256::default(),
             size: 0,
-        }));
+        };
+        let mut builder = Builder::new(BufWriter::with_capacity(BUFFER_BYTES, writer));
         tree.walk(&mut |entry| append(&mut builder, entry))?;
         let written = builder.into_inner().and_then(|it| Ok(it.into_inner()?));
         let HashingWriter { file, hash, size } = written.map_err(|error| error.to_string())?;
@@ -118,7 +120,7 @@ impl Archive {
             } else {
                 path.into_owned()
             },
-            digest: format!("{:x}", hash.finalize()),
+            digest: hash.hex(),
             size,
             file,
             usage,

@@ -61,13 +61,12 @@ fn digest_depends_only_on_names_content_and_executable_bit() {
 
 #[test]
 fn archive_is_snapshot_matching_its_digest() {
-    use sha2::Digest;
     let root = directory(&["a"]);
     let archive = packed(root.path(), "a").unwrap();
     fs::write(root.path().join("a"), "changed").unwrap();
     let bytes = bytes(&archive);
     assert_eq!(
-        format!("{:x}", sha2::Sha256::digest(&bytes)),
+        aurora_base::sha256::Sha256::of(&bytes).hex(),
         archive.digest
     );
     assert_eq!(bytes.len() as u64, archive.size);

@@ -11,11 +11,11 @@ use aurora_archive::Listing;
 use aurora_base::clock::{self, Instant};
 use aurora_base::durable::sync_directory;
 use aurora_base::missing::MissingOk;
+use aurora_base::sha256::Sha256;
 use aurora_base::stats;
 use aurora_base::sync::Mutex;
 use aurora_protocol::bundles::{BundleId, CHUNK_BYTES};
 use nix::sys::statvfs::statvfs;
-use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read, Write};
@@ -146,7 +146,7 @@ impl Store {
             inode: metadata.ino(),
             size: metadata.len(),
             remaining: metadata.len(),
-            hash: Some(Sha256::new()),
+            hash: Some(Sha256::default()),
         })
     }
 
@@ -192,7 +192,7 @@ impl Store {
             path,
             remaining: size,
             unsynced: 0,
-            hash: Sha256::new(),
+            hash: Sha256::default(),
         })
     }
 
@@ -294,7 +294,7 @@ impl Reader {
             self.hash = Some(hash);
             return Ok(Some(chunk));
         }
-        let is_intact = hex::encode(hash.finalize()) == self.id.digest();
+        let is_intact = hash.hex() == self.id.digest();
         self.record(is_intact);
         let last = Some(chunk).filter(|it| !it.is_empty());
         is_intact.then_some(last).ok_or(BundleError::Mismatch)
@@ -346,8 +346,8 @@ impl Writer {
     }
 
     /// Verifies the content and makes it durable under its name. Replaces an existing copy.
-    pub(crate) fn commit(mut self) -> Result<(), BundleError> {
-        if self.remaining > 0 || hex::encode(self.hash.finalize_reset()) != self.id.digest() {
+    pub(crate) fn commit(self) -> Result<(), BundleError> {
+        if self.remaining > 0 || self.hash.hex() != self.id.digest() {
             return Err(BundleError::Mismatch);
         }
         self.publish().map_err(|it| self.store.error(it))

@@ -4,15 +4,15 @@ use super::shares::DiskUse;
 use super::store::{Store, check_space};
 use super::{BundleError, BundleId, References};
 use aurora_base::clock;
+use aurora_base::sha256::Sha256;
 use aurora_testkit::temp_dir;
-use sha2::{Digest, Sha256};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
 fn id_of(role: &str, content: &[u8]) -> BundleId {
-    BundleId::new(role, &hex::encode(Sha256::digest(content))).unwrap()
+    BundleId::new(role, &Sha256::of(content).hex()).unwrap()
 }
 
 pub(crate) fn put(store: &Arc<Store>, role: &str, content: &[u8]) -> BundleId {

@@ -19,6 +19,7 @@ use super::credentials;
 use aurora_base::clock;
 use aurora_base::missing::MissingOk;
 use aurora_base::rng::Rng;
+use aurora_base::sha256::Sha256;
 use aurora_base::sync::Mutex;
 use aurora_executor::confined::remove_tree;
 use aurora_executor::image::ImageConfig;
@@ -28,7 +29,6 @@ use aurora_registry::{CredentialSource, Credentials, Reference, RegistryError, R
 use pull::{Pull, PullError};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -88,7 +88,7 @@ fn key_of(image: &Reference, source: &CredentialSource) -> String {
             token.clone()
         }
     };
-    hex::encode(Sha256::digest(format!("{image} {secret}")))
+    Sha256::of(format!("{image} {secret}")).hex()
 }
 
 impl ImageStore {

@@ -2,11 +2,11 @@
 
 use super::BuildStore;
 use aurora_base::clock;
+use aurora_base::sha256::Sha256;
 use aurora_base::tagged::Encoder;
 use aurora_model::{Burst, ImageProcess, RuntimeConfig, Volume, VolumeMode};
 use aurora_protocol::order::Order;
 use serde_json::json;
-use sha2::{Digest, Sha256};
 use std::path::Path;
 
 /// 96 bits, so that no role can produce the key of another, and shebangs stay short.
@@ -35,13 +35,10 @@ pub(in crate::host) fn assign(order: &mut Order, store: &BuildStore) {
         order.runtime.image_process.as_ref().map(|it| [&it.user]),
         major_release(&release),
     ]);
-    let digest = Sha256::new()
-        .chain_update(context.to_string())
-        .chain_update(Encoder::message(Vec::new()).finish(build))
-        .chain_update(
-            Encoder::message(Vec::new()).finish(&order.container.without_published_ports()),
-        );
-    order.build_key = format!("{:.KEY_DIGITS$x}", digest.finalize());
+    let mut hash = Sha256::of(context.to_string());
+    hash.update(Encoder::message(Vec::new()).finish(build));
+    hash.update(Encoder::message(Vec::new()).finish(&order.container.without_published_ports()));
+    order.build_key = format!("{:.KEY_DIGITS$}", hash.hex());
     if has_image {
         let path = store
             .directory(&order.build_key)

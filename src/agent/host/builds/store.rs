@@ -5,11 +5,11 @@ use crate::host::directory::TaskDirectory;
 use crate::host::layout::create_directory;
 use crate::host::shared::Shared;
 use aurora_base::clock::{self, Timestamp};
+use aurora_base::sha256::Sha256;
 use aurora_base::sync::Mutex;
 use aurora_model::TaskId;
 use aurora_net::rt;
 use aurora_protocol::order::Order;
-use sha2::{Digest, Sha256};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirEntry};
@@ -101,10 +101,10 @@ impl BuildStore {
                 .temporary
                 .as_ref()
                 .map_or(&order.job, |it| &it.of);
-            let job = Sha256::digest(format!("{}/{}/{name}", order.role, order.environment));
+            let job = Sha256::of(format!("{}/{}/{name}", order.role, order.environment)).hex();
             self.users.lock().insert(
                 task.clone(),
-                (order.build_key.clone(), format!("{job:.16x}")),
+                (order.build_key.clone(), format!("{job:.16}")),
             );
         }
     }

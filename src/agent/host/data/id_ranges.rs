@@ -6,9 +6,9 @@
 use super::store::create_parents;
 use aurora_base::durable;
 use aurora_base::missing::MissingOk;
+use aurora_base::sha256::Sha256;
 use aurora_executor::isolation::IdRange;
 use nix::unistd::{Gid, Group, Uid, User};
-use sha2::{Digest, Sha256};
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
@@ -134,7 +134,7 @@ fn assign_among(data_dir: &Path, role: &str, claims: &[Claim]) -> io::Result<IdR
             ))),
         };
     }
-    let hash = Sha256::digest(role);
+    let hash = Sha256::of(role).digest();
     let start = u32::from_be_bytes([0, hash[0], hash[1], hash[2]]);
     let mut candidates = (start..start + RANGE_COUNT).map(|index| IdRange {
         first: FIRST_ID + index % RANGE_COUNT * IdRange::SIZE,
