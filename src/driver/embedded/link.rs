@@ -503,7 +503,9 @@ impl Registration<'_> {
                 Ok(()) => return Ok(()),
                 Err(SendError::Full(back)) => {
                     event = Some(*back);
-                    registry.wait_for_capacity().await;
+                    // Each attempt also records that the agent is not silent.
+                    let refresh = rt::sleep(self.shared.options.agent_timeout / 10);
+                    registry.wait_for_capacity().or(refresh).await;
                 }
                 Err(SendError::Over) => return Err(LinkError::Replaced),
             }

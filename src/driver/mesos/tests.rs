@@ -11,6 +11,7 @@ use aurora_model::{
 use aurora_protocol::driver::{AgentOffer, KnownTask};
 use aurora_testkit::{agents, tasks};
 use serde_json::json;
+use std::time::Duration;
 
 const NEEDS: Resources = Resources {
     cpus: MilliCpus(1_000),

@@ -142,6 +142,31 @@ fn copy_of_connected_agent_is_rejected() {
 }
 
 #[test]
+fn agent_that_waits_for_queue_capacity_is_not_silent() {
+    rt::block_on(async {
+        let agent_timeout = Duration::from_millis(1_500);
+        let side = side(EmbeddedOptions {
+            agent_timeout,
+            events: 1,
+            ..EmbeddedOptions::default()
+        })
+        .await;
+        side.driver.lead(1);
+        let _first = agent(&Arc::default(), config(&[side.address], 1));
+        let (offer, _) = side.up().await;
+        side.launch(&offer, offer.session, 0);
+        rt::sleep(agent_timeout).await;
+        let mut copied = config(&[side.address], 2);
+        copied.work_dir_identity = "elsewhere".to_owned();
+        let copy = agent(&Arc::default(), copied);
+        rt::sleep(agent_timeout / 2).await;
+        assert_eq!(copy.status.scheduler(), None);
+        assert_eq!(side.status().await.state, TaskState::Starting);
+        assert_eq!(side.status().await.state, TaskState::Running);
+    });
+}
+
+#[test]
 fn agent_is_reported_down_unless_it_reconnects_in_time() {
     rt::block_on(async {
         let side = side(EmbeddedOptions {
