@@ -92,6 +92,7 @@ SCENARIOS = {
         upgrade_cluster.level_is_raised_after_a_second_upgrade,
         upgrade_cluster.downgrade_keeps_an_unreadable_file_from_hiding_its_guard,
         upgrade_cluster.downgrade_keeps_shell_files_from_being_skipped,
+        upgrade_cluster.downgrade_does_not_stop_a_working_scheduler,
         upgrade_cluster.downgrade_reports_flags_that_the_old_release_rejects,
     ],
     "shop3": [

@@ -172,6 +172,7 @@ def downgrade_keeps_shell_files_from_being_skipped(cluster):
     agent = "AURORA_PRINT_FLAGS=1 aurora-agent-startup"
     host.run(f"chmod 0600 {file}; mv {link} /srv/unmounted; ln -s /srv/settings {link}")
     host.attempt("apt install --allow-downgrades /srv/packages/old/*.deb")
+    assert "0.5.0" in host.run("aurora --version")
     for startup, remedy in (scheduler, "then rename it back"), (agent, "Restore that file"):
         result = host.attempt(startup)
         assert result.returncode != 0 and remedy in result.stderr, result
@@ -180,6 +181,19 @@ def downgrade_keeps_shell_files_from_being_skipped(cluster):
     assert "-observer_port=1339" in host.run(agent)
     host.run(f"mv /srv/unmounted {link}")
     host.run("apt install /srv/packages/current/*.deb; systemctl restart aurora-scheduler aurora-agent")
+    cluster.wait_for_members()
+
+
+def downgrade_does_not_stop_a_working_scheduler(cluster):
+    """Calls the package's script directly, as dpkg does."""
+    host, file = cluster.follower(), "/etc/default/aurora-scheduler"
+    prerm = f"/var/lib/dpkg/info/aurora-scheduler.prerm upgrade 0.5.0; test ! -e {file}.unreadable"
+    host.run(f"chown :adm {file}; chmod 0640 {file}; touch /etc/aurora/skip-unreadable; {prerm}")
+    unit = "/etc/systemd/system/aurora-scheduler.service.d"
+    host.run(f"rm /etc/aurora/skip-unreadable; mkdir -p {unit}")
+    host.write(f"{unit}/groups.conf", "[Service]\nSupplementaryGroups=adm\n")
+    host.run(f"systemctl daemon-reload; {prerm}")
+    host.run(f"chmod 0644 {file}; rm /etc/aurora/downgraded; systemctl restart aurora-scheduler")
     cluster.wait_for_members()
 
 

@@ -128,7 +128,10 @@ ln -s "it's/absent" link
 for _ in 1 2; do guard_drop_ins agent link 2>&1 | grep -c 'flags to the file that link includes'; done
 aurora_drop_ins=agent.d bash link && exit 1
 mkdir "it's"; printf 'B=2\r\n' > "it's/absent"; bash link && exit 1
-rm agent.d/a.flags; . ./file; . ./link; [ $A$B = 12 ]"#;
+rm agent.d/a.flags; . ./file; . ./link; [ $A$B = 12 ]
+ln -s absent agent.d/b.flags; guard_drop_ins agent second; sh -euf second && exit 1
+rm -r agent.d; ln -s absent agent.d; guard_drop_ins agent third; sh -euf third && exit 1
+rm agent.d; sh -euf second; sh -euf third"#;
     let mut command = Command::new("sh");
     command.args(["-ec", &script]).current_dir(temp.path());
     let output = command.output().unwrap();
