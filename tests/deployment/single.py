@@ -96,8 +96,8 @@ def readme_example_works_for_an_ordinary_user(cluster):
         assert line.startswith("$ ") or expected in output, (line, output)
 
 
-def reported_kinds(host):
-    return {it["kind"] for it in json.loads(host.attempt("aurora doctor --json").stdout)["problems"]}
+def doctor_notes(host):
+    return {it["kind"] for it in json.loads(host.attempt("aurora doctor --json").stdout)["notes"]}
 
 
 def agent_moves_to_another_disk(cluster):
@@ -112,7 +112,7 @@ def agent_moves_to_another_disk(cluster):
     warnings = host.attempt("aurora host config").stdout
     assert all(it in warnings for it in ("would stay behind", "has no job data", "deletes files in /tmp")), warnings
     host.run("rm /etc/aurora/agent.d/disk.flags; mkdir /srv/aurora-agent")
-    assert "config_changed" in reported_kinds(host)
+    assert "config_changed" in doctor_notes(host)
     move = documented("packaging/manual/install.md", "/srv/aurora-agent").replace("sudo ", "")
     host.run(move)
     cluster.wait_for_members()
@@ -121,7 +121,7 @@ def agent_moves_to_another_disk(cluster):
     host.shut_down()
     host.boot()
     cluster.wait_for_members()
-    assert "config_changed" not in reported_kinds(host)
+    assert "config_changed" not in doctor_notes(host)
     assert host.attempt(move).returncode != 0
     host.run("systemctl is-active aurora-agent")
     # As after an interruption before the mount.
