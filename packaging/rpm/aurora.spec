@@ -121,6 +121,7 @@ fi
 :
 
 %pre scheduler
+%{shared_script is-unreadable}
 if [ "$1" -gt 1 ]; then
 %{shared_script migrate-protected-mode}
 fi

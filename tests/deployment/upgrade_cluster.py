@@ -160,6 +160,12 @@ def downgrade_keeps_an_unreadable_file_from_hiding_its_guard(cluster):
     assert "Permission denied" in host.attempt(rename).stderr
     host.run(f"f={file}.unreadable; chgrp aurora $f; chmod 0640 $f; {rename}")
     assert "does not read drop-in files" in host.attempt("sudo -u aurora aurora-scheduler-startup").stderr
+    host.run("ln -s /root/hidden /etc/aurora/scheduler.d/local-link.flags")
+    for directory in "/root", "/etc/aurora/scheduler.d", "/etc/aurora":
+        mode = host.run(f"stat -c %a {directory}; chmod 0000 {directory}")
+        result = host.attempt("sudo -u aurora env AURORA_PRINT_FLAGS=1 aurora-scheduler-startup")
+        assert "does not read drop-in files" in result.stderr, (directory, result)
+        host.run(f"chmod {mode} {directory}")
     host.run("rm /etc/aurora/*.d/local*")
     host.run("apt install /srv/packages/current/*.deb; systemctl restart aurora-scheduler aurora-agent")
     cluster.wait_for_members()
