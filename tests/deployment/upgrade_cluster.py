@@ -164,7 +164,7 @@ def downgrade_keeps_an_unreadable_file_from_hiding_its_guard(cluster):
     for directory in "/root", "/etc/aurora/scheduler.d", "/etc/aurora":
         mode = host.run(f"stat -c %a {directory}; chmod 0000 {directory}")
         result = host.attempt("sudo -u aurora env AURORA_PRINT_FLAGS=1 aurora-scheduler-startup")
-        assert "does not read drop-in files" in result.stderr, (directory, result)
+        assert result.returncode != 0 and "does not read drop-in files" in result.stderr, (directory, result)
         host.run(f"chmod {mode} {directory}")
     host.run("rm /etc/aurora/*.d/local*")
     host.run("apt install /srv/packages/current/*.deb; systemctl restart aurora-scheduler aurora-agent")
@@ -199,6 +199,12 @@ def downgrade_does_not_stop_a_working_scheduler(cluster):
     host.run(f"rm /etc/aurora/skip-unreadable; mkdir -p {unit}")
     host.write(f"{unit}/groups.conf", "[Service]\nSupplementaryGroups=adm\n")
     host.run(f"systemctl daemon-reload; {prerm}")
+    # Without this file, the installation looks like one of 0.5.0.
+    host.run("mv /usr/share/aurora/private-by-default /srv; cp -a /etc/aurora /srv/etc")
+    host.run("rm /etc/aurora/downgraded; /var/lib/dpkg/info/aurora-scheduler.preinst upgrade 0.5.0")
+    assert host.path("/etc/aurora/open-task-ports").exists()
+    assert not host.path("/etc/aurora/skip-unreadable").exists()
+    host.run("mv /srv/private-by-default /usr/share/aurora; rm -r /etc/aurora; mv /srv/etc /etc/aurora")
     host.run(f"chmod 0644 {file}; rm /etc/aurora/downgraded; systemctl restart aurora-scheduler")
     cluster.wait_for_members()
 

@@ -111,7 +111,7 @@ fn older_release_does_not_start_without_the_drop_ins() {
     let functions = repository().join("packaging/bin/check-flags-for-downgrade");
     let script = fs::read_to_string(functions)
         .unwrap()
-        .replace("/etc/aurora/", "./")
+        .replace("/etc/aurora", ".")
         .replace(
             "/usr/lib/aurora",
             &repository().join("packaging/bin").to_string_lossy(),
