@@ -205,7 +205,11 @@ def downgrade_does_not_stop_a_working_scheduler(cluster):
     assert host.path("/etc/aurora/open-task-ports").exists()
     assert not host.path("/etc/aurora/skip-unreadable").exists()
     host.run("mv /srv/private-by-default /usr/share/aurora; rm -r /etc/aurora; mv /srv/etc /etc/aurora")
-    host.run(f"chmod 0644 {file}; rm /etc/aurora/downgraded; systemctl restart aurora-scheduler")
+    # Under another supervisor, the unit's group does not help.
+    host.run("systemctl disable --now aurora-scheduler")
+    assert "a downgrade renamed" in host.attempt(prerm).stderr
+    host.run(f"mv {file}.unreadable {file}; chmod 0644 {file}; rm /etc/aurora/downgraded")
+    host.run("systemctl enable --now aurora-scheduler")
     cluster.wait_for_members()
 
 
