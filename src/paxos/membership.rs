@@ -38,6 +38,8 @@ pub(super) struct Pending {
     pub(super) is_own: bool,
     /// Deadline for the joining replica to catch up.
     until: Instant,
+    /// The heartbeat round that the new quorum must acknowledge first.
+    round: u64,
     /// Whether other proposals are blocked until the change is appended.
     pub(super) drains: bool,
 }
@@ -202,11 +204,15 @@ impl Replica {
         if !change.waits_for_newcomer() {
             self.check_ready(now, &change, &next)?;
         }
+        // A member that has just failed still counts as up, and these changes may leave no quorum without it.
+        let is_risky = matches!(change, Change::Remove { .. } | Change::Quorum { .. });
+        let round = if is_risky { self.begin_round() } else { 0 };
         if let Role::Leader(leader) = &mut self.role {
             leader.change = Some(Pending {
                 change,
                 is_own,
                 until,
+                round,
                 drains: false,
             });
         }
@@ -270,6 +276,7 @@ impl Replica {
             change,
             is_own,
             until,
+            round,
             drains,
         }) = leader.change.clone()
         else {
@@ -292,10 +299,13 @@ impl Replica {
             }
             Err(error) => return self.abort_change(is_own, error),
         }
-        let position = self.configured.position;
+        let (position, me) = (self.configured.position, self.me.id);
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
+        if round > 0 && !leader.has_quorum(&next, |id, peer| id == me || peer.round >= round) {
+            return;
+        }
         // At most two configurations may be active at any time.
         if leader.settled < position && !injected_bug::is_on("change-before-settled") {
             return;

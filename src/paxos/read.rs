@@ -88,12 +88,16 @@ impl Replica {
         }
     }
 
-    fn begin_round(&mut self) {
-        if let Role::Leader(leader) = &mut self.role {
-            leader.reads.started += 1;
-        }
+    /// Starts a heartbeat round, and returns its number.
+    pub(super) fn begin_round(&mut self) -> u64 {
+        let Role::Leader(leader) = &mut self.role else {
+            return 0;
+        };
+        leader.reads.started += 1;
+        let round = leader.reads.started;
         self.send_heartbeats();
         self.complete_reads();
+        round
     }
 
     /// Completes the reads whose round a quorum has confirmed, and starts the next round if needed.

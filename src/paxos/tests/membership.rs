@@ -339,6 +339,25 @@ fn removal_that_would_lose_quorum_is_rejected() {
 }
 
 #[test]
+fn change_that_needs_a_member_that_has_just_failed_is_abandoned() {
+    for (change, up, needed) in [
+        (Change::Remove { id: ReplicaId(2) }, 1, 2),
+        (Change::Quorum { size: 3 }, 2, 3),
+    ] {
+        let mut ensemble = three();
+        ensemble.crash(3);
+        ensemble.change(1, change).unwrap();
+        ensemble.append(1, 1).unwrap();
+        ensemble.pass(SECOND);
+        let error = ChangeError::NoQuorum { up, needed };
+        let failed = Effect::ChangeFailed { error };
+        assert!(ensemble.node(1).emitted.contains(&failed));
+        ensemble.append(1, 2).unwrap();
+        assert_eq!(ensemble.delivered(2).last().map(|(_, n)| *n), Some(2));
+    }
+}
+
+#[test]
 fn adding_absent_replica_times_out() {
     let mut ensemble = three();
     ensemble.change(1, add(9)).unwrap();
@@ -743,9 +762,11 @@ fn configuration_settles_once_durable_on_quorum() {
     let mut ensemble = three();
     let gone = Change::Remove { id: ReplicaId(3) };
     // Replica 2 accepts the change but does not learn that it is chosen.
-    ensemble.holds_up = |_, to, body| to == 2 && matches!(body, Body::Heartbeat { .. });
+    ensemble.holds_up =
+        |_, to, body| to == 2 && matches!(body, Body::Heartbeat { learned, .. } if learned.0 >= 2);
     ensemble.change(1, gone).unwrap();
     let position = ensemble.core(1).configured();
+    assert_eq!(position, Position(2));
     let settled = Effect::Settled { position };
     assert_eq!(members(&ensemble, 1), [1, 2]);
     assert!(!ensemble.node(1).emitted.contains(&settled));
