@@ -12,12 +12,14 @@ use std::io::{self, BufWriter, Read, Seek, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::OnceLock;
+use std::sync::mpsc::{SyncSender, sync_channel};
 use tar::{Builder, EntryType, Header};
 
 /// 2000-01-01. Not 0, because the zip format and tools that write it reject times before 1980.
 const MODIFIED: u64 = 946_684_800;
 pub(super) const BLOCK: u64 = 512;
 const BUFFER_BYTES: usize = 128 << 10;
+const CHUNKS_QUEUED_MAX: usize = 8;
 const LARGEST_SHOWN: usize = 5;
 
 /// The size of a tree, computed without reading its files.
@@ -104,15 +106,23 @@ pub(crate) struct Archive {
 impl Archive {
     pub(super) fn pack(tree: &Tree, usage: Usage) -> Result<Self, String> {
         let failed = |error| temporary_file_error(&error).to_string();
+        let (chunks, unhashed) = sync_channel::<Vec<u8>>(CHUNKS_QUEUED_MAX);
+        // Without SHA instructions, hashing takes as long as everything else.
+        let hashing = std::thread::spawn(move || {
+            let mut hash = Sha256::default();
+            unhashed.iter().for_each(|chunk| hash.update(&chunk));
+            hash.hex()
+        });
         let writer = HashingWriter {
             file: tempfile::tempfile().map_err(failed)?,
-            hash: Sha256::default(),
+            chunks,
             size: 0,
         };
         let mut builder = Builder::new(BufWriter::with_capacity(BUFFER_BYTES, writer));
         tree.walk(&mut |entry| append(&mut builder, entry))?;
         let written = builder.into_inner().and_then(|it| Ok(it.into_inner()?));
-        let HashingWriter { file, hash, size } = written.map_err(|error| error.to_string())?;
+        let HashingWriter { file, chunks, size } = written.map_err(|error| error.to_string())?;
+        drop(chunks);
         let path = tree.target.to_string_lossy();
         Ok(Self {
             path: if path.is_empty() {
@@ -120,7 +130,7 @@ impl Archive {
             } else {
                 path.into_owned()
             },
-            digest: hash.hex(),
+            digest: hashing.join().expect("hashing does not panic"),
             size,
             file,
             usage,
@@ -200,7 +210,7 @@ fn append(builder: &mut Builder<impl Write>, entry: &Entry<'_>) -> io::Result<()
 
 struct HashingWriter {
     file: File,
-    hash: Sha256,
+    chunks: SyncSender<Vec<u8>>,
     size: u64,
 }
 
@@ -209,7 +219,7 @@ impl Write for HashingWriter {
         self.file
             .write_all(bytes)
             .map_err(|error| temporary_file_error(&error))?;
-        self.hash.update(bytes);
+        self.chunks.send(bytes.to_vec()).map_err(io::Error::other)?;
         self.size += bytes.len() as u64;
         Ok(bytes.len())
     }
