@@ -6,10 +6,10 @@ import sys
 if "" in sys.path:
     sys.path.remove("")
 
-import importlib.abc
-import importlib.util
+import importlib.machinery
 import json
 import os
+import types
 
 HIDDEN = "AURORA_HIDDEN_"
 os.environ.pop("PYTHONSAFEPATH", None)
@@ -18,17 +18,21 @@ for variable in [name for name in os.environ if name.startswith(HIDDEN)]:
     os.environ[variable[len(HIDDEN) :]] = os.environ.pop(variable)
 
 
-class Embedded(importlib.abc.MetaPathFinder, importlib.abc.InspectLoader):
+# Not derived from importlib.abc, whose import takes longer than starting Python.
+class Embedded:
     def __init__(self, sources):
         self.sources = sources
 
     def find_spec(self, name, path=None, target=None):
         if name not in self.sources:
             return None
-        return importlib.util.spec_from_loader(name, self, is_package="." not in name)
+        return importlib.machinery.ModuleSpec(name, self, is_package="." not in name)
 
-    def is_package(self, name):
-        return "." not in name
+    def create_module(self, spec: importlib.machinery.ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, module: types.ModuleType) -> None:
+        exec(self.sources[module.__name__], vars(module))
 
     def get_source(self, name):
         return self.sources[name]
