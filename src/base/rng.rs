@@ -76,10 +76,16 @@ impl Rng {
 
     /// Returns a random (version 4) UUID in hyphenated form.
     pub fn uuid(&mut self) -> String {
+        let mut text = String::with_capacity(36);
+        self.push_uuid(&mut text);
+        text
+    }
+
+    /// Appends [`Rng::uuid`] to `text`.
+    pub fn push_uuid(&mut self, text: &mut String) {
         let high = (self.next_u64() & !0xf000) | 0x4000;
         let low = (self.next_u64() & !(0xc000 << 48)) | (0x8000 << 48);
         // `format!` is several times slower, and every task needs a UUID.
-        let mut text = String::with_capacity(36);
         for (half, hyphens) in [(high, [8, 12]), (low, [0, 4])] {
             for digit in 0..16 {
                 if hyphens.contains(&digit) {
@@ -89,7 +95,6 @@ impl Rng {
                 text.push(char::from(b"0123456789abcdef"[value]));
             }
         }
-        text
     }
 }
 

@@ -15,7 +15,7 @@ use aurora_base::rng::Rng;
 use aurora_base::tagged::{DecodeError, Decoder, Encoder, Tagged};
 use aurora_base::{tagged_enum, tagged_struct};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+use std::fmt::{self, Write};
 use std::sync::Arc;
 
 /// The unique id of a task: `role-env-name-instance-uuid`. Cheap to clone.
@@ -36,9 +36,8 @@ impl TaskId {
             text.extend(name.chars().map(safe));
             text.push('-');
         }
-        text.push_str(&instance.to_string());
-        text.push('-');
-        text.push_str(&rng.uuid());
+        write!(text, "{instance}-").expect("a string accepts every write");
+        rng.push_uuid(&mut text);
         Self(text.into())
     }
 
