@@ -407,7 +407,10 @@ impl TaskHost {
     }
 
     fn forget(&self, task: &TaskId, at: Timestamp, path: PathBuf) {
-        self.shared.remove(task);
+        // A repeated acknowledgement may run concurrently.
+        if !self.shared.remove(task) {
+            return;
+        }
         if let Some(fiber) = self.fibers.lock().remove(task) {
             // The fiber may still be cleaning up after the task.
             fiber.detach();

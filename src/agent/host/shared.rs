@@ -249,8 +249,9 @@ impl Shared {
         known.is_some()
     }
 
-    pub(super) fn remove(&self, task: &TaskId) {
-        self.tasks.lock().remove(task);
+    /// Returns whether the task was known.
+    pub(super) fn remove(&self, task: &TaskId) -> bool {
+        self.tasks.lock().remove(task).is_some()
     }
 
     /// Reads or changes the entry of a task.
