@@ -59,6 +59,10 @@ os.system('echo from a shell')
         self.assertEqual(2, len(answers), err)
         self.assertNotIn("error", answers[0])
 
+    def test_importlib_util_needs_no_import_of_its_own(self):
+        answers, _ = converse(request("a.aurora", source="import importlib\nimportlib.util\n" + JOB))
+        self.assertNotIn("error", answers[0])
+
     def test_requests_share_no_state(self):
         left = request("a.aurora", source="left = 1\n" + JOB)
         answers, _ = converse(left, request("b.aurora", source="left\n" + JOB))

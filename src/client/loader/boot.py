@@ -7,6 +7,7 @@ if "" in sys.path:
     sys.path.remove("")
 
 import importlib.machinery
+import importlib.util  # Existing job files may use it after a bare `import importlib`.
 import json
 import os
 import types
