@@ -183,7 +183,7 @@ class Aurora(System):
             f"-agent_key_file={self.directory}/agent.key",
             f"-cgroup_root={self.cgroup}",
             f"-docker_socket={self.directory}/none",
-            "-resources=cpus:256;mem:262144;disk:65536;ports:[31000-32000]",
+            "-resources=cpus:256;mem:262144;disk:262144;ports:[31000-32000]",
         ]
         self.spawn([program, "agent", *agent, *address])
         wait_until(lambda: self.spawn([program, "admin", "host_status", "local", "--hosts=127.0.0.1"]).wait() == 0
