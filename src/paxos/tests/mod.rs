@@ -9,6 +9,7 @@ mod member_slots;
 mod membership;
 mod promotion;
 mod reads;
+mod rejoin;
 mod warm;
 
 use super::acceptor::Acceptor;

@@ -138,28 +138,28 @@ const ITEMS: &[(&str, &[&str])] = &[
     (
         "7 one disk lost, also in the middle of an election",
         &[
-            "src/paxos/tests/membership.rs wiped_replica_rejoins_as_new_incarnation_without_election",
-            "src/paxos/tests/membership.rs wiped_replica_votes_only_after_learning_its_readmission",
+            "src/paxos/tests/rejoin.rs wiped_replica_rejoins_as_new_incarnation_without_election",
+            "src/paxos/tests/rejoin.rs wiped_replica_votes_only_after_learning_its_readmission",
             "src/paxos/tests/election.rs votes_of_non_members_and_other_incarnations_are_ignored",
         ],
     ),
     (
         "7 a lost quorum does not recover automatically",
         &[
-            "src/paxos/tests/membership.rs lost_quorum_does_not_recover_automatically",
+            "src/paxos/tests/rejoin.rs lost_quorum_does_not_recover_automatically",
             "src/replog/tests/ensemble.rs forced_new_ensemble_recovers_from_quorum_loss",
         ],
     ),
     (
         "7 a second disk lost while the first recovers",
         &[
-            "src/paxos/tests/membership.rs overlapping_disk_losses_recover_in_turn",
+            "src/paxos/tests/rejoin.rs overlapping_disk_losses_recover_in_turn",
             "src/replog/tests/conformance.rs second_member_is_wiped_while_first_recovers",
         ],
     ),
     (
         "7 a restart in the middle of recovering",
-        &["src/paxos/tests/membership.rs recovery_restarts_after_crash"],
+        &["src/paxos/tests/rejoin.rs recovery_restarts_after_crash"],
     ),
     (
         "8 forming requires all members",
@@ -205,7 +205,7 @@ const ITEMS: &[(&str, &[&str])] = &[
     (
         "10 catching up demotes no leader",
         &[
-            "src/paxos/tests/membership.rs wiped_replica_rejoins_as_new_incarnation_without_election",
+            "src/paxos/tests/rejoin.rs wiped_replica_rejoins_as_new_incarnation_without_election",
             "src/paxos/tests/reads.rs reconnecting_replica_does_not_depose_leader",
         ],
     ),
@@ -251,7 +251,7 @@ const ITEMS: &[(&str, &[&str])] = &[
             "src/replog/tests/ensemble.rs replica_with_other_ensemble_or_key_is_rejected",
             "src/replog/tests/ensemble.rs copied_disk_is_rejected_with_remedy",
             "src/replog/tests/ensemble.rs rolled_back_disk_is_rejected",
-            "src/paxos/tests/membership.rs new_replica_replaces_failed_member_at_same_address",
+            "src/paxos/tests/rejoin.rs new_replica_replaces_failed_member_at_same_address",
         ],
     ),
 ];
