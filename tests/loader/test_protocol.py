@@ -24,13 +24,13 @@ def modules():
     return json.dumps(named).encode()
 
 
-def converse(*requests):
+def converse(*requests, flags=()):
     """Returns the responses and the loader's stderr."""
     size = modules()
     text = b"%d\n%s" % (len(size), size)
     text += b"".join(json.dumps(one).encode() + b"\n" for one in requests)
     child = subprocess.Popen(
-        [sys.executable, "-s", "-b", "-c", read("boot.py")],
+        [sys.executable, *flags, "-s", "-b", "-c", read("boot.py")],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
@@ -60,7 +60,8 @@ os.system('echo from a shell')
         self.assertNotIn("error", answers[0])
 
     def test_importlib_util_needs_no_import_of_its_own(self):
-        answers, _ = converse(request("a.aurora", source="import importlib\nimportlib.util\n" + JOB))
+        # Without -S, a .pth file may import it first.
+        answers, _ = converse(request("a.aurora", source="import importlib\nimportlib.util\n" + JOB), flags=["-S"])
         self.assertNotIn("error", answers[0])
 
     def test_requests_share_no_state(self):
