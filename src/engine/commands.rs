@@ -1,16 +1,16 @@
 //! User commands.
 
 use super::admin;
-use super::builds::drain_wait;
-use super::cron_runs;
 use super::data;
-use super::expose;
-use super::per_host;
-use super::role_storage;
-use super::secrets;
+use super::hosts::strays;
+use super::jobs::builds::drain_wait;
+use super::jobs::cron_runs;
+use super::jobs::expose;
+use super::jobs::per_host;
+use super::jobs::role_storage;
+use super::jobs::secrets;
 use super::step::{Reason, Step};
-use super::strays;
-use super::temporary;
+use super::tasks::temporary;
 use super::updates;
 use super::versions;
 use crate::command::Command;

@@ -14,64 +14,30 @@
 #![forbid(unsafe_code)]
 
 mod admin;
-mod affinity;
-mod alerts;
 mod apply_step;
-mod attempts;
-mod builds;
-mod capacity;
 pub mod command;
 mod commands;
-mod cron;
-mod cron_runs;
 mod data;
 mod expiry;
-mod expose;
-mod failing;
-mod file_times;
-mod fixed_ports;
-mod framework;
-mod history;
-mod holds;
 mod hosts;
-mod invitations;
-mod job_counters;
-mod keys;
-mod launches;
-mod limit_counts;
-mod maintenance;
+mod jobs;
 mod options;
 mod outbox;
-mod pending;
-mod per_host;
-mod preempt;
-mod readiness;
-mod rename;
-mod reports;
-mod restore;
-mod resume_tasks;
-mod revocable;
-mod role_storage;
-mod routes;
-mod secrets;
-mod spread;
+mod placement;
 mod step;
-mod strays;
-mod task_map;
-mod temporary;
+mod tasks;
 mod term;
 #[cfg(test)]
 mod tests;
 mod timers;
-mod unavailable;
 mod updates;
 mod versions;
 pub mod view;
 
 pub use data::{awaits_shared, check_shared};
-pub use expose::check_port_conflicts;
+pub use jobs::expose::check_port_conflicts;
 pub use options::{EngineOptions, RevocableRules};
-pub use readiness::Readiness;
+pub use tasks::readiness::Readiness;
 
 use crate::command::{AdminCommand, SlaRequest};
 use crate::command::{Command, SubmitError, id_of};
@@ -465,7 +431,7 @@ impl Engine {
         self.context.connections = self.connections(now);
         let mut step = Step::new(now, &mut self.context, &self.head);
         let reply = commands::run_at_level(&mut step, command);
-        if temporary::must_wait(&step, command, &reply) {
+        if tasks::temporary::must_wait(&step, command, &reply) {
             let result = Err(SubmitError::Reconnecting);
             self.effects.push_back(Effect::Reply { token, result });
             return;

@@ -1,7 +1,7 @@
 //! Messages that are held back until the preceding changes are learned.
 
-use super::capacity::is_revocable;
-use super::secrets;
+use super::jobs::secrets;
+use super::placement::capacity::is_revocable;
 use super::step::{Outgoing, StepContext};
 use super::{Effect, Engine, data};
 use crate::command::SubmitError;

@@ -1,11 +1,11 @@
 //! A step is a transaction: its changes are made on a clone of the head and are applied or discarded as a whole.
 
 use super::data;
-use super::job_counters::JobCounters;
-use super::maintenance;
+use super::hosts::maintenance;
+use super::jobs::job_counters::JobCounters;
+use super::jobs::per_host::Connections;
 use super::options::EngineOptions;
-use super::per_host::Connections;
-use super::readiness::ReadinessUpdate;
+use super::tasks::readiness::ReadinessUpdate;
 use super::updates::Pulses;
 use super::versions;
 use crate::TaskChange;

@@ -1,22 +1,22 @@
 //! Start and end of a leadership term.
 
-use super::affinity::Affinity;
-use super::cron::CronQueue;
+use super::admin::restore::Restoring;
 use super::expiry::{HOUSEKEEPING_INTERVAL, OFFER_INTERVAL};
-use super::failing::FailingAgents;
-use super::holds::Holds;
-use super::launches::Launches;
-use super::limit_counts::LimitCounts;
-use super::maintenance::Coordination;
-use super::pending::Pending;
-use super::per_host::PerHostJobs;
-use super::preempt::Preemption;
-use super::rename::HostNames;
-use super::restore::Restoring;
-use super::resume_tasks::ResumeTasks;
-use super::revocable::Revocable;
-use super::routes::Routes;
-use super::strays::Strays;
+use super::hosts::failing::FailingAgents;
+use super::hosts::maintenance::Coordination;
+use super::hosts::rename::HostNames;
+use super::hosts::strays::Strays;
+use super::jobs::cron::CronQueue;
+use super::jobs::per_host::PerHostJobs;
+use super::placement::affinity::Affinity;
+use super::placement::holds::Holds;
+use super::placement::launches::Launches;
+use super::placement::limit_counts::LimitCounts;
+use super::placement::pending::Pending;
+use super::placement::preempt::Preemption;
+use super::placement::revocable::Revocable;
+use super::tasks::resume_tasks::ResumeTasks;
+use super::tasks::routes::Routes;
 use super::timers::{Timer, Timers};
 use super::updates::ActiveUpdates;
 use super::{Effect, Engine, Readiness};

@@ -1,6 +1,6 @@
 //! The engine's timers.
 
-use super::task_map::TaskMap;
+use super::tasks::task_map::TaskMap;
 use aurora_base::clock::Instant;
 use aurora_model::{AgentId, AgentSession, InstanceKey, TaskId};
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 use super::store;
 use crate::command::DataCommand;
 use crate::commands::{check_not_updating, restart_shards};
-use crate::per_host::is_per_host;
+use crate::jobs::per_host::is_per_host;
 use crate::step::{Outgoing, Step};
 use aurora_domain::update::InjectedBug;
 use aurora_model::{AgentId, DataClaim, InstanceId, JobKey, ScheduleStatus};

@@ -2,8 +2,8 @@
 
 use super::store;
 use crate::Engine;
-use crate::capacity::{is_revocable, needs};
-use crate::pending::Group;
+use crate::placement::capacity::{is_revocable, needs};
+use crate::placement::pending::Group;
 use crate::step::Step;
 use aurora_base::clock::Now;
 use aurora_domain::placement::{
@@ -243,7 +243,9 @@ impl Engine {
         if self.leader.strays.blocks(agent, task.job()) {
             return Err("the host is still stopping a lost task".to_owned());
         }
-        if let Some(conflict) = crate::fixed_ports::conflict(&self.head, agent, &task.config) {
+        if let Some(conflict) =
+            crate::placement::fixed_ports::conflict(&self.head, agent, &task.config)
+        {
             return Err(conflict);
         }
         for directory in &task.config.runtime.data {

@@ -23,7 +23,7 @@ fn service(name: &str, command: &str) -> TaskConfig {
 fn building(world: &World, host: &str) -> Vec<Arc<ScheduledTask>> {
     let tables = world.tables();
     let tasks = tables.tasks_on_host(host);
-    let builds = tasks.filter(|it| crate::builds::is_build(it) && it.status.is_active());
+    let builds = tasks.filter(|it| crate::jobs::builds::is_build(it) && it.status.is_active());
     builds.cloned().collect()
 }
 

@@ -75,7 +75,7 @@ fn live_host_must_be_empty_and_gets_no_tasks_until_readmitted() {
     let now = world.now;
     world
         .engine
-        .run_step(now, |step| crate::hosts::readmit(step, "b"));
+        .run_step(now, |step| crate::hosts::removal::readmit(step, "b"));
     world.agent_up("b");
     settle(&mut world);
     assert_eq!(on(&world, "b"), 1);

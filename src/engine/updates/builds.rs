@@ -2,8 +2,8 @@
 
 use super::super::Engine;
 use super::{set_status, set_status_after};
-use crate::builds::{Builds, started};
-use crate::temporary::build_hosts;
+use crate::jobs::builds::{Builds, started};
+use crate::tasks::temporary::build_hosts;
 use aurora_base::clock::Now;
 use aurora_domain::temporary::has_same_build;
 use aurora_model::{ScheduleStatus, UpdateFailure, UpdateFailureCause, UpdateStatus};

@@ -1,11 +1,12 @@
 //! Starts job updates.
 
 use super::super::commands::check_size;
-use super::super::readiness::ReadinessUpdate;
 use super::super::step::{Outgoing, Step};
 use super::transition_counter;
 use crate::command::UpdateRequest;
-use crate::per_host::{self, Connections};
+use crate::jobs::per_host;
+use crate::jobs::per_host::Connections;
+use crate::tasks::readiness::ReadinessUpdate;
 use aurora_domain::quota;
 use aurora_domain::update::{Diff, diff, irrelevant};
 use aurora_model::{

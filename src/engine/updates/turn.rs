@@ -1,14 +1,14 @@
 //! Executes one turn of an update.
 
 use super::super::Engine;
-use super::super::affinity::fits_in_place;
-use super::super::maintenance::Coordination;
 use super::super::step::{Outgoing, Step};
 use super::active::{Protection, Rolling};
 use super::overlap;
 use super::view::UpdatedJob;
 use super::{instance_counter, lacks_pulse, pulse_ends, set_status, set_status_after};
 use crate::command::SlaRequest;
+use crate::hosts::maintenance::Coordination;
+use crate::placement::affinity::fits_in_place;
 use crate::step::Reason;
 use aurora_base::clock::Now;
 use aurora_domain::sla::{Permit, may_kill};

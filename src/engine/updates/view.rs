@@ -1,7 +1,7 @@
 //! The engine's state as an updater sees it, and the explanation of a failure.
 
 use super::super::Engine;
-use crate::per_host::Vacancies;
+use crate::jobs::per_host::Vacancies;
 use crate::view::Forecast;
 use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::format;

@@ -5,8 +5,9 @@ use super::{
 };
 use crate::command::{JobAction, JobCommand, UpdateChange, UpdateCommand, UpdateRequest};
 use crate::commands::{check_quota, check_size};
+use crate::jobs::{cron_runs, expose, per_host, secrets};
 use crate::step::{Reason, Step};
-use crate::{cron_runs, expose, per_host, secrets, updates};
+use crate::updates;
 use aurora_domain::update::is_same_config;
 use aurora_model::{
     Cause, CronJob, CronOutcome, InstanceId, InstanceRange, JobConfiguration, JobKey,

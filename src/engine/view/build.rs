@@ -2,7 +2,7 @@
 
 use crate::Engine;
 use crate::expiry::OFFER_INTERVAL;
-use crate::pending::Group;
+use crate::placement::pending::Group;
 use crate::updates;
 use crate::view::AgentViews;
 use crate::view::{AgentView, PendingGroup, View};
@@ -139,8 +139,11 @@ impl Engine {
         let taken = hosts
             .filter(|agent_host| agent_host.connected)
             .filter_map(|agent_host| {
-                let conflict =
-                    crate::fixed_ports::conflict(&self.head, &agent_host.agent, &group.config)?;
+                let conflict = crate::placement::fixed_ports::conflict(
+                    &self.head,
+                    &agent_host.agent,
+                    &group.config,
+                )?;
                 Some(format!("Host {}: {conflict}", agent_host.host))
             });
         let stopping = stopping.chain(taken.take(LISTED_MAX));

@@ -3,8 +3,8 @@
 use super::amounts::MaxResources;
 use super::build::nearest_reasons;
 use super::forecast::{Forecast, is_stopping};
-use crate::capacity::{is_revocable, needs};
-use crate::fixed_ports;
+use crate::placement::capacity::{is_revocable, needs};
+use crate::placement::fixed_ports;
 use aurora_domain::placement::{
     AgentHost, Demand, Host, Limits, NearestFit, PendingReason, Rejection,
 };

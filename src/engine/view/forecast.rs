@@ -3,13 +3,14 @@
 //! They are computed on the reader's thread from a snapshot of the engine's state, so they do not slow down the event
 //! loop.
 
-use crate::capacity::{is_revocable, needs};
 use crate::command::{Command, UpdateRequest};
-use crate::holds::Holds;
-use crate::per_host::Connections;
-use crate::revocable::Revocable;
+use crate::jobs::expose;
+use crate::jobs::per_host::Connections;
+use crate::placement::capacity::{is_revocable, needs};
+use crate::placement::holds::Holds;
+use crate::placement::revocable::Revocable;
 use crate::step::Step;
-use crate::{Engine, EngineOptions, commands, expose, updates};
+use crate::{Engine, EngineOptions, commands, updates};
 use aurora_base::clock::Now;
 use aurora_base::rng::Rng;
 use aurora_domain::placement::{AgentHost, Demand, Limits, evaluate};
@@ -89,7 +90,8 @@ impl Forecast {
         let preempts = self.options.preemption_initial_delay.is_some();
         let fits = |agent_host: &AgentHost| {
             let capacity = || self.eventual_capacity(agent_host, config, preempts);
-            let holder = crate::fixed_ports::holder(&self.tables, &agent_host.agent, config);
+            let holder =
+                crate::placement::fixed_ports::holder(&self.tables, &agent_host.agent, config);
             holder.is_none_or(|(_, task)| is_stopping(task))
                 && evaluate(&demand, &agent_host.candidate(), limits.as_ref(), capacity).is_none()
         };

@@ -1,0 +1,346 @@
+//! Host maintenance and task draining.
+//!
+//! A drain request is stored exactly as long as its host is DRAINING: the step in which the last task leaves makes the
+//! host DRAINED. A task that its SLA policy protects is retried at each poll until the request times out. A job without
+//! a policy moves one instance at a time: the next one is drained once the replacement is running.
+//!
+//! SLA coordinators are queried through effects, with one request in flight per URL, so that a coordinator sees the
+//! result of its previous decision before it makes the next.
+
+use super::rename::is_former_name;
+use crate::command::{SlaDecision, SlaReply, SlaRequest};
+use crate::jobs::builds::{Builds, drain_wait};
+use crate::step::{Outgoing, Reason, Step};
+use crate::timers::Timer;
+use crate::{Engine, StepContext};
+use aurora_base::clock::Now;
+use aurora_base::rng::Rng;
+use aurora_base::stats::clean_name;
+use aurora_domain::maintenance::{awaits_replacement, is_paced, may_drain, remaining_ms};
+use aurora_domain::sla::Permit;
+use aurora_model::{
+    Cause, HostAttributes, JobKey, MaintenanceMode, MaintenanceRequest, ScheduleStatus,
+    ScheduledTask, SlaPolicy, TaskId,
+};
+use aurora_storage::{Op, Tables};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+const DRAIN_MESSAGE: &str = "Draining machine for maintenance.";
+
+/// Interval between checks while a drain waits for a replacement.
+const PACE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The state of coordinator requests.
+#[derive(Debug, Default)]
+pub(crate) struct Coordination {
+    /// The coordinator URL of each request in flight, by task.
+    in_flight: BTreeMap<TaskId, String>,
+    /// Tasks for which a request was sent since the last poll.
+    round: BTreeSet<TaskId>,
+    /// Whether a request had to wait for a busy coordinator.
+    starved: bool,
+    /// Tasks that had to wait since the last poll. They are retried after every coordinator response, but counted only
+    /// once.
+    waits: BTreeSet<TaskId>,
+    /// Whether [`Timer::DrainPace`] is set.
+    is_pacing: bool,
+}
+
+impl Coordination {
+    /// Returns whether the request may be sent now, and if so marks it as in flight.
+    pub(crate) fn admit(&mut self, query: &SlaRequest, context: &mut StepContext) -> bool {
+        let (task, url) = (&query.task.id, &query.url);
+        let most = context.options.coordinators;
+        if self.round.contains(task) || self.in_flight.contains_key(task) {
+            return false;
+        }
+        if self.in_flight.len() >= most || self.in_flight.values().any(|busy| busy == url) {
+            self.starved = true;
+            if self.waits.insert(task.clone()) {
+                let (job, instance) = (query.task.job(), query.task.instance);
+                let key = format!("{}/{job}/{instance}", context.options.cluster);
+                context.count("sla_coordinator_lock_starvation", 1);
+                context.count_job(job, format!("sla_coordinator_lock_starvation_{key}"), 1);
+            }
+            return false;
+        }
+        context.count("sla_coordinator_attempts", 1);
+        self.round.insert(task.clone());
+        self.in_flight.insert(task.clone(), url.clone());
+        true
+    }
+}
+
+/// Returns the records of the known hosts among `hosts`.
+fn known(tables: &Tables, hosts: &BTreeSet<String>) -> Vec<Arc<HostAttributes>> {
+    let known = hosts.iter().filter_map(|host| tables.host(host));
+    let current = known.filter(|host| !is_former_name(tables, host));
+    current.cloned().collect()
+}
+
+fn set_mode(step: &mut Step<'_>, host: &HostAttributes, mode: MaintenanceMode) {
+    if step.tables.maintenance(&host.host).is_some() && mode != MaintenanceMode::Draining {
+        let host = host.host.clone();
+        step.apply(Op::RemoveMaintenance { host });
+    }
+    if host.mode != mode {
+        let host = HostAttributes {
+            mode,
+            ..host.clone()
+        };
+        step.apply(Op::SetHost(Arc::new(host)));
+    }
+}
+
+/// Schedules hosts for maintenance. They are then used only if no other host fits.
+pub(crate) fn start(step: &mut Step<'_>, hosts: &BTreeSet<String>) {
+    let hosts = known(&step.tables, hosts);
+    step.context
+        .count("thrift_workload_startMaintenance", hosts.len() as u64);
+    for host in hosts {
+        set_mode(step, &host, MaintenanceMode::Scheduled);
+    }
+}
+
+/// Returns hosts to service.
+pub(crate) fn end(step: &mut Step<'_>, hosts: &BTreeSet<String>) {
+    let hosts = known(&step.tables, hosts);
+    step.context
+        .count("thrift_workload_endMaintenance", hosts.len() as u64);
+    for host in hosts {
+        set_mode(step, &host, MaintenanceMode::None);
+    }
+}
+
+/// Drains hosts. Without a timeout, draining starts within this step; otherwise as soon as the step is applied.
+pub(crate) fn drain(
+    step: &mut Step<'_>,
+    hosts: &BTreeSet<String>,
+    default_policy: &SlaPolicy,
+    timeout_secs: i64,
+) {
+    let hosts = known(&step.tables, hosts);
+    let counter = match timeout_secs {
+        ..=0 => "thrift_workload_drainHosts",
+        1.. => "thrift_workload_slaDrainHosts",
+    };
+    step.context.count(counter, hosts.len() as u64);
+    for host in hosts {
+        if is_empty(&step.tables, &host) {
+            set_mode(step, &host, MaintenanceMode::Drained);
+            continue;
+        }
+        set_mode(step, &host, MaintenanceMode::Draining);
+        let request = MaintenanceRequest {
+            host: host.host.clone(),
+            default_policy: default_policy.clone(),
+            timeout_secs,
+            created: step.now.wall,
+        };
+        step.apply(Op::SetMaintenance(Arc::new(request)));
+        if timeout_secs <= 0 {
+            let queries = drain_host(step, &host.host).queries;
+            debug_assert!(
+                queries.is_empty(),
+                "a drain without a timeout queries no coordinator"
+            );
+        }
+    }
+}
+
+/// Whether no task holds any resources on a host.
+fn is_empty(tables: &Tables, host: &HostAttributes) -> bool {
+    tables.load(&host.agent).is_none() && !tables.is_host_loaded(&host.host)
+}
+
+/// Marks a draining host as DRAINED once its last task has left.
+pub(crate) fn left(step: &mut Step<'_>, host: &str) {
+    if step.tables.maintenance(host).is_none() {
+        return;
+    }
+    let host = step.tables.host(host).cloned();
+    if let Some(host) = host.filter(|host| is_empty(&step.tables, host)) {
+        set_mode(step, &host, MaintenanceMode::Drained);
+    }
+}
+
+/// The reasons why tasks remain on a draining host, other than SLA denials.
+#[derive(Default)]
+struct Remaining {
+    /// Coordinator requests to send.
+    queries: Vec<SlaRequest>,
+    /// Jobs that are waiting for a replacement or a build.
+    waiting: BTreeSet<JobKey>,
+}
+
+/// Drains the tasks that may leave a host now.
+fn drain_host(step: &mut Step<'_>, host: &str) -> Remaining {
+    use ScheduleStatus::{Assigned, Partitioned, Running, Starting};
+    let Some(request) = step.tables.maintenance(host).cloned() else {
+        step.context.count("missing_maintenance_request", 1);
+        return Remaining::default();
+    };
+    let stays = |task: &&Arc<ScheduledTask>| {
+        matches!(task.status, Assigned | Partitioned | Running | Starting)
+    };
+    let tasks = step.tables.tasks_on_host(host).filter(stays);
+    let mut ids: Vec<TaskId> = tasks.map(|task| task.id.clone()).collect();
+    shuffle(&mut ids, &mut step.context.rng);
+    let mut remaining = Remaining::default();
+    let rules = step.context.options.sla;
+    for id in ids {
+        let Some(task) = step.tables.task(&id).filter(stays).cloned() else {
+            continue;
+        };
+        if remaining_ms(&request, &|at| step.age(at)) > 0
+            && let Some(progress) = drain_wait(&step.tables, &step.context.connections, &task)
+        {
+            Builds::of(&step.tables, &task.config).start(step, &task.config, &progress.pending);
+            remaining.waiting.insert(task.job().clone());
+            continue;
+        }
+        let (job, age) = (task.job(), |at| step.age(at));
+        let all = || step.tables.tasks_of_job(job).map(|task| &**task);
+        if is_paced(&request, &task, &age)
+            && (remaining.waiting.contains(job) || awaits_replacement(&request, &task, all(), &age))
+        {
+            remaining.waiting.insert(job.clone());
+            continue;
+        }
+        let active = step.tables.active_tasks_of_job(job);
+        let active = active.map(|task| &**task);
+        match may_drain(&rules, &request, &task, active, &|at| step.age(at)) {
+            Permit::Denied => {}
+            Permit::Granted => {
+                let reason = Reason::new(Cause::Drain, DRAIN_MESSAGE);
+                step.transition(&id, ScheduleStatus::Draining, reason);
+            }
+            Permit::Coordinator { url, status_key } => remaining.queries.push(SlaRequest {
+                countdown_ms: Some(remaining_ms(&request, &|at| step.age(at))),
+                task,
+                url,
+                status_key,
+            }),
+        }
+    }
+    remaining
+}
+
+fn shuffle<T>(all: &mut [T], rng: &mut Rng) {
+    for i in (1..all.len()).rev() {
+        all.swap(i, rng.index(i + 1));
+    }
+}
+
+impl Engine {
+    /// Retries all unfinished drains.
+    pub(crate) fn poll_maintenance(&mut self, now: Now) {
+        let interval = self.context.options.maintenance_interval;
+        self.leader
+            .timers
+            .set(now.mono + interval, Timer::Maintenance);
+        self.leader.coordination.round.clear();
+        self.leader.coordination.waits.clear();
+        self.drain_all(now);
+    }
+
+    /// Continues drains that are waiting for a replacement.
+    pub(crate) fn pace_drains(&mut self, now: Now) {
+        self.leader.coordination.is_pacing = false;
+        self.drain_all(now);
+    }
+
+    fn drain_all(&mut self, now: Now) {
+        let requests = self.head.maintenance_requests();
+        let hosts: Vec<String> = requests.map(|request| request.host.clone()).collect();
+        for host in hosts {
+            self.drain_one(now, &host);
+        }
+    }
+
+    /// Drains the tasks that may leave a host, and queries coordinators where required.
+    pub(crate) fn drain_one(&mut self, now: Now, host: &str) {
+        self.context.connections = self.connections(now);
+        let mut step = Step::new(now, &mut self.context, &self.head);
+        left(&mut step, host);
+        if step.tables.maintenance(host).is_some() {
+            let remaining = drain_host(&mut step, host);
+            if !remaining.waiting.is_empty() && !self.leader.coordination.is_pacing {
+                self.leader.coordination.is_pacing = true;
+                self.leader
+                    .timers
+                    .set(now.mono + PACE_INTERVAL, Timer::DrainPace);
+            }
+            for query in remaining.queries {
+                if self.leader.coordination.admit(&query, step.context) {
+                    step.outbox
+                        .push(Outgoing::QueryCoordinator(Box::new(query)));
+                }
+            }
+        }
+        let done = step.done();
+        self.apply_step(now, done);
+    }
+
+    /// Handles an SLA coordinator's response, or the failure of the request.
+    pub fn handle_sla_reply(&mut self, now: Now, reply: &SlaReply) {
+        if !self.is_leading()
+            || self
+                .leader
+                .coordination
+                .in_flight
+                .remove(&reply.task)
+                .is_none()
+        {
+            return;
+        }
+        let counter = match reply.decision {
+            SlaDecision::Granted => "sla_coordinator_success",
+            SlaDecision::Denied => "sla_coordinator_denied",
+            SlaDecision::Malformed => "sla_coordinator_user_errors",
+            SlaDecision::Unreachable => "sla_coordinator_errors",
+        };
+        self.context.count(counter, 1);
+        if let SlaDecision::Malformed | SlaDecision::Unreachable = reply.decision
+            && let Some(task) = self.head.task(&reply.task)
+        {
+            let (cluster, job) = (&self.context.options.cluster, task.job());
+            let name = clean_name(&format!("{counter}_{cluster}/{job}/{}", task.instance));
+            self.context.count_job(job, name, 1);
+        }
+        if reply.decision == SlaDecision::Granted {
+            let task = self.head.task(&reply.task);
+            let host = task.and_then(|task| task.host.as_ref());
+            // The host may be back in service by now.
+            let drained = host.is_some_and(|host| self.head.maintenance(host).is_some());
+            self.run_step(now, |step| {
+                if drained {
+                    let reason = Reason::new(Cause::Drain, DRAIN_MESSAGE);
+                    step.transition(&reply.task, ScheduleStatus::Draining, reason);
+                }
+            });
+            if !drained && let Some(task) = self.head.task(&reply.task) {
+                self.leader.updates.grant(task);
+            }
+        }
+        if std::mem::take(&mut self.leader.coordination.starved) {
+            self.drain_all(now);
+        }
+    }
+
+    /// Returns the time left for each task on a draining host, by metric name.
+    pub(crate) fn maintenance_countdowns(&self) -> Vec<(String, i64)> {
+        let mut all = Vec::new();
+        for request in self.committed.maintenance_requests() {
+            let ms = remaining_ms(request, &|at| self.context.ages.of(self.seen_at, at));
+            let tasks = self.committed.tasks_on_host(&request.host);
+            for task in tasks.filter(|task| task.status.is_assigned()) {
+                let (job, instance) = (task.job(), task.instance);
+                all.push((format!("maintenance_countdown_ms_{job}/{instance}"), ms));
+            }
+        }
+        all
+    }
+}

@@ -1,0 +1,12 @@
+//! The life of a host: joining, reports, maintenance and removal.
+
+pub(crate) mod failing;
+pub(crate) mod framework;
+pub(crate) mod invitations;
+pub(crate) mod keys;
+pub(crate) mod maintenance;
+pub(crate) mod removal;
+pub(crate) mod rename;
+pub(crate) mod reports;
+pub(crate) mod strays;
+pub(crate) mod unavailable;

@@ -1,0 +1,253 @@
+//! Gets a job's `Build` onto its hosts before a task has to wait for it.
+//!
+//! The temporary tasks of builds are the only record of which host has what, so a new leader knows it too. When the
+//! history drops one, the host is asked again, which costs nothing if it still has the result.
+
+use super::per_host::Connections;
+use super::secrets;
+use crate::Engine;
+use crate::step::Step;
+use crate::tasks::temporary::{build_hosts, check_limit, launch};
+use crate::timers::Timer;
+use crate::view::View;
+use aurora_base::clock::{Now, Timestamp};
+use aurora_domain::placement::AgentHost;
+use aurora_domain::temporary::{build_config, has_same_build, name_prefix};
+use aurora_model::{AgentId, Cause, JobKey, ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_storage::{JobRecord, Tables};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Delays before a build that nothing waits for is repeated, after it failed and after it was interrupted.
+const RETRY_FAILED: Duration = Duration::from_secs(3_600);
+const RETRY_INTERRUPTED: Duration = Duration::from_secs(30);
+/// While the clock is behind the start of a change, no outcome is recent enough for it.
+const RETRY_MIN: Duration = Duration::from_secs(3);
+
+/// The state of one build on all hosts.
+#[derive(Default)]
+pub(crate) struct Builds {
+    /// The task that ended last on each host.
+    ended: BTreeMap<AgentId, Arc<ScheduledTask>>,
+    active: BTreeSet<AgentId>,
+}
+
+/// What the hosts of a job can offer to a change that is about to stop its tasks.
+#[derive(Default)]
+pub(crate) struct Progress {
+    /// The hosts whose build has yet to end.
+    pub(crate) pending: Vec<AgentId>,
+    /// The first failure, with its host.
+    pub(crate) failure: Option<String>,
+}
+
+impl Builds {
+    pub(crate) fn of(tables: &Tables, config: &TaskConfig) -> Self {
+        let (job, mut builds) = (&config.job, Self::default());
+        let Some(first) = config.runtime.build.as_ref().and_then(|_| key(job, "")) else {
+            return builds;
+        };
+        let keys = tables.jobs_from(Some(&first)).map(|it| it.0);
+        let keys = keys.take_while(|it| it.sort_key().starts_with(first.sort_key()));
+        let own = keys.filter(|it| *it != job && tables.owning_job(it) == job);
+        for task in own.flat_map(|it| tables.tasks_of_job(it)) {
+            let Some(agent) = (task.agent.clone()).filter(|_| has_same_build(&task.config, config))
+            else {
+                continue;
+            };
+            let was_drained = task.events.iter().any(|it| it.cause == Some(Cause::Drain));
+            let known = builds.ended.get(&agent);
+            if task.status.is_active() {
+                builds.active.insert(agent);
+            } else if !was_drained
+                && known.is_none_or(|it| it.last_event_at() <= task.last_event_at())
+            {
+                builds.ended.insert(agent, Arc::clone(task));
+            }
+        }
+        builds
+    }
+
+    pub(crate) fn is_ready(&self, agent: &AgentId) -> bool {
+        (self.ended.get(agent)).is_some_and(|it| it.status == ScheduleStatus::Finished)
+    }
+
+    /// Describes the latest build on a host if it did not succeed. A host without the role's user runs no task either.
+    fn failure(&self, agent: &AgentId) -> Option<String> {
+        let task = self.ended.get(agent).filter(|_| !self.is_ready(agent))?;
+        let event = (task.events.last()).filter(|it| it.cause != Some(Cause::MissingUser))?;
+        let message = event.message.as_deref().unwrap_or("Build interrupted.");
+        Some(format!("on {}: {message}", task.host.as_ref()?))
+    }
+
+    /// Only the outcomes that `counts` accepts are final, so that each change gets a new attempt.
+    pub(crate) fn progress(
+        &self,
+        hosts: &[&AgentHost],
+        counts: impl Fn(&ScheduledTask) -> bool,
+    ) -> Progress {
+        let mut progress = Progress::default();
+        for AgentHost { agent, .. } in hosts {
+            if self.active.contains(agent) || !self.ended.get(agent).is_some_and(|it| counts(it)) {
+                progress.pending.push(agent.clone());
+            } else if progress.failure.is_none() {
+                progress.failure = self.failure(agent);
+            }
+        }
+        progress
+    }
+
+    /// Starts the build on those of `agents` that run no other build of the role, since builds reserve no resources.
+    pub(crate) fn start(&self, step: &mut Step<'_>, config: &TaskConfig, agents: &[AgentId]) {
+        let (connections, role) = (step.context.connections.clone(), config.job.role());
+        let idle = agents.iter().filter(|agent| {
+            let mut tasks = step.tables.tasks_on_agent(agent);
+            let ended = self.ended.get(*agent).and_then(|it| it.last_event_at());
+            !tasks.any(|it| is_build(it) && it.job().role() == role)
+                && ended.is_none_or(|at| step.age(at) >= RETRY_MIN)
+        });
+        let hosts = Vec::from_iter(idle.filter_map(|it| connections.get(it)));
+        if hosts.is_empty() || check_limit(step, role, true).is_err() {
+            return;
+        }
+        let key = key(&config.job, &format!("{:.8}", step.context.rng.uuid()));
+        let Some(key) = key.filter(|it| step.tables.job(it).is_none()) else {
+            return;
+        };
+        let config = Arc::new(build_config(config, &key));
+        // A token may have been revoked since the deploy. Unreadable secrets are reported elsewhere.
+        let config = secrets::with_current_versions(step, &config).unwrap_or(config);
+        for (instance, host) in (0..).zip(hosts) {
+            // Only a shortage of ports fails a launch, and a build has none.
+            launch(step, &config, instance, host, Cause::CreateJob.into()).unwrap_or_default();
+        }
+    }
+}
+
+fn key(job: &JobKey, suffix: &str) -> Option<JobKey> {
+    let name = name_prefix(job, true) + suffix;
+    JobKey::new(job.role(), job.environment(), &name).ok()
+}
+
+/// An attempt from before a change may have failed for a reason that the user has fixed since.
+pub(crate) fn started(task: &ScheduledTask) -> Option<Timestamp> {
+    task.events.first().map(|it| it.at)
+}
+
+fn cause(task: &ScheduledTask) -> Option<Cause> {
+    task.events.last()?.cause
+}
+
+pub(crate) fn is_build(task: &ScheduledTask) -> bool {
+    let temporary = task.config.runtime.temporary.as_ref();
+    temporary.is_some_and(|it| it.is_build)
+}
+
+/// Returns the configuration of a job with a build, if it can start a task without a command from its user.
+fn standing<'r>(tables: &Tables, record: &'r JobRecord) -> Option<&'r TaskConfig> {
+    let (job, config) = (record.key(), &*record.current().job.task);
+    config.runtime.build.as_ref()?;
+    let is_serving = config.is_service && tables.active_tasks_of_job(job).next().is_some();
+    (is_serving || tables.cron_job(job).is_some()).then_some(config)
+}
+
+/// Returns the keys of the temporary tasks that must stay as a record.
+pub(crate) fn records(tables: &Tables) -> BTreeSet<JobKey> {
+    let configs = tables
+        .stored_records()
+        .filter_map(|it| standing(tables, it));
+    let tasks = configs.flat_map(|it| Builds::of(tables, it).ended.into_values());
+    tasks.map(|it| it.job().clone()).collect()
+}
+
+/// Returns the progress that a task on a draining host waits for, if any.
+pub(crate) fn drain_wait(
+    tables: &Tables,
+    connections: &Connections,
+    task: &ScheduledTask,
+) -> Option<Progress> {
+    let (config, runtime) = (&task.config, &task.config.runtime);
+    runtime.build.as_ref()?;
+    let request = tables.maintenance(task.host.as_ref()?)?;
+    let is_moved = runtime.temporary.is_none() && !runtime.is_per_host && !tables.is_pinned(task);
+    if !is_moved || task.status != ScheduleStatus::Running || request.timeout_secs <= 0 {
+        return None;
+    }
+    let hosts = build_hosts(tables, connections, config, [task.instance]);
+    // An earlier result may be useless: hosts are often drained in turn to upgrade their distribution.
+    let is_recent = |it: &ScheduledTask| match it.status {
+        ScheduleStatus::Finished => it.last_event_at() >= Some(request.created),
+        _ => started(it) >= Some(request.created),
+    };
+    let progress = Builds::of(tables, config).progress(&hosts, is_recent);
+    (progress.failure.is_some()
+        || !progress.pending.is_empty()
+        || connections.is_incomplete(tables))
+    .then_some(progress)
+}
+
+impl View {
+    /// Describes a failure of the job's build on a host that may have to run it, and whether it was only interrupted.
+    pub fn failed_build(&self, tables: &Tables, record: &JobRecord) -> Option<(String, bool)> {
+        let (config, connections) = (standing(tables, record)?, self.connections());
+        let instances = 0..record.current().job.instance_count;
+        let hosts = build_hosts(tables, &connections, config, instances);
+        let builds = Builds::of(tables, config);
+        let failures = hosts.iter().filter_map(|it| {
+            let is_interrupted = builds.ended.get(&it.agent)?.status == ScheduleStatus::Lost;
+            Some((builds.failure(&it.agent)?, is_interrupted))
+        });
+        failures.min_by_key(|it| it.1)
+    }
+
+    /// If a task on a draining host waits for its build on other hosts, returns the failure of that build, if any.
+    pub fn awaited_build(&self, tables: &Tables, task: &ScheduledTask) -> Option<Option<String>> {
+        drain_wait(tables, &self.connections(), task).map(|it| it.failure)
+    }
+}
+
+impl Engine {
+    /// Schedules one review for all the events of a second.
+    pub(crate) fn review_builds_soon(&mut self, now: Now) {
+        if self.head.temporary_jobs().next().is_some() && self.leader.build_review <= now.mono {
+            let at = now.mono + Duration::from_secs(1);
+            self.leader.build_review = at;
+            self.leader.timers.set(at, Timer::Builds);
+        }
+    }
+
+    /// Starts the builds that hosts lack.
+    pub(crate) fn review_builds(&mut self, now: Now) {
+        let (tables, connections) = (self.head.clone(), self.connections(now));
+        for record in tables.stored_records() {
+            let Some(config) = standing(&tables, record) else {
+                continue;
+            };
+            let builds = Builds::of(&tables, config);
+            let is_due = |task: &Arc<ScheduledTask>| {
+                let age = (self.context.ages).of(now, task.last_event_at().unwrap_or_default());
+                let left = task
+                    .agent
+                    .as_ref()
+                    .and_then(|it| self.leader.disconnects.get(it));
+                match task.status {
+                    // The host may have been upgraded or cleaned up while it was away.
+                    ScheduleStatus::Finished => left.is_some_and(|at| now.mono.since(*at) < age),
+                    ScheduleStatus::Lost if cause(task) != Some(Cause::MissingUser) => {
+                        age >= RETRY_INTERRUPTED
+                    }
+                    _ => age >= RETRY_FAILED,
+                }
+            };
+            let instances = 0..record.current().job.instance_count;
+            let hosts = build_hosts(&tables, &connections, config, instances);
+            let mut agents = Vec::from_iter(hosts.into_iter().map(|it| it.agent.clone()));
+            agents.retain(|it| builds.ended.get(it).is_none_or(is_due));
+            if !agents.is_empty() {
+                self.context.connections = connections.clone();
+                self.run_step(now, |step| builds.start(step, config, &agents));
+            }
+        }
+    }
+}

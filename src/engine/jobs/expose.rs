@@ -1,0 +1,109 @@
+//! Ensures that each exposed port belongs to one job.
+
+use aurora_model::TaskConfig;
+use aurora_storage::{JobRecord, JobState, Op, Reply, Tables, UpdateOp};
+use std::sync::Arc;
+
+/// Checks that no other job exposes one of these ports with an active task, an active update or a cron template, and
+/// that no stopped job of another role keeps one.
+///
+/// # Errors
+///
+/// Names the port and the conflicting job.
+pub fn check_port_conflicts(tables: &Tables, config: &TaskConfig) -> Result<(), String> {
+    if config.runtime.expose.is_empty() {
+        return Ok(());
+    }
+    let updates = tables.updates().active().map(|record| record.update());
+    let groups = updates.flat_map(|update| update.initial.iter().chain(&update.desired));
+    let others = (tables.exposed_tasks().map(|task| &task.config))
+        .chain(groups.map(|group| &group.config))
+        .chain(tables.cron_jobs().map(|cron| &cron.job.task));
+    for other in others.filter(|other| other.job != config.job) {
+        if let Some((port, usage)) = conflicts(config, other).next() {
+            let (job, is_own) = (&other.job, other.job.role() == config.job.role());
+            let verb = if is_own { "stop" } else { "remove" };
+            return Err(format!(
+                "Port {port} is {usage} job {job}. Choose another port, or {verb} that job first."
+            ));
+        }
+    }
+    check_kept_ports(tables, config)
+}
+
+/// Checks the ports of other roles' jobs that are stopped or scaled to zero. Their clients must not reach this job.
+pub(crate) fn check_kept_ports(tables: &Tables, config: &TaskConfig) -> Result<(), String> {
+    let is_idle = |it: &JobRecord| {
+        matches!(
+            it.state(),
+            JobState::Stopped { .. } | JobState::ScaledToZero
+        )
+    };
+    // Earlier releases let a job take such a port, and it must remain deployable.
+    let own = tables.stored_record(&config.job).filter(|it| {
+        is_idle(it)
+            || tables.active_tasks_of_job(&config.job).next().is_some()
+            || tables.cron_job(&config.job).is_some()
+    });
+    let records = tables.stored_records();
+    for record in records.filter(|it| is_idle(it) && it.key().role() != config.job.role()) {
+        let (job, current) = (record.key(), record.current());
+        // The deploy that starts the job may yet be rolled back.
+        let previous = tables
+            .updates()
+            .active_of(job)
+            .and(record.version(current.replaces));
+        for other in previous.into_iter().chain([current]).map(|it| &it.job.task) {
+            let is_shared = |port: u16| {
+                own.is_some_and(|own| {
+                    conflicts(&own.current().job.task, other).any(|it| it.0 == port)
+                })
+            };
+            if let Some((port, usage)) = conflicts(config, other).find(|it| !is_shared(it.0)) {
+                return Err(format!(
+                    "Port {port} is {usage} job {job}, which is not running but keeps its ports against other roles. \
+                     Choose another port, or have its owner release the port with 'aurora job remove {job}'."
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the ports that `other` denies to `config`, each with the way in which `other` uses it.
+fn conflicts<'a>(
+    config: &'a TaskConfig,
+    other: &'a TaskConfig,
+) -> impl Iterator<Item = (u16, &'static str)> + 'a {
+    let is_exposed = |port: &u16| config.runtime.expose.iter().any(|it| it.port == *port);
+    // Every host listens on an exposed port, so no other job's task can bind it.
+    let is_used =
+        move |port: &u16| is_exposed(port) || config.runtime.fixed_ports().any(|it| it == *port);
+    let exposed = other
+        .runtime
+        .expose
+        .iter()
+        .map(|it| it.port)
+        .filter(is_used);
+    let fixed = other.runtime.fixed_ports().filter(is_exposed);
+    let exposed = exposed.map(|port| (port, "already exposed by"));
+    exposed.chain(fixed.map(|port| (port, "the target of an Expose of")))
+}
+
+/// Checks every configuration that a command has submitted, against the `tables` from before that command. The API's
+/// own check can race with another command.
+pub(crate) fn check_ops(tables: &Tables, ops: &[Op]) -> Result<(), Reply> {
+    submitted_configs(ops)
+        .try_for_each(|config| check_port_conflicts(tables, config))
+        .map_err(Reply::invalid)
+}
+
+/// Returns the configurations that these ops start, schedule or update to.
+pub(crate) fn submitted_configs(ops: &[Op]) -> impl Iterator<Item = &Arc<TaskConfig>> {
+    ops.iter().filter_map(|op| match op {
+        Op::AddTasks { config, .. } => Some(config),
+        Op::SetCronJob(cron) => Some(&cron.job.task),
+        Op::Update(UpdateOp::Start { update, .. }) => Some(&update.desired.as_ref()?.config),
+        _ => None,
+    })
+}

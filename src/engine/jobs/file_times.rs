@@ -1,0 +1,75 @@
+//! Chooses the modification time of uploaded files.
+//!
+//! Web servers derive `Last-Modified` and `ETag` from it, so it is equal on all instances, and increases whenever the
+//! content changes, even back to an earlier one.
+
+use crate::step::Step;
+use aurora_domain::update::is_same_config;
+use aurora_model::{Bundle, ScheduleStatus, TaskConfig};
+use std::path::Path;
+use std::sync::Arc;
+
+/// The feature level that stores the times.
+const LEVEL: u32 = 6;
+
+/// Sets the times of a configuration that is about to be deployed, replacing any that it has.
+pub(crate) fn assign(step: &Step<'_>, config: &mut Arc<TaskConfig>) {
+    // A temporary task has the times of its job.
+    if config.runtime.files.is_empty() || config.runtime.temporary.is_some() {
+        return;
+    }
+    let times = times(step, config);
+    for (bundle, secs) in Arc::make_mut(config).runtime.files.iter_mut().zip(times) {
+        bundle.modified_secs = secs;
+    }
+}
+
+fn times(step: &Step<'_>, config: &Arc<TaskConfig>) -> Vec<u64> {
+    let files = &config.runtime.files;
+    if step.context.level < LEVEL {
+        return vec![0; files.len()];
+    }
+    // An update leaves these instances running, so the others must match them.
+    let tasks = step.tables.active_tasks_of_job(&config.job);
+    let staying = tasks.filter(|it| it.config.is_service && it.status != ScheduleStatus::Killing);
+    let mut running = Vec::from_iter(staying.map(|it| &it.config));
+    running.dedup_by(|a, b| Arc::ptr_eq(a, b));
+    if let Some(same) = running.iter().find(|it| is_same_config(it, config)) {
+        return same
+            .runtime
+            .files
+            .iter()
+            .map(|it| it.modified_secs)
+            .collect();
+    }
+    let record = step.tables.job_record(&config.job);
+    let versions = record.iter().flat_map(|it| it.versions());
+    let earlier = versions.flat_map(|it| &it.job.task.runtime.files);
+    let now = u64::try_from(step.now.wall.as_ms() / 1_000).unwrap_or(0);
+    let next = earlier
+        .map(|it| it.modified_secs.saturating_add(1))
+        .fold(now, u64::max);
+    let kept = |new: &Bundle| {
+        let current = &record.as_ref()?.current().job.task;
+        let old = current
+            .runtime
+            .files
+            .iter()
+            .find(|it| it.path == new.path)?;
+        // Rendered content also depends on other fields, such as the versions of secrets.
+        let is_unchanged = layers(&current.runtime.files, new).eq(layers(files, new))
+            && (!new.is_rendered || is_same_config(current, config));
+        Some(old.modified_secs).filter(|it| is_unchanged && *it != 0)
+    };
+    files.iter().map(|it| kept(it).unwrap_or(next)).collect()
+}
+
+/// The uploads that determine the content at the path of `bundle`. Removing one can uncover a file of another.
+fn layers<'a>(files: &'a [Bundle], bundle: &Bundle) -> impl Iterator<Item = (&'a str, bool)> {
+    let contains =
+        |a: &Bundle, b: &Bundle| a.path == "." || Path::new(&b.path).starts_with(&a.path);
+    let overlapping = files
+        .iter()
+        .filter(move |it| contains(it, bundle) || contains(bundle, it));
+    overlapping.map(|it| (it.digest.as_str(), it.is_rendered))
+}

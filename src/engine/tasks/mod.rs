@@ -1,0 +1,8 @@
+//! State that follows individual tasks: readiness, routes and history.
+
+pub(crate) mod history;
+pub(crate) mod readiness;
+pub(crate) mod resume_tasks;
+pub(crate) mod routes;
+pub(crate) mod task_map;
+pub(crate) mod temporary;

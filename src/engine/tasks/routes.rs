@@ -1,0 +1,357 @@
+//! Derives the route table from the committed tables and readiness.
+
+use super::readiness::Readiness;
+use crate::Engine;
+use crate::timers::Timer;
+use aurora_base::clock::Now;
+use aurora_domain::update::InjectedBug;
+use aurora_model::{
+    AgentId, Cause, ExposedPort, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig,
+    UpdateStatus,
+};
+use aurora_protocol::routes::{Backend, BlockedPort, Peer, Route, RouteTable};
+use aurora_storage::Tables;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Maximum time that a new leader waits for the agents of exposed tasks before building its first table. Their reports
+/// provide readiness and addresses, and forwarders keep their last table meanwhile. It exceeds an agent's maximum
+/// reconnect delay.
+const FIRST_TABLE_DELAY_MAX: Duration = Duration::from_secs(3);
+
+/// The state that determines when the route table is rebuilt.
+#[derive(Debug, Default)]
+pub(crate) struct Routes {
+    last: Option<Arc<RouteTable>>,
+    is_stale: bool,
+    /// The table version that `last` was built from, if it has a route that only an active update keeps alive.
+    provisional: Option<u64>,
+    /// Agents that delay the first table.
+    expected: BTreeSet<AgentId>,
+    /// Those that missed the first table and have not connected since.
+    absent: BTreeSet<AgentId>,
+}
+
+impl Routes {
+    pub(crate) fn invalidate(&mut self) {
+        self.is_stale = true;
+    }
+
+    pub(crate) fn stop_awaiting(&mut self, agent: &AgentId) {
+        self.expected.remove(agent);
+        self.is_stale |= self.absent.remove(agent);
+    }
+
+    pub(crate) fn stop_awaiting_all(&mut self) {
+        self.absent.append(&mut self.expected);
+    }
+}
+
+impl Engine {
+    pub(crate) fn begin_routes(&mut self, now: Now) {
+        let tables = Arc::clone(&self.committed);
+        let mut lost = LostTasks::new(&tables);
+        for task in tables.exposed_tasks() {
+            let task = lost.before(task).unwrap_or(task);
+            self.leader.routes.expected.extend(task.agent.clone());
+        }
+        if !self.leader.routes.expected.is_empty() {
+            let at = now.mono + FIRST_TABLE_DELAY_MAX;
+            self.leader.timers.set(at, Timer::FirstRoutes);
+        }
+    }
+
+    /// Whether [`Engine::poll_routes`] would build a table.
+    pub fn has_stale_routes(&self) -> bool {
+        let routes = &self.leader.routes;
+        if !self.is_leading() || self.is_restoring() || !routes.expected.is_empty() {
+            return false;
+        }
+        if routes.last.is_none() {
+            // A blank log may have replaced a lost one. Its tasks keep running, and so must their routes.
+            return !self.committed.is_blank() || self.context.kills_unknown;
+        }
+        let version = self.committed.version();
+        routes.is_stale || routes.provisional.is_some_and(|built| built != version)
+    }
+
+    /// Returns the route table if it has changed, and the first one of a term. Backends have no address yet.
+    ///
+    /// It reflects all effects so far, so sending it before them removes a task before its kill order.
+    pub fn poll_routes(&mut self) -> Option<Arc<RouteTable>> {
+        if !self.has_stale_routes() {
+            return None;
+        }
+        let mut by_port = task_routes(
+            &self.committed,
+            &self.leader.readiness,
+            &self.leader.routes.absent,
+        );
+        let from_tasks = by_port.len();
+        add_update_routes(&mut by_port, &self.committed);
+        self.add_links(&mut by_port);
+        let closes_task_ports = self.context.options.closes_task_ports;
+        if closes_task_ports {
+            self.add_peers(&mut by_port);
+        }
+        self.leader.routes.is_stale = false;
+        self.leader.routes.provisional =
+            (by_port.len() > from_tasks).then(|| self.committed.version());
+        let routes = by_port.into_values().collect();
+        let table = Arc::new(RouteTable {
+            routes,
+            closes_task_ports,
+        });
+        let previous = self.leader.routes.last.replace(Arc::clone(&table));
+        (previous.as_ref() != Some(&table)).then_some(table)
+    }
+
+    pub(crate) fn record_blocked_ports(&mut self, agent: AgentId, ports: Vec<BlockedPort>) {
+        let (open, blocked): (Vec<_>, _) = ports.into_iter().partition(|it| it.is_open);
+        let leader = &mut self.leader;
+        for (all, ports) in [
+            (&mut leader.open_ports, open),
+            (&mut leader.blocked_ports, blocked),
+        ] {
+            if ports.is_empty() {
+                all.remove(&agent);
+            } else {
+                all.insert(agent.clone(), ports);
+            }
+        }
+    }
+
+    fn add_links(&self, by_port: &mut BTreeMap<u16, Route>) {
+        let routes = by_port.values_mut();
+        for backend in routes.flat_map(|it| it.backends.iter_mut().chain(&mut it.linked)) {
+            let host = self.leader.hosts.get(&backend.agent);
+            backend.link_port = host.and_then(|it| it.profile.link_port);
+            backend.is_agent_unknown = host.is_none();
+        }
+    }
+
+    /// Admits the hosts whose agent has no links. If a port is its own target, it also admits the hosts of the job's
+    /// instances, because the members of a database address each other that way.
+    fn add_peers(&self, by_port: &mut BTreeMap<u16, Route>) {
+        let peer = |agent: &AgentId, host: &str| Peer {
+            agent: agent.clone(),
+            host: host.to_owned(),
+            address: None,
+        };
+        let hosts = self.leader.hosts.iter().take_while(|_| !by_port.is_empty());
+        let older =
+            hosts.filter(|it| it.profile.link_port.is_none() && !self.is_retired(&it.agent));
+        let older: Vec<_> = older.map(|it| peer(&it.agent, &it.host)).collect();
+        for task in self.committed.exposed_tasks() {
+            let runtime = &task.config.runtime;
+            let is_direct = |it: &&ExposedPort| runtime.fixed_ports().any(|port| port == it.port);
+            for exposed in runtime.expose.iter().filter(is_direct) {
+                if let (Some(route), Some(agent), Some(host)) =
+                    (by_port.get_mut(&exposed.port), &task.agent, &task.host)
+                {
+                    route.peers.push(peer(agent, host));
+                }
+            }
+        }
+        for route in by_port.values_mut() {
+            route.peers.extend_from_slice(&older);
+        }
+    }
+}
+
+fn task_routes(
+    tables: &Tables,
+    readiness: &Readiness,
+    absent: &BTreeSet<AgentId>,
+) -> BTreeMap<u16, Route> {
+    // A task that has been killed to make room keeps its route until it really stops.
+    let is_routed = |task: &&Arc<ScheduledTask>| {
+        let successor = || tables.active_instance(task.job(), task.instance);
+        !task.is_secondary
+            || task.status == ScheduleStatus::Killing
+                && successor().is_some_and(|it| it.agent.is_none())
+    };
+    let tasks = tables.exposed_tasks().filter(is_routed);
+    let mut tasks: Vec<_> = tasks.collect();
+    // The first task of a port decides its job and settings: the newest one that is not being killed.
+    tasks.sort_by_key(|task| {
+        let created = task.events.first().map(|event| event.at);
+        (task.status == ScheduleStatus::Killing, Reverse(created))
+    });
+    let mut by_port = BTreeMap::new();
+    let mut lost = LostTasks::new(tables);
+    let misses_agents = readiness.has_unreachable() || !absent.is_empty();
+    for task in tasks {
+        let predecessor = misses_agents.then(|| lost.before(task));
+        let candidate = predecessor.flatten().unwrap_or(task);
+        for exposed in &task.config.runtime.expose {
+            let route = route_of(&mut by_port, &task.config, exposed);
+            if route.job == *task.job() {
+                // While a job changes to per-host, its old tasks still need the forwarders.
+                route.is_host_local &= is_host_local(&task.config, exposed);
+                add_backend(route, candidate, exposed, readiness, absent);
+            }
+        }
+    }
+    by_port
+}
+
+/// Finds the tasks that were given up because their agent did not respond. They may still be running, and an instance
+/// with data cannot start anywhere else.
+struct LostTasks<'a> {
+    tables: &'a Tables,
+    /// The latest terminal task of each instance, for the jobs that were searched.
+    latest: BTreeMap<&'a JobKey, BTreeMap<InstanceId, &'a Arc<ScheduledTask>>>,
+}
+
+impl<'a> LostTasks<'a> {
+    fn new(tables: &'a Tables) -> Self {
+        let latest = BTreeMap::new();
+        Self { tables, latest }
+    }
+
+    /// Returns the lost predecessor of an unplaced task. A task that an update has added has no ancestor.
+    fn before(&mut self, task: &'a ScheduledTask) -> Option<&'a ScheduledTask> {
+        if task.agent.is_some() {
+            return None;
+        }
+        let tables = self.tables;
+        let previous = match &task.ancestor {
+            Some(ancestor) => tables.task(ancestor)?,
+            None if InjectedBug::DropRouteEarly.is_on() => return None,
+            None => {
+                let ended = tables.job(task.job())?.ended();
+                let ended = ended.filter_map(|(_, id)| tables.task(id));
+                let latest = self.latest.entry(task.job());
+                let latest = latest.or_insert_with(|| last_routed(ended));
+                *latest.get(&task.instance)?
+            }
+        };
+        let mut history = previous.events.iter().rev();
+        let last = history
+            .next()
+            .filter(|it| it.status == ScheduleStatus::Lost)?;
+        let was_silent = |status| {
+            matches!(
+                status,
+                ScheduleStatus::Assigned | ScheduleStatus::Partitioned
+            )
+        };
+        (last.cause == Some(Cause::Timeout) || was_silent(history.next()?.status))
+            .then_some(&**previous)
+    }
+}
+
+/// Returns the task that had the route last, for each instance. `ended` is ordered by the time of termination.
+fn last_routed<'a>(
+    ended: impl Iterator<Item = &'a Arc<ScheduledTask>>,
+) -> BTreeMap<InstanceId, &'a Arc<ScheduledTask>> {
+    let created = |it: &ScheduledTask| it.events.first().map(|it| it.at);
+    let mut found = BTreeMap::<_, &Arc<ScheduledTask>>::new();
+    for task in ended {
+        // A secondary task had it only if it was stopped to make room, and no successor has had it since.
+        let is_displaced = || {
+            task.events
+                .iter()
+                .any(|it| it.status == ScheduleStatus::Killing)
+                && found
+                    .get(&task.instance)
+                    .is_none_or(|it| created(it) < created(task))
+        };
+        if !task.is_secondary || is_displaced() {
+            found.insert(task.instance, task);
+        }
+    }
+    found
+}
+
+/// Adds the routes of active updates. An update adds an instance's new task only after the old one has terminated, and
+/// the route must span that gap.
+fn add_update_routes(by_port: &mut BTreeMap<u16, Route>, tables: &Tables) {
+    for record in tables.updates().active() {
+        let update = record.update();
+        let is_forward = record.status() != UpdateStatus::RollingBack;
+        let desired = update.desired.iter().filter(|_| is_forward);
+        for group in update.initial.iter().chain(desired) {
+            for exposed in &group.config.runtime.expose {
+                route_of(by_port, &group.config, exposed);
+            }
+        }
+    }
+}
+
+fn route_of<'a>(
+    by_port: &'a mut BTreeMap<u16, Route>,
+    config: &TaskConfig,
+    exposed: &ExposedPort,
+) -> &'a mut Route {
+    by_port.entry(exposed.port).or_insert_with(|| Route {
+        job: config.job.clone(),
+        exposed: ExposedPort {
+            // Backends carry their own ports, and older agents would reject a table with this field.
+            target: None,
+            ..exposed.clone()
+        },
+        backends: Vec::new(),
+        linked: Vec::new(),
+        peers: Vec::new(),
+        is_host_local: is_host_local(config, exposed),
+    })
+}
+
+fn is_host_local(config: &TaskConfig, exposed: &ExposedPort) -> bool {
+    config.runtime.is_per_host && exposed.target == Some(exposed.port)
+}
+
+fn add_backend(
+    route: &mut Route,
+    task: &ScheduledTask,
+    exposed: &ExposedPort,
+    readiness: &Readiness,
+    absent: &BTreeSet<AgentId>,
+) {
+    use ScheduleStatus::{Draining, Killing, Lost, Partitioned, Preempting, Restarting, Running};
+    // A kill order has not reached an unreachable agent, but a user who kills a task wants no more traffic to it.
+    let may_serve = || {
+        let mut events = task.events.iter();
+        events.clone().any(|it| it.status == Running)
+            && events.all(|it| it.status != Killing || it.cause == Some(Cause::Update))
+    };
+    let is_fallback = match task.status {
+        Running => readiness.is_unreachable(task),
+        Partitioned => may_serve(),
+        Draining | Killing | Lost | Preempting | Restarting => {
+            (readiness.is_unreachable(task) || task.agent.iter().any(|it| absent.contains(it)))
+                && may_serve()
+        }
+        _ => false,
+    };
+    // Its host knows when it has recovered, even if there is no leader by then.
+    let is_unready = !is_fallback && !readiness.is_ready(task);
+    if is_unready && (task.status != Running || task.is_secondary) {
+        return;
+    }
+    let (Some(agent), Some(host), Some(port)) =
+        (&task.agent, &task.host, task.ports.get(&exposed.name))
+    else {
+        return;
+    };
+    let list = if is_unready || task.config.runtime.has_private_network() {
+        &mut route.linked
+    } else {
+        &mut route.backends
+    };
+    list.push(Backend {
+        task: task.id.clone(),
+        agent: agent.clone(),
+        host: host.to_string(),
+        address: None,
+        port: *port,
+        is_fallback: is_fallback || is_unready,
+        uses_proxy_protocol: exposed.uses_proxy_protocol,
+        link_port: None,
+        is_agent_unknown: false,
+    });
+}

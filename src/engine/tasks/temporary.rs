@@ -1,0 +1,255 @@
+//! Starts and prunes temporary tasks.
+//!
+//! The step that creates such a task also assigns it, and it is never rescheduled. It is therefore never pending, and
+//! its agent ends it.
+
+use crate::Engine;
+use crate::command::{Command, TemporaryCommand, TemporaryKind, UpdateCommand};
+use crate::data::{check_shared, pinned_among};
+use crate::hosts::strays::Strays;
+use crate::jobs::per_host::Connections;
+use crate::jobs::{builds, secrets};
+use crate::placement::attempts::free_ports;
+use crate::step::{Reason, Step};
+use aurora_base::clock::Now;
+use aurora_domain::placement::{
+    AgentHost, Demand, PendingReason, Rejection, mismatch, missing_user_reason,
+};
+use aurora_domain::temporary::{EXECUTOR, build_config, run_config};
+use aurora_model::{
+    AgentState, Cause, InstanceId, JobConfiguration, Resources, ScheduledTask, TaskConfig,
+};
+use aurora_storage::{Reply, ReplyCode, Tables};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Maximum number of concurrent builds of a role, and separately of its runs.
+const PER_ROLE_MAX: usize = 32;
+/// Time for a client to read the outcome and the logs after the last task has terminated.
+const RETENTION: Duration = Duration::from_secs(600);
+
+pub(crate) fn run(step: &mut Step<'_>, command: &TemporaryCommand) -> Result<Reply, Reply> {
+    let key = &command.key;
+    if step.tables.job(key).is_some() || step.tables.job_record(key).is_some() {
+        let message = format!("Job {key} already exists; run the command again.");
+        return Err(Reply::invalid(message));
+    }
+    let is_build = matches!(command.kind, TemporaryKind::Build(_));
+    check_limit(step, key.role(), is_build)?;
+    let reason = || Reason::from(Cause::CreateJob).by(&command.user);
+    let connections = step.context.connections.clone();
+    match &command.kind {
+        TemporaryKind::Build(job) => {
+            let config = Arc::new(build_config(&job.task, key));
+            let config = secrets::with_current_versions(step, &config)?;
+            let hosts = build_hosts(&step.tables, &connections, &job.task, 0..job.instance_count);
+            for (instance, host) in (0..).zip(hosts) {
+                launch(step, &config, instance, host, reason())?;
+            }
+        }
+        TemporaryKind::Run { job, instance } => {
+            let record = step.tables.job_record(job);
+            let missing = || Reply::invalid(format!("Job {job} does not exist."));
+            let record = record.ok_or_else(missing)?;
+            let current = &record.current().job;
+            let mut config = Arc::new(run_config(&current.task, key));
+            let reader = secrets::reader(&step.tables, &step.context.options);
+            // The versions that a finished batch job used are removed once they are superseded.
+            if reader.values(&config).is_err() {
+                config = secrets::with_current_versions(step, &config)?;
+            }
+            let failed = |it| Reply::invalid(format!("Cannot run a command in job {job}: {it}."));
+            let tables = &step.tables;
+            let instance = choose_instance(tables, current, *instance).map_err(failed)?;
+            let host = run_host(tables, &connections, current, &config, instance);
+            launch(step, &config, instance, host.map_err(failed)?, reason())?;
+        }
+    }
+    Ok(Reply::ok())
+}
+
+/// Whether the client must retry. Agents reconnect after a failover or a change of their offer, which must neither fail
+/// a run nor make a build skip their host.
+pub(crate) fn must_wait(step: &Step<'_>, command: &Command, reply: &Reply) -> bool {
+    let Command::Temporary(command) = command else {
+        return false;
+    };
+    (matches!(command.kind, TemporaryKind::Build(_)) || reply.code != ReplyCode::Ok)
+        && step.context.connections.is_incomplete(&step.tables)
+}
+
+/// Rejects a command that would add tasks under the key of temporary ones.
+pub(crate) fn reject_change(tables: &Tables, command: &Command) -> Option<Reply> {
+    let job = match command {
+        Command::AddInstances { job, .. } | Command::RestartShards { job, .. } => job,
+        Command::CreateJob { job, .. } | Command::ScheduleCronJob { job, .. } => &job.key,
+        Command::Update(UpdateCommand::Start { request, .. }) => &request.config.job,
+        _ => return None,
+    };
+    let parent = tables.job(job)?.parent()?;
+    Some(Reply::invalid(format!(
+        "{job} is a temporary task of job {parent}, and can only be killed."
+    )))
+}
+
+pub(crate) fn check_limit(step: &Step<'_>, role: &str, is_build: bool) -> Result<(), Reply> {
+    let tables = &step.tables;
+    let jobs = tables.temporary_jobs().filter(|it| it.role() == role);
+    let tasks = jobs.filter_map(|it| tables.active_tasks_of_job(it).next());
+    let mut alike = tasks.filter(|it| builds::is_build(it) == is_build);
+    let Some(last) = alike.nth(PER_ROLE_MAX - 1) else {
+        return Ok(());
+    };
+    let what = if is_build { "builds" } else { "runs" };
+    Err(Reply::invalid(format!(
+        "Role {role} has reached the limit of {PER_ROLE_MAX} concurrent {what}. Wait for one to end, or end one with \
+         'aurora job killall {}/{}'.",
+        step.context.options.cluster,
+        last.job()
+    )))
+}
+
+pub(crate) fn launch(
+    step: &mut Step<'_>,
+    config: &Arc<TaskConfig>,
+    instance: InstanceId,
+    host: &AgentHost,
+    reason: Reason,
+) -> Result<(), Reply> {
+    // The agent detects a port that a stray still holds.
+    let ports = free_ports(step, config, host, &Strays::default());
+    let exhausted = || Reply::invalid(format!("Host {} has too few free ports.", host.host));
+    let ports = ports.ok_or_else(exhausted)?;
+    step.add_tasks(config, [instance].into_iter(), reason);
+    if let Some(task) = step.tables.active_instance(&config.job, instance).cloned() {
+        step.assign(&task, &host.agent, &host.host, ports);
+    }
+    Ok(())
+}
+
+/// Returns why a host cannot run a task, regardless of its free resources and of limit constraints.
+fn veto(config: &TaskConfig, host: &AgentHost) -> Option<String> {
+    match &host.profile.state {
+        AgentState::Ready => {}
+        AgentState::Draining => return Some("its agent is shutting down".to_owned()),
+        AgentState::DiskPressure(reason) => return Some(reason.clone()),
+    }
+    let need = Resources::default();
+    Some(
+        match mismatch(&Demand { config, need }, &host.candidate(), None)? {
+            Rejection::MissingUser => missing_user_reason(config.job.role(), &host.host),
+            rejection => {
+                let reasons: Vec<_> = rejection.vetoes().into_iter().map(|it| it.reason).collect();
+                PendingReason::join(&reasons, ", ")
+            }
+        },
+    )
+}
+
+fn connected(connections: &Connections) -> impl Iterator<Item = &AgentHost> {
+    let hosts = connections.hosts.values().map(Arc::as_ref);
+    hosts.filter(|it| it.connected)
+}
+
+/// Returns the hosts on which one of the instances may start.
+pub(crate) fn build_hosts<'c>(
+    tables: &Tables,
+    connections: &'c Connections,
+    config: &TaskConfig,
+    instances: impl IntoIterator<Item = InstanceId>,
+) -> Vec<&'c AgentHost> {
+    let pins = instances.into_iter().map(|it| tables.pin_for(config, it));
+    let pins: Option<Vec<_>> = pins.collect();
+    let mut hosts: Vec<_> = match pins.filter(|_| !config.runtime.is_per_host) {
+        Some(pins) => (pins.into_iter())
+            .filter_map(|pin| pinned_among(pin, tables, |it| connections.get(it)))
+            .collect(),
+        None => connected(connections).collect(),
+    };
+    hosts.retain(|it| veto(config, it).is_none());
+    hosts.sort_by_key(|it| (&it.host, &it.agent));
+    hosts.dedup_by(|a, b| a.agent == b.agent);
+    hosts
+}
+
+/// Never guesses among several instances with data, since the command may overwrite it.
+fn choose_instance(
+    tables: &Tables,
+    job: &JobConfiguration,
+    wanted: Option<InstanceId>,
+) -> Result<InstanceId, String> {
+    let mut known = tables.active_instances(&job.key);
+    known.extend(tables.data().of_job(&job.key).map(|it| it.instance));
+    known.extend(0..job.instance_count);
+    if let Some(wanted) = wanted {
+        let found = known.get(&wanted).copied();
+        return found.ok_or_else(|| format!("it has no instance {wanted}"));
+    }
+    known.retain(|it| tables.pin_for(&job.task, *it).is_some());
+    let first = known.first().copied().unwrap_or(0);
+    if known.len() > 1 {
+        let name = job.key.name();
+        return Err(format!(
+            "several instances have data; specify one, such as {name}/{first}"
+        ));
+    }
+    Ok(first)
+}
+
+/// Returns the host of the instance's data. Without data, prefers one that already has the job's image and build.
+fn run_host<'c>(
+    tables: &Tables,
+    connections: &'c Connections,
+    job: &JobConfiguration,
+    config: &TaskConfig,
+    instance: InstanceId,
+) -> Result<&'c AgentHost, String> {
+    let executor = config.executor.as_ref().and_then(|it| it.name.as_deref());
+    if let Some(other) = executor.filter(|it| *it != EXECUTOR) {
+        return Err(format!("it uses the executor {other}"));
+    }
+    check_shared(tables, config, instance)?;
+    let mut hosts: Vec<_> = match tables.pin_for(config, instance) {
+        Some(pin) => {
+            let away = || format!("its data is on host {}, which is not connected", pin.host);
+            vec![pinned_among(pin, tables, |it| connections.get(it)).ok_or_else(away)?]
+        }
+        None => connected(connections).collect(),
+    };
+    let own = tables.active_instance(&job.key, instance).into_iter();
+    let preferred = (own.chain(tables.tasks_of_job(&job.key))).find_map(|it| it.agent.as_ref());
+    hosts.sort_by_key(|it| Some(&it.agent) != preferred);
+    let constrained = TaskConfig {
+        constraints: job.task.constraints.clone(),
+        ..config.clone()
+    };
+    let mut first_veto = None;
+    for host in hosts {
+        let Some(reason) = veto(&constrained, host) else {
+            return Ok(host);
+        };
+        first_veto.get_or_insert_with(|| format!("host {}: {reason}", host.host));
+    }
+    Err(first_veto.unwrap_or_else(|| "no host is connected".to_owned()))
+}
+
+impl Engine {
+    /// Removes the tasks of the builds and runs that have ended.
+    pub(crate) fn prune_temporary_tasks(&mut self, now: Now) {
+        let is_expired = |task: &Arc<ScheduledTask>| {
+            let at = task.last_event_at().unwrap_or_default();
+            task.status.is_terminal() && self.context.ages.of(now, at) >= RETENTION
+        };
+        let tables = &self.head;
+        let records = builds::records(tables);
+        let jobs = tables.temporary_jobs().filter(|it| !records.contains(it));
+        let expired = jobs.filter(|it| tables.tasks_of_job(it).all(is_expired));
+        let tasks: Vec<_> = expired
+            .flat_map(|it| tables.tasks_of_job(it))
+            .cloned()
+            .collect();
+        if !tasks.is_empty() {
+            self.run_step(now, |step| tasks.iter().for_each(|it| step.remove(it)));
+        }
+    }
+}
