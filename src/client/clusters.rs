@@ -1,9 +1,10 @@
 //! Cluster definitions from `clusters.json`.
 
 use super::context::Settings;
-use super::learned::Learned;
-use super::tunnel::{self, Destination};
-use super::zookeeper;
+use super::transport::learned::Learned;
+use super::transport::tunnel;
+use super::transport::tunnel::Destination;
+use super::transport::zookeeper;
 use aurora_base::address::{HostPort, UrlParts};
 use aurora_base::config_file::{self, Json};
 use aurora_base::secret::hide;
@@ -259,7 +260,9 @@ impl Clusters {
                 // The agent may belong to another cluster than the local scheduler.
                 let is_member = learned.includes_local_scheduler();
                 let uri = learned.update(PACKAGED_URI, is_member);
-                uri.filter(|_| is_member || !super::local::has_trusted_scheduler(PACKAGED_URI))
+                uri.filter(|_| {
+                    is_member || !super::transport::local::has_trusted_scheduler(PACKAGED_URI)
+                })
             });
         }
         // On a scheduler's host, the first address leads to the local socket.
@@ -493,7 +496,11 @@ mod tests {
         for (property, expected) in [("zk", Some("Basic YTpi")), ("scheduler_uri", None)] {
             let clusters = load(&format!(r#"[{{"name": "west", "{property}": "one"}}]"#)).unwrap();
             let settings = clusters.get("west").unwrap().settings(&settings).unwrap();
-            let found = crate::auth::Authentication::for_scheduler(&settings, "http://two:1/", &[]);
+            let found = crate::transport::auth::Authentication::for_scheduler(
+                &settings,
+                "http://two:1/",
+                &[],
+            );
             assert_eq!(found.header(), expected);
         }
     }

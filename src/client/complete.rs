@@ -2,10 +2,10 @@
 
 use super::context::{Context, Settings, Time};
 use super::exit::CommandError;
-use super::http::HttpTransport;
 use super::names;
-use super::scheduler::Transport;
 use super::session::{Session, instance_of, task_query};
+use super::transport::http::HttpTransport;
+use super::transport::scheduler::Transport;
 use aurora_base::clock::{Instant, Timestamp};
 use aurora_base::rng::Rng;
 use aurora_model::JobKey;

@@ -1,6 +1,6 @@
 //! The environment of a command, excluding the scheduler: output streams, clock and settings.
 
-use super::local;
+use super::transport::local;
 use aurora_base::clock::{self, Instant, Timestamp};
 use aurora_base::terminal;
 use serde_json::{Map, Value};

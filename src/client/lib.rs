@@ -7,8 +7,8 @@
 
 pub mod admin;
 mod args;
-mod auth;
 mod clusters;
+mod commands;
 mod complete;
 pub mod context;
 mod convert;
@@ -18,37 +18,25 @@ mod env_file;
 mod exec;
 mod exit;
 mod files;
-mod hook_arguments;
-mod hook_changes;
 mod hooks;
-pub mod http;
 mod images;
 pub mod jobfile;
 mod key;
-mod learned;
-mod local;
 mod names;
-mod netrc;
-mod pending;
-mod plans;
-mod progress;
+mod plan;
 mod render;
-pub mod scheduler;
 mod secret_input;
 pub mod session;
 pub mod stdout;
-mod support;
 mod task;
 mod temporary;
+pub mod transport;
 mod tty;
-mod tunnel;
 mod uptime;
-mod verbs;
 mod wait;
-mod zookeeper;
 
-pub use verbs::host::config::{DaemonConfig, EffectiveFlag, InspectHost};
-pub use verbs::host::join::{JoinHost, JoinOptions};
+pub use commands::host::config::{DaemonConfig, EffectiveFlag, InspectHost};
+pub use commands::host::join::{JoinHost, JoinOptions};
 
 use aurora_base::rng::Rng;
 use context::{Context, RealTime, Settings};
@@ -67,8 +55,8 @@ pub fn main(
 ) -> u8 {
     let mut context = Context::new(out, err, &RealTime, Settings::from_env());
     (context.join_host, context.inspect_host) = host.unzip();
-    let status = run(args, &mut context, &zookeeper::transport);
-    tunnel::close_all();
+    let status = run(args, &mut context, &transport::zookeeper::transport);
+    transport::tunnel::close_all();
     status
 }
 
@@ -90,13 +78,13 @@ pub fn run(args: &[String], context: &mut Context<'_>, connect: Connect<'_>) -> 
 }
 
 fn command(args: &[String], context: &mut Context<'_>, connect: Connect<'_>) -> Outcome {
-    if let Some(outcome) = tunnel::run_hidden(args, &context.settings) {
+    if let Some(outcome) = transport::tunnel::run_hidden(args, &context.settings) {
         return outcome;
     }
     if let [option, rest @ ..] = args
         && option == complete::WORD
     {
-        tunnel::disable_prompts();
+        transport::tunnel::disable_prompts();
         let word = rest.last().map_or("", String::as_str);
         for word in complete::words(word, context.settings.clone()) {
             context.print(&word);
@@ -132,12 +120,12 @@ fn command(args: &[String], context: &mut Context<'_>, connect: Connect<'_>) -> 
                 Session::start(context, connect, Rng::from_os()).map_err(|mut error| {
                     // Monitoring systems expect only the statuses 0, 1 and 2 from `doctor`.
                     if matches!(*noun, args::Noun::Doctor(_)) {
-                        error.exit = verbs::doctor::CRITICAL;
+                        error.exit = commands::doctor::CRITICAL;
                     }
                     error
                 })?;
             session.hooks = hooks;
-            session.around(&path, given, &args, |session| verbs::run(session, &noun))
+            session.around(&path, given, &args, |session| commands::run(session, &noun))
         }
     }
 }

@@ -10,7 +10,8 @@ use super::hooks::Hooks;
 use super::images;
 use super::jobfile::{self, JobFile, LoadError, LoadRequest, LoadResponse, LoadedJob, LoadedKey};
 use super::key::{Binding, ClusterJob};
-use super::scheduler::{self, COMMAND_FAILURE, Retry, Scheduler, Transport};
+use super::transport::scheduler;
+use super::transport::scheduler::{COMMAND_FAILURE, Retry, Scheduler, Transport};
 use aurora_base::rng::Rng;
 use aurora_base::secret::hide;
 use aurora_model::JobKey;
@@ -108,7 +109,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// Returns the name of the only cluster: see [`Clusters::sole`].
     pub(crate) fn sole_cluster(&self) -> Option<String> {
         self.clusters
-            .sole(crate::local::has_scheduler)
+            .sole(crate::transport::local::has_scheduler)
             .map(|it| it.name.clone())
     }
 
@@ -448,7 +449,7 @@ impl<'w, 'a> Session<'w, 'a> {
             let named: Vec<_> = tiers.tiers.iter().filter_map(named_tier).collect();
             job.apply_tiers(&tiers.default_tier_name.unwrap_or_default(), &named);
         }
-        super::support::check(self, &job)?;
+        super::plan::support::check(self, &job)?;
         Ok(job)
     }
 

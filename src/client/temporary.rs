@@ -3,8 +3,8 @@
 use super::convert;
 use super::exit::{CommandError, Exit};
 use super::key::ClusterJob;
-use super::scheduler::Retry;
 use super::session::Session;
+use super::transport::scheduler::Retry;
 use aurora_thrift::api::{JobConfiguration, StartBuild, StartRun, TemporaryJobResult};
 use aurora_thrift::service::Request;
 

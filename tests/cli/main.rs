@@ -17,9 +17,9 @@ mod waiting;
 
 use aurora_base::clock::{Instant, Timestamp};
 use aurora_client::context::{Context, Settings, Time};
-use aurora_client::http::HttpTransport;
-use aurora_client::scheduler::Transport;
 use aurora_client::session::Connect;
+use aurora_client::transport::http::HttpTransport;
+use aurora_client::transport::scheduler::Transport;
 use aurora_testkit::{TempDir, temp_dir};
 use aurora_thrift::api::{ResponseCode, ScheduleStatus};
 use fake::{Fake, Fault};

@@ -3,7 +3,7 @@
 use crate::fake::{Fake, Fault};
 use crate::{CommandResult, Fixture, TestDir, run, run_over};
 use aurora_client::context::Settings;
-use aurora_client::scheduler::{Reply, Transport, TransportError};
+use aurora_client::transport::scheduler::{Reply, Transport, TransportError};
 use aurora_thrift::api::ResponseCode;
 use aurora_thrift::service::Request;
 use std::time::Duration;

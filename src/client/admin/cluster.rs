@@ -3,8 +3,8 @@
 use super::command::ParsedCommand;
 use super::{Admin, AdminResult, fail};
 use crate::exit::CommandError;
-use crate::scheduler::{Retry, TransportError};
-use crate::{tunnel, zookeeper};
+use crate::transport::scheduler::{Retry, TransportError};
+use crate::transport::{tunnel, zookeeper};
 use aurora_base::secret::hide;
 use aurora_thrift::service::{NoArguments, Request};
 use serde_json::{Map, Value};

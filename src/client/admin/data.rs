@@ -2,7 +2,7 @@
 
 use super::Admin;
 use crate::convert;
-use crate::scheduler::Retry;
+use crate::transport::scheduler::Retry;
 use aurora_thrift::api::{DataUsage, ListData, ResponseResult};
 use aurora_thrift::service::Request;
 use std::collections::BTreeSet;

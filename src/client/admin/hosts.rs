@@ -4,7 +4,7 @@ use super::command::ParsedCommand;
 use super::{Admin, AdminResult, fail};
 use crate::duration::Span;
 use crate::exit::CommandError;
-use crate::scheduler::Retry;
+use crate::transport::scheduler::Retry;
 use aurora_base::config_file;
 use aurora_thrift::api::{
     HostStatus, Hosts, MaintenanceMode, PercentageSlaPolicy, ResponseResult, SlaPolicy,

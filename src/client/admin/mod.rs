@@ -17,9 +17,9 @@ mod tests;
 
 use super::context::{Context, RealTime, Settings};
 use super::exit::{CommandError, Exit};
-use super::scheduler::{Retry, details};
 use super::session::{Connect, Session};
-use super::zookeeper;
+use super::transport::scheduler::{Retry, details};
+use super::transport::zookeeper;
 use aurora_base::rng::Rng;
 use aurora_thrift::api::{Response, ResponseCode, ResponseResult};
 use aurora_thrift::api::{ScheduleStatus, ScheduleStatusResult, ScheduledTask, TaskQuery};
@@ -41,7 +41,7 @@ fn fail(message: impl Into<String>) -> CommandError {
 pub fn main(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
     let mut ctx = Context::new(out, err, &RealTime, Settings::from_env());
     let status = run(args, &mut ctx, &zookeeper::transport);
-    super::tunnel::close_all();
+    super::transport::tunnel::close_all();
     status
 }
 

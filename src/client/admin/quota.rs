@@ -3,7 +3,7 @@
 use super::command::ParsedCommand;
 use super::{Admin, AdminResult, fail};
 use crate::exit::CommandError;
-use crate::scheduler::Retry;
+use crate::transport::scheduler::Retry;
 use aurora_thrift::api::GetQuotaResult;
 use aurora_thrift::api::{Resource, ResourceAggregate};
 use aurora_thrift::service::{GetQuota, Request, SetQuota};

@@ -4,7 +4,7 @@ use super::command::ParsedCommand;
 use super::hosts::listed;
 use super::{Admin, AdminResult, fail};
 use crate::exit::CommandError;
-use crate::scheduler::Retry;
+use crate::transport::scheduler::Retry;
 use aurora_base::terminal;
 use aurora_thrift::api::ScheduleStatusResult;
 use aurora_thrift::api::{

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::context::Time;
-use crate::scheduler::Transport;
-use crate::scheduler::{Reply, TransportError};
+use crate::transport::scheduler::Transport;
+use crate::transport::scheduler::{Reply, TransportError};
 use aurora_base::clock::{Instant, Timestamp};
 use aurora_thrift::api::{
     AssignedTask, DrainHostsResult, EndMaintenanceResult, ExecutorConfig, GetQuotaResult,

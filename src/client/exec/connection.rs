@@ -1,8 +1,8 @@
 //! Requests for a running command. Each thread has its own connection.
 
 use super::{Event, Shared, signals};
-use crate::http::HttpTransport;
-use crate::scheduler::Transport;
+use crate::transport::http::HttpTransport;
+use crate::transport::scheduler::Transport;
 use crate::tty;
 use aurora_base::clock;
 use aurora_protocol::task_calls::{

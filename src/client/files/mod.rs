@@ -14,8 +14,8 @@ pub(crate) use archive::Archive;
 
 use crate::exit::{CommandError, Exit};
 use crate::jobfile::{LoadedJob, LoadedKey, templates};
-use crate::scheduler::Upload;
 use crate::session::Session;
+use crate::transport::scheduler::Upload;
 use archive::Usage;
 use aurora_archive::Listing;
 use aurora_base::{format, terminal};

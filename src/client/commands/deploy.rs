@@ -1,0 +1,402 @@
+//! `aurora deploy`: plans all jobs of a file, then applies them in list order.
+//!
+//! The client keeps no state. Each plan is derived from the cluster, so a deploy can be interrupted and repeated.
+
+use crate::args::Deploy;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::files;
+use crate::key::ClusterJob;
+use crate::plan::application::Leftover;
+use crate::plan::cron_job;
+use crate::plan::step::{Action, Kind, Step};
+use crate::plan::{application, data, fit, load, network, render, uploads};
+use crate::session::Session;
+use crate::transport::scheduler::Retry;
+use crate::tty::InterruptNotice;
+use crate::wait::ports;
+use crate::wait::rollout::{DEFAULT_TIMEOUT, batch, job_build, restarts, service};
+use aurora_base::format;
+use aurora_thrift::service::{Request, ScheduleCronJob};
+use std::io::IsTerminal;
+use std::time::Duration;
+
+/// Deploys the jobs of a file.
+pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
+    let timeout = args
+        .timeout
+        .map_or(DEFAULT_TIMEOUT, |it| Duration::from_secs(it.0));
+    if timeout.is_zero() {
+        return Err(CommandError::parameter("--timeout must be at least 1s"));
+    }
+    let (mut steps, leftovers) = plan_all(session, args, timeout)?;
+    session.ctx.report("jobs", render::json(&steps, &[]));
+    session.ctx.report(
+        "leftovers",
+        render::leftovers_json(&leftovers, args.prune, 0),
+    );
+    let plan = render::plan(&steps, &leftovers, args.prune);
+    session.ctx.print(&plan);
+    if args.list_files {
+        uploads::list(session, &steps)?;
+    }
+    for step in steps.iter().filter(|step| step.kind == Kind::Cron) {
+        cron_job::warn_about_time_zone(session, &step.key, &step.job.config);
+    }
+    let has_changes = steps.iter().any(|step| step.action.is_change())
+        || args.prune && leftovers.iter().any(|it| it.is_prunable);
+    if args.dry_run {
+        return Ok(Exit::Ok);
+    }
+    if has_changes && !args.yes {
+        if is_interactive(session) && (!std::io::stdout().is_terminal() || session.ctx.json) {
+            session.ctx.print_error(&plan);
+        }
+        confirm(session, "Apply this plan?")?;
+    }
+    let notice = InterruptNotice::install();
+    build_all(session, &steps, timeout, &notice)?;
+    for step in &steps {
+        application::record(session, step);
+    }
+    let time = session.ctx.time();
+    let removals = if args.prune { &*leftovers } else { &[] };
+    let mut results = Vec::new();
+    for at in 0..steps.len() {
+        let start = time.now();
+        let skipped = skipped(&steps[at + 1..], removals);
+        let key = &steps[at].key;
+        notice.set(&format!(
+            "Interrupted at {key}. An update or run that has started continues.{skipped}"
+        ));
+        let applied = converge(session, args, &mut steps[at], timeout);
+        let step = &steps[at];
+        let applied = applied.and_then(|()| ports::check(session, step));
+        let applied = applied.inspect(|()| network::check_open_ports(session, step));
+        let applied = applied.and_then(|()| check_restarts(session, step));
+        let result = match &applied {
+            Ok(failing) => failing.clone().unwrap_or(render::result(step).to_owned()),
+            Err(_) => "failed".to_owned(),
+        };
+        results.push(result.clone());
+        session.ctx.report("jobs", render::json(&steps, &results));
+        applied.map_err(|error| CommandError::new(error.exit, error.message + &skipped))?;
+        let took = time.now().since(start);
+        let took = match took.as_secs() {
+            0 => String::new(),
+            _ => format!(" ({})", format::duration(took)),
+        };
+        session.ctx.print(&format!("{}: {result}{took}", step.key));
+    }
+    // Last, so that a failed deploy does not remove the job that a new one was to replace.
+    prune(session, &steps, removals, &notice)?;
+    if let Some(ports) = render::ports(&steps) {
+        session.ctx.print(&ports);
+    }
+    Ok(Exit::Ok)
+}
+
+/// Runs the builds of all jobs, so that a failure stops the deploy before its first change.
+fn build_all(
+    session: &mut Session<'_, '_>,
+    steps: &[Step],
+    timeout: Duration,
+    notice: &InterruptNotice,
+) -> Result<(), CommandError> {
+    notice.set("Interrupted. Nothing was changed. A build that has started continues.");
+    for step in steps
+        .iter()
+        .filter(|it| job_build::has_build(&it.job.config))
+    {
+        let is_change = step.action.is_change();
+        if !is_change && step.kind == Kind::Batch {
+            continue;
+        }
+        files::upload(session, &step.job)?;
+        match job_build::provide(session, &step.key, &step.job.config, timeout) {
+            // A host may have missed the build of an unchanged job, which keeps running elsewhere.
+            Err(error) if !is_change => session
+                .ctx
+                .print_error(&format!("Warning: {}", error.message)),
+            result => result
+                .map_err(|it| CommandError::new(it.exit, it.message + "\nNothing was changed."))?,
+        }
+    }
+    Ok(())
+}
+
+/// Removes the prunable leftovers, if all services of the deploy are healthy.
+fn prune(
+    session: &mut Session<'_, '_>,
+    steps: &[Step],
+    leftovers: &[Leftover],
+    notice: &InterruptNotice,
+) -> Result<(), CommandError> {
+    let announce = |remaining| {
+        let skipped = skipped(&[], remaining);
+        notice.set(&format!(
+            "Interrupted after all jobs were deployed.{skipped}"
+        ));
+        move |error: CommandError| CommandError::new(error.exit, error.message + &skipped)
+    };
+    let explain = announce(leftovers);
+    if !leftovers.iter().any(|it| it.is_prunable) {
+        return Ok(());
+    }
+    // A service may have begun to fail while later jobs were deployed.
+    for step in steps
+        .iter()
+        .filter(|it| it.kind == Kind::Service && it.count() > 0)
+    {
+        restarts::require_healthy(session, &step.key).map_err(&explain)?;
+    }
+    for (done, leftover) in (1..).zip(leftovers).filter(|(_, it)| it.is_prunable) {
+        let explain = announce(&leftovers[done..]);
+        super::versions::remove_job(session, &leftover.key, leftover.revision.clone())
+            .map_err(explain)?;
+        session
+            .ctx
+            .report("leftovers", render::leftovers_json(leftovers, true, done));
+    }
+    Ok(())
+}
+
+/// Plans every job. Reports the problems of all jobs at once, so that one round of fixes is enough.
+fn plan_all(
+    session: &mut Session<'_, '_>,
+    args: &Deploy,
+    timeout: Duration,
+) -> Result<(Vec<Step>, Vec<Leftover>), CommandError> {
+    let file = load::jobs(session, args)?;
+    let (mut steps, mut problems) = (Vec::new(), Vec::new());
+    for (key, job) in file.jobs {
+        let planned = Step::plan(
+            session,
+            key.clone(),
+            job,
+            file.rerun.contains(&key),
+            (!args.dry_run).then_some(timeout),
+        );
+        let planned = planned.and_then(|step| uploads::check(session, step));
+        match planned.and_then(|step| fit::check(step, &steps)) {
+            Ok(step) => steps.push(step),
+            Err(error) if matches!(error.exit, Exit::Api | Exit::CommandFailure) => {
+                problems.push((key, error))
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    if let Some((_, first)) = problems.first() {
+        let message = format!("{}\nNothing was changed.", describe(&problems));
+        return Err(CommandError::new(first.exit, message));
+    }
+    if !args.adopt {
+        file.application.check_ownership(&steps)?;
+    }
+    let leftovers = file.application.plan(session, &mut steps)?;
+    if args.prune
+        && let Some(step) = steps.iter().find(|it| it.application.is_none())
+    {
+        return Err(CommandError::failure(format!(
+            "--prune needs schedulers of version 0.6.0 or later at feature level 6, which cluster {} does not have. \
+             Nothing was changed.",
+            step.key.cluster
+        )));
+    }
+    let mut removals = leftovers
+        .iter()
+        .flatten()
+        .filter(|it| args.prune && it.is_prunable);
+    if let Some(Leftover { key, .. }) = removals.find(|it| it.is_protected) {
+        let message =
+            format!("--prune needs the permission removeJob for {key}. Nothing was changed.");
+        return Err(CommandError::new(Exit::Api, message));
+    }
+    steps.iter_mut().for_each(Step::warn_unguarded);
+    data::plan(session, &file.application, leftovers.as_deref(), &mut steps);
+    Ok((steps, leftovers.unwrap_or_default()))
+}
+
+/// Lists each distinct problem once. A rejection by the scheduler names all jobs that it applies to.
+fn describe(problems: &[(ClusterJob, CommandError)]) -> String {
+    let mut groups: Vec<(&CommandError, Vec<String>)> = Vec::new();
+    for (key, error) in problems {
+        match groups
+            .iter_mut()
+            .find(|(it, _)| it.message == error.message)
+        {
+            Some((_, keys)) => keys.push(key.to_string()),
+            None => groups.push((error, vec![key.to_string()])),
+        }
+    }
+    let text = |(error, keys): (&CommandError, Vec<String>)| match &error.rejection {
+        Some(reason) => format!("The scheduler rejected {}:\n\t{reason}", keys.join(", ")),
+        None => error.message.clone(),
+    };
+    groups.into_iter().map(text).collect::<Vec<_>>().join("\n")
+}
+
+/// Returns the state of a service that is failing although its tasks are running.
+fn check_restarts(
+    session: &mut Session<'_, '_>,
+    step: &Step,
+) -> Result<Option<String>, CommandError> {
+    match &step.job.config.task_config {
+        Some(config) if step.kind == Kind::Service => restarts::check(session, &step.key, config),
+        _ => Ok(None),
+    }
+}
+
+pub(super) fn is_interactive(session: &Session<'_, '_>) -> bool {
+    session.ctx.settings.interactive && std::io::stdin().is_terminal()
+}
+
+/// Prompts for confirmation if there is a terminal.
+pub(super) fn confirm(session: &mut Session<'_, '_>, question: &str) -> Result<(), CommandError> {
+    if !is_interactive(session) {
+        return Ok(());
+    }
+    let ctx = &mut *session.ctx;
+    ctx.write_error(format!("{question} [y/N] ").as_bytes());
+    match ctx.read_line().map(|it| it.to_ascii_lowercase()).as_deref() {
+        Some("y" | "yes") => Ok(()),
+        _ => Err(CommandError::failure("Cancelled. Nothing was changed.")),
+    }
+}
+
+/// Applies a step against the job's current state. The plan predates the prompt and all earlier jobs, and another
+/// deploy may have run the same migration since.
+fn converge(
+    session: &mut Session<'_, '_>,
+    args: &Deploy,
+    step: &mut Step,
+    timeout: Duration,
+) -> Result<(), CommandError> {
+    session
+        .hooks
+        .set_job(&step.job, &args.config_file, args.read_json);
+    // Upload even for an unchanged job, to replace content that the schedulers have lost.
+    files::upload(session, &step.job)?;
+    if matches!(step.action, Action::AwaitUpdate(_) | Action::AwaitRun(_)) {
+        // The outcome counts even if the update or run has already finished.
+        return apply(session, args, step, timeout);
+    }
+    let present = replan(session, step, timeout);
+    let attempt = present.and_then(|present| refresh(session, step, present));
+    match attempt.and_then(|()| apply(session, args, step, timeout)) {
+        // A concurrent deploy may have changed the job a moment earlier.
+        Err(error) if error.exit == Exit::Api && step.action.is_change() => {
+            let present = replan(session, step, timeout).ok();
+            let present = present.filter(|it| !it.action.is_change() || !it.has_same_basis(step));
+            refresh(session, step, present.ok_or(error)?)?;
+            apply(session, args, step, timeout)
+        }
+        result => result,
+    }
+}
+
+/// Updates a step from a new plan. Fails if that would overwrite a change that the original plan did not see.
+fn refresh(
+    session: &mut Session<'_, '_>,
+    step: &mut Step,
+    present: Step,
+) -> Result<(), CommandError> {
+    if present.action.is_change() {
+        if !step.action.is_change() || !present.has_same_basis(step) {
+            return Err(CommandError::failure(format!(
+                "{} was changed after the plan was made. Deploy again to see the new plan.",
+                step.key
+            )));
+        }
+        step.rollback = present.rollback;
+        return Ok(());
+    }
+    let mut warnings = std::mem::take(&mut step.warnings);
+    for warning in &present.warnings {
+        if !warnings.contains(warning) {
+            session
+                .ctx
+                .print_error(&format!("Warning: {}: {warning}", step.key));
+            warnings.push(warning.clone());
+        }
+    }
+    *step = Step {
+        warnings,
+        ..present
+    };
+    Ok(())
+}
+
+fn replan(
+    session: &mut Session<'_, '_>,
+    step: &Step,
+    timeout: Duration,
+) -> Result<Step, CommandError> {
+    Step::plan(
+        session,
+        step.key.clone(),
+        step.job.clone(),
+        step.is_rerun,
+        Some(timeout),
+    )
+    .and_then(|step| fit::check(step, &[]))
+    .map_err(|error| CommandError::new(error.exit, describe(&[(step.key.clone(), error)])))
+}
+
+fn apply(
+    session: &mut Session<'_, '_>,
+    args: &Deploy,
+    step: &Step,
+    timeout: Duration,
+) -> Result<(), CommandError> {
+    let (key, config) = (&step.key, &step.job.config);
+    if let Some(update) = &step.rollback {
+        // That update's failure belongs to an earlier deploy.
+        service::follow(session, key, update, timeout)?;
+        // The job could not be validated during the rollback.
+        replan(session, step, timeout)?;
+    }
+    match &step.action {
+        Action::Create | Action::Start | Action::Update | Action::Scale => {
+            let message = args.message.as_deref();
+            let mut update = step.update()?;
+            // An explicit `--timeout` takes precedence over the file's deadline.
+            if let (Some(_), Some(settings)) = (&args.timeout, &mut update.request.settings) {
+                settings.progress_deadline_secs = None;
+            }
+            service::update(session, key, update, message, timeout).map(|_| ())
+        }
+        Action::AwaitUpdate(update) => {
+            service::await_update(session, key, update, timeout)?;
+            service::await_running(session, key, timeout)
+        }
+        Action::Unchanged if step.kind == Kind::Service => {
+            service::await_running(session, key, timeout)
+        }
+        Action::Unchanged => Ok(()),
+        Action::Run => batch::run(session, key, config, step.deployment(), timeout),
+        Action::AwaitRun(tasks) => batch::attach(session, key, step.count(), tasks, timeout),
+        Action::Schedule => {
+            let request = Request::ScheduleCronJob(Box::new(ScheduleCronJob {
+                deployment: Some(step.deployment()),
+                description: Some(config.clone()),
+            }));
+            let heading = format!("{key} cannot be scheduled:");
+            let scheduled =
+                session.call_ok(&key.cluster, &request, Retry::ById, (Exit::Api, &heading));
+            scheduled.map(|_| ())
+        }
+    }
+}
+
+/// Lists the changes that are left undone if the deploy stops, as lines to append to a message.
+fn skipped(rest: &[Step], removals: &[Leftover]) -> String {
+    let line = |heading: &str, keys: Vec<&ClusterJob>| {
+        let names = Vec::from_iter(keys.iter().map(|it| it.job.name()));
+        (!names.is_empty()).then(|| format!("\n{heading}: {}", names.join(", ")))
+    };
+    let changes = rest.iter().filter(|it| it.action.is_change());
+    let removals = removals.iter().filter(|it| it.is_prunable);
+    let deployed = line("Not deployed", changes.map(|it| &it.key).collect());
+    let removed = line("Not removed", removals.map(|it| &it.key).collect());
+    deployed.into_iter().chain(removed).collect()
+}

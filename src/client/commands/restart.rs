@@ -1,0 +1,190 @@
+//! `aurora job restart`: a client-driven rolling restart.
+
+use super::{check_limits, instances_of, warn_about_sla_policy};
+use crate::args::Restart;
+use crate::convert;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::hooks::HookedCall;
+use crate::key::ClusterJob;
+use crate::session::{Session, instance_of, show_instances, wire_instances};
+use crate::task::{expected, id_of};
+use crate::transport::scheduler::Retry;
+use crate::wait::{Pace, Waiter};
+use aurora_base::clock::Instant;
+use aurora_thrift::api::{Response, ResponseCode, ScheduleStatus, ScheduledTask};
+use aurora_thrift::service::{Request, RestartShards};
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+/// Restarts instances batch by batch.
+pub(crate) fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome {
+    let spec = args.spec.resolve(session)?;
+    let key = &spec.key;
+    check_limits(args.batch_size, args.max_total_failures)?;
+    let config = args.config.as_ref().or(args.config_file.as_ref());
+    session.read_hooks(key, config, &args.bind, args.read_json)?;
+    let tasks = session.active_tasks(key)?;
+    let active = instances_of(&tasks);
+    if let (true, Some(wanted)) = (args.strict, &spec.instances)
+        && !wanted.is_subset(&active)
+    {
+        let absent = show_instances(wanted.difference(&active));
+        return Err(CommandError::parameter(format!(
+            "Invalid instance parameter: {absent}"
+        )));
+    }
+    let all = || expected(&tasks).filter_map(instance_of).collect();
+    let wanted = spec.instances.clone().unwrap_or_else(all);
+    if wanted.is_empty() {
+        return Err(CommandError::new(
+            Exit::Api,
+            format!("Error restarting job {key}:\n\tNo active instances"),
+        ));
+    }
+    warn_about_sla_policy(session, &tasks, "Restarting");
+    let values = json!({
+        "shards": wanted,
+        "restart_settings": {
+            "batch_size": args.batch_size,
+            "watch_secs": args.watch_secs,
+            "max_per_instance_failures": args.max_per_instance_failures,
+            "max_total_failures": args.max_total_failures,
+            "health_check_interval_seconds": args.healthcheck_interval_seconds,
+        },
+    });
+    session.hooked(&HookedCall::on_job("restart", key, values), |session| {
+        rolling(session, args, key, &wanted)?;
+        Ok(Response {
+            response_code: Some(ResponseCode::Ok),
+            ..Response::default()
+        })
+    })?;
+    session.ctx.report("job", key.to_string());
+    session.ctx.report("instances", json!(wanted));
+    session.open_job_page(key, args.open_browser)?;
+    session
+        .ctx
+        .print(&format!("Job {key} restarted successfully"));
+    Ok(Exit::Ok)
+}
+
+fn rolling(
+    session: &mut Session<'_, '_>,
+    args: &Restart,
+    key: &ClusterJob,
+    wanted: &BTreeSet<u32>,
+) -> Result<(), CommandError> {
+    let mut queue: VecDeque<u32> = wanted.iter().copied().collect();
+    let mut failures: BTreeMap<u32, u32> = BTreeMap::new();
+    let mut abandoned: BTreeSet<u32> = BTreeSet::new();
+    while !queue.is_empty() {
+        let size = queue.len().min(args.batch_size as usize);
+        let batch: BTreeSet<u32> = queue.drain(..size).collect();
+        let shown = show_instances(&batch);
+        session.ctx.info(&format!("Restarting instances: {shown}"));
+        let request = Request::RestartShards(Box::new(RestartShards {
+            job: Some(convert::job_key(&key.job)),
+            shard_ids: wire_instances(&batch),
+        }));
+        let heading = format!("Error restarting job {key}:");
+        // Restarting an instance twice is harmless; upstream retries this call too.
+        session.call_ok(&key.cluster, &request, Retry::Always, (Exit::Api, &heading))?;
+        let failed = watch(session, args, key, &batch)?;
+        for instance in &failed {
+            let count = failures.entry(*instance).or_default();
+            *count += 1;
+            if *count > args.max_per_instance_failures {
+                abandoned.insert(*instance);
+            } else {
+                queue.push_back(*instance);
+            }
+        }
+        if !failed.is_empty() {
+            let shown = show_instances(&failed);
+            session
+                .ctx
+                .warn(&format!("Instances {shown} did not stay up"));
+        }
+        if i64::try_from(abandoned.len()).unwrap_or(i64::MAX) > args.max_total_failures {
+            let shown = show_instances(&abandoned);
+            return Err(CommandError::failure(format!(
+                "Restart of job {key} stopped: instances {shown} failed too often"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// The state of a watched instance.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum WatchState {
+    Unseen,
+    Up { since: Instant, task_id: String },
+}
+
+/// Watches a batch until each instance has stayed up or failed. Returns the failed instances.
+fn watch(
+    session: &mut Session<'_, '_>,
+    args: &Restart,
+    key: &ClusterJob,
+    batch: &BTreeSet<u32>,
+) -> Result<BTreeSet<u32>, CommandError> {
+    let time = session.ctx.time();
+    let stay = Duration::from_secs(u64::from(args.watch_secs));
+    // A zero interval would flood the scheduler.
+    let interval = Duration::from_secs(u64::from(args.healthcheck_interval_seconds.max(1)));
+    let mut open: BTreeMap<u32, WatchState> =
+        batch.iter().map(|i| (*i, WatchState::Unseen)).collect();
+    let mut failed = BTreeSet::new();
+    Waiter::new(session, Pace::Fixed(interval), false).until(session, |session, waiter| {
+        let running = session.tasks(key, &[ScheduleStatus::Running], Some(batch), Exit::Api)?;
+        let now = time.now();
+        for task in &running {
+            observe(task, now, stay, &mut open, &mut failed);
+        }
+        if open.is_empty() {
+            return Ok(Some(()));
+        }
+        let text = format!(
+            "Waiting for instances {} to stay up",
+            show_instances(open.keys())
+        );
+        waiter.show(session, &text);
+        Ok(None)
+    })?;
+    Ok(failed)
+}
+
+fn observe(
+    task: &ScheduledTask,
+    now: Instant,
+    stay: Duration,
+    open: &mut BTreeMap<u32, WatchState>,
+    failed: &mut BTreeSet<u32>,
+) {
+    let id = id_of(task).to_owned();
+    let Some(instance) = instance_of(task) else {
+        return;
+    };
+    let Some(watched) = open.get_mut(&instance) else {
+        return;
+    };
+    match watched {
+        WatchState::Unseen => {
+            *watched = WatchState::Up {
+                since: now,
+                task_id: id,
+            };
+        }
+        WatchState::Up { task_id, .. } if *task_id != id => {
+            open.remove(&instance);
+            failed.insert(instance);
+        }
+        WatchState::Up { since, .. } => {
+            if now.since(*since) > stay {
+                open.remove(&instance);
+            }
+        }
+    }
+}

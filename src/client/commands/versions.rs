@@ -1,0 +1,293 @@
+//! `aurora job versions`, `revert`, `scale`, `stop` and `start`.
+
+use super::overview;
+use crate::args::{JobRevert, JobScale, JobStart, JobStop, JobVersions};
+use crate::convert;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::key::ClusterJob;
+use crate::names::{JobName, no_such_job, status};
+use crate::render::diff::ranges;
+use crate::render::history::time;
+use crate::render::to_json;
+use crate::session::Session;
+use crate::transport::scheduler::{Retry, details};
+use crate::wait;
+use crate::wait::rollout::{DEFAULT_TIMEOUT, batch, job_build, service};
+use aurora_base::format;
+use aurora_thrift::api::{
+    DeployedJob, Deployment, GetJobVersionsResult, JobArguments, JobKind, JobState, JobVersion,
+    ResponseCode, ResponseResult, RevertJob, ScaleJob, ScheduleStatus, VersionOutcome,
+};
+use aurora_thrift::service::Request;
+use jiff::tz::TimeZone;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// Time for which new instances are watched once running, to catch a process that exits immediately.
+const CRASH_WATCH: Duration = Duration::from_secs(1);
+/// Exceeds the scheduler's default timeout, after which it marks the task as lost.
+const KILL_TIMEOUT: Duration = Duration::from_secs(330);
+
+pub(crate) fn versions(session: &mut Session<'_, '_>, args: &JobVersions) -> Outcome {
+    let key = resolve(session, &args.job)?;
+    let request = Request::GetJobVersions(arguments(&key));
+    let found: GetJobVersionsResult = session.query(&key.cluster, &request)?.unwrap_or_default();
+    if found.versions.is_empty() {
+        return Err(no_such_job(&key));
+    }
+    let zone = session.ctx.settings.zone.clone();
+    let versions = found.versions.iter();
+    let versions = versions.map(|it| (it, it.number == found.current_version));
+    if session.ctx.json {
+        let versions = versions.map(|(it, is_current)| version_json(it, is_current, &zone));
+        session
+            .ctx
+            .print_json(&format!("{:#}", Value::from_iter(versions)));
+        return Ok(Exit::Ok);
+    }
+    let mut rows = vec![["VERSION", "CREATED", "USER", "OUTCOME", "NOTE"].map(str::to_owned)];
+    rows.extend(versions.map(|(it, is_current)| version_row(it, is_current, &zone)));
+    for line in format::table(&rows) {
+        session.ctx.print(&line);
+    }
+    Ok(Exit::Ok)
+}
+
+fn outcome(version: &JobVersion) -> String {
+    version
+        .outcome
+        .map_or("unknown", |it| it.name())
+        .to_lowercase()
+}
+
+fn version_row(version: &JobVersion, is_current: bool, zone: &TimeZone) -> [String; 5] {
+    let created = time(version.created_timestamp_ms, zone);
+    let user = version.user.as_deref().filter(|user| !user.is_empty());
+    let note = version.reverts_to.map(|it| format!("revert to {it}"));
+    let was_failing = version.outcome == Some(VersionOutcome::Deployed) && !version.has_succeeded;
+    let notes = note
+        .into_iter()
+        .chain(was_failing.then(|| "failing when replaced".to_owned()));
+    [
+        format!(
+            "{}{}",
+            version.number,
+            if is_current { " (current)" } else { "" }
+        ),
+        created.strftime("%Y-%m-%d %H:%M:%S").to_string(),
+        user.unwrap_or("-").replace('\n', " "),
+        outcome(version).replace('_', " "),
+        Vec::from_iter(notes).join(", "),
+    ]
+}
+
+fn version_json(version: &JobVersion, is_current: bool, zone: &TimeZone) -> Value {
+    json!({
+        "version": version.number,
+        "current": is_current,
+        "created": time(version.created_timestamp_ms, zone).timestamp().to_string(),
+        "user": version.user,
+        "outcome": outcome(version),
+        "good": version.has_succeeded,
+        "reverts_to": version.reverts_to,
+        "update": version.update_id,
+        "update_settings": version.settings.as_ref().map(to_json),
+        "configuration": version.configuration.as_ref().map(to_json),
+    })
+}
+
+pub(crate) fn revert(session: &mut Session<'_, '_>, args: &JobRevert) -> Outcome {
+    let key = resolve(session, &args.job)?;
+    let remedy = "\nNothing was changed. If the host is at fault, repair it or run 'aurora host drain' for it.";
+    build_version(session, &key, args.version)
+        .map_err(|it| CommandError::new(it.exit, it.message + remedy))?;
+    let request = Request::RevertJob(Box::new(RevertJob {
+        job: Some(convert::job_key(&key.job)),
+        version: args.version,
+    }));
+    if let Some(ResponseResult::StartJobUpdateResult(started)) = submit(session, &key, &request)? {
+        let update = started
+            .key
+            .ok_or_else(|| CommandError::missing("update key"))?;
+        session.ctx.report("update", update.id.clone());
+        service::await_update(session, &key, &update, DEFAULT_TIMEOUT)?;
+    }
+    finish(session, &key)
+}
+
+/// Provides the build of the version that a revert restores, which a host may have removed or never had.
+fn build_version(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    number: Option<i32>,
+) -> Result<(), CommandError> {
+    // A revert needs no permission to read the versions, and reports all other errors itself.
+    let response = session.call(
+        &key.cluster,
+        &Request::GetJobVersions(arguments(key)),
+        Retry::Always,
+    );
+    let Ok(Some(ResponseResult::GetJobVersionsResult(found))) = response.map(|it| it.result) else {
+        return Ok(());
+    };
+    let number = number.or(found.previous_good_version);
+    let target = found.versions.iter().filter(|it| Some(it.number) == number);
+    target
+        .flat_map(|it| &it.configuration)
+        .try_for_each(|it| job_build::provide(session, key, it, DEFAULT_TIMEOUT))
+}
+
+pub(crate) fn scale(session: &mut Session<'_, '_>, args: &JobScale) -> Outcome {
+    let key = resolve(session, &args.job)?;
+    let before = status(session, &key)?;
+    let is_growing = args.count > 0 && args.count >= before.desired;
+    if is_growing {
+        await_free_instances(session, &key)?;
+    }
+    let request = Request::ScaleJob(Box::new(ScaleJob {
+        job: Some(convert::job_key(&key.job)),
+        instance_count: Some(args.count),
+    }));
+    submit(session, &key, &request)?;
+    if !is_growing {
+        await_killed(session, &key)?;
+    } else if before.kind == Some(JobKind::Service) && before.state != Some(JobState::Stopped) {
+        await_service(session, &key)?;
+    }
+    finish(session, &key)
+}
+
+pub(crate) fn stop(session: &mut Session<'_, '_>, args: &JobStop) -> Outcome {
+    let key = resolve(session, &args.job)?;
+    submit(session, &key, &Request::StopJob(arguments(&key)))?;
+    await_killed(session, &key)?;
+    finish(session, &key)
+}
+
+pub(crate) fn start(session: &mut Session<'_, '_>, args: &JobStart) -> Outcome {
+    let key = resolve(session, &args.job)?;
+    let kind = status(session, &key)?.kind;
+    await_free_instances(session, &key)?;
+    submit(session, &key, &Request::StartJob(arguments(&key)))?;
+    match kind {
+        Some(JobKind::Service) => await_service(session, &key)?,
+        Some(JobKind::Batch) => await_batch(session, &key)?,
+        Some(JobKind::Cron) | None => {}
+    }
+    finish(session, &key)
+}
+
+/// Removes a job if it still has `revision`, and waits until its tasks have exited.
+pub(super) fn remove_job(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    revision: Option<String>,
+) -> Result<(), CommandError> {
+    let request = Request::RemoveJob(Box::new(DeployedJob {
+        job: Some(convert::job_key(&key.job)),
+        deployment: Some(Deployment {
+            revision,
+            ..Deployment::default()
+        }),
+    }));
+    submit(session, key, &request)?;
+    await_killed(session, key)
+}
+
+pub(super) fn arguments(key: &ClusterJob) -> Box<JobArguments> {
+    let job = Some(convert::job_key(&key.job));
+    Box::new(JobArguments { job })
+}
+
+fn resolve(session: &mut Session<'_, '_>, name: &JobName) -> Result<ClusterJob, CommandError> {
+    let key = name.resolve(session)?;
+    session.ctx.report("job", key.to_string());
+    Ok(key)
+}
+
+/// Submits a change and prints the scheduler's message.
+fn submit(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    request: &Request,
+) -> Result<Option<ResponseResult>, CommandError> {
+    let response = session.call(&key.cluster, request, Retry::ById)?;
+    if response.response_code != Some(ResponseCode::Ok) {
+        return Err(CommandError::new(Exit::Api, details(&response)));
+    }
+    let mut lines = response.details.iter().filter_map(|it| it.message.as_ref());
+    session.ctx.print(lines.next().map_or("", String::as_str));
+    // The result is followed by any warnings.
+    lines.for_each(|it| session.ctx.print_error(it));
+    Ok(response.result)
+}
+
+/// Waits for stopping tasks before a command that reuses their instances.
+fn await_free_instances(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+) -> Result<(), CommandError> {
+    if session
+        .tasks(key, &[ScheduleStatus::Killing], None, Exit::Api)?
+        .is_empty()
+    {
+        return Ok(());
+    }
+    session.ctx.print_error(&format!(
+        "{key} has tasks that are still stopping. Nothing is submitted until they have exited; Ctrl-C cancels."
+    ));
+    await_killed(session, key)
+}
+
+/// Waits until the tasks that are being killed have exited, which frees their instances.
+fn await_killed(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
+    let status = |it: &_| format!("waiting for instances {} to exit", ranges(it));
+    let Some((late, limit)) = wait::await_kills(session, key, KILL_TIMEOUT, status)? else {
+        return Ok(());
+    };
+    let message = format!(
+        "{key}: instances {} have not exited after {}. The scheduler keeps killing them.",
+        ranges(&late),
+        format::duration(limit)
+    );
+    Err(CommandError::new(Exit::Timeout, message))
+}
+
+fn await_service(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
+    service::await_running(session, key, DEFAULT_TIMEOUT)?;
+    session.ctx.time().sleep(CRASH_WATCH);
+    service::await_running(session, key, DEFAULT_TIMEOUT)
+}
+
+fn await_batch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
+    if status(session, key)?.state != Some(JobState::Succeeded) {
+        let tasks = session.tasks(key, &[], None, Exit::Api)?;
+        // The count is 0 because instances that finished before a stop may have been pruned.
+        batch::attach(session, key, 0, &tasks, DEFAULT_TIMEOUT)?;
+    }
+    match status(session, key)?.state {
+        Some(JobState::Succeeded) => Ok(()),
+        _ => Err(CommandError::failure(format!(
+            "{key}: not all instances have finished; see \"aurora job history {key}\""
+        ))),
+    }
+}
+
+/// Reports the state in which the command left the job.
+fn finish(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome {
+    let status = status(session, key)?;
+    let (state, health) = (overview::state(&status), overview::health(&status));
+    let (running, desired, version) = (status.running, status.desired, status.version);
+    let text = format!("{key}: {health}, version {version}, {running}/{desired} running");
+    session.ctx.print(&text);
+    session.ctx.report("state", state);
+    session.ctx.report("health", health);
+    for (name, value) in [
+        ("version", version),
+        ("running", running),
+        ("desired", desired),
+    ] {
+        session.ctx.report(name, value);
+    }
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,182 @@
+//! The job file as an application: which jobs belong to it, and which have left it.
+
+use super::step::Step;
+use crate::convert;
+use crate::exit::{CommandError, Exit};
+use crate::jobfile::JobFile;
+use crate::key::ClusterJob;
+use crate::session::Session;
+use crate::transport::scheduler::Retry;
+use aurora_model::{JobKey, is_identifier};
+use aurora_thrift::api::{self, DeployedJob, GetApplication, GetApplicationResult};
+use aurora_thrift::service::Request;
+use std::collections::BTreeSet;
+
+/// The application that a job file defines.
+pub(crate) struct Application {
+    pub name: String,
+    pub is_explicit: bool,
+    omits_keys: bool,
+    /// All jobs of the file, selected or not. The cluster is left out, because one cluster may have several names.
+    pub jobs: BTreeSet<JobKey>,
+}
+
+/// A job of the application that the file no longer has.
+pub(crate) struct Leftover {
+    pub key: ClusterJob,
+    pub revision: Option<String>,
+    /// Whether the application is explicit both in the file and in the job's record.
+    pub is_prunable: bool,
+    /// Whether the user lacks the permission to remove it.
+    pub is_protected: bool,
+}
+
+impl Application {
+    /// Creates the application of a file. `keys` are those of its jobs that have a valid one.
+    ///
+    /// # Errors
+    ///
+    /// Fails if `prune` is set and the file does not reliably identify the application and its jobs.
+    pub(crate) fn new(
+        file: &JobFile,
+        keys: &[ClusterJob],
+        prune: bool,
+    ) -> Result<Self, CommandError> {
+        let explicit = file.application.clone().filter(|it| is_identifier(it));
+        let problem = if explicit.is_none() {
+            Some(
+                "application = 'NAME' in the file, made of letters, digits, '_', '-' and '.'. The file's name is not \
+                 enough, because unrelated files often share one",
+            )
+        } else {
+            (keys.len() != file.keys().len()).then_some("a valid key for every job of the file")
+        };
+        if let Some(problem) = problem.filter(|_| prune) {
+            let message = format!("--prune needs {problem}.");
+            return Err(CommandError::new(Exit::InvalidConfiguration, message));
+        }
+        Ok(Self {
+            is_explicit: explicit.is_some(),
+            name: explicit.unwrap_or_else(|| implicit_name(file)),
+            omits_keys: file.omits_keys,
+            jobs: keys.iter().map(|key| key.job.clone()).collect(),
+        })
+    }
+
+    /// Assigns the steps to the application. Returns the jobs that have left it in their roles and environments, or
+    /// `None` if no cluster records applications.
+    pub(crate) fn plan(
+        &self,
+        session: &mut Session<'_, '_>,
+        steps: &mut [Step],
+    ) -> Result<Option<Vec<Leftover>>, CommandError> {
+        let mut leftovers = None;
+        for scope in BTreeSet::from_iter(steps.iter().map(Step::scope)) {
+            let (cluster, role, environment) = scope.clone();
+            let request = Request::GetApplication(Box::new(GetApplication {
+                role: Some(role),
+                environment: Some(environment),
+                name: Some(self.name.clone()),
+            }));
+            let found = match session.query::<GetApplicationResult>(&cluster, &request) {
+                // Schedulers before 0.6.0 do not know the method.
+                Err(error) if error.exit == Exit::Unknown => None,
+                result => result?,
+            };
+            let Some(found) = found.filter(|it| it.is_recorded) else {
+                continue;
+            };
+            steps
+                .iter_mut()
+                .filter(|it| it.scope() == scope)
+                .for_each(|it| self.assign(it));
+            let left = found.jobs.into_iter().filter_map(|it| {
+                let job =
+                    convert::model_key(it.key.as_ref()?).filter(|job| !self.jobs.contains(job))?;
+                let cluster = cluster.clone();
+                Some(Leftover {
+                    key: ClusterJob { cluster, job },
+                    revision: it.revision,
+                    is_prunable: self.is_explicit && it.is_explicit,
+                    is_protected: it.is_protected,
+                })
+            });
+            leftovers.get_or_insert_with(Vec::new).extend(left);
+        }
+        Ok(leftovers)
+    }
+
+    /// Rejects the jobs of another application if the file has default keys: most projects have a `web` and a `db`.
+    pub(crate) fn check_ownership(&self, steps: &[Step]) -> Result<(), CommandError> {
+        let is_other = |it: &&String| self.omits_keys && **it != self.name;
+        for step in steps {
+            let owner = step.recorded_application().and_then(|it| it.name.as_ref());
+            if let Some(owner) = owner.filter(is_other) {
+                return Err(CommandError::failure(format!(
+                    "{} belongs to the application '{owner}', but this file is '{}'. Nothing was changed.\nIf this is \
+                     the same project, add application = '{owner}' to the file. Otherwise rename the job, or replace \
+                     it with --adopt.",
+                    step.key, self.name
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn assign(&self, step: &mut Step) {
+        let old = step.recorded_application().filter(|it| it.is_explicit);
+        if let Some(old) = old
+            .and_then(|it| it.name.as_ref())
+            .filter(|it| **it != self.name)
+        {
+            let warning = format!("the job moves from application '{old}' to '{}'", self.name);
+            step.warnings.push(warning);
+        }
+        step.application = Some(api::Application {
+            name: Some(self.name.clone()),
+            is_explicit: self.is_explicit,
+        });
+    }
+}
+
+/// Returns the file's name without its extension. With default keys, its directory tells two projects apart.
+fn implicit_name(file: &JobFile) -> String {
+    let stem = file.path().file_stem().unwrap_or("_".as_ref());
+    let real = file.path().canonicalize().ok().filter(|_| file.omits_keys);
+    let directory = real.as_ref().and_then(|it| it.parent()?.file_name());
+    let name = match directory.filter(|it| *it != stem) {
+        Some(directory) => format!("{}.{}", directory.display(), stem.display()),
+        None => stem.display().to_string(),
+    };
+    let valid = |it: char| {
+        if is_identifier(&it.to_string()) {
+            it
+        } else {
+            '_'
+        }
+    };
+    name.chars().map(valid).take(255).collect()
+}
+
+/// Records the application of a job that is not submitted, which also keeps an older deploy from changing it. A failure
+/// is at most a warning, because deploying an unchanged job needs no permission.
+pub(crate) fn record(session: &mut Session<'_, '_>, step: &Step) {
+    let wanted = step.application.as_ref();
+    if step.action.is_change() || wanted.is_none() {
+        return;
+    }
+    let request = Request::SetJobApplication(Box::new(DeployedJob {
+        job: Some(convert::job_key(&step.key.job)),
+        deployment: Some(step.deployment()),
+    }));
+    let heading = format!("Warning: the application of {} was not recorded:", step.key);
+    if let Err(error) = session.call_ok(
+        &step.key.cluster,
+        &request,
+        Retry::ById,
+        (Exit::Api, &heading),
+    ) && wanted != step.recorded_application()
+    {
+        session.ctx.print_error(&error.message);
+    }
+}

@@ -1,0 +1,264 @@
+//! Warns about jobs that would start with empty data, and about batch jobs that are skipped although it was replaced.
+
+use super::application::{Application, Leftover};
+use super::current::current_version;
+use super::current::{data_directories, job_of};
+use super::step::{Action, Kind, Step};
+use crate::convert;
+use crate::session::Session;
+use aurora_model::JobKey;
+use aurora_thrift::api::{DataDirectory, DataStatus, DataUsage, JobConfiguration, ListData};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Adds the warnings to a plan. `leftovers` is `None` if applications are not recorded.
+pub(crate) fn plan(
+    session: &mut Session<'_, '_>,
+    application: &Application,
+    leftovers: Option<&[Leftover]>,
+    steps: &mut [Step],
+) {
+    let mut listings = BTreeMap::new();
+    for at in 0..steps.len() {
+        let step = &steps[at];
+        if !step.action.is_change() {
+            continue;
+        }
+        if directories_of(&step.job.config).next().is_none() {
+            let warnings = detached(step);
+            steps[at].replaces_data = !warnings.is_empty();
+            steps[at].warnings.extend(warnings);
+            continue;
+        }
+        let cluster = &step.key.cluster;
+        let listing = listings.entry(cluster.clone());
+        // A user who may deploy may still lack the permission to list data.
+        let listing =
+            listing.or_insert_with(|| data_directories(session, cluster, ListData::default()));
+        let (warnings, sharing) = match listing {
+            Ok(directories) => {
+                let context = Context {
+                    application,
+                    leftovers,
+                    steps,
+                    directories,
+                };
+                let empty = context.empty_directories(step);
+                // A renamed directory is already named as staying behind.
+                let warnings = if empty.is_empty() {
+                    detached(step)
+                } else {
+                    empty
+                };
+                (warnings, context.missing_owners(step))
+            }
+            Err(error) => {
+                let hint = format!("its data was not checked: {}", error.message);
+                steps[at].hints.push(hint);
+                continue;
+            }
+        };
+        steps[at].replaces_data = !warnings.is_empty();
+        steps[at]
+            .warnings
+            .extend(warnings.into_iter().chain(sharing));
+    }
+    for at in 0..steps.len() {
+        let listing = listings
+            .get(&steps[at].key.cluster)
+            .and_then(|it| it.as_ref().ok());
+        for (is_new, text) in same_names(&steps[at], steps, listing.map_or(&[], Vec::as_slice)) {
+            if is_new {
+                steps[at].warnings.push(text);
+            } else {
+                steps[at].hints.push(text);
+            }
+        }
+    }
+    check_skipped_batches(application, steps);
+}
+
+fn check_skipped_batches(application: &Application, steps: &mut [Step]) {
+    let replaced = steps.iter().filter(|it| it.replaces_data);
+    let replaced: Vec<_> = replaced
+        .map(|it| (it.scope(), it.key.job.clone()))
+        .collect();
+    let is_skipped = |it: &&mut Step| it.kind == Kind::Batch && it.action == Action::Unchanged;
+    for step in steps.iter_mut().filter(is_skipped) {
+        let earlier = step.versions.iter().flat_map(|it| &it.replaced_data);
+        let earlier = earlier
+            .filter_map(convert::model_key)
+            .filter(|it| application.jobs.contains(it));
+        let planned = replaced.iter().filter(|(scope, _)| *scope == step.scope());
+        let jobs: BTreeSet<_> = earlier.chain(planned.map(|(_, job)| job.clone())).collect();
+        if !jobs.is_empty() {
+            let names = Vec::from_iter(jobs.iter().map(JobKey::name)).join(", ");
+            step.rerun_or_warn(&format!(
+                "its latest run predates the replacement of the data of {names}"
+            ));
+            // The job is planned again before it is applied, without regard to data.
+            step.is_rerun = step.action == Action::Run;
+        }
+    }
+}
+
+fn directories_of(job: &JobConfiguration) -> impl Iterator<Item = &DataDirectory> {
+    let runtime = job.task_config.iter().flat_map(|it| &it.runtime);
+    runtime.flat_map(|it| &it.data)
+}
+
+fn declared(job: &JobConfiguration) -> BTreeSet<&str> {
+    let own = directories_of(job).filter(|it| it.of.is_none());
+    own.filter_map(|it| it.name.as_deref()).collect()
+}
+
+/// Returns the jobs of the step's role and environment that have or declare the directory `name`, and their instances.
+fn owners(
+    step: &Step,
+    name: &str,
+    steps: &[Step],
+    directories: &[DataStatus],
+) -> BTreeMap<String, i32> {
+    let stored = directories
+        .iter()
+        .filter(|it| it.name.as_deref() == Some(name));
+    let stored = stored.filter_map(|it| Some((job_of(it)?, it.instance + 1)));
+    let planned = steps
+        .iter()
+        .filter(|it| it.key.cluster == step.key.cluster && declared(&it.job.config).contains(name));
+    let planned = planned.map(|it| (it.key.job.clone(), it.job.config.instance_count));
+    let (own, mut found) = (&step.key.job, BTreeMap::new());
+    for (job, count) in stored.chain(planned) {
+        if job != *own && (job.role(), job.environment()) == (own.role(), own.environment()) {
+            let known = found.entry(job.name().to_owned()).or_default();
+            *known = count.max(*known);
+        }
+    }
+    found
+}
+
+/// Describes each directory of a job whose name another job has too, and returns whether the directory is new.
+fn same_names(step: &Step, steps: &[Step], directories: &[DataStatus]) -> Vec<(bool, String)> {
+    let before = declared_before(step);
+    let describe = |name: &str| {
+        let other = owners(step, name, steps, directories).into_keys().next()?;
+        let is_planned = steps.iter().any(|it| it.key.job.name() == other);
+        let text = format!(
+            "data '{name}' is not the directory of that name in {other}: each job has its own. To share one, declare \
+             Data('{name}', of='OWNER') in the job that does not own it"
+        );
+        Some((
+            is_planned && step.action.is_change() && !before.contains(name),
+            text,
+        ))
+    };
+    declared(&step.job.config)
+        .into_iter()
+        .filter_map(describe)
+        .collect()
+}
+
+/// Returns the directories of a job's current version, if the job has ever run.
+fn declared_before(step: &Step) -> BTreeSet<&str> {
+    let versions = step.versions.as_ref();
+    let has_run = versions.filter(|it| it.versions.iter().any(|it| it.has_succeeded));
+    has_run
+        .and_then(current_version)
+        .map(declared)
+        .unwrap_or_default()
+}
+
+/// Returns a warning for each directory that a job has used and no longer declares.
+fn detached(step: &Step) -> Vec<String> {
+    let warning = |name| {
+        format!(
+            "data '{name}' stays behind, and the job no longer has it. Files outside a Data directory are lost when a \
+             task is replaced"
+        )
+    };
+    declared_before(step)
+        .difference(&declared(&step.job.config))
+        .map(warning)
+        .collect()
+}
+
+struct Context<'a> {
+    application: &'a Application,
+    leftovers: Option<&'a [Leftover]>,
+    steps: &'a [Step],
+    /// The directories of the cluster.
+    directories: &'a [DataStatus],
+}
+
+impl Context<'_> {
+    /// Returns a warning for each shared directory that some instance would wait for.
+    fn missing_owners(&self, step: &Step) -> Vec<String> {
+        let warning = |it: &DataDirectory| {
+            let (name, owner) = it.name.as_ref().zip(it.of.as_ref())?;
+            let found = owners(step, name, self.steps, self.directories)
+                .remove(owner)
+                .unwrap_or_default();
+            (found < step.job.config.instance_count).then(|| {
+                format!("instance {found} cannot start until instance {found} of {owner} has created data '{name}'. Check the names in Data, and deploy {owner} first")
+            })
+        };
+        directories_of(&step.job.config)
+            .filter_map(warning)
+            .collect()
+    }
+
+    /// Returns a warning for each directory of a job that would be created in place of an earlier one.
+    fn empty_directories(&self, step: &Step) -> Vec<String> {
+        let key = &step.key.job;
+        let kept = self
+            .directories
+            .iter()
+            .filter(|it| it.usage != Some(DataUsage::Removing));
+        let mut beside: Vec<_> = kept
+            .filter_map(|it| Some((job_of(it)?, it.name.as_deref()?, it)))
+            .collect();
+        beside
+            .retain(|(job, ..)| (job.role(), job.environment()) == (key.role(), key.environment()));
+        let before = declared_before(step);
+        let warning = |name: &str| {
+            if beside.iter().any(|it| it.0 == *key && it.1 == name) {
+                return None;
+            }
+            let old = beside
+                .iter()
+                .filter(|(job, _, it)| self.may_precede(step, name, job, it));
+            let old: BTreeSet<_> = old
+                .map(|(job, name, _)| format!("'{name}' of {}", job.name()))
+                .collect();
+            if old.is_empty() {
+                let warning = format!("data '{name}' no longer exists, and starts empty");
+                return (step.kind == Kind::Service && before.contains(name)).then_some(warning);
+            }
+            Some(format!(
+                "data '{name}' starts empty, while {} stays behind. Data belongs to the names of its job and \
+                 directory: to keep using it, keep both names",
+                Vec::from_iter(old).join(", ")
+            ))
+        };
+        declared(&step.job.config)
+            .into_iter()
+            .filter_map(warning)
+            .collect()
+    }
+
+    /// Returns whether a directory of `job` may be what the step's new directory `name` was called before.
+    fn may_precede(&self, step: &Step, name: &str, job: &JobKey, directory: &DataStatus) -> bool {
+        let old = directory.name.as_deref().unwrap_or_default();
+        let is_job = |it: &crate::key::ClusterJob| it.cluster == step.key.cluster && it.job == *job;
+        if let Some(owner) = self.steps.iter().find(|it| is_job(&it.key)) {
+            let is_dropped = !declared(&owner.job.config).contains(old);
+            return is_dropped && (owner.key == step.key || old == name);
+        }
+        let has_left = self
+            .leftovers
+            .is_some_and(|all| all.iter().any(|it| is_job(&it.key)));
+        // The job may be removed, or predate the recording of applications.
+        let may_have_left = !self.application.jobs.contains(job)
+            && (self.leftovers.is_none() || directory.usage != Some(DataUsage::InUse));
+        has_left || may_have_left && old == name
+    }
+}

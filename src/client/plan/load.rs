@@ -1,0 +1,174 @@
+//! Loads the jobs to deploy, and rejects conflicts among them.
+
+use super::application::Application;
+use super::step::Kind;
+use crate::args::Deploy;
+use crate::defaults::KeyDefaults;
+use crate::exit::{CommandError, Exit};
+use crate::jobfile::LoadedJob;
+use crate::key::ClusterJob;
+use crate::names::{JobName, JobSelector};
+use crate::session::{JobSource, Session};
+use aurora_thrift::api::ExposedPort;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A job file, with the jobs that the command line selects.
+pub(crate) struct Loaded {
+    pub application: Application,
+    pub jobs: Vec<(ClusterJob, LoadedJob)>,
+    /// The batch jobs to run in any case.
+    pub rerun: BTreeSet<ClusterJob>,
+}
+
+/// Evaluates the file once and returns the selected jobs in file order. Other jobs may be invalid.
+pub(crate) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Result<Loaded, CommandError> {
+    let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
+    let request = session.load_request(&source, None);
+    let mut file = session.read_file_with(&request, key_defaults(args))?;
+    let keys = file.keys();
+    let valid = crate::names::valid_keys(&file);
+    let place = args.config_file.display().to_string();
+    let mut wanted = BTreeSet::new();
+    for name in &args.jobs {
+        wanted.extend(name.select(&valid, &place)?.iter().map(ToString::to_string));
+    }
+    let application = Application::new(&file, &valid, args.prune)?;
+    if args.prune {
+        check_selection(&valid, &wanted)?;
+    }
+    if file.application.is_some() && !application.is_explicit {
+        session.ctx.print_error(&format!(
+            "Warning: {place}: application is ignored, because it is not a string of 1 to 255 letters, digits, '_', \
+             '-' and '.'. The application is named '{}' after the file, and --prune will not remove its jobs.",
+            application.name
+        ));
+    }
+    let selected = keys
+        .iter()
+        .filter(|key| wanted.is_empty() || wanted.contains(&key.to_string()));
+    // Loading by key reports duplicates with their lines; loading without one reports an empty file.
+    let selections = selected.map(Some).chain(keys.is_empty().then_some(None));
+    let (mut jobs, mut warned) = (Vec::new(), BTreeSet::new());
+    for select in selections {
+        let loaded = session.load_from(&mut file, select, &request.user)?;
+        for warning in loaded.warnings {
+            if warned.insert(warning.clone()) {
+                session.ctx.print_error(&warning);
+            }
+        }
+        for job in loaded.jobs {
+            let key: ClusterJob = job.key.to_string().parse()?;
+            session.cluster(&key.cluster)?;
+            jobs.push((key, job));
+        }
+    }
+    check_environment(args, &jobs)?;
+    check_ports(&jobs)?;
+    let rerun = rerun(args, &jobs)?;
+    if !args.no_pin {
+        super::pin::pin_all(session, &mut jobs)?;
+    }
+    let with_tier =
+        |(key, job): (ClusterJob, _)| session.with_tiers(&key.cluster, job).map(|job| (key, job));
+    Ok(Loaded {
+        application,
+        jobs: jobs.into_iter().map(with_tier).collect::<Result<_, _>>()?,
+        rerun,
+    })
+}
+
+/// Returns the parts of a key from `--environment`, or else from the first selector that has them.
+fn key_defaults(args: &Deploy) -> KeyDefaults<'_> {
+    let mut given = KeyDefaults {
+        environment: args.environment.as_deref(),
+        ..KeyDefaults::default()
+    };
+    for selector in &args.jobs {
+        let (role, environment) = match selector {
+            JobSelector::Job(JobName::Name(_)) => continue,
+            JobSelector::Job(JobName::Key(job)) => (job.role(), job.environment()),
+            JobSelector::Job(JobName::Full(ClusterJob { cluster, job })) => {
+                given.cluster.get_or_insert(cluster);
+                (job.role(), job.environment())
+            }
+            JobSelector::Environment(role, environment) => (&**role, &**environment),
+        };
+        given.role.get_or_insert(role);
+        given.environment.get_or_insert(environment);
+    }
+    given
+}
+
+/// `--environment staging` must never change a job in production.
+fn check_environment(args: &Deploy, jobs: &[(ClusterJob, LoadedJob)]) -> Result<(), CommandError> {
+    if let Some(wanted) = &args.environment
+        && let Some((key, _)) = jobs.iter().find(|(it, _)| it.job.environment() != wanted)
+    {
+        return Err(CommandError::parameter(format!(
+            "--environment is {wanted}, but {key} sets its own. Remove `environment` from that job, or select the \
+             other jobs with the argument {}/{wanted}.",
+            key.job.role()
+        )));
+    }
+    Ok(())
+}
+
+/// Rejects a selection that omits part of an environment, because that part may be what replaces a pruned job.
+fn check_selection(keys: &[ClusterJob], wanted: &BTreeSet<String>) -> Result<(), CommandError> {
+    let scope =
+        |it: &ClusterJob| format!("{}/{}/{}", it.cluster, it.job.role(), it.job.environment());
+    let (selected, omitted): (Vec<_>, Vec<_>) =
+        keys.iter().partition(|it| wanted.contains(&it.to_string()));
+    let scopes: BTreeSet<_> = selected.into_iter().map(scope).collect();
+    match omitted.into_iter().find(|it| scopes.contains(&scope(it))) {
+        Some(key) => Err(CommandError::parameter(format!(
+            "--prune needs all jobs of an environment, but {key} is not selected. Select {}/{}, or no job.",
+            key.job.role(),
+            key.job.environment()
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn rerun(
+    args: &Deploy,
+    jobs: &[(ClusterJob, LoadedJob)],
+) -> Result<BTreeSet<ClusterJob>, CommandError> {
+    let batch = jobs
+        .iter()
+        .filter(|(_, job)| Kind::of(&job.config) == Kind::Batch);
+    let keys: Vec<_> = batch.map(|(key, _)| key.clone()).collect();
+    let select = |name: &JobName| {
+        if !keys.iter().any(|key| name.matches(key)) {
+            let message = format!("--rerun: '{name}' is not a batch job of this deploy");
+            return Err(CommandError::parameter(message));
+        }
+        name.select(&keys, "this deploy").cloned()
+    };
+    args.rerun.iter().map(select).collect()
+}
+
+pub(crate) fn exposed_ports(job: &LoadedJob) -> &[ExposedPort] {
+    let runtime = job
+        .config
+        .task_config
+        .as_ref()
+        .and_then(|it| it.runtime.as_ref());
+    runtime.map_or(&[], |it| &it.expose)
+}
+
+/// Rejects port conflicts within the file. The scheduler checks each job only against existing jobs.
+fn check_ports(jobs: &[(ClusterJob, LoadedJob)]) -> Result<(), CommandError> {
+    let mut owners = BTreeMap::new();
+    for (key, job) in jobs {
+        for ExposedPort { port, .. } in exposed_ports(job) {
+            if let Some(other) = owners.insert((&key.cluster, port), key) {
+                let message = format!(
+                    "{other} and {key} both expose port {port}; give one of them another port"
+                );
+                return Err(CommandError::new(Exit::InvalidConfiguration, message));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,108 @@
+//! Reports what a job's network leaves open or makes unreachable.
+
+use super::load::exposed_ports;
+use super::step::Step;
+use crate::exit::CommandError;
+use crate::session::Session;
+use crate::task::has_private_network;
+use aurora_model::{DockerParameter, ProblemKind};
+use aurora_thrift::api::{Container, GetProblemsResult, Resource, TaskConfig};
+use aurora_thrift::service::{NoArguments, Request};
+
+const SHARED: &str = "the image shares its host's network, where every local user and task is a loopback client, \
+    whom many images trust. For a network of its own, set network='private'; network='host' removes this note";
+const EDGE: &str = "in a private network, the instances see neither client addresses nor UDP. For those, set network='host'";
+const UNREACHABLE: &str = "Expose cannot reach a container with the Docker parameter network. Replace that with network='private'";
+const DIRECT: &str = "instances that connect to each other's host at this port bypass the forwarder, so that traffic \
+    is not encrypted. Use the program's own TLS, unless the network between the hosts is private";
+const ANNOUNCED: &str = "the announced port is behind an Expose. If the cluster closes task ports, as a new one does, \
+    clients on other machines must use the exposed port, or the job must announce another";
+
+/// Returns the last value of a Docker parameter.
+fn parameter<'a>(config: &'a TaskConfig, names: &[&str]) -> Option<&'a str> {
+    let Some(Container::Docker(docker)) = &config.container else {
+        return None;
+    };
+    let mut all = docker.parameters.iter();
+    all.rfind(|it| names.contains(&it.name.as_deref().unwrap_or_default()))?
+        .value
+        .as_deref()
+}
+
+/// Adds lines to the plan. `wanted` is the task as the scheduler has completed it.
+pub(crate) fn annotate(step: &mut Step, wanted: &TaskConfig) {
+    let Some(runtime) = &wanted.runtime else {
+        return;
+    };
+    let network = parameter(wanted, &DockerParameter::NETWORK);
+    let is_exposed = !runtime.expose.is_empty();
+    if runtime.image_process.is_some()
+        && runtime.network.is_none()
+        && network.is_none()
+        && is_exposed
+    {
+        step.hints.push(SHARED.to_owned());
+    }
+    if is_exposed
+        && network.is_some_and(|it| it != "host")
+        && parameter(wanted, &["publish"]).is_none()
+    {
+        step.warnings.push(UNREACHABLE.to_owned());
+    }
+    let is_private = has_private_network(wanted);
+    let is_edge = runtime
+        .expose
+        .iter()
+        .any(|it| it.is_public && it.target == Some(it.port));
+    if is_private && is_edge && runtime.is_per_host == Some(true) {
+        step.warnings.push(EDGE.to_owned());
+    }
+    let has_peers = step.job.config.instance_count > 1 || runtime.is_per_host == Some(true);
+    for it in &runtime.expose {
+        if has_peers && !is_private && !it.is_public && it.target == Some(it.port) {
+            step.hints.push(format!("port {}: {DIRECT}", it.port));
+        }
+    }
+    for resource in &wanted.resources {
+        if let Resource::NamedPort(name) = resource
+            && is_private
+            && runtime
+                .expose
+                .iter()
+                .all(|it| it.name.as_ref() != Some(name))
+        {
+            step.hints.push(format!("port {name} is reachable only inside the task's private network; Expose it, or set network='host'"));
+        }
+    }
+    let announced = step.job.job["announce"]["primary_port"].as_str();
+    let mut closed = runtime
+        .expose
+        .iter()
+        .filter(|it| !it.is_public || it.target != Some(it.port));
+    if announced.is_some() && closed.any(|it| it.name.as_deref() == announced) {
+        step.hints.push(ANNOUNCED.to_owned());
+    }
+}
+
+/// Warns if other machines can reach a task port of a deployed job.
+pub(crate) fn check_open_ports(session: &mut Session<'_, '_>, step: &Step) {
+    if exposed_ports(&step.job).is_empty() {
+        return;
+    }
+    // A scheduler before 0.5.0 lacks the call. The job is deployed in any case.
+    let found: Result<Option<GetProblemsResult>, CommandError> = session.query(
+        &step.key.cluster,
+        &Request::GetProblems(Box::new(NoArguments)),
+    );
+    for note in found.into_iter().flatten().flat_map(|it| it.notes) {
+        if note.kind.as_deref() == Some(ProblemKind::PortOpen.name())
+            && note.subject == Some(step.key.job.to_string())
+        {
+            let [summary, cause, remedy] =
+                [note.summary, note.detail, note.remedy].map(Option::unwrap_or_default);
+            session
+                .ctx
+                .print_error(&format!("Warning: {summary}: {cause}. {remedy}"));
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! The plan's line on whether an update starts each new task before it stops the old one.
+
+use super::load::exposed_ports;
+use super::request::update_diff;
+use super::step::{Action, Step};
+use crate::exit::CommandError;
+use crate::session::Session;
+use aurora_thrift::api::{JobUpdateStrategy, OverlapForecast};
+
+/// The client cannot determine whether the cluster's executors use ZooKeeper.
+const ANNOUNCED: &str =
+    "if the cluster uses ZooKeeper, its clients can reach a replacement before it takes over";
+
+/// Adds a line if the update cannot use `overlap` as requested, or if it interrupts an exposed service.
+pub(crate) fn annotate(session: &mut Session<'_, '_>, step: &mut Step) -> Result<(), CommandError> {
+    if step.action != Action::Update {
+        return Ok(());
+    }
+    let mut update = step.update()?;
+    let settings = update.request.settings.get_or_insert_default();
+    let is_requested = settings.overlap.replace(true) == Some(true);
+    let count = step.count() as usize;
+    let first = match &settings.update_strategy {
+        Some(JobUpdateStrategy::VarBatchStrategy(it)) => it.group_sizes.first(),
+        _ => Some(&settings.update_group_size),
+    };
+    let batch = first.map_or(1, |it| it.unsigned_abs() as usize);
+    // Added instances start first, and surplus ones stop last.
+    let is_interrupted =
+        step.current_count == count && count <= batch && !exposed_ports(&step.job).is_empty();
+    if !is_requested && !is_interrupted {
+        return Ok(());
+    }
+    let forecast = update_diff(session, &step.key.cluster, &update)?.overlap;
+    let is_announced = step.job.job["announce"].is_object();
+    if is_requested && is_announced && forecast == Some(OverlapForecast::Possible) {
+        step.hints.push(ANNOUNCED.to_owned());
+    }
+    let lines = if is_requested {
+        &mut step.warnings
+    } else {
+        &mut step.hints
+    };
+    lines.extend(text(
+        is_requested,
+        is_interrupted.then_some(count),
+        forecast,
+    ));
+    Ok(())
+}
+
+/// `interrupted` is the number of instances of an exposed service, if they all stop at once.
+fn text(
+    is_requested: bool,
+    interrupted: Option<usize>,
+    forecast: Option<OverlapForecast>,
+) -> Option<String> {
+    let obstacle = match forecast {
+        Some(OverlapForecast::Possible) => None,
+        Some(OverlapForecast::Data) => Some("two tasks cannot share Data"),
+        Some(OverlapForecast::FixedPort) => Some("the task listens on a fixed port of its host"),
+        Some(OverlapForecast::PerHost) => Some("each host runs only one instance"),
+        Some(OverlapForecast::NoRoom) => Some("the hosts have no room for the additional tasks"),
+        Some(OverlapForecast::NoQuota) => Some("the quota has no room for the additional tasks"),
+        None => Some("the scheduler does not support it"),
+    };
+    let effect = match interrupted {
+        Some(1) => "the only instance stops first, which interrupts the service",
+        Some(_) => "all instances stop in one batch, which interrupts the service",
+        None => "instances stop before their replacements start",
+    };
+    match (is_requested, obstacle) {
+        (true, None) => None,
+        (true, Some(obstacle)) => Some(format!("no overlap, because {obstacle}: {effect}")),
+        (false, None) => Some(format!("{effect}; UpdateConfig(overlap=True) avoids that")),
+        (false, Some(_)) => Some(effect.to_owned()),
+    }
+}

@@ -1,0 +1,134 @@
+//! Pins image tags to digests, so that a moved tag is a planned change.
+//!
+//! A pinned image is `NAME:TAG@DIGEST`. Docker, Mesos and agents of every release pull it by digest.
+
+use super::current::{current_job, current_version, versions};
+use crate::exit::{CommandError, Exit};
+use crate::images;
+use crate::jobfile::LoadedJob;
+use crate::key::ClusterJob;
+use crate::session::Session;
+use aurora_registry::Reference;
+use aurora_thrift::api::{Container, Image, JobConfiguration};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+/// JSON pointers to the copies of the image in the executor data.
+const DATA_POINTERS: [&str; 3] = [
+    "/container/docker/image",
+    "/container/image/tag",
+    "/container/image",
+];
+
+/// Pins the image of each job. A tag that cannot be resolved only causes a warning: agents may have access or
+/// credentials that this client lacks, and an engine may have the image already.
+pub(crate) fn pin_all(
+    session: &mut Session<'_, '_>,
+    jobs: &mut [(ClusterJob, LoadedJob)],
+) -> Result<(), CommandError> {
+    // One request per tag, so that all jobs get the same digest.
+    let mut digests = BTreeMap::new();
+    for (key, job) in jobs {
+        let Some(name) = image_of(&job.config) else {
+            continue;
+        };
+        let Some(image) = Reference::parse(&name).ok().filter(|it| !it.is_digest()) else {
+            continue;
+        };
+        let resolved = match digests.entry((key.cluster.clone(), image.to_string())) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                let options = images::registry_options(session.cluster(&key.cluster)?);
+                let options =
+                    options.map_err(|it| CommandError::new(Exit::InvalidConfiguration, it))?;
+                entry.insert(images::digest(&image, &options))
+            }
+        };
+        match resolved {
+            Ok(digest) => pin(&mut job.config, digest),
+            Err(reason) => {
+                // Dropping the digest would restart an unchanged job.
+                let outcome = match deployed_digest(session, key, &name)? {
+                    Some(digest) => {
+                        pin(&mut job.config, &digest);
+                        format!(
+                            "keeps its deployed digest {digest}; --no-pin deploys the tag instead"
+                        )
+                    }
+                    None => {
+                        "uses the tag, so each host runs the image that it has or pulls".to_owned()
+                    }
+                };
+                let warning = format!(
+                    "Warning: cannot resolve image {name} to a digest: {reason}.\n  {key} {outcome}."
+                );
+                session.ctx.print_error(&warning);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn image_of(config: &JobConfiguration) -> Option<String> {
+    match config.task_config.as_ref()?.container.as_ref()? {
+        Container::Docker(docker) => docker.image.clone(),
+        Container::Mesos(mesos) => match mesos.image.as_ref()? {
+            Image::Docker(image) => {
+                let (name, tag) = (image.name.as_ref()?, image.tag.as_ref()?);
+                // A digest in place of the tag makes this reference invalid, but needs no pinning.
+                Some(format!("{name}:{tag}"))
+            }
+            Image::Appc(_) => None,
+        },
+    }
+}
+
+/// Returns the digest to which the deployed version of a job pins the same tag.
+fn deployed_digest(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    name: &str,
+) -> Result<Option<String>, CommandError> {
+    let versions = versions(session, key)?;
+    let image = match versions.as_ref().and_then(current_version) {
+        Some(config) => image_of(config),
+        None => current_job(session, key)?.as_ref().and_then(image_of),
+    };
+    Ok(image.and_then(|it| Some(it.strip_prefix(name)?.strip_prefix('@')?.to_owned())))
+}
+
+fn pin(config: &mut JobConfiguration, digest: &str) {
+    let task = config.task_config.get_or_insert_default();
+    let tag = match &mut task.container {
+        Some(Container::Docker(docker)) => docker.image.as_mut(),
+        Some(Container::Mesos(mesos)) => match &mut mesos.image {
+            Some(Image::Docker(image)) => image.tag.as_mut(),
+            _ => None,
+        },
+        None => None,
+    };
+    let Some(tag) = tag else {
+        return;
+    };
+    *tag = format!("{tag}@{digest}");
+    // Plans and diffs compare the executor data.
+    if let Some(data) = task
+        .executor_config
+        .as_mut()
+        .and_then(|it| it.data.as_mut())
+        && let Ok(mut json) = serde_json::from_str::<Value>(data)
+        && let Some(pointer) = DATA_POINTERS.iter().find(|it| json.pointer(it).is_some())
+        && let Some(field) = json.pointer_mut(pointer)
+    {
+        *field = tag.as_str().into();
+        *data = json.to_string();
+    }
+}
+
+/// Formats the job's image for a plan, with an abbreviated digest.
+pub(crate) fn describe(config: &JobConfiguration) -> Option<String> {
+    let image = image_of(config)?;
+    let (name, digits) = image.split_once("@sha256:")?;
+    Some(format!("{} ({digits:.12})", name.trim_end_matches(':')))
+}

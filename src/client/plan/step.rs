@@ -1,0 +1,519 @@
+//! Decides what a deploy does with each job, without changing anything.
+
+use super::changes::Changes;
+use super::cron_job;
+use super::current::{changes, current_job, current_version, is_equivalent, versions};
+use super::request::{Update, numbers, populated, update_diff};
+use super::updates::{active, update_details};
+use super::updates::{paused, status_of};
+use crate::exit::{CommandError, Exit};
+use crate::jobfile::LoadedJob;
+use crate::key::ClusterJob;
+use crate::render::fields::Difference;
+use crate::session::{Session, instance_of, task_query};
+use crate::task::{config_of, is_active, is_per_host};
+use crate::transport::scheduler::{COMMAND_FAILURE, Retry};
+use crate::wait;
+use aurora_thrift::api::{
+    Application, Deployment, GetJobVersionsResult, JobConfiguration, JobUpdateDetails,
+    JobUpdateKey, JobUpdateSettings, JobUpdateStatus, Misfit, ResponseResult, ScheduleStatus,
+    ScheduleStatusResult, ScheduledTask, TaskConfig, VersionOutcome,
+};
+use aurora_thrift::service::{GetTasksStatus, PopulateJobConfig, Request};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The kinds of jobs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Service,
+    Batch,
+    Cron,
+}
+
+impl Kind {
+    pub(crate) fn of(config: &JobConfiguration) -> Self {
+        if config.cron_schedule.is_some() {
+            Self::Cron
+        } else if config.task_config.as_ref().is_some_and(|it| it.is_service) {
+            Self::Service
+        } else {
+            Self::Batch
+        }
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Service => "service",
+            Self::Batch => "batch",
+            Self::Cron => "cron",
+        }
+    }
+}
+
+/// The planned action for a job.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Action {
+    /// Create a service that has no instances.
+    Create,
+    /// Start a stopped service.
+    Start,
+    /// Replace the instances of a service.
+    Update,
+    /// Only add or remove instances of a service.
+    Scale,
+    /// Run a batch job.
+    Run,
+    /// Create or replace a cron job.
+    Schedule,
+    /// Wait for an active update to the same configuration.
+    AwaitUpdate(JobUpdateKey),
+    /// Wait for an active run of the same configuration. Holds the job's tasks at planning time.
+    AwaitRun(Vec<ScheduledTask>),
+    /// Do nothing, except to check that a service is running.
+    Unchanged,
+}
+
+impl Action {
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::Create => "create",
+            Self::Start => "start",
+            Self::Update => "update",
+            Self::Scale => "scale",
+            Self::Run => "run",
+            Self::Schedule => "schedule",
+            Self::AwaitUpdate(_) | Self::AwaitRun(_) => "wait",
+            Self::Unchanged => "unchanged",
+        }
+    }
+
+    /// Returns whether the action submits a change.
+    pub(crate) fn is_change(&self) -> bool {
+        !matches!(
+            self,
+            Self::AwaitUpdate(_) | Self::AwaitRun(_) | Self::Unchanged
+        )
+    }
+}
+
+/// The plan for one job.
+pub(crate) struct Step {
+    pub key: ClusterJob,
+    pub job: LoadedJob,
+    pub kind: Kind,
+    pub action: Action,
+    /// The number of instances before the deploy.
+    pub current_count: usize,
+    /// The number of instances that the scheduler has determined for a per-host job.
+    pub per_host_count: Option<u32>,
+    pub fields: Vec<Difference>,
+    /// A note on the action, such as the reason why nothing is done.
+    pub note: Option<String>,
+    /// Risks of the action. The plan shows each on a line of its own.
+    pub warnings: Vec<String>,
+    /// Why the scheduler could not place all instances.
+    pub misfit: Option<(Misfit, String)>,
+    /// Other lines for the plan, such as a pointer to a safer setting.
+    pub hints: Vec<String>,
+    /// An update that must finish its rollback first.
+    pub rollback: Option<JobUpdateKey>,
+    /// The versions that the plan is based on.
+    pub versions: Option<GetJobVersionsResult>,
+    /// Whether a batch job runs even if it has succeeded.
+    pub is_rerun: bool,
+    /// The application to record, if the cluster supports that.
+    pub application: Option<Application>,
+    /// Whether the job starts with an empty data directory in place of an earlier one.
+    pub replaces_data: bool,
+}
+
+impl Step {
+    /// Validates a job and compares it with the cluster. Waits for stopping tasks, unless there is no `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the scheduler rejects the job or its current state does not allow a deploy.
+    pub(crate) fn plan(
+        session: &mut Session<'_, '_>,
+        key: ClusterJob,
+        job: LoadedJob,
+        is_rerun: bool,
+        timeout: Option<Duration>,
+    ) -> Result<Self, CommandError> {
+        let wanted = populated(session, &key.cluster, job.config.clone())?;
+        let mut step = Self {
+            kind: Kind::of(&job.config),
+            action: Action::Unchanged,
+            current_count: 0,
+            per_host_count: None,
+            fields: Vec::new(),
+            note: None,
+            warnings: Vec::new(),
+            misfit: None,
+            hints: Vec::new(),
+            rollback: None,
+            versions: None,
+            is_rerun,
+            application: None,
+            replaces_data: false,
+            key,
+            job,
+        };
+        super::network::annotate(&mut step, &wanted);
+        let update = active(session, &step.key)?;
+        if update.is_none() && step.kind != Kind::Cron {
+            step.warnings
+                .extend(await_kills(session, &step.key, timeout)?);
+        }
+        // Read before the comparison, so that a change in between invalidates the plan.
+        step.versions = versions(session, &step.key)?;
+        let current = current_job(session, &step.key)?;
+        let updating = update.as_ref().map(|_| Kind::Service);
+        step.check_kind(current.as_ref().map(Kind::of).or(updating))?;
+        match step.kind {
+            Kind::Service => step.plan_service(session, &wanted, update)?,
+            Kind::Batch => step.plan_batch(session, &wanted)?,
+            Kind::Cron => step.plan_cron(current, &wanted),
+        }
+        if let Some(versions) = step.versions.clone().filter(|it| it.is_stopped) {
+            step.note_stopped(&versions, &wanted);
+        }
+        // During a rollback the scheduler would reject the dry run, as it would any update.
+        if step.action.is_change() && step.rollback.is_none() {
+            step.dry_run(session)?;
+        }
+        super::overlap::annotate(session, &mut step)?;
+        Ok(step)
+    }
+
+    pub(crate) fn count(&self) -> u32 {
+        let fixed = u32::try_from(self.job.config.instance_count).unwrap_or(0);
+        self.per_host_count.unwrap_or(fixed)
+    }
+
+    /// Returns the request that updates a service.
+    pub(crate) fn update(&self) -> Result<Update, CommandError> {
+        Ok(Update {
+            deployment: Some(self.deployment()),
+            ..Update::new(&self.job.config, self.update_settings()?)
+        })
+    }
+
+    /// Returns the conditions under which the scheduler applies the step.
+    pub(crate) fn deployment(&self) -> Deployment {
+        Deployment {
+            revision: self.versions.as_ref().and_then(|it| it.revision.clone()),
+            application: self.application.clone(),
+            replaces_data: self.replaces_data,
+        }
+    }
+
+    /// Returns whether two plans saw the same versions. Schedulers before 0.6.0 report only their numbers.
+    pub(crate) fn has_same_basis(&self, other: &Self) -> bool {
+        let basis = |step: &Self| {
+            let it = step.versions.as_ref()?;
+            let newest = it.versions.first().map(|it| it.number);
+            Some((it.revision.clone(), newest, it.current_version))
+        };
+        basis(self) == basis(other)
+    }
+
+    pub(crate) fn recorded_application(&self) -> Option<&Application> {
+        self.versions.as_ref()?.application.as_ref()
+    }
+
+    /// Returns the cluster, role and environment.
+    pub(crate) fn scope(&self) -> (String, String, String) {
+        let ClusterJob { cluster, job } = &self.key;
+        (cluster.clone(), job.role().into(), job.environment().into())
+    }
+
+    /// Handles a batch job that has succeeded, but whose effect may be gone.
+    pub(crate) fn rerun_or_warn(&mut self, reason: &str) {
+        if self.job.job["rerun"] == true {
+            self.action = Action::Run;
+            self.note = Some(format!("runs again, because {reason}"));
+            return;
+        }
+        let job = &self.key.job;
+        self.warnings.push(format!(
+            "skipped, although {reason}. To run it, add --rerun {job}"
+        ));
+    }
+
+    /// Warns about update settings that the cluster drops. They need the same feature level as applications.
+    pub(crate) fn warn_unguarded(&mut self) {
+        let settings = self.job.update.as_ref();
+        let is_set = settings
+            .is_ok_and(|it| it.guarded == Some(true) || it.progress_deadline_secs.is_some());
+        if is_set
+            && self.kind == Kind::Service
+            && self.action.is_change()
+            && self.application.is_none()
+        {
+            let warning = "guarded and progress_deadline_secs are ignored below feature level 6";
+            self.warnings.push(warning.to_owned());
+        }
+    }
+
+    fn update_settings(&self) -> Result<JobUpdateSettings, CommandError> {
+        self.job.update.clone().map_err(|reason| {
+            let message = format!("Error loading configuration: {reason}");
+            CommandError::new(Exit::InvalidConfiguration, message)
+        })
+    }
+
+    fn check_kind(&self, current: Option<Kind>) -> Result<(), CommandError> {
+        let Some(current) = current.filter(|kind| *kind != self.kind) else {
+            return Ok(());
+        };
+        let key = &self.key;
+        Err(CommandError::failure(format!(
+            "{key} is a {} job in the cluster, but a {} job in the file. A deploy never changes the kind of a \
+             job: run \"aurora job remove {key}\" first, or give the job another name.",
+            current.name(),
+            self.kind.name(),
+        )))
+    }
+
+    /// Records that a stopped job will be started, and how it differs from its stopped version.
+    fn note_stopped(&mut self, versions: &GetJobVersionsResult, wanted: &TaskConfig) {
+        if self.action == Action::Create {
+            self.action = Action::Start;
+        } else if self.action != Action::Schedule {
+            return;
+        }
+        self.note = Some("the job is currently stopped".to_owned());
+        let fields = current_version(versions).and_then(|old| match self.kind {
+            Kind::Cron => cron_job::changes(old, &self.job.config, wanted),
+            Kind::Batch | Kind::Service => Some(changes(old.task_config.as_ref()?, wanted)),
+        });
+        self.fields = fields.unwrap_or_default();
+    }
+
+    fn plan_service(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        wanted: &TaskConfig,
+        update: Option<JobUpdateKey>,
+    ) -> Result<(), CommandError> {
+        let key = &self.key;
+        let diff = update_diff(session, &key.cluster, &self.update()?)?;
+        let diff = Changes::new(&diff, wanted);
+        (self.current_count, self.fields) = (diff.current_count(), diff.fields());
+        let count = self.current_count + diff.add.len() - diff.remove.len();
+        self.per_host_count = is_per_host(wanted).then_some(count as u32);
+        self.action = if self.current_count == 0 {
+            Action::Create
+        } else if !diff.update.is_empty() {
+            Action::Update
+        } else if diff.add.is_empty() && diff.remove.is_empty() {
+            Action::Unchanged
+        } else {
+            Action::Scale
+        };
+        match update {
+            Some(update) => self.plan_with_update(session, wanted, &diff, update),
+            None => Ok(()),
+        }
+    }
+
+    fn plan_with_update(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        wanted: &TaskConfig,
+        diff: &Changes,
+        update: JobUpdateKey,
+    ) -> Result<(), CommandError> {
+        use JobUpdateStatus as S;
+        let key = &self.key;
+        let details = update_details(session, &key.cluster, update.clone())?.unwrap_or_default();
+        match status_of(&details) {
+            Some(S::RollForwardPaused | S::RollBackPaused) => return Err(paused(key)),
+            Some(S::RollForwardAwaitingPulse | S::RollingForward | S::RolledForward) => {
+                if !leads_to(&details, diff, wanted, self.count()) {
+                    return Err(CommandError::failure(format!(
+                        "{key} is being updated to another configuration. Wait with \"aurora update wait {key}\" \
+                         or undo it with \"aurora update rollback {key}\", then deploy again."
+                    )));
+                }
+                self.action = Action::AwaitUpdate(update);
+                self.note = Some("an update to this configuration is in progress".to_owned());
+            }
+            _ => {
+                // The rollback may still remove instances that match the file now.
+                if self.action == Action::Unchanged {
+                    self.action = Action::Update;
+                }
+                self.rollback = Some(update);
+                self.note = Some("after the rollback that is in progress".to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    fn plan_batch(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        wanted: &TaskConfig,
+    ) -> Result<(), CommandError> {
+        let key = &self.key;
+        let query = Some(task_query(&key.job, &[], None));
+        let request = Request::GetTasksStatus(Box::new(GetTasksStatus { query }));
+        let found: ScheduleStatusResult =
+            session.query(&key.cluster, &request)?.unwrap_or_default();
+        let (tasks, count) = (found.tasks, self.count());
+        // Read after the tasks, so that a run that finishes in between appears as either active or succeeded.
+        self.versions = versions(session, key)?;
+        let has_hooks = session.hooks.apply_to(&self.job);
+        let is_wanted = |old: &TaskConfig| {
+            let mut old = old.clone();
+            // Metadata that a hook added must not make a migration run again.
+            if has_hooks {
+                old.metadata.retain(|it| wanted.metadata.contains(it));
+            }
+            is_equivalent(&old, wanted)
+        };
+        let is_same = |task: &ScheduledTask| config_of(task).is_some_and(is_wanted);
+        let is_finished = |task: &ScheduledTask| task.status == Some(ScheduleStatus::Finished);
+        let covers_all = |filter: &dyn Fn(&ScheduledTask) -> bool| {
+            let matching = tasks.iter().filter(|it| filter(it) && is_same(it));
+            let found: BTreeSet<u32> = matching.filter_map(instance_of).collect();
+            (0..count).all(|instance| found.contains(&instance))
+        };
+        let running: Vec<_> = tasks.iter().filter(|it| is_active(it)).collect();
+        self.current_count = running.len();
+        if !running.is_empty() {
+            // Later jobs must not be deployed while a run that they may depend on is active.
+            if !running.into_iter().all(is_same)
+                || !covers_all(&|it| is_active(it) || is_finished(it))
+            {
+                return Err(CommandError::failure(format!(
+                    "{key} is still running with another configuration or instance count. Wait for it to finish, or \
+                     run \"aurora job killall {key}\", then deploy again."
+                )));
+            }
+            self.note = Some("a run of this configuration is in progress".to_owned());
+            self.action = Action::AwaitRun(tasks);
+        } else if let Some(number) = self.succeeded_version(&is_wanted) {
+            self.skip_batch(number);
+        } else if self.versions.is_none() && !self.is_rerun && covers_all(&is_finished) {
+            self.note = Some("already succeeded".to_owned());
+        } else {
+            let created_at =
+                |task: &&ScheduledTask| task.task_events.first().map(|it| it.timestamp);
+            let last = tasks.iter().max_by_key(created_at).and_then(config_of);
+            self.fields = last.map(|it| changes(it, wanted)).unwrap_or_default();
+            self.action = Action::Run;
+        }
+        Ok(())
+    }
+
+    /// Finds a matching version that has succeeded. Any retained version counts, not only the last: after going back
+    /// from B to A, A's migration must not run again.
+    fn succeeded_version(&self, is_wanted: &dyn Fn(&TaskConfig) -> bool) -> Option<i32> {
+        let versions = self.versions.as_ref().filter(|_| !self.is_rerun)?;
+        let is_same = |old: &JobConfiguration| {
+            Kind::of(old) == Kind::Batch
+                && old.instance_count == self.job.config.instance_count
+                && old.task_config.as_ref().is_some_and(is_wanted)
+        };
+        let mut succeeded = versions.versions.iter().filter(|it| it.has_succeeded);
+        let found = succeeded.find(|it| it.configuration.as_ref().is_some_and(is_same));
+        found.map(|version| version.number)
+    }
+
+    /// Skips a batch job that has succeeded as version `number`.
+    fn skip_batch(&mut self, number: i32) {
+        self.note = Some(format!("already succeeded as version {number}"));
+        let latest = self.versions.as_ref().and_then(|it| it.versions.first());
+        match latest.map(|it| (it.number, it.outcome)) {
+            Some((latest, _)) if latest != number => {
+                self.rerun_or_warn(&format!("its latest run was of version {latest}"));
+            }
+            Some((_, Some(VersionOutcome::Succeeded))) => {}
+            _ => self.rerun_or_warn("its latest run did not succeed"),
+        }
+    }
+
+    fn plan_cron(&mut self, current: Option<JobConfiguration>, wanted: &TaskConfig) {
+        self.action = Action::Schedule;
+        let Some(current) = current else {
+            return;
+        };
+        self.current_count = usize::try_from(current.instance_count).unwrap_or(0);
+        match cron_job::changes(&current, &self.job.config, wanted) {
+            Some(fields) => self.fields = fields,
+            None => self.action = Action::Unchanged,
+        }
+    }
+
+    /// Runs the checks that happen only on submission: permissions, quota, limits, update settings and cron schedule.
+    fn dry_run(&mut self, session: &mut Session<'_, '_>) -> Result<(), CommandError> {
+        let settings = (self.kind == Kind::Service).then(|| self.update_settings());
+        let request = Request::PopulateJobConfig(Box::new(PopulateJobConfig {
+            description: Some(self.job.config.clone()),
+            dry_run: Some(true),
+            update_settings: settings.transpose()?,
+        }));
+        let heading = (Exit::Api, COMMAND_FAILURE);
+        let result = session.call_ok(&self.key.cluster, &request, Retry::Always, heading);
+        if let Some(ResponseResult::PopulateJobResult(found)) = result? {
+            self.misfit = found.misfit.zip(found.misfit_reason);
+        }
+        Ok(())
+    }
+}
+
+/// Waits for tasks that are being killed. They count as active, so a job that was just stopped would look unchanged.
+/// Returns a warning instead if there is no `timeout`.
+fn await_kills(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    timeout: Option<Duration>,
+) -> Result<Option<String>, CommandError> {
+    let Some(timeout) = timeout else {
+        let stopping = session.tasks(key, &[ScheduleStatus::Killing], None, Exit::Api)?;
+        let warning = "this plan counts tasks that are still stopping. A deploy waits for them, so its plan may differ";
+        return Ok(stopping.first().map(|_| warning.to_owned()));
+    };
+    let status = |_: &_| "waiting for killed tasks to exit".to_owned();
+    if wait::await_kills(session, key, timeout, status)?.is_none() {
+        return Ok(None);
+    }
+    let message =
+        format!("{key} has tasks that are still being killed; see \"aurora job status {key}\"");
+    Err(CommandError::new(Exit::Timeout, message))
+}
+
+/// Returns whether an active update results in `count` instances of `wanted`. `diff` is the current difference from
+/// that state.
+fn leads_to(details: &JobUpdateDetails, diff: &Changes, wanted: &TaskConfig, count: u32) -> bool {
+    let Some(instructions) = details
+        .update
+        .as_ref()
+        .and_then(|it| it.instructions.as_ref())
+    else {
+        return false;
+    };
+    let desired = instructions.desired_state.as_ref();
+    let config = desired.and_then(|group| group.task.as_ref());
+    let kept = numbers(desired.iter().flat_map(|group| &group.instances));
+    let initial = numbers(
+        instructions
+            .initial_state
+            .iter()
+            .flat_map(|it| &it.instances),
+    );
+    if is_per_host(wanted) {
+        // Hosts may have joined or left since the update started.
+        return config.map_or(diff.update.is_empty(), |it| is_equivalent(it, wanted));
+    }
+    config.is_none_or(|config| is_equivalent(config, wanted))
+        && kept.iter().all(|instance| *instance < count)
+        && initial.difference(&kept).all(|instance| *instance >= count)
+        && diff
+            .affected()
+            .all(|it| kept.contains(it) || initial.contains(it))
+}

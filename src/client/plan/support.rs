@@ -1,0 +1,157 @@
+//! Detects schedulers that would silently drop the newer fields of a job, as Thrift does with unknown fields.
+
+use crate::exit::{CommandError, Exit};
+use crate::jobfile::LoadedJob;
+use crate::session::Session;
+use crate::transport::scheduler::Retry;
+use aurora_thrift::api::{ResponseResult, RuntimeConfig};
+use aurora_thrift::service::{PopulateJobConfig, Request};
+use serde_json::Value;
+
+const FIELDS: [&str; 6] = [
+    "env",
+    "files",
+    "data",
+    "expose",
+    "cron_timezone",
+    "timeout_secs",
+];
+
+fn level_5_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
+    let has_target = runtime.expose.iter().any(|it| it.target.is_some());
+    let target = has_target.then_some("an Expose with a target");
+    runtime
+        .image_process
+        .as_ref()
+        .map(|_| "no processes")
+        .or(target)
+}
+
+fn level_6_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
+    let init = runtime.image_process.as_ref().and_then(|it| it.init);
+    (runtime.stop_timeout_secs.map(|_| "stop_timeout_secs"))
+        .or(runtime.network.as_ref().map(|_| "network"))
+        .or(runtime.is_per_host.map(|_| "instances='per-host'"))
+        .or(init.map(|_| "init"))
+        .or(indirect_feature(runtime))
+}
+
+/// The features of level 6 for which the probe has a stand-in, because most need uploads, secrets or other jobs.
+fn indirect_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
+    let files = || runtime.files.iter();
+    let all = [
+        (runtime.build.is_some(), "a Build"),
+        (
+            runtime.named_secrets.is_some(),
+            "a secret in a value or file",
+        ),
+        (files().any(|it| it.to.is_some()), "Files(to=...)"),
+        (
+            files().any(|it| it.is_rendered == Some(true)),
+            "Files(render=True)",
+        ),
+        (
+            runtime.data.iter().any(|it| it.of.is_some()),
+            "Data(of=...)",
+        ),
+        (
+            runtime.has_no_new_privileges.is_some(),
+            "a string command or setuid=False",
+        ),
+        (runtime.burst.is_some(), "no limit on cpu, ram or disk"),
+    ];
+    all.into_iter().find(|it| it.0).map(|it| it.1)
+}
+
+/// Fails if the job uses fields that its scheduler does not support.
+pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<(), CommandError> {
+    let runtime = job
+        .config
+        .task_config
+        .as_ref()
+        .and_then(|it| it.runtime.as_ref());
+    let has_notify = job.config.task_config.iter().any(|it| it.notify.is_some());
+    if runtime.is_none() && job.config.cron_timezone.is_none() && !has_notify {
+        return Ok(());
+    }
+    // The response has only the task configuration, so a variable stands in for all the fields.
+    let mut probe = job.config.clone();
+    probe.task_config.get_or_insert_default().runtime = Some(RuntimeConfig {
+        env: [("PROBE".to_owned(), String::new())].into(),
+        image_process: runtime.and_then(|it| it.image_process.clone()),
+        stop_timeout_secs: runtime.and_then(|it| it.stop_timeout_secs),
+        network: runtime.and_then(|it| it.network.clone()),
+        is_per_host: runtime.and_then(|it| it.is_per_host),
+        has_no_new_privileges: runtime.and_then(indirect_feature).map(|_| true),
+        expose: runtime
+            .iter()
+            .flat_map(|it| &it.expose)
+            .filter(|it| it.target.is_some())
+            .cloned()
+            .collect(),
+        ..RuntimeConfig::default()
+    });
+    if runtime.is_none() && job.config.cron_timezone.is_none() {
+        // `notify` also works with other executors, which would be rejected for the variable.
+        probe = job.config.clone();
+    }
+    let request = Request::PopulateJobConfig(Box::new(PopulateJobConfig {
+        description: Some(probe),
+        ..PopulateJobConfig::default()
+    }));
+    let response = session.call(&job.key.cluster, &request, Retry::Always)?;
+    // A job that is rejected here is also rejected when it is submitted, with the reason.
+    let Some(ResponseResult::PopulateJobResult(result)) = response.result else {
+        return Ok(());
+    };
+    let known = result.task_config.unwrap_or_default();
+    let dropped_notify = (has_notify && known.notify.is_none()).then_some("notify");
+    let has_format = job.job["notify"]["format"].is_string();
+    let dropped_format =
+        (has_format && known.notify_format.is_none()).then_some("Notify(format=...)");
+    let known = known.runtime;
+    let dropped = |feature: fn(&RuntimeConfig) -> Option<&'static str>| {
+        runtime
+            .and_then(feature)
+            .filter(|_| known.as_ref().and_then(feature).is_none())
+    };
+    let level_6 = dropped(level_6_feature)
+        .or(dropped_format)
+        .zip(Some("0.6.0"));
+    let level_5 = dropped(level_5_feature)
+        .or(dropped_notify)
+        .zip(Some("0.5.0"));
+    if let Some((feature, release)) = level_6.or(level_5) {
+        let message = format!(
+            "The scheduler of cluster {} is too old for {}, which has {feature}. Upgrade it to {release} or later.",
+            job.key.cluster, job.key
+        );
+        return Err(CommandError::new(Exit::InvalidConfiguration, message));
+    }
+    if known.is_some() || runtime.is_none() && has_notify {
+        return Ok(());
+    }
+    Err(level_3_error(job, runtime))
+}
+
+fn level_3_error(job: &LoadedJob, runtime: Option<&RuntimeConfig>) -> CommandError {
+    let is_used = |name: &&str| {
+        job.job
+            .get(name)
+            .is_some_and(|it| *it != Value::Array(Vec::new()))
+    };
+    let mut used: Vec<_> = FIELDS.into_iter().filter(is_used).collect();
+    used.extend(
+        runtime
+            .filter(|it| it.has_stop_signal)
+            .map(|_| "stop_signal"),
+    );
+    let message = format!(
+        "The scheduler of cluster {} is too old for these fields of {}: {}. Upgrade it to 0.3.0 or later, or \
+         remove them.",
+        job.key.cluster,
+        job.key,
+        used.join(", ")
+    );
+    CommandError::new(Exit::InvalidConfiguration, message)
+}

@@ -1,0 +1,72 @@
+//! The part of a plan that concerns uploaded files.
+
+use super::current::current_version;
+use super::step::Step;
+use crate::exit::{CommandError, Exit};
+use crate::files;
+use crate::session::Session;
+use aurora_thrift::api::JobConfiguration;
+use aurora_thrift::convert::runtime_config;
+use serde_json::{Value, json};
+
+/// Adds the warnings that no earlier job has, or rejects the uploads.
+pub(crate) fn check(session: &mut Session<'_, '_>, mut step: Step) -> Result<Step, CommandError> {
+    session.archives.is_planned = true;
+    if step.action.is_change() {
+        step.warnings.extend(files::review(session, &step.job)?);
+    }
+    Ok(step)
+}
+
+/// Prints the files that differ from each job's current version. Jobs with the same change share one list.
+pub(crate) fn list(session: &mut Session<'_, '_>, steps: &[Step]) -> Result<(), CommandError> {
+    let mut groups: Vec<(_, Vec<&Step>)> = Vec::new();
+    for step in steps.iter().filter(|it| it.action.is_change()) {
+        let current = step.versions.as_ref().and_then(current_version);
+        let executor = current.and_then(|it| it.task_config.as_ref()?.executor_config.as_ref());
+        if executor.is_some_and(|it| it.data.is_none()) {
+            let message = format!(
+                "--list-files needs the permission to read the configuration of {}",
+                step.key
+            );
+            return Err(CommandError::new(Exit::Api, message));
+        }
+        let change = [current, Some(&step.job.config)].map(digests);
+        match groups.iter_mut().find(|it| it.0 == change) {
+            Some((_, steps)) => steps.push(step),
+            None => groups.push((change, vec![step])),
+        }
+    }
+    let mut report = Vec::new();
+    for ([old, _], steps) in groups.iter().filter(|([old, new], _)| old != new) {
+        let jobs = Vec::from_iter(steps.iter().map(|it| it.key.to_string()));
+        let mut lines = vec![format!("Files of {}:", jobs.join(", "))];
+        let mut group = json!({"jobs": jobs});
+        for (kind, paths) in files::changes(session, &steps[0].job, old)? {
+            lines.extend(
+                paths
+                    .iter()
+                    .map(|it| format!("  {kind:7}  {}", it.replace('\n', "\\n"))),
+            );
+            group[kind] = paths.into();
+        }
+        if lines.len() == 1 {
+            lines.push(
+                "  no file differs, only directories or the division into uploads".to_owned(),
+            );
+        }
+        session.ctx.print(&lines.join("\n"));
+        report.push(group);
+    }
+    if report.is_empty() {
+        session.ctx.print("No files have changed.");
+    }
+    session.ctx.report("files", Value::from(report));
+    Ok(())
+}
+
+fn digests(job: Option<&JobConfiguration>) -> Vec<String> {
+    let runtime = job.and_then(|it| it.task_config.as_ref()?.runtime.as_ref());
+    let runtime = runtime_config(runtime).unwrap_or_default();
+    runtime.bundles().map(|it| it.digest.clone()).collect()
+}

@@ -1,0 +1,393 @@
+//! Polls the scheduler until a goal is reached.
+
+pub(crate) mod pending;
+pub(crate) mod ports;
+pub(crate) mod progress;
+pub(crate) mod rollout;
+
+use super::exit::{CommandError, Exit};
+use super::key::ClusterJob;
+use super::session::{Session, instance_of};
+use super::task::{id_of, newest, stop_timeout, was_skipped};
+use super::wait::pending::reasons;
+use super::wait::progress::Progress;
+use aurora_base::backoff::Backoff;
+use aurora_base::clock::Instant;
+use aurora_thrift::api::{LIVE_STATES, ScheduleStatus, ScheduledTask, TERMINAL_STATES};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The first interval of [`Pace::Backoff`].
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_BACKOFF: Backoff = Backoff::new(POLL_INTERVAL, Duration::from_secs(10));
+/// Minimum and maximum interval of [`Pace::Adaptive`].
+const POLL_MIN: Duration = Duration::from_millis(50);
+const POLL_MAX: Duration = Duration::from_secs(1);
+/// The interval is the time since the last change divided by this, so that short waits finish promptly.
+const IDLE_DIVISOR: u32 = 20;
+/// The interval is at least this multiple of the time that a poll takes, which is long for large jobs.
+const COST_FACTOR: u32 = 5;
+/// Timeout for a kill: the sum of upstream's backoff delays.
+pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(254);
+
+/// Delay before querying the scheduler for pending reasons.
+const REASON_DELAY: Duration = Duration::from_secs(3);
+
+/// How long the scheduler may take to try another host before a pending task counts as stuck.
+const PENDING_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a busy host may take to accept or reject a new task before the client stops watching.
+const LAUNCH_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The intervals between polls.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Pace {
+    /// Short after a change, and longer while nothing happens.
+    Adaptive,
+    /// Doubling, as in upstream's client.
+    Backoff,
+    Fixed(Duration),
+}
+
+/// The timing and the status line of one wait.
+pub(crate) struct Waiter {
+    pace: Pace,
+    /// Whether the status is logged by default if there is no terminal.
+    is_logged: bool,
+    progress: Option<Progress>,
+    started_at: Instant,
+    polled_at: Instant,
+    changed_at: Instant,
+    delay: Duration,
+}
+
+impl Waiter {
+    pub(crate) fn new(session: &Session<'_, '_>, pace: Pace, is_logged: bool) -> Self {
+        let now = session.ctx.time().now();
+        Self {
+            pace,
+            is_logged,
+            progress: None,
+            started_at: now,
+            polled_at: now,
+            changed_at: now,
+            delay: Duration::ZERO,
+        }
+    }
+
+    /// Calls `goal` until it returns a value or fails.
+    pub(crate) fn until<T>(
+        mut self,
+        session: &mut Session<'_, '_>,
+        mut goal: impl FnMut(&mut Session<'_, '_>, &mut Self) -> Result<Option<T>, CommandError>,
+    ) -> Result<T, CommandError> {
+        loop {
+            if let Some(result) = goal(session, &mut self)? {
+                return Ok(result);
+            }
+            self.pause(session);
+        }
+    }
+
+    /// Sleeps until the next poll is due.
+    pub(crate) fn pause(&mut self, session: &Session<'_, '_>) {
+        let time = session.ctx.time();
+        let now = time.now();
+        self.delay = match self.pace {
+            Pace::Adaptive => {
+                let idle = now.since(self.changed_at) / IDLE_DIVISOR;
+                let cost = now.since(self.polled_at) * COST_FACTOR;
+                idle.max(cost).clamp(POLL_MIN, POLL_MAX)
+            }
+            Pace::Backoff => POLL_BACKOFF.double(self.delay),
+            Pace::Fixed(interval) => interval,
+        };
+        time.sleep(self.delay);
+        self.polled_at = time.now();
+    }
+
+    /// Records that a poll has found a change.
+    pub(crate) fn note_change(&mut self, now: Instant) {
+        self.changed_at = now;
+    }
+
+    pub(crate) fn show(&mut self, session: &mut Session<'_, '_>, text: &str) {
+        let new = || Progress::new(session.ctx, self.is_logged);
+        self.progress
+            .get_or_insert_with(new)
+            .show(session.ctx, text);
+    }
+
+    pub(crate) fn is_showing(&self) -> bool {
+        self.progress.is_some()
+    }
+
+    /// Removes the status line, so that other output can be printed.
+    pub(crate) fn clear(&mut self) {
+        self.progress = None;
+    }
+
+    fn elapsed(&self, session: &Session<'_, '_>) -> Duration {
+        session.ctx.time().now().since(self.started_at)
+    }
+}
+
+/// The state to wait for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TargetState {
+    /// Running or already terminal.
+    Running,
+    /// Terminal.
+    Terminal,
+}
+
+impl TargetState {
+    fn is_reached(self, status: ScheduleStatus) -> bool {
+        TERMINAL_STATES.contains(&status)
+            || (self == Self::Running && LIVE_STATES.contains(&status))
+    }
+}
+
+/// Whether agents reject the role by default: root, and the packages' scheduler user.
+pub(crate) fn has_privileged_role(key: &ClusterJob) -> bool {
+    ["root", "aurora"].contains(&key.job.role())
+}
+
+/// Waits until the given instances, or all, have reached `goal`. Instances without a task count as done. Returns the
+/// instances that have not reached it when `limit`, extended by their `stop_timeout_secs`, expires.
+///
+/// # Errors
+///
+/// Fails if there is no response, the query is rejected (status 10), or no available host accepts the role.
+pub(crate) fn wait(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    instances: Option<&BTreeSet<u32>>,
+    goal: TargetState,
+    limit: Option<Duration>,
+) -> Result<BTreeSet<u32>, CommandError> {
+    let mut rejected_since = None;
+    Waiter::new(session, Pace::Backoff, limit.is_none()).until(session, |session, waiter| {
+        let tasks = session.tasks(key, &[], instances, Exit::Api)?;
+        let (states, waited) = (newest_states(&tasks), waiter.elapsed(session));
+        let late = states
+            .iter()
+            .filter(|(_, status)| !goal.is_reached(**status));
+        let late: BTreeSet<u32> = late.map(|(instance, _)| *instance).collect();
+        if late.is_empty() || limit.is_some_and(|it| waited >= it + stop_timeout(&tasks)) {
+            return Ok(Some(late));
+        }
+        let is_waiting = |it| matches!(it, &ScheduleStatus::Pending | &ScheduleStatus::Throttled);
+        // As in `first_launch_failure`, which gives up on a task that stays pending.
+        let is_suspect =
+            instances.is_none() && has_privileged_role(key) && states.values().all(is_waiting);
+        let rejection =
+            missing_user(&tasks).or_else(|| launch_failure(&tasks).filter(|_| is_suspect));
+        match rejection.filter(|_| limit.is_none()) {
+            None => rejected_since = None,
+            // Another host may accept the role, so give the scheduler time to try it.
+            Some(message) if waited >= *rejected_since.get_or_insert(waited) + PENDING_TIMEOUT => {
+                return Err(CommandError::failure(format!(
+                    "{key} is still pending. {message}"
+                )));
+            }
+            Some(_) => {}
+        }
+        let mut text = format!("Waiting: {}", summary(&states));
+        let pending = states
+            .values()
+            .any(|status| *status == ScheduleStatus::Pending);
+        if pending && waited >= REASON_DELAY {
+            let reasons: BTreeSet<String> = reasons(session, key)?.into_values().collect();
+            if !reasons.is_empty() {
+                let reasons: Vec<String> = reasons.into_iter().collect();
+                text.push_str(&format!(" ({})", reasons.join("; ")));
+            }
+        }
+        if let Some(message) = launch_failure(&tasks) {
+            text.push_str(&format!(" (last launch failed: {message})"));
+        }
+        waiter.show(session, &text);
+        Ok(None)
+    })
+}
+
+/// Waits until no task of the job is being killed, and shows the `status` of the remaining instances. Returns those
+/// and the timeout if `limit`, extended by their `stop_timeout_secs`, expires.
+pub(crate) fn await_kills(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    limit: Duration,
+    status: impl Fn(&BTreeSet<u32>) -> String,
+) -> Result<Option<(BTreeSet<u32>, Duration)>, CommandError> {
+    Waiter::new(session, Pace::Adaptive, true).until(session, |session, waiter| {
+        let tasks = session.tasks(key, &[ScheduleStatus::Killing], None, Exit::Api)?;
+        if tasks.is_empty() {
+            return Ok(Some(None));
+        }
+        let instances = tasks.iter().filter_map(instance_of).collect();
+        let limit = limit.saturating_add(stop_timeout(&tasks));
+        if waiter.elapsed(session) >= limit {
+            return Ok(Some(Some((instances, limit))));
+        }
+        waiter.show(
+            session,
+            &format!("{}: {}", key.job.name(), status(&instances)),
+        );
+        Ok(None)
+    })
+}
+
+/// Waits for the first launch of a new job. Returns the agent's message if it rejects the task.
+///
+/// # Errors
+///
+/// Fails if the scheduler does not respond or rejects the query (status 10).
+pub(crate) fn first_launch_failure(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+) -> Result<Option<String>, CommandError> {
+    Waiter::new(session, Pace::Fixed(POLL_INTERVAL), false).until(session, |session, waiter| {
+        let tasks = session.tasks(key, &[], Some(&BTreeSet::from([0])), Exit::Api)?;
+        let failure = launch_failure(&tasks);
+        let is_launching = newest_states(&tasks)
+            .values()
+            .any(|status| matches!(status, ScheduleStatus::Pending | ScheduleStatus::Assigned));
+        if failure.is_some() || !is_launching {
+            return Ok(Some(failure.map(str::to_owned)));
+        }
+        // Report this only after a timeout, because another host may have the user.
+        let waited = waiter.elapsed(session);
+        let is_late = waited >= LAUNCH_TIMEOUT
+            || (waited >= PENDING_TIMEOUT && !reasons(session, key)?.is_empty());
+        Ok(is_late.then(|| missing_user(&tasks).map(str::to_owned)))
+    })
+}
+
+/// Returns the agent's message if an instance's latest launch failed before the task started.
+fn launch_failure(tasks: &[ScheduledTask]) -> Option<&str> {
+    let failures: BTreeMap<&str, &str> = tasks
+        .iter()
+        .filter_map(|task| match task.task_events.as_slice() {
+            [.., before, last]
+                if before.status == Some(ScheduleStatus::Assigned)
+                    && last.status == Some(ScheduleStatus::Failed) =>
+            {
+                Some((id_of(task), last.message.as_deref()?))
+            }
+            _ => None,
+        })
+        .collect();
+    newest(tasks).into_values().find_map(|task| {
+        let attempt = match task.status? {
+            ScheduleStatus::Pending | ScheduleStatus::Throttled => task.ancestor_id.as_deref()?,
+            _ => id_of(task),
+        };
+        failures.get(attempt).copied()
+    })
+}
+
+/// Returns the scheduler's message if an instance is pending after a host without the role's user was skipped.
+fn missing_user(tasks: &[ScheduledTask]) -> Option<&str> {
+    let mut pending = tasks
+        .iter()
+        .filter(|it| it.status == Some(ScheduleStatus::Pending));
+    let ancestor = pending.find_map(|task| task.ancestor_id.as_ref())?;
+    let skipped = tasks
+        .iter()
+        .find(|it| id_of(it) == ancestor && was_skipped(it))?;
+    skipped.task_events.last()?.message.as_deref()
+}
+
+/// Returns the state of each instance's newest task.
+fn newest_states(tasks: &[ScheduledTask]) -> BTreeMap<u32, ScheduleStatus> {
+    newest(tasks)
+        .into_iter()
+        .filter_map(|(instance, task)| Some((instance, task.status?)))
+        .collect()
+}
+
+/// Counts instances by state, such as `2 PENDING, 3 RUNNING`.
+fn summary(states: &BTreeMap<u32, ScheduleStatus>) -> String {
+    let mut counts: BTreeMap<ScheduleStatus, usize> = BTreeMap::new();
+    for status in states.values() {
+        *counts.entry(*status).or_default() += 1;
+    }
+    let parts: Vec<String> = counts
+        .iter()
+        .map(|(status, n)| format!("{n} {status}"))
+        .collect();
+    parts.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use aurora_thrift::api::{AssignedTask, TaskEvent};
+
+    fn task(instance: i32, created_at: i64, status: ScheduleStatus) -> ScheduledTask {
+        ScheduledTask {
+            assigned_task: Some(AssignedTask {
+                instance_id: instance,
+                ..AssignedTask::default()
+            }),
+            status: Some(status),
+            task_events: vec![TaskEvent {
+                timestamp: created_at,
+                ..TaskEvent::default()
+            }],
+            ..ScheduledTask::default()
+        }
+    }
+
+    #[test]
+    fn newest_task_determines_instance_state() {
+        let tasks = [
+            task(0, 5, ScheduleStatus::Running),
+            task(0, 3, ScheduleStatus::Failed),
+            task(1, 1, ScheduleStatus::Failed),
+            task(1, 2, ScheduleStatus::Pending),
+        ];
+        let states = newest_states(&tasks);
+        assert_eq!(states[&0], ScheduleStatus::Running);
+        assert_eq!(states[&1], ScheduleStatus::Pending);
+        assert_eq!(summary(&states), "1 PENDING, 1 RUNNING");
+    }
+
+    #[test]
+    fn launch_failure_reflects_latest_attempt() {
+        use ScheduleStatus::{Assigned, Failed, Running, Throttled};
+        let failed_after = |status| {
+            let mut failed = task(0, 1, Failed);
+            failed.assigned_task.as_mut().unwrap().task_id = Some("first".to_owned());
+            failed.task_events[0].status = Some(status);
+            failed.task_events.push(TaskEvent {
+                status: Some(Failed),
+                message: Some("no such user".to_owned()),
+                ..TaskEvent::default()
+            });
+            failed
+        };
+        let retry = |status| ScheduledTask {
+            ancestor_id: Some("first".to_owned()),
+            ..task(0, 2, status)
+        };
+        let rejected = || failed_after(Assigned);
+        assert_eq!(launch_failure(&[rejected()]), Some("no such user"));
+        assert_eq!(
+            launch_failure(&[rejected(), retry(Throttled)]),
+            Some("no such user")
+        );
+        assert_eq!(launch_failure(&[rejected(), retry(Running)]), None);
+        assert_eq!(launch_failure(&[failed_after(Running)]), None);
+        // The job was killed and created again.
+        assert_eq!(launch_failure(&[rejected(), task(0, 2, Throttled)]), None);
+    }
+
+    #[test]
+    fn terminal_satisfies_running_but_not_vice_versa() {
+        assert!(TargetState::Running.is_reached(ScheduleStatus::Failed));
+        assert!(TargetState::Running.is_reached(ScheduleStatus::Draining));
+        assert!(!TargetState::Running.is_reached(ScheduleStatus::Starting));
+        assert!(!TargetState::Terminal.is_reached(ScheduleStatus::Running));
+    }
+}

@@ -1,0 +1,38 @@
+//! Checks that hosts listen on the exposed ports of a deployed job.
+
+use crate::exit::CommandError;
+use crate::plan::load::exposed_ports;
+use crate::plan::step::Step;
+use crate::session::Session;
+use aurora_thrift::api::{GetJobStatuses, GetJobStatusesResult, JobProblemKind};
+use aurora_thrift::service::Request;
+
+/// Fails if no host forwards a port, because later jobs would reach the wrong program. Warns if only some hosts fail to
+/// forward it.
+pub(crate) fn check(session: &mut Session<'_, '_>, step: &Step) -> Result<(), CommandError> {
+    if exposed_ports(&step.job).is_empty() {
+        return Ok(());
+    }
+    let key = &step.key;
+    let request = Request::GetJobStatuses(Box::new(GetJobStatuses {
+        role: Some(key.job.role().to_owned()),
+        environment: Some(key.job.environment().to_owned()),
+        name: Some(key.job.name().to_owned()),
+    }));
+    let found: GetJobStatusesResult = session.query(&key.cluster, &request)?.unwrap_or_default();
+    for problem in found.statuses.into_iter().flat_map(|it| it.problems) {
+        let message = problem.message.unwrap_or_default();
+        match problem.kind {
+            Some(JobProblemKind::PortUnavailable) => {
+                return Err(CommandError::failure(format!(
+                    "{key}: {message}\nFree the port or expose another one, then deploy again."
+                )));
+            }
+            Some(JobProblemKind::PortBlocked) => session
+                .ctx
+                .print_error(&format!("Warning: {key}: {message}")),
+            _ => {}
+        }
+    }
+    Ok(())
+}

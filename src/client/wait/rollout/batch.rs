@@ -1,0 +1,205 @@
+//! Runs a batch job and waits until it has succeeded.
+
+use super::failure::Failure;
+use super::watch::{Obstacle, Watch};
+use crate::convert;
+use crate::exit::{CommandError, Exit};
+use crate::hooks::HookedCall;
+use crate::key::ClusterJob;
+use crate::render::diff::ranges;
+use crate::session::{Session, instance_of, wire_instances};
+use crate::task::{changed_at, config_of, ended_ids, has_exited, id_of, is_active, newest};
+use crate::transport::scheduler::{Retry, expect_ok};
+use aurora_thrift::api::{
+    Deployment, JobConfiguration, ResponseCode, ScheduleStatus, ScheduledTask,
+};
+use aurora_thrift::service::{CreateJob, KillTasks, Request};
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Minimum number of attempts to wait for per instance. The scheduler retries lost tasks indefinitely, and failed ones
+/// too if `max_task_failures` is -1.
+const ATTEMPTS_MIN: usize = 3;
+
+/// Creates a batch job and waits until all instances have finished.
+///
+/// # Errors
+///
+/// See [`attach`]. Also fails if the scheduler rejects the job.
+pub(crate) fn run(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    config: &JobConfiguration,
+    deployment: Deployment,
+    timeout: Duration,
+) -> Result<(), CommandError> {
+    let mut watch = Watch::new(session, key, timeout);
+    let earlier = ended_ids(&watch.poll(session)?);
+    let mut request = Request::CreateJob(Box::new(CreateJob {
+        deployment: Some(deployment),
+        description: Some(config.clone()),
+    }));
+    let hooked = HookedCall {
+        method: "create_job",
+        values: json!({}),
+    };
+    let response = session.call_hooked(&key.cluster, &mut request, Retry::ById, &hooked)?;
+    if response.response_code != Some(ResponseCode::Ok) {
+        let heading = format!("{key} cannot be run:");
+        expect_ok(session.ctx, response, Exit::Api, &heading)?;
+    }
+    // A hook may have changed the number of instances.
+    let submitted = match &request {
+        Request::CreateJob(create) => create.description.as_ref(),
+        _ => None,
+    };
+    let count = u32::try_from(submitted.unwrap_or(config).instance_count).unwrap_or(0);
+    await_finished(session, key, watch, count, &earlier)
+}
+
+/// Waits until the active run of a batch job with `count` instances has finished. `seen` is a snapshot of the job's
+/// tasks taken while the run was active.
+///
+/// # Errors
+///
+/// Fails if an instance fails, cannot be scheduled, or does not start within `timeout`. Instances that are not running
+/// are then killed, so that none starts later.
+pub(crate) fn attach(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    count: u32,
+    seen: &[ScheduledTask],
+    timeout: Duration,
+) -> Result<(), CommandError> {
+    let mut earlier = ended_ids(seen);
+    for task in newest(seen).values() {
+        earlier.remove(id_of(task));
+    }
+    let watch = Watch::new(session, key, timeout);
+    await_finished(session, key, watch, count, &earlier)
+}
+
+/// Describes those of `instances` that terminated unsuccessfully, if any.
+///
+/// # Errors
+///
+/// Fails if the tasks cannot be fetched.
+pub(crate) fn describe_failure(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    instances: &BTreeSet<u32>,
+) -> Result<Option<String>, CommandError> {
+    let tasks = session.tasks(key, &[], None, Exit::Api)?;
+    let mut failed = newest(&tasks);
+    failed.retain(|instance, task| {
+        let is_finished = task.status == Some(ScheduleStatus::Finished);
+        instances.contains(instance) && !is_active(task) && !is_finished
+    });
+    let Some(first) = failed.values().next() else {
+        return Ok(None);
+    };
+    let summary = format!(
+        "The job failed: instances {} did not finish successfully.",
+        ranges(&failed.keys().copied().collect())
+    );
+    let failure = Failure::of_task(session, key, first);
+    Ok(Some(failure.into_error(key, &summary).message))
+}
+
+/// Waits for a run to finish, ignoring the `earlier` tasks of previous runs.
+fn await_finished(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    mut watch: Watch<'_>,
+    count: u32,
+    earlier: &BTreeSet<String>,
+) -> Result<(), CommandError> {
+    loop {
+        let mut tasks = watch.poll(session)?;
+        tasks.retain(|task| !earlier.contains(id_of(task)));
+        let current = newest(&tasks);
+        let awaited: Vec<_> = current
+            .values()
+            .copied()
+            .filter(|it| is_active(it))
+            .collect();
+        let mut culprit = None;
+        let failure = if let Some(task) = failed(&tasks) {
+            culprit = instance_of(task);
+            Failure::of_task(session, key, task)
+        } else if let Some(instance) = (0..count).find(|it| !current.contains_key(it)) {
+            Failure::new(format!("instance {instance} was killed before it started"))
+        } else if awaited.is_empty() {
+            return Ok(());
+        } else {
+            let heading = format!(
+                "{}/{} finished",
+                current.len() - awaited.len(),
+                current.len()
+            );
+            let Some(obstacle) = watch.check(session, &heading, &awaited)? else {
+                watch.pause(session);
+                continue;
+            };
+            let (Obstacle::Unplaceable(task, _) | Obstacle::TimedOut(task, ..)) = &obstacle;
+            culprit = instance_of(task);
+            Failure::of_obstacle(session, key, &obstacle)
+        };
+        let state = cancel(session, key, &awaited, culprit, &failure.cause)?;
+        return Err(failure.into_error(key, &state));
+    }
+}
+
+/// Returns the last terminal task of an instance that has failed permanently or too often.
+fn failed(tasks: &[ScheduledTask]) -> Option<&ScheduledTask> {
+    newest(tasks).into_iter().find_map(|(instance, task)| {
+        if !is_active(task) {
+            return (task.status != Some(ScheduleStatus::Finished)).then_some(task);
+        }
+        task.ancestor_id.as_ref()?;
+        let is_attempt = |it: &&ScheduledTask| instance_of(it) == Some(instance) && has_exited(it);
+        let attempts: Vec<_> = tasks.iter().filter(is_attempt).collect();
+        let allowed = config_of(task).and_then(|it| usize::try_from(it.max_task_failures).ok());
+        let is_spent = attempts.len() >= allowed.unwrap_or(0).max(ATTEMPTS_MIN);
+        attempts
+            .into_iter()
+            .max_by_key(|it| changed_at(it))
+            .filter(|_| is_spent)
+    })
+}
+
+/// Kills the `culprit` and all instances that are not running. Returns a description of the job's state.
+fn cancel(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    active: &[&ScheduledTask],
+    culprit: Option<u32>,
+    cause: &str,
+) -> Result<String, CommandError> {
+    let (mut killed, mut running) = (BTreeSet::new(), BTreeSet::new());
+    for task in active {
+        let instance = instance_of(task);
+        // Interrupting work such as a migration could do more harm than letting it finish.
+        if task.status == Some(ScheduleStatus::Running) && instance != culprit {
+            running.extend(instance);
+        } else {
+            killed.extend(instance);
+        }
+    }
+    let mut state = Vec::new();
+    if !killed.is_empty() {
+        let request = Request::KillTasks(Box::new(KillTasks {
+            job: Some(convert::job_key(&key.job)),
+            instances: wire_instances(&killed),
+            message: Some(cause.to_owned()),
+        }));
+        let heading = format!("{key}: {cause}\nIts run cannot be cancelled:");
+        session.call_ok(&key.cluster, &request, Retry::Always, (Exit::Api, &heading))?;
+        state.push(format!("Instances {} were cancelled.", ranges(&killed)));
+    }
+    if !running.is_empty() {
+        state.push(format!("Instances {} keep running.", ranges(&running)));
+    }
+    Ok(state.join(" "))
+}
