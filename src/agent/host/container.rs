@@ -1,7 +1,7 @@
 //! The container steps of the fiber that watches a task: providing the image, starting the container, and removing it.
 
-use super::data::{self, id_ranges};
-use super::local_task::{Cancel, LocalTask, Prepared};
+use super::data_store::{self, id_ranges};
+use super::local_task::{Cancel, LocalTask, Prepared, report};
 use super::shared::Shared;
 use crate::containers::{DockerError, StartOptions, holds_socket, name_of};
 use aurora_base::backoff::Backoff;
@@ -11,7 +11,7 @@ use aurora_executor::confined::{Root, remove_tree};
 use aurora_executor::engine::{self, EngineSpec};
 use aurora_executor::root::{ImageSpec, MountSpec, RootSpec};
 use aurora_executor::{paths, task_files};
-use aurora_model::{Container, Image, TaskReport, TaskState, VolumeMode};
+use aurora_model::{Container, Image, VolumeMode};
 use aurora_net::rt;
 use aurora_protocol::order::Order;
 use futures_lite::FutureExt;
@@ -33,27 +33,6 @@ const START_POLL_INTERVAL: Duration = Duration::from_millis(5);
 const POLLS_PER_ENGINE_QUERY: u32 = 50;
 /// Backoff between attempts to remove a container.
 const REMOVE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(60));
-
-/// Reports to the scheduler what the task is waiting for.
-pub(super) async fn report(task: &LocalTask, order: &Order, message: String) {
-    let last = task.shared.with(&task.id, |entry| entry.report.sequence);
-    let sequence = last.unwrap_or(0) + 1;
-    if sequence <= order.reserved_sequence {
-        let report = TaskReport {
-            task: task.id.clone(),
-            sequence,
-            state: TaskState::Starting,
-            message: Some(message),
-            at: clock::wall(),
-            exit: None,
-            is_unready: false,
-            has_data: false,
-            has_port_conflict: false,
-            generations: Default::default(),
-        };
-        task.shared.publish(report).await;
-    }
-}
 
 fn to_prepared(error: DockerError) -> Prepared {
     match error {
@@ -141,7 +120,7 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
             return Some(Prepared::Failed(reason));
         }
         root.volumes.push(MountSpec {
-            is_data: is_trusted && data::is_own(order, data_dir, &outside, root.ids),
+            is_data: is_trusted && data_store::is_own(order, data_dir, &outside, root.ids),
             outside,
             inside: PathBuf::from(&volume.container_path),
             is_read_only: volume.mode == VolumeMode::ReadOnly,

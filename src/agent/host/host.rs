@@ -12,7 +12,7 @@ use super::ports::{PortMonitor, host_ports};
 use super::sandboxes;
 use super::shared::{RetainedSandboxes, Shared};
 use super::watch::Watch;
-use super::{container, data, launch, limits, lingering};
+use super::{container, data_access, launch, limits, lingering};
 use async_channel::Receiver;
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::sync::Mutex;
@@ -62,7 +62,7 @@ impl TaskHost {
         host.resume_data_removals();
         let weak = Arc::downgrade(&host.shared);
         rt::spawn("sandboxes", sandboxes::run(weak, swept, kept)).detach();
-        rt::spawn("lingering", lingering::run(Arc::downgrade(&host.shared))).detach();
+        rt::spawn("lingering", check_lingering(Arc::downgrade(&host.shared))).detach();
         host.watch_limits();
         Ok((host, reports))
     }
@@ -190,7 +190,7 @@ impl TaskHost {
         last: Option<&TaskRecord>,
     ) -> Option<Receiver<()>> {
         let woken = self.shared.register(task, directory, clock::wall())?;
-        data::restore_flag(&self.shared, task, directory.path());
+        data_access::restore_flag(&self.shared, task, directory.path());
         if let Some(last) = last {
             self.shared.record_report(&to_report(task, last));
         }
@@ -440,5 +440,14 @@ impl TaskHost {
             Ok(())
         })
         .await
+    }
+}
+
+/// Checks the users of all tasks, beginning with the adopted ones, until the host is closed.
+async fn check_lingering(shared: std::sync::Weak<Shared>) {
+    while let Some(host) = shared.upgrade() {
+        lingering::check(&host.lingering).await;
+        drop(host);
+        rt::tick(lingering::CHECK_INTERVAL).await;
     }
 }

@@ -2,7 +2,7 @@
 
 use super::access_check;
 use super::config::HostConfig;
-use super::data;
+use super::data_store;
 use super::directory::TaskDirectory;
 use super::shared::Shared;
 use crate::containers;
@@ -37,8 +37,8 @@ pub(super) fn store(
     let stored = match permitted(shared, order) {
         Ok(identity) => {
             let mut order = to_stored(order, identity, &shared.config);
-            data::add_paths(&mut order, &shared.config.data_dir);
-            super::builds::assign(&mut order, &shared.builds);
+            data_store::add_paths(&mut order, &shared.config.data_dir);
+            super::build_store::order::assign(&mut order, &shared.builds);
             let created = directory.create(Some(&order.identity));
             let created = created.and_then(|()| directory.store_order(&order));
             created.map(|()| {

@@ -1,6 +1,6 @@
 //! Keeps the users of this host's tasks lingering: see [`linger`].
 
-use super::shared::Shared;
+use async_channel::Sender;
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_executor::linger;
@@ -11,7 +11,7 @@ use nix::unistd::User;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 /// In the work directory. Has an empty file for each user that the agent made linger, so that a purge can undo that.
@@ -19,7 +19,7 @@ const DIRECTORY: &str = "lingering";
 /// In a task's directory, so that the risk is still reported after a restart of the agent.
 const AT_RISK_FILE: &str = "shared-memory-at-risk";
 /// Shorter than the 10 seconds that logind waits after a logout.
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between requests to logind for a user that does not linger.
 const RETRY_INTERVAL: Duration = Duration::from_secs(300);
 
@@ -44,14 +44,26 @@ struct Task {
 }
 
 /// The tasks whose user must linger.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Lingering {
+    directory: PathBuf,
+    /// Signals that the usage report is outdated.
+    changes: Sender<()>,
     tasks: Mutex<BTreeMap<TaskId, Task>>,
     /// By UID. Locked during a request, which all new tasks of the user wait for.
     users: Mutex<BTreeMap<u32, Arc<smol::lock::Mutex<State>>>>,
 }
 
 impl Lingering {
+    pub(super) fn new(work_dir: &Path, changes: Sender<()>) -> Self {
+        Self {
+            directory: work_dir.join(DIRECTORY),
+            changes,
+            tasks: Mutex::default(),
+            users: Mutex::default(),
+        }
+    }
+
     /// Watches a task if its user must linger.
     pub(super) fn add(&self, task: &TaskId, order: &Order, directory: &Path) {
         // A temporary task cannot be restarted, which is the remedy for a gap.
@@ -97,24 +109,26 @@ fn is_needed(order: &Order) -> bool {
 }
 
 /// Makes the user of a new task linger if that is needed. A failure does not prevent the launch.
-pub(super) async fn prepare(host: &Shared, task: &TaskId, order: &Order, directory: &Path) {
+pub(super) async fn prepare(host: &Lingering, task: &TaskId, order: &Order, directory: &Path) {
     if is_needed(order) {
         // ORDER: a gap that this call finds and closes did not affect the new task.
         ensure(host, order.identity.uid).await;
-        host.lingering.add(task, order, directory);
+        host.add(task, order, directory);
+    }
+}
+
+/// Checks the users of all tasks.
+pub(super) async fn check(host: &Lingering) {
+    let uids: BTreeSet<u32> = host.tasks.lock().values().map(|it| it.uid).collect();
+    for uid in uids {
+        ensure(host, uid).await;
     }
 }
 
 /// Makes a user linger, and marks its tasks if it did not. A failure is retried.
-async fn ensure(host: &Shared, uid: u32) {
+async fn ensure(host: &Lingering, uid: u32) {
     let unchecked = || Arc::new(State::Due(Instant::ZERO).into());
-    let user = Arc::clone(
-        host.lingering
-            .users
-            .lock()
-            .entry(uid)
-            .or_insert_with(unchecked),
-    );
+    let user = Arc::clone(host.users.lock().entry(uid).or_insert_with(unchecked));
     let mut state = user.lock().await;
     let mut was_safe = matches!(*state, State::Enabled(_) | State::Unnecessary(..));
     let is_due = match &*state {
@@ -137,7 +151,7 @@ async fn ensure(host: &Shared, uid: u32) {
         State::Due(at) => clock::now() >= *at,
     };
     if is_due {
-        let directory = host.config.work_dir.join(DIRECTORY);
+        let directory = host.directory.clone();
         let is_restored;
         (*state, is_restored) = rt::unblock(move || enable(uid, &directory)).await;
         was_safe |= is_restored;
@@ -147,12 +161,13 @@ async fn ensure(host: &Shared, uid: u32) {
         State::Enabled(name) if was_safe => name,
         State::Enabled(_) | State::Unnecessary(..) | State::Due(_) => return,
     };
-    if host.lingering.mark_at_risk(uid) {
+    if host.mark_at_risk(uid) {
         log::warn!(
             "user {name} was not lingering, so logind may have deleted the shared memory of its running tasks; \
              restart the jobs that use shared memory, such as PostgreSQL"
         );
-        host.usage.signal_change();
+        // A full channel already signals a change.
+        host.changes.try_send(()).unwrap_or_default();
     }
 }
 
@@ -193,23 +208,5 @@ fn enable(uid: u32, directory: &Path) -> (State, bool) {
         (State::Enabled(name), is_restored)
     } else {
         (State::Unnecessary(logind, retry), false)
-    }
-}
-
-/// Checks the users of all tasks, beginning with the adopted ones, until the host is closed.
-pub(super) async fn run(shared: Weak<Shared>) {
-    while let Some(host) = shared.upgrade() {
-        let uids: BTreeSet<u32> = host
-            .lingering
-            .tasks
-            .lock()
-            .values()
-            .map(|it| it.uid)
-            .collect();
-        for uid in uids {
-            ensure(&host, uid).await;
-        }
-        drop(host);
-        rt::tick(CHECK_INTERVAL).await;
     }
 }

@@ -1,14 +1,20 @@
 //! One task on this host, as seen by its watcher fiber.
 
+use super::data_store::{self, ORDER_TIMEOUT};
 use super::directory::{History, TaskDirectory, to_report};
 use super::shared::Shared;
 use async_channel::Receiver;
+use aurora_base::clock;
 use aurora_base::clock::Instant;
 use aurora_executor::paths;
+use aurora_executor::secrets::Secrets;
 use aurora_model::TaskId;
+use aurora_model::{TaskReport, TaskState};
 use aurora_net::rt;
 use aurora_protocol::order::Order;
 use futures_lite::FutureExt;
+use futures_lite::future::Boxed;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,6 +33,9 @@ pub(super) enum Prepared {
     /// The executor can be started.
     Ready(Box<Order>),
 }
+
+/// Runs a task to its end. Preparation receives it as a value, because a build is itself a task that needs preparing.
+pub(super) type Watcher = fn(LocalTask, Secrets) -> Boxed<()>;
 
 /// Cancels a fetch when dropped.
 #[derive(Default)]
@@ -93,7 +102,7 @@ impl LocalTask {
             if report.state.is_terminal() {
                 // No process of a task may survive its terminal report.
                 self.kill_cgroup(true).await;
-                report.generations = super::data::close(self).await;
+                report.generations = close_data(self).await;
             }
             self.shared.publish(report).await;
         }
@@ -136,4 +145,46 @@ impl LocalTask {
             .map(|reason| format!("{silent}: {reason}"));
         reason.unwrap_or(silent)
     }
+}
+
+/// Reports to the scheduler what the task is waiting for.
+pub(super) async fn report(task: &LocalTask, order: &Order, message: String) {
+    let last = task.shared.with(&task.id, |entry| entry.report.sequence);
+    let sequence = last.unwrap_or(0) + 1;
+    if sequence <= order.reserved_sequence {
+        let report = TaskReport {
+            task: task.id.clone(),
+            sequence,
+            state: TaskState::Starting,
+            message: Some(message),
+            at: clock::wall(),
+            exit: None,
+            is_unready: false,
+            has_data: false,
+            has_port_conflict: false,
+            generations: Default::default(),
+        };
+        task.shared.publish(report).await;
+    }
+}
+
+/// Outdates the copies that were made while a task ran, and returns the new generations for its terminal report.
+async fn close_data(task: &LocalTask) -> BTreeMap<u64, u64> {
+    if task.shared.with(&task.id, |entry| entry.report.has_data) != Some(true) {
+        return BTreeMap::new();
+    }
+    let (shared, id, directory) = (
+        task.shared.clone(),
+        task.id.clone(),
+        task.directory.path().to_owned(),
+    );
+    let closed = rt::unblock(move || {
+        let order = TaskDirectory::at(directory).read_order().ok()??;
+        data_store::close(&shared.data, &shared.config.data_dir, &order, &id)
+    });
+    rt::timeout(ORDER_TIMEOUT, closed)
+        .await
+        .ok()
+        .flatten()
+        .unwrap_or_default()
 }

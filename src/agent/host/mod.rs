@@ -31,10 +31,13 @@
 //! executor nor a terminal record is reported lost only after all its processes are gone.
 
 mod access_check;
+mod build_store;
 mod builds;
 mod config;
 mod container;
-mod data;
+mod data_access;
+mod data_orders;
+mod data_store;
 mod directory;
 mod disk_space;
 mod ended;
@@ -66,6 +69,7 @@ mod temporary;
 #[cfg(test)]
 mod tests;
 mod usage;
+mod usage_report;
 mod watch;
 mod wrapper;
 

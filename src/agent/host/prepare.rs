@@ -1,8 +1,8 @@
 //! Prepares a task before its executor starts: files for the sandbox, and the wrapper if the cluster has one.
 
 use super::container;
-use super::data;
-use super::local_task::{Cancel, LocalTask, Prepared};
+use super::data_access;
+use super::local_task::{Cancel, LocalTask, Prepared, Watcher, report};
 use super::{builds, ports, wrapper};
 use crate::fetch::{self, FetchJob, RETRY_DELAY, TaskFiles, Unpacked};
 use aurora_base::clock;
@@ -22,12 +22,22 @@ const FIXED_PORT_TIMEOUT: Duration = Duration::from_secs(5);
 const FIXED_PORT_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Provides everything that the order requires. Can be repeated after any interruption.
-pub(super) async fn prepare(task: &LocalTask, secrets: &Secrets) -> io::Result<Prepared> {
+pub(super) async fn prepare(
+    task: &LocalTask,
+    secrets: &Secrets,
+    watcher: Watcher,
+) -> io::Result<Prepared> {
     let directory = task.directory.clone();
     let order = rt::unblock(move || directory.read_order()).await?;
     let corrupt = || io::Error::other("the task's order file is corrupt");
     let order = Box::new(order.ok_or_else(corrupt)?);
-    super::lingering::prepare(&task.shared, &task.id, &order, task.directory.path()).await;
+    super::lingering::prepare(
+        &task.shared.lingering,
+        &task.id,
+        &order,
+        task.directory.path(),
+    )
+    .await;
     let fetched = task.directory.path().join(paths::FETCHED);
     let has_files = !order.uris.is_empty() || !order.runtime.files.is_empty();
     if has_files && !fetched.exists() {
@@ -40,7 +50,7 @@ pub(super) async fn prepare(task: &LocalTask, secrets: &Secrets) -> io::Result<P
     if let Some(end) = container::prepare(task, &order).await {
         return Ok(end);
     }
-    if let Some(end) = builds::prepare(task, &order, secrets).await {
+    if let Some(end) = builds::prepare(task, &order, secrets, watcher).await {
         return Ok(end);
     }
     // After the downloads, during which another program may take a port.
@@ -55,7 +65,7 @@ pub(super) async fn prepare(task: &LocalTask, secrets: &Secrets) -> io::Result<P
         task.shared.exposed.wait_until_applied().await;
     }
     // Last, so that a task that fails earlier does not pin its instance.
-    if let Some(end) = data::prepare(task, &order).await {
+    if let Some(end) = data_access::prepare(task, &order).await {
         return Ok(end);
     }
     if order.wrapper.is_none() {
@@ -166,7 +176,7 @@ async fn fetch_files(task: &LocalTask, order: &Order) -> Option<Result<Unpacked,
     let slow = async {
         if !order.runtime.files.is_empty() {
             rt::sleep(SLOW_DOWNLOAD).await;
-            container::report(task, order, "Downloading and unpacking Files.".to_owned()).await;
+            report(task, order, "Downloading and unpacking Files.".to_owned()).await;
         }
         std::future::pending().await
     };

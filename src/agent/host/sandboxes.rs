@@ -150,7 +150,8 @@ pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut new: Reta
             remove_uploads(&ended);
         })
         .await;
-        super::builds::collect(host, free_percent(&tasks_dir) < headroom).await;
+        let is_space_low = free_percent(&tasks_dir) < headroom;
+        super::builds::collect(host, is_space_low, super::watch::watcher).await;
         for paths in
             take_due(&mut kept, clock::wall(), age, count, &mut roles).chunks(CONCURRENT_REMOVALS)
         {

@@ -1,9 +1,9 @@
 //! The shared state of a host: the task table and the channels for changes.
 
 use super::access_check;
-use super::builds::BuildStore;
+use super::build_store::BuildStore;
 use super::config::HostConfig;
-use super::data::DataStore;
+use super::data_store::DataStore;
 use super::directory::TaskDirectory;
 use super::disk_space::DiskSpaceMonitor;
 use super::ended::EndedLog;
@@ -165,12 +165,13 @@ impl Shared {
             log::warn!("{warning}");
         }
         let config = HostConfig { work_dir, ..config };
+        let usage = UsageTracker::default();
         Ok(Self {
             limiter: Limiter::open(config.limits.clone(), agent_id.as_str()),
-            usage: UsageTracker::default(),
             layout: Layout::open(&config.work_dir, &agent_id),
             disk_space: DiskSpaceMonitor::default(),
-            lingering: Lingering::default(),
+            lingering: Lingering::new(&config.work_dir, usage.changes.0.clone()),
+            usage,
             masks: Arc::default(),
             missing_users: MissingUsers::default(),
             ports: PortMonitor::default(),

@@ -1,25 +1,16 @@
-//! Builds the host's usage report, and signals when it is outdated.
+//! Samples the usage of tasks, and signals when the last report is outdated.
 
-use super::host::TaskHost;
 use super::lingering::Lingering;
 use super::restarts::Restarts;
-use super::shared::Shared;
 use crate::limits::TaskMeter;
 use async_channel::{Receiver, Sender};
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_model::TaskId;
-use aurora_net::rt;
 use aurora_net::tls::ServerTls;
-use aurora_protocol::usage::{
-    DiskSpace, ProcessFailure, REPORT_INTERVAL, TASKS_PER_REPORT, TaskSample, UsageReport,
-};
-use nix::sys::statvfs::statvfs;
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use aurora_protocol::usage::{ProcessFailure, REPORT_INTERVAL, TaskSample};
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 /// Minimum period for a CPU average: `/proc` counts in hundredths of a second.
@@ -41,8 +32,8 @@ pub enum ReportCause {
 #[derive(Debug)]
 pub(super) struct UsageTracker {
     tasks: Mutex<BTreeMap<TaskId, TrackedTask>>,
-    certificate: OnceLock<ServerTls>,
-    changes: (Sender<()>, Receiver<()>),
+    pub(super) certificate: OnceLock<ServerTls>,
+    pub(super) changes: (Sender<()>, Receiver<()>),
 }
 
 #[derive(Debug, Default)]
@@ -98,7 +89,7 @@ impl UsageTracker {
         self.changes.0.try_send(()).unwrap_or_default();
     }
 
-    fn sample(
+    pub(super) fn sample(
         &self,
         task: TaskId,
         lingering: &Lingering,
@@ -153,51 +144,4 @@ impl Reading {
             memory_bytes: memory_bytes.or_else(|| meter.memory_bytes())?,
         })
     }
-}
-
-impl TaskHost {
-    /// Includes the expiry of this certificate in usage reports.
-    pub(crate) fn report_certificate(&self, tls: ServerTls) {
-        self.shared.usage.certificate.get_or_init(|| tls);
-    }
-
-    /// Measures the host and its tasks.
-    pub(crate) async fn usage(&self, cause: ReportCause) -> UsageReport {
-        let shared = Arc::clone(&self.shared);
-        rt::unblock(move || report(&shared, cause)).await
-    }
-
-    /// Completes when the last report is outdated. Only one caller may wait.
-    pub(crate) async fn usage_changed(&self) {
-        rt::next(&self.shared.usage.changes.1).await;
-    }
-}
-
-fn report(shared: &Shared, cause: ReportCause) -> UsageReport {
-    let usage = &shared.usage;
-    // This report covers all changes so far.
-    usage.changes.1.try_recv().unwrap_or_default();
-    let meters = shared.limiter.meters().into_iter().take(TASKS_PER_REPORT);
-    let samples =
-        meters.filter_map(|(task, meter)| usage.sample(task, &shared.lingering, &meter, cause));
-    UsageReport {
-        tasks: samples.collect(),
-        disks: disks([&shared.config.work_dir, &shared.config.data_dir]),
-        certificate_expiry: usage.certificate.get().and_then(ServerTls::expiry),
-        at: clock::wall(),
-    }
-}
-
-fn disks(directories: [&Path; 2]) -> Vec<DiskSpace> {
-    let mut devices = BTreeSet::new();
-    let measure = |path: &Path| {
-        let is_new = devices.insert(fs::metadata(path).ok()?.dev());
-        let disk = statvfs(path).ok().filter(|_| is_new)?;
-        Some(DiskSpace {
-            path: path.display().to_string(),
-            free_bytes: disk.blocks_available().saturating_mul(disk.fragment_size()),
-            total_bytes: disk.blocks().saturating_mul(disk.fragment_size()),
-        })
-    };
-    directories.into_iter().filter_map(measure).collect()
 }

@@ -77,6 +77,16 @@ enum ExecutorState {
     NeverStarted,
 }
 
+/// The [`Watcher`](super::local_task::Watcher) of builds.
+pub(super) fn watcher(task: LocalTask, secrets: Secrets) -> futures_lite::future::Boxed<()> {
+    let watch = Watch {
+        task,
+        stop_timeout: None,
+        secrets,
+    };
+    Box::pin(watch.run())
+}
+
 impl Watch {
     /// Runs until the task has terminated.
     pub(super) async fn run(self) {
@@ -142,7 +152,7 @@ impl Watch {
 
     /// Prepares the task and starts its executor. Counts the attempt in `starts`.
     async fn try_start(&mut self, starts: &mut u32) -> Result<(), StartError> {
-        let (stage, result) = match prepare(&self.task, &self.secrets).await {
+        let (stage, result) = match prepare(&self.task, &self.secrets, watcher).await {
             Ok(Prepared::Ready(order)) => ("start executor", self.start_with_secrets(&order).await),
             Ok(Prepared::Killed) => return Ok(()),
             Ok(Prepared::Lost(reason)) => {

@@ -26,13 +26,13 @@ fn key_of(path: &Path) -> Option<DataKey> {
 impl DataStore {
     /// The directories that the last task of each instance declared. Others, such as an operator's copies, must not
     /// become removable.
-    pub(super) fn list(&self) -> Vec<DataKey> {
+    pub(in crate::host) fn list(&self) -> Vec<DataKey> {
         let declared = self.copies().filter(|(_, is_declared)| *is_declared);
         declared.map(|(copy, _)| copy.key).collect()
     }
 
     /// [Advances](Self::advance) the directories that are due.
-    pub(super) fn mark(&self, is_alive: IsAlive<'_>) {
+    pub(in crate::host) fn mark(&self, is_alive: IsAlive<'_>) {
         for instance in self.instances() {
             let written = instance
                 .join(USER_FILE)
@@ -45,14 +45,14 @@ impl DataStore {
     }
 
     /// Describes the directories that tasks have used.
-    pub(super) fn survey(&self) -> Vec<DataCopy> {
+    pub(in crate::host) fn survey(&self) -> Vec<DataCopy> {
         let copies = self.copies().take(COPIES_PER_REPORT);
         copies.map(|(copy, _)| copy).collect()
     }
 
     /// Raises the generation of the directories of an instance's last task if it `has_written`. If it `adopts`, also
     /// gives an identity to those that have content and no identity yet.
-    pub(super) fn advance(
+    pub(in crate::host) fn advance(
         &self,
         instance: &Path,
         adopts: bool,
@@ -90,7 +90,7 @@ impl DataStore {
     }
 
     /// Records that a copy is outdated, so that it is not adopted once its instance has no pin.
-    pub(super) fn supersede(&self, key: &DataKey, generation: u64) {
+    pub(in crate::host) fn supersede(&self, key: &DataKey, generation: u64) {
         let job = [key.job.role(), key.job.environment(), key.job.name()];
         self.update(&instance_path(&self.root, job, key.instance), |last| {
             let record = last.records.get_mut(&key.name);

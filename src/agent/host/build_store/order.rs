@@ -61,12 +61,12 @@ fn major_release(os_release: &str) -> Option<&str> {
     version.trim_matches('"').split('.').next()
 }
 
-pub(super) fn is_key(text: &str) -> bool {
+pub(in crate::host) fn is_key(text: &str) -> bool {
     text.len() == KEY_DIGITS && text.bytes().all(|it| it.is_ascii_hexdigit())
 }
 
 /// Lists what a build inherits, so that a new job field does not reach it by default.
-pub(super) fn derive(parent: &Order, sandbox: &Path) -> Order {
+pub(in crate::host) fn derive(parent: &Order, sandbox: &Path) -> Order {
     let (named_secrets, parent) = (parent.runtime.build_secrets(), parent.clone());
     let build = parent.runtime.build.unwrap_or_default();
     let (sandbox, now) = (sandbox.display().to_string(), clock::wall().as_ms());

@@ -3,17 +3,10 @@
 //! A build runs as a task that only this agent knows, so it gets the user, image, cgroup and logs of any other. Its
 //! directory is named after everything that determines the result, and never moves, because shebangs contain its path.
 
-mod order;
-mod store;
-
-pub(super) use order::assign;
-pub(super) use store::{BuildStore, collect};
-
-use super::container::report;
+use super::build_store::{self, BuildStore, order};
 use super::directory::{History, TaskDirectory};
-use super::local_task::{LocalTask, Prepared};
+use super::local_task::{LocalTask, Prepared, Watcher, report};
 use super::shared::Shared;
-use super::watch::Watch;
 use aurora_base::missing::MissingOk;
 use aurora_base::{clock, durable, format};
 use aurora_executor::checkpoint::TaskStateRecord;
@@ -42,13 +35,14 @@ pub(super) async fn prepare(
     task: &LocalTask,
     order: &Order,
     secrets: &Secrets,
+    watcher: Watcher,
 ) -> Option<Prepared> {
     let build = order.runtime.build.as_ref()?;
     let store = &task.shared.builds;
     store.add_user(&task.id, order);
     let directory = store.directory(&order.build_key);
     let provided = async {
-        if let Some(end) = provide(task, order, secrets, &directory).await? {
+        if let Some(end) = provide(task, order, secrets, watcher, &directory).await? {
             return Ok(Some(end));
         }
         if order
@@ -93,10 +87,11 @@ async fn provide(
     task: &LocalTask,
     order: &Order,
     secrets: &Secrets,
+    watcher: Watcher,
     directory: &TaskDirectory,
 ) -> io::Result<Option<Prepared>> {
     let (store, key) = (&task.shared.builds, &order.build_key);
-    if !store.is_claimed(key) && store::is_built(directory) {
+    if !store.is_claimed(key) && build_store::is_built(directory) {
         return Ok(None);
     }
     let waited = task.directory.path().join(WAITED);
@@ -111,7 +106,7 @@ async fn provide(
             File::create(&waited)?;
             task.wait_or_woken(POLL_INTERVAL).await;
         };
-        if store::is_built(directory) {
+        if build_store::is_built(directory) {
             return Ok(None);
         }
         // The tasks that waited for a build share its failure.
@@ -122,9 +117,9 @@ async fn provide(
         {
             return Ok(failure.message.map(Prepared::Failed));
         }
-        discard(&task.shared, directory).await?;
+        discard(&task.shared, directory, watcher).await?;
         File::create(&waited)?;
-        run(task, order, secrets, directory).await
+        run(task, order, secrets, watcher, directory).await
     };
     let progress = async {
         let start = clock::now();
@@ -142,6 +137,7 @@ async fn run(
     task: &LocalTask,
     parent: &Order,
     secrets: &Secrets,
+    watcher: Watcher,
     directory: &TaskDirectory,
 ) -> io::Result<Option<Prepared>> {
     let order = order::derive(parent, &directory.sandbox());
@@ -149,7 +145,7 @@ async fn run(
     let (shared, own) = (task.shared.clone(), directory.clone());
     let order = rt::unblock(move || shared.builds.create(&own, &order).map(|()| order)).await?;
     task.shared.limiter.begin(&id, &order, &directory.sandbox());
-    let watched = watch(&task.shared, &id, directory, secrets.clone());
+    let watched = watch(&task.shared, &id, directory, secrets.clone(), watcher);
     let killed = async {
         task.wait_for_kill().await;
         task.shared.kill(&id);
@@ -178,7 +174,7 @@ async fn run(
             }
             // DURABILITY: the marker must not outlive any file of the result.
             rustix::fs::syncfs(File::open(directory.path())?)?;
-            return durable::write(directory.path(), store::BUILT, &[]).map(|()| None);
+            return durable::write(directory.path(), build_store::BUILT, &[]).map(|()| None);
         };
         let message = format!("Build failed. {cause}");
         directory.store_verdict(None, TaskState::Failed, &message)?;
@@ -211,12 +207,13 @@ fn make_read_only(top: PathBuf) -> io::Result<()> {
     Ok(())
 }
 
-/// Registers the task of a build. The future runs it to its end, and is boxed because one watcher awaits another.
+/// Registers the task of a build. The future runs it to its end.
 fn watch(
     shared: &Arc<Shared>,
     id: &TaskId,
     directory: &TaskDirectory,
     secrets: Secrets,
+    watcher: Watcher,
 ) -> Boxed<(TaskState, String)> {
     let (shared, id, directory) = (shared.clone(), id.clone(), directory.clone());
     let woken = shared.register(&id, &directory, clock::wall());
@@ -231,13 +228,7 @@ fn watch(
             woken,
             history: History::default(),
         };
-        Watch {
-            task,
-            stop_timeout: None,
-            secrets,
-        }
-        .run()
-        .await;
+        watcher(task, secrets).await;
         let end = shared.with(&id, |entry| {
             let report = &entry.report;
             let message = match report.exit {
@@ -252,13 +243,34 @@ fn watch(
 }
 
 /// Removes a claimed build. One that a previous agent started may still be running.
-async fn discard(shared: &Arc<Shared>, directory: &TaskDirectory) -> io::Result<()> {
+async fn discard(
+    shared: &Arc<Shared>,
+    directory: &TaskDirectory,
+    watcher: Watcher,
+) -> io::Result<()> {
     if let Some(order) = directory.read_order()? {
         let id = TaskId::new(&order.task);
-        let watched = watch(shared, &id, directory, Secrets::default());
+        let watched = watch(shared, &id, directory, Secrets::default(), watcher);
         shared.kill(&id);
         watched.await;
     }
     let directory = directory.clone();
     rt::unblock(move || directory.remove()).await
+}
+
+/// Removes the builds that no job is likely to need again.
+pub(super) async fn collect(shared: Arc<Shared>, is_space_low: bool, watcher: Watcher) {
+    let (store, host) = (&shared.builds, shared.clone());
+    if !store.root.exists() {
+        return;
+    }
+    let idle = rt::unblock(move || host.builds.idle()).await;
+    for key in build_store::due(idle, clock::wall(), is_space_low) {
+        // ORDER: a new user either is seen here, or sees the claim.
+        if let Some(_claim) = store.claim(&key).filter(|_| !store.is_used(&key))
+            && let Err(error) = discard(&shared, &store.directory(&key), watcher).await
+        {
+            log::warn!("cannot remove build {key}: {error}");
+        }
+    }
 }

@@ -1,22 +1,21 @@
 //! The builds of a host, the tasks that use them, and their garbage collection.
 
-use super::order::is_key;
-use crate::host::directory::TaskDirectory;
-use crate::host::layout::create_directory;
-use crate::host::shared::Shared;
-use aurora_base::clock::{self, Timestamp};
+pub(super) mod order;
+
+use super::directory::TaskDirectory;
+use super::layout::create_directory;
+use aurora_base::clock::Timestamp;
 use aurora_base::sha256::Sha256;
 use aurora_base::sync::Mutex;
 use aurora_model::TaskId;
-use aurora_net::rt;
 use aurora_protocol::order::Order;
+use order::is_key;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirEntry};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Marks a complete build.
@@ -32,8 +31,8 @@ const IDLE_MAX_LOW_SPACE: Duration = Duration::from_secs(2 * 86_400);
 const IDLE_MIN: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug)]
-pub(in crate::host) struct BuildStore {
-    root: PathBuf,
+pub(super) struct BuildStore {
+    pub(super) root: PathBuf,
     /// The key and the file in [`JOBS`] of each active task with a build.
     users: Mutex<BTreeMap<TaskId, (String, String)>>,
     claimed: Mutex<BTreeSet<String>>,
@@ -49,7 +48,7 @@ impl Drop for Claim<'_> {
 }
 
 /// The last use of a build by a job. Without a job, the last change of its directory.
-struct LastUse {
+pub(super) struct LastUse {
     key: String,
     job: Option<String>,
     at: Timestamp,
@@ -61,7 +60,7 @@ pub(super) fn is_built(directory: &TaskDirectory) -> bool {
 }
 
 impl BuildStore {
-    pub(in crate::host) fn new(work_dir: &Path) -> Self {
+    pub(super) fn new(work_dir: &Path) -> Self {
         Self {
             root: work_dir.join("builds"),
             users: Mutex::default(),
@@ -74,7 +73,7 @@ impl BuildStore {
     }
 
     /// Whether a task is a build, which the scheduler does not know.
-    pub(in crate::host) fn contains(&self, task: &TaskDirectory) -> bool {
+    pub(super) fn contains(&self, task: &TaskDirectory) -> bool {
         task.path().starts_with(&self.root)
     }
 
@@ -94,7 +93,7 @@ impl BuildStore {
     }
 
     /// Keeps the build of a task, if it has one, until [`Self::remove_user`].
-    pub(in crate::host) fn add_user(&self, task: &TaskId, order: &Order) {
+    pub(super) fn add_user(&self, task: &TaskId, order: &Order) {
         if is_key(&order.build_key) {
             let name = order
                 .runtime
@@ -110,7 +109,7 @@ impl BuildStore {
     }
 
     /// Blocks.
-    pub(in crate::host) fn remove_user(&self, task: &TaskId) {
+    pub(super) fn remove_user(&self, task: &TaskId) {
         let Some((key, job)) = self.users.lock().get(task).cloned() else {
             return;
         };
@@ -129,12 +128,12 @@ impl BuildStore {
         self.users.lock().remove(task);
     }
 
-    fn is_used(&self, key: &str) -> bool {
+    pub(super) fn is_used(&self, key: &str) -> bool {
         self.users.lock().values().any(|(it, _)| it == key)
     }
 
     /// Describes the builds that no active task uses.
-    fn idle(&self) -> Vec<LastUse> {
+    pub(super) fn idle(&self) -> Vec<LastUse> {
         let stamp = |it: DirEntry| {
             let meta = it.metadata().ok()?;
             let at = Timestamp(meta.mtime().saturating_mul(1_000));
@@ -163,7 +162,7 @@ impl BuildStore {
 }
 
 /// Returns the builds to remove. Each job keeps those that it used last.
-fn due(mut uses: Vec<LastUse>, now: Timestamp, is_space_low: bool) -> BTreeSet<String> {
+pub(super) fn due(mut uses: Vec<LastUse>, now: Timestamp, is_space_low: bool) -> BTreeSet<String> {
     let (kept_per_job, kept_for) = if is_space_low {
         (1, IDLE_MAX_LOW_SPACE)
     } else {
@@ -185,23 +184,6 @@ fn due(mut uses: Vec<LastUse>, now: Timestamp, is_space_low: bool) -> BTreeSet<S
         }
     }
     due
-}
-
-/// Removes the builds that no job is likely to need again.
-pub(in crate::host) async fn collect(shared: Arc<Shared>, is_space_low: bool) {
-    let (store, host) = (&shared.builds, shared.clone());
-    if !store.root.exists() {
-        return;
-    }
-    let idle = rt::unblock(move || host.builds.idle()).await;
-    for key in due(idle, clock::wall(), is_space_low) {
-        // ORDER: a new user either is seen here, or sees the claim.
-        if let Some(_claim) = store.claim(&key).filter(|_| !store.is_used(&key))
-            && let Err(error) = super::discard(&shared, &store.directory(&key)).await
-        {
-            log::warn!("cannot remove build {key}: {error}");
-        }
-    }
 }
 
 #[cfg(test)]

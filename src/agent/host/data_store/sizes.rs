@@ -10,19 +10,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const IDLE_FACTOR: u32 = 100;
 
 #[derive(Debug, Default)]
-pub(super) struct Sizes {
+pub(in crate::host) struct Sizes {
     /// The size of each directory, and when it is next due.
     known: Mutex<BTreeMap<PathBuf, (u64, Instant)>>,
     is_measuring: AtomicBool,
 }
 
 impl Sizes {
-    pub(super) fn get(&self, path: &Path) -> Option<u64> {
+    pub(in crate::host) fn get(&self, path: &Path) -> Option<u64> {
         self.known.lock().get(path).map(|(size, _)| *size)
     }
 
     /// Measures those of `paths` that are due, and forgets all others. Blocks, unless another call is running.
-    pub(super) fn refresh(&self, paths: impl Iterator<Item = PathBuf>) {
+    pub(in crate::host) fn refresh(&self, paths: impl Iterator<Item = PathBuf>) {
         if self.is_measuring.swap(true, Ordering::Acquire) {
             return;
         }

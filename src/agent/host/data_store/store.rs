@@ -33,7 +33,7 @@ const MAPPED_MODE: u32 = 0o710;
 
 /// Why data directories cannot be used.
 #[derive(Debug, Error)]
-pub(super) enum OpenError {
+pub(in crate::host) enum OpenError {
     #[error("The data directory is still in use by {0}.")]
     InUse(String),
     #[error(
@@ -67,36 +67,36 @@ fn unusable(path: &Path, reason: impl ToString) -> OpenError {
     }
 }
 
-pub(super) fn failed(path: &Path) -> impl Fn(io::Error) -> OpenError {
+pub(in crate::host) fn failed(path: &Path) -> impl Fn(io::Error) -> OpenError {
     move |error| unusable(path, error)
 }
 
 /// The file name for an identifier. A leading dot becomes `+`, which rules out `..` and the agent's own files.
-pub(super) fn escape(identifier: &str) -> String {
+pub(in crate::host) fn escape(identifier: &str) -> String {
     let rest = identifier.strip_prefix('.');
     rest.map_or_else(|| identifier.to_owned(), |rest| format!("+{rest}"))
 }
 
-pub(super) fn unescape(path: &Path) -> Option<String> {
+pub(in crate::host) fn unescape(path: &Path) -> Option<String> {
     let name = path.file_name()?.to_str()?;
     let identifier = name.replacen('+', ".", 1);
     (is_identifier(&identifier) && escape(&identifier) == name).then_some(identifier)
 }
 
-pub(super) fn instance_path(root: &Path, job: [&str; 3], instance: u32) -> PathBuf {
+pub(in crate::host) fn instance_path(root: &Path, job: [&str; 3], instance: u32) -> PathBuf {
     let mut path = root.to_owned();
     path.extend(job.map(escape));
     path.join(instance.to_string())
 }
 
 /// The parent of an order's directories.
-pub(super) fn instance_of(root: &Path, order: &Order) -> PathBuf {
+pub(in crate::host) fn instance_of(root: &Path, order: &Order) -> PathBuf {
     let job = [&*order.role, &*order.environment, &*order.job];
     instance_path(root, job, order.instance)
 }
 
 /// The parent of one of an order's directories, which may belong to another job.
-pub(super) fn parent_of(root: &Path, order: &Order, directory: &DataDirectory) -> PathBuf {
+pub(in crate::host) fn parent_of(root: &Path, order: &Order, directory: &DataDirectory) -> PathBuf {
     let job = directory.of.as_ref().unwrap_or(&order.job);
     instance_path(root, [&order.role, &order.environment, job], order.instance)
 }
@@ -185,7 +185,7 @@ fn metadata(path: &Path) -> Result<Option<Metadata>, OpenError> {
     path.symlink_metadata().missing_ok().map_err(failed(path))
 }
 
-pub(super) fn subdirectories(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+pub(in crate::host) fn subdirectories(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     let entries = entries.filter(|entry| entry.file_type().is_ok_and(|it| it.is_dir()));
     entries.map(|entry| entry.path())
@@ -204,7 +204,7 @@ fn create(path: &Path, mode: u32, owner: Option<&Identity>) -> io::Result<()> {
 }
 
 /// Creates a directory for the agent's own use, and its parents.
-pub(super) fn create_parents(path: &Path) -> io::Result<()> {
+pub(in crate::host) fn create_parents(path: &Path) -> io::Result<()> {
     let missing: Vec<_> = path.ancestors().take_while(|it| !it.exists()).collect();
     let mut downwards = missing.into_iter().rev();
     downwards.try_for_each(|parent| create(parent, 0o755, None))
@@ -264,12 +264,12 @@ fn check_owner(path: &Path, found: &Metadata, user: &Identity) -> Result<(), Ope
 /// The data directories of this host.
 #[derive(Debug)]
 pub(in crate::host) struct DataStore {
-    pub(super) root: PathBuf,
+    pub(in crate::host) root: PathBuf,
     /// Makes the check for another user atomic with the change that follows.
     lock: Mutex<()>,
-    pub(super) sizes: super::sizes::Sizes,
+    pub(in crate::host) sizes: super::sizes::Sizes,
     /// Held during a survey, which a dead mount can block forever. Holds when one last marked directories.
-    pub(super) surveying: Arc<smol::lock::Mutex<Option<aurora_base::clock::Instant>>>,
+    pub(in crate::host) surveying: Arc<smol::lock::Mutex<Option<aurora_base::clock::Instant>>>,
 }
 
 impl DataStore {
@@ -290,7 +290,7 @@ impl DataStore {
     }
 
     /// Creates the new directories of an order, and makes its task the only user of all of them.
-    pub(super) fn open(
+    pub(in crate::host) fn open(
         &self,
         order: &Order,
         task_dir: &Path,
@@ -404,7 +404,7 @@ impl DataStore {
     }
 
     /// Rejects parents in which another user could replace a directory with a symlink.
-    pub(super) fn check_parents(&self, instance: &Path) -> Result<(), OpenError> {
+    pub(in crate::host) fn check_parents(&self, instance: &Path) -> Result<(), OpenError> {
         if !Uid::effective().is_root() {
             return Ok(());
         }
@@ -428,7 +428,7 @@ impl DataStore {
     }
 
     /// Durably renames a directory for deletion, unless it is in use. Returns the path to [`purge`](Self::purge).
-    pub(super) fn retire(
+    pub(in crate::host) fn retire(
         &self,
         key: &DataKey,
         is_alive: IsAlive<'_>,
@@ -454,7 +454,7 @@ impl DataStore {
     }
 
     /// Deletes the retired directories of an instance, and then its parents if they are empty.
-    pub(super) fn purge(&self, instance: &Path) -> Result<(), OpenError> {
+    pub(in crate::host) fn purge(&self, instance: &Path) -> Result<(), OpenError> {
         for path in retired(instance) {
             remove_tree(&path)
                 .map_err(failed(&path))
@@ -471,7 +471,7 @@ impl DataStore {
     }
 
     /// Purges every instance that has retired directories.
-    pub(super) fn purge_all(&self) {
+    pub(in crate::host) fn purge_all(&self) {
         for instance in self.instances() {
             if retired(&instance).next().is_some() && self.check_parents(&instance).is_ok() {
                 // The error is logged.
@@ -480,7 +480,7 @@ impl DataStore {
         }
     }
 
-    pub(super) fn instances(&self) -> Vec<PathBuf> {
+    pub(in crate::host) fn instances(&self) -> Vec<PathBuf> {
         let descend =
             |level: Vec<PathBuf>, _| level.iter().flat_map(|it| subdirectories(it)).collect();
         (0..DEPTH).fold(vec![self.root.clone()], descend)

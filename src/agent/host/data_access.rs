@@ -1,0 +1,79 @@
+//! Opens the data directories of a task before it starts.
+
+use super::data_store::store::{self, OpenError};
+use super::local_task::{LocalTask, Prepared, report};
+use super::shared::Shared;
+use aurora_base::backoff::Backoff;
+use aurora_base::{clock, durable};
+use aurora_model::TaskId;
+use aurora_net::rt;
+use aurora_protocol::order::Order;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Marker file in a task directory: the task has opened its data directories.
+const OPENED: &str = "data";
+/// Backoff between attempts to open the directories.
+const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+/// Shorter waits for the previous task are normal, and not reported.
+const QUIET_WAIT: Duration = Duration::from_secs(1);
+/// How long a task waits for a missing directory, which may be on a volume that is mounted late.
+const MISSING_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Sets [`has_data`](aurora_model::TaskReport::has_data) for a task that has opened its directories.
+pub(super) fn restore_flag(shared: &Shared, task: &TaskId, directory: &Path) {
+    if directory.join(OPENED).exists() {
+        shared.with(task, |entry| entry.report.has_data = true);
+    }
+}
+
+pub(super) fn is_alive(shared: &Shared, task: &TaskId) -> bool {
+    let alive = shared.with(task, |entry| !entry.report.state.is_terminal());
+    alive.unwrap_or(false)
+}
+
+/// Waits until the task is the only user of its directories. Returns the outcome if it cannot start.
+pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared> {
+    if order.runtime.data.is_empty() {
+        return None;
+    }
+    let (started, mut delay, mut reported) = (clock::now(), Duration::ZERO, String::new());
+    let order = Arc::new(order.clone());
+    while task.killed_at().is_none() {
+        let (shared, id, own) = (task.shared.clone(), task.id.clone(), order.clone());
+        let directory = task.directory.path().to_owned();
+        let opened = rt::unblock(move || {
+            shared
+                .data
+                .open(&own, &directory, &|it| is_alive(&shared, it))?;
+            // ORDER: before the executor starts. Without it, the scheduler may release the pin.
+            durable::write(&directory, OPENED, b"").map_err(store::failed(&directory))?;
+            restore_flag(&shared, &id, &directory);
+            Ok(())
+        });
+        let opened = opened.await;
+        let waited = clock::now().since(started);
+        let message = match opened {
+            Ok(()) => return None,
+            Err(OpenError::InUse(_)) if waited < QUIET_WAIT => String::new(),
+            Err(error @ OpenError::InUse(_)) => error.to_string(),
+            // A failure would release a new pin, which the remedy needs.
+            Err(error @ OpenError::Mismatch { .. })
+                if waited < MISSING_TIMEOUT || order.existing_data.is_empty() =>
+            {
+                error.to_string()
+            }
+            Err(error @ OpenError::Missing { .. }) if waited < MISSING_TIMEOUT => error.to_string(),
+            Err(error) => return Some(Prepared::Failed(error.to_string())),
+        };
+        if !message.is_empty() && message != reported {
+            log::warn!("task {}: {message}", task.id);
+            report(task, &order, message.clone()).await;
+            reported = message;
+        }
+        delay = RETRY.double(delay);
+        task.wait_or_woken(delay).await;
+    }
+    Some(Prepared::Killed)
+}

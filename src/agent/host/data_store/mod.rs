@@ -1,0 +1,84 @@
+//! Data directories: they outlive tasks, sandboxes and the work directory.
+//!
+//! ```text
+//! .id-ranges                                  the user IDs of each role's images
+//! ROLE/ENVIRONMENT/JOB/INSTANCE/NAME/         the directory, owned by the task's user
+//!                              /.user         the last task that opened the instance's directories
+//!                              /.removed-*/   a directory that is being deleted
+//! ```
+//!
+//! Only the agent can write to the parents of a directory, so root may use their paths.
+
+mod copies;
+pub(super) mod id_ranges;
+mod sizes;
+mod stamp;
+pub(super) mod store;
+#[cfg(test)]
+mod tests;
+mod users;
+
+pub(super) use store::DataStore;
+
+use aurora_executor::isolation::IdRange;
+use aurora_model::{TaskId, Volume, VolumeMode};
+use aurora_protocol::order::Order;
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::Duration;
+
+/// How long other orders wait for a listing or a deletion.
+pub(super) const ORDER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Adds the paths of the data directories to an order, and their mounts if it has an image.
+pub(super) fn add_paths(order: &mut Order, root: &Path) {
+    for directory in &order.runtime.data {
+        let instance = store::parent_of(root, order, directory);
+        let outside = instance.join(store::escape(&directory.name));
+        let mut path = outside.display().to_string();
+        if order.container.has_image() {
+            let host_path = path.clone();
+            path = directory.path.clone().unwrap_or(path);
+            order.mounts.push(Volume {
+                container_path: path.clone(),
+                host_path,
+                mode: VolumeMode::ReadWrite,
+            });
+        }
+        order.data_paths.push((directory.name.clone(), path));
+    }
+}
+
+/// Whether a path of the host is one of the order's own data directories, or a shared one that an image already owns.
+pub(super) fn is_own(order: &Order, root: &Path, path: &Path, ids: Option<IdRange>) -> bool {
+    let is_mapped = || {
+        path.metadata()
+            .is_ok_and(|found| ids.is_some_and(|it| it.ids().contains(&found.uid())))
+    };
+    let mut directories = order.runtime.data.iter();
+    directories.any(|it| {
+        path.parent() == Some(&store::parent_of(root, order, it))
+            && (it.of.is_none() || is_mapped())
+    })
+}
+
+/// Advances the generations of the directories that `task` has used, and returns them. Blocks.
+pub(super) fn close(
+    data: &DataStore,
+    root: &Path,
+    order: &Order,
+    task: &TaskId,
+) -> Option<BTreeMap<u64, u64>> {
+    let instance = store::instance_of(root, order);
+    for directory in order.runtime.data.iter().filter(|it| it.of.is_some()) {
+        let owner = store::parent_of(root, order, directory);
+        data.advance(&owner, false, |_| true);
+    }
+    // Only a survey knows whether the feature level allows new identities.
+    data.advance(&instance, false, |last| last == task);
+    let records = users::LastUser::read(&instance)
+        .ok()??
+        .records
+        .into_values();
+    Some(records.map(|it| (it.id, it.generation)).collect())
+}

@@ -1,0 +1,62 @@
+//! Builds the host's usage report.
+
+use super::host::TaskHost;
+use super::shared::Shared;
+use super::usage::ReportCause;
+use aurora_base::clock::{self};
+use aurora_net::rt;
+use aurora_net::tls::ServerTls;
+use aurora_protocol::usage::{DiskSpace, TASKS_PER_REPORT, UsageReport};
+use nix::sys::statvfs::statvfs;
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::Arc;
+
+impl TaskHost {
+    /// Includes the expiry of this certificate in usage reports.
+    pub(crate) fn report_certificate(&self, tls: ServerTls) {
+        self.shared.usage.certificate.get_or_init(|| tls);
+    }
+
+    /// Measures the host and its tasks.
+    pub(crate) async fn usage(&self, cause: ReportCause) -> UsageReport {
+        let shared = Arc::clone(&self.shared);
+        rt::unblock(move || report(&shared, cause)).await
+    }
+
+    /// Completes when the last report is outdated. Only one caller may wait.
+    pub(crate) async fn usage_changed(&self) {
+        rt::next(&self.shared.usage.changes.1).await;
+    }
+}
+
+fn report(shared: &Shared, cause: ReportCause) -> UsageReport {
+    let usage = &shared.usage;
+    // This report covers all changes so far.
+    usage.changes.1.try_recv().unwrap_or_default();
+    let meters = shared.limiter.meters().into_iter().take(TASKS_PER_REPORT);
+    let samples =
+        meters.filter_map(|(task, meter)| usage.sample(task, &shared.lingering, &meter, cause));
+    UsageReport {
+        tasks: samples.collect(),
+        disks: disks([&shared.config.work_dir, &shared.config.data_dir]),
+        certificate_expiry: usage.certificate.get().and_then(ServerTls::expiry),
+        at: clock::wall(),
+    }
+}
+
+fn disks(directories: [&Path; 2]) -> Vec<DiskSpace> {
+    let mut devices = BTreeSet::new();
+    let measure = |path: &Path| {
+        let is_new = devices.insert(fs::metadata(path).ok()?.dev());
+        let disk = statvfs(path).ok().filter(|_| is_new)?;
+        Some(DiskSpace {
+            path: path.display().to_string(),
+            free_bytes: disk.blocks_available().saturating_mul(disk.fragment_size()),
+            total_bytes: disk.blocks().saturating_mul(disk.fragment_size()),
+        })
+    };
+    directories.into_iter().filter_map(measure).collect()
+}
