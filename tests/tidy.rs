@@ -1,6 +1,7 @@
 //! Rules of the source tree that the compiler does not enforce: I/O-free cores, sizes, the top level.
 #![expect(clippy::unwrap_used, reason = "tests panic on errors")]
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -212,6 +213,11 @@ fn executor_links_no_runtime_tls_or_database() {
 }
 
 #[test]
+fn mesos_calls_link_no_agent() {
+    check_dependencies("aurora-mesos-calls", "aurora-tasklog", &["aurora-agent"]);
+}
+
+#[test]
 fn client_links_no_daemon_or_database() {
     let banned = [
         "aurora-agent",
@@ -247,6 +253,46 @@ fn module_names_are_specific() {
             ]
             .contains(&part);
             assert!(!vague, "src/{file}: use a more specific module name");
+        }
+    }
+}
+
+/// Returns the siblings that a module of `directory` names, for each module.
+fn sibling_references(directory: &str) -> BTreeMap<String, BTreeSet<String>> {
+    let sibling = regex_lite::Regex::new(r"(?:super::)+(\{[^}]*\}|\w+)").unwrap();
+    let mut references: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for (file, text) in rust_files(directory) {
+        let module = file.split(['/', '.']).next().unwrap().to_owned();
+        let lines = code(&text).into_iter().map(|it| it.1);
+        for found in sibling.captures_iter(&lines.collect::<String>()) {
+            let names = found[1].split([' ', ',', '{', '}']).map(str::to_owned);
+            references
+                .entry(module.clone())
+                .or_default()
+                .extend(names.filter(|it| *it != module));
+        }
+    }
+    references
+}
+
+#[test]
+fn modules_of_the_host_have_no_cycle() {
+    let mut rest = sibling_references("src/agent/host");
+    assert!(rest["shared"].contains("lingering"));
+    while let Some(leaf) = rest
+        .iter()
+        .find(|it| !it.1.iter().any(|name| rest.contains_key(name)))
+    {
+        rest.remove(&leaf.0.clone());
+    }
+    assert!(rest.is_empty(), "in or above a cycle: {:?}", rest.keys());
+}
+
+#[test]
+fn only_commands_of_the_client_use_commands() {
+    for layer in ["plan", "transport", "wait"] {
+        for (file, text) in rust_files(&format!("src/client/{layer}")) {
+            assert!(!text.contains("commands::"), "{layer}/{file}");
         }
     }
 }

@@ -25,7 +25,6 @@ pub mod session;
 mod share;
 mod stop;
 
-pub use calls::logs;
 pub use daemon::{AgentError, AgentOptions, run};
 pub use fetch::BundleSource;
 pub use init::{is_init, is_under_init, run_as_init};

@@ -1,10 +1,10 @@
 //! Access control tests for every route and kind of caller.
 
-use super::access::RouteGuard;
 use super::fixture::{TestRoutes, cluster, site, site_with, unpack};
 use aurora_access::fixture::{basic, basic_header};
 use aurora_net::http1::{HandlerOutcome, Method};
 use aurora_protocol::task_calls::{CommandCall, LogQuery, LogStart, TaskCall, TaskPosition, Work};
+use aurora_site::access::RouteGuard;
 use aurora_thrift::Request;
 
 /// Returns a path that matches a route pattern.
@@ -189,9 +189,9 @@ fn mutating_routes_are_guarded_by_default() {
     free.sort_unstable();
     let expected = [
         "/api",
-        crate::pages::STYLE_PATH,
-        crate::pages::SCRIPT_PATH,
-        crate::pages::TAIL_PATH,
+        aurora_ui::STYLE_PATH,
+        aurora_ui::SCRIPT_PATH,
+        aurora_ui::TAIL_PATH,
         "/favicon.ico",
         "/health",
         "/leaderhealth",

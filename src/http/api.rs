@@ -1,12 +1,13 @@
 //! The Thrift API: `/api` and `/apibeta`.
 
-use super::access;
-use super::api_service::ApiCall;
-use super::extensions::{self, CloseConnection, Repeatable};
-use super::probe::redirect;
-use super::state::Shared;
 use aurora_access::Caller;
 use aurora_api::ApiReply;
+use aurora_site::access;
+use aurora_site::api_service::ApiCall;
+use aurora_site::extensions;
+use aurora_site::extensions::{CloseConnection, Repeatable};
+use aurora_site::response::redirect;
+use aurora_site::state::Shared;
 use tide::{Request, Response};
 
 pub(super) async fn thrift(request: Request<Shared>) -> tide::Result {
@@ -52,7 +53,7 @@ pub(super) async fn to_help(_: Request<Shared>) -> tide::Result {
 
 pub(super) async fn json(request: Request<Shared>) -> tide::Result {
     let incoming = extensions::incoming(&request);
-    let method = super::path::parameter(&request, "method")?;
+    let method = aurora_site::path::parameter(&request, "method")?;
     let caller = access::caller(&request);
     let app = request.state();
     let call = call_of(&caller, &incoming);
@@ -84,7 +85,7 @@ fn to_response(app: &Shared, reply: ApiReply) -> Response {
     if reply.status == 503 {
         response.insert_header("retry-after", "1");
     }
-    super::stream::set_body(&mut response, reply.body, reply.rest);
+    aurora_site::stream::set_body(&mut response, reply.body, reply.rest);
     response.insert_header("content-type", reply.content_type);
     access::challenge(&app.config.access, &mut response);
     // Signals that clients may retry an interrupted change with the same request ID.

@@ -1,28 +1,19 @@
 //! Off-host backups, for operators: `GET /backup` downloads a new one, and `PUT /backup/NAME` uploads one that
 //! `stageRecovery` can then read.
 
-use super::probe::plain;
-use super::state::Shared;
-use super::stream::StreamedBody;
-use super::{access, bundles, extensions, path};
+use super::bundles;
 use aurora_access::Entry;
-use aurora_scheduler::Handle;
-use aurora_scheduler::backups::{Backups, UploadError};
+use aurora_scheduler::backups::UploadError;
+use aurora_site::response::plain;
+use aurora_site::state::Shared;
+use aurora_site::stream::StreamedBody;
+use aurora_site::{access, extensions, path};
 use tide::{Request, Response};
 
 /// Path prefix of uploads.
 pub(super) const UPLOAD_PREFIX: &str = "/backup/";
 /// Header with the number of bundles missing from a download.
 const MISSING_HEADER: &str = "X-Aurora-Missing-Files";
-
-/// Dependencies of the backup routes.
-#[derive(Clone, Debug)]
-pub struct BackupSource {
-    /// Exports and receives backups.
-    pub backups: Backups,
-    /// Provides tables that a quorum has just confirmed.
-    pub scheduler: Handle,
-}
 
 /// Method names used in permissions and in the audit log.
 pub(super) const DOWNLOAD: &str = "downloadBackup";

@@ -1,11 +1,11 @@
 //! Uploads of `Files`: `HEAD` and `PUT /bundles/ROLE/ENVIRONMENT/NAME/DIGEST`. Clients can list, but not download.
 
-use super::probe::plain;
-use super::state::Shared;
-use super::{access, extensions, path};
 use aurora_access::{Entry, Requirement};
 use aurora_model::JobKey;
 use aurora_scheduler::bundles::{BundleError, BundleId, Bundles};
+use aurora_site::response::plain;
+use aurora_site::state::Shared;
+use aurora_site::{access, extensions, path};
 use tide::{Request, Response};
 
 /// Path prefix of the bundle routes.

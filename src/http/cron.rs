@@ -3,12 +3,13 @@
 //! `scheduled` has upstream's format. `jobs` adds each job's next run time and the outcomes of its latest runs.
 //! `?job=ROLE/ENVIRONMENT/NAME` selects one job, even a stopped one.
 
-use super::path;
-use super::state::Shared;
-use super::vars::json_response;
 use aurora_base::clock::{self, Timestamp};
 use aurora_domain::cron::{Schedule, next_run};
-use aurora_model::{CronCollisionPolicy, CronJob, CronOutcome, CronRun, CronTrigger, JobKey};
+use aurora_model::{CronJob, CronOutcome, CronRun, CronTrigger, JobKey};
+use aurora_site::path;
+use aurora_site::response::json_response;
+use aurora_site::state::Shared;
+use aurora_ui::collision_policy as policy;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use tide::Request;
@@ -65,15 +66,6 @@ fn job(cron: &CronJob, now: Timestamp) -> Value {
         "nextRunMs": next_run(cron, now).map(Timestamp::as_ms),
         "runs": runs,
     })
-}
-
-/// Returns the name of a collision policy.
-pub(super) fn policy(policy: CronCollisionPolicy) -> &'static str {
-    match policy {
-        CronCollisionPolicy::CancelNew => "CANCEL_NEW",
-        CronCollisionPolicy::KillExisting => "KILL_EXISTING",
-        CronCollisionPolicy::RunOverlap => "RUN_OVERLAP",
-    }
 }
 
 fn run(run: &CronRun) -> Value {

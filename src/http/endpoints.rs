@@ -1,14 +1,14 @@
 //! The endpoints of running tasks: `/endpoints` for scripts, `/http_sd` for Prometheus.
 
-use super::state::Shared;
-use super::vars::json_response;
-use super::{access, extensions, path, stream};
 use aurora_base::address::HostPort;
 use aurora_base::clock;
 use aurora_base::frame;
 use aurora_discovery::endpoints::{Endpoint, Endpoints, Scope};
 use aurora_model::JobKey;
 use aurora_net::rt;
+use aurora_site::response::json_response;
+use aurora_site::state::Shared;
+use aurora_site::{access, extensions, path, stream};
 use futures_lite::FutureExt;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
@@ -69,7 +69,8 @@ pub(super) async fn http_sd(request: Request<Shared>) -> tide::Result {
 }
 
 fn not_leading() -> Response {
-    let mut response = super::probe::plain(503, "This scheduler is not the leader.\n".to_owned());
+    let mut response =
+        aurora_site::response::plain(503, "This scheduler is not the leader.\n".to_owned());
     response.insert_header("retry-after", "1");
     response
 }

@@ -81,7 +81,7 @@ const GETS: &[Row] = &[
     ),
     ("/apibeta", 303, "", ""),
     ("/apihelp/index.html", 200, HTML, "getTasksStatus"),
-    // See the tests in `pages::apiclient`.
+    // See the tests in `aurora_ui::apiclient`.
     ("/apiclient/", 302, "", ""),
     ("/apiclient/api.html", 200, HTML, "getTasksStatus"),
     (

@@ -1,8 +1,5 @@
 //! A small cluster for tests of pages and routes, which are called without sockets.
 
-use super::access::RouteGuard;
-use super::api_service::{ApiCall, ApiService, BoxFuture};
-use super::state::{App, HttpState, Source};
 use super::tide_adapter::TideAdapter;
 use aurora_api::ApiReply;
 use aurora_base::clock::{self, Instant, Timestamp};
@@ -19,6 +16,9 @@ use aurora_net::http1::{
     Body, Handler, HandlerOutcome, Headers, Method, Peer, Request, Response, Version,
 };
 use aurora_net::rt::{self, Shutdown};
+use aurora_site::access::RouteGuard;
+use aurora_site::api_service::{ApiCall, ApiService, BoxFuture};
+use aurora_site::state::{App, HttpState, Source};
 use aurora_storage::{Op, Tables};
 use aurora_testkit::tasks;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,8 +1,8 @@
 //! Gzip compression of responses.
 
-use super::stream::LazyBody;
 use aurora_net::http1::{Body, Response};
 use aurora_net::rt;
+use aurora_site::stream::LazyBody;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use std::io::Write;

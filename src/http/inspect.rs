@@ -1,12 +1,13 @@
 //! Machine-readable views of stored tasks: `/state` and `/mname`.
 
-use super::probe::plain;
-use super::probe::redirect;
-use super::state::Shared;
-use super::vars::json_response;
-use super::{access, path};
 use aurora_base::frame;
 use aurora_model::{JobKey, ScheduledTask, TaskConfig};
+use aurora_site::path::job_key;
+use aurora_site::response::json_response;
+use aurora_site::response::plain;
+use aurora_site::response::redirect;
+use aurora_site::state::Shared;
+use aurora_site::{access, path};
 use aurora_thrift::Value as Thrift;
 use aurora_thrift::convert::task_config_to_wire;
 use aurora_thrift::protocol::plain_json;
@@ -17,11 +18,6 @@ use tide::Request;
 /// Converts an API value to JSON.
 pub(super) fn json_of(value: &impl Thrift) -> Value {
     serde_json::from_slice(&plain_json::to_bytes(value)).expect("the encoder produces valid JSON")
-}
-
-/// Converts an API value to human-readable JSON, in which unions name their member.
-pub(super) fn dump_of(value: &impl Thrift) -> Value {
-    serde_json::from_slice(&plain_json::to_dump(value)).expect("the encoder produces valid JSON")
 }
 
 /// Returns a name for a task configuration that is unique within its job, and the configuration as JSON.
@@ -69,11 +65,6 @@ pub(super) async fn state(request: Request<Shared>) -> tide::Result {
         &request,
         &json!({ "taskConfigs": configs, "agents": agents }),
     )
-}
-
-pub(super) fn job_key(request: &Request<Shared>) -> tide::Result<Option<JobKey>> {
-    let part = |name| path::parameter(request, name);
-    Ok(JobKey::new(&part("role")?, &part("environment")?, &part("job")?).ok())
 }
 
 /// Redirects to the HTTP port of a running instance.

@@ -9,37 +9,22 @@
 //! This crate contains no scheduling logic: it displays state and passes requests to `api`.
 #![forbid(unsafe_code)]
 
-mod access;
 mod api;
-mod api_service;
 mod backup;
 mod bundles;
 mod cron;
 mod endpoints;
-mod extensions;
-mod formula;
 mod forward;
-mod graph;
 mod gzip;
 mod inspect;
 mod metrics;
 mod operate;
-mod origin;
-mod pages;
-mod path;
 mod probe;
-mod process;
-mod proxy;
-mod relay;
 mod routes;
-mod series;
 #[cfg(test)]
 mod share_tests;
 mod startup;
-mod state;
-mod stream;
 mod tables;
-mod tasks;
 mod threads;
 mod tide_adapter;
 mod vars;
@@ -51,17 +36,19 @@ mod endpoints_tests;
 #[cfg(test)]
 mod fixture;
 #[cfg(test)]
+mod pages_tests;
+#[cfg(test)]
 mod proxy_tests;
 #[cfg(test)]
 mod relay_tests;
 #[cfg(test)]
 mod routes_tests;
 
-pub use api_service::{ApiCall, ApiService, BoxFuture};
 pub use aurora_api::ApiReply;
-pub use backup::BackupSource;
-pub use forward::ForwardOptions;
-pub use proxy::TrustedProxies;
+pub use aurora_site::api_service::{ApiCall, ApiService, BoxFuture};
+pub use aurora_site::proxy::TrustedProxies;
+pub use aurora_site::state::{
+    BackupSource, ForwardOptions, HttpState, LogLevels, Operator, Source, TaskPeers,
+};
 pub use startup::serve_opening;
-pub use state::{HttpState, LogLevels, Operator, Source, TaskPeers};
 pub use tide_adapter::{handler, serve};

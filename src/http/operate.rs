@@ -1,11 +1,10 @@
 //! Operator endpoints: shut down or abort the process, and change log levels.
 
-use super::extensions;
-use super::pages;
-use super::path;
-use super::probe::plain;
-use super::probe::redirect;
-use super::state::Shared;
+use aurora_site::extensions;
+use aurora_site::path;
+use aurora_site::response::plain;
+use aurora_site::response::redirect;
+use aurora_site::state::Shared;
 use log::LevelFilter;
 use tide::Request;
 
@@ -46,7 +45,7 @@ pub(super) async fn log_levels(request: Request<Shared>) -> tide::Result {
         })
         .collect();
     levels.sort();
-    Ok(pages::log_levels(app, &levels))
+    Ok(aurora_ui::log_levels(app, &levels))
 }
 
 pub(super) async fn set_log_level(request: Request<Shared>) -> tide::Result {

@@ -1,39 +1,13 @@
 //! Liveness, readiness and leader checks for monitors and load balancers.
 
-use super::state::is_serving;
-use super::state::{Leadership, Shared};
 use aurora_base::clock::{self, Instant};
 use aurora_engine::view::Lifecycle;
 use aurora_net::http1;
+use aurora_site::response::{plain, uncached, with_body};
+use aurora_site::state::is_serving;
+use aurora_site::state::{Leadership, Shared};
 use std::fmt::Write;
-use tide::{Request, Response};
-
-const PLAIN: &str = "text/plain; charset=utf-8";
-
-pub(super) fn plain(status: u16, body: impl Into<String>) -> Response {
-    uncached(with_body(status, PLAIN, body.into()))
-}
-
-/// Builds a response with the given content type and body.
-pub(super) fn with_body(status: u16, content_type: &str, body: impl Into<Vec<u8>>) -> Response {
-    let mut response = Response::new(status);
-    response.set_body(body.into());
-    response.insert_header("content-type", content_type);
-    response
-}
-
-/// Forbids caching of `response`.
-pub(super) fn uncached(mut response: Response) -> Response {
-    response.insert_header("cache-control", "no-store");
-    response
-}
-
-/// Builds a redirect with an empty body.
-pub(super) fn redirect(status: u16, location: &str) -> Response {
-    let mut response = Response::new(status);
-    response.insert_header("location", location);
-    response
-}
+use tide::Request;
 
 /// Whether the scheduler loop is stuck. False before its first iteration.
 fn stuck(app: &Shared) -> bool {
@@ -80,7 +54,7 @@ pub(super) async fn ready(request: Request<Shared>) -> tide::Result {
     ];
     let ready = checks.iter().all(|(_, good)| *good);
     let mut text = String::new();
-    if super::path::query(&request, "verbose").is_some() {
+    if aurora_site::path::query(&request, "verbose").is_some() {
         for (name, good) in checks {
             let (mark, word) = if good {
                 ('+', "ok")

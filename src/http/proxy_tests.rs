@@ -2,9 +2,9 @@
 
 use super::TrustedProxies;
 use super::fixture::{TestRoutes, cluster, site, site_with, unpack};
-use super::proxy::prefix_links;
 use aurora_net::http1::{Method, Peer, Request, Version};
 use aurora_net::network::IpNetwork;
+use aurora_site::proxy::prefix_links;
 use maud::html;
 
 fn trusted() -> TrustedProxies {

@@ -1,6 +1,5 @@
 //! Task pages and files, relayed from a fake agent.
 
-use super::TaskPeers;
 use super::fixture::{TestRoutes, cluster, site, site_with, unpack};
 use aurora_access::fixture::{basic, basic_header};
 use aurora_model::{AgentId, Capability, ObserverPort};
@@ -8,6 +7,7 @@ use aurora_net::http1::{Body, HandlerOutcome, Method};
 use aurora_net::rt;
 use aurora_protocol::observer::{FileChunk, ObserverReply, ObserverRequest, PageContent};
 use aurora_protocol::task_calls::{TaskCall, TaskResponse};
+use aurora_site::state::TaskPeers;
 use futures_lite::AsyncReadExt;
 use futures_lite::future::Boxed;
 use std::sync::Arc;

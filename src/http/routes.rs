@@ -1,13 +1,15 @@
 //! The route table. `packaging/manual/http-api.md` documents every route, and a test compares the two.
 
-use super::access::RouteGuard::{Internals, Operate, PerRequest, Public};
-use super::access::{self, RouteGuard};
-use super::probe::redirect;
-use super::state::Shared;
 use super::{
-    api, backup, bundles, cron, endpoints, graph, inspect, metrics, operate, pages, probe, relay,
-    tables, tasks, threads, vars,
+    api, backup, bundles, cron, endpoints, inspect, metrics, operate, probe, tables, threads, vars,
 };
+use aurora_site::access;
+use aurora_site::access::RouteGuard;
+use aurora_site::access::RouteGuard::{Internals, Operate, PerRequest, Public};
+use aurora_site::response::redirect;
+use aurora_site::state::Shared;
+use aurora_site::tasks;
+use aurora_ui::{graph, relay};
 use std::sync::Arc;
 use tide::http::{Method, Url};
 use tide::{Endpoint, Request, Server};
@@ -242,39 +244,43 @@ pub(super) fn routes(app: Shared) -> Routes {
     server.at("/cron").get(cron::cron);
     server.at("/maintenance").get(tables::maintenance);
     add_api(&mut server);
-    server.at("/agents").get(pages::hosts);
-    server.at("/slaves").get(pages::hosts);
-    server.at("/agents/:host").get(pages::host);
+    server.at("/agents").get(aurora_ui::hosts);
+    server.at("/slaves").get(aurora_ui::hosts);
+    server.at("/agents/:host").get(aurora_ui::host);
     server
         .guarded("/agents/:host", PerRequest)
-        .post(pages::change_host);
-    server.at("/schedulers").get(pages::schedulers);
+        .post(aurora_ui::change_host);
+    server.at("/schedulers").get(aurora_ui::schedulers);
     server.at("/agents/:host/:route/:task").get(relay::serve);
     server
         .at("/agents/:host/:route/:task/*path")
         .get(relay::serve);
-    server.at("/jobs").get(pages::jobs);
-    server.at("/search").get(pages::search);
-    server.at("/scheduler").get(pages::now);
-    server.at("/scheduler/:role").get(pages::role);
+    server.at("/jobs").get(aurora_ui::jobs);
+    server.at("/search").get(aurora_ui::search);
+    server.at("/scheduler").get(aurora_ui::now);
+    server.at("/scheduler/:role").get(aurora_ui::role);
     server
         .at("/scheduler/:role/:environment")
-        .get(pages::environment);
-    server.at(JOB).get(pages::job);
-    server.guarded(JOB, PerRequest).post(pages::act);
+        .get(aurora_ui::environment);
+    server.at(JOB).get(aurora_ui::job);
+    server.guarded(JOB, PerRequest).post(aurora_ui::act);
     server
         .at("/scheduler/:role/:environment/:job/:instance")
-        .get(pages::instance);
+        .get(aurora_ui::instance);
     server
         .at("/scheduler/:role/:environment/:job/update/:id")
-        .get(pages::update);
-    server.at("/updates").get(pages::updates);
-    server.guarded(pages::STYLE_PATH, Public).get(pages::style);
+        .get(aurora_ui::update);
+    server.at("/updates").get(aurora_ui::updates);
     server
-        .guarded(pages::SCRIPT_PATH, Public)
-        .get(pages::script);
-    server.guarded(pages::TAIL_PATH, Public).get(pages::tail);
-    server.guarded("/favicon.ico", Public).get(pages::icon);
+        .guarded(aurora_ui::STYLE_PATH, Public)
+        .get(aurora_ui::style);
+    server
+        .guarded(aurora_ui::SCRIPT_PATH, Public)
+        .get(aurora_ui::script);
+    server
+        .guarded(aurora_ui::TAIL_PATH, Public)
+        .get(aurora_ui::tail);
+    server.guarded("/favicon.ico", Public).get(aurora_ui::icon);
     server
 }
 
@@ -352,30 +358,30 @@ fn add_api(server: &mut Routes) {
     server
         .guarded("/apibeta/:method", PerRequest)
         .post(api::json);
-    server.at("/apiclient").get(pages::to_documentation);
-    server.at("/apiclient/:file").get(pages::file);
-    server.at("/apihelp").get(pages::methods);
-    server.at("/apihelp/index.html").get(pages::methods);
+    server.at("/apiclient").get(aurora_ui::to_documentation);
+    server.at("/apiclient/:file").get(aurora_ui::file);
+    server.at("/apihelp").get(aurora_ui::methods);
+    server.at("/apihelp/index.html").get(aurora_ui::methods);
 }
 
 /// Adds the routes that expose the stored state.
 fn add_inspection(server: &mut Routes) {
     server.guarded("/state", Internals).get(inspect::state);
-    server.at("/structdump").get(pages::struct_usage);
+    server.at("/structdump").get(aurora_ui::struct_usage);
     server
         .guarded("/structdump/task/:task", Internals)
-        .get(pages::struct_task);
+        .get(aurora_ui::struct_task);
     server
         .guarded("/structdump/cron/:role/:environment/:job", Internals)
-        .get(pages::struct_cron);
-    server.at("/utilization").get(pages::utilization);
+        .get(aurora_ui::struct_cron);
+    server.at("/utilization").get(aurora_ui::utilization);
     server
         .at("/utilization/:metric")
-        .get(pages::utilization_by_role);
+        .get(aurora_ui::utilization_by_role);
     server
         .at("/utilization/:metric/:role")
-        .get(pages::utilization_by_job);
-    server.at("/mname").get(pages::mname_usage);
+        .get(aurora_ui::utilization_by_job);
+    server.at("/mname").get(aurora_ui::mname_usage);
     for path in [
         "/mname/:role/:environment/:job/:instance",
         "/mname/:role/:environment/:job/:instance/*forward",

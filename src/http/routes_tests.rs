@@ -289,7 +289,7 @@ fn paths_are_routed_correctly() {
     assert_eq!(site.get("/slaves").0, 200);
     assert_eq!(site.get("/favicon.ico").0, 200);
     assert!(
-        site.get(super::pages::STYLE_PATH)
+        site.get(aurora_ui::STYLE_PATH)
             .1
             .contains("content-type: text/css")
     );

@@ -1,13 +1,13 @@
 //! The shares of roles and root in the calls to an agent.
 
-use crate::TaskPeers;
 use crate::access_tests::command;
 use crate::fixture::{TestRoutes, cluster, request, site_with, unpack};
-use crate::tasks::CallPools;
 use aurora_model::AgentId;
 use aurora_net::http1::{Handler, Method, Peer};
 use aurora_net::rt;
 use aurora_protocol::task_calls::{TaskCall, TaskResponse, Work};
+use aurora_site::state::TaskPeers;
+use aurora_site::tasks::CallPools;
 use futures_lite::future::Boxed;
 use std::sync::Arc;
 use std::time::Duration;

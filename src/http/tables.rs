@@ -1,13 +1,13 @@
 //! The tables as JSON, for scripts: `/offers`, `/pendingtasks`, `/quotas`, `/tiers`,
 //! `/maintenance`.
 
-use super::path;
-use super::state::Shared;
-use super::vars::json_response;
 use aurora_api::fetch_hosts;
 use aurora_domain::placement::PendingReason;
 use aurora_engine::view::{AgentView, PendingGroup};
 use aurora_model::{MaintenanceMode, PortRange, Resources};
+use aurora_site::path;
+use aurora_site::response::json_response;
+use aurora_site::state::Shared;
 use aurora_storage::Tables;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;

@@ -1,10 +1,10 @@
 //! Process diagnostics: `/threads`, `/contention` and `/services`.
 
-use super::probe::plain;
-use super::state::Shared;
-use super::state::is_serving;
-use super::vars::json_response;
 use aurora_engine::view::Lifecycle;
+use aurora_site::response::json_response;
+use aurora_site::response::plain;
+use aurora_site::state::Shared;
+use aurora_site::state::is_serving;
 use serde_json::{Value, json};
 use std::fmt::Write;
 use std::fs;

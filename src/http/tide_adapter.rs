@@ -1,12 +1,9 @@
 //! The adapter between the HTTP codec and tide. All conversion of requests and responses happens here.
 
-use super::extensions::{CloseConnection, Incoming, Repeatable};
 use super::forward::{self, Follower};
 use super::metrics::LeaderMetrics;
 use super::routes::{self, Routes};
-use super::state::{App, HttpState, Leadership, Shared};
-use super::stream::{LazyBody, StreamedBody, WholeBody};
-use super::{gzip, probe, proxy, series, vars};
+use super::{gzip, probe, vars};
 use aurora_access::{Caller, Claim, Forwarded};
 use aurora_base::address::HostPort;
 use aurora_base::clock::{self, Instant};
@@ -17,6 +14,10 @@ use aurora_net::http1::{
 };
 use aurora_net::rt::{self, Shutdown, Worker};
 use aurora_protocol::observer::CHUNK_BYTES_MAX;
+use aurora_site::extensions::{CloseConnection, Incoming, Repeatable};
+use aurora_site::state::{App, HttpState, Leadership, Shared};
+use aurora_site::stream::{LazyBody, StreamedBody, WholeBody};
+use aurora_site::{proxy, series};
 use futures_lite::FutureExt;
 use nix::sys::resource::{Resource, getrlimit};
 use std::borrow::Cow;
@@ -550,12 +551,12 @@ impl Statuses {
 mod tests {
     use super::*;
     use crate::access_tests::command;
-    use crate::api_service::{ApiCall, ApiService, BoxFuture};
     use crate::fixture::{cluster, request, site, site_with, unpack};
-    use crate::state::TaskPeers;
     use aurora_api::ApiReply;
     use aurora_model::AgentId;
     use aurora_protocol::task_calls::{LogQuery, TaskCall, TaskPosition, TaskResponse, Work};
+    use aurora_site::api_service::{ApiCall, ApiService, BoxFuture};
+    use aurora_site::state::TaskPeers;
     use std::pin::Pin;
     use std::sync::atomic::{AtomicUsize, Ordering};
 

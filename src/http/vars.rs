@@ -1,12 +1,12 @@
 //! `/vars` and `/vars.json`.
 
-use super::probe::{uncached, with_body};
-use super::state::Shared;
 use aurora_access::Requirement;
 use aurora_base::clock;
 use aurora_base::stats::Value;
 use aurora_engine::view::{Lifecycle, View};
 use aurora_model::ScheduleStatus;
+use aurora_site::response::json_response;
+use aurora_site::state::Shared;
 use aurora_storage::Tables;
 use serde_json::{Map, Number};
 use std::collections::BTreeMap;
@@ -70,7 +70,7 @@ fn collect_view(view: &View, out: &mut BTreeMap<String, Value>) {
 
 /// Returns the metrics that the caller may read. Flags count as configuration and need an additional permission.
 async fn readable(request: &Request<Shared>) -> BTreeMap<String, Value> {
-    let (app, caller) = (request.state(), super::access::caller(request));
+    let (app, caller) = (request.state(), aurora_site::access::caller(request));
     let mut vars = collect(app);
     if app
         .config
@@ -91,7 +91,7 @@ pub(super) async fn text(request: Request<Shared>) -> tide::Result {
         .map(|(name, value)| format!("{name} {}", one_line(&value)))
         .collect();
     lines.sort();
-    Ok(super::probe::plain(200, lines.join("\n")))
+    Ok(aurora_site::response::plain(200, lines.join("\n")))
 }
 
 fn one_line(value: &Value) -> String {
@@ -114,15 +114,4 @@ fn json_of(value: Value) -> serde_json::Value {
         Value::Int(value) => value.into(),
         Value::Text(value) => value.into(),
     }
-}
-
-/// Builds a JSON response, indented if the query has `pretty=true`.
-pub(super) fn json_response(request: &Request<Shared>, value: &serde_json::Value) -> tide::Result {
-    let pretty = super::path::query(request, "pretty").as_deref() == Some("true");
-    let text = if pretty {
-        serde_json::to_string_pretty(value)
-    } else {
-        serde_json::to_string(value)
-    }?;
-    Ok(uncached(with_body(200, "application/json", text)))
 }

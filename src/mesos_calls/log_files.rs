@@ -5,10 +5,10 @@
 //! [`Snapshot::is_current`] holds afterwards.
 
 use crate::files::{Entry, FileApi, RemoteFile, Sandbox};
-use aurora_agent::logs::{LogFiles, Segment};
 use aurora_base::sync::Mutex;
 use aurora_executor::log_index::{IndexReader, ReadAt};
 use aurora_protocol::task_calls::LogPosition;
+use aurora_tasklog::{LogFiles, Segment};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, btree_map};
 use std::hash::{DefaultHasher, Hasher};

@@ -3,7 +3,6 @@
 use crate::files::{Entry, Failure, FileApi, NO_SANDBOX, Sandbox};
 use crate::log_files::{RemoteFiles, Snapshot};
 use crate::{MesosCalls, TaskLocation};
-use aurora_agent::logs::{Log, Merge, Merged, stream_name};
 use aurora_base::clock;
 use aurora_executor::log_index::ReadAt;
 use aurora_executor::{log_dirs, paths};
@@ -13,6 +12,7 @@ use aurora_protocol::order::Order;
 use aurora_protocol::task_calls::{
     LOG_BYTES_MAX, LogQuery, LogState, Output, TaskLog, TaskPosition, WAIT_MS_MAX,
 };
+use aurora_tasklog::{Log, Merge, Merged, stream_name};
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;

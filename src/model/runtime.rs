@@ -48,7 +48,6 @@ pub struct RuntimeConfig {
 
 /// The resources of which a task may use more than it reserves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-#[expect(missing_docs, reason = "the fields are those of a job")]
 pub struct Burst {
     pub cpu: bool,
     pub ram: bool,

@@ -10,7 +10,7 @@
 
 mod commands;
 mod link;
-pub mod logs;
+mod logs;
 mod process;
 mod running;
 mod streams;

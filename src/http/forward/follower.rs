@@ -1,10 +1,8 @@
 //! The follower's side: finds the leader, relays the exchange, and decides what may be retried.
 
+use super::is_read;
 use super::link::{self, Frame, Message, RequestHead, ResponseHead};
-use super::{ForwardOptions, is_read};
 use crate::metrics::{self, LeaderMetrics};
-use crate::state::{Leadership, Shared};
-use crate::stream;
 use crate::tide_adapter::TideAdapter;
 use aurora_access::{Claim, Forwarded};
 use aurora_base::clock::{self, Instant};
@@ -14,6 +12,9 @@ use aurora_net::frames::{self, Connection, ConnectionError, FrameWriter};
 use aurora_net::http1::{Body, HandlerOutcome, Method, Request, Response};
 use aurora_net::noise::HandshakeError;
 use aurora_net::{Protocol, rt};
+use aurora_site::state::ForwardOptions;
+use aurora_site::state::{Leadership, Shared};
+use aurora_site::stream;
 use futures_lite::FutureExt;
 use smol::net::TcpStream;
 use std::future::pending;
@@ -82,7 +83,7 @@ impl Follower {
         if is_scrape(request) {
             return matches!(self.app.leadership(), Leadership::Other(_));
         }
-        self.options.applies_to(request) && self.app.leadership() != Leadership::Here
+        super::applies_to(&self.options, request) && self.app.leadership() != Leadership::Here
     }
 
     /// Forwards a request. It goes to `local` if this scheduler wins an election, or must redirect or reject it.

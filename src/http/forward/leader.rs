@@ -1,9 +1,8 @@
 //! The leader's side: runs forwarded requests through the routes.
 
+use super::is_read;
 use super::link::{self, Frame, Message, RequestHead, ResponseHead};
-use super::{ForwardOptions, is_read};
 use crate::routes;
-use crate::state::Leadership;
 use crate::tide_adapter::TideAdapter;
 use async_channel::Receiver;
 use aurora_net::frames::{Connection, FrameReader, FrameWriter};
@@ -12,6 +11,8 @@ use aurora_net::http1::{
     SMALL_BODY_BYTES, Upload, UploadDemand,
 };
 use aurora_net::rt::{self, Shutdown};
+use aurora_site::state::ForwardOptions;
+use aurora_site::state::Leadership;
 use futures_lite::future::yield_now;
 use futures_lite::io::Cursor;
 use futures_lite::{AsyncRead, AsyncReadExt, FutureExt};

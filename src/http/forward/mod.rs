@@ -25,42 +25,9 @@ mod tests;
 pub(super) use follower::Follower;
 pub(super) use leader::serve;
 
-use super::{pages, routes};
-use async_channel::Receiver;
+use super::routes;
 use aurora_net::http1::{Method, Request};
-use aurora_net::keys::SecretKey;
-use aurora_net::listener::Incoming;
-use std::sync::Arc;
-
-/// Configuration of forwarding, in both directions.
-#[derive(Clone)]
-pub struct ForwardOptions {
-    /// The replica key.
-    pub key: SecretKey,
-    /// Connections from followers.
-    pub incoming: Receiver<Incoming>,
-    /// Returns the leader's peer address, if it is known.
-    pub leader_address: Arc<dyn Fn() -> Option<String> + Send + Sync>,
-    /// Whether API clients on the network are forwarded instead of redirected.
-    pub includes_api_clients: bool,
-}
-
-impl ForwardOptions {
-    /// Whether a follower forwards `request`.
-    fn applies_to(&self, request: &Request) -> bool {
-        let path = request.path();
-        // Pages served by a leader of a different version refer to that version's assets.
-        let is_foreign_asset = path.starts_with("/assets/")
-            && ![pages::STYLE_PATH, pages::SCRIPT_PATH].contains(&path);
-        let is_task_page = path
-            .strip_prefix("/agents/")
-            .is_some_and(|rest| rest.trim_end_matches('/').contains('/'));
-        let is_local = request.peer.address.is_none();
-        (routes::is_leader_only(path) || is_foreign_asset)
-            && request.headers.first("bypass-leader-redirect").is_none()
-            && (self.includes_api_clients || is_local || is_task_page || is_browser(request))
-    }
-}
+use aurora_site::state::ForwardOptions;
 
 /// `/api` also executes the body of a GET.
 pub(super) fn is_read(request: &Request) -> bool {
@@ -74,4 +41,19 @@ fn is_browser(request: &Request) -> bool {
     header("sec-fetch-site").is_some()
         || header("accept").is_some_and(|it| it.contains("text/html"))
         || header("user-agent").is_some_and(|it| it.starts_with("Mozilla/"))
+}
+
+/// Whether a follower forwards `request`.
+fn applies_to(options: &ForwardOptions, request: &Request) -> bool {
+    let path = request.path();
+    // Pages served by a leader of a different version refer to that version's assets.
+    let is_foreign_asset = path.starts_with("/assets/")
+        && ![aurora_ui::STYLE_PATH, aurora_ui::SCRIPT_PATH].contains(&path);
+    let is_task_page = path
+        .strip_prefix("/agents/")
+        .is_some_and(|rest| rest.trim_end_matches('/').contains('/'));
+    let is_local = request.peer.address.is_none();
+    (routes::is_leader_only(path) || is_foreign_asset)
+        && request.headers.first("bypass-leader-redirect").is_none()
+        && (options.includes_api_clients || is_local || is_task_page || is_browser(request))
 }

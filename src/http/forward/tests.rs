@@ -1,9 +1,7 @@
-//! A follower against scripted leaders. Real ensembles are in `tests/e2e/forward.rs`.
+//! A follower against scripted leaders. Real ensembles are in `tests/e2e/ensemble/forward.rs`.
 
-use super::ForwardOptions;
 use super::link::{self, Frame, Message, ResponseHead};
 use crate::fixture::{TestRoutes, cluster, request, site_with, unpack};
-use crate::state::Source;
 use aurora_base::clock::Instant;
 use aurora_base::sync::Mutex;
 use aurora_engine::view::View;
@@ -13,6 +11,8 @@ use aurora_net::http1::{Handler, HandlerOutcome, Method, Peer};
 use aurora_net::keys::{KEY_BYTES, KeyKind, SecretKey};
 use aurora_net::listener::{ListenLimits, PeerListener};
 use aurora_net::rt::{self, Fiber, Shutdown};
+use aurora_site::state::ForwardOptions;
+use aurora_site::state::Source;
 use aurora_storage::Tables;
 use futures_lite::FutureExt;
 use futures_lite::future::poll_once;
@@ -175,7 +175,7 @@ fn browsers_are_forwarded_and_api_clients_redirected() {
     assert_eq!(status("/agents/a/logs/t", &[]), 202);
     assert_eq!(status("/assets/aurora-99.0.0.css", &[BROWSER]), 202);
     assert_eq!(status("/jobs", &[]), 307);
-    for path in ["/health", "/vars", "/metrics", crate::pages::STYLE_PATH] {
+    for path in ["/health", "/vars", "/metrics", aurora_ui::STYLE_PATH] {
         assert_eq!(status(path, &[BROWSER]), 200, "{path}");
     }
     let bypass = ("bypass-leader-redirect", "true");

@@ -2,8 +2,8 @@
 
 use super::exposition::{Exposition, metrics};
 use super::{flag, interleave, limit, seconds};
-use crate::HttpState;
 use aurora_model::{JobKey, ProblemKind};
+use aurora_site::state::HttpState;
 
 metrics! {
     MEMBER_UP "member_up" "Whether a member of the ensemble is reachable.",

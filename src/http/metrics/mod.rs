@@ -12,11 +12,11 @@ mod jobs;
 mod tests;
 mod variables;
 
-use super::probe::{plain, uncached, with_body};
-use super::state::{App, Leadership, Shared, is_serving};
 use aurora_base::clock::Timestamp;
 use aurora_base::version;
 use aurora_net::rt;
+use aurora_site::response::{plain, uncached, with_body};
+use aurora_site::state::{App, Leadership, Shared, is_serving};
 use exposition::{Exposition, metrics};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -5,8 +5,8 @@
 //! Prometheus computes them itself. So are strings; the version is a label of `aurora_build_info`.
 
 use super::exposition::Exposition;
-use crate::state::Shared;
 use aurora_base::stats::Value;
+use aurora_site::state::Shared;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 

@@ -103,7 +103,7 @@ const ITEMS: &[(&str, &[&str])] = &[
             "tests/sim/main.rs ensembles_lose_nothing_under_faults",
             "tests/sim/main.rs targeted_faults_lose_nothing",
             "src/paxos/tests/conformance.rs delayed_write_from_old_leader_cannot_change_chosen_value",
-            "tests/e2e/partitions.rs partitions_lose_no_changes_and_leader_requires_quorum",
+            "tests/e2e/ensemble/partitions.rs partitions_lose_no_changes_and_leader_requires_quorum",
         ],
     ),
     (
@@ -111,7 +111,7 @@ const ITEMS: &[(&str, &[&str])] = &[
         &[
             "tests/sim/main.rs ensembles_lose_nothing_under_faults",
             "src/replog/tests/scenarios.rs random_events_on_real_disks_lose_nothing",
-            "tests/e2e/ensemble.rs leader_faults_lose_no_changes_or_tasks",
+            "tests/e2e/ensemble/failover.rs leader_faults_lose_no_changes_or_tasks",
         ],
     ),
     (

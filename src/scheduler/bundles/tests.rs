@@ -1,4 +1,4 @@
-//! Tests of the store on a real disk. `tests/e2e/files.rs` covers replication.
+//! Tests of the store on a real disk. `tests/e2e/files/bundles.rs` covers replication.
 
 use super::shares::DiskUse;
 use super::store::{Store, check_space};

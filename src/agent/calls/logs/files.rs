@@ -4,11 +4,11 @@
 //! a file's number, and a rotated file is never written again. The files of a run are therefore opened from newest to
 //! oldest: none is missed during renames, and all but the newest are complete.
 
-use super::log::{LogFiles, Segment, stream_name};
 use crate::observe::sandbox::{self, Opened};
 use aurora_executor::log_index::{self, IndexReader};
 use aurora_executor::paths;
 use aurora_protocol::task_calls::Output;
+use aurora_tasklog::{LogFiles, Segment, stream_name};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
@@ -21,24 +21,6 @@ pub(super) struct LocalFiles {
     pub(super) sandbox: PathBuf,
     pub(super) process: String,
     pub(super) output: Output,
-}
-
-impl Segment {
-    fn new(file: File, run: u32) -> io::Result<Self> {
-        let meta = file.metadata()?;
-        let born = meta.created().ok();
-        let born = born.and_then(|it| it.duration_since(UNIX_EPOCH).ok());
-        let born = born.map_or(0, |it| it.as_nanos() as u64);
-        let seconds_ms = meta.mtime().saturating_mul(1_000);
-        Ok(Self {
-            id: meta.ino().wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ born,
-            file: Box::new(file),
-            run,
-            length: meta.len(),
-            modified_ms: seconds_ms.saturating_add(meta.mtime_nsec() / 1_000_000),
-            inode: Some(meta.ino()),
-        })
-    }
 }
 
 impl LocalFiles {
@@ -60,7 +42,7 @@ impl LocalFiles {
             };
             match self.open_file(run, &name) {
                 Ok(file) => {
-                    segments.push(Segment::new(file, run)?);
+                    segments.push(segment(file, run)?);
                     is_after_gap = false;
                 }
                 // During rotation, one number is temporarily unused.
@@ -112,4 +94,20 @@ impl LogFiles for LocalFiles {
         runs.sort_unstable();
         Ok(runs)
     }
+}
+
+fn segment(file: File, run: u32) -> io::Result<Segment> {
+    let meta = file.metadata()?;
+    let born = meta.created().ok();
+    let born = born.and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+    let born = born.map_or(0, |it| it.as_nanos() as u64);
+    let seconds_ms = meta.mtime().saturating_mul(1_000);
+    Ok(Segment {
+        id: meta.ino().wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ born,
+        file: Box::new(file),
+        run,
+        length: meta.len(),
+        modified_ms: seconds_ms.saturating_add(meta.mtime_nsec() / 1_000_000),
+        inode: Some(meta.ino()),
+    })
 }

@@ -1,16 +1,10 @@
 //! Reads the logs of tasks from a client's last position, across runs, rotation and task termination.
 //!
-//! Each output stream of a process is one log. `files` opens its files, `start` finds the start offset for `--tail` and
-//! `--since`, `cursor` reads it forward, and `merge` interleaves the logs of a task by their time indexes.
+//! Each output stream of a process is one log. `files` opens its files, and [`aurora_tasklog`] reads them.
 
-mod cursor;
 mod files;
-mod log;
-mod merge;
-mod start;
 #[cfg(test)]
 mod tests;
-mod timestamp;
 
 use super::CallHandler;
 use crate::host::{Masks, TaskDirectory, build_log_directory};
@@ -24,9 +18,8 @@ use aurora_protocol::log_details::LogOptions;
 use aurora_protocol::task_calls::{
     LOG_BYTES_MAX, LogQuery, LogState, Output, TaskLog, TaskPosition, WAIT_MS_MAX,
 };
+use aurora_tasklog::{Log, Merge, Merged};
 use files::LocalFiles;
-pub use log::{Log, LogFiles, Segment, stream_name};
-pub use merge::{Merge, Merged};
 use smol::lock::SemaphoreGuardArc;
 use std::fs::File;
 use std::io;

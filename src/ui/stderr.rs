@@ -1,0 +1,135 @@
+//! The last lines that a failed task wrote to stderr, shown beside the failure.
+//!
+//! They are fetched from the task's agent and cached. A page waits only briefly: lines that arrive later appear at
+//! its next refresh.
+
+use super::layout::Context;
+use crate::relay;
+use aurora_base::clock::{self};
+use aurora_html::ansi::{self, Style};
+use aurora_model::{AgentId, ScheduledTask, TaskId};
+use aurora_net::rt;
+use aurora_protocol::log_details::LogOptions;
+use aurora_protocol::task_calls::{
+    LogQuery, LogStart, LogState, Output, TaskCall, TaskPosition, TaskResponse,
+};
+use aurora_site::excerpts::Source;
+use aurora_site::state::Shared;
+use aurora_site::tasks;
+use futures_lite::future::block_on;
+use maud::{Markup, html};
+use std::sync::Arc;
+use std::time::Duration;
+
+const LINES: usize = 5;
+const LINE_CHARS_MAX: usize = 300;
+/// Maximum number of bytes requested from an agent.
+const FETCH_BYTES_MAX: u32 = 256 << 10;
+/// Longer than the agent's own timeout, because expiry closes its link.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
+const EXCERPTS_PER_PAGE: usize = 10;
+/// The total time that a page waits for agents.
+const PAGE_WAIT: Duration = Duration::from_millis(500);
+/// The excerpts shown and the time spent on them for one page.
+#[derive(Debug, Default)]
+pub(super) struct StderrBudget {
+    shown: Vec<TaskId>,
+    waited: Duration,
+}
+
+impl Context {
+    /// Renders the last stderr lines of a terminal task. Renders nothing if there are none, if the page already shows
+    /// them, or if the caller lacks the output permission.
+    pub(super) fn stderr(&self, task: &ScheduledTask) -> Markup {
+        self.excerpt(task, None).unwrap_or_default()
+    }
+
+    /// Like [`Self::stderr`], for a process that has failed within a running task.
+    pub(super) fn process_stderr(&self, task: &ScheduledTask, name: &str, restarts: u32) -> Markup {
+        let process = Some((name.to_owned(), restarts));
+        self.excerpt(task, process).unwrap_or_default()
+    }
+
+    fn excerpt(&self, task: &ScheduledTask, process: Option<(String, u32)>) -> Option<Markup> {
+        let (agent, mut budget) = (task.agent.as_ref()?, self.stderr_budget.borrow_mut());
+        if budget.shown.len() >= EXCERPTS_PER_PAGE || budget.shown.contains(&task.id) {
+            return None;
+        }
+        let config = &self.app.config;
+        let policy = relay::output_policy(config, agent);
+        let job = self.tables.owning_job(task.job());
+        if !block_on(config.access.shows_output(policy, &self.caller, job)) {
+            return None;
+        }
+        budget.shown.push(task.id.clone());
+        let task = task.id.clone();
+        let source = Source { task, process };
+        if self.app.stderr.claim(&source) {
+            let (start, (done, finished)) = (clock::now(), async_channel::bounded::<()>(1));
+            let fetching = fetch(
+                Arc::clone(&self.app),
+                agent.clone(),
+                source.clone(),
+                self.caller.clone(),
+            );
+            rt::spawn(
+                "stderr excerpt",
+                async move { drop((fetching.await, done)) },
+            )
+            .detach();
+            let limit = PAGE_WAIT.saturating_sub(budget.waited);
+            block_on(rt::timeout(limit, finished.recv())).ok();
+            budget.waited += clock::now().since(start);
+        }
+        let text = self.app.stderr.text(&source).filter(|it| !it.is_empty())?;
+        Some(html! {
+            pre.stderr title="The last lines of stderr" {
+                @for span in ansi::spans(&text, &mut Style::default()) {
+                    span class=(span.style.classes()) { (span.text) }
+                }
+            }
+        })
+    }
+}
+
+async fn fetch(app: Shared, agent: AgentId, source: Source, caller: aurora_access::Caller) {
+    let query = LogQuery {
+        tasks: vec![TaskPosition {
+            task: source.task.to_string(),
+            positions: Vec::new(),
+            begin: LogStart {
+                last_lines: Some(LINES as u32),
+                since_ms: None,
+            },
+        }],
+        process: source.process.as_ref().map(|it| it.0.clone()),
+        output: Some(Output::Stderr),
+        one_by_one: true,
+        wait_ms: 0,
+        bytes_max: FETCH_BYTES_MAX,
+        options: LogOptions::QUOTED,
+    };
+    let response =
+        tasks::call_agent(&app, agent, &TaskCall::Logs(query), FETCH_TIMEOUT, &caller).await;
+    if let TaskResponse::Logs(logs) = response {
+        if let Some(LogState::Missing(reason)) = logs.first().map(|it| &it.state) {
+            return app
+                .stderr
+                .store(&source, format!("Logs are unavailable: {reason}"));
+        }
+        let parts = logs.iter().flat_map(|it| &it.parts);
+        let bytes: Vec<u8> = parts.flat_map(|it| it.bytes.iter().copied()).collect();
+        app.stderr
+            .store(&source, last_lines(&String::from_utf8_lossy(&bytes)));
+    }
+}
+
+fn last_lines(text: &str) -> String {
+    let lines = text.rsplit(['\n', '\r']).filter(|it| !it.trim().is_empty());
+    let mut lines: Vec<_> = lines
+        .take(LINES)
+        .map(|it| super::text::truncate(it, LINE_CHARS_MAX))
+        .collect();
+    lines.reverse();
+    lines.join("\n")
+}
