@@ -17,27 +17,14 @@
 //! next to it, or the one in `--executor=PATH`; tasks are always launched by this build's code.
 #![expect(clippy::unwrap_used, reason = "benchmarks panic on errors")]
 
-#[path = "../e2e/engine.rs"]
-#[expect(
-    dead_code,
-    reason = "the remaining items are used by the end-to-end tests"
-)]
-mod engine;
 mod figures;
 mod program;
-#[path = "../e2e/world.rs"]
-#[expect(
-    dead_code,
-    clippy::disallowed_types,
-    clippy::print_stdout,
-    reason = "only the engine module uses part of it"
-)]
-mod world;
 
 use async_channel::Receiver;
 use aurora_agent::host::{HostConfig, TaskHost};
 use aurora_executor::checkpoint::{Record, Tail};
 use aurora_executor::os::proc;
+use aurora_harness::engine;
 use aurora_model::{
     Container, Image, ImageProcess, JobKey, LaunchOrder, Resources, TaskId, TaskReport, TaskState,
 };

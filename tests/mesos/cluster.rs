@@ -1,6 +1,6 @@
 //! A real Mesos master and agent, with the scheduler registered as a framework.
 
-use crate::world::{World, free_ports, wait};
+use aurora_harness::world::{World, free_ports, wait};
 use aurora_testkit::skip;
 use serde_json::Value;
 use std::io::Write;
@@ -81,11 +81,15 @@ impl Mesos {
         if !out.status.success() && !is_built {
             skip(format_args!(
                 "Mesos cannot be built here: {}",
-                crate::world::text(&out)
+                aurora_harness::world::text(&out)
             ));
             return None;
         }
-        assert!(out.status.success(), "{}", crate::world::text(&out));
+        assert!(
+            out.status.success(),
+            "{}",
+            aurora_harness::world::text(&out)
+        );
         Some(())
     }
 
@@ -118,7 +122,7 @@ impl Mesos {
         assert!(
             out.status.success(),
             "{tool} {args:?}: {}",
-            crate::world::text(&out)
+            aurora_harness::world::text(&out)
         );
     }
 
@@ -162,7 +166,7 @@ impl Mesos {
 
     pub(crate) fn state_at(&self, master: u16) -> Value {
         let request = b"GET /state HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
-        let response = crate::world::exchange(master, request);
+        let response = aurora_harness::world::exchange(master, request);
         let body = response.map(|(_, _, body)| body).unwrap_or_default();
         serde_json::from_slice(&body).unwrap_or_default()
     }
@@ -173,7 +177,8 @@ impl Mesos {
              Content-Type: {media}\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         );
-        let (status, _, body) = crate::world::exchange(self.master, request.as_bytes()).unwrap();
+        let (status, _, body) =
+            aurora_harness::world::exchange(self.master, request.as_bytes()).unwrap();
         assert_eq!(status, 200, "{}", String::from_utf8_lossy(&body));
     }
 

@@ -3,8 +3,8 @@
 use crate::cluster::{Mesos, start_scheduler};
 use crate::job_file::{create, events, logs, wait_for};
 use crate::lifecycle::submit;
-use crate::world::{World, create_shared_dir, role, wait};
-use crate::{engine, job};
+use aurora_harness::world::{World, create_shared_dir, role, wait};
+use aurora_harness::{engine, job};
 use aurora_testkit::{require_program, require_root, skip};
 use aurora_thrift::api::{Container, DockerContainer, ScheduleStatus as S};
 use aurora_thrift::service::Request;
@@ -203,6 +203,6 @@ fn docker_tasks_start_with_and_without_an_executor() {
     // The test build of Mesos lacks the program that would run the container.
     wait("the agent to start its Docker executor", || {
         let output = world.client(&["task", "logs", &crate::job_file::key("entrypoint")]);
-        crate::world::text(&output).contains("mesos-docker-executor")
+        aurora_harness::world::text(&output).contains("mesos-docker-executor")
     });
 }

@@ -1,12 +1,12 @@
 //! The driver contract, tested on real hosts with both drivers. The scheduler relies on nothing else.
 
 use crate::cluster::{Mesos, executor};
-use crate::world::{World, current_user, free_ports, role};
 use aurora_driver::embedded::{EmbeddedDriver, EmbeddedOptions};
 use aurora_driver::mesos::{
     AURORA_EXECUTOR, Leadership, MasterAddress, MesosDriver, MesosOptions, OfferRules, TaskInfos,
     Transport, aurora_executor,
 };
+use aurora_harness::world::{World, current_user, free_ports, role};
 use aurora_model::{
     Attribute, ExecutorConfig, ExecutorSetup, HostAttributes, JobKey, LaunchOrder, MilliCpus,
     Resources, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, TaskReport, TaskState,

@@ -2,9 +2,9 @@
 //! what ran and how often.
 
 use crate::cluster::{Mesos, start_scheduler, wait_until_registered};
-use crate::job::create;
 use crate::lifecycle::{count, submit};
-use crate::world::{World, wait};
+use aurora_harness::job::create;
+use aurora_harness::world::{World, wait};
 use aurora_thrift::api::ScheduleStatus as S;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

@@ -1,9 +1,9 @@
 //! The framework ID survives scheduler failovers, and changes only after the master has removed the framework.
 
 use crate::cluster::{Mesos, arguments, start_scheduler, wait_until_registered};
-use crate::job::{create, status_of, tasks};
 use crate::lifecycle::{count, lines, service, submit};
-use crate::world::{World, free_ports, text, wait};
+use aurora_harness::job::{create, status_of, tasks};
+use aurora_harness::world::{World, free_ports, text, wait};
 use aurora_thrift::api::ScheduleStatus as S;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

@@ -3,7 +3,7 @@
 use crate::cluster::{Mesos, start_scheduler};
 use crate::job_file::{create, events, key, logs, process, try_create, wait_for};
 use crate::lifecycle::count;
-use crate::world::{World, create_shared_dir, free_ports, role, text, wait};
+use aurora_harness::world::{World, create_shared_dir, free_ports, role, text, wait};
 use aurora_testkit::require_root;
 use aurora_thrift::api::ScheduleStatus as S;
 use std::fs;
@@ -66,7 +66,7 @@ fn try_job_field(world: &World, feature: &str) -> Option<Outcome> {
             let script = format!(
                 "echo hush | AURORA_CONFIG_ROOT={} {} secret set {}",
                 world.dir.display(),
-                crate::world::AURORA,
+                aurora_harness::world::AURORA,
                 key("db")
             );
             let set = std::process::Command::new("sh")

@@ -1,8 +1,8 @@
 //! Jobs that are created and inspected with the client.
 
-use crate::job;
 use crate::lifecycle::count;
-use crate::world::{World, role, text, wait};
+use aurora_harness::job;
+use aurora_harness::world::{World, role, text, wait};
 use aurora_thrift::api::ScheduleStatus;
 use std::fs;
 use std::process::Output;

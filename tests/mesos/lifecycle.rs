@@ -1,8 +1,8 @@
 //! The job lifecycle on a Mesos cluster.
 
 use crate::cluster::{Mesos, arguments, start_scheduler, wait_until_registered};
-use crate::job::{self, Outcome, call, create, is_ok, kill, status_of};
-use crate::world::{AURORA, World, exchange, role, wait};
+use aurora_harness::job::{self, Outcome, call, create, is_ok, kill, status_of};
+use aurora_harness::world::{AURORA, World, exchange, role, wait};
 use aurora_testkit::require_root;
 use aurora_thrift::Value as _;
 use aurora_thrift::api::{

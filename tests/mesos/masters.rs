@@ -2,10 +2,10 @@
 //! guide.
 
 use crate::cluster::{Mesos, arguments, wait_until_registered};
-use crate::job::create;
 use crate::lifecycle::{count, lines, service, submit};
-use crate::world::{World, wait};
-use crate::zookeeper_servers::Servers;
+use aurora_harness::job::create;
+use aurora_harness::world::{World, wait};
+use aurora_harness::zookeeper_servers::Servers;
 use aurora_thrift::api::ScheduleStatus as S;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

@@ -1,9 +1,9 @@
 //! Migration to and from a Mesos cluster, with the manual's steps and commands.
 
 use crate::cluster::{Mesos, arguments, start_scheduler, wait_until_registered};
-use crate::job::{self, create, id_of, kill};
 use crate::lifecycle::{count, lines, service, submit};
-use crate::world::{World, text, wait};
+use aurora_harness::job::{self, create, id_of, kill};
+use aurora_harness::world::{World, text, wait};
 use aurora_testkit::skip;
 use aurora_thrift::api::ScheduleStatus as S;
 use std::fs;

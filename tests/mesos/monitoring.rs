@@ -1,9 +1,9 @@
 //! The metrics from upstream's monitoring guide, with a real master that requires authentication.
 
 use crate::cluster::{Mesos, arguments};
-use crate::job::create;
 use crate::lifecycle::{count, submit};
-use crate::world::{World, wait};
+use aurora_harness::job::create;
+use aurora_harness::world::{World, wait};
 use aurora_thrift::api::ScheduleStatus as S;
 use std::fs;
 

@@ -1,10 +1,10 @@
 //! The sandbox on a Mesos agent: fetched files, logs and copies.
 
 use crate::cluster::{Mesos, start_scheduler};
-use crate::job;
 use crate::job_file::{create, key, logs, try_create, wait_for};
 use crate::lifecycle::submit;
-use crate::world::{World, text, wait};
+use aurora_harness::job;
+use aurora_harness::world::{World, text, wait};
 use aurora_testkit::require_root;
 use aurora_thrift::api::{MesosFetcherUri, ScheduleStatus as S};
 use aurora_thrift::service::Request;
@@ -101,12 +101,13 @@ fn logs_are_followed_through_rotation_and_restarts() {
     let script = format!(
         "AURORA_CONFIG_ROOT={} exec {} task logs -f --no-names --process=other {} > {}",
         world.dir.display(),
-        crate::world::AURORA,
+        aurora_harness::world::AURORA,
         key("upstream"),
         output.display()
     );
-    let _follower =
-        crate::program::Program::start(std::process::Command::new("sh").args(["-c", &script]));
+    let _follower = aurora_harness::program::Program::start(
+        std::process::Command::new("sh").args(["-c", &script]),
+    );
     let has = |text: &str| fs::read_to_string(&output).is_ok_and(|it| it == text);
     wait("the first line", || has("first\n"));
     fs::write(directory.join("stdout.1"), "first\nsecond\n").unwrap();

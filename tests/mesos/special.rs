@@ -2,10 +2,10 @@
 //! master is real.
 
 use crate::cluster::{Mesos, start_scheduler};
-use crate::job::create;
 use crate::lifecycle::{count, submit};
 use crate::played_agents::{Agents, Host};
-use crate::world::{World, wait};
+use aurora_harness::job::create;
+use aurora_harness::world::{World, wait};
 use aurora_thrift::api::{Resource, ScheduleStatus as S, TaskConfig};
 use aurora_thrift::service::Request;
 

@@ -3,7 +3,7 @@
 use crate::cluster::{Mesos, start_scheduler};
 use crate::job_file::{create, wait_for};
 use crate::lifecycle::count;
-use crate::world::World;
+use aurora_harness::world::World;
 use aurora_thrift::api::ScheduleStatus as S;
 use std::fs;
 

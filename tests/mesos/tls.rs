@@ -1,10 +1,10 @@
 //! A master behind nginx, which terminates TLS and requires a client certificate. The test build of Mesos has no TLS.
 
 use crate::cluster::{Mesos, arguments, wait_until_registered};
-use crate::job::create;
 use crate::lifecycle::{count, submit};
-use crate::program::Program;
-use crate::world::{AURORA, World, free_port, text, wait};
+use aurora_harness::job::create;
+use aurora_harness::program::Program;
+use aurora_harness::world::{AURORA, World, free_port, text, wait};
 use aurora_testkit::{repository, require_program};
 use aurora_thrift::api::ScheduleStatus;
 use std::fs;

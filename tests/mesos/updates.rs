@@ -1,9 +1,9 @@
 //! Updates and cron jobs, through the client.
 
 use crate::cluster::{Mesos, start_scheduler};
-use crate::job::key;
 use crate::lifecycle::{count, lines};
-use crate::world::{World, text, wait};
+use aurora_harness::job::key;
+use aurora_harness::world::{World, text, wait};
 use aurora_thrift::api::ScheduleStatus as S;
 use std::fs;
 

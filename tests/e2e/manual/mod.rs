@@ -4,8 +4,8 @@
 
 mod reader;
 
-use crate::job::{id_of, job_of, status_of, tasks_with_retries};
-use crate::world::{AURORA, World, exchange, role, wait};
+use aurora_harness::job::{id_of, job_of, status_of, tasks_with_retries};
+use aurora_harness::world::{AURORA, World, exchange, role, wait};
 use aurora_testkit::require_program;
 use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
 use reader::Reader;

@@ -1,6 +1,6 @@
 //! Executes a page of the manual block by block.
 
-use crate::world::{AURORA, World, role, text, wait};
+use aurora_harness::world::{AURORA, World, role, text, wait};
 use serde_json::Value;
 use std::collections::VecDeque;
 use std::fs;
@@ -71,7 +71,7 @@ impl Reader {
             fs::set_permissions(world.path(name), fs::Permissions::from_mode(0o755)).unwrap();
         }
         let taken = [world.http_port, world.peer_port, world.observer_port];
-        let ports = crate::world::free_ports::<4>();
+        let ports = aurora_harness::world::free_ports::<4>();
         Self {
             exposed_port: ports.into_iter().find(|it| !taken.contains(it)).unwrap(),
             world,

@@ -1,0 +1,6 @@
+//! The daemons as operators run them.
+
+pub(crate) mod config_files;
+pub(crate) mod operation;
+pub(crate) mod processes;
+pub(crate) mod troubleshooting;

@@ -1,0 +1,16 @@
+//! Job files, `aurora deploy` and the commands that change jobs.
+
+pub(crate) mod application;
+pub(crate) mod builds;
+pub(crate) mod command_line;
+pub(crate) mod cron;
+pub(crate) mod examples;
+pub(crate) mod job_files;
+pub(crate) mod job_versions;
+pub(crate) mod per_host;
+pub(crate) mod plans;
+pub(crate) mod reporting;
+pub(crate) mod reverts;
+pub(crate) mod short_form;
+pub(crate) mod updates;
+pub(crate) mod verbs;

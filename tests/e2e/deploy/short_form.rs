@@ -1,0 +1,117 @@
+//! Jobs without a key, a task or resources.
+
+use super::plans::{assert_has, key, read, run, started};
+use aurora_harness::world::{World, create_shared_dir, free_port, role, wait};
+use std::fs;
+
+/// Returns the path of a new job file.
+fn write(world: &World, source: &str) -> String {
+    let path = world.path("short.aurora");
+    fs::write(&path, source).unwrap();
+    path.display().to_string()
+}
+
+#[test]
+fn key_has_defaults_that_references_and_hooks_see() {
+    let mut world = World::new("short-key");
+    world.start_scheduler();
+    world.wait_for_leader();
+    let source = "
+class Hook:
+  def pre_create_job(self, config):
+    print('hook in', config.environment())
+    config.update_job(config.raw()(ram='40MB'))
+    return True
+hooks = [Hook()]
+job = Job(command='echo {{word[{{environment}}]}}').bind({'word[prod]': 'live', 'word[test]': 'trial'})
+jobs = [job(name='a', cron_schedule='0 3 1 1 *'), job(name='b', environment='prod', enable_hooks=True)]";
+    let file = write(&world, source);
+    let check = |line: &str, status, part: &str| {
+        assert_has(&run(&world, &line.replace('@', &file), status), &[part])
+    };
+    let staged = key("a").replace("/prod/", "/test/");
+    check("config list @", 0, &key("a"));
+    check("deploy @ a", 0, &key("a"));
+    check("deploy @ a --environment test", 0, &staged);
+    check("deploy @ --environment test", 6, "/prod/b sets its own");
+    check("remove @ --yes --environment test", 0, "/test/a");
+    check("deploy @ --dry-run other/test", 0, "local/other/test/a");
+    check("job inspect other/test/a @", 0, "echo trial");
+    check("job create local/other/prod/b @", 0, "hook in prod");
+    check(
+        "deploy @ a --bind environment=test",
+        6,
+        "--environment=test",
+    );
+    write(
+        &world,
+        "jobs = [Service(name='w', command='serve :8000', expose=8000)]",
+    );
+    check("job inspect w @", 0, "Replace 8000 with $PORT");
+    write(
+        &world,
+        "jobs = [Service(cluster='local', role='r', environment='prod', name='w', image='i', expose=8000)]",
+    );
+    check("job inspect w @", 0, "limit[ram]: none");
+    write(
+        &world,
+        "jobs = [Job(name='w', image='i', entrypoint='a b')]",
+    );
+    check("job inspect w @", 3, "entrypoint");
+    write(
+        &world,
+        r#"{"name": "j", "command": "echo {{name}} {{role}}"}"#,
+    );
+    check("config list --read-json @", 0, &key("j"));
+    check(
+        "job inspect --read-json local/other/test/j @",
+        0,
+        "echo j other",
+    );
+}
+
+#[test]
+fn command_gets_its_port_its_stop_signal_and_no_limits_or_privileges() {
+    let world = started("short-command");
+    create_shared_dir(&world.path("out"));
+    let server = r"
+import os, signal, socket, sys, time
+def stop(*_):
+  time.sleep(0.3)
+  open(sys.argv[1], 'w').write('stopped')
+  sys.exit()
+signal.signal(signal.SIGTERM, stop)
+memory = b'x' * (100 << 20)
+assert 'NoNewPrivs:\t1' in open('/proc/self/status').read()
+assert int(open('/proc/self/oom_score_adj').read()) > 700
+server = socket.socket()
+server.bind(('127.0.0.1', int(os.environ['PORT'])))
+server.listen()
+while True: server.accept()[0].close()";
+    fs::write(world.path("server.py"), server).unwrap();
+    let source = format!(
+        "jobs = [Service(name='web', files='server.py', command='python3 server.py {} && true', expose={},
+                         update_config=UpdateConfig(watch_secs=0))]",
+        world.path("out/state").display(),
+        free_port()
+    );
+    run(&world, &format!("deploy {}", write(&world, &source)), 0);
+    let status = run(&world, "task exec web/0 -- cat /proc/self/status", 0);
+    assert_has(&status, &["NoNewPrivs:\t1"]);
+    run(&world, "job stop web", 0);
+    wait("the cleanup", || read(&world, "out/state") == "stopped");
+}
+
+#[test]
+fn batch_job_runs_again_after_another_version() {
+    let world = started("short-rerun");
+    let file = write(&world, "jobs = [Job(name='migrate', command='echo {{v}}')]");
+    let deploy = |version| run(&world, &format!("deploy {file} --bind v={version}"), 0);
+    assert_has(
+        &deploy("a"),
+        &[&format!("local/{}/prod/migrate: succeeded", role())],
+    );
+    deploy("b");
+    assert_has(&deploy("a"), &["runs again, because", "migrate: succeeded"]);
+    assert_has(&deploy("a"), &["migrate: already succeeded"]);
+}

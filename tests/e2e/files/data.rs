@@ -1,0 +1,330 @@
+//! Data directories with the real programs, on two hosts.
+
+use crate::images::containers;
+use aurora_harness::engine;
+use aurora_harness::job;
+use aurora_harness::job::status_of;
+use aurora_harness::world::{AURORA, World, free_port, role, text, wait};
+use aurora_thrift::api::ScheduleStatus as S;
+use aurora_thrift::service::{ForceTaskState, Request};
+use serde_json::Value;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+
+/// Appends a line at each start. A concurrent user of the directory would fail to acquire the lock.
+const JOB: &str = "
+line = 'cd {{data[pg]}}; exec 9>>lock; flock -n 9 || touch overlap; echo start >> starts; exec sleep 1000'
+jobs = [Job(cluster='local', role='ROLE', environment='prod', name='db', service=True, data=[Data('pg')],
+            task=Task(processes=[Process(name='main', cmdline=line)],
+                      resources=Resources(cpu=0.1, ram=32*MB, disk=16*MB)))]
+";
+
+struct Agent(Child);
+
+impl Drop for Agent {
+    fn drop(&mut self) {
+        self.0.kill().unwrap();
+        self.0.wait().unwrap();
+    }
+}
+
+struct Cluster {
+    world: World,
+    key: String,
+}
+
+impl Cluster {
+    fn start(name: &str) -> Self {
+        let mut world = World::new(name);
+        world.flags = vec!["-flapping_task_threshold=1ms".to_owned()];
+        fs::write(world.path("db.aurora"), JOB.replace("ROLE", &role())).unwrap();
+        world.start_scheduler();
+        world.wait_for_leader();
+        let key = format!("local/{}/prod/db", role());
+        Self { world, key }
+    }
+
+    fn agent(&self, host: &str) -> Agent {
+        let replaced = ["-hostname=", "-observer_port=", "-work_dir="];
+        let mut args = self.world.agent_args();
+        args.retain(|arg| !replaced.iter().any(|flag| arg.starts_with(flag)));
+        args.push(format!("-hostname={host}"));
+        args.push(format!("-observer_port={}", free_port()));
+        args.push(format!("-work_dir={}", self.world.path(host).display()));
+        let agent = Agent(self.world.spawn(Path::new(AURORA), host, &args));
+        wait("the agent to connect", || {
+            let status = self.run(&format!("admin host_status local --hosts={host}"));
+            status.contains("is in state")
+        });
+        agent
+    }
+
+    fn command(&self, line: &str) -> (bool, String) {
+        let file = self.world.path("db.aurora").display().to_string();
+        let line = line.replace("KEY", &self.key).replace("FILE", &file);
+        let output = self.world.client(&line.split(' ').collect::<Vec<_>>());
+        (output.status.success(), text(&output))
+    }
+
+    fn run(&self, line: &str) -> String {
+        let (is_ok, output) = self.command(line);
+        assert!(is_ok, "{line}: {output}");
+        output
+    }
+
+    fn fails(&self, line: &str, expected: &str) {
+        let (is_ok, output) = self.command(line);
+        assert!(!is_ok && output.contains(expected), "{line}: {output}");
+    }
+
+    fn wait_for_status(&self, expected: &str) {
+        wait(expected, || self.run("job status KEY").contains(expected));
+    }
+
+    fn list(&self) -> Value {
+        serde_json::from_str(&self.run("data list db --json")).unwrap()
+    }
+
+    fn directory(&self, host: &str) -> PathBuf {
+        let below = format!("{host}-data/{}/prod/db/0/pg", role());
+        self.world.path(&below)
+    }
+
+    fn wait_for_starts(&self, host: &str, count: usize) {
+        let directory = self.directory(host);
+        wait(&format!("start {count} on {host}"), || {
+            let starts = fs::read_to_string(directory.join("starts")).unwrap_or_default();
+            let tasks = job::tasks(&self.world).unwrap_or_default();
+            starts.lines().count() == count && tasks.iter().any(|it| status_of(it) == S::Running)
+        });
+        assert!(!directory.join("overlap").exists());
+    }
+}
+
+#[test]
+fn data_stays_on_its_host_until_it_is_moved_or_removed() {
+    let cluster = Cluster::start("data-life");
+    let _one = cluster.agent("one");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_starts("one", 1);
+    let directory = cluster.directory("one");
+    let found = directory.metadata().unwrap();
+    let user = nix::unistd::User::from_name(&role()).unwrap().unwrap();
+    assert_eq!(
+        (found.uid(), found.mode() & 0o7777),
+        (user.uid.as_raw(), 0o700)
+    );
+    let two = cluster.agent("two");
+    cluster.fails("data remove db --yes", "in use");
+    cluster.fails("data move db two", "in use");
+
+    let drained = cluster.run("admin sla_host_drain local --hosts=one --force_drain_timeout=1s");
+    assert!(
+        drained.contains("/db/0 is pinned to one by its data 'pg'"),
+        "{drained}"
+    );
+    cluster.wait_for_status("Data 'pg' is on host one: the host is drained");
+    cluster.run("admin host_activate local --hosts=one");
+    cluster.wait_for_starts("one", 2);
+
+    // The pin was moved before the data was copied, so the task waits for the directory.
+    cluster.run("job killall KEY");
+    assert_eq!(cluster.list()[0]["state"], "IDLE");
+    cluster.run("data move db two");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_status("Data 'pg' is missing on host two");
+    let (from, to) = (cluster.world.path("one-data"), cluster.world.path("copy"));
+    let copied = Command::new("cp").arg("-a").args([&from, &to]).status();
+    assert!(copied.unwrap().success());
+    fs::rename(to, cluster.world.path("two-data")).unwrap();
+    cluster.wait_for_starts("two", 3);
+
+    // The first host still has the older copy.
+    cluster.run("job killall KEY");
+    cluster.run("data move db one");
+    wait("the fault", || {
+        cluster
+            .run("data list")
+            .contains("unusable: it is an older copy")
+    });
+    wait("the problem", || {
+        cluster
+            .command("doctor")
+            .1
+            .contains("has another copy on two")
+    });
+    assert!(cluster.list()[0]["copy"]["size_bytes"].as_u64() > Some(0));
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_status("Data 'pg' on host one is not current");
+    cluster.run("data move --accept db one");
+    cluster.wait_for_starts("one", 3);
+    cluster.run("job killall KEY");
+    cluster.run("data move db two");
+    cluster.fails("data remove db", "--yes");
+    drop(two);
+    wait("the disconnect", || {
+        cluster.list()[0]["host_connected"] == false
+    });
+    cluster.fails("data remove db/0 pg --yes", "stays queued");
+    assert!(cluster.directory("two").exists());
+    let _two = cluster.agent("two");
+    wait("the deletion", || cluster.list()[0].is_null());
+    assert!(!cluster.directory("two").exists());
+    assert!(directory.join("starts").exists());
+    assert!(cluster.world.scheduler_log().contains("removeData"));
+}
+
+#[test]
+fn next_task_waits_for_the_processes_of_a_reset_work_directory() {
+    let cluster = Cluster::start("data-reset");
+    let one = cluster.agent("one");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_starts("one", 1);
+    let first = job::id_of(&job::tasks_with_retries(&cluster.world)[0]);
+    let survivors = aurora_harness::world::processes_below(&cluster.world.path("one/tasks"));
+    drop(one);
+    fs::remove_dir_all(cluster.world.path("one")).unwrap();
+    wait("the disconnect", || {
+        cluster.list()[0]["host_connected"] == false
+    });
+    let _one = cluster.agent("one");
+    // Avoids waiting for the old agent's timeout.
+    let lose = Request::ForceTaskState(Box::new(ForceTaskState {
+        task_id: Some(first),
+        status: Some(S::Lost),
+    }));
+    job::call(&cluster.world, &lose, None);
+    cluster.wait_for_status("still in use by process");
+    for pid in survivors {
+        let pid = nix::unistd::Pid::from_raw(pid.cast_signed());
+        nix::sys::signal::kill(pid, nix::sys::signal::SIGKILL).unwrap_or_default();
+    }
+    cluster.wait_for_starts("one", 2);
+    cluster.run("job killall KEY");
+    let removed = cluster.run("data remove KEY --yes");
+    assert!(removed.contains("Deleted 'pg'"), "{removed}");
+    assert!(!cluster.directory("one").exists());
+}
+
+/// A job that copies the service's file, and keeps the directory open.
+const SHARING: &str = "
+reader = Process(name='main', cmdline='cd {{data[pg]}}; cp starts backup; exec sleep 1000')
+jobs += [jobs[0](name='backup', data=[Data('pg', of='db')], task=jobs[0].task()(processes=[reader]))]
+";
+
+#[test]
+fn job_that_shares_data_does_not_delay_its_owner() {
+    let cluster = Cluster::start("data-shared");
+    let _one = cluster.agent("one");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_starts("one", 1);
+    let file = JOB.replace("ROLE", &role()) + SHARING;
+    fs::write(cluster.world.path("db.aurora"), &file).unwrap();
+    cluster.run(&format!("job create local/{}/prod/backup FILE", role()));
+    let backup = cluster.directory("one").join("backup");
+    wait("the backup", || {
+        fs::read(&backup).is_ok_and(|it| it == b"start\n")
+    });
+    cluster.run("job killall KEY");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_starts("one", 2);
+    cluster.run("job killall KEY");
+    cluster.fails("data remove db --yes", "prod/backup");
+    let cron = file.replace(
+        "of='db')]",
+        "of='gone')], service=False, cron_schedule='0 3 1 1 *'",
+    );
+    fs::write(
+        cluster.world.path("db.aurora"),
+        cron.replace("'backup'", "'nightly'"),
+    )
+    .unwrap();
+    cluster.run(&format!("cron schedule local/{}/prod/nightly FILE", role()));
+    wait("the problem", || {
+        cluster
+            .command("doctor")
+            .1
+            .contains("nightly could not start")
+    });
+    for (declared, expected) in [
+        (
+            ", of='bd'",
+            "cannot start until instance 0 of bd has created data 'pg'",
+        ),
+        ("", "is not the directory of that name in db"),
+    ] {
+        let alone = file
+            .replace(", of='db'", declared)
+            .replace("jobs +=", "jobs =");
+        fs::write(cluster.world.path("db.aurora"), alone).unwrap();
+        let plan = cluster.command("deploy --dry-run FILE").1;
+        assert!(plan.contains(expected), "{plan}");
+    }
+}
+
+#[test]
+fn copy_from_the_last_run_is_outdated_and_is_not_adopted_later() {
+    let cluster = Cluster::start("data-live-copy");
+    let _one = cluster.agent("one");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_starts("one", 1);
+    let (from, to) = (
+        cluster.world.path("one-data"),
+        cluster.world.path("two-data"),
+    );
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .args([&from, &to])
+            .status()
+            .unwrap()
+            .success()
+    );
+    cluster.run("job killall KEY");
+    let two = cluster.agent("two");
+    let record = cluster.directory("two").with_file_name(".user");
+    wait("the mark", || {
+        fs::read_to_string(&record)
+            .unwrap()
+            .contains("\"is_superseded\":true")
+    });
+    cluster.run("data move db two");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_status("older copy (generation 1 instead of 2)");
+    cluster.run("job killall KEY");
+    cluster.run("data move db one");
+    cluster.run("data remove db --yes");
+    drop(two);
+    let _two = cluster.agent("two");
+    cluster.run("admin sla_host_drain local --hosts=one --force_drain_timeout=1s");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_status("a move has left it behind");
+    cluster.run("data move --accept db two");
+    cluster.wait_for_starts("two", 2);
+}
+
+#[test]
+fn data_is_mounted_in_containers() {
+    let Some(engine) = engine::start("data") else {
+        return;
+    };
+    let world = containers::world("data-containers", &engine, &[], &[]);
+    let (name, tag) = &engine.image;
+    let data = "data=[Data('a', path='/srv/a'), Data('b')]";
+    let docker = format!("Docker(image='{name}:{tag}'), {data}");
+    let image = format!("Mesos(image=DockerImage(name='{name}', tag='{tag}')), {data}");
+    let jobs = [("docker", docker.as_str()), ("image", image.as_str())];
+    let line = "echo {{data[a]}} > /srv/a/file && echo b > {{data[b]}}/file";
+    let file = containers::job_file(&world, line, &jobs);
+    for (name, _) in jobs {
+        let created = containers::create(&world, &file, name);
+        let task = containers::wait_for_terminal_task(&world, name);
+        let message = containers::last_message(&task);
+        assert_eq!(status_of(&task), S::Finished, "{created}{message}");
+        let instance = world.path(&format!("agent-data/nobody/devel/{name}/0"));
+        let read = |name: &str| fs::read_to_string(instance.join(name).join("file")).unwrap();
+        assert_eq!((&*read("a"), &*read("b")), ("/srv/a\n", "b\n"));
+    }
+}

@@ -1,0 +1,6 @@
+//! Uploaded files and data directories.
+
+pub(crate) mod bundles;
+pub(crate) mod data;
+pub(crate) mod task_files;
+pub(crate) mod uploads;

@@ -1,0 +1,183 @@
+//! Agent behavior when its host or its leader has a fault.
+
+use crate::ensemble::chaos::call_with_retries;
+use crate::ensemble::failover::Ensemble;
+use aurora_harness::job::{create, id_of, job_of, tasks_with_retries};
+use aurora_harness::world::{AURORA, World, exchange, processes_below, wait};
+use aurora_testkit::require_root;
+use aurora_thrift::api::ScheduleStatus;
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sys::signal::Signal;
+use std::fs::{self, File};
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+
+fn agent_log(world: &World) -> String {
+    fs::read_to_string(world.path("agent.log")).unwrap_or_default()
+}
+
+/// Whether the agent's `/vars` contains `line`.
+fn has_agent_metric(world: &World, line: &str) -> bool {
+    let request = b"GET /vars HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
+    let response = exchange(world.observer_port, request);
+    response.is_ok_and(|(_, _, body)| String::from_utf8_lossy(&body).lines().any(|it| it == line))
+}
+
+#[test]
+fn agent_follows_new_leader_before_old_connection_times_out() {
+    let mut ensemble = Ensemble::new("stopped-leader");
+    ensemble.start_all();
+    let count = |ensemble: &Ensemble, what: &str| agent_log(&ensemble.world).matches(what).count();
+    // Retry, because an election on a busy host may outlast the agent's timeout.
+    for _ in 0..5 {
+        let leader = ensemble.wait_for_leader();
+        wait("all replicas to vote", || ensemble.all_vote());
+        wait("the agent to connect to the leader", || {
+            has_agent_metric(&ensemble.world, "agent_connected 1")
+        });
+        let before = count(&ensemble, "connected to scheduler");
+        ensemble.signal(leader, Signal::SIGSTOP);
+        wait("the agent to connect to the new leader", || {
+            count(&ensemble, "connected to scheduler") > before
+        });
+        ensemble.signal(leader, Signal::SIGCONT);
+        if count(&ensemble, "to the new leader") > 0 {
+            return;
+        }
+    }
+    panic!("{}", agent_log(&ensemble.world));
+}
+
+/// A small file system at a path. Unmounted when dropped.
+struct Disk(PathBuf);
+
+impl Disk {
+    fn at(path: PathBuf, options: &str, flags: MsFlags) -> Self {
+        fs::create_dir_all(&path).unwrap();
+        mount(Some("tmpfs"), &path, Some("tmpfs"), flags, Some(options)).unwrap();
+        Self(path)
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        umount2(&self.0, MntFlags::MNT_DETACH).ok();
+    }
+}
+
+#[test]
+fn host_with_full_disk_gets_no_tasks_until_space_is_freed() {
+    if !require_root() {
+        return;
+    }
+    let mut world = World::new("no-room");
+    let disk = Disk::at(world.path("agent"), "size=64m", MsFlags::MS_NOEXEC);
+    world.start_all();
+    call_with_retries(&world, &create("before", 1, true, "sleep 1000"), "before");
+    let state = |job: &str, status: ScheduleStatus| {
+        let tasks = tasks_with_retries(&world);
+        tasks
+            .iter()
+            .any(|it| job_of(it) == job && it.status == Some(status))
+    };
+    wait("a task to run", || state("before", ScheduleStatus::Running));
+    let filler = disk.0.join("filler");
+    let mut file = File::create(&filler).unwrap();
+    while file.write_all(&[1; 4096]).is_ok() {}
+    drop(file);
+    wait("the agent to detect the full disk", || {
+        has_agent_metric(&world, "agent_without_room 1")
+    });
+    wait("the scheduler to report the full disk", || {
+        let page = world.get("/agents").map(|(_, page)| page);
+        page.is_some_and(|page| page.contains("NO OFFERS"))
+    });
+    call_with_retries(&world, &create("after", 5, true, "sleep 1000"), "after");
+    wait("the new job to stay pending", || {
+        state("after", ScheduleStatus::Pending) && state("before", ScheduleStatus::Running)
+    });
+    fs::remove_file(filler).unwrap();
+    wait("five tasks to run", || {
+        let tasks = tasks_with_retries(&world);
+        let runs = |it: &&_| job_of(it) == "after" && it.status == Some(ScheduleStatus::Running);
+        tasks.iter().filter(runs).count() == 5
+    });
+    let lost: Vec<String> = tasks_with_retries(&world)
+        .iter()
+        .filter(|it| it.status == Some(ScheduleStatus::Lost))
+        .map(id_of)
+        .collect();
+    assert_eq!(lost, [""; 0]);
+    let log = agent_log(&world);
+    assert_eq!(
+        log.matches("this host is offering no resources").count(),
+        1,
+        "{log}"
+    );
+    let path = disk.0.display().to_string();
+    let expected = |what: &str| {
+        log.lines()
+            .any(|line| line.contains(what) && line.contains(&path))
+    };
+    assert!(
+        expected("this host is offering no resources") && expected("noexec"),
+        "{log}"
+    );
+}
+
+/// Kills a child when dropped.
+struct KillOnDrop(Child);
+
+impl Drop for KillOnDrop {
+    fn drop(&mut self) {
+        self.0.kill().ok();
+        self.0.wait().ok();
+    }
+}
+
+#[test]
+fn agent_as_pid_1_reaps_orphans() {
+    if !require_root() {
+        return;
+    }
+    let world = World::new("first");
+    let sleeper = format!("nap{}", std::process::id() % 100_000);
+    std::os::unix::fs::symlink("/bin/sleep", world.path(&sleeper)).unwrap();
+    // Its parent shell exits immediately, so it is reparented to the agent.
+    let orphan = format!(
+        "({} 2 & echo $! > {})",
+        world.path(&sleeper).display(),
+        world.path("mark").display()
+    );
+    let mut args = world.agent_args();
+    args.insert(0, AURORA.to_owned());
+    let log = File::create(world.path("agent.log")).unwrap();
+    let child = Command::new("unshare")
+        .args([
+            "--pid",
+            "--fork",
+            "--kill-child",
+            "--mount-proc",
+            "sh",
+            "-c",
+        ])
+        .arg(format!("{orphan}; exec \"$@\""))
+        .arg("sh")
+        .args(&args)
+        .stdin(Stdio::null())
+        .stderr(log)
+        .spawn();
+    let _container = KillOnDrop(child.unwrap());
+    let named = || {
+        let all = fs::read_dir("/proc").unwrap().flatten();
+        let comm = |it: fs::DirEntry| fs::read_to_string(it.path().join("comm")).ok();
+        all.filter_map(comm).any(|it| it.trim() == sleeper)
+    };
+    wait("the agent to run", || {
+        has_agent_metric(&world, "agent_connected 0")
+    });
+    assert!(world.path("mark").exists());
+    wait("the orphan to be reaped", || !named());
+    assert!(!processes_below(&world.dir).is_empty());
+}

@@ -1,0 +1,10 @@
+//! Adding, removing and losing hosts.
+
+pub(crate) mod commands;
+pub(crate) mod host_config;
+pub(crate) mod host_faults;
+pub(crate) mod host_keys;
+pub(crate) mod join;
+pub(crate) mod keys;
+pub(crate) mod maintenance;
+pub(crate) mod outage;

@@ -1,0 +1,376 @@
+//! Problems in `aurora doctor`, `aurora status`, the overview page and notifications.
+
+use crate::ensemble::failover::Ensemble;
+use aurora_harness::world::{AURORA, World, client_program, role, text, wait};
+use aurora_testkit::{repository, require_program};
+use serde_json::Value;
+use std::fs;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpListener};
+use std::os::unix::fs::PermissionsExt;
+use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex};
+
+/// The secret part of URLs.
+const TOKEN: &str = "xq7token";
+
+/// A webhook receiver.
+struct Hook {
+    address: SocketAddr,
+    bodies: Arc<Mutex<Vec<Value>>>,
+}
+
+impl Hook {
+    /// `head` is the status and further header lines of every response.
+    fn start(head: &str) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let hook = Self {
+            address: listener.local_addr().unwrap(),
+            bodies: Arc::default(),
+        };
+        let (bodies, response) = (
+            Arc::clone(&hook.bodies),
+            format!("HTTP/1.1 {head}\r\nContent-Length: 0\r\n\r\n"),
+        );
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let mut reader = BufReader::new(&stream);
+                let lines = (&mut reader)
+                    .lines()
+                    .map_while(Result::ok)
+                    .take_while(|it| !it.is_empty());
+                let lengths = lines.filter_map(|it| {
+                    it.to_lowercase()
+                        .strip_prefix("content-length: ")?
+                        .parse()
+                        .ok()
+                });
+                let mut body = vec![0; lengths.fold(0, usize::max)];
+                reader.read_exact(&mut body).unwrap_or_default();
+                bodies
+                    .lock()
+                    .unwrap()
+                    .push(serde_json::from_slice(&body).unwrap_or_default());
+                stream.write_all(response.as_bytes()).unwrap_or_default();
+            }
+        });
+        hook
+    }
+
+    fn url(&self) -> String {
+        format!("http://{}/{TOKEN}", self.address)
+    }
+
+    /// The statuses of the messages about one problem.
+    fn statuses(&self, kind: &str, subject: &str) -> Vec<String> {
+        let bodies = self.bodies.lock().unwrap();
+        let matching = bodies
+            .iter()
+            .filter(|it| it["kind"] == kind && it["subject"] == subject);
+        matching
+            .map(|it| it["status"].as_str().unwrap().to_owned())
+            .collect()
+    }
+
+    fn await_start(&self, kind: &str, subject: &str) {
+        wait(&format!("a message about {kind}"), || {
+            !self.statuses(kind, subject).is_empty()
+        });
+    }
+
+    fn await_pair(&self, kind: &str, subject: &str) {
+        let is_resolved = || {
+            self.statuses(kind, subject)
+                .contains(&"resolved".to_owned())
+        };
+        wait(&format!("{kind} to be resolved"), is_resolved);
+        assert_eq!(
+            self.statuses(kind, subject),
+            ["firing", "resolved"],
+            "{kind}"
+        );
+    }
+}
+
+fn job(name: &str) -> String {
+    format!("{}/devel/{name}", role())
+}
+
+pub(crate) fn succeed(world: &World, line: &str) -> String {
+    let output = world.client(&Vec::from_iter(line.split(' ')));
+    assert!(output.status.success(), "{line}: {}", text(&output));
+    text(&output)
+}
+
+/// Writes a job file. Returns the job's key and the file, as commands take them.
+pub(crate) fn write_job(world: &World, name: &str, process: &str, fields: &str) -> String {
+    let file = world.path(&format!("{name}.aurora"));
+    let content = format!(
+        "jobs = [Job(cluster='local', role='{}', environment='devel', name='{name}', {fields}, task=Task(\n\
+         processes=[Process(name='main', {process})], resources=Resources(cpu=0.1, ram=32*MB, disk=16*MB)))]",
+        role()
+    );
+    fs::write(&file, content).unwrap();
+    format!("local/{} {}", job(name), file.display())
+}
+
+/// Waits until `doctor` lists this number of problems of a kind. Returns its exit status and those problems.
+pub(crate) fn await_doctor(world: &World, kind: &str, count: usize) -> (i32, Vec<Value>) {
+    let mut found = (0, Vec::new());
+    wait(&format!("{count} of {kind} in doctor"), || {
+        let output = world.client(&["doctor", "--json"]);
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let problems = report["problems"].as_array().unwrap().iter();
+        let problems = problems.filter(|it| it["kind"] == kind).cloned();
+        found = (output.status.code().unwrap(), problems.collect());
+        found.1.len() == count
+    });
+    found
+}
+
+pub(crate) fn set_secret(world: &World, name: &str, value: &str) {
+    let mut command = Command::new(client_program());
+    command.args(["secret", "set", &format!("local/{}", job(name))]);
+    command
+        .env("AURORA_CONFIG_ROOT", &world.dir)
+        .env("HOME", &world.dir);
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    writeln!(child.stdin.take().unwrap(), "{value}").unwrap();
+    assert!(child.wait().unwrap().success());
+}
+
+#[test]
+fn crash_loop_is_notified_once_across_a_restart_and_urls_stay_secret() {
+    let (cluster_hook, job_hook) = (Hook::start("200 OK"), Hook::start("204 No Content"));
+    let mut world = World::new("health-loop");
+    world.flags = vec![
+        format!("-notify_url={}", cluster_hook.url()),
+        format!("-notify_allowed_addresses={}", job_hook.address),
+        "-log_level=trace".to_owned(),
+    ];
+    world.start_all();
+    let process = "cmdline='exit 3', max_failures=0, min_duration=1";
+    let target = write_job(
+        &world,
+        "loop",
+        process,
+        "service=True, notify=Notify(url=Secret('hook'))",
+    );
+    let create = Vec::from_iter(["job", "create"].into_iter().chain(target.split(' ')));
+    assert!(text(&world.client(&create)).contains("/hook is not set"));
+    set_secret(&world, "hook", TOKEN);
+    let mut seen = text(&world.client(&create));
+    assert!(seen.contains("must start with https://"), "{seen}");
+    set_secret(&world, "hook", &job_hook.url());
+    succeed(&world, &format!("job create {target}"));
+
+    let (exit, before) = await_doctor(&world, "crash_loop", 1);
+    assert_eq!((exit, &before[0]["subject"]), (2, &job("loop").into()));
+    assert!(text(&world.client(&["doctor"])).contains("Remedy: Read 'aurora task logs local/"));
+    assert!(succeed(&world, "status").contains("crash loop: process main failed"));
+    let page = world.get("/scheduler").unwrap().1;
+    assert!(page.contains("1 job is broken") && page.contains("data-kind=\"crash_loop\""));
+    let removal = world.client(&["secret", "remove", &format!("local/{}", job("hook"))]);
+    assert!(text(&removal).contains("is used by"), "{}", text(&removal));
+    for path in [
+        "/vars",
+        "/metrics",
+        "/state",
+        &format!("/scheduler/{}", job("loop")),
+    ] {
+        seen += &world.get(path).unwrap().1;
+    }
+    seen += &fs::read_to_string(format!("/proc/{}/cmdline", world.scheduler_pid())).unwrap();
+    job_hook.await_start("crash_loop", &job("loop"));
+    cluster_hook.await_start("crash_loop", &job("loop"));
+
+    // Also commits the deliveries, which precede it in the log.
+    succeed(&world, "admin scheduler_backup_now local");
+    world.kill_scheduler();
+    world.start_scheduler();
+    assert_eq!(
+        await_doctor(&world, "crash_loop", 1).1[0]["since"],
+        before[0]["since"]
+    );
+    succeed(&world, "job stop loop");
+    await_doctor(&world, "crash_loop", 0);
+    job_hook.await_pair("crash_loop", &job("loop"));
+    cluster_hook.await_pair("crash_loop", &job("loop"));
+    assert!(!(seen + &world.scheduler_log()).contains(TOKEN));
+    let search = Command::new("grep")
+        .args(["-rl", "-D", "skip", TOKEN])
+        .arg(&world.dir)
+        .output()
+        .unwrap();
+    assert_eq!(String::from_utf8_lossy(&search.stdout), "");
+}
+
+#[test]
+fn job_url_reaches_the_schedulers_host_neither_directly_nor_by_redirect() {
+    let private = Hook::start("200 OK");
+    let redirect = Hook::start(&format!(
+        "307 Temporary Redirect\r\nLocation: {}",
+        private.url()
+    ));
+    let mut world = World::new("health-guard");
+    world.flags = vec![format!("-notify_allowed_addresses={}", redirect.address)];
+    world.start_all();
+    let by_name = format!("http://localhost:{}/", private.address.port());
+    for (name, url) in [("a", private.url()), ("b", by_name), ("c", redirect.url())] {
+        let target = write_job(
+            &world,
+            name,
+            "cmdline='exit 1'",
+            &format!("notify=Notify('{url}')"),
+        );
+        succeed(&world, &format!("job create {target}"));
+    }
+    await_doctor(&world, "run_failed", 3);
+    let problems = await_doctor(&world, "notification_failed", 3).1;
+    for (problem, cause) in
+        problems
+            .iter()
+            .zip(["loopback", "loopback", "redirects are not followed"])
+    {
+        assert!(
+            problem["detail"].as_str().unwrap().contains(cause),
+            "{problem}"
+        );
+    }
+    assert_eq!(*private.bodies.lock().unwrap(), [Value::Null; 0]);
+    succeed(
+        &world,
+        &format!("job killall --no-batching local/{}", job("a")),
+    );
+    await_doctor(&world, "run_failed", 2);
+    await_doctor(&world, "notification_failed", 2);
+}
+
+#[test]
+fn lost_host_and_member_are_notified_once_across_a_failover() {
+    let hook = Hook::start("200 OK");
+    let mut ensemble = Ensemble::new("health-ensemble");
+    ensemble.flags = vec![format!("-notify_url={}", hook.url())];
+    ensemble.start_all();
+    let leader = ensemble.wait_for_leader();
+    let (survivor, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let port = ensemble.members[survivor].http;
+    let clusters = format!(r#"[{{"name": "local", "scheduler_uri": "http://127.0.0.1:{port}"}}]"#);
+    fs::write(ensemble.world.path("clusters.json"), clusters).unwrap();
+    wait("the agent", || {
+        text(&ensemble.world.client(&["host", "list"])).contains("worker")
+    });
+    ensemble.world.kill_agent();
+    hook.await_start("host_down", "127.0.0.1");
+    assert!(succeed(&ensemble.world, "status").contains("CRITICAL: host 127.0.0.1 is down"));
+
+    ensemble.kill(leader);
+    assert_eq!(await_doctor(&ensemble.world, "member_down", 1).0, 2);
+    let successor = ensemble.members[ensemble.wait_for_leader()].http;
+    let page = crate::ensemble::failover::page(successor, "/scheduler").unwrap();
+    assert!(
+        page.contains("1 scheduler is down, 1 host is out of service"),
+        "{page}"
+    );
+    ensemble.start(leader);
+    ensemble.start_agent();
+    hook.await_pair("host_down", "127.0.0.1");
+    hook.await_pair("member_down", &ensemble.address(leader));
+    hook.await_pair("quorum_at_risk", "");
+
+    ensemble.kill(leader);
+    ensemble.kill(other);
+    let (exit, problems) = await_doctor(&ensemble.world, "no_leader", 1);
+    assert!(
+        exit == 2 && problems[0]["summary"].to_string().contains("1 of 3"),
+        "{problems:?}"
+    );
+    hook.await_start("no_leader", "");
+}
+
+#[test]
+fn rollback_and_failed_cron_run_clear_with_a_fix() {
+    let mut world = World::new("health-jobs");
+    world.start_all();
+    let deploy = |cmdline: &str| {
+        let fields =
+            "service=True, lifecycle=DisableLifecycle, update_config=UpdateConfig(watch_secs=3)";
+        let target = write_job(&world, "web", &format!("cmdline='{cmdline}'"), fields);
+        world
+            .client(&["deploy", target.split_once(' ').unwrap().1])
+            .status
+            .success()
+    };
+    let run_cron = |cmdline: &str| {
+        let target = write_job(
+            &world,
+            "cron",
+            &format!("cmdline='{cmdline}'"),
+            "cron_schedule='0 0 29 2 *'",
+        );
+        succeed(&world, &format!("cron schedule {target}"));
+        succeed(&world, &format!("cron start local/{}", job("cron")));
+    };
+    run_cron("exit 1");
+    assert!(deploy("exec sleep 1000") && !deploy("exit 1"));
+    await_doctor(&world, "rollback", 1);
+    await_doctor(&world, "cron_failed", 1);
+    succeed(&world, &format!("update info local/{}", job("web")));
+    run_cron("true");
+    assert!(deploy("exec sleep 1001"));
+    await_doctor(&world, "rollback", 0);
+    await_doctor(&world, "cron_failed", 0);
+}
+
+#[test]
+fn monit_follows_the_exit_status_of_doctor() {
+    let Some(monit) = require_program("monit") else {
+        return;
+    };
+    let mut world = World::new("health-monit");
+    world.start_scheduler();
+    world.wait_for_leader();
+    let directory = world.dir.display().to_string();
+    let recipe = fs::read_to_string(repository().join("packaging/monit/aurora-doctor")).unwrap();
+    let program = format!("/usr/bin/env AURORA_CONFIG_ROOT={directory} HOME={directory} {AURORA}");
+    let files = ["log", "pidfile", "statefile", "idfile"]
+        .map(|it| format!("set {it} {directory}/monit.{it}\n"));
+    let rc = format!(
+        "set daemon 1\n{}{}",
+        files.concat(),
+        recipe.replace("/usr/bin/aurora", &program)
+    );
+    let file = world.path("monitrc");
+    fs::write(&file, rc).unwrap();
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
+    // The world kills it if the test fails, because its command line names the directory.
+    let args = ["-I", "-v", "-c", file.to_str().unwrap()].map(str::to_owned);
+    let mut child = world.spawn(&monit, "monit-stderr", &args);
+    let log = world.path("monit.log");
+    let await_log = |expected: &str| {
+        let start = fs::read_to_string(&log).unwrap_or_default().len();
+        wait(expected, || {
+            fs::read_to_string(&log).is_ok_and(|it| it[start..].contains(expected))
+        });
+    };
+    await_log("status succeeded (0) -- OK");
+
+    drop(fs::remove_dir(world.path("backups")));
+    fs::write(world.path("backups"), "not a directory").unwrap();
+    world.client(&["admin", "scheduler_backup_now", "local"]);
+    await_log("status failed (1) -- WARNING: the last backup failed");
+    fs::remove_file(world.path("backups")).unwrap();
+    succeed(&world, "admin scheduler_backup_now local");
+    await_log("status succeeded (0) -- OK");
+
+    world.kill_scheduler();
+    await_log("status failed (2) -- CRITICAL: aurora-scheduler is not running on this host");
+    child.kill().unwrap();
+    child.wait().unwrap();
+    fs::write(world.path("clusters.json"), "[").unwrap();
+    assert_eq!(world.client(&["doctor"]).status.code(), Some(2));
+}

@@ -1,0 +1,6 @@
+//! Exposed ports and service discovery.
+
+pub(crate) mod discovery;
+pub(crate) mod expose;
+pub(crate) mod readiness;
+pub(crate) mod remote_clients;

@@ -1,0 +1,5 @@
+//! Secrets reach their tasks, and nothing else.
+
+pub(crate) mod delivery;
+pub(crate) mod leaks;
+pub(crate) mod masking;

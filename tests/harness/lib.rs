@@ -1,0 +1,15 @@
+//! Starts the real binaries, and the servers around them, for the end-to-end tests, the Mesos tests and benchmarks.
+#![expect(
+    clippy::disallowed_types,
+    clippy::print_stdout,
+    clippy::unwrap_used,
+    reason = "process tests use the real clock, print skips and panic on errors"
+)]
+
+pub mod engine;
+pub mod job;
+pub mod program;
+pub mod prometheus;
+pub mod releases;
+pub mod world;
+pub mod zookeeper_servers;
