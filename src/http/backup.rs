@@ -10,8 +10,6 @@ use aurora_site::stream::StreamedBody;
 use aurora_site::{access, extensions, path};
 use tide::{Request, Response};
 
-/// Path prefix of uploads.
-pub(super) const UPLOAD_PREFIX: &str = "/backup/";
 /// Header with the number of bundles missing from a download.
 const MISSING_HEADER: &str = "X-Aurora-Missing-Files";
 

@@ -8,8 +8,6 @@ use aurora_site::state::Shared;
 use aurora_site::{access, extensions, path};
 use tide::{Request, Response};
 
-/// Path prefix of the bundle routes.
-pub(super) const PREFIX: &str = "/bundles/";
 /// Method name used in permissions and in the audit log.
 const METHOD: &str = "uploadFiles";
 /// Lets a client reject oversized files before it reads them.

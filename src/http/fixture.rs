@@ -301,7 +301,8 @@ impl TestRoutes {
 
     /// Returns the pattern, methods and guard of every route.
     pub(super) fn routes(&self) -> Vec<(&'static str, &'static str, RouteGuard)> {
-        self.adapter.routes.table.clone()
+        let rows = crate::routes::ROUTES.iter();
+        rows.map(|it| (it.pattern, it.methods, it.guard)).collect()
     }
 
     /// Sends a GET and returns the status, headers and body.

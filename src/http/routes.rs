@@ -3,133 +3,227 @@
 use super::{
     api, backup, bundles, cron, endpoints, inspect, metrics, operate, probe, tables, threads, vars,
 };
-use aurora_site::access;
-use aurora_site::access::RouteGuard;
-use aurora_site::access::RouteGuard::{Internals, Operate, PerRequest, Public};
+use aurora_site::access::{self, RouteGuard};
 use aurora_site::response::redirect;
 use aurora_site::state::Shared;
 use aurora_site::tasks;
-use aurora_ui::{graph, relay};
+use aurora_ui::{self as ui, graph, relay};
 use std::sync::Arc;
 use tide::http::{Method, Url};
 use tide::{Endpoint, Request, Server};
 
-/// Path prefixes that only the leader serves. Every scheduler serves all other paths locally.
-const LEADER_ONLY: [&str; 22] = [
-    "/agents",
-    "/api",
-    "/backup",
-    bundles::PREFIX,
-    "/cron",
-    "/endpoints",
-    "/http_sd",
-    "/jobs",
-    "/maintenance",
-    metrics::CLUSTER_PATH,
-    "/mname",
-    "/offers",
-    "/pendingtasks",
-    "/quotas",
-    "/scheduler",
-    "/search",
-    "/slaves",
-    "/state",
-    "/tasks",
-    "/tiers",
-    "/updates",
-    "/utilization",
-];
+/// Which scheduler serves a route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    /// The one that received the request.
+    Local,
+    /// Like `Local`, and never queued after other requests, because monitors time out quickly.
+    Probe,
+    /// The leader. Without one, the route itself reports that.
+    Leader,
+    /// The leader. Without one, the request is rejected, because the response would look like an empty cluster.
+    Table,
+}
 
-/// Resolves the dot segments and backslashes in the path of `target`, as the router's URL parser would. Every rule
-/// about paths must see the result, or `/api/../other` would get the limits of one route and reach another.
-pub(super) fn normalize(target: String) -> String {
-    let (path, query) = target.split_at(target.find('?').unwrap_or(target.len()));
-    if path.contains(['.', '%', '\\'])
-        && let Some(url) = url_of(path)
-    {
-        return format!("{}{query}", url.path());
+/// The request body that a route accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Body {
+    /// Also for forms, whose fields the pages repeat.
+    Small,
+    Large,
+    /// A PUT is streamed.
+    Upload,
+}
+
+/// A row of [`ROUTES`].
+pub(super) struct Route {
+    pub(super) pattern: &'static str,
+    /// How the `Allow` header lists the method.
+    pub(super) methods: &'static str,
+    pub(super) guard: RouteGuard,
+    method: Method,
+    place: Place,
+    body: Body,
+    /// Not generic, so that tide's wrappers are compiled once and not for each endpoint.
+    endpoint: fn() -> Arc<dyn Endpoint<Shared>>,
+}
+
+const GET: (Method, &str) = (Method::Get, "GET, HEAD");
+const HEAD: (Method, &str) = (Method::Head, "HEAD");
+const POST: (Method, &str) = (Method::Post, "POST");
+const PUT: (Method, &str) = (Method::Put, "PUT");
+const DELETE: (Method, &str) = (Method::Delete, "DELETE");
+const OPTIONS: (Method, &str) = (Method::Options, "OPTIONS");
+
+const BUNDLE: &str = "/bundles/:role/:environment/:job/:digest";
+const BUNDLE_ENTRIES: &str = "/bundles/:role/:environment/:job/:digest/entries";
+const INSTANCE: &str = "/mname/:role/:environment/:job/:instance";
+const BELOW_INSTANCE: &str = "/mname/:role/:environment/:job/:instance/*forward";
+
+macro_rules! routes {
+    ($($pattern:expr => $method:ident $guard:ident $(($name:expr))?
+        $place:ident $body:ident $endpoint:path;)*) => {
+        &[$(Route {
+            pattern: $pattern,
+            method: $method.0,
+            methods: $method.1,
+            guard: RouteGuard::$guard $(($name))?,
+            place: Place::$place,
+            body: Body::$body,
+            endpoint: || Arc::new($endpoint),
+        }),*]
+    };
+}
+
+/// Pattern, method, access requirement, place, body and handler. The rows of a pattern agree on place and body.
+pub(super) static ROUTES: &[Route] = routes! {
+    // Health checks come first, because every request is looked up.
+    "/health" => GET Public Probe Small probe::health;
+    "/livez" => GET Public Probe Small probe::health;
+    "/readyz" => GET Public Probe Small probe::ready;
+    "/leaderhealth" => GET Public Probe Small probe::leader_health;
+
+    // COMPAT: a GET is also handled as a call.
+    "/api" => GET PerRequest Leader Large api::thrift;
+    "/api" => POST PerRequest Leader Large api::thrift;
+    "/api" => OPTIONS Public Leader Large api::options;
+    "/apibeta" => GET Read Leader Small api::to_help;
+    "/apibeta/:method" => POST PerRequest Leader Large api::json;
+    "/apiclient" => GET Read Leader Small ui::to_documentation;
+    "/apiclient/:file" => GET Read Leader Small ui::file;
+    "/apihelp" => GET Read Leader Small ui::methods;
+    "/apihelp/index.html" => GET Read Leader Small ui::methods;
+    "/tasks" => POST PerRequest Table Large tasks::call;
+    BUNDLE => HEAD PerRequest Table Upload bundles::head;
+    BUNDLE => PUT PerRequest Table Upload bundles::put;
+    BUNDLE_ENTRIES => GET PerRequest Table Small bundles::entries;
+
+    "/backup" => GET Operate(backup::DOWNLOAD) Table Small backup::download;
+    "/backup/:name" => PUT Operate(backup::UPLOAD) Table Upload backup::upload;
+    "/quitquitquit" => POST Operate("quitquitquit") Local Small operate::quit;
+    "/abortabortabort" => POST Operate("abortabortabort") Local Small operate::abort;
+    "/logconfig" => GET Internals Local Small operate::log_levels;
+    "/logconfig" => POST Operate("logconfig") Local Small operate::set_log_level;
+
+    "/whoami" => GET PerRequest Local Small access::whoami;
+    "/leader" => GET Read Local Small probe::leader;
+    "/vars" => GET Read Local Small vars::text;
+    "/vars.json" => GET Read Local Small vars::json;
+    metrics::PATH => GET Read Local Small metrics::metrics;
+    metrics::CLUSTER_PATH => GET Read Leader Small metrics::cluster_metrics;
+    "/graphdata" => GET Read Local Small graph::data;
+    "/graphview" => GET Read Local Small graph::view;
+    "/graphview/index.html" => GET Read Local Small graph::view;
+    "/services" => GET Internals Local Small threads::services;
+    "/threads" => GET Internals Local Small threads::threads;
+    "/contention" => GET Internals Local Small threads::contention;
+
+    "/state" => GET Internals Table Small inspect::state;
+    "/offers" => GET Internals Table Small tables::offers;
+    "/pendingtasks" => GET Read Table Small tables::pending;
+    "/quotas" => GET Read Table Small tables::quotas;
+    "/tiers" => GET Read Table Small tables::tiers;
+    "/cron" => GET Read Table Small cron::cron;
+    "/maintenance" => GET Read Table Small tables::maintenance;
+    "/structdump" => GET Read Local Small ui::struct_usage;
+    "/structdump/task/:task" => GET Internals Local Small ui::struct_task;
+    "/structdump/cron/:role/:environment/:job" => GET Internals Local Small ui::struct_cron;
+    "/utilization" => GET Read Table Small ui::utilization;
+    "/utilization/:metric" => GET Read Table Small ui::utilization_by_role;
+    "/utilization/:metric/:role" => GET Read Table Small ui::utilization_by_job;
+    "/mname" => GET Read Table Small ui::mname_usage;
+    INSTANCE => GET Read Table Large inspect::mname;
+    INSTANCE => PUT Read Table Large inspect::mname;
+    INSTANCE => POST Read Table Large inspect::mname;
+    INSTANCE => DELETE Read Table Large inspect::mname;
+    BELOW_INSTANCE => GET Read Table Large inspect::mname;
+    BELOW_INSTANCE => PUT Read Table Large inspect::mname;
+    BELOW_INSTANCE => POST Read Table Large inspect::mname;
+    BELOW_INSTANCE => DELETE Read Table Large inspect::mname;
+
+    "/endpoints" => GET Read Leader Small endpoints::endpoints;
+    "/endpoints/:role" => GET Read Leader Small endpoints::endpoints;
+    "/endpoints/:role/:environment" => GET Read Leader Small endpoints::endpoints;
+    "/endpoints/:role/:environment/:job" => GET Read Leader Small endpoints::endpoints;
+    "/http_sd" => GET Read Leader Small endpoints::http_sd;
+    "/http_sd/:role" => GET Read Leader Small endpoints::http_sd;
+    "/http_sd/:role/:environment" => GET Read Leader Small endpoints::http_sd;
+    "/http_sd/:role/:environment/:job" => GET Read Leader Small endpoints::http_sd;
+
+    "/" => GET Read Local Small redirect_to_ui;
+    "/index.html" => GET Read Local Small redirect_to_ui;
+    "/agents" => GET Read Leader Small ui::hosts;
+    "/slaves" => GET Read Leader Small ui::hosts;
+    "/agents/:host" => GET Read Leader Small ui::host;
+    "/agents/:host" => POST PerRequest Leader Small ui::change_host;
+    "/agents/:host/:route/:task" => GET Read Leader Small relay::serve;
+    "/agents/:host/:route/:task/*path" => GET Read Leader Small relay::serve;
+    "/schedulers" => GET Read Leader Small ui::schedulers;
+    "/jobs" => GET Read Leader Small ui::jobs;
+    "/search" => GET Read Leader Small ui::search;
+    "/scheduler" => GET Read Leader Small ui::now;
+    "/scheduler/:role" => GET Read Leader Small ui::role;
+    "/scheduler/:role/:environment" => GET Read Leader Small ui::environment;
+    "/scheduler/:role/:environment/:job" => GET Read Leader Small ui::job;
+    "/scheduler/:role/:environment/:job" => POST PerRequest Leader Small ui::act;
+    "/scheduler/:role/:environment/:job/:instance" => GET Read Leader Small ui::instance;
+    "/scheduler/:role/:environment/:job/update/:id" => GET Read Leader Small ui::update;
+    "/updates" => GET Read Leader Small ui::updates;
+    ui::STYLE_PATH => GET Public Local Small ui::style;
+    ui::SCRIPT_PATH => GET Public Local Small ui::script;
+    ui::TAIL_PATH => GET Public Local Small ui::tail;
+    "/favicon.ico" => GET Public Local Small ui::icon;
+};
+
+/// Builds tide's router from the table.
+pub(super) fn router(app: Shared) -> Server<Shared> {
+    let mut server = tide::with_state(app);
+    for route in ROUTES {
+        let (guard, endpoint) = (route.guard, (route.endpoint)());
+        let guarded = move |request: Request<Shared>| {
+            let endpoint = Arc::clone(&endpoint);
+            async move { access::guard(request, guard, &*endpoint).await }
+        };
+        server.at(route.pattern).method(route.method, guarded);
     }
-    target
+    server
 }
 
-/// Returns the URL by which `path` is routed. Its authority is fixed, because that of a request cannot be trusted.
-pub(super) fn url_of(path: &str) -> Option<Url> {
-    Url::parse(&format!("http://aurora.invalid{path}")).ok()
-}
-
-/// Whether only the leader serves this path.
-pub(super) fn is_leader_only(path: &str) -> bool {
-    LEADER_ONLY.iter().any(|prefix| path.starts_with(prefix))
-}
-
-/// The machine-readable paths of [`LEADER_ONLY`]. They are rejected while no leader is known, because the response
-/// would look like an empty cluster. The web UI and the API report that state themselves.
-const TABLES: [&str; 12] = [
-    "/backup",
-    bundles::PREFIX,
-    "/cron",
-    "/maintenance",
-    "/mname",
-    "/offers",
-    "/pendingtasks",
-    "/quotas",
-    "/state",
-    "/tasks",
-    "/tiers",
-    "/utilization",
-];
-
-/// Whether the path is one of [`TABLES`].
-pub(super) fn is_table(path: &str) -> bool {
-    TABLES.iter().any(|prefix| path.starts_with(prefix))
-}
-
-/// Whether the path is a health check, which is never queued after other requests.
-pub(super) fn is_probe(path: &str) -> bool {
-    let path = path.trim_end_matches('/');
-    ["/health", "/livez", "/readyz", "/leaderhealth"].contains(&path)
-}
-
-/// Whether a request to the path may have a large body. Forms, whose fields the pages repeat, and new routes may not.
-pub(super) fn accepts_large_body(path: &str) -> bool {
-    ["/api", "/mname/", "/tasks"]
+fn matching(path: &str) -> impl Iterator<Item = &'static Route> {
+    ROUTES
         .iter()
-        .any(|it| path.starts_with(it))
-        || is_upload(path)
+        .filter(move |it| matches_pattern(path, it.pattern))
 }
 
-/// Whether a PUT to the path is streamed.
-pub(super) fn is_upload(path: &str) -> bool {
-    path.starts_with(bundles::PREFIX) || path.starts_with(backup::UPLOAD_PREFIX)
+/// Returns which scheduler serves `path`.
+pub(super) fn place(path: &str) -> Place {
+    if let Some(route) = matching(path).next() {
+        return route.place;
+    }
+    // A leader of a later release may know more paths below one of ours.
+    let top = path.split('/').nth(1);
+    let related = ROUTES.iter().find(|it| it.pattern.split('/').nth(1) == top);
+    related
+        .map(|it| it.place)
+        .filter(|it| *it != Place::Probe)
+        .unwrap_or(Place::Local)
 }
 
-/// The router, and a copy of its routes, which tide does not expose.
-pub(super) struct Routes {
-    pub(super) server: Server<Shared>,
-    /// Pattern, methods and access requirement of each route.
-    pub(super) table: Vec<(&'static str, &'static str, RouteGuard)>,
+pub(super) fn is_leader_only(path: &str) -> bool {
+    matches!(place(path), Place::Leader | Place::Table)
 }
 
-impl Routes {
-    fn at(&mut self, path: &'static str) -> RouteBuilder<'_> {
-        self.guarded(path, RouteGuard::Read)
-    }
+pub(super) fn is_probe(path: &str) -> bool {
+    place(path) == Place::Probe
+}
 
-    /// Like [`Routes::at`], with another access requirement.
-    fn guarded(&mut self, path: &'static str, guard: RouteGuard) -> RouteBuilder<'_> {
-        RouteBuilder {
-            routes: self,
-            path,
-            guard,
-        }
-    }
+pub(super) fn body(path: &str) -> Body {
+    matching(path).next().map_or(Body::Small, |it| it.body)
+}
 
-    /// The methods of the route that `path` matches, for the `Allow` header.
-    pub(super) fn allowed(&self, path: &str) -> String {
-        let matching = self.table.iter().filter(|row| matches_pattern(path, row.0));
-        let methods: Vec<&str> = matching.map(|row| row.1).collect();
-        methods.join(", ")
-    }
+/// Returns the `Allow` header for `path`.
+pub(super) fn allowed(path: &str) -> String {
+    Vec::from_iter(matching(path).map(|it| it.methods)).join(", ")
 }
 
 /// Whether `path` matches `pattern`.
@@ -154,245 +248,21 @@ fn matches_pattern(path: &str, pattern: &str) -> bool {
     parts.next().is_none()
 }
 
-/// One pattern of the table, while its methods are added.
-struct RouteBuilder<'a> {
-    routes: &'a mut Routes,
-    path: &'static str,
-    guard: RouteGuard,
+/// Resolves the dot segments and backslashes in the path of `target`, as the router's URL parser would. Every rule
+/// about paths must see the result, or `/api/../other` would get the limits of one route and reach another.
+pub(super) fn normalize(target: String) -> String {
+    let (path, query) = target.split_at(target.find('?').unwrap_or(target.len()));
+    if path.contains(['.', '%', '\\'])
+        && let Some(url) = url_of(path)
+    {
+        return format!("{}{query}", url.path());
+    }
+    target
 }
 
-impl RouteBuilder<'_> {
-    /// `name` is how the `Allow` header lists the method.
-    fn on(self, method: Method, name: &'static str, endpoint: impl Endpoint<Shared>) -> Self {
-        self.on_shared(method, name, Arc::new(endpoint))
-    }
-
-    /// Not generic, so that tide's wrappers are compiled once and not for each endpoint.
-    fn on_shared(
-        self,
-        method: Method,
-        name: &'static str,
-        endpoint: Arc<dyn Endpoint<Shared>>,
-    ) -> Self {
-        let guard = self.guard;
-        let guarded = move |request: Request<Shared>| {
-            let endpoint = Arc::clone(&endpoint);
-            async move { access::guard(request, guard, &*endpoint).await }
-        };
-        self.routes.server.at(self.path).method(method, guarded);
-        self.routes.table.push((self.path, name, guard));
-        self
-    }
-
-    /// Adds GET, and HEAD with it.
-    fn get(self, endpoint: impl Endpoint<Shared>) -> Self {
-        self.on(Method::Get, "GET, HEAD", endpoint)
-    }
-
-    fn post(self, endpoint: impl Endpoint<Shared>) -> Self {
-        self.on(Method::Post, "POST", endpoint)
-    }
-
-    fn put(self, endpoint: impl Endpoint<Shared>) -> Self {
-        self.on(Method::Put, "PUT", endpoint)
-    }
-
-    fn delete(self, endpoint: impl Endpoint<Shared>) -> Self {
-        self.on(Method::Delete, "DELETE", endpoint)
-    }
-
-    fn options(self, endpoint: impl Endpoint<Shared>) -> Self {
-        self.on(Method::Options, "OPTIONS", endpoint)
-    }
-}
-
-pub(super) fn routes(app: Shared) -> Routes {
-    const JOB: &str = "/scheduler/:role/:environment/:job";
-    let mut server = Routes {
-        server: tide::with_state(app),
-        table: Vec::new(),
-    };
-    server.at("/").get(redirect_to_ui);
-    server.at("/index.html").get(redirect_to_ui);
-    add_health_checks(&mut server);
-    add_operator_routes(&mut server);
-    server.guarded("/whoami", PerRequest).get(access::whoami);
-    server.at("/leader").get(probe::leader);
-    server.at("/vars").get(vars::text);
-    server.at("/vars.json").get(vars::json);
-    server.at(metrics::PATH).get(metrics::metrics);
-    server
-        .at(metrics::CLUSTER_PATH)
-        .get(metrics::cluster_metrics);
-    server.at("/graphdata").get(graph::data);
-    server.at("/graphview").get(graph::view);
-    server.at("/graphview/index.html").get(graph::view);
-    server
-        .guarded("/services", Internals)
-        .get(threads::services);
-    server.guarded("/threads", Internals).get(threads::threads);
-    server
-        .guarded("/contention", Internals)
-        .get(threads::contention);
-    add_inspection(&mut server);
-    add_discovery(&mut server);
-    server.guarded("/offers", Internals).get(tables::offers);
-    server.at("/pendingtasks").get(tables::pending);
-    server.at("/quotas").get(tables::quotas);
-    server.guarded("/tasks", PerRequest).post(tasks::call);
-    server.at("/tiers").get(tables::tiers);
-    server.at("/cron").get(cron::cron);
-    server.at("/maintenance").get(tables::maintenance);
-    add_api(&mut server);
-    server.at("/agents").get(aurora_ui::hosts);
-    server.at("/slaves").get(aurora_ui::hosts);
-    server.at("/agents/:host").get(aurora_ui::host);
-    server
-        .guarded("/agents/:host", PerRequest)
-        .post(aurora_ui::change_host);
-    server.at("/schedulers").get(aurora_ui::schedulers);
-    server.at("/agents/:host/:route/:task").get(relay::serve);
-    server
-        .at("/agents/:host/:route/:task/*path")
-        .get(relay::serve);
-    server.at("/jobs").get(aurora_ui::jobs);
-    server.at("/search").get(aurora_ui::search);
-    server.at("/scheduler").get(aurora_ui::now);
-    server.at("/scheduler/:role").get(aurora_ui::role);
-    server
-        .at("/scheduler/:role/:environment")
-        .get(aurora_ui::environment);
-    server.at(JOB).get(aurora_ui::job);
-    server.guarded(JOB, PerRequest).post(aurora_ui::act);
-    server
-        .at("/scheduler/:role/:environment/:job/:instance")
-        .get(aurora_ui::instance);
-    server
-        .at("/scheduler/:role/:environment/:job/update/:id")
-        .get(aurora_ui::update);
-    server.at("/updates").get(aurora_ui::updates);
-    server
-        .guarded(aurora_ui::STYLE_PATH, Public)
-        .get(aurora_ui::style);
-    server
-        .guarded(aurora_ui::SCRIPT_PATH, Public)
-        .get(aurora_ui::script);
-    server
-        .guarded(aurora_ui::TAIL_PATH, Public)
-        .get(aurora_ui::tail);
-    server.guarded("/favicon.ico", Public).get(aurora_ui::icon);
-    server
-}
-
-/// Adds the service discovery routes.
-fn add_discovery(server: &mut Routes) {
-    for path in [
-        "/endpoints",
-        "/endpoints/:role",
-        "/endpoints/:role/:environment",
-        "/endpoints/:role/:environment/:job",
-    ] {
-        server.at(path).get(endpoints::endpoints);
-    }
-    for path in [
-        "/http_sd",
-        "/http_sd/:role",
-        "/http_sd/:role/:environment",
-        "/http_sd/:role/:environment/:job",
-    ] {
-        server.at(path).get(endpoints::http_sd);
-    }
-}
-
-/// Adds the health checks, which require no authentication.
-fn add_health_checks(server: &mut Routes) {
-    server.guarded("/health", Public).get(probe::health);
-    server.guarded("/livez", Public).get(probe::health);
-    server.guarded("/readyz", Public).get(probe::ready);
-    server
-        .guarded("/leaderhealth", Public)
-        .get(probe::leader_health);
-}
-
-/// Adds the operator routes: backups, shutdown and log levels.
-fn add_operator_routes(server: &mut Routes) {
-    server
-        .guarded("/backup", Operate(backup::DOWNLOAD))
-        .get(backup::download);
-    server
-        .guarded("/backup/:name", Operate(backup::UPLOAD))
-        .put(backup::upload);
-    server
-        .guarded("/quitquitquit", Operate("quitquitquit"))
-        .post(operate::quit);
-    server
-        .guarded("/abortabortabort", Operate("abortabortabort"))
-        .post(operate::abort);
-    server
-        .guarded("/logconfig", Internals)
-        .get(operate::log_levels);
-    server
-        .guarded("/logconfig", Operate("logconfig"))
-        .post(operate::set_log_level);
-}
-
-/// Adds the API and its documentation.
-fn add_api(server: &mut Routes) {
-    // COMPAT: a GET is also handled as a call.
-    server
-        .guarded("/api", PerRequest)
-        .get(api::thrift)
-        .post(api::thrift);
-    server.guarded("/api", Public).options(api::options);
-    server
-        .guarded("/bundles/:role/:environment/:job/:digest", PerRequest)
-        .on(Method::Head, "HEAD", bundles::head)
-        .put(bundles::put);
-    server
-        .guarded(
-            "/bundles/:role/:environment/:job/:digest/entries",
-            PerRequest,
-        )
-        .get(bundles::entries);
-    server.at("/apibeta").get(api::to_help);
-    server
-        .guarded("/apibeta/:method", PerRequest)
-        .post(api::json);
-    server.at("/apiclient").get(aurora_ui::to_documentation);
-    server.at("/apiclient/:file").get(aurora_ui::file);
-    server.at("/apihelp").get(aurora_ui::methods);
-    server.at("/apihelp/index.html").get(aurora_ui::methods);
-}
-
-/// Adds the routes that expose the stored state.
-fn add_inspection(server: &mut Routes) {
-    server.guarded("/state", Internals).get(inspect::state);
-    server.at("/structdump").get(aurora_ui::struct_usage);
-    server
-        .guarded("/structdump/task/:task", Internals)
-        .get(aurora_ui::struct_task);
-    server
-        .guarded("/structdump/cron/:role/:environment/:job", Internals)
-        .get(aurora_ui::struct_cron);
-    server.at("/utilization").get(aurora_ui::utilization);
-    server
-        .at("/utilization/:metric")
-        .get(aurora_ui::utilization_by_role);
-    server
-        .at("/utilization/:metric/:role")
-        .get(aurora_ui::utilization_by_job);
-    server.at("/mname").get(aurora_ui::mname_usage);
-    for path in [
-        "/mname/:role/:environment/:job/:instance",
-        "/mname/:role/:environment/:job/:instance/*forward",
-    ] {
-        server
-            .at(path)
-            .get(inspect::mname)
-            .put(inspect::mname)
-            .post(inspect::mname)
-            .delete(inspect::mname);
-    }
+/// Returns the URL by which `path` is routed. Its authority is fixed, because that of a request cannot be trusted.
+pub(super) fn url_of(path: &str) -> Option<Url> {
+    Url::parse(&format!("http://aurora.invalid{path}")).ok()
 }
 
 async fn redirect_to_ui(_: Request<Shared>) -> tide::Result {
@@ -401,7 +271,7 @@ async fn redirect_to_ui(_: Request<Shared>) -> tide::Result {
 
 #[cfg(test)]
 mod tests {
-    use super::RouteGuard;
+    use super::*;
     use crate::fixture::{cluster, site};
     use std::collections::BTreeSet;
 
@@ -432,9 +302,29 @@ mod tests {
                 "/agents/a/file/t/..b%2F..%5C%20",
             ),
         ] {
-            assert_eq!(super::normalize(target.to_owned()), expected);
+            assert_eq!(normalize(target.to_owned()), expected);
             let path = expected.split('?').next().unwrap();
-            assert_eq!(super::url_of(path).unwrap().path(), path);
+            assert_eq!(url_of(path).unwrap().path(), path);
+        }
+    }
+
+    #[test]
+    fn rows_of_a_pattern_agree() {
+        for route in ROUTES {
+            let found = (place(route.pattern), body(route.pattern));
+            assert_eq!(found, (route.place, route.body), "{}", route.pattern);
+        }
+    }
+
+    #[test]
+    fn unknown_path_follows_its_first_segment_and_has_a_small_body() {
+        for (path, expected) in [
+            ("/api/new", Place::Leader),
+            ("/bundles/a", Place::Table),
+            ("/apiary", Place::Local),
+            ("/health/more", Place::Local),
+        ] {
+            assert_eq!((place(path), body(path)), (expected, Body::Small), "{path}");
         }
     }
 

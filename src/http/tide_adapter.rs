@@ -2,7 +2,7 @@
 
 use super::forward::{self, Follower};
 use super::metrics::LeaderMetrics;
-use super::routes::{self, Routes};
+use super::routes::{self, Place};
 use super::{gzip, probe, vars};
 use aurora_access::{Caller, Claim, Forwarded};
 use aurora_base::address::HostPort;
@@ -124,7 +124,7 @@ fn apply_open_file_limit(mut limits: Limits) -> Limits {
 pub(super) struct TideAdapter {
     pub(super) app: Shared,
     follower: Option<Arc<Follower>>,
-    pub(super) routes: Arc<Routes>,
+    routes: Arc<tide::Server<Shared>>,
     /// Shared by direct and forwarded requests.
     pub(super) budget: Budget,
     statuses: Statuses,
@@ -140,7 +140,7 @@ impl TideAdapter {
         let statuses = Statuses::new(app.config.stats);
         Self {
             follower: app.config.forwarding.clone().map(follower),
-            routes: Arc::new(routes::routes(Arc::clone(&app))),
+            routes: Arc::new(routes::router(Arc::clone(&app))),
             app,
             budget: Budget::new(limits),
             statuses,
@@ -194,7 +194,7 @@ impl TideAdapter {
                     let response = http1::Response::empty(307).with("x-aurora-follower", "true");
                     return Some(response.with("location", location));
                 }
-                Leadership::Nobody if routes::is_table(request.path()) => {
+                Leadership::Nobody if routes::place(request.path()) == Place::Table => {
                     let reason = "There is no leading scheduler or the leader is unknown.\n";
                     return Some(http1::Response::text(503, reason).with("retry-after", "1"));
                 }
@@ -269,11 +269,11 @@ impl Handler for TideAdapter {
     }
 
     fn is_upload(&self, path: &str) -> bool {
-        routes::is_upload(path)
+        routes::body(path) == routes::Body::Upload
     }
 
     fn body_bytes_max(&self, path: &str) -> Option<usize> {
-        (!routes::accepts_large_body(path)).then_some(http1::SMALL_BODY_BYTES)
+        (routes::body(path) == routes::Body::Small).then_some(http1::SMALL_BODY_BYTES)
     }
 
     async fn is_authenticated(&self, request: &http1::Request) -> bool {
@@ -293,7 +293,7 @@ impl Handler for TideAdapter {
 
 /// A request on its way through the routes.
 struct Exchange {
-    routes: Arc<Routes>,
+    routes: Arc<tide::Server<Shared>>,
     worker: Worker,
     budget: Budget,
     request: Incoming,
@@ -384,7 +384,7 @@ impl Exchange {
         if let Some(caller) = caller {
             inner.ext_mut().insert(caller);
         }
-        let routed = self.routes.server.respond::<_, http_types::Response>(inner);
+        let routed = self.routes.respond::<_, http_types::Response>(inner);
         let mut routed = routed.await.map_err(|error| {
             log::error!("route failed: {error}");
             http1::Response::text(500, "internal error\n")
@@ -431,7 +431,7 @@ impl Exchange {
             // The chunks have their own reservations. This one subjects a slow reader to eviction.
             reservation = pool.charge(0);
         } else if response.status == 405 {
-            response = response.with("allow", self.routes.allowed(request.path()));
+            response = response.with("allow", routes::allowed(request.path()));
         } else if accepts_gzip {
             response = gzip::compress_response(response).await;
             if let Body::Bytes(bytes) = &response.body {
@@ -683,7 +683,7 @@ mod tests {
             _: AgentId,
             _: Vec<u8>,
             _: Duration,
-        ) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, String>> + Send>> {
+        ) -> Pin<Box<dyn Future<Output = io::Result<Vec<u8>>> + Send>> {
             Box::pin(std::future::pending())
         }
     }
