@@ -323,6 +323,13 @@ impl Engine {
             return Ok(());
         };
         if let Some(tables) = flight.tables {
+            // Snapshots truncate the log up to this position, and readers order tables by their version.
+            assert!(position > self.position, "entries are learned in order");
+            assert!(
+                tables.version() > self.committed.version(),
+                "versions increase"
+            );
+
             self.committed = tables;
             self.position = position;
             self.effects

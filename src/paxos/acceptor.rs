@@ -253,12 +253,6 @@ impl Acceptor {
     /// Panics if an invariant is violated. Checks only the newest runs, since simulations call this for every message.
     pub(super) fn check_invariants(&self) {
         const RUNS_MAX: usize = 32;
-        assert!(
-            self.first <= self.learned.next(),
-            "first {} learned {}",
-            self.first,
-            self.learned
-        );
         let skipped = self.accepted.len().saturating_sub(RUNS_MAX);
         let mut above = match skipped.checked_sub(1).and_then(|at| self.accepted.get(at)) {
             Some(run) => run.last().max(self.learned),

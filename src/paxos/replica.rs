@@ -504,17 +504,27 @@ impl Replica {
     }
 
     /// Panics if an invariant is violated.
-    #[doc(hidden)]
     pub(crate) fn check_invariants(&self) {
         self.acceptor.check_invariants();
-        assert!(self.seen >= self.acceptor.promised);
-        assert!(self.held() <= self.acceptor.learned);
+        self.check_watermarks();
+    }
+
+    /// The invariants that cost nothing, and so are checked in production too. A replica that crashes recovers from
+    /// its disk, while one that continues with a wrong ballot or watermark could overwrite a chosen entry.
+    fn check_watermarks(&self) {
+        let acceptor = &self.acceptor;
+        assert!(self.seen >= acceptor.promised, "promised an unseen ballot");
+        assert!(self.held() <= acceptor.learned, "holds unlearned entries");
+        assert!(
+            acceptor.first <= acceptor.learned.next(),
+            "truncated beyond the watermark"
+        );
         if let Role::Leader(leader) = &self.role {
             assert_eq!(
                 leader.ballot, self.acceptor.promised,
                 "leader's ballot differs from its promise"
             );
-            assert!(leader.barrier < leader.next);
+            assert!(leader.barrier < leader.next, "the barrier was not proposed");
         }
     }
 
@@ -612,9 +622,10 @@ impl Replica {
             self.reported_status = status;
             self.effects.push_back(Effect::Status(status));
         }
-        debug_assert!({
+        if cfg!(debug_assertions) {
             self.check_invariants();
-            true
-        });
+        } else {
+            self.check_watermarks();
+        }
     }
 }

@@ -48,7 +48,8 @@ fn written(mut ops: Vec<Op>) -> LogEvent {
         ops,
     };
     LogEvent::Learned {
-        position: Position(1),
+        // The log of the harness appends at position 1.
+        position: Position(0),
         ballot: Ballot::ZERO,
         ticket: None,
         payload: encode(&record, 1).into(),
