@@ -47,7 +47,7 @@ impl FileRealm {
     /// # Errors
     ///
     /// If the file is unreadable or invalid.
-    pub(super) fn open(path: &Path) -> Result<Self, String> {
+    pub(super) fn open(path: &Path) -> Result<Self, config_file::LoadError> {
         let seen = fs::metadata(path).ok().as_ref().map(stamp);
         let (content, defect) = read(path)?;
         Ok(Self {
@@ -112,7 +112,7 @@ impl FileRealm {
 /// # Errors
 ///
 /// If the file is unreadable or invalid.
-pub fn check_security_file(path: &Path) -> Result<Vec<String>, String> {
+pub fn check_security_file(path: &Path) -> Result<Vec<String>, config_file::LoadError> {
     let content = config_file::load(path, SecurityFile::parse)?;
     Ok(warnings(path, &content))
 }
@@ -128,7 +128,7 @@ fn warnings(path: &Path, content: &SecurityFile) -> Vec<String> {
     Vec::from_iter(all.iter().map(|it| format!("{}: {it}", path.display())))
 }
 
-fn read(path: &Path) -> Result<(SecurityFile, Option<FileDefect>), String> {
+fn read(path: &Path) -> Result<(SecurityFile, Option<FileDefect>), config_file::LoadError> {
     let content = config_file::load(path, SecurityFile::parse)?;
     for warning in warnings(path, &content) {
         log::warn!("{warning}");

@@ -48,6 +48,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
 
+/// Why access control could not be set up.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    #[error(transparent)]
+    File(#[from] aurora_base::config_file::LoadError),
+    #[error("security realm {}: {}", .0.display(), .1)]
+    Program(PathBuf, std::io::Error),
+    #[error("failed to open the audit log: {0}")]
+    Audit(std::io::Error),
+    #[error(transparent)]
+    Kerberos(#[from] gssapi::KerberosError),
+}
+
 /// Maximum number of concurrent password checks. Each hash uses one CPU and up to a gigabyte of memory.
 const CONCURRENT_CHECKS_MAX: usize = 2;
 
@@ -240,23 +253,20 @@ impl Access {
     /// # Errors
     ///
     /// Returns a message that names the file and the problem.
-    pub fn open(options: &AccessOptions) -> Result<Self, String> {
+    pub fn open(options: &AccessOptions) -> Result<Self, OpenError> {
         // Alerts need these metrics to exist before the first such request.
         for name in [FAILURES, BAD_REQUESTS] {
             stats::global().counter(name);
         }
         let realm = |source: &RealmSource| match source {
-            RealmSource::File(path) => {
-                FileRealm::open(path).map(|file| Realm::File(Arc::new(file)))
-            }
+            RealmSource::File(path) => Ok(Realm::File(Arc::new(FileRealm::open(path)?))),
             RealmSource::Program(path) => ProgramRealm::new(path, None)
                 .map(Realm::Program)
-                .map_err(|error| format!("security realm {}: {error}", path.display())),
+                .map_err(|error| OpenError::Program(path.clone(), error)),
         };
         let audit = match &options.audit {
             None => AuditLog::default(),
-            Some(target) => AuditLog::open(target)
-                .map_err(|error| format!("failed to open the audit log: {error}"))?,
+            Some(target) => AuditLog::open(target).map_err(OpenError::Audit)?,
         };
         let mut realms: Vec<Realm> = options.realms.iter().map(realm).collect::<Result<_, _>>()?;
         // Files come first, so that their users never wait for a program.
@@ -264,7 +274,7 @@ impl Access {
         let kerberos = options.kerberos.as_ref().map(Acceptor::open).transpose();
         Ok(Self {
             mechanism: options.mechanism,
-            kerberos: kerberos.map_err(|error| error.to_string())?,
+            kerberos: kerberos?,
             realms,
             read_policy: options.read_policy,
             local_users_own_roles: options.local_users_own_roles,

@@ -138,11 +138,10 @@ pub(super) fn constant_time_eq(secret: &[u8], given: &[u8]) -> bool {
 /// # Errors
 ///
 /// If the system's random number generator fails.
-pub fn hash_password(password: &str) -> Result<String, String> {
+pub fn hash_password(password: &str) -> Result<String, argon2::password_hash::Error> {
     let argon2 = Argon2::default();
     let hash: Result<PasswordHash, _> = argon2.hash_password(password.as_bytes());
     hash.map(|hash| hash.to_string())
-        .map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

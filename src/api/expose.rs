@@ -10,6 +10,11 @@ use aurora_thrift::api::{JobConfiguration, JobProblemKind};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+/// An invalid entry of `-allow_privileged_ports`.
+#[derive(Debug, thiserror::Error)]
+#[error("'{0}' is not ROLE:PORT with a port from 1 to 1023")]
+pub struct InvalidGrant(String);
+
 const FIRST_UNPRIVILEGED_PORT: u16 = 1_024;
 const DEFAULT_OBSERVER_PORT: u16 = 1_338;
 
@@ -30,7 +35,7 @@ impl ExposeRules {
     /// # Errors
     ///
     /// Fails if an entry is malformed.
-    pub fn parse_privileged(text: &str) -> Result<BTreeSet<(String, u16)>, String> {
+    pub fn parse_privileged(text: &str) -> Result<BTreeSet<(String, u16)>, InvalidGrant> {
         let parse = |entry: &str| {
             let (role, port) = entry.split_once(':')?;
             let port = port
@@ -41,10 +46,7 @@ impl ExposeRules {
         };
         let entries = text.split(',').map(str::trim).filter(|it| !it.is_empty());
         entries
-            .map(|it| {
-                parse(it)
-                    .ok_or_else(|| format!("'{it}' is not ROLE:PORT with a port from 1 to 1023"))
-            })
+            .map(|it| parse(it).ok_or_else(|| InvalidGrant(it.to_owned())))
             .collect()
     }
 
@@ -152,7 +154,8 @@ impl Api {
                 .expose
                 .check(config.job.role(), port, &view.agents)?;
         }
-        check_port_conflicts(&self.scheduler.tables(), config).map_err(Invalid::new)
+        check_port_conflicts(&self.scheduler.tables(), config)
+            .map_err(|it| Invalid::new(it.to_string()))
     }
 }
 

@@ -95,7 +95,10 @@ impl Api {
     pub(super) async fn perform_backup(&self) -> ReadResult {
         let backups = self.backups()?;
         let tables = self.scheduler.read().await?;
-        let path = backups.save(tables).await.map_err(respond::error)?;
+        let path = backups
+            .save(tables)
+            .await
+            .map_err(|it| respond::error(it.to_string()))?;
         log::debug!("wrote requested backup {}", path.display());
         Ok(ok())
     }

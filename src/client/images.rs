@@ -20,7 +20,7 @@ const DEFAULT: &str = "https://registry-1.docker.io";
 ///
 /// Fails if either is invalid.
 pub(crate) fn registry_options(cluster: &Cluster) -> Result<RegistryOptions, String> {
-    type Add = fn(&mut RegistryOptions, &str) -> Result<(), String>;
+    type Add = fn(&mut RegistryOptions, &str) -> Result<(), aurora_registry::InvalidOption>;
     let mut options = RegistryOptions::default();
     options.is_interactive = true;
     let properties: [(&str, Add); 2] = [
@@ -36,7 +36,7 @@ pub(crate) fn registry_options(cluster: &Cluster) -> Result<RegistryOptions, Str
         };
         for entry in entries {
             let entry = entry.ok_or_else(|| invalid("expected a list of strings"))?;
-            add(&mut options, entry).map_err(|reason| invalid(&reason))?;
+            add(&mut options, entry).map_err(|it| invalid(&it.to_string()))?;
         }
     }
     Ok(options)
@@ -104,10 +104,11 @@ fn credentials(image: &Reference) -> Result<Option<Credentials>, String> {
         variable("REGISTRY_AUTH_FILE").or_else(podman),
     ];
     for path in paths.into_iter().flatten().filter(|it| it.exists()) {
-        let file: Value = config_file::load(path.clone(), |text| Json::new(text).parse())?;
+        let file: Value = config_file::load(path.clone(), |text| Json::new(text).parse())
+            .map_err(|it| it.to_string())?;
         let source = CredentialSource::find(image, &file);
         let source = source.map_err(|reason| format!("{}: {reason}", path.display()))?;
-        if let Some(credentials) = source.resolve()? {
+        if let Some(credentials) = source.resolve().map_err(|it| it.to_string())? {
             return Ok(Some(credentials));
         }
     }

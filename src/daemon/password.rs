@@ -51,7 +51,7 @@ pub(super) fn run(
     if password.is_empty() {
         return Err(Failure::new("the password is empty".to_owned()));
     }
-    let hash = hash_password(&password).map_err(Failure::new)?;
+    let hash = hash_password(&password).map_err(|it| Failure::new(it.to_string()))?;
     writeln!(out, "{hash}")?;
     Ok(())
 }

@@ -24,7 +24,7 @@ pub(super) fn open_keys(plan: &mut SchedulerPlan) -> Result<Option<OpenKeys>, Fa
         return Ok(None);
     };
     let checked = aurora_replog::offline::check_original(&plan.log.path, &plan.hostname);
-    checked.map_err(|reason| Failure::with_status(reason, exit::LOG_REJECTED))?;
+    checked.map_err(|it| Failure::with_status(it.to_string(), exit::LOG_REJECTED))?;
     let keyring = Keyring::open(key, file, &plan.log.path, &plan.hostname);
     let cipher = Arc::new(SecretCipher::new(
         &keyring.key.derive(SecretCipher::KEY_LABEL),

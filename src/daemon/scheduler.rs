@@ -153,14 +153,17 @@ impl TaskPeers for Peers {
         agent: AgentId,
         call: Vec<u8>,
         limit: Duration,
-    ) -> Boxed<Result<Vec<u8>, String>> {
+    ) -> Boxed<std::io::Result<Vec<u8>>> {
         let peers = self.clone();
         Box::pin(async move {
             match peers {
-                Self::Mesos(calls) => calls.call(&agent, &call, limit).await,
+                Self::Mesos(calls) => calls
+                    .call(&agent, &call, limit)
+                    .await
+                    .map_err(std::io::Error::other),
                 Self::Own(calls) => {
                     let response = calls.call(&agent, call, limit).await;
-                    response.map_err(|error| error.to_string())
+                    response.map_err(std::io::Error::other)
                 }
             }
         })

@@ -2,6 +2,18 @@
 
 use aurora_model::{Quota, Resources, TaskConfig};
 
+/// Why a quota or its use is rejected. The texts are upstream's.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum QuotaError {
+    /// By how much each resource exceeds the quota.
+    #[error("{}", show_excess(.0))]
+    Exceeded(Resources),
+    #[error("Quota: {} is less then current prod reservation: {}", show(*.quota), show(*.reserved))]
+    BelowReservation { quota: Quota, reserved: Resources },
+    #[error("Negative values in: {}", show(*.0))]
+    Negative(Quota),
+}
+
 /// A role's resource consumption by workload class. Only CPU, memory and disk count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Consumption {
@@ -109,7 +121,7 @@ pub fn check_addition(
     used: &Consumption,
     config: &TaskConfig,
     count: u32,
-) -> Result<(), String> {
+) -> Result<(), QuotaError> {
     if !is_limited(config) {
         return Ok(());
     }
@@ -127,7 +139,7 @@ pub fn check_update(
     quota: Quota,
     with: &Consumption,
     desired: Option<&TaskConfig>,
-) -> Result<(), String> {
+) -> Result<(), QuotaError> {
     if desired.is_some_and(is_limited) {
         check(quota, with.prod_shared)
     } else {
@@ -140,16 +152,15 @@ pub fn check_update(
 /// # Errors
 ///
 /// Returns a message for the operator.
-pub fn check_quota(quota: Quota, used: &Consumption) -> Result<(), String> {
+pub fn check_quota(quota: Quota, used: &Consumption) -> Result<(), QuotaError> {
     check_positive(quota)?;
     if countable(quota).fits(&used.prod_shared) {
         Ok(())
     } else {
-        Err(format!(
-            "Quota: {} is less then current prod reservation: {}",
-            show(quota),
-            show(used.prod_shared)
-        ))
+        Err(QuotaError::BelowReservation {
+            quota,
+            reserved: used.prod_shared,
+        })
     }
 }
 
@@ -158,9 +169,9 @@ pub fn check_quota(quota: Quota, used: &Consumption) -> Result<(), String> {
 /// # Errors
 ///
 /// Returns a message for the operator.
-pub fn check_positive(quota: Quota) -> Result<(), String> {
+pub fn check_positive(quota: Quota) -> Result<(), QuotaError> {
     if quota.cpus.0 < 0 || quota.ram_mb < 0 || quota.disk_mb < 0 {
-        return Err(format!("Negative values in: {}", show(quota)));
+        return Err(QuotaError::Negative(quota));
     }
     Ok(())
 }
@@ -179,8 +190,15 @@ fn is_limited(config: &TaskConfig) -> bool {
     config.production && !is_dedicated(config)
 }
 
-fn check(quota: Quota, wanted: Resources) -> Result<(), String> {
+fn check(quota: Quota, wanted: Resources) -> Result<(), QuotaError> {
     let short = wanted.minus(quota);
+    if short.cpus.0 > 0 || short.ram_mb > 0 || short.disk_mb > 0 {
+        return Err(QuotaError::Exceeded(short));
+    }
+    Ok(())
+}
+
+fn show_excess(short: &Resources) -> String {
     let over = [
         (short.cpus.as_cores(), "CPU", "core(s)"),
         (short.ram_mb as f64, "RAM", "MB"),
@@ -191,11 +209,7 @@ fn check(quota: Quota, wanted: Resources) -> Result<(), String> {
         .filter(|(amount, _, _)| *amount > 0.0)
         .map(|(amount, what, unit)| format!("{what} quota exceeded by {amount:.2} {unit}"))
         .collect();
-    if details.is_empty() {
-        Ok(())
-    } else {
-        Err(details.join("; "))
-    }
+    details.join("; ")
 }
 
 fn countable(resources: Resources) -> Resources {
@@ -254,7 +268,7 @@ mod tests {
         );
         let rejected = check_addition(quota, &used, &config(true, false, 1), 1);
         let details = "CPU quota exceeded by 1.00 core(s); RAM quota exceeded by 2.00 MB";
-        assert_eq!(rejected, Err(details.to_owned()));
+        assert_eq!(rejected.unwrap_err().to_string(), details);
         let enough = config(true, false, 1).resources;
         assert_eq!(
             check_addition(enough, &used, &config(true, false, 1), 1),
@@ -286,11 +300,13 @@ mod tests {
             ..Quota::default()
         };
         assert_eq!(check_quota(quota(2_000, 2), &used), Ok(()));
-        let low = check_quota(quota(1_500, 2), &used).unwrap_err();
+        let low = check_quota(quota(1_500, 2), &used).unwrap_err().to_string();
         let expected = "Quota: CPUS=1.5, RAM_MB=2, DISK_MB=0 is less then current prod reservation: \
                         CPUS=2.0, RAM_MB=2, DISK_MB=0";
         assert_eq!(low, expected);
-        let negative = check_quota(quota(2_000, -1), &used).unwrap_err();
+        let negative = check_quota(quota(2_000, -1), &used)
+            .unwrap_err()
+            .to_string();
         assert!(negative.starts_with("Negative values in: "), "{negative}");
     }
 

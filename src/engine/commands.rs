@@ -302,7 +302,7 @@ pub(super) fn check_quota(step: &Step<'_>, config: &TaskConfig, count: u32) -> R
 }
 
 /// Returns upstream's quota error, with the remedy as a second message.
-pub(super) fn over_quota(role: &str, details: &str) -> Reply {
+pub(super) fn over_quota(role: &str, details: &quota::QuotaError) -> Reply {
     let mut reply = Reply::invalid(format!("Insufficient resource quota: {details}"));
     reply.messages.push(format!(
         "Production jobs need quota. An operator grants it with 'aurora_admin set_quota CLUSTER {role} CPU RAM \

@@ -15,6 +15,16 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the tasks of user {user} lose their shared memory when that user logs out: loginctl: {error}; \
+     run 'sudo loginctl enable-linger {user}'"
+)]
+pub struct LingerError {
+    user: String,
+    error: io::Error,
+}
+
 /// Has an empty file for each lingering user. logind reads it when it would delete the objects.
 const SYSTEMD_DIR: &str = "/var/lib/systemd/linger";
 const ELOGIND_DIR: &str = "/var/lib/elogind/linger";
@@ -75,7 +85,7 @@ pub fn removes_objects() -> io::Result<bool> {
 /// # Errors
 ///
 /// The message has the cause and the remedy.
-pub fn enable(user: &str) -> Result<bool, String> {
+pub fn enable(user: &str) -> Result<bool, LingerError> {
     if is_enabled(user) {
         return Ok(false);
     }
@@ -93,12 +103,8 @@ pub fn enable(user: &str) -> Result<bool, String> {
         File::create(Path::new(SYSTEMD_DIR).join(user)).map(|_| true)
     };
     request().or_else(|error| {
-        create().map_err(|_| {
-            format!(
-                "the tasks of user {user} lose their shared memory when that user logs out: loginctl: {error}; \
-                 run 'sudo loginctl enable-linger {user}'"
-            )
-        })
+        let user = user.to_owned();
+        create().map_err(|_| LingerError { user, error })
     })
 }
 

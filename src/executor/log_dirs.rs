@@ -6,6 +6,15 @@ use super::logger::{Destination, Logger};
 use super::paths;
 use aurora_protocol::order::Order;
 
+/// Why a process has no log.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NoLog {
+    #[error("task has no process '{wanted}'; choose from {names}")]
+    UnknownProcess { wanted: String, names: String },
+    #[error("process '{0}' writes no log")]
+    Discarded(String),
+}
+
 /// Returns the directories under [`paths::LOGS`] that together contain each line exactly once: the per-process
 /// directories, and the shared one if it has lines that no other has. With `process`, returns only the directory with
 /// that process's output.
@@ -13,7 +22,7 @@ use aurora_protocol::order::Order;
 /// # Errors
 ///
 /// The process does not exist or writes no log.
-pub fn directories(order: &Order, process: Option<&str>) -> Result<Vec<String>, String> {
+pub fn directories(order: &Order, process: Option<&str>) -> Result<Vec<String>, NoLog> {
     let flags = ExecutorFlags::of_text(&order.flags).unwrap_or_default();
     let definition = Definition::parse(order, flags.logger);
     let Ok(Definition { task, loggers, .. }) = definition else {
@@ -30,15 +39,13 @@ pub fn directories(order: &Order, process: Option<&str>) -> Result<Vec<String>, 
     if let Some(wanted) = process {
         let Some((name, destination)) = all.iter().find(|(name, _)| *name == wanted) else {
             let names: Vec<&str> = all.iter().map(|(name, _)| *name).collect();
-            let names = names.join(", ");
-            return Err(format!(
-                "task has no process '{wanted}'; choose from {names}"
-            ));
+            let (wanted, names) = (wanted.to_owned(), names.join(", "));
+            return Err(NoLog::UnknownProcess { wanted, names });
         };
         return match destination {
             Destination::Both | Destination::File => Ok(vec![(*name).to_owned()]),
             Destination::Console => Ok(vec![paths::CONSOLE.to_owned()]),
-            Destination::None => Err(format!("process '{wanted}' writes no log")),
+            Destination::None => Err(NoLog::Discarded(wanted.to_owned())),
         };
     }
     let is_shared = all.iter().any(|(_, it)| *it == Destination::Console);

@@ -92,7 +92,7 @@ fn form_requires_csrf_token_and_same_origin() {
 struct FailingTask;
 
 impl TaskPeers for FailingTask {
-    fn call(&self, _: AgentId, _: Vec<u8>, _: Duration) -> Boxed<Result<Vec<u8>, String>> {
+    fn call(&self, _: AgentId, _: Vec<u8>, _: Duration) -> Boxed<std::io::Result<Vec<u8>>> {
         let mut log = TaskLog::without_parts("old-0", LogState::Ended);
         log.parts.push(LogPart {
             bytes: format!("too old\n2\n3\n4\n\x1b[31mhunter2\x1b[0m\n{EVIL}\n").into_bytes(),

@@ -16,7 +16,7 @@ use std::time::Duration;
 struct FakeAgent(fn(ObserverRequest) -> ObserverReply);
 
 impl TaskPeers for FakeAgent {
-    fn call(&self, _: AgentId, call: Vec<u8>, _: Duration) -> Boxed<Result<Vec<u8>, String>> {
+    fn call(&self, _: AgentId, call: Vec<u8>, _: Duration) -> Boxed<std::io::Result<Vec<u8>>> {
         let Ok(TaskCall::Observe(call)) = TaskCall::decode(&call) else {
             panic!("not an observer call");
         };

@@ -17,7 +17,7 @@ struct FullAgent {
 }
 
 impl TaskPeers for FullAgent {
-    fn call(&self, _: AgentId, call: Vec<u8>, _: Duration) -> Boxed<Result<Vec<u8>, String>> {
+    fn call(&self, _: AgentId, call: Vec<u8>, _: Duration) -> Boxed<std::io::Result<Vec<u8>>> {
         let response = match TaskCall::decode(&call).unwrap() {
             TaskCall::RootCommand(_) if self.is_old => TaskResponse::Rejected("unknown".into()),
             TaskCall::RootCommand(_) => TaskResponse::Unreachable("admitted".into()),

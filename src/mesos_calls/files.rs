@@ -146,7 +146,7 @@ impl FileApi {
                 }
                 status => Failure::Unreachable(format!("its Mesos agent returned HTTP {status}")),
             },
-            Ok(Err(why)) => Failure::Unreachable(why),
+            Ok(Err(why)) => Failure::Unreachable(why.to_string()),
             Err(failure) => failure.clone(),
         };
         *state = Err(failure.clone());

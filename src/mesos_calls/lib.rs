@@ -25,6 +25,15 @@ use smol::lock::Semaphore;
 use std::sync::Arc;
 use std::time::Duration;
 
+#[derive(Debug, thiserror::Error)]
+pub enum CallError {
+    #[error("the request to its Mesos agent timed out")]
+    TimedOut,
+    /// The reason, for the user who made the call.
+    #[error("{0}")]
+    Failed(String),
+}
+
 /// Maximum number of threads that read logs.
 const READERS_MAX: usize = 32;
 
@@ -73,7 +82,7 @@ impl MesosCalls {
         agent: &AgentId,
         call: &[u8],
         timeout: Duration,
-    ) -> Result<Vec<u8>, String> {
+    ) -> Result<Vec<u8>, CallError> {
         let response = async {
             match TaskCall::decode(call) {
                 Ok(TaskCall::Logs(query)) => {
@@ -86,8 +95,8 @@ impl MesosCalls {
             }
         };
         let response = rt::timeout(timeout, response).await;
-        let response = response.map_err(|_| "the request to its Mesos agent timed out")?;
-        Ok(response?.encode())
+        let response = response.map_err(|_| CallError::TimedOut)?;
+        Ok(response.map_err(CallError::Failed)?.encode())
     }
 
     /// A copy uses the share of `role`, by default that of its task.
@@ -101,7 +110,11 @@ impl MesosCalls {
             Work::Run(_) => Err(NO_EXEC.to_owned()),
             Work::Unpack(_) => Err(NO_UPLOAD.to_owned()),
             Work::Pack(path) => {
-                let client = self.agents.connect(agent).await?;
+                let client = self
+                    .agents
+                    .connect(agent)
+                    .await
+                    .map_err(|it| it.to_string())?;
                 let api = files::FileApi::new(client);
                 let location = self.locate(&call.task);
                 let task = (self.tables)().task(&TaskId::new(&call.task)).cloned();
@@ -124,7 +137,10 @@ impl MesosCalls {
         let found = tables.task(&TaskId::new(task)).zip(tables.framework_id());
         let (task, framework) = found.ok_or("the scheduler has no record of it on Mesos")?;
         Ok(TaskLocation {
-            directory: self.agents.executor_directory(framework, task)?,
+            directory: self
+                .agents
+                .executor_directory(framework, task)
+                .map_err(|it| it.to_string())?,
             status: task.status,
             is_docker: task.config.container.is_docker(),
         })

@@ -29,7 +29,13 @@ pub(crate) async fn read(
     query: LogQuery,
 ) -> Result<Vec<TaskLog>, String> {
     let until = clock::now() + Duration::from_millis(query.wait_ms.min(WAIT_MS_MAX).into());
-    let api = FileApi::new(calls.agents.connect(agent).await?);
+    let api = FileApi::new(
+        calls
+            .agents
+            .connect(agent)
+            .await
+            .map_err(|it| it.to_string())?,
+    );
     let reader = Arc::new(Reader { api, query });
     loop {
         // ORDER: before the logs, so that the last output of a terminated task is read.
@@ -186,7 +192,8 @@ impl Reader {
         };
         let wanted = self.query.process.as_deref();
         if let Some(order) = self.order(task, entries).filter(|order| order.task == id) {
-            let names = log_dirs::directories(&order, wanted).map_err(LogState::Missing)?;
+            let names = log_dirs::directories(&order, wanted)
+                .map_err(|it| LogState::Missing(it.to_string()))?;
             return Ok(names.into_iter().map(log_directory).collect());
         }
         let listed = self.api.list(&logs).unwrap_or_default().into_iter();

@@ -8,6 +8,16 @@ use aurora_base::base64;
 use serde_json::{Value, json};
 use std::fmt;
 
+#[derive(Debug, thiserror::Error)]
+pub enum CredentialError {
+    #[error("'auth' of {0} is not USER:PASSWORD in base64")]
+    InvalidAuth(String),
+    #[error("{0} is not in PATH")]
+    HelperMissing(String),
+    #[error("{0} failed: {1}")]
+    HelperFailed(String, std::io::Error),
+}
+
 /// The name under which `docker login` stores credentials for Docker Hub.
 const DOCKER_HUB_SERVER: &str = "https://index.docker.io/v1/";
 
@@ -65,16 +75,11 @@ impl CredentialSource {
     /// # Errors
     ///
     /// Fails if the image's entry is malformed.
-    pub fn find(image: &Reference, file: &Value) -> Result<Self, String> {
+    pub fn find(image: &Reference, file: &Value) -> Result<Self, CredentialError> {
         // `.dockercfg` has the registries at its top level.
         let entry = best_match(image, file.get("auths").unwrap_or(file));
         let parse = |(key, entry)| {
-            let invalid = || {
-                format!(
-                    "'auth' of {} is not USER:PASSWORD in base64",
-                    printable(key)
-                )
-            };
+            let invalid = || CredentialError::InvalidAuth(printable(key).to_string());
             parse_entry(entry).ok_or_else(invalid)
         };
         let server = match entry {
@@ -110,7 +115,7 @@ impl CredentialSource {
     /// # Errors
     ///
     /// Fails if the helper fails and the file has no credentials.
-    pub fn resolve(&self) -> Result<Option<Credentials>, String> {
+    pub fn resolve(&self) -> Result<Option<Credentials>, CredentialError> {
         let helper = self.helper.as_ref();
         match helper.map(|(name, server)| helper::get(name, server)) {
             Some(Ok(Some(credentials))) => Ok(Some(credentials)),

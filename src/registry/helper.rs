@@ -1,6 +1,7 @@
 //! Docker's credential helper protocol: `docker-credential-NAME get`.
 
 use crate::Credentials;
+use crate::credentials::CredentialError;
 use crate::transport::printable;
 use serde_json::Value;
 use std::io::{self, Read, Write};
@@ -18,7 +19,7 @@ const NOT_FOUND: &str = "credentials not found";
 const TOKEN_USER: &str = "<token>";
 
 /// Looks up the credentials for `server` with the helper of this name in `PATH`.
-pub(crate) fn get(name: &str, server: &str) -> Result<Option<Credentials>, String> {
+pub(crate) fn get(name: &str, server: &str) -> Result<Option<Credentials>, CredentialError> {
     let program = format!("docker-credential-{name}");
     let result = if name.contains('/') {
         Err(io::Error::other("its name contains a slash"))
@@ -26,8 +27,8 @@ pub(crate) fn get(name: &str, server: &str) -> Result<Option<Credentials>, Strin
         run(&mut Command::new(&program), server)
     };
     result.map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound => format!("{} is not in PATH", printable(&program)),
-        _ => format!("{} failed: {error}", printable(&program)),
+        io::ErrorKind::NotFound => CredentialError::HelperMissing(printable(&program).to_string()),
+        _ => CredentialError::HelperFailed(printable(&program).to_string(), error),
     })
 }
 
@@ -108,6 +109,6 @@ mod tests {
         ] {
             assert_eq!(run(script), expected);
         }
-        assert!(get("absent", "r").is_err_and(|it| it.contains("not in PATH")));
+        assert!(get("absent", "r").is_err_and(|it| it.to_string().contains("not in PATH")));
     }
 }

@@ -24,5 +24,5 @@ pub use client::{CredentialLookup, Registry};
 pub use credentials::{CredentialSource, Credentials};
 pub use error::{RegistryError, Remedy};
 pub use manifest::{Blob, Manifest};
-pub use options::RegistryOptions;
+pub use options::{InvalidOption, RegistryOptions};
 pub use reference::{ParseReferenceError, Reference};

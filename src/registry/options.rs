@@ -4,6 +4,16 @@ use crate::reference::{DOCKER_HUB, canonical_registry, is_authority};
 use aurora_base::address::{HostPort, UrlParts, is_loopback};
 use aurora_net::network::IpNetwork;
 
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidOption {
+    #[error("a mirror's credentials belong in the Docker configuration file")]
+    MirrorCredentials,
+    #[error("'{0}': expected URL or REGISTRY=URL, such as https://mirror.example")]
+    Mirror(String),
+    #[error("'{0}': expected HOST, HOST:PORT or a network such as 10.0.0.0/8")]
+    Insecure(String),
+}
+
 /// Connection options for registries.
 #[derive(Clone, Debug, Default)]
 pub struct RegistryOptions {
@@ -21,20 +31,18 @@ impl RegistryOptions {
     /// # Errors
     ///
     /// Fails if `text` is malformed.
-    pub fn add_mirror(&mut self, text: &str) -> Result<(), String> {
+    pub fn add_mirror(&mut self, text: &str) -> Result<(), InvalidOption> {
         let (registry, url) = text.split_once('=').unwrap_or((DOCKER_HUB, text));
         let parts = UrlParts::split(url);
         if parts.authority.contains('@') {
-            return Err("a mirror's credentials belong in the Docker configuration file".into());
+            return Err(InvalidOption::MirrorCredentials);
         }
         let is_valid = matches!(parts.scheme, Some("http" | "https"))
             && is_authority(registry)
             && is_authority(parts.authority)
             && !parts.rest.contains(['?', '#', ' ']);
         if !is_valid {
-            return Err(format!(
-                "'{text}': expected URL or REGISTRY=URL, such as https://mirror.example"
-            ));
+            return Err(InvalidOption::Mirror(text.to_owned()));
         }
         let registry = canonical_registry(registry).to_owned();
         self.mirrors.push((registry, url.to_owned()));
@@ -46,14 +54,12 @@ impl RegistryOptions {
     /// # Errors
     ///
     /// Fails if `text` is malformed.
-    pub fn add_insecure(&mut self, text: &str) -> Result<(), String> {
+    pub fn add_insecure(&mut self, text: &str) -> Result<(), InvalidOption> {
         match IpNetwork::parse(text) {
             Some(network) => self.insecure_networks.push(network),
             None if is_authority(text) => self.insecure_hosts.push(text.to_owned()),
             None => {
-                return Err(format!(
-                    "'{text}': expected HOST, HOST:PORT or a network such as 10.0.0.0/8"
-                ));
+                return Err(InvalidOption::Insecure(text.to_owned()));
             }
         }
         Ok(())
@@ -125,7 +131,13 @@ mod tests {
         assert_eq!(mirrors("docker.io"), ["https://a", "http://c"]);
         assert_eq!(mirrors("r.example"), ["http://b:1"]);
         for entry in ["a.example", "=https://a", "https://me:secret@a", "ftp://a"] {
-            assert!(!options.add_mirror(entry).unwrap_err().contains("secret"));
+            assert!(
+                !options
+                    .add_mirror(entry)
+                    .unwrap_err()
+                    .to_string()
+                    .contains("secret")
+            );
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::handle::{Command, LogHandle, PublishedState};
 use super::peers::{Network, PeerInfo};
-use super::wire::{Change, NO_CHANGE, Response, SchedulerSettings};
+use super::wire::{Change, Response, SchedulerSettings};
 use aurora_base::{clock, version};
 use aurora_net::rt;
 use aurora_paxos::{ReplicaId, Status};
@@ -171,8 +171,12 @@ impl LogHandle {
         sent.map_err(|_| unavailable("the log is closed"))?;
         match reply_rx.recv().await {
             Ok(Response::Done { text }) => Ok(Removal {
-                was_member: !text.starts_with(NO_CHANGE),
-                summary: text.trim_start_matches(NO_CHANGE).to_owned(),
+                was_member: true,
+                summary: text,
+            }),
+            Ok(Response::Unchanged { text }) => Ok(Removal {
+                was_member: false,
+                summary: text,
             }),
             Ok(Response::Failed { text }) => Err(RemoveError::Rejected(text)),
             Ok(Response::Later { text }) => Err(RemoveError::Unavailable(text)),

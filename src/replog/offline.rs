@@ -11,6 +11,16 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+#[derive(Debug, thiserror::Error)]
+#[error("{log} was copied from another member ({facts} changed), and must not vote in its place. To add this machine \
+     as a new host, move {log} away, delete /etc/aurora/joined and run 'aurora host join'. If it replaces the \
+     original and has its address, delete {file}", log = .path.display(), file = .machine_file.display())]
+pub struct CopiedLog {
+    path: PathBuf,
+    machine_file: PathBuf,
+    facts: String,
+}
+
 /// Approximate number of bytes held in memory at a time.
 const PAGE_BYTES: usize = 1 << 20;
 
@@ -69,19 +79,18 @@ pub fn read(path: &Path, mut visit: impl FnMut(&[u8])) -> Result<Option<Identity
 /// # Errors
 ///
 /// Returns the cause and the remedy.
-pub fn check_original(path: &Path, address: &str) -> Result<(), String> {
+pub fn check_original(path: &Path, address: &str) -> Result<(), CopiedLog> {
     let file = aurora_net::keyring::machine_file(path);
     let has_peers =
         |_: &String| read(path, |_| ()).is_ok_and(|it| it.is_some_and(|it| it.member_count > 1));
-    aurora_net::machine::is_impostor(&file, address).filter(has_peers).map_or(Ok(()), |facts| {
-        Err(format!(
-            "{0} was copied from another member ({facts} changed), and must not vote in its place. To add this machine \
-             as a new host, move {0} away, delete /etc/aurora/joined and run 'aurora host join'. If it replaces the \
-             original and has its address, delete {1}",
-            path.display(),
-            file.display()
-        ))
-    })
+    match aurora_net::machine::is_impostor(&file, address).filter(has_peers) {
+        None => Ok(()),
+        Some(facts) => Err(CopiedLog {
+            path: path.to_owned(),
+            machine_file: file,
+            facts,
+        }),
+    }
 }
 
 /// Moves the replica and its associated files into a new directory, and returns its path. The directory is inside

@@ -3,6 +3,26 @@
 use aurora_base::address::{HostPort, resolves_to_local_host};
 use std::collections::BTreeSet;
 
+#[derive(Debug, thiserror::Error)]
+#[error("{list}: {reason}")]
+pub struct InvalidPeers {
+    list: String,
+    reason: String,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidQuorum {
+    #[error(
+        "a quorum of {0} needs other replicas, but none are configured: use 1, or list all of them in \
+         -native_log_peers"
+    )]
+    NoPeers(u32),
+    #[error("{size} of {members} replicas is not a majority, which would allow a split brain: use {}", .members / 2 + 1)]
+    Minority { size: u32, members: usize },
+    #[error("a quorum of {size} is not possible with {members} replicas: use {}", .members / 2 + 1)]
+    TooLarge { size: u32, members: usize },
+}
+
 /// Maximum length of a `host:port`.
 const ADDRESS_BYTES_MAX: usize = super::wire::ADDRESS_BYTES_MAX;
 
@@ -21,8 +41,11 @@ impl Peers {
     /// # Errors
     ///
     /// The list is malformed, has a duplicate, or does not include this replica.
-    pub fn parse(text: &str, hostname: &str, port: u16) -> Result<Self, String> {
-        let invalid = |reason: String| format!("{text}: {reason}");
+    pub fn parse(text: &str, hostname: &str, port: u16) -> Result<Self, InvalidPeers> {
+        let invalid = |reason: String| InvalidPeers {
+            list: text.to_owned(),
+            reason,
+        };
         let addresses = Self::parse_addresses(text)?;
         if addresses.is_empty() {
             return Ok(Self::default());
@@ -45,8 +68,11 @@ impl Peers {
     /// # Errors
     ///
     /// The list is malformed or has a duplicate.
-    pub fn parse_addresses(text: &str) -> Result<Vec<String>, String> {
-        let invalid = |reason: String| format!("{text}: {reason}");
+    pub fn parse_addresses(text: &str) -> Result<Vec<String>, InvalidPeers> {
+        let invalid = |reason: String| InvalidPeers {
+            list: text.to_owned(),
+            reason,
+        };
         let addresses: Vec<String> = text
             .split(',')
             .map(str::trim)
@@ -73,23 +99,18 @@ impl Peers {
     /// # Errors
     ///
     /// If the size is less than a majority or exceeds the number of replicas.
-    pub fn check_quorum(&self, size: u32) -> Result<(), String> {
+    pub fn check_quorum(&self, size: u32) -> Result<(), InvalidQuorum> {
         let members = self.addresses.len().max(1);
         let majority = members / 2 + 1;
         if (majority..=members).contains(&(size as usize)) {
             return Ok(());
         }
         Err(if self.addresses.is_empty() {
-            format!(
-                "a quorum of {size} needs other replicas, but none are configured: use 1, or list all of them in \
-                 -native_log_peers"
-            )
+            InvalidQuorum::NoPeers(size)
         } else if (size as usize) < majority {
-            format!(
-                "{size} of {members} replicas is not a majority, which would allow a split brain: use {majority}"
-            )
+            InvalidQuorum::Minority { size, members }
         } else {
-            format!("a quorum of {size} is not possible with {members} replicas: use {majority}")
+            InvalidQuorum::TooLarge { size, members }
         })
     }
 }
@@ -128,10 +149,12 @@ mod tests {
         let own = |hostname: &str, port| Peers::parse(list, hostname, port).map(|p| p.own);
         assert_eq!(own("a.example", 8083).unwrap(), "a.example:8083");
         assert_eq!(own("x", 9001).unwrap(), "127.0.0.1:9001");
-        let error = own("x", 9003).unwrap_err();
+        let error = own("x", 9003).unwrap_err().to_string();
         assert!(error.contains("no entry matches this host"), "{error}");
         assert!(error.contains("'x:9003'"), "{error}");
-        let twice = Peers::parse("127.0.0.1:7,127.0.0.2:7", "x", 7).unwrap_err();
+        let twice = Peers::parse("127.0.0.1:7,127.0.0.2:7", "x", 7)
+            .unwrap_err()
+            .to_string();
         assert!(twice.contains("more than one"), "{twice}");
     }
 
@@ -139,7 +162,7 @@ mod tests {
     fn malformed_list_is_rejected_and_empty_list_is_standalone() {
         assert_eq!(Peers::parse(" ", "x", 1).unwrap(), Peers::default());
         for bad in ["a", "a:", ":1", "a:0", "a:99999", "a:1,a:1", "a b:1"] {
-            let error = Peers::parse(bad, "a", 1).unwrap_err();
+            let error = Peers::parse(bad, "a", 1).unwrap_err().to_string();
             assert!(error.starts_with(bad), "{error}");
         }
     }
@@ -163,7 +186,7 @@ mod tests {
             let checked = of(peers).check_quorum(size);
             assert_eq!(checked.is_ok(), fits, "{size} of {peers}: {checked:?}");
         }
-        let error = of(3).check_quorum(1).unwrap_err();
+        let error = of(3).check_quorum(1).unwrap_err().to_string();
         assert!(error.contains("use 2"), "{error}");
     }
 }

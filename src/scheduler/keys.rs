@@ -26,6 +26,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+/// Why keys could not be recorded or rotated.
+#[derive(Debug, thiserror::Error)]
+pub enum KeyError {
+    #[error(transparent)]
+    Submit(#[from] aurora_engine::command::SubmitError),
+    #[error("{}", .0.join("; "))]
+    Rejected(Vec<String>),
+    #[error("cannot encrypt the new keys")]
+    Encryption,
+}
+
 /// Number of rotations that a host can miss.
 const HISTORY_MAX: usize = 500;
 /// Minimum interval between checks for new hosts and removals.
@@ -331,7 +342,7 @@ impl KeyKeeper {
         }
     }
 
-    async fn submit(&self, request: Option<&str>, command: KeyCommand) -> Result<(), String> {
+    async fn submit(&self, request: Option<&str>, command: KeyCommand) -> Result<(), KeyError> {
         self.submit_admin(request, AdminCommand::Keys(command))
             .await
     }
@@ -340,16 +351,16 @@ impl KeyKeeper {
         &self,
         request: Option<&str>,
         command: AdminCommand,
-    ) -> Result<(), String> {
+    ) -> Result<(), KeyError> {
         let command = Command::Admin(command);
         let reply = self
             .scheduler
             .submit(request.map(str::to_owned), command)
             .await;
-        let reply = reply.map_err(|error| error.to_string())?;
+        let reply = reply?;
         (reply.code == ReplyCode::Ok)
             .then_some(())
-            .ok_or_else(|| reply.messages.join("; "))
+            .ok_or(KeyError::Rejected(reply.messages))
     }
 
     /// Records new keys. Then rotates if a removal requires it or `replaces_all` is set, unless that would lock out a
@@ -362,7 +373,7 @@ impl KeyKeeper {
         &self,
         replaces_all: bool,
         request: Option<&str>,
-    ) -> Result<Revocation, String> {
+    ) -> Result<Revocation, KeyError> {
         let _turn = self.turn.lock().await;
         let (members, presented) = (self.log.members(), self.presented.lock().clone());
         let own = self.keys.keyring.host.as_ref().map(|it| it.public());
@@ -413,7 +424,7 @@ impl KeyKeeper {
         let found = Revocation::of(&tables, &addresses, self.keys.agent.is_some());
         if found.keyless.is_empty() && (replaces_all || !found.leaving.is_empty()) {
             let command = self.keys.prepare(&tables, &found.leaving, replaces_all);
-            self.submit(request, command.ok_or("cannot encrypt the new keys")?)
+            self.submit(request, command.ok_or(KeyError::Encryption)?)
                 .await?;
         }
         self.reseal().await?;
@@ -421,7 +432,7 @@ impl KeyKeeper {
     }
 
     /// A renamed scheduler keeps its key, and would get the next keys under its former address after its removal.
-    async fn forget_former_addresses(&self, members: &[&str]) -> Result<(), String> {
+    async fn forget_former_addresses(&self, members: &[&str]) -> Result<(), KeyError> {
         let tables = self.scheduler.tables();
         let records = tables.keys().all().filter_map(|it| match &it.owner {
             KeyOwner::Member(at) => Some((members.contains(&at.as_str()), Arc::clone(it))),
@@ -441,7 +452,7 @@ impl KeyKeeper {
 
     /// Removes the hosts whose schedulers have left the log, since the client that asked for it may be gone. A removal
     /// that has not come that far in time is withdrawn.
-    async fn complete_removals(&self, members: &[&str]) -> Result<(), String> {
+    async fn complete_removals(&self, members: &[&str]) -> Result<(), KeyError> {
         let (tables, now) = (self.scheduler.tables(), clock::now());
         let earlier = std::mem::take(&mut *self.departing.lock());
         let departing = tables
@@ -483,7 +494,7 @@ impl KeyKeeper {
     }
 
     /// Finishes the encryption of secrets that this or an earlier leader has begun.
-    async fn reseal(&self) -> Result<(), String> {
+    async fn reseal(&self) -> Result<(), KeyError> {
         loop {
             let tables = self.scheduler.tables();
             let rotation = tables.keys().rotation();

@@ -73,13 +73,13 @@ impl Operator for ShutdownTrigger {
 
 /// Relays task calls to the agents that run the tasks.
 pub trait TaskPeers: Send + Sync + 'static {
-    /// Returns the agent's response, or an error message if there is none within `limit`.
+    /// Returns the agent's response, or an error if there is none within `limit`.
     fn call(
         &self,
         agent: AgentId,
         call: Vec<u8>,
         limit: Duration,
-    ) -> Boxed<Result<Vec<u8>, String>>;
+    ) -> Boxed<std::io::Result<Vec<u8>>>;
 }
 
 /// An implementation without agents.
@@ -87,8 +87,8 @@ pub trait TaskPeers: Send + Sync + 'static {
 pub(crate) struct NoTaskPeers;
 
 impl TaskPeers for NoTaskPeers {
-    fn call(&self, _: AgentId, _: Vec<u8>, _: Duration) -> Boxed<Result<Vec<u8>, String>> {
-        Box::pin(async { Err("this scheduler has no native agents".to_owned()) })
+    fn call(&self, _: AgentId, _: Vec<u8>, _: Duration) -> Boxed<std::io::Result<Vec<u8>>> {
+        Box::pin(async { Err(std::io::Error::other("this scheduler has no native agents")) })
     }
 }
 

@@ -360,6 +360,6 @@ pub async fn call_agent(
     match response {
         Ok(Ok(response)) => response,
         Ok(Err(unknown)) => TaskResponse::Rejected(format!("its agent sent {unknown}")),
-        Err(reason) => TaskResponse::Unreachable(reason),
+        Err(reason) => TaskResponse::Unreachable(reason.to_string()),
     }
 }

@@ -3,6 +3,16 @@
 use aurora_base::clock::Timestamp;
 use aurora_base::tagged_struct;
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidToken {
+    #[error("the token was already used by {0}; {NEW_TOKEN}")]
+    Used(String),
+    #[error("the token has expired; {NEW_TOKEN}")]
+    Expired,
+}
+
+const NEW_TOKEN: &str = "run 'sudo aurora host invite' on a scheduler for a new one";
+
 /// Permission for one host to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invitation {
@@ -36,16 +46,13 @@ impl Invitation {
         found: Option<&'a Self>,
         digest: &str,
         now: Timestamp,
-    ) -> Result<&'a Self, String> {
+    ) -> Result<&'a Self, InvalidToken> {
         let claim = found.and_then(|it| it.claim.as_ref());
-        let reason = match (found, claim.filter(|it| it.digest != digest)) {
-            (_, Some(other)) => format!("was already used by {}", other.host),
-            (Some(invitation), None) if now < invitation.expires => return Ok(invitation),
-            _ => "has expired".to_owned(),
-        };
-        Err(format!(
-            "the token {reason}; run 'sudo aurora host invite' on a scheduler for a new one"
-        ))
+        match (found, claim.filter(|it| it.digest != digest)) {
+            (_, Some(other)) => Err(InvalidToken::Used(other.host.to_string())),
+            (Some(invitation), None) if now < invitation.expires => Ok(invitation),
+            _ => Err(InvalidToken::Expired),
+        }
     }
 }
 

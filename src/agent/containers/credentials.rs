@@ -49,7 +49,7 @@ fn parse(image: &Reference, text: &str) -> Result<CredentialSource, String> {
         return Ok(CredentialSource::default());
     }
     let file = Json::new(text).parse().map_err(|error| error.to_string())?;
-    CredentialSource::find(image, &file)
+    CredentialSource::find(image, &file).map_err(|it| it.to_string())
 }
 
 fn open(path: &Path) -> io::Result<File> {

@@ -230,7 +230,7 @@ fn quota_command(args: &SetQuota) -> Result<AdminCommand, Rejection> {
         return Err(respond::error(message));
     }
     let quota = convert::resource_amounts(resources);
-    quota::check_positive(quota).map_err(respond::invalid)?;
+    quota::check_positive(quota).map_err(|it| respond::invalid(it.to_string()))?;
     let role = role.to_owned();
     Ok(AdminCommand::SetQuota { role, quota })
 }

@@ -103,7 +103,7 @@ impl Api {
                 let found = keeper
                     .settle(false, None)
                     .await
-                    .map_err(respond::transient)?;
+                    .map_err(|it| respond::transient(it.to_string()))?;
                 (!found.leaving.is_empty() && !found.keyless.is_empty())
                     .then(|| locked_out(&found.keyless))
             }
@@ -126,7 +126,7 @@ impl Api {
             let found = keeper
                 .settle(true, origin.request_id)
                 .await
-                .map_err(respond::transient)?;
+                .map_err(|it| respond::transient(it.to_string()))?;
             if !found.keyless.is_empty() {
                 return Err(respond::invalid(locked_out(&found.keyless)));
             }

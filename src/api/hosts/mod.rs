@@ -262,7 +262,9 @@ impl Api {
         removal.connected = agents.map(|it| it.agent.clone()).collect();
         let level = self.members.as_ref().map(|it| it.feature_level());
         let level = level.unwrap_or_else(version::feature_level);
-        removal.check(tables, level).map_err(respond::invalid)?;
+        removal
+            .check(tables, level)
+            .map_err(|it| respond::invalid(it.to_string()))?;
         Ok(removal)
     }
 

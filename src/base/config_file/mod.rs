@@ -10,6 +10,15 @@ use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use thiserror::Error;
 
+/// Why a configuration file could not be loaded.
+#[derive(Debug, thiserror::Error)]
+pub enum LoadError {
+    #[error("{}: {}", .0.display(), advice::explain_read(.0, .1))]
+    Read(std::path::PathBuf, io::Error),
+    #[error("{}, {}", .0.display(), .1)]
+    Parse(std::path::PathBuf, ParseError),
+}
+
 /// Size limit, so that a wrong path such as `/dev/zero` cannot exhaust memory.
 const BYTES_MAX: u64 = 64 << 20;
 
@@ -39,11 +48,10 @@ impl ParseError {
 pub fn load<T>(
     path: impl AsRef<Path>,
     parse: impl FnOnce(&str) -> Result<T, ParseError>,
-) -> Result<T, String> {
+) -> Result<T, LoadError> {
     let path = path.as_ref();
-    let text = read(path)
-        .map_err(|error| format!("{}: {}", path.display(), advice::explain_read(path, &error)))?;
-    parse(&text).map_err(|error| format!("{}, {error}", path.display()))
+    let text = read(path).map_err(|error| LoadError::Read(path.to_owned(), error))?;
+    parse(&text).map_err(|error| LoadError::Parse(path.to_owned(), error))
 }
 
 /// Reads a UTF-8 or UTF-16 file, removes its byte order mark and converts its line endings to LF.

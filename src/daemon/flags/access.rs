@@ -204,7 +204,9 @@ pub(crate) fn unused_security_file(flags: &Values) -> Option<String> {
 ///
 /// Fails with a one-line message that names the file and the problem.
 pub(crate) fn open(options: &AccessOptions) -> Result<Arc<Access>, Failure> {
-    Access::open(options).map(Arc::new).map_err(Failure::new)
+    Access::open(options)
+        .map(Arc::new)
+        .map_err(|it| Failure::new(it.to_string()))
 }
 
 /// The Unix socket for local clients.

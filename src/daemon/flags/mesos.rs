@@ -119,7 +119,7 @@ pub(super) fn mesos_options(
     let jitter = flags.time("offer_hold_jitter_window");
     Ok(MesosOptions {
         master: MasterAddress::parse(master)
-            .map_err(|reason| invalid("mesos_master_address", &reason))?,
+            .map_err(|reason| invalid("mesos_master_address", &reason.to_string()))?,
         transport: Transport::default(),
         framework: framework(flags, hostname, login.as_ref()),
         credentials: login,
@@ -208,7 +208,7 @@ fn custom_executors(flags: &Values) -> Result<BTreeMap<String, Executor>, Failur
     let Some(path) = flags.text("custom_executor_config") else {
         return Ok(BTreeMap::new());
     };
-    config_file::load(path, parse_executors).map_err(|error| invalid(FLAG, &error))
+    config_file::load(path, parse_executors).map_err(|error| invalid(FLAG, &error.to_string()))
 }
 
 fn parse_executors(text: &str) -> Result<BTreeMap<String, Executor>, ParseError> {

@@ -224,7 +224,7 @@ fn mesos_plan(
     let overhead = engine.executor_overhead;
     let mut options = mesos_options(flags, master, hostname, &engine.executor, overhead)?;
     let transport = Transport::from_variables(&|name| std::env::var(name).ok());
-    let (transport, tls_warnings) = transport.map_err(Failure::new)?;
+    let (transport, tls_warnings) = transport.map_err(|it| Failure::new(it.to_string()))?;
     options.transport = transport;
     warnings.extend(tls_warnings);
     engine.executor_overhead = options.overhead;
@@ -454,7 +454,7 @@ fn placement_options(flags: &Values, others: EngineOptions) -> Result<EngineOpti
         preemption_delay: flags.time("preemption_delay"),
         preemption_batch: flags.count("preemption_reservation_max_batch_size")?,
         reservation: flags.time("offer_reservation_duration"),
-        offer_order: OfferOrder::parse(order).map_err(invalid)?,
+        offer_order: OfferOrder::parse(order).map_err(|it| invalid(it.to_string()))?,
         revocable: RevocableRules {
             receive: flags.is_on("receive_revocable_resources"),
             cpus: flags.is_on("enable_revocable_cpus"),

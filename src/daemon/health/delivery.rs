@@ -112,7 +112,7 @@ impl Delivery {
         let secrets = tables
             .secrets()
             .reader(self.cipher.as_deref(), &self.cluster);
-        let url = secrets.notify_url(job, url)?;
+        let url = secrets.notify_url(job, url).map_err(|it| it.to_string())?;
         // The client cannot give this warning for a URL in a secret.
         if let (Some(format), None) = (NotifyFormat::suggest(&url), notification.job_format) {
             log::warn!(

@@ -103,7 +103,9 @@ impl Server {
         let is_member = client.token_id == wire::MEMBER_TOKEN_ID;
         let check = |tables: &Tables, claim: &str| {
             let (found, digest) = (tables.invitation(client.token_id), client.digest(claim));
-            Invitation::check(found, &digest, clock::wall()).map(|it| it.is_scheduler)
+            Invitation::check(found, &digest, clock::wall())
+                .map(|it| it.is_scheduler)
+                .map_err(|it| it.to_string())
         };
         match request {
             Request::DescribeLog if is_member => Ok(Response::Log {

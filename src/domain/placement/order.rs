@@ -4,6 +4,10 @@ use aurora_model::{AgentId, Resources};
 use std::cmp::Ordering;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+#[derive(Debug, thiserror::Error)]
+#[error("{0}: expected CPU, MEMORY, DISK, REVOCABLE_CPU or RANDOM, separated by commas")]
+pub struct UnknownOrder(String);
+
 /// A criterion for ranking hosts. The smallest value comes first, which bin-packs tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OfferOrder {
@@ -26,21 +30,19 @@ impl OfferOrder {
     /// # Errors
     ///
     /// Fails on an unknown name.
-    pub fn parse(list: &str) -> Result<Vec<Self>, String> {
+    pub fn parse(list: &str) -> Result<Vec<Self>, UnknownOrder> {
         let names = list
             .split(',')
             .map(str::trim)
             .filter(|name| !name.is_empty());
-        let orders: Result<Vec<Self>, String> = names
+        let orders: Result<Vec<Self>, _> = names
             .map(|name| match name {
                 "CPU" => Ok(Self::Cpu),
                 "DISK" => Ok(Self::Disk),
                 "MEMORY" => Ok(Self::Memory),
                 "RANDOM" => Ok(Self::Random),
                 "REVOCABLE_CPU" => Ok(Self::RevocableCpu),
-                other => Err(format!(
-                    "{other}: expected CPU, MEMORY, DISK, REVOCABLE_CPU or RANDOM, separated by commas"
-                )),
+                other => Err(UnknownOrder(other.to_owned())),
             })
             .collect();
         orders.map(|orders| match orders.as_slice() {
@@ -125,6 +127,11 @@ mod tests {
         assert_eq!(OfferOrder::parse("").unwrap(), []);
         let wanted = [OfferOrder::Disk, OfferOrder::Random];
         assert_eq!(OfferOrder::parse("DISK, RANDOM").unwrap(), wanted);
-        assert!(OfferOrder::parse("CPUS").unwrap_err().starts_with("CPUS"));
+        assert!(
+            OfferOrder::parse("CPUS")
+                .unwrap_err()
+                .to_string()
+                .starts_with("CPUS")
+        );
     }
 }

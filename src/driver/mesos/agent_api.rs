@@ -12,6 +12,27 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+#[derive(Debug, thiserror::Error)]
+pub enum AgentApiError {
+    #[error("the scheduler is not registered with a Mesos master")]
+    NoMaster,
+    #[error(
+        "the Mesos master does not report the address of its agent (HTTP {0}): let the principal of \
+         -framework_authentication_file read /slaves, or use `aurora task ssh`"
+    )]
+    AddressDenied(u16),
+    #[error("its agent is not registered with the Mesos master")]
+    UnknownAgent,
+    #[error("{0}")]
+    UnknownExecutor(String),
+    #[error("cannot reach {name} at {endpoint}: {cause}")]
+    Unreachable {
+        name: &'static str,
+        endpoint: String,
+        cause: String,
+    },
+}
+
 /// Shorter than the timeout of a task call, so that the error names the agent.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -51,8 +72,13 @@ impl AgentApi {
         &self,
         framework: &str,
         task: &ScheduledTask,
-    ) -> Result<String, String> {
-        let executor = self.shared.options.infos.executor(task)?;
+    ) -> Result<String, AgentApiError> {
+        let executor = self
+            .shared
+            .options
+            .infos
+            .executor(task)
+            .map_err(AgentApiError::UnknownExecutor)?;
         // Mesos gives its own executors the ID of their task.
         let prefix = executor.map_or("", |it| &it.prefix);
         let id = task.id.as_str();
@@ -66,7 +92,7 @@ impl AgentApi {
     /// # Errors
     ///
     /// If its address is unknown, or it is unreachable.
-    pub async fn connect(&self, agent: &AgentId) -> Result<AgentClient, String> {
+    pub async fn connect(&self, agent: &AgentId) -> Result<AgentClient, AgentApiError> {
         let known = self.endpoints.lock().get(agent).cloned();
         let endpoint = match known {
             Some(endpoint) => endpoint,
@@ -83,17 +109,13 @@ impl AgentApi {
 
     /// Queries the master for an agent's address. Offers include it too, but a full agent is in no offer after a
     /// failover.
-    async fn look_up(&self, agent: &AgentId) -> Result<Endpoint, String> {
+    async fn look_up(&self, agent: &AgentId) -> Result<Endpoint, AgentApiError> {
         let master = self.shared.master.lock().clone();
-        let master = master.ok_or("the scheduler is not registered with a Mesos master")?;
+        let master = master.ok_or(AgentApiError::NoMaster)?;
         let target = format!("/slaves?slave_id={}", percent::encode(agent.as_str()));
         let response = self.client("the Mesos master", master).get(&target).await?;
         if response.status != 200 {
-            return Err(format!(
-                "the Mesos master does not report the address of its agent (HTTP {}): let the principal of \
-                 -framework_authentication_file read /slaves, or use `aurora task ssh`",
-                response.status
-            ));
+            return Err(AgentApiError::AddressDenied(response.status));
         }
         let listing: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         let mut agents = listing["slaves"].as_array().into_iter().flatten();
@@ -102,7 +124,7 @@ impl AgentApi {
             let host = it["hostname"].as_str()?.to_owned();
             Some(Endpoint { host, ..address })
         });
-        endpoint.ok_or_else(|| "its agent is not registered with the Mesos master".to_owned())
+        endpoint.ok_or(AgentApiError::UnknownAgent)
     }
 
     fn client(&self, name: &'static str, endpoint: Endpoint) -> AgentClient {
@@ -122,7 +144,7 @@ impl AgentClient {
     /// # Errors
     ///
     /// If there is no response.
-    pub async fn get(&mut self, target: &str) -> Result<Incoming, String> {
+    pub async fn get(&mut self, target: &str) -> Result<Incoming, AgentApiError> {
         loop {
             let response = self.exchange(target).await;
             let response = response.map_err(|error| self.explain(&error))?;
@@ -167,8 +189,12 @@ impl AgentClient {
         transport.connect(&self.endpoint, &limits).await
     }
 
-    fn explain(&self, error: &ClientError) -> String {
+    fn explain(&self, error: &ClientError) -> AgentApiError {
         let cause = self.shared.options.transport.explain(error);
-        format!("cannot reach {} at {}: {cause}", self.name, self.endpoint)
+        AgentApiError::Unreachable {
+            name: self.name,
+            endpoint: self.endpoint.to_string(),
+            cause,
+        }
     }
 }

@@ -12,6 +12,17 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidMaster {
+    /// The text, without credentials, and the expected form.
+    #[error("{0}: expected {1}")]
+    Text(String, String),
+    #[error("{0}: {1}")]
+    Unreadable(String, std::io::Error),
+    #[error("{0}: expected a file with {1}")]
+    Content(String, String),
+}
+
 /// The prefix of the masters' nodes. The one with the lowest sequence number leads.
 const NODE_PREFIX: &str = "json.info_";
 /// Shorter than the masters' 10 s: if a ZooKeeper server fails together with the leading master, the watch moves to
@@ -34,15 +45,15 @@ impl MasterAddress {
     /// # Errors
     ///
     /// If the text is malformed or the file is unreadable. The message contains no password.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, InvalidMaster> {
         let Some(path) = text.strip_prefix("file://") else {
             return Self::parse_inline(text)
-                .map_err(|form| format!("{}: expected {form}", hide(text)));
+                .map_err(|form| InvalidMaster::Text(hide(text).to_string(), form.to_owned()));
         };
-        let content =
-            config_file::read(path.as_ref()).map_err(|error| format!("{path}: {error}"))?;
+        let content = config_file::read(path.as_ref())
+            .map_err(|error| InvalidMaster::Unreadable(path.to_owned(), error))?;
         Self::parse_inline(content.trim())
-            .map_err(|form| format!("{path}: expected a file with {form}"))
+            .map_err(|form| InvalidMaster::Content(path.to_owned(), form.to_owned()))
     }
 
     fn parse_inline(text: &str) -> Result<Self, &'static str> {
@@ -211,7 +222,7 @@ mod tests {
             "file:///missing",
             "zk://user:secret@:x/mesos",
         ] {
-            let error = MasterAddress::parse(text).unwrap_err();
+            let error = MasterAddress::parse(text).unwrap_err().to_string();
             assert!(!error.contains("secret"), "{error}");
         }
     }

@@ -12,6 +12,17 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
+/// An unusable `LIBPROCESS_SSL_*` variable.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidVariable {
+    #[error("LIBPROCESS_SSL_{0}={1}: expected true, false, 1 or 0")]
+    NotBoolean(String, String),
+    #[error("LIBPROCESS_SSL_CERT_FILE and LIBPROCESS_SSL_KEY_FILE must be set together")]
+    IncompleteIdentity,
+    #[error("LIBPROCESS_SSL_ENABLED: {0}")]
+    Files(#[from] aurora_net::tls::TlsError),
+}
+
 /// The variable prefixes, in order of precedence. libprocess still accepts the second one, which predates Mesos 1.0.
 const PREFIXES: [&str; 2] = ["LIBPROCESS_SSL_", "SSL_"];
 
@@ -95,14 +106,14 @@ impl Transport {
     /// If a value or a file is invalid.
     pub fn from_variables(
         lookup: &dyn Fn(&str) -> Option<String>,
-    ) -> Result<(Self, Vec<String>), String> {
+    ) -> Result<(Self, Vec<String>), InvalidVariable> {
         let variables = Variables(lookup);
         if !variables.is_on("ENABLED")? {
             return Ok((Self::default(), Vec::new()));
         }
         let verification = variables.verification()?;
         let tls = ClientTls::load(&verification, variables.identity()?.as_ref());
-        let tls = tls.map_err(|error| format!("LIBPROCESS_SSL_ENABLED: {error}"))?;
+        let tls = tls?;
         let mut warnings = Vec::new();
         if verification == Verification::Disabled {
             warnings.push(
@@ -193,17 +204,18 @@ impl Variables<'_> {
         PREFIXES.into_iter().find_map(value)
     }
 
-    fn is_on(&self, name: &str) -> Result<bool, String> {
+    fn is_on(&self, name: &str) -> Result<bool, InvalidVariable> {
         match self.text(name).as_deref() {
             Some("1" | "true") => Ok(true),
             Some("0" | "false") | None => Ok(false),
-            Some(other) => Err(format!(
-                "LIBPROCESS_SSL_{name}={other}: expected true, false, 1 or 0"
+            Some(other) => Err(InvalidVariable::NotBoolean(
+                name.to_owned(),
+                other.to_owned(),
             )),
         }
     }
 
-    fn verification(&self) -> Result<Verification, String> {
+    fn verification(&self) -> Result<Verification, InvalidVariable> {
         // The last two are legacy names that imply the first.
         for name in ["VERIFY_SERVER_CERT", "VERIFY_CERT", "REQUIRE_CERT"] {
             if self.is_on(name)? {
@@ -215,7 +227,7 @@ impl Variables<'_> {
         Ok(Verification::Disabled)
     }
 
-    fn identity(&self) -> Result<Option<TlsFiles>, String> {
+    fn identity(&self) -> Result<Option<TlsFiles>, InvalidVariable> {
         // SSL_CERT_FILE alone is OpenSSL's variable for trusted CAs.
         let has_certificate = self.0("LIBPROCESS_SSL_CERT_FILE").is_some_and(|it| !it.is_empty());
         match (self.text("CERT_FILE"), self.text("KEY_FILE")) {
@@ -224,10 +236,7 @@ impl Variables<'_> {
                 key: key.into(),
             })),
             (_, None) if !has_certificate => Ok(None),
-            _ => Err(
-                "LIBPROCESS_SSL_CERT_FILE and LIBPROCESS_SSL_KEY_FILE must be set together"
-                    .to_owned(),
-            ),
+            _ => Err(InvalidVariable::IncompleteIdentity),
         }
     }
 }
@@ -236,7 +245,7 @@ impl Variables<'_> {
 mod tests {
     use super::*;
 
-    fn transport(variables: &str) -> Result<(Transport, Vec<String>), String> {
+    fn transport(variables: &str) -> Result<(Transport, Vec<String>), InvalidVariable> {
         Transport::from_variables(&|name| {
             let mut pairs = variables.split(' ').filter_map(|it| it.split_once('='));
             Some(pairs.find(|(key, _)| *key == name)?.1.to_owned())
@@ -266,7 +275,7 @@ mod tests {
                 "/missing",
             ),
         ] {
-            let error = transport(variables).unwrap_err();
+            let error = transport(variables).unwrap_err().to_string();
             assert!(error.contains(part), "{variables}: {error}");
         }
         let (_, warnings) = transport("SSL_ENABLED=1 SSL_SUPPORT_DOWNGRADE=1").unwrap();

@@ -53,7 +53,7 @@ pub(super) fn run(step: &mut Step<'_>, command: &AdminCommand) -> Result<Reply, 
 
 fn set_quota(step: &mut Step<'_>, role: &str, quota: Quota) -> Result<(), Reply> {
     let used = step.tables.consumption(role);
-    quota::check_quota(quota, &used).map_err(Reply::invalid)?;
+    quota::check_quota(quota, &used).map_err(|it| Reply::invalid(it.to_string()))?;
     let role = role.to_owned();
     step.apply(Op::SetQuota { role, quota });
     Ok(())

@@ -15,6 +15,15 @@ use aurora_storage::{DataPin, DataState, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+/// Why an instance cannot use another job's data.
+#[derive(Debug, thiserror::Error)]
+pub enum SharedDataError {
+    #[error("Data {data} does not exist: that instance must declare it and run once")]
+    Missing { data: String },
+    #[error("Data {data} is on another host, {host}: see 'aurora data move'")]
+    Elsewhere { data: String, host: String },
+}
+
 /// Whether an agent takes over a pin whose own agent is disconnected. A clone would start on a second copy.
 pub(crate) fn is_successor(host: &AgentHost, pin: &DataPin) -> bool {
     *host.host == pin.host && (!host.profile.is_clone || InjectedBug::CloneIsSuccessor.is_on())
@@ -111,7 +120,7 @@ pub fn check_shared(
     tables: &Tables,
     config: &TaskConfig,
     instance: InstanceId,
-) -> Result<(), String> {
+) -> Result<(), SharedDataError> {
     let mut host = tables.own_pin_for(config, instance).map(|it| &it.host);
     for (owner, name) in config.runtime.shared_data() {
         let exists = |pin: &&Arc<DataPin>| {
@@ -125,15 +134,11 @@ pub fn check_shared(
             .shared_pin(&config.job, instance, owner)
             .filter(exists)
         else {
-            return Err(format!(
-                "Data {data} does not exist: that instance must declare it and run once"
-            ));
+            return Err(SharedDataError::Missing { data });
         };
         if **host.get_or_insert(&pin.host) != pin.host {
-            return Err(format!(
-                "Data {data} is on another host, {}: see 'aurora data move'",
-                pin.host
-            ));
+            let host = pin.host.to_string();
+            return Err(SharedDataError::Elsewhere { data, host });
         }
     }
     Ok(())
@@ -200,7 +205,9 @@ impl Engine {
             group.config.runtime.shared_data().next()?;
             let task = self.head.task(group.tasks.values().next()?)?;
             return Some(Err(PendingReason::Text(
-                check_shared(&self.head, &task.config, task.instance).err()?,
+                check_shared(&self.head, &task.config, task.instance)
+                    .err()?
+                    .to_string(),
             )));
         };
         let agent_host = self.available_host(now, task, pin);
@@ -235,7 +242,7 @@ impl Engine {
                     .to_owned(),
             );
         };
-        check_shared(&self.head, &task.config, task.instance)?;
+        check_shared(&self.head, &task.config, task.instance).map_err(|it| it.to_string())?;
         if !pin.claims.is_empty() && !checks_identity(agent_host) {
             return Err(Capability::DataIdentity.missing_reason().to_owned());
         }

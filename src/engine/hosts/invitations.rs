@@ -30,7 +30,7 @@ pub(crate) fn create(step: &mut Step<'_>, invitation: &Invitation) -> Result<(),
 pub(crate) fn claim(step: &mut Step<'_>, id: u64, claim: &InvitationClaim) -> Result<(), Reply> {
     let now = step.now.wall;
     let found = Invitation::check(step.tables.invitation(id), &claim.digest, now);
-    let invitation = found.map_err(Reply::invalid)?.clone();
+    let invitation = found.map_err(|it| Reply::invalid(it.to_string()))?.clone();
     // Only the first claim counts, or a host could keep its token valid forever and undo its removal.
     if invitation.claim.is_none() {
         super::removal::readmit(step, &claim.host);

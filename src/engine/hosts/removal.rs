@@ -14,6 +14,11 @@ use aurora_storage::{DataPin, Op, RemovedHost, Reply, Tables};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+/// Every reason why a host cannot be removed now.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .0.join("\n"))]
+pub struct RemovalRefused(Vec<String>);
+
 /// Maximum number of pinned instances listed in a message.
 const LISTED_MAX: usize = 20;
 
@@ -52,7 +57,7 @@ impl HostRemoval {
     /// # Errors
     ///
     /// Returns the cause and the remedy.
-    pub fn check(&self, tables: &Tables, level: u32) -> Result<(), String> {
+    pub fn check(&self, tables: &Tables, level: u32) -> Result<(), RemovalRefused> {
         let (host, is_live) = (&self.host, !self.connected.is_empty());
         let Footprint { tasks, pins, .. } = Footprint::of(tables, self);
         let mut problems = Vec::new();
@@ -76,7 +81,7 @@ impl HostRemoval {
         if problems.is_empty() {
             return Ok(());
         }
-        Err(problems.join("\n"))
+        Err(RemovalRefused(problems))
     }
 }
 
@@ -105,7 +110,9 @@ fn pinned_data(host: &str, pins: &[Arc<DataPin>]) -> String {
 /// Removes a host and reschedules its tasks.
 pub(crate) fn remove(step: &mut Step<'_>, removal: &HostRemoval) -> Result<Reply, Reply> {
     let level = step.context.level;
-    removal.check(&step.tables, level).map_err(Reply::invalid)?;
+    removal
+        .check(&step.tables, level)
+        .map_err(|it| Reply::invalid(it.to_string()))?;
     let mut found = Footprint::of(&step.tables, removal);
     let host = || removal.host.clone();
     let mut reply = Reply::ok();

@@ -4,13 +4,34 @@ use aurora_model::TaskConfig;
 use aurora_storage::{JobRecord, JobState, Op, Reply, Tables, UpdateOp};
 use std::sync::Arc;
 
+/// A port that belongs to another job. `usage` says how that job uses it.
+#[derive(Debug, thiserror::Error)]
+pub enum PortConflict {
+    #[error("Port {port} is {usage} job {job}. Choose another port, or {} that job first.", if *.is_own { "stop" } else { "remove" })]
+    InUse {
+        port: u16,
+        usage: &'static str,
+        job: aurora_model::JobKey,
+        is_own: bool,
+    },
+    #[error(
+        "Port {port} is {usage} job {job}, which is not running but keeps its ports against other roles. \
+         Choose another port, or have its owner release the port with 'aurora job remove {job}'."
+    )]
+    Kept {
+        port: u16,
+        usage: &'static str,
+        job: aurora_model::JobKey,
+    },
+}
+
 /// Checks that no other job exposes one of these ports with an active task, an active update or a cron template, and
 /// that no stopped job of another role keeps one.
 ///
 /// # Errors
 ///
 /// Names the port and the conflicting job.
-pub fn check_port_conflicts(tables: &Tables, config: &TaskConfig) -> Result<(), String> {
+pub fn check_port_conflicts(tables: &Tables, config: &TaskConfig) -> Result<(), PortConflict> {
     if config.runtime.expose.is_empty() {
         return Ok(());
     }
@@ -21,18 +42,20 @@ pub fn check_port_conflicts(tables: &Tables, config: &TaskConfig) -> Result<(), 
         .chain(tables.cron_jobs().map(|cron| &cron.job.task));
     for other in others.filter(|other| other.job != config.job) {
         if let Some((port, usage)) = conflicts(config, other).next() {
-            let (job, is_own) = (&other.job, other.job.role() == config.job.role());
-            let verb = if is_own { "stop" } else { "remove" };
-            return Err(format!(
-                "Port {port} is {usage} job {job}. Choose another port, or {verb} that job first."
-            ));
+            let (job, is_own) = (other.job.clone(), other.job.role() == config.job.role());
+            return Err(PortConflict::InUse {
+                port,
+                usage,
+                job,
+                is_own,
+            });
         }
     }
     check_kept_ports(tables, config)
 }
 
 /// Checks the ports of other roles' jobs that are stopped or scaled to zero. Their clients must not reach this job.
-pub(crate) fn check_kept_ports(tables: &Tables, config: &TaskConfig) -> Result<(), String> {
+pub(crate) fn check_kept_ports(tables: &Tables, config: &TaskConfig) -> Result<(), PortConflict> {
     let is_idle = |it: &JobRecord| {
         matches!(
             it.state(),
@@ -60,10 +83,8 @@ pub(crate) fn check_kept_ports(tables: &Tables, config: &TaskConfig) -> Result<(
                 })
             };
             if let Some((port, usage)) = conflicts(config, other).find(|it| !is_shared(it.0)) {
-                return Err(format!(
-                    "Port {port} is {usage} job {job}, which is not running but keeps its ports against other roles. \
-                     Choose another port, or have its owner release the port with 'aurora job remove {job}'."
-                ));
+                let job = job.clone();
+                return Err(PortConflict::Kept { port, usage, job });
             }
         }
     }
@@ -95,7 +116,7 @@ fn conflicts<'a>(
 pub(crate) fn check_ops(tables: &Tables, ops: &[Op]) -> Result<(), Reply> {
     submitted_configs(ops)
         .try_for_each(|config| check_port_conflicts(tables, config))
-        .map_err(Reply::invalid)
+        .map_err(|it| Reply::invalid(it.to_string()))
 }
 
 /// Returns the configurations that these ops start, schedule or update to.

@@ -208,7 +208,7 @@ fn run_host<'c>(
     if let Some(other) = executor.filter(|it| *it != EXECUTOR) {
         return Err(format!("it uses the executor {other}"));
     }
-    check_shared(tables, config, instance)?;
+    check_shared(tables, config, instance).map_err(|it| it.to_string())?;
     let mut hosts: Vec<_> = match tables.pin_for(config, instance) {
         Some(pin) => {
             let away = || format!("its data is on host {}, which is not connected", pin.host);

@@ -119,7 +119,8 @@ fn revert(
         return ok(format!("Reverted {key} to version {number}."));
     }
     check_level(step, "Reverting a job that is not running")?;
-    expose::check_kept_ports(&step.tables, &job.task).map_err(Reply::invalid)?;
+    expose::check_kept_ports(&step.tables, &job.task)
+        .map_err(|it| Reply::invalid(it.to_string()))?;
     let version = JobVersion {
         settings: target.settings.clone(),
         reverts_to: number,

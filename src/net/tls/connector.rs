@@ -109,11 +109,15 @@ impl ClientTls {
 fn read_authorities(paths: &[PathBuf]) -> Result<Trusted, String> {
     if paths.is_empty() {
         let variable = |name: &str| std::env::var(name).ok().filter(|it| !it.is_empty());
-        return Trust::new(&variable).read();
+        return Trust::new(&variable).read().map_err(|it| it.to_string());
     }
     let mut trusted = BTreeSet::new();
     for path in paths {
-        trusted.extend(Trust::Only(path.clone()).read()?);
+        trusted.extend(
+            Trust::Only(path.clone())
+                .read()
+                .map_err(|it| it.to_string())?,
+        );
     }
     Ok(trusted)
 }

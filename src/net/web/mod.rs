@@ -102,7 +102,7 @@ impl Web {
     /// # Errors
     ///
     /// If it is unreadable or contains no certificates.
-    pub fn trust_only(&mut self, bundle: &Path) -> Result<(), String> {
+    pub fn trust_only(&mut self, bundle: &Path) -> Result<(), trust::UnusableCertificates> {
         self.trust = Trust::Only(bundle.to_owned());
         self.trust.read().map(drop)
     }

@@ -8,6 +8,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use ureq::tls::{PemItem, parse_pem};
 
+#[derive(Debug, thiserror::Error)]
+#[error("certificates in {}: {reason}", .path.display())]
+pub struct UnusableCertificates {
+    path: PathBuf,
+    reason: String,
+}
+
 /// The CA bundle paths of common distributions. The last is also that of macOS.
 const SYSTEM: [&str; 5] = [
     "/etc/ssl/certs/ca-certificates.crt",
@@ -66,7 +73,7 @@ impl Trust {
     /// # Errors
     ///
     /// If a specified file is unreadable or contains no certificate.
-    pub(crate) fn read(&self) -> Result<BTreeSet<Vec<u8>>, String> {
+    pub(crate) fn read(&self) -> Result<BTreeSet<Vec<u8>>, UnusableCertificates> {
         let mut found = BTreeSet::new();
         match self {
             Self::Only(path) => add(path, &mut found)?,
@@ -88,8 +95,11 @@ impl Trust {
 }
 
 /// Adds the certificates of a file, or of all files in a directory.
-fn add(path: &Path, found: &mut BTreeSet<Vec<u8>>) -> Result<(), String> {
-    let named = |reason: String| format!("certificates in {}: {reason}", path.display());
+fn add(path: &Path, found: &mut BTreeSet<Vec<u8>>) -> Result<(), UnusableCertificates> {
+    let named = |reason: String| UnusableCertificates {
+        path: path.to_owned(),
+        reason,
+    };
     let files = if path.is_dir() {
         files_in(path).map_err(|error| named(error.to_string()))?
     } else {

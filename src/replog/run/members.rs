@@ -6,7 +6,7 @@ use crate::handle::Command;
 use crate::open::LogOptions;
 use crate::peers::{PeerEvent, PeerInfo};
 use crate::removals::Removals;
-use crate::wire::{Change, Hello, Keepalive, MemberSlot, NO_CHANGE, Rejection, Response};
+use crate::wire::{Change, Hello, Keepalive, MemberSlot, Rejection, Response};
 use async_channel::{Sender, TrySendError};
 use aurora_base::clock::Instant;
 use aurora_base::rng::Rng;
@@ -551,9 +551,13 @@ impl Runner {
         let configuration = self.core.configuration();
         let has_happened = is_done(configuration, &change);
         if has_happened && self.core.is_settled() {
-            let prefix = if was_learner { "" } else { NO_CHANGE };
-            let text = format!("{prefix}{}", describe(configuration));
-            return respond(&reply, Response::Done { text });
+            let text = describe(configuration);
+            let response = if was_learner {
+                Response::Done { text }
+            } else {
+                Response::Unchanged { text }
+            };
+            return respond(&reply, response);
         }
         if let Change::Remove { member } | Change::Replace { member, .. } = &change
             && member_named(configuration, member).is_none()

@@ -53,7 +53,7 @@ pub struct FileStore {
     /// Starts the store of a witness, once its log is open.
     pub start: fn(WitnessFiles),
     /// Returns the number of copies that the connected members lack, according to the leader at an address.
-    pub missing_copies: fn(&str, &SecretKey) -> Result<u64, String>,
+    pub missing_copies: fn(&str, &SecretKey) -> io::Result<u64>,
 }
 
 impl FileStore {

@@ -3,7 +3,7 @@
 use super::args::{self, required};
 use super::{Failure, FileStore, load_key};
 use crate::control::send_request;
-use crate::wire::{Change, MemberStatus, NO_CHANGE, Request, Response, Role, StatusReport};
+use crate::wire::{Change, MemberStatus, Request, Response, Role, StatusReport};
 use aurora_base::{clock, format, version};
 use aurora_net::keys::SecretKey;
 use aurora_net::rt;
@@ -77,8 +77,7 @@ async fn request_with_retry(
                 "too many redirects: the replicas disagree about the leader".to_owned()
             }
             Ok(Ok(Response::Later { text })) => format!("{address}: {text}"),
-            Ok(Ok(Response::Done { text })) if may_be_done => {
-                let text = text.strip_prefix(NO_CHANGE).unwrap_or(&text).to_owned();
+            Ok(Ok(Response::Unchanged { text })) if may_be_done => {
                 return Ok(Response::Done { text });
             }
             Ok(Ok(reply)) => return Ok(reply),
@@ -106,6 +105,7 @@ fn change(target: &PeerTarget, change: Change, out: &mut dyn Write) -> Result<()
             writeln!(out, "{text}")?;
             Ok(())
         }
+        Response::Unchanged { text } => Ok(writeln!(out, "nothing to change: {text}")?),
         Response::Failed { text } => Err(Failure(text)),
         Response::Later { .. } | Response::Redirect { .. } | Response::Status(_) => {
             Err(Failure(format!("unexpected response from {}", target.peer)))
@@ -154,6 +154,7 @@ fn missing_copies(target: &PeerTarget, key: &SecretKey, files: FileStore) -> Res
     }
     let leader = report.members.iter().find(|it| it.role == Role::Leader);
     (files.missing_copies)(&leader.ok_or("there is no leader")?.address, key)
+        .map_err(|it| it.to_string())
 }
 
 /// `aurora-log add-member`.
@@ -227,7 +228,10 @@ pub(super) fn status(options: args::Status, out: &mut dyn Write) -> Result<(), F
     let key = load(&target)?;
     let report = match rt::block_on(request_with_retry(&target, &key, &Request::Status))? {
         Response::Status(report) => report,
-        Response::Done { text } | Response::Failed { text } | Response::Later { text } => {
+        Response::Done { text }
+        | Response::Unchanged { text }
+        | Response::Failed { text }
+        | Response::Later { text } => {
             return Err(Failure(text));
         }
         Response::Redirect { address } => return Err(Failure(format!("redirected to {address}"))),

@@ -89,9 +89,9 @@ impl ReplicaSetup {
                         "--address={own}: expected one of --peers as host:port"
                     ))
                 })?;
-                Peers::parse(text, host, port).map_err(wrong)
+                Peers::parse(text, host, port).map_err(|it| wrong(it.to_string()))
             }
-            None => Peers::parse(text, &hostname, port).map_err(wrong),
+            None => Peers::parse(text, &hostname, port).map_err(|it| wrong(it.to_string())),
         }
     }
 
@@ -130,7 +130,8 @@ impl ReplicaSetup {
             join: Vec::new(),
             address: peers.own,
         };
-        crate::offline::check_original(&options.path, &options.address).map_err(Failure)?;
+        crate::offline::check_original(&options.path, &options.address)
+            .map_err(|it| Failure(it.to_string()))?;
         let (trigger, shutdown) = Shutdown::new();
         let mut files = None;
         let network = network.map(|(key, mut listener)| {

@@ -6,6 +6,9 @@ use super::{ADDRESS_BYTES_MAX, MEMBERS_MAX, WireError};
 use aurora_paxos::{Ballot, Member, Position, Status};
 use serde::{Deserialize, Serialize};
 
+/// COMPAT: version 1 is frozen, and encodes [`Response::Unchanged`] as `Done` with this prefix.
+const NO_CHANGE: &str = "nothing to change: ";
+
 /// Maximum length of a response message.
 const TEXT_BYTES_MAX: usize = 8192;
 
@@ -58,6 +61,8 @@ pub(crate) enum Response {
         /// A description of the result, for the operator.
         text: String,
     },
+    /// The ensemble was already in the requested state.
+    Unchanged { text: String },
     /// The request has failed.
     Failed {
         /// The reason, for the operator.
@@ -221,6 +226,7 @@ impl Response {
     pub(crate) fn encode(&self) -> Vec<u8> {
         super::encode(&ResponseEnvelope::V1(match self {
             Self::Done { text } => ResponseV1::Done(text.clone()),
+            Self::Unchanged { text } => ResponseV1::Done(format!("{NO_CHANGE}{text}")),
             Self::Failed { text } => ResponseV1::Failed(text.clone()),
             Self::Later { text } => ResponseV1::Later(text.clone()),
             Self::Redirect { address } => ResponseV1::Redirect(address.clone()),
@@ -248,8 +254,13 @@ impl Response {
             Ok(text)
         };
         Ok(match reply {
-            ResponseV1::Done(message) => Self::Done {
-                text: text(message)?,
+            ResponseV1::Done(message) => match message.strip_prefix(NO_CHANGE) {
+                Some(rest) => Self::Unchanged {
+                    text: text(rest.to_owned())?,
+                },
+                None => Self::Done {
+                    text: text(message)?,
+                },
             },
             ResponseV1::Failed(message) => Self::Failed {
                 text: text(message)?,

@@ -26,8 +26,6 @@ use thiserror::Error;
 pub(crate) const FRAME_BYTES_MAX: usize = 96 << 20;
 /// Maximum size of a control frame.
 pub(crate) const CONTROL_BYTES_MAX: usize = 256 << 10;
-/// The prefix of [`Response::Done`] if there was nothing to change.
-pub(crate) const NO_CHANGE: &str = "nothing to change: ";
 /// Maximum length of a `host:port`.
 pub(crate) const ADDRESS_BYTES_MAX: usize = 280;
 /// Maximum number of members or peers in a list.

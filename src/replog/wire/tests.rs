@@ -387,3 +387,15 @@ fn no_truncated_or_mutated_frame_panics() {
         decode_all(&noise);
     }
 }
+
+#[test]
+fn unchanged_is_encoded_as_in_version_1() {
+    let unchanged = Response::Unchanged {
+        text: "a".to_owned(),
+    };
+    let old = Response::Done {
+        text: "nothing to change: a".to_owned(),
+    };
+    assert_eq!(unchanged.encode(), old.encode());
+    assert_eq!(Response::decode(&old.encode()), Ok(unchanged));
+}

@@ -45,6 +45,8 @@ const DUPLICATE_BYTES_MAX: u64 = 512 << 20;
 /// An error while saving a backup. Earlier backups are unaffected.
 #[derive(Debug, Error)]
 pub enum SaveError {
+    #[error("the scheduler is shutting down")]
+    Stopping,
     /// A file system operation failed.
     #[error("failed to {what} {path}: {}", advice::explain(configured_path(path), cause), path = path.display())]
     Io {

@@ -170,15 +170,13 @@ impl Backups {
     /// # Errors
     ///
     /// Returns the error message.
-    pub async fn save(&self, tables: Arc<Tables>) -> Result<PathBuf, String> {
+    pub async fn save(&self, tables: Arc<Tables>) -> Result<PathBuf, SaveError> {
         self.shared.lock().last = clock::now();
         let (done, saved) = bounded(1);
         let done = Some(done);
         let sent = self.work.send(Work::Save { tables, done }).await;
-        let gone = |()| RecoveryError::Stopping.to_string();
-        sent.map_err(|_| gone(()))?;
-        let saved = saved.recv().await.map_err(|_| gone(()))?;
-        saved.map_err(|error| error.to_string())
+        sent.map_err(|_| SaveError::Stopping)?;
+        saved.recv().await.map_err(|_| SaveError::Stopping)?
     }
 
     /// Lists the backups.

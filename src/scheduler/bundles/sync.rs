@@ -189,12 +189,12 @@ impl Bundles {
     /// # Errors
     ///
     /// Fails if that scheduler is unreachable or is not the leader.
-    pub fn missing_copies(address: &str, key: &SecretKey) -> Result<u64, String> {
+    pub fn missing_copies(address: &str, key: &SecretKey) -> std::io::Result<u64> {
         let counted = rt::block_on(async {
             let mut link = Link::dial(address, Some(key)).await?;
             count(link.call(&Request::Sync).await?)
         });
-        counted.map_err(|error| error.to_string())
+        counted.map_err(std::io::Error::other)
     }
 
     pub(super) async fn sync_peer(

@@ -14,6 +14,19 @@ use std::fmt;
 use std::ops::Bound;
 use std::sync::Arc;
 
+#[derive(Debug, thiserror::Error)]
+pub enum NotifyUrlError {
+    /// With the text of [`SecretReader::explain`].
+    #[error("{0}")]
+    Unavailable(String),
+    #[error("The URL in secret {id} {rule}; run: aurora secret set {cluster}/{id}")]
+    Invalid {
+        id: SecretId,
+        rule: String,
+        cluster: String,
+    },
+}
+
 /// Identifies a secret.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SecretId {
@@ -152,7 +165,8 @@ impl SecretReader<'_> {
     /// A secret is missing or cannot be decrypted.
     pub fn resolve(&self, config: &mut Arc<TaskConfig>) -> Result<(), Vec<String>> {
         if let Some(url) = &config.notify {
-            self.notify_url(&config.job, url).map_err(|it| vec![it])?;
+            self.notify_url(&config.job, url)
+                .map_err(|it| vec![it.to_string()])?;
         }
         if !config.runtime.has_secrets() {
             return Ok(());
@@ -173,17 +187,18 @@ impl SecretReader<'_> {
     /// # Errors
     ///
     /// Its secret is missing, cannot be decrypted or is not a URL. The message never includes any part of the value.
-    pub fn notify_url(&self, job: &JobKey, url: &NotifyUrl) -> Result<String, String> {
+    pub fn notify_url(&self, job: &JobKey, url: &NotifyUrl) -> Result<String, NotifyUrlError> {
         let id = match url {
             NotifyUrl::Plain(url) => return Ok(url.clone()),
             NotifyUrl::Secret(name) => SecretId::of(job, name),
         };
         let value = self.secrets.current(&id).and_then(|it| self.open(it));
-        let value = value.ok_or_else(|| self.explain(&id))?;
+        let value = value.ok_or_else(|| NotifyUrlError::Unavailable(self.explain(&id)))?;
         let url = String::from_utf8_lossy(&value.0).trim().to_owned();
-        NotifyUrl::check(&url).map_err(|rule| {
-            let cluster = self.cluster;
-            format!("The URL in secret {id} {rule}; run: aurora secret set {cluster}/{id}")
+        NotifyUrl::check(&url).map_err(|rule| NotifyUrlError::Invalid {
+            id,
+            rule: rule.to_string(),
+            cluster: self.cluster.to_owned(),
         })?;
         Ok(url)
     }

@@ -158,7 +158,7 @@ impl LogFilter {
         let mut directories = match log_dirs::directories(&order, wanted) {
             Ok(directories) => directories,
             Err(_) if build.is_some() => Vec::new(),
-            Err(reason) => return TaskLogFiles::Rejected(reason),
+            Err(reason) => return TaskLogFiles::Rejected(reason.to_string()),
         };
         // The temporary task of a build has a placeholder of that name.
         directories.retain(|it| build.is_none() || it != Build::PROCESS);

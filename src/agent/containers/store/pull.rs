@@ -133,9 +133,11 @@ impl<'a> Pull<'a> {
         let store = self.store;
         let lookup = |server: &Reference| {
             if server == image {
-                return source.resolve();
+                return source.resolve().map_err(|it| it.to_string());
             }
-            credentials::of_agent(server, store.docker_config.as_deref())?.resolve()
+            credentials::of_agent(server, store.docker_config.as_deref())?
+                .resolve()
+                .map_err(|it| it.to_string())
         };
         let is_cancelled = || self.is_cancelled();
         let mut registry =

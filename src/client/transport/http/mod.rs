@@ -444,7 +444,9 @@ fn web(settings: &Settings) -> (Web, Option<String>) {
     let mut web = Web::from_env();
     web.bypass_proxy_for_loopback();
     let bundle = settings.ca_bundle.as_ref();
-    let unusable = bundle.and_then(|bundle| web.trust_only(bundle).err());
+    let unusable = bundle
+        .and_then(|bundle| web.trust_only(bundle).err())
+        .map(|it| it.to_string());
     (web, unusable)
 }
 
