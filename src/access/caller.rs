@@ -84,7 +84,6 @@ impl Caller {
         self.user.as_deref().unwrap_or(UNSECURE)
     }
 
-    /// Whether the caller is authenticated.
     pub fn is_authenticated(&self) -> bool {
         self.user.is_some()
     }

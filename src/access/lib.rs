@@ -92,7 +92,6 @@ pub enum Requirement<'a> {
     Job {
         /// The API method, or the task operation `taskExec` or `taskCopy`.
         method: &'static str,
-        /// The job.
         job: &'a JobKey,
     },
     /// Manage data shared by all jobs of a role and environment. Requires the permission
@@ -100,9 +99,7 @@ pub enum Requirement<'a> {
     Environment {
         /// The API method.
         method: &'static str,
-        /// The role.
         role: &'a str,
-        /// The environment.
         environment: &'a str,
     },
     /// Administer the cluster. Requires the permission `thrift.AuroraAdmin:METHOD`.
@@ -225,7 +222,6 @@ pub struct Access {
     early_results: CredentialCache<Result<Caller, AccessError>>,
     rate_limiter: RateLimiter,
     checks: Arc<Semaphore>,
-    /// The audit log.
     pub audit: AuditLog,
 }
 

@@ -23,7 +23,6 @@ use std::time::Duration;
 /// Maximum number of concurrent processes, so that one slow response does not block all requests.
 const WORKERS: usize = 4;
 
-/// Timeout for a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum size of a response.

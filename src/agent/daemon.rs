@@ -25,7 +25,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
 
-/// Default port of the observer.
 const DEFAULT_OBSERVER_PORT: u16 = 1338;
 
 /// Delay between attempts to bind the observer's port.

@@ -7,7 +7,6 @@ use aurora_protocol::usage::UsageReport;
 
 /// Runs tasks. Clones share one state. Each method has the contract of the [`TaskHost`] method of the same name.
 pub trait TaskRunner: Clone + Send + Sync + 'static {
-    /// Returns the agent's ID.
     fn agent_id(&self) -> AgentId;
 
     /// Returns the highest stored term, or zero if there is none.
@@ -19,7 +18,6 @@ pub trait TaskRunner: Clone + Send + Sync + 'static {
     /// Accepts a task, unless it is already known.
     fn launch(&self, order: LaunchOrder) -> impl Future<Output = Result<(), LaunchError>> + Send;
 
-    /// Kills a task.
     fn kill(&self, task: &TaskId) -> impl Future<Output = Result<(), UnknownTask>> + Send;
 
     /// Returns the latest report of every known task.

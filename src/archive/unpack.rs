@@ -30,7 +30,6 @@ fn begin_staging() -> RwLockReadGuard<'static, ()> {
 
 /// The data received so far.
 enum Staged {
-    /// A file for this path.
     File(StagedFile, PathBuf),
     /// A file for the symlink at this path, which the user specified.
     Linked(StagedFile, PathBuf),

@@ -78,7 +78,6 @@ pub struct UrlParts<'a> {
 }
 
 impl<'a> UrlParts<'a> {
-    /// Splits a URL.
     pub fn split(url: &'a str) -> Self {
         const DELIMITERS: [char; 3] = ['/', '?', '#'];
         let (scheme, after) = match url.split_once("://") {

@@ -52,7 +52,6 @@ pub struct Table {
 /// A parsed command-line argument.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Arg {
-    /// A flag.
     Flag {
         /// Index in [`Table::flags`].
         index: usize,

@@ -3,7 +3,6 @@
 use ::base64::Engine;
 use ::base64::engine::general_purpose::STANDARD;
 
-/// Encodes bytes.
 pub fn encode(bytes: &[u8]) -> String {
     STANDARD.encode(bytes)
 }

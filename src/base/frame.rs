@@ -18,15 +18,11 @@ pub enum FrameError {
         length: usize,
         /// The maximum accepted length.
         limit: usize,
-        /// Offset of the frame.
         offset: usize,
     },
     /// The payload does not match its checksum.
     #[error("frame at byte {offset} does not match its checksum")]
-    Checksum {
-        /// Offset of the frame.
-        offset: usize,
-    },
+    Checksum { offset: usize },
 }
 
 /// Returns the CRC-32C of `bytes`.

@@ -234,7 +234,6 @@ impl Default for RequestTimer {
 }
 
 impl RequestTimer {
-    /// Records one request.
     pub fn record(&self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         self.requests.record(micros);

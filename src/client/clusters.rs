@@ -51,7 +51,6 @@ pub enum ClusterError {
     /// A property of a cluster is missing or has the wrong type.
     #[error("cluster '{name}': {reason}")]
     Property {
-        /// Name of the cluster.
         name: String,
         /// Description of the error.
         reason: String,
@@ -61,7 +60,6 @@ pub enum ClusterError {
 /// A cluster and its properties.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Cluster {
-    /// Name of the cluster.
     pub name: String,
     /// All properties in the file, including unknown ones.
     pub properties: Map<String, Value>,

@@ -158,7 +158,6 @@ pub struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    /// Creates a context.
     pub fn new(
         out: &'a mut dyn Write,
         err: &'a mut dyn Write,

@@ -35,7 +35,6 @@ pub(crate) fn read(path: &str) -> Result<EnvFile, String> {
     parse(&text.map_err(|error| error.to_string())?)
 }
 
-/// Parses the text of a file.
 pub(crate) fn parse(text: &str) -> Result<EnvFile, String> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut file = EnvFile::default();

@@ -51,7 +51,6 @@ pub(crate) const MAX_INSTANCES: usize = 1_000_000;
 pub struct ClusterJob {
     /// The name of the cluster.
     pub cluster: String,
-    /// The job.
     pub job: JobKey,
 }
 
@@ -85,7 +84,6 @@ impl fmt::Display for ClusterJob {
 /// Instances of a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct InstanceSpec {
-    /// The job.
     pub key: ClusterJob,
     /// The instances; `None` for all.
     pub instances: Option<BTreeSet<u32>>,
@@ -115,11 +113,9 @@ pub(crate) fn parse_instances(text: &str) -> Result<BTreeSet<u32>, KeyError> {
 pub(crate) struct PartialKey {
     /// The cluster, or `*` for all.
     pub cluster: String,
-    /// The role.
     pub role: String,
     /// The environment.
     pub env: String,
-    /// The name.
     pub name: String,
 }
 
@@ -147,7 +143,6 @@ impl PartialKey {
         self.to_string().parse().map(Some)
     }
 
-    /// Returns whether the job matches.
     pub(crate) fn matches(&self, job: &JobKey) -> bool {
         glob(&self.role, job.role())
             && glob(&self.env, job.environment())
@@ -189,7 +184,6 @@ impl fmt::Display for PartialKey {
 /// Path of a web UI page: `CLUSTER[/ROLE[/ENV[/NAME]]]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PageKey {
-    /// The cluster.
     pub cluster: String,
     /// Role, environment and name, where specified.
     pub path: Vec<String>,
@@ -213,9 +207,7 @@ impl FromStr for PageKey {
 /// A role: `CLUSTER/ROLE`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RoleKey {
-    /// The cluster.
     pub cluster: String,
-    /// The role.
     pub role: String,
 }
 
@@ -238,7 +230,6 @@ impl FromStr for RoleKey {
 pub(crate) struct Binding {
     /// The name, such as `profile.x`.
     pub name: String,
-    /// The value.
     pub value: String,
 }
 

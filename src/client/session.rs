@@ -51,7 +51,6 @@ pub struct Session<'w, 'a> {
 /// A job file and how to read it.
 #[derive(Clone, Debug)]
 pub(crate) struct JobSource<'s> {
-    /// The file.
     pub file: &'s Path,
     /// Bindings for references in the file.
     pub bind: &'s [Binding],
@@ -101,7 +100,6 @@ impl<'w, 'a> Session<'w, 'a> {
         Ok(self.clusters.get(name)?)
     }
 
-    /// Returns the names of all clusters.
     pub(crate) fn cluster_names(&self) -> Vec<String> {
         self.clusters.all().map(|c| c.name.clone()).collect()
     }
@@ -538,7 +536,6 @@ pub(crate) fn wire_instances(instances: &BTreeSet<u32>) -> Vec<i32> {
         .collect()
 }
 
-/// Returns the instance of a task.
 pub(crate) fn instance_of(task: &ScheduledTask) -> Option<u32> {
     u32::try_from(task.assigned_task.as_ref()?.instance_id).ok()
 }

@@ -200,7 +200,6 @@ fn one_line(text: &str) -> String {
 /// Instructions for the operator when the scheduler cannot proceed on its own.
 #[derive(Clone, Debug)]
 pub(crate) struct Advice {
-    /// The path of the log.
     pub log: PathBuf,
     /// The user that the scheduler runs as, unless that is root.
     pub user: Option<String>,

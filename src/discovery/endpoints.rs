@@ -14,9 +14,7 @@ use std::sync::Arc;
 /// The endpoint of a running task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// The task.
     pub task: TaskId,
-    /// The instance ID.
     pub instance: InstanceId,
     /// The host name.
     pub host: ArcStr,
@@ -31,7 +29,6 @@ pub struct Endpoint {
 /// A filter that selects all jobs, those of a role or environment, or a single job.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scope {
-    /// The role.
     pub role: Option<String>,
     /// The environment. Requires a role.
     pub environment: Option<String>,

@@ -71,7 +71,6 @@ pub struct FreeResources<'a> {
     pub attributes: &'a [Attribute],
     /// Non-revocable resources.
     pub free: Resources,
-    /// Revocable resources.
     pub revocable: Resources,
 }
 

@@ -96,7 +96,6 @@ pub enum Effect {
     Append {
         /// Identifies the entry when it is learned or discarded. Never reused.
         ticket: u64,
-        /// The entry.
         entry: Entry,
     },
     /// Notify task subscribers of a change that the log has learned.
@@ -109,7 +108,6 @@ pub enum Effect {
     Reply {
         /// Identifies the command.
         token: u64,
-        /// The reply.
         result: Result<Reply, SubmitError>,
     },
     /// A backup restore has replaced all state, so this scheduler must exit.
@@ -136,7 +134,6 @@ impl Entry {
         Self { record, level }
     }
 
-    /// Encodes the entry.
     pub fn encode(&self) -> Vec<u8> {
         stored::encode(&self.record, self.level)
     }
@@ -463,7 +460,6 @@ impl Engine {
         self.apply_step(now, done);
     }
 
-    /// Handles a driver event.
     pub fn handle_driver(&mut self, now: Now, event: DriverEvent) {
         // Agents resend to the next leader whatever they report during a restore.
         if !self.is_leading() || self.is_restoring() {

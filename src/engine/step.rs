@@ -343,7 +343,6 @@ impl<'a> Step<'a> {
         verdict.outcome
     }
 
-    /// Removes a task.
     pub(super) fn remove(&mut self, task: &Arc<ScheduledTask>) {
         self.apply(Op::RemoveTask {
             task: task.id.clone(),

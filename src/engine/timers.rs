@@ -10,7 +10,9 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Timer {
     /// An instance's host reservation expires.
-    Affinity { instance: InstanceKey },
+    Affinity {
+        instance: InstanceKey,
+    },
     /// An agent's grace period expires. Ignored if it has reconnected.
     Agent {
         agent: AgentId,
@@ -34,21 +36,31 @@ pub(super) enum Timer {
     /// Count the connected hosts as offered again.
     Offers,
     /// A failing host's backoff expires.
-    Pause { agent: AgentId },
+    Pause {
+        agent: AgentId,
+    },
     /// Prune old updates.
     PruneUpdates,
     /// Request the data directories of a host.
-    Survey { agent: AgentId },
+    Survey {
+        agent: AgentId,
+    },
     /// Take a snapshot.
     Snapshot,
     /// A task's state timer expires.
-    Task { task: TaskId, reason: TaskTimer },
-    /// Drain a host.
-    Drain { host: String },
+    Task {
+        task: TaskId,
+        reason: TaskTimer,
+    },
+    Drain {
+        host: String,
+    },
     /// Recheck the drains that are waiting for a replacement.
     DrainPace,
     /// A host's announced unavailability is approaching.
-    Unavailable { host: String },
+    Unavailable {
+        host: String,
+    },
     /// Recheck the draining hosts.
     Maintenance,
     /// Run a preemption search.
@@ -56,7 +68,9 @@ pub(super) enum Timer {
     /// Start implicit reconciliation.
     ReconcileImplicitly,
     /// A group's host reservation expires.
-    Reservation { agent: AgentId },
+    Reservation {
+        agent: AgentId,
+    },
 }
 
 /// The purpose of a task's timer. The timer is canceled when the task's state changes.
@@ -92,7 +106,6 @@ impl Timers {
         self.queue.insert(key, timer);
     }
 
-    /// Cancels a task's timer.
     pub(super) fn cancel(&mut self, task: &TaskId) {
         if let Some(key) = self.tasks.remove(task) {
             self.queue.remove(&key);

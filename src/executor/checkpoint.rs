@@ -106,7 +106,6 @@ pub enum ProcessEvent {
 pub struct TaskRecord {
     /// Monotonically increasing sequence number.
     pub sequence: u64,
-    /// The new state.
     pub state: TaskStateRecord,
     /// Reason for the transition.
     pub message: Option<String>,
@@ -120,7 +119,6 @@ pub struct TaskRecord {
 /// Task state. Version 1, frozen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TaskStateRecord {
-    /// The task failed.
     Failed,
     /// The task completed successfully.
     Finished,

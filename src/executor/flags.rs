@@ -103,7 +103,6 @@ pub enum FlagsError {
     /// The value is not valid.
     #[error("executor option '--{name}={value}': expected {expected}")]
     Value {
-        /// Flag name.
         name: &'static str,
         /// The rejected value.
         value: String,

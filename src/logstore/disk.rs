@@ -224,7 +224,6 @@ impl Disk {
         self.meta.sequence
     }
 
-    /// Returns the promised ballot.
     pub fn promised(&self) -> Ballot {
         self.meta.promised
     }

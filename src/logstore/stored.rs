@@ -50,7 +50,6 @@ pub struct Meta {
     pub me: Member,
     /// The voting status.
     pub status: Status,
-    /// The promised ballot.
     pub promised: Ballot,
     /// The first retained position.
     pub first: Position,
@@ -79,7 +78,6 @@ pub struct Evidence {
     pub cluster: u128,
     /// The identity of the replica.
     pub me: Member,
-    /// The promised ballot.
     pub promised: Ballot,
     /// The sequence number of the group commit.
     pub sequence: u64,

@@ -165,7 +165,6 @@ pub enum AgentState {
 /// The location of an agent's observer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ObserverPort {
-    /// The default port.
     #[default]
     Default,
     /// A custom port.
@@ -183,7 +182,6 @@ pub struct AgentProfile {
     pub state: AgentState,
     /// CPU and memory for revocable tasks, in addition to its total.
     pub revocable: Resources,
-    /// The observer's port.
     pub observer: ObserverPort,
     /// Roles whose user does not exist on the host. The agent detects them at launch.
     pub missing_users: BTreeSet<String>,

@@ -79,9 +79,7 @@ impl Container {
 /// A parameter for a Docker engine.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DockerParameter {
-    /// The parameter name.
     pub name: String,
-    /// The parameter value.
     pub value: String,
 }
 
@@ -135,20 +133,8 @@ impl DockerParameter {
 /// A file system image.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Image {
-    /// An AppC image.
-    Appc {
-        /// The image's name.
-        name: String,
-        /// The image's id.
-        image_id: String,
-    },
-    /// A Docker image.
-    Docker {
-        /// The image's name.
-        name: String,
-        /// The image's tag.
-        tag: String,
-    },
+    Appc { name: String, image_id: String },
+    Docker { name: String, tag: String },
 }
 
 /// A host directory that is mounted in the container.
@@ -165,9 +151,7 @@ pub struct Volume {
 /// The access mode of a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum VolumeMode {
-    /// Read-only.
     ReadOnly,
-    /// Read-write.
     ReadWrite,
 }
 

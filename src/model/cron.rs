@@ -32,13 +32,11 @@ pub struct CronJob {
 pub struct CronRun {
     /// The run's sequence number within the job, starting at 1.
     pub number: u64,
-    /// The trigger of the run.
     pub trigger: CronTrigger,
     /// The scheduled time (the last one if several were missed), or the time of the request.
     pub at: Timestamp,
     /// Time of the decision to start or skip the run.
     pub decided: Timestamp,
-    /// The outcome of the run.
     pub outcome: CronOutcome,
     /// Number of instances that were still pending when the next run replaced this one.
     pub unplaced: u32,

@@ -77,7 +77,6 @@ pub struct HostAttributes {
     pub agent: AgentId,
     /// The attributes, ordered by name.
     pub attributes: Vec<Attribute>,
-    /// The maintenance mode.
     pub mode: MaintenanceMode,
 }
 

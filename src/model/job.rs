@@ -91,7 +91,6 @@ pub enum CronCollisionPolicy {
 /// The configuration of a job: its task template and instance count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobConfiguration {
-    /// The job's key.
     pub key: JobKey,
     /// The submitting user, if the client provided one.
     pub owner: Option<String>,

@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 /// An order to launch a task. Contains everything that the agent needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LaunchOrder {
-    /// The task's id.
     pub task: TaskId,
     /// The task's job. Its role is the user to run as.
     pub job: JobKey,
@@ -70,7 +69,6 @@ pub struct ExecutorSetup {
 /// The state of a task on its host. The names match Mesos' `TaskState`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TaskState {
-    /// The task failed.
     Failed,
     /// The task completed successfully.
     Finished,
@@ -94,11 +92,9 @@ impl TaskState {
 /// An agent's report about a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskReport {
-    /// The task.
     pub task: TaskId,
     /// Increases with each report for the task, including across agent restarts.
     pub sequence: u64,
-    /// The task's state.
     pub state: TaskState,
     /// A human-readable reason.
     pub message: Option<String>,

@@ -238,7 +238,6 @@ pub enum Subject {
     Member(String),
     /// A host with an agent.
     Host(String),
-    /// A job.
     Job(JobKey),
 }
 

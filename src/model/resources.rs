@@ -26,7 +26,6 @@ impl MilliCpus {
 /// An amount of each resource. Ports are only counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Resources {
-    /// CPU.
     pub cpus: MilliCpus,
     /// Memory in MiB.
     pub ram_mb: i64,
@@ -101,7 +100,6 @@ impl Resources {
 /// An inclusive range of port numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PortRange {
-    /// The first port.
     pub first: u16,
     /// The last port, inclusive.
     pub last: u16,

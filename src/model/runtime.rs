@@ -77,7 +77,6 @@ pub struct Temporary {
 /// The network that a task uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Network {
-    /// That of its host.
     Host,
     /// Its own, in which only exposed ports are reachable.
     Private,
@@ -280,7 +279,6 @@ impl RuntimeConfig {
 /// One version of a secret in the job's role and environment.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SecretRef {
-    /// The secret's name.
     pub name: String,
     /// Starts at 1. The scheduler sets it to the current version whenever a job is submitted.
     pub version: u64,

@@ -84,14 +84,12 @@ pub type InstanceKey = (JobKey, InstanceId);
 pub struct Metadata {
     /// The key; need not be unique.
     pub key: String,
-    /// The value.
     pub value: String,
 }
 
 /// A file that is fetched into the sandbox before the task starts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FetcherUri {
-    /// The URI.
     pub value: String,
     /// Whether an archive is unpacked.
     pub extract: Option<bool>,
@@ -153,7 +151,6 @@ pub enum SlaPolicy {
 /// The configuration of a task. Identical instances share one.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TaskConfig {
-    /// The task's job.
     pub job: JobKey,
     /// The user who submitted the job.
     pub owner: Option<String>,
@@ -169,7 +166,6 @@ pub struct TaskConfig {
     pub tier: Option<String>,
     /// The required resources. Named ports are only counted here.
     pub resources: Resources,
-    /// The names of its ports.
     pub port_names: BTreeSet<String>,
     /// Whether the client specified a GPU count, even zero.
     pub names_gpus: bool,
@@ -189,7 +185,6 @@ pub struct TaskConfig {
     pub partition_policy: Option<PartitionPolicy>,
     /// The SLA policy for maintenance and SLA-aware updates.
     pub sla_policy: Option<SlaPolicy>,
-    /// The container.
     pub container: Container,
     /// The environment, files, data directories and exposed ports.
     pub runtime: RuntimeConfig,
@@ -238,7 +233,6 @@ impl TaskConfig {
 /// A stored task. There may be millions, so its strings are shared and take one word each.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScheduledTask {
-    /// The task id.
     pub id: TaskId,
     /// The task configuration.
     pub config: Arc<TaskConfig>,
@@ -266,7 +260,6 @@ pub struct ScheduledTask {
 }
 
 impl ScheduledTask {
-    /// Returns the task's job key.
     pub fn job(&self) -> &JobKey {
         &self.config.job
     }

@@ -34,7 +34,6 @@ impl Tiers {
         })
     }
 
-    /// Returns the name of the default tier.
     pub fn default_name(&self) -> &str {
         &self.default
     }

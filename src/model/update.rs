@@ -202,7 +202,6 @@ pub enum PulseStatus {
 /// An inclusive range of instances. Never inverted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct InstanceRange {
-    /// The first instance.
     pub first: InstanceId,
     /// The last instance, inclusive.
     pub last: InstanceId,
@@ -402,7 +401,6 @@ pub struct UpdateFailure {
 /// The immutable instructions of an update. Progress is recorded in events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobUpdate {
-    /// The update's key.
     pub key: UpdateKey,
     /// The user who started the update.
     pub user: String,
@@ -412,7 +410,6 @@ pub struct JobUpdate {
     pub initial: Vec<InstanceConfig>,
     /// The new configuration of the instances that are changed or added; `None` if the update only removes instances.
     pub desired: Option<InstanceConfig>,
-    /// The update settings.
     pub settings: UpdateSettings,
 }
 
@@ -439,10 +436,8 @@ pub struct UpdateEvent {
     pub failure: Option<UpdateFailure>,
 }
 
-/// An event of an instance in an update.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstanceUpdateEvent {
-    /// The instance.
     pub instance: InstanceId,
     /// Time of the event.
     pub at: Timestamp,

@@ -59,7 +59,6 @@ pub enum Renewal {
     Removed,
     /// For a member of the log.
     Replica(Ring),
-    /// For an agent.
     Agent {
         /// The agent key, in hexadecimal.
         key: String,

@@ -142,7 +142,6 @@ impl SecretKey {
         Self::from_bytes(kind, bytes)
     }
 
-    /// Returns the kind of the key.
     pub fn kind(&self) -> KeyKind {
         self.kind
     }
@@ -219,7 +218,6 @@ pub enum KeyError {
         /// The required kind.
         wanted: KeyKind,
     },
-    /// The file is not a key file.
     #[error(
         "{} is not a key file: expected '{}' and 64 hexadecimal digits on one line",
         .path.display(), .wanted.header()

@@ -46,7 +46,6 @@ pub enum HandshakeError {
     /// The message is too long for a handshake.
     #[error("handshake message of {0} bytes exceeds the limit of {HANDSHAKE_BYTES_MAX}")]
     TooLong(usize),
-    /// The peer responded with HTTP.
     #[error(
         "the peer responded with HTTP: this is a scheduler's -http_port; use its -peer_port (default 8083)"
     )]

@@ -33,7 +33,6 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// All protocols.
     pub const ALL: [Self; 9] = [
         Self::Agent,
         Self::AgentFiles,

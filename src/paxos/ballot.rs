@@ -20,7 +20,6 @@ pub struct Incarnation(pub u32);
 /// A specific incarnation of a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Member {
-    /// The replica ID.
     pub id: ReplicaId,
     /// The replica's incarnation.
     pub incarnation: Incarnation,

@@ -11,7 +11,6 @@ use thiserror::Error;
 pub enum Change {
     /// Add a member. The change is appended once the new replica has nearly caught up.
     Add {
-        /// The new member.
         member: Member,
         /// The peer address of the new member.
         address: Arc<str>,
@@ -25,7 +24,6 @@ pub enum Change {
     Move {
         /// The member.
         id: ReplicaId,
-        /// The new address.
         address: Arc<str>,
     },
     /// Promote learners to voters in one entry, so that an ensemble grows from one member to three without ever
@@ -45,7 +43,6 @@ pub enum Change {
     Rejoin {
         /// The member.
         id: ReplicaId,
-        /// The new incarnation.
         incarnation: Incarnation,
     },
     /// Remove a member.
@@ -57,7 +54,6 @@ pub enum Change {
     Replace {
         /// The failed member.
         old: ReplicaId,
-        /// The new member.
         member: Member,
         /// The peer address of the new member.
         address: Arc<str>,
@@ -67,7 +63,6 @@ pub enum Change {
 /// The reason why a membership change failed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ChangeError {
-    /// The replica is already a member.
     #[error("replica {0} is already a member")]
     AlreadyMember(ReplicaId),
     /// Another change is in progress.
@@ -100,7 +95,6 @@ pub enum ChangeError {
     /// This replica is not the leader.
     #[error("not the leader")]
     NotLeader,
-    /// The replica is not a member.
     #[error("replica {0} is not a member")]
     NotMember(ReplicaId),
     /// The joining replica has not started or has not caught up.

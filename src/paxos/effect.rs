@@ -39,10 +39,7 @@ pub enum Record {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Send a message to every connected replica, member or not.
-    Broadcast {
-        /// The message.
-        message: Message,
-    },
+    Broadcast { message: Message },
     /// A requested change was abandoned before anything was appended for it.
     ChangeFailed {
         /// The reason.
@@ -98,7 +95,6 @@ pub enum Effect {
     Send {
         /// The receiver.
         to: ReplicaId,
-        /// The message.
         message: Message,
     },
     /// The current configuration is settled: a quorum of its members has durably learned it, so removed members are no

@@ -16,7 +16,6 @@ impl Position {
     /// The position of the first entry.
     pub const FIRST: Self = Self(1);
 
-    /// Returns the next position.
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
@@ -153,7 +152,6 @@ pub struct Entry {
     pub position: Position,
     /// The ballot that it was accepted under.
     pub ballot: Ballot,
-    /// The value.
     pub value: Value,
 }
 

@@ -38,9 +38,13 @@ pub(super) struct PendingRead {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Requester {
     /// A replica that needs a new incarnation.
-    Joiner { member: Member, nonce: u64 },
-    /// The owner.
-    Owner { token: u64 },
+    Joiner {
+        member: Member,
+        nonce: u64,
+    },
+    Owner {
+        token: u64,
+    },
 }
 
 impl Replica {

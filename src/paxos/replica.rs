@@ -71,7 +71,6 @@ pub struct Recovered {
     pub status: Status,
     /// Whether the replica may have lost state and must obtain a new incarnation before voting.
     pub needs_incarnation: bool,
-    /// The promised ballot.
     pub promised: Ballot,
     /// The first retained position.
     pub first: Position,
@@ -341,7 +340,6 @@ impl Replica {
         found
     }
 
-    /// Returns the promised ballot.
     pub fn promised(&self) -> Ballot {
         self.acceptor.promised
     }

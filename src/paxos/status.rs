@@ -32,7 +32,6 @@ impl Status {
 /// A leader's view of another replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerStatus {
-    /// The replica ID.
     pub id: ReplicaId,
     /// The latest known incarnation.
     pub incarnation: Incarnation,

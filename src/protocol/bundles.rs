@@ -99,7 +99,6 @@ pub enum Response {
     Count(u64),
 }
 
-/// Encodes a message.
 pub fn encode(message: &impl Serialize) -> Vec<u8> {
     postcard::to_stdvec(message).expect("all message types have known lengths")
 }

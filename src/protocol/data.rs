@@ -14,9 +14,7 @@ pub const COPIES_PER_REPORT: usize = 5_000;
 /// Identifies a data directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DataKey {
-    /// The job.
     pub job: JobKey,
-    /// The instance.
     pub instance: InstanceId,
     /// The name in `Data(NAME)`.
     pub name: String,

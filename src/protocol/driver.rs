@@ -22,7 +22,6 @@ pub const EXIT_SIGNAL_LABEL: &str = "org.apache.aurora.exit_signal";
 /// The resources that a host offers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AgentOffer {
-    /// The agent.
     pub agent: AgentId,
     /// The agent's current session, for which launches are planned.
     pub session: AgentSession,
@@ -51,22 +50,15 @@ pub enum DriverCommand {
         reports: Vec<(TaskId, u64)>,
     },
     /// List or delete data directories.
-    Data {
-        /// The agent.
-        agent: AgentId,
-        /// The order.
-        order: DataOrder,
-    },
+    Data { agent: AgentId, order: DataOrder },
     /// Kill a task. Unknown tasks are reported as lost.
     Kill {
         /// The agent that runs the task.
         agent: AgentId,
-        /// The task.
         task: TaskId,
     },
     /// Start a task.
     Launch {
-        /// The agent.
         agent: AgentId,
         /// The session that the launch was planned for. If the session has changed, the launch is dropped, and the
         /// [`DriverEvent::AgentUp`] of the new session does not list this task.
@@ -78,19 +70,16 @@ pub enum DriverCommand {
     },
     /// Report these tasks again. Tasks unknown to the agent are reported as lost. An empty list requests all tasks.
     Reconcile {
-        /// The agent.
         agent: AgentId,
         /// The tasks that the scheduler expects on the agent.
         tasks: Vec<TaskId>,
     },
 }
 
-/// An event from the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DriverEvent {
     /// An agent is unreachable. Its tasks may still be running.
     AgentDown {
-        /// The agent.
         agent: AgentId,
         /// The session that ended.
         session: AgentSession,
@@ -102,21 +91,18 @@ pub enum DriverEvent {
     ///
     /// `tasks` lists all its tasks, including terminal ones whose reports have not been acknowledged.
     AgentUp {
-        /// The agent's offer.
         offer: AgentOffer,
         /// The latest report of each of its tasks.
         tasks: Vec<TaskReport>,
     },
     /// All exposed ports that an agent cannot serve.
     BlockedPorts {
-        /// The agent.
         agent: AgentId,
         /// Replaces its previous list.
         ports: Vec<BlockedPort>,
     },
     /// The reply to a [`DriverCommand::Data`].
     Data {
-        /// The agent.
         agent: AgentId,
         /// The reply.
         report: DataReport,
@@ -143,14 +129,12 @@ pub enum DriverEvent {
     Status {
         /// The reporting agent.
         agent: AgentId,
-        /// The report.
         report: TaskReport,
     },
     /// A task's host is unreachable. The task may still be running.
     TaskUnreachable {
         /// The agent that runs the task.
         agent: AgentId,
-        /// The task.
         task: TaskId,
         /// A human-readable reason.
         message: Option<String>,
@@ -171,11 +155,9 @@ pub enum DriverEvent {
 pub struct KnownTask {
     /// The host's agent.
     pub agent: AgentId,
-    /// The task.
     pub task: TaskId,
     /// The non-revocable and revocable resources that the task holds, including its executor's overhead.
     pub needs: [Resources; 2],
-    /// The task's ports.
     pub ports: Vec<u16>,
 }
 

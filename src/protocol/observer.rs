@@ -17,7 +17,6 @@ pub const TIMEOUT_MS: u64 = 10_000;
 pub struct ObserverCall {
     /// The task ID.
     pub task: String,
-    /// The request.
     pub request: ObserverRequest,
 }
 
@@ -63,10 +62,8 @@ pub enum ObserverReply {
         environment: String,
         /// The job's name.
         name: String,
-        /// The instance.
         instance: u32,
     },
-    /// The content of a page.
     Page(PageContent),
     /// A JSON document.
     Json(String),

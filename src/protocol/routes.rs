@@ -45,7 +45,6 @@ impl Route {
 /// A host of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Peer {
-    /// Its agent.
     pub agent: AgentId,
     /// The host name.
     pub host: String,
@@ -56,7 +55,6 @@ pub struct Peer {
 /// A task that accepts connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backend {
-    /// The task.
     pub task: TaskId,
     /// Its agent, whose own forwarder connects through loopback.
     pub agent: AgentId,

@@ -55,7 +55,6 @@ pub struct DecodeError(postcard::Error);
 
 const UNKNOWN_VARIANT: DecodeError = DecodeError(postcard::Error::DeserializeBadEnum);
 
-/// A task call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TaskCall {
     /// Read logs.
@@ -75,11 +74,9 @@ pub enum TaskResponse {
     Logs(Vec<TaskLog>),
     /// The call was rejected for this reason.
     Rejected(String),
-    /// The progress of a command.
     Command(CommandProgress),
     /// The task's host is unreachable for this reason. A retry may succeed.
     Unreachable(String),
-    /// The observer's reply.
     Observed(ObserverReply),
 }
 
@@ -136,11 +133,9 @@ pub struct LogStart {
 /// A position in one output stream of a process, across all its runs and rotated files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPosition {
-    /// The process.
     pub process: String,
     /// The output stream.
     pub output: Output,
-    /// The run.
     pub run: u32,
     /// Identifies the file across renames.
     pub file: u64,
@@ -253,14 +248,12 @@ pub struct Terminal {
 pub struct Input {
     /// The offset of these bytes in the input.
     pub offset: u64,
-    /// The bytes.
     #[serde(with = "bytes")]
     pub bytes: Vec<u8>,
     /// Whether this is the end of the input.
     pub is_last: bool,
 }
 
-/// The progress of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommandProgress {
     /// Number of input bytes accepted. The rest must be sent again.
@@ -276,7 +269,6 @@ pub struct CommandProgress {
 pub struct CommandOutput {
     /// The output stream.
     pub output: Output,
-    /// The bytes.
     #[serde(with = "bytes")]
     pub bytes: Vec<u8>,
 }
@@ -418,7 +410,6 @@ impl TaskCall {
         measured.and_then(|()| Self::decode(bytes)).map(Some)
     }
 
-    /// Encodes the call.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = encode(self);
         if let Self::Logs(query) = self {
@@ -442,7 +433,6 @@ impl TaskCall {
 }
 
 impl CallMessage {
-    /// Encodes the message.
     pub fn encode(&self) -> Vec<u8> {
         encode(self)
     }
@@ -458,7 +448,6 @@ impl CallMessage {
 }
 
 impl TaskResponse {
-    /// Encodes the response.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = encode(self);
         if let Self::Logs(logs) = self {

@@ -74,7 +74,6 @@ pub struct DiskSpace {
 /// The measurements of one task, including its executor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskSample {
-    /// The task.
     pub task: TaskId,
     /// Average since the previous sample, in thousandths of a core.
     pub cpu_milli: u64,

@@ -9,7 +9,6 @@ pub(crate) struct Challenge {
 }
 
 impl Challenge {
-    /// Parses all challenges of one header.
     pub(crate) fn parse(mut header: &str) -> Vec<Self> {
         let mut challenges: Vec<Self> = Vec::new();
         loop {

@@ -36,7 +36,6 @@ pub enum RegistryError {
     Mirrors {
         /// The error of the image's own registry.
         origin: Box<Self>,
-        /// The errors of the mirrors.
         mirrors: String,
     },
     /// The repository, tag or blob does not exist.

@@ -18,7 +18,6 @@ pub struct Blob {
 /// The parts of an image for one platform.
 #[derive(Debug)]
 pub struct Manifest {
-    /// Digest of the manifest.
     pub digest: String,
     /// The image configuration.
     pub config: Blob,

@@ -47,7 +47,6 @@ pub struct MemberInfo {
     pub address: String,
     /// False for a learner.
     pub is_voter: bool,
-    /// Whether the member is the leader.
     pub is_leader: bool,
     /// Whether the member is a witness (`aurora-log replica`). False if unknown.
     pub is_witness: bool,

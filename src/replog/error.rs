@@ -145,7 +145,6 @@ pub enum AppendError {
     TooLarge {
         /// The size of the entry.
         bytes: usize,
-        /// The limit.
         limit: usize,
     },
 }

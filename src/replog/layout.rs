@@ -49,7 +49,6 @@ pub(crate) enum PathContent {
     Empty,
     /// The directory contains an unrelated file with this name.
     Foreign(String),
-    /// The path is not a directory.
     NotADirectory,
     /// The directory contains a replica.
     Replica,

@@ -19,7 +19,6 @@ use std::time::Duration;
 pub(crate) struct Job {
     /// Reported back when the records are durable.
     pub ticket: Ticket,
-    /// The records.
     pub records: Vec<Record>,
     /// The approximate size of the records.
     pub bytes: usize,

@@ -144,7 +144,6 @@ pub struct HttpState {
     pub backups: Option<BackupSource>,
     /// The measured usage of jobs and hosts.
     pub usage: Usage,
-    /// The members of the log.
     pub members: Option<Arc<dyn LogMembers>>,
     /// The certificate of this scheduler's port.
     pub tls: Option<ServerTls>,
@@ -154,7 +153,6 @@ pub struct HttpState {
     pub bundles: Option<Bundles>,
     /// Forwarding to and from other schedulers; `None` without a replica key.
     pub forwarding: Option<ForwardOptions>,
-    /// The log levels.
     pub log_levels: Arc<dyn LogLevels>,
     /// Counters and gauges.
     pub stats: &'static Registry,

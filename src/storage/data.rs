@@ -10,9 +10,7 @@ use std::sync::Arc;
 /// The data directories of one instance. Tasks that declare data run only on their host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataPin {
-    /// The job.
     pub job: JobKey,
-    /// The instance.
     pub instance: InstanceId,
     /// The host's agent. It identifies the host across renames.
     pub agent: AgentId,
@@ -66,7 +64,6 @@ impl DataPins {
         self.pins.is_empty()
     }
 
-    /// Returns the pin of an instance.
     pub fn get(&self, job: &JobKey, instance: InstanceId) -> Option<&Arc<DataPin>> {
         self.pins.get(&(job.clone(), instance))
     }
@@ -82,7 +79,6 @@ impl DataPins {
         self.pins.range(instances).map(|(_, pin)| pin)
     }
 
-    /// Returns the pins on an agent.
     pub fn on_agent(&self, agent: &AgentId) -> impl Iterator<Item = &Arc<DataPin>> {
         let keys = self.by_agent.get(agent).into_iter().flatten();
         keys.filter_map(|key| self.pins.get(key))

@@ -12,7 +12,6 @@ use std::sync::Arc;
 pub enum KeyOwner {
     /// A member of the log, by its peer address.
     Member(String),
-    /// An agent.
     Agent(AgentId),
 }
 
@@ -77,7 +76,6 @@ impl HostKeys {
         self.records.get(owner)
     }
 
-    /// Returns the record with this public key.
     pub fn find(&self, public: &str) -> Option<&Arc<HostKeyRecord>> {
         self.get(self.by_public.get(public)?)
     }

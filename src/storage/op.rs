@@ -35,9 +35,7 @@ pub enum Op {
     AddSecondaryTask {
         /// The task configuration.
         config: Arc<TaskConfig>,
-        /// The instance.
         instance: InstanceId,
-        /// The ID of the new task.
         task: TaskId,
         /// The first event, which sets the task's status.
         event: TaskEvent,
@@ -49,9 +47,7 @@ pub enum Op {
     },
     /// Assigns a task to an agent.
     Assign {
-        /// The task.
         task: TaskId,
-        /// The agent.
         agent: AgentId,
         /// The agent's host.
         host: ArcStr,
@@ -67,28 +63,22 @@ pub enum Op {
     },
     /// Records a decision about a cron run, or its outcome.
     NoteCronRun {
-        /// The job.
         job: JobKey,
         /// The run. Replaces any run with the same number.
         run: CronRun,
         /// The job's new cursor. The cursor never moves backward.
         cursor: Timestamp,
     },
-    /// Removes a cron job.
     RemoveCronJob {
-        /// The job key.
         job: JobKey,
     },
-    /// Removes a task.
     RemoveTask {
-        /// The task.
         task: TaskId,
     },
     /// Replaces a terminal task with a new one that has the same configuration, instance and `is_secondary`.
     ReplaceTask {
         /// The terminal task.
         ancestor: TaskId,
-        /// The ID of the new task.
         task: TaskId,
         /// The first event, which sets the new task's status.
         event: TaskEvent,
@@ -99,7 +89,6 @@ pub enum Op {
     SetReply {
         /// The request ID.
         request: String,
-        /// The reply.
         response: CachedReply,
     },
     /// Stores a cron job.
@@ -110,14 +99,11 @@ pub enum Op {
     SetHost(Arc<HostAttributes>),
     /// Sets a role's quota.
     SetQuota {
-        /// The role.
         role: String,
-        /// The new quota.
         quota: Quota,
     },
     /// Changes the state of a task.
     SetStatus {
-        /// The task.
         task: TaskId,
         /// The event; its status becomes the task's.
         event: TaskEvent,
@@ -143,9 +129,7 @@ pub enum Op {
     SetDataPin(Arc<DataPin>),
     /// Removes the pin of an instance.
     RemoveDataPin {
-        /// The job.
         job: JobKey,
-        /// The instance.
         instance: InstanceId,
     },
     /// Removes the record of a host. Needs feature level [`Op::REMOVE_HOST_LEVEL`].
@@ -162,7 +146,6 @@ pub enum Op {
     },
     /// Stores an invitation for a new host.
     SetInvitation(Invitation),
-    /// Removes an invitation.
     RemoveInvitation {
         /// The invitation ID.
         id: u64,
@@ -175,9 +158,7 @@ pub enum Op {
     SetRotation(Arc<Rotation>),
     /// Stores a problem and the state of its notifications.
     SetAlert(Arc<Alert>),
-    /// Removes an alert.
     RemoveAlert {
-        /// The kind of its problem.
         kind: ProblemKind,
         /// The subject of its problem.
         subject: Subject,
@@ -186,9 +167,7 @@ pub enum Op {
     SetSecret(Arc<StoredSecret>),
     /// Removes a version of a secret.
     RemoveSecret {
-        /// The secret.
         id: SecretId,
-        /// The version.
         version: u64,
     },
 }
@@ -201,7 +180,6 @@ impl Op {
 /// The current leader's announcement of its term and addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {
-    /// The leader's term.
     pub term: u64,
     /// The leader's `host:port` for clients.
     pub http: String,

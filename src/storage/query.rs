@@ -8,11 +8,8 @@ use std::sync::Arc;
 /// A conjunction of task filters. Absent and empty filters match everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TaskQuery {
-    /// The role.
     pub role: Option<String>,
-    /// The environment.
     pub environment: Option<String>,
-    /// The job's name.
     pub job_name: Option<String>,
     /// Matches any of these IDs.
     pub task_ids: BTreeSet<TaskId>,
@@ -31,7 +28,6 @@ pub struct TaskQuery {
 }
 
 impl TaskQuery {
-    /// Returns a query for the tasks of one job.
     pub fn of_job(job: &JobKey) -> Self {
         Self {
             jobs: BTreeSet::from([job.clone()]),

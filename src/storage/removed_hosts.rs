@@ -44,7 +44,6 @@ impl RemovedHosts {
         self.by_agent.contains_key(agent)
     }
 
-    /// Returns the agents of all removed hosts.
     pub fn retired_agents(&self) -> impl Iterator<Item = &AgentId> {
         self.by_agent.keys()
     }

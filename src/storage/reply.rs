@@ -9,7 +9,6 @@ use aurora_model::{PulseStatus, UpdateKey};
 pub enum ReplyCode {
     /// The command failed with an internal error.
     Error,
-    /// The request is invalid.
     InvalidRequest,
     /// The job is being updated.
     JobUpdatingError,
@@ -47,7 +46,6 @@ impl Reply {
         }
     }
 
-    /// Creates a reply with one message.
     pub fn with(code: ReplyCode, message: impl Into<String>) -> Self {
         Self {
             code,
@@ -76,7 +74,6 @@ impl Reply {
 pub struct CachedReply {
     /// The time of the reply.
     pub at: Timestamp,
-    /// The reply.
     pub reply: Reply,
 }
 

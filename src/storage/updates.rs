@@ -16,26 +16,21 @@ use std::sync::Arc;
 pub enum UpdateOp {
     /// Changes the state of an update.
     Event {
-        /// The update.
         key: UpdateKey,
         /// The event; its state becomes the update's.
         event: UpdateEvent,
     },
     /// Adds instance events.
     InstanceEvents {
-        /// The update.
         key: UpdateKey,
         /// The events, in order.
         events: Vec<InstanceUpdateEvent>,
     },
-    /// Removes an update.
     Remove {
-        /// The update.
         key: UpdateKey,
     },
     /// Adds a new update.
     Start {
-        /// The update.
         update: Arc<JobUpdate>,
         /// The first event, which sets the update's state.
         event: UpdateEvent,
@@ -96,7 +91,6 @@ impl UpdateRecord {
         &self.update
     }
 
-    /// Returns the update's key.
     pub fn key(&self) -> &UpdateKey {
         &self.update.key
     }
@@ -199,7 +193,6 @@ pub struct Updates {
 }
 
 impl Updates {
-    /// Returns the update with this key.
     pub fn get(&self, key: &UpdateKey) -> Option<&Arc<UpdateRecord>> {
         self.all.get(key)
     }

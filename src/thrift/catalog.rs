@@ -12,22 +12,18 @@ pub enum TypeDoc {
     Bool,
     /// A 64-bit floating-point number.
     Double,
-    /// An enum.
     Enum(&'static EnumDoc),
     /// A 32-bit integer.
     I32,
     /// A 64-bit integer.
     I64,
-    /// A string.
     String,
     /// A struct or union.
     Struct(&'static StructDoc),
 }
 
-/// An enum.
 #[derive(Debug)]
 pub struct EnumDoc {
-    /// The enum's name.
     pub name: &'static str,
     /// The names and values of the members.
     pub members: &'static [(&'static str, i32)],
@@ -36,11 +32,9 @@ pub struct EnumDoc {
 /// A struct, or the arguments of a method.
 #[derive(Debug)]
 pub struct StructDoc {
-    /// The Rust name.
     pub rust_name: &'static str,
     /// Whether exactly one of the fields is set.
     pub is_union: bool,
-    /// The fields.
     pub fields: &'static [FieldDoc],
 }
 
@@ -55,12 +49,9 @@ impl StructDoc {
     }
 }
 
-/// A field.
 #[derive(Debug)]
 pub struct FieldDoc {
-    /// The field ID.
     pub id: i16,
-    /// The field name.
     pub name: &'static str,
     /// The kind of collection; `None` if it is a single value.
     pub collection: Option<Collection>,
@@ -93,18 +84,15 @@ impl Collection {
 /// A method of a service.
 #[derive(Debug)]
 pub struct MethodDoc {
-    /// The method name.
     pub name: &'static str,
     /// The scope, which also determines the service.
     pub scope: Scope,
-    /// The struct of the arguments.
     pub arguments: TypeDoc,
 }
 
 /// A service with its parent and its own methods.
 #[derive(Debug)]
 pub struct ServiceDoc {
-    /// The service name.
     pub name: &'static str,
     /// The service that it extends.
     pub extends: Option<&'static str>,
@@ -137,7 +125,6 @@ pub fn services() -> Vec<ServiceDoc> {
 /// The enums and structs that methods take or return, by name.
 #[derive(Debug, Default)]
 pub struct Types {
-    /// Enums.
     pub enums: BTreeMap<&'static str, &'static EnumDoc>,
     /// Structs and unions.
     pub structs: BTreeMap<&'static str, &'static StructDoc>,

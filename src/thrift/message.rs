@@ -25,7 +25,6 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// All protocols.
     pub const ALL: [Self; 3] = [Self::Binary, Self::Compact, Self::Json];
 }
 

@@ -14,7 +14,6 @@ pub(crate) mod plain {
         out.field_end();
     }
 
-    /// Reads the value.
     pub(crate) fn read<T: Value>(input: &mut dyn Input) -> Read<T> {
         T::read(input)
     }
@@ -41,7 +40,6 @@ pub(crate) mod opt {
         }
     }
 
-    /// Reads the value.
     pub(crate) fn read<T: Value>(input: &mut dyn Input) -> Read<Option<T>> {
         T::read_optional(input)
     }

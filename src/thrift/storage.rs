@@ -7,7 +7,6 @@ use super::api::{
 use super::describe::thrift_struct;
 
 thrift_struct! {
-    /// A cron job.
     StoredCronJob {
         3 job_configuration "jobConfiguration": opt JobConfiguration,
     }

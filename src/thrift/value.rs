@@ -31,7 +31,6 @@ pub enum Kind {
     String = 11,
     /// A struct or union.
     Struct = 12,
-    /// A map.
     Map = 13,
     /// An unordered collection.
     Set = 14,
@@ -79,7 +78,6 @@ impl Kind {
 /// The definition of a field in a struct, argument list or union.
 #[derive(Clone, Copy, Debug)]
 pub struct FieldInfo {
-    /// The field ID.
     pub id: i16,
     /// The name in the IDL.
     pub name: &'static str,
@@ -102,7 +100,6 @@ pub trait Output {
     fn buffer(&mut self) -> &mut Vec<u8>;
     /// Starts a struct or union.
     fn struct_begin(&mut self) {}
-    /// Ends a struct.
     fn struct_end(&mut self);
     /// Starts a union; the member that is set follows as a field, if there is one.
     fn union_begin(&mut self) {
@@ -114,7 +111,6 @@ pub trait Output {
     }
     /// Starts a field; its value follows.
     fn field_begin(&mut self, id: i16, name: &'static str, kind: Kind);
-    /// Ends a field.
     fn field_end(&mut self) {}
     /// Starts a list or set ([`Kind::List`], [`Kind::Set`]) of `len` elements.
     fn seq_begin(&mut self, kind: Kind, element: Kind, len: usize);
@@ -128,7 +124,6 @@ pub trait Output {
     fn map_key(&mut self, key: &str) {
         self.string(key);
     }
-    /// Ends a map.
     fn map_end(&mut self) {}
     /// Writes a boolean.
     fn bool(&mut self, value: bool);
@@ -172,9 +167,7 @@ pub trait Input {
     fn i32(&mut self) -> Read<i32>;
     /// Reads a 64-bit integer.
     fn i64(&mut self) -> Read<i64>;
-    /// Reads a double.
     fn double(&mut self) -> Read<f64>;
-    /// Reads a string.
     fn string(&mut self) -> Read<String>;
     /// Reads the value of an enum member. Returns `None` for a name that is not in `members`.
     fn member(&mut self, _members: &'static [(&'static str, i32)]) -> Read<Option<i32>> {
@@ -195,7 +188,6 @@ pub trait Value: Sized {
     /// The wire type.
     const KIND: Kind;
 
-    /// Writes the value.
     fn write(&self, out: &mut dyn Output);
 
     /// Reads a value.

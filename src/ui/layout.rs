@@ -28,7 +28,6 @@ use tide::{Request, Response};
 
 /// Path of the style sheet. It contains the version, so that browsers reload it after an upgrade.
 pub const STYLE_PATH: &str = concat!("/assets/aurora-", env!("CARGO_PKG_VERSION"), ".css");
-/// Path of the script.
 pub const SCRIPT_PATH: &str = concat!("/assets/aurora-", env!("CARGO_PKG_VERSION"), ".js");
 
 const ICON: &str = include_str!("icon.svg");

@@ -24,7 +24,6 @@ const HANDSHAKE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// The handshake timeout until one has been missed. A starting server can accept a connection and never respond.
 const HANDSHAKE_TIMEOUT_FIRST: Duration = Duration::from_secs(2);
 
-/// An event from the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ConnectionEvent {
     Event(Event),

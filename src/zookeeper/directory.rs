@@ -44,7 +44,6 @@ pub enum ConnectionState {
     Suspended,
 }
 
-/// An event from a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchEvent {
     /// The contents of the nodes, in the order of their names. The same list can be reported again.

@@ -43,7 +43,6 @@ impl Ensemble {
         Ok(self)
     }
 
-    /// Returns the servers.
     pub fn servers(&self) -> &[(String, u16)] {
         &self.servers
     }

@@ -23,14 +23,12 @@ pub struct Node {
     pub directory: String,
     /// The name, without the sequence number.
     pub name: String,
-    /// The node's data.
     pub data: Vec<u8>,
     /// Whether older nodes of this name are removed, as leftovers of previous owners. This happens only once: a
     /// node that returns has a live owner, and the two would otherwise remove each other's nodes in a loop.
     pub replaces_older: bool,
 }
 
-/// An event from a registration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RegistrationEvent {
     /// The session was closed, which removed the node.

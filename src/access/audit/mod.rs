@@ -49,7 +49,6 @@ pub struct Entry {
     /// The scheduler that forwarded the request, if it did not come directly.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub via: Option<String>,
-    /// The method.
     pub method: String,
     /// The affected job, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -182,7 +181,6 @@ impl RecentEntries {
 pub enum AuditTarget {
     /// The systemd journal, through its native socket.
     Journal(PathBuf),
-    /// A file.
     File(PathBuf),
 }
 
@@ -191,7 +189,6 @@ impl AuditTarget {
     pub const JOURNAL: &str = "/run/systemd/journal/socket";
 }
 
-/// The audit log.
 #[derive(Debug, Default)]
 pub struct AuditLog {
     last: Mutex<RecentEntries>,

@@ -58,7 +58,6 @@ impl TaskCgroup {
         self.directories.get(&Controller::Cpu).map(PathBuf::as_path)
     }
 
-    /// Whether the cgroup exists.
     pub fn exists(&self) -> bool {
         self.distinct().iter().any(|it| it.exists())
     }

@@ -67,7 +67,6 @@ pub(crate) enum EngineError {
     /// The engine is unreachable or timed out.
     #[error("the Docker engine at {socket} is not responding: {reason}", socket = .socket.display())]
     Unreachable {
-        /// Path of the engine's socket.
         socket: PathBuf,
         /// The underlying error.
         reason: String,
@@ -77,7 +76,6 @@ pub(crate) enum EngineError {
     Rejected {
         /// HTTP status of the response.
         status: u16,
-        /// The engine's error message.
         message: String,
     },
 }

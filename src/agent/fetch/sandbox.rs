@@ -42,7 +42,6 @@ pub(crate) struct FetchJob {
     pub(crate) sandbox: PathBuf,
     /// The user who will own the files.
     pub(crate) identity: Identity,
-    /// The URIs to fetch.
     pub(crate) uris: Vec<Uri>,
     /// The task's `Files`.
     pub(crate) files: TaskFiles,
@@ -262,7 +261,6 @@ fn fill<'a>(
     Ok(FillOutcome::Cached(pending.finish()?))
 }
 
-/// Returns the file name in a URI.
 fn file_name(uri: &str) -> &str {
     let path = if uri.contains("://") && !uri.starts_with("file://") {
         uri.split(['?', '#']).next().unwrap_or(uri)

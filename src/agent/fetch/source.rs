@@ -26,7 +26,6 @@ pub(super) struct Source {
     pub(super) is_bounded: bool,
 }
 
-/// Opens a URI.
 pub(super) fn open_uri(uri: &str, identity: &Identity, limit: Duration) -> Result<Source, Cause> {
     if let Some(path) = local_path(uri) {
         let file = open_local(Path::new(path), identity)?;

@@ -46,7 +46,6 @@ pub enum LaunchError {
     /// The order could not be stored.
     #[error("cannot store task {task}")]
     Storage {
-        /// The task's ID.
         task: TaskId,
         /// The underlying error.
         #[source]

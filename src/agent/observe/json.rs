@@ -73,7 +73,6 @@ pub(super) fn summary(task: &TaskView, meter: &Meter) -> Value {
     line
 }
 
-/// The resources of a task.
 fn resources(task: &TaskView) -> Value {
     json!({
         "cpu": task.order.cpus_milli as f64 / 1000.0,

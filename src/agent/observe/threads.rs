@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
-/// Duration of a profile.
 const PROFILE_DURATION: Duration = Duration::from_secs(1);
 
 /// Returns the name and status of each thread of this process, by thread ID.

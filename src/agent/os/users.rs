@@ -11,7 +11,6 @@ pub(crate) enum UserError {
     /// The user database cannot be read.
     #[error("Cannot look up user '{role}': {source}")]
     Database {
-        /// The role.
         role: String,
         /// The underlying error.
         source: nix::Error,

@@ -112,7 +112,6 @@ pub struct SessionConfig {
     pub attributes: Vec<Attribute>,
     /// CPU and memory for revocable tasks, in addition to `total`.
     pub revocable: Resources,
-    /// The observer's port.
     pub observer: ObserverPort,
     /// The port on which the forwarder accepts links.
     pub link_port: Option<u16>,

@@ -42,7 +42,6 @@ pub struct Notification {
     pub job_format: Option<NotifyFormat>,
     /// The reported status.
     pub status: AlertStatus,
-    /// The problem.
     pub problem: Problem,
 }
 

@@ -84,7 +84,6 @@ pub struct Leader {
     pub quorum: usize,
     /// Time since it became the leader.
     pub leading_for: Duration,
-    /// The backup status.
     pub backups: BackupStatus,
     /// Maximum interval between automatic backups.
     pub backup_interval: Duration,

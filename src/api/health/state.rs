@@ -154,7 +154,6 @@ impl JobHealth {
             || is_waiting && record.current().kind() == JobKind::Service
     }
 
-    /// Returns the cause of this kind.
     pub fn cause(&self, kind: CauseKind) -> Option<&JobCause> {
         self.causes.iter().find(|it| it.kind == kind)
     }
@@ -214,7 +213,6 @@ impl<'a> JobStates<'a> {
         self
     }
 
-    /// Returns the keys of all jobs.
     pub fn keys(&self) -> BTreeSet<&'a JobKey> {
         let tables = self.tables;
         (tables.jobs())
@@ -239,7 +237,6 @@ impl<'a> JobStates<'a> {
         }
     }
 
-    /// Returns the state of a job.
     pub fn of(&self, record: &JobRecord) -> JobHealth {
         let lifecycle = self.lifecycle(record);
         let excused = instances::excused(self, record);

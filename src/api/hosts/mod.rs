@@ -47,7 +47,6 @@ pub trait LogMembers: Debug + Send + Sync {
     /// Returns the quorum size.
     fn quorum(&self) -> u32;
 
-    /// The feature level of the log.
     fn feature_level(&self) -> u32;
 
     /// Whether this scheduler was removed from its cluster, and knows no leader to refer to.

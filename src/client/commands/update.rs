@@ -30,7 +30,6 @@ use std::time::Duration;
 /// Polling interval for updates.
 const POLL: Duration = Duration::from_secs(5);
 
-/// Starts an update.
 pub(crate) fn start(session: &mut Session<'_, '_>, args: &UpdateStart) -> Outcome {
     let intent = UpdateIntent::to_start(session, args)?;
     let key = &intent.spec.key;
@@ -177,7 +176,6 @@ pub(crate) fn rollback(session: &mut Session<'_, '_>, args: &UpdateRollback) -> 
     }
 }
 
-/// Waits for an update.
 pub(crate) fn wait(session: &mut Session<'_, '_>, args: &UpdateWait) -> Outcome {
     let key = &args.key.resolve(session)?;
     let update = match &args.id {
@@ -254,7 +252,6 @@ fn waiting(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<Vec<String
     ))
 }
 
-/// Lists updates.
 pub(crate) fn list(session: &mut Session<'_, '_>, args: &UpdateList) -> Outcome {
     let filter = args.filter.resolve(session)?;
     let cluster = &filter.cluster;

@@ -35,9 +35,7 @@ const AURORA_EXECUTOR: &str = "AuroraExecutor";
 pub struct LoadedKey {
     /// Cluster name, as defined in `clusters.json`.
     pub cluster: String,
-    /// Role.
     pub role: String,
-    /// Environment.
     pub environment: String,
     /// Job name.
     pub name: String,
@@ -87,7 +85,6 @@ pub struct LoadResponse {
 /// One job of a file.
 #[derive(Clone, Debug)]
 pub struct LoadedJob {
-    /// The job key.
     pub key: LoadedKey,
     /// The complete job with all defaults and sorted keys, as printed by `job inspect --write-json`.
     pub job: Value,
@@ -144,7 +141,6 @@ pub enum FileErrorKind {
 /// An error with its source location.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileError {
-    /// Kind of error.
     pub kind: FileErrorKind,
     /// Description of the error; may span several lines.
     pub message: String,

@@ -67,7 +67,6 @@ pub(crate) fn is_equivalent(old: &TaskConfig, new: &TaskConfig) -> bool {
     }
 }
 
-/// Returns the configuration of a job's current version.
 pub(crate) fn current_version(versions: &GetJobVersionsResult) -> Option<&JobConfiguration> {
     let mut all = versions.versions.iter();
     let current = all.find(|it| it.number == versions.current_version)?;

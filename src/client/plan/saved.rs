@@ -44,7 +44,6 @@ fn directory(settings: &Settings) -> Option<PathBuf> {
 }
 
 impl Plan {
-    /// Returns the plan's ID.
     pub(crate) fn id(&self) -> String {
         let mut hasher = DefaultHasher::new();
         self.hash(&mut hasher);

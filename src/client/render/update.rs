@@ -98,7 +98,6 @@ fn pairs(metadata: &[Metadata]) -> Vec<(String, String)> {
     pairs
 }
 
-/// Returns whether an update is active.
 pub(crate) fn is_active(details: &JobUpdateDetails) -> bool {
     let status = summary(details).state.and_then(|state| state.status);
     status.is_some_and(|status| ACTIVE_JOB_UPDATE_STATES.contains(&status))

@@ -204,7 +204,6 @@ pub enum Retry {
 
 /// An error that is worth retrying.
 struct TransientError {
-    /// Description of the error.
     description: String,
     /// Description of what the client does next.
     action: &'static str,

@@ -136,7 +136,6 @@ impl Waiter {
 pub(crate) enum TargetState {
     /// Running or already terminal.
     Running,
-    /// Terminal.
     Terminal,
 }
 

@@ -120,7 +120,6 @@ pub(crate) enum FlagSupport {
     Supported,
 }
 
-/// One flag.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Flag {
     /// The name, with underscores.
@@ -146,7 +145,6 @@ pub(crate) enum FlagError {
     /// A value that is not of the flag's type.
     #[error("-{flag}={value}: {reason}")]
     InvalidValue {
-        /// The flag.
         flag: String,
         /// The given value.
         value: String,
@@ -167,7 +165,6 @@ pub(crate) enum FlagError {
     /// An unsupported flag that must not be ignored.
     #[error("-{flag} is not supported, and ignoring it would {reason}; remove the flag")]
     Unsupported {
-        /// The flag.
         flag: &'static str,
         /// The consequence of ignoring it.
         reason: &'static str,
@@ -180,7 +177,6 @@ pub(crate) enum FlagError {
     Variable {
         /// Its name.
         variable: &'static str,
-        /// Its value.
         value: String,
         /// The valid values.
         expected: &'static str,

@@ -35,7 +35,6 @@ const OPTIONS: [(&str, Option<char>, Arity, bool); 17] = [
     ("verbosity", None, Arity::Value, false),
 ];
 
-/// A command line.
 #[derive(Debug, Default)]
 pub(super) struct CommandLine {
     /// `--mesos-root` and `--root`.

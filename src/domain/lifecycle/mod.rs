@@ -42,7 +42,6 @@ pub enum Outcome {
 /// The decision about a requested transition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// The outcome.
     pub outcome: Outcome,
     /// The side effects, in order.
     pub effects: Vec<Effect>,

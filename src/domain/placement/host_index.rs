@@ -43,7 +43,6 @@ const SPREAD_LOOKAHEAD: usize = 16;
 /// A host whose agent is or was connected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AgentHost {
-    /// The host's agent.
     pub agent: AgentId,
     /// The agent's current session.
     pub session: AgentSession,
@@ -53,11 +52,8 @@ pub struct AgentHost {
     pub total: Resources,
     /// The ports offered to tasks.
     pub ports: Ports,
-    /// The host's attributes.
     pub attributes: Vec<Attribute>,
-    /// The maintenance mode.
     pub mode: MaintenanceMode,
-    /// Whether the agent is connected.
     pub connected: bool,
     /// The agent's state and capabilities.
     pub profile: AgentProfile,
@@ -80,7 +76,6 @@ impl AgentHost {
     }
 }
 
-/// An index of all hosts.
 #[derive(Clone, Debug, Default)]
 pub struct HostIndex {
     /// In registration order. Entries are never removed, so that their indexes stay valid.
@@ -211,7 +206,6 @@ impl HostIndex {
         self.touch(&agent);
     }
 
-    /// Returns the host of an agent.
     pub fn get(&self, agent: &AgentId) -> Option<&AgentHost> {
         self.indexes.get(agent).map(|index| &*self.hosts[*index].1)
     }

@@ -11,7 +11,6 @@ use std::fmt;
 /// The requirements of a task.
 #[derive(Clone, Copy, Debug)]
 pub struct Demand<'a> {
-    /// The task.
     pub config: &'a TaskConfig,
     /// The required resources, including the executor overhead.
     pub need: Resources,
@@ -29,9 +28,7 @@ pub fn needs(config: &TaskConfig, overhead: Resources) -> Resources {
 /// A candidate host.
 #[derive(Clone, Copy, Debug)]
 pub struct Host<'a> {
-    /// The host's attributes.
     pub attributes: &'a [Attribute],
-    /// The maintenance mode.
     pub mode: MaintenanceMode,
     /// The agent's capabilities.
     pub capabilities: Capabilities,
@@ -111,14 +108,12 @@ impl Limits {
     }
 }
 
-/// The kinds of veto.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum VetoKind {
     /// A constraint is not satisfied.
     ConstraintMismatch,
     /// The host is dedicated to other jobs.
     DedicatedMismatch,
-    /// A resource is insufficient.
     InsufficientResources,
     /// A limit constraint has been reached.
     LimitNotSatisfied,
@@ -144,18 +139,14 @@ impl VetoKind {
     }
 }
 
-/// A kind of resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ResourceKind {
-    /// CPU.
     Cpu,
     /// Memory.
     Ram,
     /// Disk space.
     Disk,
-    /// Ports.
     Ports,
-    /// GPUs.
     Gpu,
 }
 
@@ -199,7 +190,6 @@ pub fn missing_user_reason(role: &str, hosts: &str) -> String {
 /// One reason why a host is not suitable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Veto {
-    /// The kind of veto.
     pub kind: VetoKind,
     /// The reason to display.
     pub reason: PendingReason,

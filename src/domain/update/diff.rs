@@ -11,7 +11,6 @@ type RunningConfigs = BTreeMap<InstanceId, Arc<TaskConfig>>;
 /// A job's instances, classified by the effect of an update.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Diff {
-    /// Instances to add.
     pub add: Vec<InstanceRange>,
     /// Instances to remove, with their current configurations.
     pub remove: RunningConfigs,

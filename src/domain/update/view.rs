@@ -27,7 +27,6 @@ pub trait JobView {
     /// Returns the active tasks of all instances, including those that the update does not change.
     fn active_tasks(&self) -> impl Iterator<Item = &Arc<ScheduledTask>>;
 
-    /// Returns a task by its ID.
     fn task(&self, id: &TaskId) -> Option<&Arc<ScheduledTask>>;
 
     /// Returns the availability of an active task's instance.

@@ -38,13 +38,10 @@ impl fmt::Display for ContainerType {
 /// The resources that a task may specify only once, in the order in which messages list them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ResourceKind {
-    /// CPU.
     Cpu,
-    /// GPUs.
     Gpu,
     /// Memory.
     Ram,
-    /// Disk.
     Disk,
 }
 

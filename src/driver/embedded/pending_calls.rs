@@ -21,7 +21,6 @@ pub enum CallError {
     /// The agent timed out.
     #[error("the agent on its host is not responding")]
     TimedOut,
-    /// The call is too large.
     #[error("the call is too large")]
     TooLarge,
 }

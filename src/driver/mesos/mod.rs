@@ -55,7 +55,6 @@ const COMMANDS: usize = 100_000;
 /// Options of the Mesos driver.
 #[derive(Clone, Debug)]
 pub struct MesosOptions {
-    /// The address of the masters.
     pub master: MasterAddress,
     /// Connects to masters and agents.
     pub transport: Transport,

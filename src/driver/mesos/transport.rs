@@ -44,7 +44,6 @@ pub struct Endpoint {
     pub host: String,
     /// The IP address, if Mesos reported one. `host` is then only used to verify the certificate.
     pub ip: Option<IpAddr>,
-    /// The port.
     pub port: u16,
 }
 

@@ -22,7 +22,6 @@ use std::sync::Arc;
 /// A restore in progress.
 #[derive(Debug)]
 pub(crate) struct Restoring {
-    /// The new tables.
     tables: Arc<Tables>,
     /// The remaining chunks; `None` while earlier entries are still in flight.
     snapshot: Option<Snapshot>,

@@ -33,7 +33,6 @@ pub enum AdminCommand {
     },
     /// Forces a task into a state, if the transition is legal.
     ForceTaskState {
-        /// The task.
         task: TaskId,
         /// The state.
         status: ScheduleStatus,
@@ -62,12 +61,7 @@ pub enum AdminCommand {
     /// scheduler then exits.
     Restore(Restored),
     /// Sets a role's quota.
-    SetQuota {
-        /// The role.
-        role: String,
-        /// The new quota.
-        quota: Quota,
-    },
+    SetQuota { role: String, quota: Quota },
     /// Takes a snapshot. The reply is sent when it is complete.
     Snapshot,
     /// Schedules hosts for maintenance. They are then used only if no other host fits.
@@ -90,7 +84,6 @@ pub struct AlertChanges {
     pub removed: Vec<ProblemKey>,
 }
 
-/// The removal of a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostRemoval {
     /// The host's name.
@@ -157,7 +150,6 @@ impl fmt::Debug for Restored {
 /// A request to an SLA coordinator for permission to kill a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlaRequest {
-    /// The task.
     pub task: Arc<ScheduledTask>,
     /// The coordinator's URL.
     pub url: String,
@@ -185,6 +177,5 @@ pub enum SlaDecision {
 pub struct SlaReply {
     /// The task that the request was for.
     pub task: TaskId,
-    /// The decision.
     pub decision: SlaDecision,
 }

@@ -8,9 +8,7 @@ use std::collections::BTreeSet;
 pub enum DataCommand {
     /// Pins an instance to another host. Nothing is copied.
     Move {
-        /// The job.
         job: JobKey,
-        /// The instance.
         instance: InstanceId,
         /// The host that has a copy of the directories.
         host: String,
@@ -19,7 +17,6 @@ pub enum DataCommand {
     },
     /// Removes directories.
     Remove {
-        /// The job.
         job: JobKey,
         /// The instances; empty for all.
         instances: BTreeSet<InstanceId>,

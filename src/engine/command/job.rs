@@ -7,7 +7,6 @@ use aurora_storage::Application;
 /// A change to an existing job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobCommand {
-    /// The job.
     pub job: JobKey,
     /// The change.
     pub action: JobAction,
@@ -33,7 +32,6 @@ pub enum JobAction {
 /// One step of a deploy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeployCommand {
-    /// The job.
     pub job: JobKey,
     /// The [revision](aurora_storage::Tables::revision) that the job must have.
     pub revision: Option<String>,

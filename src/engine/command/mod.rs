@@ -25,7 +25,6 @@ use thiserror::Error;
 pub enum Command {
     /// Adds instances to a job by copying an existing one.
     AddInstances {
-        /// The job.
         job: JobKey,
         /// The instance to copy.
         instance: InstanceId,
@@ -36,7 +35,6 @@ pub enum Command {
     },
     /// Creates a job that is not a cron job.
     CreateJob {
-        /// The job.
         job: JobConfiguration,
         /// The requesting user.
         user: String,
@@ -47,14 +45,12 @@ pub enum Command {
     Deploy(Box<DeployCommand>),
     /// Removes a cron job. Its active tasks keep running.
     DescheduleCronJob {
-        /// The job.
         job: JobKey,
         /// The requesting user.
         user: String,
     },
     /// Kills instances of a job.
     KillTasks {
-        /// The job.
         job: JobKey,
         /// The instances to kill; empty for all.
         instances: BTreeSet<InstanceId>,
@@ -65,7 +61,6 @@ pub enum Command {
     },
     /// Restarts instances.
     RestartShards {
-        /// The job.
         job: JobKey,
         /// The instances to restart; never empty.
         shards: BTreeSet<InstanceId>,
@@ -84,7 +79,6 @@ pub enum Command {
     Update(UpdateCommand),
     /// Creates or replaces a cron job.
     ScheduleCronJob {
-        /// The job.
         job: JobConfiguration,
         /// Whether the job must exist already.
         replace: bool,
@@ -93,7 +87,6 @@ pub enum Command {
     },
     /// Runs a cron job now.
     StartCronJob {
-        /// The job.
         job: JobKey,
         /// The requesting user.
         user: String,

@@ -11,7 +11,6 @@ pub struct UpdateRequest {
     pub config: Arc<TaskConfig>,
     /// The new number of instances.
     pub instance_count: u32,
-    /// The update settings.
     pub settings: UpdateSettings,
     /// User-supplied metadata.
     pub metadata: BTreeSet<Metadata>,
@@ -22,9 +21,7 @@ pub struct UpdateRequest {
 pub enum UpdateChange {
     /// Aborts the update without a rollback.
     Abort,
-    /// Pauses the update.
     Pause,
-    /// Resumes the update.
     Resume,
     /// Rolls the update back.
     Rollback,
@@ -35,7 +32,6 @@ pub enum UpdateChange {
 pub enum UpdateCommand {
     /// Changes the state of an update.
     Change {
-        /// The update.
         key: UpdateKey,
         /// The requested change.
         change: UpdateChange,
@@ -45,13 +41,8 @@ pub enum UpdateCommand {
         user: String,
     },
     /// Sends a pulse to an update.
-    Pulse {
-        /// The update.
-        key: UpdateKey,
-    },
-    /// Starts an update.
+    Pulse { key: UpdateKey },
     Start {
-        /// The request.
         request: Box<UpdateRequest>,
         /// The reason, recorded in the update's history.
         message: Option<String>,

@@ -13,7 +13,6 @@ use std::collections::BTreeSet;
 /// Generations that a move skips. A lost task may still advance the old copy, which must not overtake the new one.
 const MOVE_GENERATIONS: u64 = 10;
 
-/// Runs a command.
 pub(crate) fn run(step: &mut Step<'_>, command: &DataCommand) -> Result<Reply, Reply> {
     match command {
         DataCommand::Move {

@@ -203,7 +203,6 @@ impl Engine {
         self.schedule_survey(&agent, now.mono + INTERVAL);
     }
 
-    /// Records a survey.
     pub(super) fn record_survey(
         &mut self,
         now: Now,

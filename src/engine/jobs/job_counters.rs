@@ -6,7 +6,6 @@ use aurora_model::{JobKey, ScheduleStatus, ScheduledTask};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The counters of all jobs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct JobCounters {
     /// Values by job and metric name.

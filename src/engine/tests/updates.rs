@@ -79,7 +79,6 @@ impl World {
         self.record(key).status()
     }
 
-    /// Returns the update's instance events.
     fn instance_events(&self, key: &UpdateKey) -> Vec<(u32, A)> {
         let record = self.record(key);
         let events = record.instance_events().iter();

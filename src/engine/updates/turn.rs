@@ -130,7 +130,6 @@ struct TurnEffects {
 
 /// The output lists of an instance action.
 struct ActionOutputs<'n> {
-    /// The instance events.
     events: &'n mut Vec<InstanceUpdateEvent>,
     /// The results of the turn.
     after: &'n mut TurnEffects,

@@ -88,17 +88,14 @@ pub struct PendingGroup {
 /// The scheduler's current view of a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AgentView {
-    /// The agent.
     pub agent: AgentId,
     /// The agent's current session.
     pub session: AgentSession,
     /// The host name.
     pub host: String,
-    /// Whether the agent is connected.
     pub connected: bool,
     /// The host's attributes.
     pub attributes: Vec<Attribute>,
-    /// The maintenance mode.
     pub mode: MaintenanceMode,
     /// The total resources offered to tasks.
     pub total: Resources,

@@ -88,7 +88,6 @@ impl Entry {
         Ok(directory)
     }
 
-    /// Creates a symlink.
     pub fn create_symlink(&self, target: &Path) -> io::Result<()> {
         self.unlink()?;
         Ok(fs::symlinkat(target, &self.parent, &self.name)?)

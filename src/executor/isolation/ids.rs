@@ -24,7 +24,6 @@ impl IdRange {
     /// The number of IDs in a range.
     pub const SIZE: u32 = 1 << 16;
 
-    /// Returns all IDs in the range.
     pub fn ids(self) -> RangeInclusive<u32> {
         self.first..=self.first.saturating_add(Self::SIZE - 1)
     }

@@ -6,7 +6,6 @@ use aurora_base::clock::{Instant, Now};
 /// A smaller difference between the two clocks is measurement error, not a step.
 const STEP_MIN_MS: u64 = 50;
 
-/// The time of one write.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WriteTime {
     pub(super) now: Instant,

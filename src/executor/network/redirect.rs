@@ -28,7 +28,6 @@ const CLOSE_BRIDGE: &str = "table inet aurora {
 /// The network namespace of a running task.
 #[derive(Debug)]
 pub struct PrivateNetwork {
-    /// The namespace.
     pub namespace: File,
     /// Receives the task's connections to exposed ports, without blocking. The local address of a connection is the
     /// one that the task connected to.

@@ -69,7 +69,6 @@ pub struct ImageSpec {
     pub store: PathBuf,
     /// The image's layers in the store, topmost first.
     pub layers: Vec<String>,
-    /// The image's environment.
     pub environment: Vec<(String, String)>,
     /// The image's command, user and other defaults. May be empty for a job with processes.
     #[serde(default)]
@@ -85,7 +84,6 @@ pub struct MountSpec {
     pub outside: PathBuf,
     /// Path in the task.
     pub inside: PathBuf,
-    /// Whether the mount is read-only.
     pub is_read_only: bool,
     /// Whether the operator configured it, in which case the user needs no access to the host path.
     pub is_trusted: bool,

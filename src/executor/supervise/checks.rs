@@ -24,7 +24,6 @@ enum Round {
     Due(Instant),
     /// No process has started yet.
     Idle,
-    /// A round is in progress.
     InProgress,
 }
 

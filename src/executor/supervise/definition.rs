@@ -50,7 +50,6 @@ pub(crate) struct PortPolicy {
 /// The ports that must be ready before a task is running. Their checks are numbered after the status checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ExposedPorts {
-    /// The exposed ports.
     pub ports: Vec<PortPolicy>,
     /// The task fails if they are not ready this long after its first process started.
     pub ready_timeout: Duration,

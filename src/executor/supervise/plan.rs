@@ -15,7 +15,6 @@ pub(super) enum Phase {
     Final,
 }
 
-/// State of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ProcessState {
     /// May run (again) from this instant.
@@ -28,7 +27,6 @@ enum ProcessState {
     Failed,
 }
 
-/// The outcome of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum RunOutcome {
     Exit(Exit),

@@ -81,7 +81,6 @@ pub(crate) enum Effect {
     Readiness(Option<String>),
     /// Record and report a task state.
     Report {
-        /// The new state.
         state: TaskState,
         /// Reason for the transition.
         message: Option<String>,
@@ -172,7 +171,6 @@ impl Supervisor {
         Ok(new)
     }
 
-    /// The definition of the task.
     pub(crate) fn definition(&self) -> &TaskDefinition {
         self.plan.definition()
     }

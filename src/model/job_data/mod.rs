@@ -21,7 +21,6 @@ objects! {
         container: ContainerRequest,
         /// Service discovery registration.
         announce: Option<Announcement>,
-        /// The health check.
         health_check_config: HealthCheck,
         /// Graceful shutdown. An empty object disables it.
         lifecycle: Lifecycle = Lifecycle { http: Some(HttpLifecycle::default()) },
@@ -31,7 +30,6 @@ objects! {
 
     /// The processes of a task, their order and their limits.
     Task {
-        /// The processes.
         processes: Vec<Process>,
         /// Ordering constraints.
         constraints: Vec<OrderConstraint> = Vec::new(),
@@ -165,7 +163,6 @@ objects! {
     ContainerRequest {
         /// A Docker container.
         docker: Option<Value>,
-        /// An image.
         image: Option<Value>,
         /// Mounted volumes.
         volumes: Vec<Value> = Vec::new(),

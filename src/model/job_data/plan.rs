@@ -16,7 +16,6 @@ const NAME_BYTES_MAX: usize = 200;
 pub struct PlanError {
     /// The path within the task, such as `.constraints[0].order`.
     pub field: String,
-    /// The error message.
     pub message: String,
 }
 

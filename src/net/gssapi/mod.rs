@@ -48,7 +48,6 @@ pub enum KerberosError {
     Keytab {
         /// The server's principal.
         principal: String,
-        /// The keytab path.
         keytab: PathBuf,
         /// The library's error message.
         reason: String,
@@ -56,7 +55,6 @@ pub enum KerberosError {
     /// The client has no ticket, or cannot obtain one for the server.
     #[error("no Kerberos ticket for {service}: {reason}; run kinit to obtain one")]
     NoTicket {
-        /// The service.
         service: String,
         /// The library's error message.
         reason: String,

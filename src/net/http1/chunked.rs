@@ -8,7 +8,6 @@ const TRAILER_MAX: usize = 8 * 1024;
 /// An error in a chunked body. `at` is a byte offset in the encoded body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChunkError {
-    /// The chunk is malformed.
     #[error("malformed chunk at byte {at}")]
     Malformed {
         /// Offset of the invalid byte.

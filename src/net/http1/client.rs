@@ -85,7 +85,6 @@ pub enum ClientError {
 /// A request to send. The Host, Content-Length and Connection headers are managed by the client.
 #[derive(Clone, Debug)]
 pub struct Outgoing<'a> {
-    /// The method.
     pub method: Method,
     /// The server's host and port as the user specified them, for the Host header.
     pub authority: &'a str,

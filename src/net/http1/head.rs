@@ -137,10 +137,8 @@ pub enum Framing {
     Length(u64),
 }
 
-/// A request's head.
 #[derive(Clone, Debug)]
 pub(crate) struct RequestHead {
-    /// The method.
     pub method: Method,
     /// Path and query, percent-encoded.
     pub target: String,
@@ -156,7 +154,6 @@ pub(crate) struct RequestHead {
     pub expects_continue: bool,
 }
 
-/// A response's head.
 #[derive(Clone, Debug)]
 pub struct ResponseHead {
     /// The status code, from 100 to 999.

@@ -15,19 +15,13 @@ use std::time::Duration;
 /// The supported methods. Any other method receives 501.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// DELETE
     Delete,
-    /// GET
     Get,
     /// HEAD: like GET, but the response has no body.
     Head,
-    /// OPTIONS
     Options,
-    /// PATCH
     Patch,
-    /// POST
     Post,
-    /// PUT
     Put,
 }
 
@@ -144,7 +138,6 @@ impl fmt::Debug for Headers {
 /// A complete request, including its body.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// The method.
     pub method: Method,
     /// Path and query after [`Handler::normalize`], percent-encoded; starts with `/` (or is `*` for OPTIONS).
     pub target: String,
@@ -199,7 +192,6 @@ pub struct Response {
     pub status: u16,
     /// Names must be tokens, and values must not contain CR, LF or NUL. Otherwise the peer receives a 500.
     pub headers: Vec<(Cow<'static, str>, Cow<'static, str>)>,
-    /// The body.
     pub body: Body,
     /// Whether to close the connection after this response.
     pub close: bool,

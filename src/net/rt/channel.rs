@@ -51,7 +51,6 @@ impl<T> QueueSender<T> {
         self.bound
     }
 
-    /// Whether the queue is empty.
     pub fn is_empty(&self) -> bool {
         self.sender.is_empty()
     }

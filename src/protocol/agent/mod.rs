@@ -78,7 +78,6 @@ pub const UNKNOWN_TASK_SEQUENCE: u64 = u64::MAX;
 /// The first message from an agent, which describes its host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// The agent ID.
     pub agent: AgentId,
     /// The current session of the agent.
     pub session: AgentSession,
@@ -104,7 +103,6 @@ pub struct Hello {
     pub reports_usage: bool,
 }
 
-/// Message from an agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AgentMessage {
     /// All exposed ports that the host cannot serve. Sent only after [`Order::Routes`] on the same connection,
@@ -122,14 +120,12 @@ pub enum AgentMessage {
     Tasks {
         /// Whether this is the last message of the sequence.
         last: bool,
-        /// The reports.
         reports: Vec<TaskReport>,
     },
     /// Sent only after [`Order::ReportUsage`] on the same connection, because older schedulers reject it.
     Usage(UsageReport),
 }
 
-/// Message from a scheduler.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SchedulerMessage {
     /// A keepalive.
@@ -140,7 +136,6 @@ pub enum SchedulerMessage {
     Order {
         /// The leader's term.
         term: u64,
-        /// The order.
         order: Order,
     },
     /// The scheduler is not the leader, or rejects the agent.
@@ -182,10 +177,7 @@ pub enum Order {
     /// List or delete data directories.
     Data(DataOrder),
     /// Kill a task; if it is unknown, report it as lost.
-    Kill {
-        /// The task.
-        task: TaskId,
-    },
+    Kill { task: TaskId },
     /// Start a task.
     Launch {
         /// The task to launch.
@@ -194,10 +186,7 @@ pub enum Order {
         session: AgentSession,
     },
     /// Report these tasks again. Unknown tasks are reported as lost.
-    Reconcile {
-        /// The tasks.
-        tasks: Vec<TaskId>,
-    },
+    Reconcile { tasks: Vec<TaskId> },
     /// Send a usage report now, and periodically afterwards. Only for agents with [`Hello::reports_usage`].
     ReportUsage,
     /// Replace the route table. Only for agents with [`Capability::Runtime`](aurora_model::Capability::Runtime).

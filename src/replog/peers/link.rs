@@ -18,7 +18,6 @@ use std::time::Duration;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(100);
 /// Number of keepalive intervals without received data before a connection is closed.
 const SILENT_INTERVALS: u32 = 10;
-/// Timeout for one write.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A connection that both sides have admitted.

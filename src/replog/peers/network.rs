@@ -82,7 +82,6 @@ pub(crate) struct PeerInfo {
     pub pulse: Keepalive,
     /// Time of the last `Hello` or keepalive from the peer.
     pub last_contact: Instant,
-    /// Whether the peer is connected.
     pub is_connected: bool,
 }
 

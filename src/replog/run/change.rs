@@ -13,7 +13,6 @@ pub(super) fn member_named(configuration: &Configuration, name: &str) -> Option<
     named.map(|(id, _)| *id)
 }
 
-/// Whether a member has this address.
 pub(super) fn has_member_at(configuration: &Configuration, address: &str) -> bool {
     let mut slots = configuration.members.values();
     slots.any(|slot| *slot.address == *address)

@@ -49,7 +49,6 @@ pub struct WitnessFiles {
     pub connections: Receiver<Incoming>,
 }
 
-/// A running replica.
 pub(super) struct RunningReplica {
     pub(super) log: LogHandle,
     pub(super) events: Receiver<LogEvent>,

@@ -33,18 +33,11 @@ pub(crate) enum Change {
         address: String,
     },
     /// Set the quorum size.
-    Quorum {
-        /// The size.
-        size: u32,
-    },
+    Quorum { size: u32 },
     /// Raise the feature level without waiting for `-feature_level_delay`.
-    FeatureLevel {
-        /// The level.
-        level: u32,
-    },
+    FeatureLevel { level: u32 },
 }
 
-/// A request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
     /// Change the ensemble.
@@ -53,7 +46,6 @@ pub(crate) enum Request {
     Status,
 }
 
-/// A response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Response {
     /// The ensemble is in the requested state.
@@ -121,7 +113,6 @@ pub struct MemberStatus {
     pub role: Role,
     /// The last reported voting status; `None` if the replica has never connected.
     pub status: Option<Status>,
-    /// The promised ballot.
     pub promised: Ballot,
     /// The first retained position.
     pub first: Position,
@@ -186,7 +177,6 @@ struct MemberStatusV1 {
 }
 
 impl Request {
-    /// Encodes the request.
     pub(crate) fn encode(&self) -> Vec<u8> {
         super::encode(&RequestEnvelope::V1(match self {
             Self::Change(change) => RequestV1::Change(change.clone()),
@@ -222,7 +212,6 @@ impl Request {
 }
 
 impl Response {
-    /// Encodes the response.
     pub(crate) fn encode(&self) -> Vec<u8> {
         super::encode(&ResponseEnvelope::V1(match self {
             Self::Done { text } => ResponseV1::Done(text.clone()),

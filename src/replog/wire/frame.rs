@@ -110,7 +110,6 @@ pub(crate) struct Claim {
 /// A current or prospective member of an ensemble.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MemberSlot {
-    /// The member.
     pub member: Member,
     /// The member's peer address.
     pub address: Arc<str>,
@@ -361,7 +360,6 @@ impl Frame {
     /// The feature level that introduced [`Frame::HostKey`] and [`Frame::Settings`].
     pub(crate) const HOST_KEY_LEVEL: u32 = 6;
 
-    /// Encodes the frame.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.encode_into(&mut out);

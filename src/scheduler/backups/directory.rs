@@ -81,7 +81,6 @@ pub enum SaveError {
 /// The backup directory (`-backup_dir`) and its retention (`-max_saved_backups`).
 #[derive(Clone, Debug)]
 pub struct BackupDirectory {
-    /// The directory.
     pub dir: PathBuf,
     /// Number of backups to keep.
     pub keep: usize,

@@ -47,12 +47,7 @@ pub enum BundleError {
          /etc/aurora/scheduler.d/local.flags",
         format::bytes(*size), format::bytes(*limit)
     )]
-    TooLarge {
-        /// The bundle's size.
-        size: u64,
-        /// The limit.
-        limit: u64,
-    },
+    TooLarge { size: u64, limit: u64 },
     /// The transfer connection failed.
     #[error("{0}")]
     Transfer(#[from] io::Error),

@@ -46,7 +46,6 @@ const OFFER_INTERVAL: Duration = Duration::from_secs(2);
 /// The event loop's information about this scheduler's agent key.
 #[derive(Clone, Debug)]
 pub struct AgentsKey {
-    /// The key's fingerprint.
     pub fingerprint: String,
     /// The key file, for messages.
     pub file: PathBuf,

@@ -24,7 +24,6 @@ pub(super) struct Reads {
 }
 
 impl Reads {
-    /// Adds a read.
     pub(super) fn add(&mut self, reader: Reader) {
         self.waiting.push(reader);
     }

@@ -18,11 +18,9 @@ pub struct Point {
     pub at: Instant,
     /// CPU in use, in thousandths of a core.
     pub cpu_milli: u64,
-    /// CPU reserved.
     pub reserved_cpu_milli: u64,
     /// Memory in use.
     pub memory_bytes: u64,
-    /// Memory reserved.
     pub reserved_memory_bytes: u64,
 }
 

@@ -22,7 +22,6 @@ const CLOCK_JUMP_MS: u64 = 1_000;
 pub struct Amounts {
     /// Thousandths of a core.
     pub cpu_milli: u64,
-    /// Memory.
     pub memory_bytes: u64,
     /// Sandbox space.
     pub disk_bytes: u64,
@@ -80,9 +79,7 @@ impl Totals {
 /// The latest sample of a task. The task may have exited since.
 #[derive(Clone, Debug)]
 pub struct TaskUsage {
-    /// The task.
     pub task: TaskId,
-    /// The task's job.
     pub job: JobKey,
     /// The instance number.
     pub instance: InstanceId,
@@ -130,7 +127,6 @@ impl HostUsage {
     }
 }
 
-/// The usage of a job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct JobUsage {
     /// The sum over its measured tasks.
@@ -168,17 +164,14 @@ impl UsageStore {
         self.hosts.get(agent)
     }
 
-    /// The usage of a job.
     pub fn job(&self, job: &JobKey) -> Option<&JobUsage> {
         self.jobs.get(job)
     }
 
-    /// Returns a host's usage history.
     pub fn host_history(&self, host: &str) -> Option<&History> {
         self.host_histories.get(host)
     }
 
-    /// Returns a job's usage history.
     pub fn job_history(&self, job: &JobKey) -> Option<&History> {
         self.job_histories.get(job)
     }

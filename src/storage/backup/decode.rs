@@ -65,7 +65,6 @@ pub enum BackupError {
 /// The result of checking a backup without loading it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupSummary {
-    /// The header.
     pub header: Header,
     /// The size in bytes.
     pub bytes: u64,

@@ -56,7 +56,6 @@ impl Header {
 /// A fully decoded backup.
 #[derive(Clone, Debug)]
 pub struct Backup {
-    /// The header.
     pub header: Header,
     /// The restored tables.
     pub tables: Tables,

@@ -34,7 +34,6 @@ pub struct SecretId {
     pub role: String,
     /// The environment whose jobs may use it.
     pub environment: String,
-    /// The name of the secret.
     pub name: String,
 }
 
@@ -62,7 +61,6 @@ impl fmt::Display for SecretId {
 /// One version of a secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredSecret {
-    /// The secret.
     pub id: SecretId,
     /// The version, starting at 1.
     pub version: u64,

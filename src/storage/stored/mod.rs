@@ -53,7 +53,6 @@ pub struct Chunk {
     pub attempt: u64,
     /// The zero-based index of this chunk.
     pub index: u32,
-    /// Whether this is the last chunk.
     pub last: bool,
     /// The operations that rebuild this part of the tables.
     pub ops: Vec<Op>,
@@ -82,7 +81,6 @@ pub enum StoredError {
     Value {
         /// The kind of value.
         what: &'static str,
-        /// The value.
         value: String,
     },
     /// The record was written by a newer release.

@@ -187,7 +187,6 @@ impl JobTasks {
         self.active.len()
     }
 
-    /// Returns the highest active instance.
     pub fn highest_active(&self) -> Option<InstanceId> {
         self.active.get_max().map(|(instance, _)| *instance)
     }
@@ -297,7 +296,6 @@ impl Tables {
         self.version
     }
 
-    /// Returns the task with this ID.
     pub fn task(&self, id: &TaskId) -> Option<&Arc<ScheduledTask>> {
         self.tasks.get(id.as_str())
     }
@@ -317,7 +315,6 @@ impl Tables {
         self.exposed.iter().filter_map(|id| self.task(id))
     }
 
-    /// Returns the invitation with this ID.
     pub fn invitation(&self, id: u64) -> Option<&Invitation> {
         self.invitations.get(&id)
     }
@@ -518,7 +515,6 @@ impl Tables {
         self.quotas.iter()
     }
 
-    /// Returns the cron job with this key.
     pub fn cron_job(&self, job: &JobKey) -> Option<&Arc<CronJob>> {
         self.cron_jobs.get(job)
     }
@@ -528,7 +524,6 @@ impl Tables {
         self.cron_jobs.values()
     }
 
-    /// Returns the attributes of a host.
     pub fn host(&self, host: &str) -> Option<&Arc<HostAttributes>> {
         self.hosts.get(host)
     }
@@ -538,7 +533,6 @@ impl Tables {
         self.hosts.iter()
     }
 
-    /// Returns the keys of the hosts.
     pub fn keys(&self) -> &HostKeys {
         &self.keys
     }
@@ -558,7 +552,6 @@ impl Tables {
         self.maintenance.values()
     }
 
-    /// Returns the cached reply to a request.
     pub fn cached_reply(&self, request: &str) -> Option<&Arc<CachedReply>> {
         self.cached_replies.get(request)
     }
@@ -614,7 +607,6 @@ impl Tables {
         &self.updates
     }
 
-    /// Returns the data pins.
     pub fn data(&self) -> &DataPins {
         &self.data
     }

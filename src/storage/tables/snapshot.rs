@@ -29,7 +29,6 @@ const CONFIG_BYTES_PER_CHUNK: usize = 2 << 20;
 /// The next part of the tables to write. The parts are written in this order.
 #[derive(Debug)]
 enum Next {
-    /// The leader.
     Leader,
     /// The hosts after this one.
     Hosts(Option<String>),

@@ -16,7 +16,6 @@ impl Keyed for JobRecord {
 }
 
 impl Tables {
-    /// Returns the stored record of a job.
     pub fn stored_record(&self, job: &JobKey) -> Option<&Arc<JobRecord>> {
         self.records.get(job.sort_key())
     }

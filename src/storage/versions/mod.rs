@@ -68,7 +68,6 @@ impl JobVersion {
         same_schedule && is_same_config(&own.task, &job.task)
     }
 
-    /// Returns the kind of job.
     pub fn kind(&self) -> JobKind {
         match (&self.job.cron_schedule, self.job.task.is_service) {
             (Some(_), _) => JobKind::Cron,
@@ -189,7 +188,6 @@ impl JobRecord {
         }
     }
 
-    /// Returns the job's key.
     pub fn key(&self) -> &JobKey {
         &self.newest().job.key
     }
@@ -225,7 +223,6 @@ impl JobRecord {
         })
     }
 
-    /// Returns the job's state.
     pub fn state(&self) -> &JobState {
         &self.state
     }
@@ -291,48 +288,25 @@ impl JobRecord {
 pub enum VersionOp {
     /// Adds or replaces a version. The first one creates the record and is current.
     Put(Arc<JobVersion>),
-    /// Sets the outcome of a version.
     SetOutcome {
-        /// The job.
         job: JobKey,
-        /// The version.
         number: u32,
-        /// The new outcome.
         outcome: VersionOutcome,
     },
     /// Selects the current version.
-    SetCurrent {
-        /// The job.
-        job: JobKey,
-        /// The version.
-        number: u32,
-    },
+    SetCurrent { job: JobKey, number: u32 },
     /// Sets the job's state.
-    SetState {
-        /// The job.
-        job: JobKey,
-        /// The new state.
-        state: JobState,
-    },
+    SetState { job: JobKey, state: JobState },
     /// Sets or clears the job's application.
     SetApplication {
-        /// The job.
         job: JobKey,
         /// The new value.
         application: Option<Application>,
     },
     /// Removes a version, unless it is the only one.
-    Evict {
-        /// The job.
-        job: JobKey,
-        /// The version.
-        number: u32,
-    },
+    Evict { job: JobKey, number: u32 },
     /// Removes the record.
-    Remove {
-        /// The job.
-        job: JobKey,
-    },
+    Remove { job: JobKey },
 }
 
 impl VersionOp {

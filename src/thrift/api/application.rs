@@ -31,7 +31,6 @@ thrift_struct! {
         3 name "name": opt String,
     }
 
-    /// A job of an application.
     ApplicationJob {
         1 key "key": opt JobKey,
         2 is_explicit "isExplicit": plain bool,

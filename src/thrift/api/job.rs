@@ -9,7 +9,6 @@ thrift_struct! {
         4 resources "resources": set Resource,
     }
 
-    /// The configuration of a job.
     JobConfiguration {
         9 key "key": opt JobKey,
         7 owner "owner": opt Identity,
@@ -28,7 +27,6 @@ thrift_struct! {
         4 pending_task_count "pendingTaskCount": plain i32,
     }
 
-    /// A summary of a job.
     JobSummary {
         1 job "job": opt JobConfiguration,
         2 stats "stats": opt JobStats,
@@ -109,7 +107,6 @@ thrift_struct! {
         2 settings "settings": map String,
     }
 
-    /// The settings of a reconciliation.
     ExplicitReconciliationSettings {
         1 batch_size "batchSize": opt i32,
     }

@@ -70,7 +70,6 @@ thrift_struct! {
         1 statuses "statuses": set HostStatus,
     }
 
-    /// Summaries of all roles.
     RoleSummaryResult {
         1 summaries "summaries": set RoleSummary,
     }

@@ -15,7 +15,6 @@ thrift_struct! {
         2 values "values": set String,
     }
 
-    /// The attributes of a host.
     HostAttributes {
         1 host "host": opt String,
         2 attributes "attributes": set Attribute,
@@ -121,7 +120,6 @@ thrift_struct! {
         2 tag "tag": opt String,
     }
 
-    /// An appc image.
     AppcImage {
         1 name "name": opt String,
         2 image_id "imageId": opt String,

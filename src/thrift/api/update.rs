@@ -61,7 +61,6 @@ thrift_union! {
 }
 
 thrift_struct! {
-    /// The settings of an update.
     JobUpdateSettings {
         1 update_group_size "updateGroupSize": plain i32,
         2 max_per_instance_failures "maxPerInstanceFailures": plain i32,
@@ -94,7 +93,6 @@ thrift_struct! {
         100 failure "failure": opt JobUpdateFailure,
     }
 
-    /// An update event for one instance.
     JobInstanceUpdateEvent {
         1 instance_id "instanceId": plain i32,
         2 timestamp_ms "timestampMs": plain i64,
@@ -108,14 +106,12 @@ thrift_struct! {
         2 instances "instances": set Range,
     }
 
-    /// The state of an update.
     JobUpdateState {
         1 status "status": opt JobUpdateStatus,
         2 created_timestamp_ms "createdTimestampMs": plain i64,
         3 last_modified_timestamp_ms "lastModifiedTimestampMs": plain i64,
     }
 
-    /// A summary of an update.
     JobUpdateSummary {
         5 key "key": opt JobUpdateKey,
         3 user "user": opt String,
@@ -130,7 +126,6 @@ thrift_struct! {
         3 settings "settings": opt JobUpdateSettings,
     }
 
-    /// An update.
     JobUpdate {
         1 summary "summary": opt JobUpdateSummary,
         2 instructions "instructions": opt JobUpdateInstructions,
@@ -143,7 +138,6 @@ thrift_struct! {
         3 instance_events "instanceEvents": list JobInstanceUpdateEvent,
     }
 
-    /// A request for an update.
     JobUpdateRequest {
         1 task_config "taskConfig": opt TaskConfig,
         2 instance_count "instanceCount": plain i32,
@@ -151,7 +145,6 @@ thrift_struct! {
         4 metadata "metadata": set Metadata,
     }
 
-    /// A query for updates.
     JobUpdateQuery {
         2 role "role": opt String,
         8 key "key": opt JobUpdateKey,

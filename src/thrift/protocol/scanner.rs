@@ -68,7 +68,6 @@ impl<'a> Scanner<'a> {
         Ok(found)
     }
 
-    /// Reads a string.
     pub(crate) fn string(&mut self) -> Read<String> {
         self.expect(b'"')?;
         let start = self.at;
@@ -170,7 +169,6 @@ impl<'a> Scanner<'a> {
         Ok((start, text))
     }
 
-    /// Reads an integer.
     pub(crate) fn integer(&mut self) -> Read<i64> {
         let (start, text) = self.number()?;
         text.parse()

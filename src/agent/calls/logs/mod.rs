@@ -78,7 +78,6 @@ struct TaskReader {
     logs: TaskLogFiles,
 }
 
-/// The logs of a task.
 enum TaskLogFiles {
     /// The task is not on this host.
     Absent,

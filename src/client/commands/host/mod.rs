@@ -25,7 +25,6 @@ use std::time::Duration;
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Runs a verb.
 pub(crate) fn run(session: &mut Session<'_, '_>, verb: &HostVerb) -> Outcome {
     match verb {
         HostVerb::Invite(args) => join::invite(session, args),

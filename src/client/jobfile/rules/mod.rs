@@ -134,7 +134,6 @@ impl JobFile {
         Path::new(&self.name)
     }
 
-    /// Returns the keys of the jobs.
     #[must_use]
     pub fn keys(&self) -> Vec<LoadedKey> {
         self.jobs.iter().map(|job| self.key_of(job)).collect()

@@ -42,7 +42,6 @@ const MAY_BE_CLEARED: [&str; 5] = [
 pub(super) enum Node {
     /// A string, number or boolean.
     Leaf(Kind, Value),
-    /// A list.
     List(Vec<Self>),
     /// Key-value pairs in file order.
     Map(Vec<(String, Self)>),

@@ -9,11 +9,9 @@ use std::sync::LazyLock;
 pub(super) enum Kind {
     /// A string; numbers are converted.
     String,
-    /// An integer.
     Integer,
     /// A floating-point number.
     Number,
-    /// A boolean.
     Boolean,
     /// One of a fixed set of strings.
     Enum(&'static [String]),
@@ -23,13 +21,11 @@ pub(super) enum Kind {
     Map(&'static Kind),
     /// A string or the given struct or list.
     StringOr(&'static Kind),
-    /// A struct.
     Struct(&'static Schema),
     /// The first of these structs that matches.
     Choice(&'static [&'static Schema]),
 }
 
-/// A struct.
 #[derive(Debug)]
 pub(super) struct Schema {
     /// Name used in error messages.
@@ -49,7 +45,6 @@ pub(super) struct Field {
     pub required: bool,
     /// Whether the attribute is an extension to Apache Aurora. References never resolve to extensions.
     pub is_extension: bool,
-    /// Default value.
     pub default: Option<Value>,
 }
 
@@ -68,12 +63,10 @@ impl Schema {
 
 type KindsByName<'a> = BTreeMap<&'a str, Kind>;
 
-/// Returns the schema of a job.
 pub(super) fn job() -> &'static Schema {
     SCHEMAS.0
 }
 
-/// Returns the schema of a process.
 pub(super) fn process() -> &'static Schema {
     SCHEMAS.1
 }

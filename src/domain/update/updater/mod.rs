@@ -76,7 +76,6 @@ pub struct UpdateHistory {
 /// A step of one instance, and its event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstanceAction {
-    /// The instance.
     pub instance: InstanceId,
     /// The step to perform.
     pub need: NextStep,
@@ -229,7 +228,6 @@ impl Updater {
         }
     }
 
-    /// Returns the direction.
     pub fn direction(&self) -> Direction {
         self.direction
     }
