@@ -72,9 +72,10 @@ conda() {
     done
 }
 
-# cross_rust TARGET...: the oldest supported Rust, so that every cross build also verifies that version.
+# cross_rust VERSION TARGET...
 cross_rust() {
-    version=$(sed -n 's/^rust-version = "\(.*\)"/\1.0/p' Cargo.toml)
+    version=$1
+    shift
     # shellcheck disable=SC2046
     conda cross/rust --no-deps "rust=$version" \
         $(printf "rust-std-%s=$version\n" "$(uname -m)-unknown-linux-gnu" "$@" | sort -u)
@@ -87,8 +88,10 @@ cross_linker() {
         "$python" -m pip install --quiet --upgrade --target "$work/cross/zig" cargo-zigbuild==0.23.0 ziglang==0.15.2
 }
 
+# Older compilers store format strings as tables of pointers, which every executor must relocate into private memory.
 release_toolchain() {
-    cross_rust aarch64-apple-darwin x86_64-apple-darwin aarch64-unknown-linux-gnu x86_64-unknown-linux-gnu && cross_linker
+    cross_rust 1.95.0 aarch64-apple-darwin x86_64-apple-darwin aarch64-unknown-linux-gnu x86_64-unknown-linux-gnu &&
+        cross_linker
 }
 
 if for_any toolchain; then
@@ -169,7 +172,8 @@ elif [ "${AURORA_LONG:-0}" = 1 ]; then
         check "Python 3.6" conda python-3.6 python=3.6
     fi
 elif for_any platforms; then
-    check "Rust for macOS" cross_rust aarch64-apple-darwin
+    # The oldest supported Rust, so that this check also verifies that version.
+    check "Rust for macOS" cross_rust "$(sed -n 's/^rust-version = "\(.*\)"/\1.0/p' Cargo.toml)" aarch64-apple-darwin
 fi
 
 may_use_apt || exit 0
