@@ -1,4 +1,4 @@
-# Alert rules for aurora. Add this file to `rule_files` in prometheus.yml; see metrics.md in the manual.
+# Alert rules for aurora. Add this file to `rule_files` in prometheus.yml; see monitoring.md in the manual.
 #
 # Every scheduler reports the whole cluster, so `max without (instance)` yields one alert however many are scraped.
 groups:

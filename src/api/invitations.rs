@@ -39,7 +39,7 @@ impl Api {
         }
         if self.config.rules.is_mesos {
             return Err(respond::invalid(
-                "Hosts cannot join a cluster that runs on Mesos; add schedulers as ensemble.md describes.",
+                "Hosts cannot join a cluster that runs on Mesos; add schedulers as apache-operations.md describes.",
             ));
         }
         let Some(issuer) = &self.token_issuer else {

@@ -14,6 +14,18 @@ use std::time::Duration;
 
 const AURORA: &str = env!("CARGO_BIN_EXE_aurora");
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+/// The pages that are generated from the code or compared with it. All others are guides.
+const REFERENCE: &[&str] = &[
+    "clusters-json.md",
+    "commands.md",
+    "exit-codes.md",
+    "flags.md",
+    "http-api.md",
+    "job-fields.md",
+    "limits.md",
+    "metrics-reference.md",
+];
+const GUIDE_WORDS_MAX: usize = 28_000;
 const COLUMNS_MAX: usize = 120;
 const REGENERATE: &str = "packaging/generate --manual target/debug/aurora";
 
@@ -221,7 +233,7 @@ fn anchors(page: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn links_resolve_and_the_readme_indexes_every_page() {
+fn links_resolve_and_the_index_has_every_page() {
     let mut errors = Vec::new();
     let mut linked = BTreeSet::new();
     for (path, page) in pages() {
@@ -242,19 +254,65 @@ fn links_resolve_and_the_readme_indexes_every_page() {
             if !exists {
                 errors.push(format!("{}: {link}", path.display()));
             }
-            if path == Path::new(ROOT).join("README.md") {
+            if path.ends_with("manual/index.md") {
                 linked.insert(target);
             }
         }
     }
     for (path, _) in pages() {
-        let is_index =
-            path.ends_with("packaging/README.md") || path == Path::new(ROOT).join("README.md");
+        let is_index = path.ends_with("README.md") || path.ends_with("index.md");
         if !is_index && !linked.contains(&path) {
-            errors.push(format!("README.md has no link to {}", path.display()));
+            errors.push(format!("index.md has no link to {}", path.display()));
         }
     }
     assert!(errors.is_empty(), "{}", errors.join("\n"));
+}
+
+/// Returns the name and content of each page of the manual.
+fn manual() -> impl Iterator<Item = (String, String)> {
+    let pages = pages()
+        .into_iter()
+        .filter(|it| !it.0.ends_with("README.md"));
+    pages.map(|(path, page)| (path.file_name().unwrap().to_str().unwrap().to_owned(), page))
+}
+
+fn guides() -> impl Iterator<Item = (String, String)> {
+    manual().filter(|it| !REFERENCE.contains(&&*it.0))
+}
+
+#[test]
+fn guides_stay_short() {
+    let words: usize = guides().map(|it| it.1.split_whitespace().count()).sum();
+    assert!((10_000..=GUIDE_WORDS_MAX).contains(&words), "{words} words");
+}
+
+#[test]
+fn only_the_upgrade_page_names_releases_and_levels() {
+    let release = Regex::new(r"[Ff]eature\slevel|[^\d.]0\.\d\.0[^\d.]").unwrap();
+    // The last two repeat the help of `raise-level` and of its flag.
+    let expected = ["commands.md", "flags.md", "upgrade.md"];
+    let found = manual().filter(|it| release.is_match(&it.1)).map(|it| it.0);
+    assert_eq!(Vec::from_iter(found), expected);
+}
+
+/// A command block runs in `tests/e2e/manual`, or follows a comment that names its test or says why it has none.
+#[test]
+fn every_command_block_of_a_guide_is_tested_or_says_why_not() {
+    let block = Regex::new(r"(?:<!-- (test|not tested): (.+) -->\s*)?```(?:sh|console)\n").unwrap();
+    let reader = sources(Path::new("tests/e2e/manual"));
+    let mut checked = 0;
+    for (name, page) in guides() {
+        for found in block.captures_iter(&page) {
+            let is_covered = match found.get(1).map(|it| it.as_str()) {
+                None => reader.contains(&format!("\"{name}\"")),
+                Some("test") => read(&found[2]).contains(&name),
+                Some(_) => found[2].len() > 20,
+            };
+            assert!(is_covered, "{name}: {}", &found[0]);
+            checked += 1;
+        }
+    }
+    assert!(checked > 50, "{checked}");
 }
 
 #[test]
@@ -387,6 +445,7 @@ fn every_job_field_has_a_description() {
     let schema = read("src/client/loader/schema.json");
     let schema: BTreeMap<String, serde_json::Value> = serde_json::from_str(&schema).unwrap();
     let page = read("packaging/manual/job-fields.md");
+    let page = page.split("\n## Details\n").next().unwrap();
     for (name, fields) in schema {
         let section = page.split(&format!("\n### {name}\n")).nth(1);
         let rows = table_rows(section.unwrap_or_default().split("\n#").next().unwrap());

@@ -32,7 +32,7 @@ def new_host(cluster, name, install="apt install /srv/packages/current/*.deb"):
 
 
 def join(cluster, host, inviter, role="--scheduler"):
-    command = inviter.run(f"sudo aurora host invite {role}")
+    command = inviter.run(documented("packaging/manual/hosts.md", "host invite").replace("--scheduler", role))
     started = time.monotonic()
     host.run(command)
     sys.stdout.write(f"# {host.name} joined in {time.monotonic() - started:.1f} s\n")
@@ -165,7 +165,7 @@ def dead_host_is_replaced(cluster):
         refused = one.attempt("sudo aurora host remove three")
         assert refused.returncode != 0 and "quorum" in refused.stderr, refused
         one.run("sudo aurora host activate three")
-        three.run("sudo aurora host remove two")
+        three.run(documented("packaging/manual/hosts.md", "host remove"))
         join(cluster, four, one)
         wait_for_three_voters(cluster)
     assert set(listing(four)) == {"one", "three", "four"}

@@ -115,7 +115,7 @@ def outage_and_missed_cron_run_are_reported(cluster):
     wait_for("no missed run", lambda: monitors.statuses("cron_missed", REPORT)[-1:] != ["firing"], timeout=300)
     monitors.messages.clear()
     others[0].append("/etc/monit/monitrc", "set daemon 2\nset httpd unixsocket /run/monit.sock allow admin:monit\n")
-    others[0].run(documented("packaging/manual/health.md", "monit reload"))
+    others[0].run(documented("packaging/manual/monitoring.md", "monit reload").replace("*", "aurora-doctor"))
     for host in others:
         host.run("systemctl kill --signal=KILL aurora-scheduler; systemctl stop aurora-scheduler")
     with problems(cluster, ("no_leader", "")):

@@ -122,6 +122,7 @@ SCENARIOS = {
         single.privileged_roles_are_rejected_with_the_reason,
         single.rejection_ends_the_wait_for_a_pending_task,
         single.readme_example_works_for_an_ordinary_user,
+        single.flag_is_set_as_documented,
         single.installed_manual_has_no_broken_links,
         held_ports.ports_are_held_until_the_scheduler_is_stopped,
         single.agent_moves_to_another_disk,

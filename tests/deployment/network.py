@@ -197,7 +197,7 @@ def the_same_holds_beside_docker(cluster):
 
 
 def the_same_holds_with_ufw(cluster):
-    allow = documented("packaging/manual/install.md", "ufw allow")
+    allow = documented("packaging/manual/security.md", "ufw allow")
     for host in cluster.hosts:
         # The hosts are in this network, and the test is not. It reads the API and uses the public ports.
         host.run(allow.replace("10.0.0.0/24", "10.81.0.0/28"))

@@ -42,7 +42,7 @@ def boot_three_hosts(cluster):
 
 
 def install_ensemble(cluster, agent_flags="", **client_options):
-    manual = "packaging/manual/ensemble.md"
+    manual = "packaging/manual/apache-operations.md"
     for host in cluster.hosts:
         host.run("sudo apt install /srv/packages/current/*.deb")
         for key in f"{STATE}/agent.key", f"{STATE}/replica.key":
@@ -131,9 +131,8 @@ def enable_ssh_access(client, user, server):
     server.run("systemctl unmask ssh; systemctl start ssh")
     key = client.run("ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519; cat .ssh/id_ed25519.pub", user)
     server.run(f"mkdir -m 0700 .ssh; echo '{key}' > .ssh/authorized_keys", "shop")
-    clusters = json.dumps([{"name": "local", "scheduler_uri": f"ssh://shop@{server.name}"}])
-    client.run(f"ssh-keyscan {server.name} > .ssh/known_hosts; mkdir .aurora", user)
-    client.run(f"echo '{clusters}' > .aurora/clusters.json", user)
+    client.run(f"ssh-keyscan {server.name} > .ssh/known_hosts", user)
+    client.run(documented("packaging/manual/remote.md", "ssh://").replace("@one", f"@{server.name}"), user)
 
 
 def enable_monit(cluster):

@@ -22,6 +22,10 @@ def readme_commands_work_for_root(cluster):
     host.boot()
     host.run("mkdir target; mv /srv/packages/current target/packages")
     host.run(documented("README.md", "apt install"))
+    # Later steps stop the daemons.
+    host.run("monit -t; test -e /etc/monit/conf.d/aurora-scheduler; systemctl disable --now monit")
+    example = "local/nobody/devel/hello_world /usr/share/doc/aurora-tools/examples/hello_world.aurora"
+    host.run(f"runuser -u nobody -- aurora job create --wait-until=RUNNING {example}")
     wait_for("its output", lambda: "Hello world" in host.run("aurora task logs local/nobody/devel/hello_world"))
 
 
@@ -94,6 +98,13 @@ def readme_example_works_for_an_ordinary_user(cluster):
     for line in session:
         expected = line.replace("alice", "reader").split(" (")[0]
         assert line.startswith("$ ") or expected in output, (line, output)
+
+
+def flag_is_set_as_documented(cluster):
+    [host] = cluster.hosts
+    output = host.run(documented("packaging/manual/configuration.md", "host config").replace("sudo ", ""))
+    assert re.search("-cron_timezone=Europe/Paris +# .*local.flags, line 1", output), output
+    cluster.wait_for_members()
 
 
 def doctor_notes(host):

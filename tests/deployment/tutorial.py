@@ -60,8 +60,7 @@ def check_orders(cluster):
 def install_one_host(cluster):
     host = cluster.network.add_host("one")
     host.boot()
-    host.run("apt install /srv/packages/current/*.deb")
-    host.run("aurora-log initialize --path=/var/lib/aurora/scheduler/db; systemctl restart aurora-scheduler")
+    host.run("cd /srv/packages/current\n" + documented("packaging/manual/install.md", "apt install"))
     cluster.wait_for_members()
 
 
@@ -135,7 +134,7 @@ def broken_deploy_is_rolled_back(cluster):
 
 def revert_restores_the_code(cluster):
     with load(cluster):
-        shop(cluster, documented(PAGE, "job revert"))
+        shop(cluster, documented(PAGE, "aurora revert"))
     check_greeting(cluster, "Welcome to the shop")
 
 
@@ -201,7 +200,7 @@ def packages_are_upgraded(cluster):
 
 
 def daily_commands_work(cluster):
-    shop(cluster, documented(PAGE, "job scale"))
+    shop(cluster, documented(PAGE, "aurora scale"))
     assert len(cluster.tasks("web", "RUNNING")) == 2 and len(cluster.tasks("worker", "RUNNING")) == 1
     shop(cluster, "aurora job scale web 3")
     wait_for("the dump", lambda: cluster.tasks("backup", "FINISHED"))
@@ -267,9 +266,9 @@ def orders_survive_a_restore(cluster):
     with load(cluster):
         client = cluster.follower()
         assert client.attempt("aurora backup save stolen", "shop").returncode != 0
-        client.run("aurora backup save shop.backup; aurora backup verify shop.backup")
+        client.run(documented("packaging/manual/backup.md", "backup save"))
         operations.replace_scheduler_disks(cluster)
-        client.run("aurora backup restore --yes shop.backup")
+        client.run(documented("packaging/manual/backup.md", "backup restore").strip() + " --yes")
         cluster.wait_for_members()
     # A restart empties an agent's cache, so the files can only come from the backup.
     for host in cluster.hosts:

@@ -74,7 +74,7 @@ def upgrade_is_rolled_back(cluster):
 def level_is_raised_after_the_upgrade(cluster):
     [host] = cluster.hosts
     replace_packages(cluster, "current", "old", "new")
-    host.run(documented("packaging/manual/install.md", "raise-level"))
+    host.run(documented("packaging/manual/upgrade.md", "raise-level"))
     assert level(host) > 1
     assert host.run("aurora task exec local/shop/prod/old/0 -- id -un", "shop") == "shop"
     create(host, "migrate")

@@ -139,7 +139,7 @@ def level_is_raised_after_a_second_upgrade(cluster):
     replace_packages(cluster, list(cluster.hosts), "current")
     assert not any(it.path("/etc/aurora/open-task-ports").exists() for it in cluster.hosts)
     with load(cluster):
-        cluster.follower().run(documented("packaging/manual/install.md", "raise-level"))
+        cluster.follower().run(documented("packaging/manual/upgrade.md", "raise-level"))
     assert level(cluster.leader()) == LEVEL > OLD_LEVEL
     with load(cluster):
         cluster.follower().run("sudo aurora host rotate-keys")

@@ -90,7 +90,7 @@ cross_linker() {
 
 # Older compilers store format strings as tables of pointers, which every executor must relocate into private memory.
 release_toolchain() {
-    cross_rust 1.95.0 aarch64-apple-darwin x86_64-apple-darwin aarch64-unknown-linux-gnu x86_64-unknown-linux-gnu &&
+    cross_rust 1.94.0 aarch64-apple-darwin x86_64-apple-darwin aarch64-unknown-linux-gnu x86_64-unknown-linux-gnu &&
         cross_linker
 }
 

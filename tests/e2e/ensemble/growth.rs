@@ -1,5 +1,5 @@
 //! Growing an ensemble with `-native_log_join`, and misconfigured new members, as described in
-//! `packaging/manual/ensemble.md`.
+//! `apache-operations.md`.
 
 use super::chaos::verify_final_state;
 use super::failover::{Ensemble, page, start_steady_job};

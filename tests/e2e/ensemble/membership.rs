@@ -1,4 +1,4 @@
-//! Membership changes under load, as described in `packaging/manual/ensemble.md`: the ensemble grows from one member to
+//! Membership changes under load, as described in `apache-operations.md`: the ensemble grows from one member to
 //! seven, replaces a dead member, shrinks, and finally loses its quorum permanently. No acknowledged change is lost,
 //! and tasks keep running.
 

@@ -30,7 +30,10 @@ fn parse(page: &str) -> VecDeque<Block> {
     let parts: Vec<&str> = page.split("```").collect();
     let block = |pair: &[&str]| {
         let (language, code) = pair[1].split_once('\n').unwrap();
+        let comment = pair[0].trim_end().lines().last().unwrap_or_default();
         match language {
+            // It runs in another test, or cannot run.
+            _ if comment.trim_start().starts_with("<!--") => None,
             "sh" => Some(Block::Commands(code.to_owned())),
             "console" => {
                 let lines = code.split_inclusive('\n');
@@ -66,7 +69,12 @@ impl Reader {
         let home = world.path("home");
         fs::create_dir(&home).unwrap();
         let admin = "#!/bin/sh\nexec \"$AURORA\" admin \"$@\"\n";
-        for (name, script) in [("aurora", WRAPPER), ("aurora_admin", admin)] {
+        let thermos = admin.replace("admin", "thermos");
+        for (name, script) in [
+            ("aurora", WRAPPER),
+            ("aurora_admin", admin),
+            ("thermos", &thermos),
+        ] {
             fs::write(world.path(name), script).unwrap();
             fs::set_permissions(world.path(name), fs::Permissions::from_mode(0o755)).unwrap();
         }
