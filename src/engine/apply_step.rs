@@ -20,6 +20,10 @@ pub(super) const MAX_RETRIED_GROUPS: usize = 1_000;
 impl Engine {
     /// Runs `change` as one step and applies it.
     pub(super) fn run_step(&mut self, now: Now, change: impl FnOnce(&mut Step<'_>)) {
+        // A restore replaces everything, and has taken the next version. A second entry with it would corrupt the log.
+        if self.is_restoring() {
+            return;
+        }
         let mut step = Step::new(now, &mut self.context, &self.head);
         change(&mut step);
         let done = step.done();

@@ -242,3 +242,18 @@ fn implicit_reconciliation_kills_unknown_tasks() {
         ReplyCode::Ok
     );
 }
+
+#[test]
+fn input_during_a_restore_writes_nothing() {
+    let (staged, mut world) = (staged(), world(1));
+    world.command(None, &restore(&staged));
+    // Like the reply of an SLA coordinator, this bypasses the queue of commands.
+    world.engine.keep_framework_id(world.now, "late".to_owned());
+    world.turn();
+    while !world.appending.is_empty() {
+        world.learn();
+    }
+    world.crash(0);
+    assert_eq!(task_ids(&world.tables()), task_ids(&staged));
+    assert_eq!(world.tables().framework_id(), None);
+}
