@@ -248,7 +248,7 @@ impl Access {
     ///
     /// # Errors
     ///
-    /// Returns a message that names the file and the problem.
+    /// A realm or the audit log cannot be opened.
     pub fn open(options: &AccessOptions) -> Result<Self, OpenError> {
         // Alerts need these metrics to exist before the first such request.
         for name in [FAILURES, BAD_REQUESTS] {

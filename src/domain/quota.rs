@@ -151,7 +151,7 @@ pub fn check_update(
 ///
 /// # Errors
 ///
-/// Returns a message for the operator.
+/// The quota is negative, or below what the role has reserved.
 pub fn check_quota(quota: Quota, used: &Consumption) -> Result<(), QuotaError> {
     check_positive(quota)?;
     if countable(quota).fits(&used.prod_shared) {
@@ -168,7 +168,7 @@ pub fn check_quota(quota: Quota, used: &Consumption) -> Result<(), QuotaError> {
 ///
 /// # Errors
 ///
-/// Returns a message for the operator.
+/// An amount is negative.
 pub fn check_positive(quota: Quota) -> Result<(), QuotaError> {
     if quota.cpus.0 < 0 || quota.ram_mb < 0 || quota.disk_mb < 0 {
         return Err(QuotaError::Negative(quota));

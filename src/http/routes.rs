@@ -200,7 +200,7 @@ pub(super) fn place(path: &str) -> Place {
     if let Some(route) = matching(path).next() {
         return route.place;
     }
-    // A leader of a later release may know more paths below one of ours.
+    // A leader of a later release may know more paths below one of ours. Their bodies must still be small.
     let top = path.split('/').nth(1);
     let related = ROUTES.iter().find(|it| it.pattern.split('/').nth(1) == top);
     related

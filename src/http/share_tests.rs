@@ -60,5 +60,6 @@ fn pending_calls_of_one_role_block_no_other_role_or_host() {
     let held = Vec::from_iter(std::iter::from_fn(|| pools.take(&one, "a").ok()));
     assert_eq!(held.len(), 256);
     assert!(pools.take(&one, "b").is_ok() && pools.take(&two, "a").is_ok());
-    assert!(pools.take(&one, "a").unwrap_err().contains("share is 32"));
+    let full = pools.take(&one, "a").unwrap_err();
+    assert!(full.explain("a", "calls").contains("share is 32"));
 }

@@ -41,14 +41,13 @@ const CALLS_COMMON: usize = 256;
 pub struct CallPools(Mutex<BTreeMap<AgentId, Arc<Pool>>>);
 
 impl CallPools {
-    pub fn take(&self, agent: &AgentId, role: &str) -> Result<Permit, String> {
+    pub fn take(&self, agent: &AgentId, role: &str) -> Result<Permit, aurora_base::share::Full> {
         let mut pools = self.0.lock();
         if !pools.contains_key(agent) {
             pools.retain(|_, it| Arc::strong_count(it) > 1);
         }
         let pool = pools.entry(agent.clone());
-        let permit = pool.or_insert_with(|| Pool::new(CALLS_COMMON)).take(role);
-        permit.map_err(|it| it.explain(role, "followed logs and other calls to its host"))
+        pool.or_insert_with(|| Pool::new(CALLS_COMMON)).take(role)
     }
 }
 
@@ -353,7 +352,10 @@ pub async fn call_agent(
     };
     let _permit = match app.calls.take(&agent, &owner) {
         Ok(permit) => permit,
-        Err(reason) => return TaskResponse::Unreachable(reason),
+        Err(full) => {
+            let reason = full.explain(&owner, "followed logs and other calls to its host");
+            return TaskResponse::Unreachable(reason);
+        }
     };
     let response = app.config.tasks.call(agent, call.encode(), limit).await;
     let response = response.map(|bytes| TaskResponse::decode(&bytes));

@@ -146,6 +146,6 @@ def installed_manual_has_no_broken_links(cluster):
     manual = host.path("/usr/share/doc/aurora-tools/manual")
     expected = sorted(page.name for page in (PROJECT / "packaging/manual").glob("*.md"))
     assert sorted(page.name for page in manual.iterdir()) == expected
-    for page in manual.iterdir():
+    for page in [*manual.iterdir(), manual.parent / "README.md"]:
         for target in re.findall(r"\]\(([^):#]+)[)#]", page.read_text()):
-            assert (manual / target).exists(), f"{page.name}: {target}"
+            assert (page.parent / target).exists(), f"{page.name}: {target}"

@@ -10,7 +10,7 @@ use aurora_protocol::data::{DIRECTORIES_PER_REPORT, DataKey, DataOrder, DataRepo
 use std::path::Path;
 use std::time::Duration;
 
-/// How long they wait for the sizes of directories. The next survey reports those that take longer.
+/// How long other orders wait for the sizes of directories. The next survey reports those that take longer.
 const SIZE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Minimum interval between surveys that change generations.
 const MARK_PAUSE: Duration = Duration::from_secs(50);

@@ -169,7 +169,7 @@ impl Backups {
     ///
     /// # Errors
     ///
-    /// Returns the error message.
+    /// The backup cannot be written, or the scheduler is stopping.
     pub async fn save(&self, tables: Arc<Tables>) -> Result<PathBuf, SaveError> {
         self.shared.lock().last = clock::now();
         let (done, saved) = bounded(1);
