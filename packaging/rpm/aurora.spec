@@ -451,6 +451,8 @@ fi
 - Permissions that match nothing, truncated numbers and duplicate keys in job files cause warnings. A purge works with
   mounted state directories
 - The sandbox of a terminated task no longer keeps unmodified uploads. A plain command starts without a shell
+- A restore can no longer be ignored, or corrupt the log, when an SLA coordinator responds during it
+- The manual is reorganized around aurora deploy, and starts at index.md
 
 * Sat Dec 26 2026 The Aurora developers <aurora@aurora.invalid> - 0.5.0-1
 - Container jobs without processes run the image as built, in a user namespace and with Docker's isolation. Expose can
