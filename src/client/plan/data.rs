@@ -192,9 +192,15 @@ struct Context<'a> {
 impl Context<'_> {
     /// Returns a warning for each shared directory that some instance would wait for.
     fn missing_owners(&self, step: &Step) -> Vec<String> {
+        // The deploy waits for each job in turn, so a later one creates its data in time only for a cron job.
+        let earlier = self
+            .steps
+            .iter()
+            .take_while(|it| it.key != step.key || step.kind == Kind::Cron);
+        let earlier = &self.steps[..earlier.count()];
         let warning = |it: &DataDirectory| {
             let (name, owner) = it.name.as_ref().zip(it.of.as_ref())?;
-            let found = owners(step, name, self.steps, self.directories)
+            let found = owners(step, name, earlier, self.directories)
                 .remove(owner)
                 .unwrap_or_default();
             (found < step.job.config.instance_count).then(|| {

@@ -262,6 +262,11 @@ fn job_that_shares_data_does_not_delay_its_owner() {
         let plan = cluster.command("deploy --dry-run FILE").1;
         assert!(plan.contains(expected), "{plan}");
     }
+    let reversed = "jobs = [Job(name='migrate', command='true', data=Data('d', of='web')),\n\
+Service(name='web', command='sleep 60', data=Data('d'))]";
+    fs::write(cluster.world.path("db.aurora"), reversed).unwrap();
+    let plan = cluster.command("deploy --dry-run FILE").1;
+    assert!(plan.contains("deploy web first"), "{plan}");
 }
 
 #[test]
