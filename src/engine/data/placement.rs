@@ -299,9 +299,9 @@ impl Engine {
         let demand = Demand { config, need };
         match evaluate(&demand, &agent_host.candidate(), limits.as_ref(), free) {
             None => Ok(()),
-            Some(Rejection::Drained | Rejection::Draining) => Err(
-                "the host is drained for maintenance until 'aurora_admin host_activate'".to_owned(),
-            ),
+            Some(Rejection::Drained | Rejection::Draining) => {
+                Err("the host is drained for maintenance until 'aurora host activate'".to_owned())
+            }
             Some(Rejection::MissingUser) => {
                 Err(missing_user_reason(config.job.role(), &agent_host.host))
             }

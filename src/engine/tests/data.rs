@@ -173,7 +173,7 @@ fn drained_instance_returns_when_its_host_is_active() {
     world.submit(&drain(&["a"], 0));
     wait(&mut world, 400);
     wait(&mut world, 400);
-    assert!(reason(&world, 0).contains("host_activate"));
+    assert!(reason(&world, 0).contains("host activate"));
     let hosts = BTreeSet::from(["a".to_owned()]);
     world.submit(&Command::Admin(AdminCommand::EndMaintenance { hosts }));
     wait(&mut world, 70);
