@@ -35,6 +35,7 @@ mod versions;
 pub mod view;
 
 pub use data::{awaits_shared, check_shared};
+pub use hosts::replaced::REPLACED_REMEDY;
 pub use jobs::expose::check_port_conflicts;
 pub use options::{EngineOptions, RevocableRules};
 pub use tasks::readiness::Readiness;
@@ -428,7 +429,8 @@ impl Engine {
     }
 
     fn run_command(&mut self, now: Now, token: u64, request: Option<&str>, command: &Command) {
-        if let Some(reply) = self.reject_over_unknown_tasks(command) {
+        let rejection = self.reject_over_unknown_tasks(command);
+        if let Some(reply) = rejection.or_else(|| self.reject_if_replaced(now, command)) {
             self.open.outbox.push(Outgoing::reply(token, reply));
             return;
         }
@@ -478,6 +480,7 @@ impl Engine {
                 self.record_blocked_ports(agent, ports);
             }
             DriverEvent::Data { agent, report } => self.data_report(now, &agent, report),
+            DriverEvent::Outranked => self.handle_outranked(now),
             DriverEvent::ProcessFailures { agent, failures } => {
                 for (task, failure) in failures {
                     self.record_process_loop(now, &task, &failure);

@@ -114,6 +114,8 @@ pub enum DriverEvent {
         /// The previous ID, if any. It is no longer usable, and all its tasks were terminated with it.
         instead_of: Option<String>,
     },
+    /// An agent was rejected, because it has accepted a later term than this one.
+    Outranked,
     /// Processes have failed recently within tasks that keep running. The same failure may be reported repeatedly.
     ProcessFailures {
         /// The reporting agent.

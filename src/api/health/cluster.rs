@@ -41,6 +41,7 @@ const NAMED_MAX: usize = 5;
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let hosts = merge(facts.tables, facts.members.to_vec());
     let mut found = Vec::from_iter(quorum(facts));
+    found.extend(facts.view.is_outranked.then(replaced));
     found.extend(backups(facts));
     found.extend(flags_differ(facts));
     found.extend(facts.leader.security_file.map(security_file));
@@ -86,6 +87,13 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         found.extend(at_risk.map(|job| shared_memory(job, &report.host)));
     }
     found
+}
+
+fn replaced() -> Finding {
+    let summary = "this scheduler is not the cluster's leader: the hosts follow a later one";
+    let remedy = aurora_engine::REPLACED_REMEDY.to_owned();
+    let finding = Finding::new(ProblemKind::NoLeader, Subject::Cluster, summary, remedy);
+    finding.critical_if(true).after(DOWN_GRACE)
 }
 
 fn address(member: &MemberSummary) -> &str {

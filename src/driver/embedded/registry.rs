@@ -290,10 +290,15 @@ impl Registry {
         };
         if hello.highest_term > term.number {
             let reason = format!(
-                "agent {} has accepted a leader of term {}, but this leader has term {}; if the log was recreated, \
-                 remove the file 'fence' from the agent's work directory",
+                "agent {} has accepted a leader of term {}, but this leader has term {}; if the cluster was restored \
+                 elsewhere, stop this scheduler; only if this is the current log, remove the file 'fence' from the \
+                 agent's work directory",
                 hello.agent, hello.highest_term, term.number
             );
+            // The agent retries, so a full queue loses nothing.
+            self.events
+                .try_send(DriverEvent::Outranked)
+                .unwrap_or_default();
             return refuse(reason, true);
         }
         if let Some(entry) = state.agents.get(&hello.agent)

@@ -7,6 +7,7 @@ pub(crate) mod keys;
 pub(crate) mod maintenance;
 pub(crate) mod removal;
 pub(crate) mod rename;
+pub(crate) mod replaced;
 pub(crate) mod reports;
 pub(crate) mod strays;
 pub(crate) mod unavailable;

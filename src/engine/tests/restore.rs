@@ -257,3 +257,24 @@ fn input_during_a_restore_writes_nothing() {
     assert_eq!(task_ids(&world.tables()), task_ids(&staged));
     assert_eq!(world.tables().framework_id(), None);
 }
+
+#[test]
+fn scheduler_without_agents_rejects_changes_once_they_follow_a_later_leader() {
+    let mut world = World::new(1);
+    let try_create = |world: &mut World, name| {
+        world
+            .engine
+            .handle_driver(world.now, aurora_protocol::driver::DriverEvent::Outranked);
+        let token = world.command(None, &create(config(name, |_| {}), 1));
+        world.run_until_idle();
+        world.now.mono = world.now.mono + std::time::Duration::from_secs(5);
+        world.replies.remove(&token).unwrap().unwrap().code
+    };
+    assert_eq!(try_create(&mut world, "during-a-failover"), ReplyCode::Ok);
+    assert_eq!(try_create(&mut world, "later"), ReplyCode::Error);
+    assert!(world.engine.view().is_outranked);
+    world.agent_up("a");
+    for name in ["with-an-agent", "still"] {
+        assert_eq!(try_create(&mut world, name), ReplyCode::Ok);
+    }
+}

@@ -144,6 +144,8 @@ pub struct View {
     pub forecast: Option<Forecast>,
     /// The readiness of running tasks.
     pub readiness: Arc<crate::Readiness>,
+    /// Whether agents follow a later leader, and none this one.
+    pub is_outranked: bool,
     /// Running tasks that are unknown to a log without jobs, with their agents.
     pub unknown_tasks: BTreeMap<TaskId, AgentId>,
     /// Counters and gauges, with upstream's names.

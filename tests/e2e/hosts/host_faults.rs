@@ -181,3 +181,38 @@ fn agent_as_pid_1_reaps_orphans() {
     wait("the orphan to be reaped", || !named());
     assert!(!processes_below(&world.dir).is_empty());
 }
+
+#[test]
+fn scheduler_that_returns_after_a_restore_elsewhere_rejects_changes() {
+    let mut world = World::new("replaced");
+    world.start_all();
+    call_with_retries(&world, &create("web", 1, true, "exec sleep 600"), "web");
+    let backup = world.path("backup").display().to_string();
+    assert!(world.client(&["backup", "save", &backup]).status.success());
+    world.kill_scheduler();
+    let (db, old) = (world.path("db"), world.path("old"));
+    fs::rename(&db, &old).unwrap();
+    let path = format!("--path={}", db.display());
+    assert!(world.log_tool(&["initialize", &path]).status.success());
+    let fence = || fs::read(db.with_file_name("agent/fence")).unwrap();
+    let before = fence();
+    world.start_scheduler();
+    world.wait_for_leader();
+    let view = world.view();
+    let restore = std::thread::spawn(move || view.client(&["backup", "restore", "--yes", &backup]));
+    world.join_scheduler();
+    world.start_scheduler();
+    assert!(restore.join().unwrap().status.success());
+    wait("the agent to follow the new log", || fence() != before);
+
+    world.kill_scheduler();
+    fs::remove_dir_all(&db).unwrap();
+    fs::rename(&old, &db).unwrap();
+    world.start_scheduler();
+    let output = |args: &[&str]| aurora_harness::world::text(&world.client(args));
+    wait("the problem", || {
+        output(&["doctor"]).contains("the hosts follow a later one")
+    });
+    let rejection = output(&["stop", "web"]);
+    assert!(rejection.contains("would have no effect"), "{rejection}");
+}

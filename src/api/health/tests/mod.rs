@@ -275,6 +275,13 @@ fn quorum_needs_a_margin_unless_there_is_one_scheduler() {
 }
 
 #[test]
+fn replaced_scheduler_reports_that_it_does_not_lead() {
+    let mut cluster = Cluster::new();
+    cluster.view.is_outranked = true;
+    assert_eq!(cluster.kinds(0), [K::NoLeader]);
+}
+
+#[test]
 fn lost_host_is_detected_after_failover_unless_drained() {
     let mut cluster = Cluster::new();
     cluster.set_agent(false, "1");
