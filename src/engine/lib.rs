@@ -480,7 +480,7 @@ impl Engine {
                 self.record_blocked_ports(agent, ports);
             }
             DriverEvent::Data { agent, report } => self.data_report(now, &agent, report),
-            DriverEvent::Outranked => self.handle_outranked(now),
+            DriverEvent::Outranked(agent) => self.handle_outranked(now, &agent),
             DriverEvent::ProcessFailures { agent, failures } => {
                 for (task, failure) in failures {
                     self.record_process_loop(now, &task, &failure);

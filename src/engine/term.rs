@@ -48,8 +48,8 @@ pub(super) struct LeaderState {
     pub(super) disconnected_at: Instant,
     /// When each agent lost its latest connection in this term.
     pub(super) disconnects: imbl::OrdMap<AgentId, Instant>,
-    /// Since when agents have followed a later leader, and none this one.
-    pub(super) outranked_since: Option<Instant>,
+    /// When agents first and last showed a later term, while none was connected.
+    pub(super) outranked: Option<(Instant, Instant)>,
     /// Start of the term.
     pub(super) leading_since: Instant,
     pub(super) timers: Timers,

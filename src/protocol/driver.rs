@@ -115,7 +115,7 @@ pub enum DriverEvent {
         instead_of: Option<String>,
     },
     /// An agent was rejected, because it has accepted a later term than this one.
-    Outranked,
+    Outranked(AgentId),
     /// Processes have failed recently within tasks that keep running. The same failure may be reported repeatedly.
     ProcessFailures {
         /// The reporting agent.

@@ -57,7 +57,7 @@ impl DriverUnderTest<'_> {
             | DriverEvent::ProcessFailures { .. }
             | DriverEvent::Registered
             | DriverEvent::TaskUnreachable { .. }
-            | DriverEvent::Outranked
+            | DriverEvent::Outranked(_)
             | DriverEvent::Unavailable { .. }
             | DriverEvent::Unregistered => {}
             DriverEvent::Failed(reason) | DriverEvent::Replaced(reason) => panic!("{reason}"),

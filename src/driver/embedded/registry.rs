@@ -292,13 +292,12 @@ impl Registry {
             let reason = format!(
                 "agent {} has accepted a leader of term {}, but this leader has term {}; if the cluster was restored \
                  elsewhere, stop this scheduler; only if this is the current log, remove the file 'fence' from the \
-                 agent's work directory",
+                 agent's work directory and restart it",
                 hello.agent, hello.highest_term, term.number
             );
             // The agent retries, so a full queue loses nothing.
-            self.events
-                .try_send(DriverEvent::Outranked)
-                .unwrap_or_default();
+            let event = DriverEvent::Outranked(hello.agent.clone());
+            self.events.try_send(event).unwrap_or_default();
             return refuse(reason, true);
         }
         if let Some(entry) = state.agents.get(&hello.agent)

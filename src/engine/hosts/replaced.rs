@@ -5,27 +5,37 @@
 
 use crate::Engine;
 use crate::command::Command;
-use aurora_base::clock::Now;
+use aurora_base::clock::{Instant, Now};
+use aurora_model::AgentId;
 use aurora_storage::{Reply, ReplyCode};
 use std::time::Duration;
 
 /// Longer than a deposed leader of an ensemble takes to step down. Its clients must retry instead of failing.
 const DEPOSED_GRACE: Duration = Duration::from_secs(5);
+/// Twice the longest interval at which a rejected agent retries.
+const EVIDENCE_LIFETIME: Duration = Duration::from_secs(60);
 
 /// What to do about a scheduler whose agents follow a later leader.
 pub const REPLACED_REMEDY: &str = "If the cluster was restored on another host, stop this scheduler, move its log away, \
     and run 'aurora host join'. If this is the current log, see the scheduler's messages about the file 'fence'.";
 
 impl Engine {
-    pub(crate) fn handle_outranked(&mut self, now: Now) {
-        if self.leader.hosts.connected() == 0 {
-            self.leader.outranked_since.get_or_insert(now.mono);
+    pub(crate) fn handle_outranked(&mut self, now: Now, agent: &AgentId) {
+        let is_known = || self.head.hosts().any(|it| it.agent == *agent);
+        if self.leader.hosts.connected() == 0 && is_known() {
+            let since = self.outranked_since(now).unwrap_or(now.mono);
+            self.leader.outranked = Some((since, now.mono));
         }
     }
 
-    /// Operators can still restore a backup or remove a host.
+    pub(crate) fn outranked_since(&self, now: Now) -> Option<Instant> {
+        let (first, last) = self.leader.outranked?;
+        (now.mono < last + EVIDENCE_LIFETIME).then_some(first)
+    }
+
+    /// Administrative commands are exempt: they include the remedies, and the alerts that report this state.
     pub(crate) fn reject_if_replaced(&self, now: Now, command: &Command) -> Option<Reply> {
-        let is_lasting = now.mono.since(self.leader.outranked_since?) >= DEPOSED_GRACE;
+        let is_lasting = now.mono.since(self.outranked_since(now)?) >= DEPOSED_GRACE;
         (is_lasting && !matches!(command, Command::Admin(_))).then(|| {
             let cause = "The hosts follow a later leader than this scheduler, so the change would have no effect.";
             Reply::with(ReplyCode::Error, format!("{cause} {REPLACED_REMEDY}"))

@@ -62,7 +62,7 @@ impl Engine {
     }
 
     pub(crate) fn agent_up(&mut self, now: Now, offer: AgentOffer, reports: &[TaskReport]) {
-        self.leader.outranked_since = None;
+        self.leader.outranked = None;
         let mut agent_host = self.agent_host(offer);
         let mut step = Step::new(now, &mut self.context, &self.head);
         self.leader

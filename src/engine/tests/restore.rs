@@ -4,7 +4,9 @@ use super::world::{World, config, create, key};
 use crate::command::{AdminCommand, Restored};
 use crate::command::{Command, SubmitError};
 use aurora_base::rng::Rng;
+use aurora_model::AgentId;
 use aurora_model::{ScheduleStatus as S, TaskState};
+use aurora_protocol::driver::DriverEvent;
 use aurora_storage::{Op, Tables};
 use aurora_storage::{Reply, ReplyCode};
 use std::collections::BTreeSet;
@@ -259,22 +261,32 @@ fn input_during_a_restore_writes_nothing() {
 }
 
 #[test]
-fn scheduler_without_agents_rejects_changes_once_they_follow_a_later_leader() {
-    let mut world = World::new(1);
-    let try_create = |world: &mut World, name| {
+fn scheduler_without_agents_rejects_changes_while_its_own_follow_a_later_leader() {
+    let mut world = world(1);
+    let own = world.tables().hosts().next().unwrap().agent.clone();
+    let mut count = 0;
+    // Returns whether a change is accepted this long after the agent has shown a later term.
+    let mut accepts = |world: &mut World, agent: &AgentId, secs| {
         world
             .engine
-            .handle_driver(world.now, aurora_protocol::driver::DriverEvent::Outranked);
-        let token = world.command(None, &create(config(name, |_| {}), 1));
+            .handle_driver(world.now, DriverEvent::Outranked(agent.clone()));
+        world.now.mono = world.now.mono + std::time::Duration::from_secs(secs);
+        count += 1;
+        let token = world.command(None, &create(config(&format!("j{count}"), |_| {}), 1));
         world.run_until_idle();
-        world.now.mono = world.now.mono + std::time::Duration::from_secs(5);
-        world.replies.remove(&token).unwrap().unwrap().code
+        world.replies.remove(&token).unwrap().unwrap().code == ReplyCode::Ok
     };
-    assert_eq!(try_create(&mut world, "during-a-failover"), ReplyCode::Ok);
-    assert_eq!(try_create(&mut world, "later"), ReplyCode::Error);
+    assert!(accepts(&mut world, &own, 5), "an agent is connected");
+    world.agent_down("a");
+    assert!(accepts(&mut world, &AgentId::new("stray"), 5));
+    assert!(accepts(&mut world, &own, 0), "a failover may be under way");
+    assert!(!accepts(&mut world, &own, 5));
     assert!(world.engine.view().is_outranked);
+    assert!(
+        accepts(&mut world, &own, 60),
+        "the agent has stopped trying"
+    );
+    assert!(!accepts(&mut world, &own, 5));
     world.agent_up("a");
-    for name in ["with-an-agent", "still"] {
-        assert_eq!(try_create(&mut world, name), ReplyCode::Ok);
-    }
+    assert!(accepts(&mut world, &own, 5));
 }

@@ -69,7 +69,7 @@ impl Engine {
             closes_task_ports: self.context.options.closes_task_ports,
             open_ports: self.leader.open_ports.clone(),
             data_surveys: self.leader.surveys.latest.clone(),
-            is_outranked: self.leader.outranked_since.is_some(),
+            is_outranked: self.outranked_since(self.seen_at).is_some(),
             unknown_tasks: self.context.unknown_tasks.clone(),
             readiness: Arc::clone(&self.leader.readiness),
             counters: self.counters(),

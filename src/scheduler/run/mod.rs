@@ -452,7 +452,7 @@ impl<L: LogPort> Loop<L> {
                     DriverEvent::Data { .. }
                     | DriverEvent::Failed(_)
                     | DriverEvent::FrameworkNeeded { .. }
-                    | DriverEvent::Outranked
+                    | DriverEvent::Outranked(_)
                     | DriverEvent::Registered
                     | DriverEvent::Replaced(_)
                     | DriverEvent::Unavailable { .. }

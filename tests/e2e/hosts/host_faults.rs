@@ -187,6 +187,9 @@ fn scheduler_that_returns_after_a_restore_elsewhere_rejects_changes() {
     let mut world = World::new("replaced");
     world.start_all();
     call_with_retries(&world, &create("web", 1, true, "exec sleep 600"), "web");
+    wait("the task", || {
+        tasks_with_retries(&world)[0].status == Some(ScheduleStatus::Running)
+    });
     let backup = world.path("backup").display().to_string();
     assert!(world.client(&["backup", "save", &backup]).status.success());
     world.kill_scheduler();
