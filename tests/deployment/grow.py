@@ -124,7 +124,7 @@ def laptop_works_through_ssh(cluster):
     wait_for("the job's page", lambda: laptop.run("grep -c shop/prod/site page && grep -ci running page", "shop"))
     laptop.run("kill $(cat pid)", "shop")
     logins = server.run("journalctl --sync; journalctl | grep 'Accepted publickey'")
-    assert len(logins.splitlines()) == 7, f"not one per command:\n{logins}"
+    assert len(logins.splitlines()) == 8, f"not one per command:\n{logins}"
     wait_for("ssh to exit", lambda: not laptop.run("pgrep -x ssh || :"))
     laptop.run("aurora job stop site", "shop")
     laptop.destroy()

@@ -47,6 +47,8 @@ def tutorial_is_deployed_through_ssh(cluster):
     [host] = cluster.hosts
     host.run(documented(tutorial.PAGE, "useradd").splitlines()[-1])
     host.run("useradd --create-home developer")
+    # As on a laptop, the host's own clusters are not configured.
+    host.run("echo 'export AURORA_CONFIG_ROOT=/nonexistent' >> .profile", "developer")
     setup.enable_ssh_access(host, "developer", host)
     copy, deploy = (documented(tutorial.PAGE, text) for text in ("cp -r", "aurora secret set"))
     host.run(f"{copy}{tutorial.SHORTEN_WATCH}\n{deploy}", "developer")
