@@ -465,14 +465,17 @@ fn deposed_leader_gets_no_agents() {
             ..Disk::default()
         }));
         let _agent = agent(&disk, config(&[side.address], 1));
-        assert!(
-            rt::timeout(Duration::from_millis(200), side.events.recv())
-                .await
-                .is_err()
-        );
+        assert!(matches!(side.event().await, DriverEvent::Outranked(_)));
         assert_eq!(disk.lock().unwrap().term, 4);
         side.driver.lead(5);
-        side.up().await;
+        // Each refused retry adds an event.
+        let event = loop {
+            match side.event().await {
+                DriverEvent::Outranked(_) => {}
+                other => break other,
+            }
+        };
+        assert!(matches!(event, DriverEvent::AgentUp { .. }), "{event:?}");
         assert_eq!(disk.lock().unwrap().term, 5);
     });
 }
