@@ -20,10 +20,6 @@ pub(super) const MAX_RETRIED_GROUPS: usize = 1_000;
 impl Engine {
     /// Runs `change` as one step and applies it.
     pub(super) fn run_step(&mut self, now: Now, change: impl FnOnce(&mut Step<'_>)) {
-        // A restore replaces everything, and has taken the next version. A second entry with it would corrupt the log.
-        if self.is_restoring() {
-            return;
-        }
         let mut step = Step::new(now, &mut self.context, &self.head);
         change(&mut step);
         let done = step.done();
@@ -32,6 +28,10 @@ impl Engine {
 
     /// Applies a step: its tables become the head, and its changes are added to the open batch.
     pub(super) fn apply_step(&mut self, now: Now, done: StepResult) {
+        // A restore replaces everything, and has taken the next version. A second entry with it would corrupt the log.
+        if self.is_restoring() {
+            return;
+        }
         self.head = done.tables;
         self.leader
             .limit_counts

@@ -287,7 +287,6 @@ impl Engine {
     /// Handles an SLA coordinator's response, or the failure of the request.
     pub fn handle_sla_reply(&mut self, now: Now, reply: &SlaReply) {
         if !self.is_leading()
-            || self.is_restoring()
             || self
                 .leader
                 .coordination
