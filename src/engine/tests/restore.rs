@@ -281,11 +281,16 @@ fn scheduler_without_agents_rejects_changes_while_its_own_follow_a_later_leader(
     assert!(accepts(&mut world, &AgentId::new("stray"), 5));
     assert!(accepts(&mut world, &own, 0), "a failover may be under way");
     assert!(!accepts(&mut world, &own, 5));
+    // Each retry extends the rejection, without a new grace period.
+    for secs in [30, 30, 30, 0] {
+        assert!(!accepts(&mut world, &own, secs));
+    }
     assert!(world.engine.view().is_outranked);
     assert!(
         accepts(&mut world, &own, 60),
         "the agent has stopped trying"
     );
+    assert!(!world.engine.view().is_outranked);
     assert!(!accepts(&mut world, &own, 5));
     world.agent_up("a");
     assert!(accepts(&mut world, &own, 5));
