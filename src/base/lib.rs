@@ -1,8 +1,8 @@
 //! Utilities shared by all other crates: time, randomness, framing, backoff, units.
 //!
 //! Nothing here is domain-specific or spawns threads or processes. Only [`advice`], [`config_file`], [`durable`] and
-//! [`proc_stat`] open files, and only [`address`] resolves names. The system clock and entropy source are read only in
-//! [`clock`] and [`rng`], so every decision in the layers above can be replayed from a seed and a list of instants.
+//! [`kernel_file`] open files, and only [`address`] resolves names. The system clock and entropy source are read only
+//! in [`clock`] and [`rng`], so every decision in higher layers can be replayed from a seed and a list of instants.
 #![forbid(unsafe_code)]
 
 pub mod address;
@@ -17,6 +17,7 @@ pub mod format;
 pub mod frame;
 pub mod init_script;
 pub mod injected_bug;
+pub mod kernel_file;
 pub mod missing;
 pub mod percent;
 pub mod proc_stat;

@@ -1,5 +1,6 @@
 //! The formats of `/proc/PID/stat` and `status`; see proc_pid_stat(5).
 
+use crate::kernel_file;
 use std::borrow::Cow;
 
 /// Clock ticks per second in `/proc`, fixed by the kernel's ABI.
@@ -7,7 +8,7 @@ pub const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Whether a process ignores the signal with this number.
 pub fn ignores_signal(pid: i32, signal: i32) -> bool {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let status = kernel_file::read_text(format!("/proc/{pid}/status")).unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
     mask.is_some_and(|mask| mask & (1 << (signal - 1)) != 0)
@@ -74,7 +75,7 @@ impl ProcessStat {
 
     /// Reads the status of a process ID, or of `"self"`; `None` if there is no such process.
     pub fn read(process: impl std::fmt::Display) -> Option<Self> {
-        Some(Self::parse(&std::fs::read(format!("/proc/{process}/stat")).ok()?)?.1)
+        Some(Self::parse(&kernel_file::read(format!("/proc/{process}/stat")).ok()?)?.1)
     }
 
     /// Returns the total CPU time in seconds.

@@ -2,10 +2,10 @@
 
 use super::journal;
 use super::os::proc::{self, ProcessStat};
+use aurora_base::kernel_file;
 use aurora_base::proc_stat::ignores_signal;
 use nix::sys::signal::Signal;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::PathBuf;
 
 /// Maximum number of processes listed in a message.
@@ -91,9 +91,8 @@ impl Terminator {
     fn signal_once(&mut self, process: &ProcessStat, signal: Signal) {
         let id = (process.pid, process.start_ticks);
         if !process.is_zombie && self.signaled.insert(id) {
-            proc::signal(process, signal);
             // A stopped process cannot handle the signal.
-            proc::signal(process, Signal::SIGCONT);
+            proc::signal_in_order(process, &[signal, Signal::SIGCONT]);
         }
     }
 
@@ -118,14 +117,16 @@ impl Terminator {
 fn children_to_stop(parent: i32) -> Vec<ProcessStat> {
     let mut children = proc::children_of(parent).unwrap_or_default();
     children.retain(|process| !process.is_zombie);
-    let listeners = pipe_readers(&children);
-    children.retain(|process| !listeners.contains(&process.pid));
+    if children.len() > 1 {
+        let listeners = pipe_readers(&children);
+        children.retain(|process| !listeners.contains(&process.pid));
+    }
     children
 }
 
 /// Checks `argv[0]`, which is the interpreter for a script and is readable without privileges.
 fn is_shell(pid: i32) -> bool {
-    let arguments = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    let arguments = kernel_file::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     let program = arguments.split(|byte| *byte == 0).next();
     let name = program.and_then(|path| path.rsplit(|byte| *byte == b'/').next());
     SHELLS.iter().any(|shell| Some(shell.as_bytes()) == name)
@@ -186,7 +187,7 @@ fn pipe_readers(processes: &[ProcessStat]) -> BTreeSet<i32> {
 /// Lists the first few processes by name and PID.
 fn describe(processes: &[ProcessStat]) -> String {
     let name = |process: &ProcessStat| {
-        let name = fs::read_to_string(format!("/proc/{}/comm", process.pid));
+        let name = kernel_file::read_text(format!("/proc/{}/comm", process.pid));
         format!("{} ({})", name.unwrap_or_default().trim(), process.pid)
     };
     let mut names: Vec<String> = processes.iter().take(LISTED_MAX).map(name).collect();

@@ -4,6 +4,7 @@
 //! not exported, as they may contain secrets.
 
 use aurora_base::clock::{self, Instant};
+use aurora_base::kernel_file;
 use aurora_base::proc_stat::ProcessStat;
 use aurora_base::stats::Value;
 use aurora_base::sync::Mutex;
@@ -57,8 +58,8 @@ impl ProcessClock {
         let uptime = clock::now().since(self.started).as_secs();
         let cores = self.last.lock().cores;
         let cpu_nanos = cpu_time().and_then(|cpu| u64::try_from(cpu.as_nanos()).ok());
-        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+        let status = kernel_file::read_text("/proc/self/status").unwrap_or_default();
+        let memory = kernel_file::read_text("/proc/meminfo").unwrap_or_default();
         let mb = |text: &str, name| field(text, name).map(|kb| kb * 1024 / MIB);
         let counts = [
             ("jvm_uptime_secs", Some(uptime)),
@@ -113,7 +114,7 @@ fn open_files() -> Option<u64> {
 }
 
 fn open_files_max() -> Option<u64> {
-    let limits = fs::read_to_string("/proc/self/limits").ok()?;
+    let limits = kernel_file::read_text("/proc/self/limits").ok()?;
     let line = limits
         .lines()
         .find_map(|line| line.strip_prefix("Max open files"))?;
@@ -121,7 +122,7 @@ fn open_files_max() -> Option<u64> {
 }
 
 fn load_average() -> Option<f64> {
-    let text = fs::read_to_string("/proc/loadavg").ok()?;
+    let text = kernel_file::read_text("/proc/loadavg").ok()?;
     text.split_whitespace().next()?.parse().ok()
 }
 

@@ -1,8 +1,8 @@
 //! Measures the memory of a task's processes when cgroups are unavailable.
 
+use aurora_base::kernel_file;
 use aurora_executor::os::proc::{ProcessStat, with_descendants};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 
 /// Returns the resident pages of each live root and its descendants. Shared pages are counted once per process.
 pub(super) fn pages_of(all: &[ProcessStat], roots: &[(i32, u64)]) -> BTreeMap<i32, u64> {
@@ -43,7 +43,7 @@ pub(super) fn exact_bytes(all: &[ProcessStat], root: i32) -> Option<u64> {
     let mut sum = 0_u64;
     for pid in with_descendants(all, BTreeSet::from([root])) {
         // Skip a process that has exited.
-        let Ok(text) = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")) else {
+        let Ok(text) = kernel_file::read_text(format!("/proc/{pid}/smaps_rollup")) else {
             continue;
         };
         let line = text.lines().find_map(|line| line.strip_prefix("Pss:"));

@@ -2,9 +2,9 @@
 
 use super::memory;
 use crate::cgroup::TaskCgroup;
+use aurora_base::kernel_file;
 use aurora_base::proc_stat::TICKS_PER_SECOND;
 use aurora_executor::os::proc;
-use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ impl TaskMeter {
         }
         let stats = pids
             .into_iter()
-            .map(|it| fs::read(format!("/proc/{it}/stat")));
+            .map(|it| kernel_file::read(format!("/proc/{it}/stat")));
         let ticks: u64 = stats.filter_map(|it| cpu_ticks(&it.ok()?)).sum();
         Some(Duration::from_secs_f64(ticks as f64 / TICKS_PER_SECOND))
     }
@@ -49,7 +49,7 @@ impl TaskMeter {
 
     /// Time since the executor started.
     pub(crate) fn age(&self) -> Option<Duration> {
-        let uptime = fs::read_to_string("/proc/uptime").ok()?;
+        let uptime = kernel_file::read_text("/proc/uptime").ok()?;
         let uptime: f64 = uptime.split(' ').next()?.parse().ok()?;
         Duration::try_from_secs_f64(uptime - self.executor.1 as f64 / TICKS_PER_SECOND).ok()
     }
@@ -64,7 +64,7 @@ impl TaskMeter {
 }
 
 fn read(directory: &Path, name: &str) -> Option<String> {
-    fs::read_to_string(directory.join(name)).ok()
+    kernel_file::read_text(directory.join(name)).ok()
 }
 
 fn numbers(lines: &str) -> Vec<i32> {
@@ -111,6 +111,7 @@ fn cpu_ticks(stat: &[u8]) -> Option<u64> {
 mod tests {
     use super::*;
     use aurora_testkit::temp_dir;
+    use std::fs;
 
     #[test]
     fn reads_both_cgroup_versions() {

@@ -1,6 +1,6 @@
 //! The host's OOM kill counter. While it is unchanged, no cgroup needs to be read.
 
-use std::fs;
+use aurora_base::kernel_file;
 
 /// The last two readings; `None` if the kernel has no such counter.
 #[derive(Debug, Default)]
@@ -9,7 +9,7 @@ pub(crate) struct OomKills([Option<u64>; 2]);
 impl OomKills {
     /// Whether a cgroup may have counted a kill since the last call.
     pub(crate) fn poll(&mut self) -> bool {
-        self.update(&fs::read_to_string("/proc/vmstat").unwrap_or_default())
+        self.update(&kernel_file::read_text("/proc/vmstat").unwrap_or_default())
     }
 
     /// A change is reported twice, because the kernel counts a kill for the host before it does for the cgroup.

@@ -1,11 +1,13 @@
 //! Process information from `/proc`.
 
+use aurora_base::kernel_file;
 pub use aurora_base::proc_stat::ProcessStat;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -48,7 +50,7 @@ pub fn find_inside(
 ) -> Option<ProcessStat> {
     let task_dir = task_dir.as_os_str().as_encoded_bytes();
     let mentions_task_dir = |of: i32, file: &str| {
-        let text = fs::read(format!("/proc/{of}/{file}")).unwrap_or_default();
+        let text = kernel_file::read(format!("/proc/{of}/{file}")).unwrap_or_default();
         text.windows(task_dir.len()).any(|part| part == task_dir)
     };
     let mut same_time = all.iter().filter(|it| it.start_ticks == start_ticks);
@@ -63,12 +65,12 @@ pub fn find_inside(
 
 /// Whether [`find_inside`] works, which needs Linux 4.1.
 pub fn can_find_inside() -> bool {
-    fs::read_to_string("/proc/self/status").map_or(true, |it| it.contains("\nNSpid:"))
+    kernel_file::read_text("/proc/self/status").map_or(true, |it| it.contains("\nNSpid:"))
 }
 
 /// Returns the PID of a process in its own PID namespace.
 fn innermost_pid(pid: i32) -> Option<i32> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let status = kernel_file::read_text(format!("/proc/{pid}/status")).ok()?;
     let ids = status.lines().find_map(|it| it.strip_prefix("NSpid:"))?;
     ids.split_whitespace().next_back()?.parse().ok()
 }
@@ -76,7 +78,7 @@ fn innermost_pid(pid: i32) -> Option<i32> {
 /// Whether a process is process 1 of a PID namespace and has no use for `signal`. The kernel then discards the signal,
 /// where it would terminate any other process.
 pub(crate) fn discards_signal(pid: i32, signal: Signal) -> bool {
-    let read = |name| fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default();
+    let read = |name| kernel_file::read_text(format!("/proc/{pid}/{name}")).unwrap_or_default();
     let is_in_a_mask = || {
         let status = read("status");
         let masks = status.lines().filter_map(|line| line.split_once(':'));
@@ -98,15 +100,19 @@ pub(crate) fn discards_signal(pid: i32, signal: Signal) -> bool {
 /// retry.
 fn children(pid: i32) -> Option<BTreeSet<i32>> {
     let mut found = BTreeSet::new();
-    for thread in fs::read_dir(format!("/proc/{pid}/task")).ok()? {
-        let list = thread.ok()?.path().join("children");
+    for thread in threads(pid).ok()? {
+        let list = thread.join("children");
         for _ in 0..2 {
-            let text = match fs::read_to_string(&list) {
+            let text = match kernel_file::read_text(&list) {
                 Ok(text) => text,
                 // The thread has exited. If its directory still exists, the kernel lacks these lists.
-                Err(_) if !list.parent()?.exists() => break,
+                Err(_) if !thread.exists() => break,
                 Err(_) => return None,
             };
+            // Only a child that follows a listed one can be omitted.
+            if text.is_empty() {
+                break;
+            }
             found.extend(
                 text.split_whitespace()
                     .filter_map(|it| it.parse().ok())
@@ -115,6 +121,16 @@ fn children(pid: i32) -> Option<BTreeSet<i32>> {
         }
     }
     Some(found)
+}
+
+/// Returns the directories of a process's threads.
+fn threads(pid: i32) -> io::Result<Vec<PathBuf>> {
+    let directory = PathBuf::from(format!("/proc/{pid}/task"));
+    // It has two links plus one per thread. Listing it costs several times as much as this check.
+    if directory.metadata()?.nlink() == 3 {
+        return Ok(vec![directory.join(pid.to_string())]);
+    }
+    fs::read_dir(directory)?.map(|it| Ok(it?.path())).collect()
 }
 
 /// Returns the children of `pid`, including zombies.
@@ -186,15 +202,21 @@ pub(crate) fn pipe_of(pid: i32, descriptor: u32) -> Option<PathBuf> {
 
 /// Signals a process unless its PID has been reused. Returns whether the signal was sent.
 pub fn signal(seen: &ProcessStat, signal: Signal) -> bool {
+    signal_in_order(seen, &[signal])
+}
+
+/// Like [`signal`], with one check for several signals.
+pub(crate) fn signal_in_order(seen: &ProcessStat, signals: &[Signal]) -> bool {
     let is_same = stat(seen.pid).is_some_and(|now| now.start_ticks == seen.start_ticks);
-    is_same && kill(Pid::from_raw(seen.pid), signal).is_ok()
+    let send = |signal: &Signal| kill(Pid::from_raw(seen.pid), *signal).is_ok();
+    is_same && signals.iter().all(send)
 }
 
 /// Returns the host's boot ID, or an empty string if it is unavailable. It is read once: a system container has its
 /// own, which a new mount of `/proc` does not show.
 pub fn boot_id() -> String {
     static ID: OnceLock<String> = OnceLock::new();
-    let read = || fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    let read = || kernel_file::read_text("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     ID.get_or_init(read).trim().to_owned()
 }
 
@@ -222,6 +244,27 @@ mod tests {
         drop(shell.stdin.take());
         shell.wait().unwrap();
         assert!(children_of(own).unwrap().iter().all(|it| it.pid != pid));
+    }
+
+    #[test]
+    fn status_is_readable_if_the_name_is_cut_inside_a_character() {
+        let directory = tempfile::tempdir().unwrap();
+        let program = directory.path().join("é".repeat(8));
+        std::os::unix::fs::symlink("/bin/sh", &program).unwrap();
+        let mut shell = std::process::Command::new(program)
+            .args(["-c", "trap '' INT; echo; read line"])
+            .stdin(std::process::Stdio::piped())
+            .stdout(std::process::Stdio::piped())
+            .spawn()
+            .unwrap();
+        io::Read::read_exact(shell.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+        let pid = i32::try_from(shell.id()).unwrap();
+        assert!(aurora_base::proc_stat::ignores_signal(
+            pid,
+            Signal::SIGINT as i32
+        ));
+        assert_eq!(innermost_pid(pid), can_find_inside().then_some(pid));
+        shell.wait().unwrap();
     }
 
     #[test]
