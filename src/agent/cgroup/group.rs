@@ -7,6 +7,7 @@ use nix::unistd::Pid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -256,9 +257,11 @@ fn add_processes(directory: &Path, found: &mut BTreeSet<i32>) {
 }
 
 fn remove_tree(directory: &Path) -> io::Result<()> {
+    // A directory has two links plus one per subdirectory. Listing a cgroup's many files is slow.
+    let is_leaf = || directory.metadata().is_ok_and(|it| it.nlink() == 2);
     match fs::remove_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) if error.raw_os_error() == Some(Errno::EBUSY as i32) => {}
+        Err(error) if error.raw_os_error() == Some(Errno::EBUSY as i32) && !is_leaf() => {}
         other => return other,
     }
     for entry in fs::read_dir(directory)?.flatten() {

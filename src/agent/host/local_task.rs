@@ -4,6 +4,7 @@ use super::data_store::{self, ORDER_TIMEOUT};
 use super::directory::{History, TaskDirectory, to_report};
 use super::shared::Shared;
 use async_channel::Receiver;
+use aurora_base::backoff::Backoff;
 use aurora_base::clock;
 use aurora_base::clock::Instant;
 use aurora_executor::paths;
@@ -19,6 +20,11 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+
+/// Time for an executor to exit on its own after it has reported a terminal state.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Delays between checks for that exit. When many tasks stop, frequent checks would starve their executors.
+const EXIT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(100));
 
 /// The outcome of preparing a task.
 pub(super) enum Prepared {
@@ -101,7 +107,7 @@ impl LocalTask {
             let mut report = to_report(&self.id, &record);
             if report.state.is_terminal() {
                 // No process of a task may survive its terminal report.
-                self.kill_cgroup(true).await;
+                self.remove_cgroup_after_exit().await;
                 report.generations = close_data(self).await;
             }
             self.shared.publish(report).await;
@@ -122,11 +128,25 @@ impl LocalTask {
         Ok(last.is_some_and(|last| to_report(&self.id, last).state.is_terminal()))
     }
 
-    /// Kills all processes in the task's cgroup and removes it. With `awaits_executor`, the executor first gets a
-    /// moment to exit on its own.
-    pub(super) async fn kill_cgroup(&self, awaits_executor: bool) {
+    /// Like [`Self::kill_cgroup`], but the executor first gets a moment to exit on its own.
+    async fn remove_cgroup_after_exit(&self) {
+        let (mut delay, mut waited) = (Duration::ZERO, Duration::ZERO);
+        while waited < EXIT_TIMEOUT {
+            delay = EXIT_BACKOFF.double(delay);
+            rt::sleep(delay).await;
+            waited += delay;
+            let (shared, task) = (self.shared.clone(), self.id.clone());
+            if rt::unblock(move || shared.limiter.remove_empty_cgroup(&task)).await {
+                return;
+            }
+        }
+        self.kill_cgroup().await;
+    }
+
+    /// Kills all processes in the task's cgroup and removes it.
+    pub(super) async fn kill_cgroup(&self) {
         let (shared, task) = (self.shared.clone(), self.id.clone());
-        rt::unblock(move || shared.limiter.kill_cgroup(&task, awaits_executor)).await;
+        rt::unblock(move || shared.limiter.kill_cgroup(&task)).await;
     }
 
     /// Returns the last line of the executor's log, or a note that it is empty, with the likely reason.

@@ -362,7 +362,7 @@ impl Watch {
     async fn clean_up(mut self, header: &Header) {
         let failure = self.task.failure();
         let host_oom = self.task.shared.limiter.host_oom_message(&self.task.id);
-        self.task.kill_cgroup(false).await;
+        self.task.kill_cgroup().await;
         // PIDs from before a reboot are meaningless.
         let is_rebooted = header.boot_id != proc::boot_id();
         if !is_rebooted {
@@ -421,7 +421,7 @@ impl Watch {
     async fn end_unstarted(&mut self, state: TaskState, message: &str) -> bool {
         match self.task.directory.store_verdict_unstarted(state, message) {
             Ok(Some(record)) => {
-                self.task.kill_cgroup(false).await;
+                self.task.kill_cgroup().await;
                 // Kill any wrapper left by a previous agent. It can no longer start an executor.
                 let wrapper_dir = self.task.directory.path().join(paths::WRAPPER);
                 if let Err(error) = rt::unblock(move || wrapper::kill(&wrapper_dir)).await {

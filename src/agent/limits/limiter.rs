@@ -20,13 +20,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 /// Rounds of SIGKILL, which take about 90 seconds; a process that survives them is stuck in the kernel.
 const KILL_ROUNDS: u32 = 1_000;
-/// Time for an executor to exit on its own after it has reported a terminal state.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
-const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// File in the task directory with the number of its processes killed by a host-wide OOM.
 const HOST_OOM_KILLS_FILE: &str = "machine-kills";
 
@@ -328,23 +324,25 @@ impl Limiter {
         Some(self.counters(task)?.host_oom()?.to_string())
     }
 
-    /// Kills all processes in a task's cgroup and removes it. With `awaits_executor`, the executor first gets a moment
-    /// to exit on its own. Blocks.
-    pub(crate) fn kill_cgroup(&self, task: &TaskId, awaits_executor: bool) {
+    /// Kills the task's `exec` commands, and returns its cgroup if that exists.
+    fn ending_cgroup(&self, task: &TaskId) -> Option<TaskCgroup> {
         self.commands.kill(task.as_str());
-        let cgroup = self.tasks.lock().get(task).and_then(|it| it.cgroup.clone());
-        let Some(cgroup) = cgroup.filter(TaskCgroup::exists) else {
+        let cgroup = self.tasks.lock().get(task)?.cgroup.clone();
+        cgroup.filter(TaskCgroup::exists)
+    }
+
+    /// Removes a task's cgroup unless it has processes, and returns whether it is gone. Attempting that is far cheaper
+    /// than reading its process list. Blocks.
+    pub(crate) fn remove_empty_cgroup(&self, task: &TaskId) -> bool {
+        self.ending_cgroup(task)
+            .is_none_or(|it| it.remove().is_ok())
+    }
+
+    /// Kills all processes in a task's cgroup and removes it. Blocks.
+    pub(crate) fn kill_cgroup(&self, task: &TaskId) {
+        let Some(cgroup) = self.ending_cgroup(task) else {
             return;
         };
-        // Only an empty cgroup can be removed, and attempting that is far cheaper than reading its process list.
-        let mut waited = Duration::ZERO;
-        while awaits_executor && waited < EXIT_TIMEOUT {
-            if cgroup.remove().is_ok() {
-                return;
-            }
-            std::thread::sleep(EXIT_POLL_INTERVAL);
-            waited += EXIT_POLL_INTERVAL;
-        }
         match cgroup.kill(KILL_ROUNDS) {
             Ok(0) => {}
             Ok(count) => log::warn!("task {task}: killed {count} leftover processes"),
