@@ -53,11 +53,16 @@ impl JobName {
         is_live: fn(&JobStatus) -> bool,
     ) -> Result<ClusterJob, CommandError> {
         self.resolve_among(session, |session, cluster| {
-            let query = GetJobStatuses {
+            let query = |name| GetJobStatuses {
+                role: None,
                 environment: environment.map(str::to_owned),
-                ..GetJobStatuses::default()
+                name,
             };
-            let mut jobs = statuses(session, cluster, query)?;
+            // A query for all jobs waits until every host has measured its tasks. Only the error message needs it.
+            let mut jobs = statuses(session, cluster, query(Some(self.name().to_owned())))?;
+            if jobs.is_empty() {
+                jobs = statuses(session, cluster, query(None))?;
+            }
             if let Some(environment) = environment
                 && !jobs.iter().any(|(key, _)| self.matches(key))
             {
