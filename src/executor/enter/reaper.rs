@@ -48,9 +48,7 @@ fn reap_all(child: i32, status: &mut Option<u8>) -> io::Result<bool> {
 
 fn signal_descendants(signals: &[Signal]) {
     for process in proc::descendants_of(getpid().as_raw()).unwrap_or_default() {
-        for signal in signals {
-            proc::signal(&process, *signal);
-        }
+        proc::signal_in_order(&process, signals);
     }
 }
 
@@ -104,11 +102,14 @@ pub(super) fn supervise(child: i32) -> io::Result<u8> {
 
 /// Forwards signals to a supervisor in another PID namespace, and returns its exit status. Signals must be blocked.
 pub(super) fn relay(child: Pid) -> io::Result<u8> {
+    // `SigSet::wait` panics on a real-time signal.
+    let signals = SignalFd::with_flags(&SigSet::all(), SfdFlags::SFD_CLOEXEC)?;
     let mut status = None;
     while reap_all(child.as_raw(), &mut status)? {
-        match SigSet::all().wait() {
-            Ok(Signal::SIGCHLD) | Err(_) => {}
-            Ok(signal) => kill(child, signal).unwrap_or_default(),
+        let info = signals.read_signal().ok().flatten();
+        match info.and_then(|it| Signal::try_from(it.ssi_signo.cast_signed()).ok()) {
+            Some(Signal::SIGCHLD) | None => {}
+            Some(signal) => kill(child, signal).unwrap_or_default(),
         }
     }
     Ok(status.unwrap_or(u8::MAX))
