@@ -71,7 +71,13 @@ enum StartupError {
     #[error(transparent)]
     Order(#[from] aurora_protocol::order::OrderError),
     #[error("cannot supervise the task's processes: {0}")]
-    System(#[from] nix::Error),
+    System(std::io::Error),
+}
+
+impl From<nix::Error> for StartupError {
+    fn from(error: nix::Error) -> Self {
+        Self::System(error.into())
+    }
 }
 
 fn file_error(name: &'static str) -> impl FnOnce(std::io::Error) -> StartupError {

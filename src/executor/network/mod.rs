@@ -31,7 +31,7 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io::{self, PipeReader, PipeWriter, Read};
-use std::net::UdpSocket;
+use std::net::{SocketAddr, UdpSocket};
 use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -144,11 +144,10 @@ pub fn probe() -> io::Result<()> {
 /// Like Docker, a network has IPv4 only, unless that would leave it without any route. Connecting a UDP socket only
 /// looks up the route; these addresses are reserved for documentation.
 fn is_host_ipv6_only() -> bool {
-    let has_route = |local, remote| {
-        UdpSocket::bind(local)
-            .and_then(|it| it.connect(remote))
-            .is_ok()
-    };
+    // Passing the strings themselves would link glibc's resolver into every executor.
+    let parse = |text: &str| text.parse::<SocketAddr>().map_err(io::Error::other);
+    let connect = |local, remote| UdpSocket::bind(parse(local)?)?.connect(parse(remote)?);
+    let has_route = |local, remote| connect(local, remote).is_ok();
     !has_route("0.0.0.0:0", "203.0.113.1:9") && has_route("[::]:0", "[2001:db8:ffff::1]:9")
 }
 

@@ -91,7 +91,7 @@ fn split(cgroup: Option<&Path>, isolation: Isolation) -> io::Result<ForkResult> 
         let directory = cgroup.map(File::open).transpose()?;
         return clone(directory.as_ref(), isolation.flags()).map_err(|error| {
             let reason = "failed to create namespaces, which requires root and Linux 5.12";
-            io::Error::other(format!("{reason}: {error}"))
+            io::Error::other(format!("{reason}: {}", io::Error::from(error)))
         });
     }
     if let Some(cgroup) = cgroup {

@@ -1,4 +1,7 @@
 //! The executor's system call wrappers. Only modules named `os` have unsafe code.
+//!
+//! Convert nix's `Errno` to an `io::Error` before formatting it. Its own texts are tables of pointers, which every
+//! executor would relocate into a page of private memory.
 #![expect(
     unsafe_code,
     reason = "the safe wrappers for fork and wait lack required features"

@@ -57,10 +57,10 @@ impl Tree {
     /// disk, and the ID outside is the one that processes see. Changes nothing if a file system lacks support.
     pub(crate) fn map_ids(&self, namespace: impl AsFd) -> io::Result<()> {
         let namespace = namespace.as_fd().as_raw_fd().unsigned_abs().into();
-        Ok(self.set_attributes(libc::MOUNT_ATTR_IDMAP, namespace)?)
+        self.set_attributes(libc::MOUNT_ATTR_IDMAP, namespace)
     }
 
-    fn set_attributes(&self, flags: u64, namespace: u64) -> nix::Result<()> {
+    fn set_attributes(&self, flags: u64, namespace: u64) -> io::Result<()> {
         // The fields of `struct mount_attr`: attr_set, attr_clr, propagation, userns_fd.
         let attributes = [flags, 0, 0, namespace];
         // SAFETY: the path is a C string, and the kernel only reads `attributes`, whose size is passed.
@@ -74,7 +74,7 @@ impl Tree {
                 size_of_val(&attributes),
             )
         };
-        Errno::result(result).map(drop)
+        Ok(Errno::result(result).map(drop)?)
     }
 
     pub(crate) fn is_directory(&self) -> io::Result<bool> {

@@ -24,6 +24,6 @@ pub(crate) fn wait_ready(fds: &mut [PollFd<'_>], deadline: Option<Instant>) {
     });
     match poll(fds, timeout) {
         Ok(_) | Err(Errno::EINTR) => {}
-        Err(error) => panic!("poll failed: {error}"),
+        Err(error) => panic!("poll failed: {}", std::io::Error::from(error)),
     }
 }

@@ -197,7 +197,7 @@ impl ImageSpec {
             } else {
                 "The agent's work directory must be on a file system such as ext4, XFS or Btrfs"
             };
-            let layer_dir = own.display();
+            let (layer_dir, error) = (own.display(), io::Error::from(error));
             io::Error::other(format!(
                 "cannot mount the image's layers with overlayfs in {layer_dir}: {error}. {hint}"
             ))
