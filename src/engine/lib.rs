@@ -173,7 +173,7 @@ pub struct Engine {
     open: OpenBatch,
     in_flight: VecDeque<InFlightBatch>,
     next_ticket: u64,
-    effects: VecDeque<Effect>,
+    effects: outbox::EffectQueue,
     /// Empty while following.
     leader: LeaderState,
     /// Whether the driver is receiving host events.
@@ -211,7 +211,7 @@ impl Engine {
             open: OpenBatch::default(),
             in_flight: VecDeque::new(),
             next_ticket: 1,
-            effects: VecDeque::new(),
+            effects: outbox::EffectQueue::default(),
             receives_host_events: true,
             is_disk_full: false,
             seen_at: Now::default(),
@@ -589,11 +589,6 @@ impl Engine {
             Some(_) => self.propose_restore(),
             None => self.propose_snapshot(),
         }
-    }
-
-    /// Returns the next effect.
-    pub fn poll_effect(&mut self) -> Option<Effect> {
-        self.effects.pop_front()
     }
 
     fn has_window(&self) -> bool {

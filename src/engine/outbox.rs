@@ -8,10 +8,51 @@ use crate::command::SubmitError;
 use aurora_model::{LaunchOrder, ScheduleStatus, ScheduledTask, TaskId};
 use aurora_protocol::driver::DriverCommand;
 use aurora_storage::Tables;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+/// The effects that the caller has not polled yet.
+#[derive(Debug, Default)]
+pub(super) struct EffectQueue(VecDeque<Queued>);
+
+#[derive(Debug)]
+enum Queued {
+    /// The order is built when it is polled. One entry releases thousands, each with a copy of its job.
+    Launch(TaskId),
+    Ready(Effect),
+}
+
+impl EffectQueue {
+    pub(super) fn push_back(&mut self, effect: Effect) {
+        self.0.push_back(Queued::Ready(effect));
+    }
+
+    pub(super) fn extend(&mut self, effects: impl IntoIterator<Item = Effect>) {
+        self.0.extend(effects.into_iter().map(Queued::Ready));
+    }
+
+    fn back_mut(&mut self) -> Option<&mut Effect> {
+        match self.0.back_mut()? {
+            Queued::Launch(_) => None,
+            Queued::Ready(effect) => Some(effect),
+        }
+    }
+}
+
 impl Engine {
+    /// Returns the next effect.
+    pub fn poll_effect(&mut self) -> Option<Effect> {
+        loop {
+            let effect = match self.effects.0.pop_front()? {
+                Queued::Launch(task) => self.launch(&task),
+                Queued::Ready(effect) => Some(effect),
+            };
+            if effect.is_some() {
+                return effect;
+            }
+        }
+    }
+
     pub(super) fn reject(&mut self, outgoing: Outgoing, error: SubmitError) {
         if let Outgoing::Reply { token, .. } = outgoing {
             let result = Err(error);
@@ -53,7 +94,10 @@ impl Engine {
                     });
                     (!is_wanted).then_some(Effect::Driver(DriverCommand::Kill { agent, task }))
                 }
-                Outgoing::Launch { task } => self.launch(&task),
+                Outgoing::Launch { task } => {
+                    self.effects.0.push_back(Queued::Launch(task));
+                    None
+                }
                 Outgoing::Readiness(update) => {
                     self.apply_readiness(update);
                     None
