@@ -54,6 +54,8 @@ const ATTEST_IDLE: Duration = Duration::from_millis(2);
 /// Interval between disk usage reports. The query may block until a running commit completes, so only the writer makes
 /// it.
 const USAGE_INTERVAL: Duration = Duration::from_secs(1);
+/// Trimming the heap blocks commits and other threads' allocations, so under load it gets 1/`TRIM_SHARE` of the time.
+const TRIM_SHARE: u32 = 200;
 /// Maximum size of a merged run. Larger ones would cost more in allocation than they save.
 const MERGED_BYTES: usize = 128 << 10;
 /// Thresholds of deleted bytes for a compaction: an absolute minimum, and a divisor of the disk usage, since compaction
@@ -203,10 +205,11 @@ fn start(
 }
 
 /// Reports disk usage once per interval while commits arrive, and once after the last. Freed heap memory is returned to
-/// the system at the same times.
+/// the system at the same times, but less often under load if that is slow.
 struct Meter<'a> {
     done: &'a Sender<Done>,
     reported_at: Instant,
+    trim_due: Instant,
     is_behind: bool,
 }
 
@@ -215,6 +218,7 @@ impl<'a> Meter<'a> {
         let mut meter = Self {
             done,
             reported_at: clock::now(),
+            trim_due: Instant::ZERO,
             is_behind: false,
         };
         meter.report(disk);
@@ -225,14 +229,20 @@ impl<'a> Meter<'a> {
         self.is_behind = true;
         if now.since(self.reported_at) >= USAGE_INTERVAL {
             self.reported_at = now;
-            self.report(disk);
+            if now >= self.trim_due {
+                self.report(disk);
+            } else {
+                report(self.done, Done::Used(disk.store().usage()));
+            }
         }
     }
 
     fn report(&mut self, disk: &Disk) {
         self.is_behind = false;
         report(self.done, Done::Used(disk.store().usage()));
+        let began = clock::now();
         trim_heap();
+        self.trim_due = began + clock::now().since(began) * TRIM_SHARE;
     }
 }
 
