@@ -22,7 +22,7 @@ mod shutdown;
 mod worker;
 
 pub use alarm::Alarm;
-pub use allocator::{limit_arenas, trim_heap};
+pub use allocator::{expect_large_heap, limit_arenas, trim_heap};
 pub use backlog::Backlog;
 pub use channel::{QueueSender, next, queue};
 pub use notify::{Notified, Notify};
@@ -35,9 +35,11 @@ pub use worker::{Worker, spawn_dedicated};
 use aurora_base::clock::{self, Instant};
 use futures_lite::FutureExt;
 use futures_lite::future::Boxed;
+use nix::time::ClockId;
 use std::any::Any;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 /// A running fiber. Dropping it cancels the fiber, unless [`Fiber::detach`] is called.
@@ -116,12 +118,20 @@ async fn unblock_boxed(
     result.unwrap_or_else(|panic| resume_unwind(panic))
 }
 
-/// Returns the next multiple of `period` on the monotonic clock. Periodic work that is aligned to it shares wake-ups.
+/// Returns the next multiple of `period` on the host's monotonic clock. Periodic work that is aligned to it shares
+/// wake-ups, even between a scheduler and its agent.
 pub fn next_tick(period: Duration) -> Instant {
-    let period = u64::try_from(period.as_nanos()).unwrap_or(u64::MAX).max(1);
-    let ticks = clock::now().as_nanos() / period + 1;
-    Instant::from_nanos(ticks.saturating_mul(period))
+    let period = period.as_nanos().max(1).cast_signed();
+    let now = clock::now();
+    let rest = period - (i128::from(now.as_nanos()) + *HOST_CLOCK_OFFSET).rem_euclid(period);
+    now + Duration::from_nanos(u64::try_from(rest).unwrap_or(u64::MAX))
 }
+
+/// Nanoseconds by which the host's monotonic clock is ahead of this process's.
+static HOST_CLOCK_OFFSET: LazyLock<i128> = LazyLock::new(|| {
+    let host = ClockId::CLOCK_MONOTONIC.now().map(Duration::from);
+    host.unwrap_or_default().as_nanos().cast_signed() - i128::from(clock::now().as_nanos())
+});
 
 /// Waits for [`next_tick`], which is at most `period` away.
 pub async fn tick(period: Duration) {
@@ -157,4 +167,21 @@ pub async fn timeout<T>(limit: Duration, future: impl Future<Output = T>) -> Res
         Err(TimedOut(limit))
     };
     async { Ok(future.await) }.or(late).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ticks_are_multiples_of_the_period_on_the_clock_of_the_host() {
+        let host = || Duration::from(ClockId::CLOCK_MONOTONIC.now().unwrap());
+        let period = Duration::from_secs(1 << 30);
+        let (before, now, after) = (host(), clock::now(), host());
+        let tick = next_tick(period);
+        let slack = Duration::from_secs(1);
+        assert!(before + tick.since(now) <= period + slack);
+        assert!(after + tick.since(now) >= period - slack);
+        assert_eq!(next_tick(period), tick);
+    }
 }

@@ -20,6 +20,8 @@ use ureq::http::Uri;
 
 /// Capacity of the request queue. The engine has far fewer requests in flight.
 const QUEUE: usize = 1_000;
+/// Capacity of the reply queue, which is allocated in advance. Further replies wait in their fibers.
+const REPLIES_MAX: usize = 16;
 
 /// Maximum size of a response.
 const RESPONSE_BYTES_MAX: u64 = 1 << 20;
@@ -27,8 +29,8 @@ const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 /// Starts the fiber that queries coordinators. `limit` is the timeout of an entire request
 /// (`-sla_coordinator_timeout`).
 pub fn start(cluster: &str, limit: Duration) -> SlaCoordinators {
-    let (requests, queue) = bounded(QUEUE);
-    let (response, replies) = bounded(QUEUE);
+    let (requests, queue) = rt::queue(QUEUE);
+    let (response, replies) = bounded(REPLIES_MAX);
     let cluster: Arc<str> = cluster.into();
     rt::spawn("coordinators", serve(cluster, limit, queue, response)).detach();
     SlaCoordinators { requests, replies }

@@ -53,7 +53,7 @@ use loop_metrics::{Kind, LoopMetrics};
 use reads::Reads;
 use reclaim::Reclaimer;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 use thiserror::Error;
 use writer::Write;
@@ -84,6 +84,8 @@ const VIEW_SHARE: u32 = 20;
 
 /// Number of tasks at which the reclaimer thread pays off.
 const MANY_TASKS: usize = 10_000;
+/// Number of tasks that nearly fill the first heap of a thread.
+const LARGE_HEAP_TASKS: usize = 120_000;
 
 /// Time that shutdown waits for log entries in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -118,7 +120,7 @@ pub struct Options {
 #[derive(Clone, Debug)]
 pub struct SlaCoordinators {
     /// Outgoing requests.
-    pub requests: Sender<SlaRequest>,
+    pub requests: rt::QueueSender<SlaRequest>,
     /// Incoming replies.
     pub replies: Receiver<SlaReply>,
 }
@@ -378,7 +380,7 @@ impl<L: LogPort> Loop<L> {
         };
         let turn = match self.term {
             None if !self.log.is_alone() => now + LEADER_POLL_INTERVAL,
-            Some(_) if self.log.is_alone() => now + STANDALONE_HEARTBEAT,
+            Some(_) if self.log.is_alone() => rt::next_tick(STANDALONE_HEARTBEAT),
             None | Some(_) => now + HEARTBEAT,
         };
         let deadline = self.engine.deadline().min(self.term_deadline());
@@ -554,6 +556,10 @@ impl<L: LogPort> Loop<L> {
     fn check_size(&mut self) {
         if self.engine.task_count() >= MANY_TASKS {
             self.reclaimer.start();
+        }
+        if self.engine.task_count() >= LARGE_HEAP_TASKS {
+            static TUNED: Once = Once::new();
+            TUNED.call_once(rt::expect_large_heap);
         }
     }
 
