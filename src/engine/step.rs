@@ -73,6 +73,7 @@ pub(super) struct Reason {
     pub(super) message: Option<ArcStr>,
     pub(super) actor: Option<ArcStr>,
     pub(super) exit: Option<Exit>,
+    pub(super) failed_process: Option<ArcStr>,
 }
 
 impl Reason {
@@ -259,6 +260,9 @@ impl<'a> Step<'a> {
             cause: reason.cause,
             actor: reason.actor,
             exit: reason.exit,
+            failed_process: reason
+                .failed_process
+                .filter(|_| self.context.level >= TaskEvent::FAILED_PROCESS_LEVEL),
             scheduler: Some(self.context.options.scheduler.clone()),
         }
     }

@@ -30,7 +30,7 @@ enum Envelope {
 /// The first byte of a version 2 record, which is a [`TaskRecord`] in the [`tagged`](aurora_base::tagged) encoding.
 const V2: u8 = 1;
 
-tagged_struct!(TaskRecord { 0 sequence, 1 state, 2 message, 3 at_ms, 4 exit });
+tagged_struct!(TaskRecord { 0 sequence, 1 state, 2 message, 3 at_ms, 4 exit, 5 failed_process });
 tagged_enum!(TaskStateRecord { 0 Failed, 1 Finished, 2 Killed, 3 Lost, 4 Running, 5 Starting });
 
 /// A checkpoint record. Version 1, frozen.
@@ -114,6 +114,9 @@ pub struct TaskRecord {
     /// How the process that decided the outcome exited. Version 1 has it only in the message.
     #[serde(skip)]
     pub exit: Option<Exit>,
+    /// The process that failed the task, unless several did.
+    #[serde(skip)]
+    pub failed_process: Option<String>,
 }
 
 /// Task state. Version 1, frozen.
@@ -368,6 +371,7 @@ mod tests {
                 message: Some("m".to_owned()),
                 at_ms: 11,
                 exit: None,
+                failed_process: None,
             }),
         ]
     }
@@ -403,6 +407,7 @@ mod tests {
             message: Some(message.to_owned()),
             at_ms: 2,
             exit,
+            failed_process: None,
         };
         let old = "Task failed. Process 'p' failed with status 3.";
         let reworded = failed("m", Some(Exit::Signal(6)));
@@ -487,6 +492,7 @@ mod tests {
         for state in [Failed, Finished, Killed, Lost, Running, Starting] {
             let record = Record::Task(TaskRecord {
                 exit: None,
+                failed_process: None,
                 sequence: 1,
                 state,
                 message: None,

@@ -553,6 +553,7 @@ impl Runner {
             message: message.as_deref().map(checkpoint::truncate_message),
             at_ms: clock::wall().as_ms(),
             exit,
+            failed_process: self.start.supervisor.failed_process(state),
         };
         let level = self.start.order.feature_level;
         self.start.writer.push_state(record, level);

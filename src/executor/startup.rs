@@ -460,6 +460,7 @@ fn push_failure(order: &Order, writer: &mut Writer, reason: &str) -> Result<(), 
         message: Some(checkpoint::truncate_message(reason)),
         at_ms: clock::wall().as_ms(),
         exit: None,
+        failed_process: None,
     }));
     writer.flush().map_err(file_error(paths::CHECKPOINT))
 }

@@ -25,9 +25,14 @@ pub struct TaskEvent {
     pub actor: Option<ArcStr>,
     /// How the process that decided the outcome exited.
     pub exit: Option<Exit>,
+    /// The process that failed the task, unless several did.
+    pub failed_process: Option<ArcStr>,
 }
 
 impl TaskEvent {
+    /// The first feature level that stores `failed_process`.
+    pub const FAILED_PROCESS_LEVEL: u32 = 6;
+
     /// Creates an event without details.
     pub fn new(at: Timestamp, status: ScheduleStatus) -> Self {
         Self {
@@ -38,6 +43,7 @@ impl TaskEvent {
             cause: None,
             actor: None,
             exit: None,
+            failed_process: None,
         }
     }
 
@@ -145,7 +151,9 @@ impl Exit {
     }
 }
 
-tagged_struct!(TaskEvent { 0 at, 1 status, 2 message, 3 scheduler, 4 cause, 5 actor, 6 exit });
+tagged_struct! {
+    TaskEvent { 0 at, 1 status, 2 message, 3 scheduler, 4 cause, 5 actor, 6 exit, 7 failed_process since 6 }
+}
 tagged_enum! {
     Cause {
         0 AddInstances, 1 AgentLost, 2 AgentReconnected, 3 AgentReport, 4 CreateJob, 5 CronCollision,

@@ -283,6 +283,7 @@ fn reboot_loses_tasks_and_invalidates_recorded_pids() {
             message: None,
             at_ms,
             exit: None,
+            failed_process: None,
         }),
     ];
     let name = "www-prod-web-0-x";

@@ -46,6 +46,7 @@ pub fn report(task: TaskId, sequence: u64, state: TaskState, at: Timestamp) -> T
         message: None,
         at,
         exit: None,
+        failed_process: None,
         is_unready: false,
         has_data: false,
         has_port_conflict: false,

@@ -105,7 +105,10 @@ def from_plain(cls, found):
         if entry[2] in found:
             label, kind, arguments = entry[2], entry[1], entry[3]
             fields[label] = part_from_plain((cls.__name__, label), kind, arguments, found[label])
-    extensions = {"TaskEvent": {"cause", "actor", "exitStatus", "exitSignal"}, "JobUpdateEvent": {"failure"}}
+    extensions = {
+        "TaskEvent": {"cause", "actor", "exitStatus", "exitSignal", "failedProcess"},
+        "JobUpdateEvent": {"failure"},
+    }
     unknown = set(found) - set(fields) - extensions.get(cls.__name__, set())
     check("fields of %s that are none" % cls.__name__, unknown, set())
     if cls.__name__ in UNIONS:

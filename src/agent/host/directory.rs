@@ -122,6 +122,7 @@ pub(super) fn to_report(task: &TaskId, record: &TaskRecord) -> TaskReport {
         message: record.message.clone(),
         at: Timestamp(record.at_ms),
         exit: record.exit,
+        failed_process: record.failed_process.clone(),
         is_unready: false,
         has_data: false,
         has_port_conflict: false,
@@ -326,6 +327,7 @@ impl TaskDirectory {
             message: Some(checkpoint::truncate_message(message)),
             at_ms: clock::wall().as_ms(),
             exit: None,
+            failed_process: None,
         };
         let mut bytes = Vec::new();
         Record::Task(record.clone()).encode(&mut bytes);

@@ -179,6 +179,7 @@ pub(super) async fn report(task: &LocalTask, order: &Order, message: String) {
             message: Some(message),
             at: clock::wall(),
             exit: None,
+            failed_process: None,
             is_unready: false,
             has_data: false,
             has_port_conflict: false,

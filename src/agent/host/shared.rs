@@ -214,6 +214,7 @@ impl Shared {
             state: TaskState::Starting,
             message: None,
             exit: None,
+            failed_process: None,
             at,
             is_unready: false,
             has_data: false,

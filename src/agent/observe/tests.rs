@@ -61,6 +61,7 @@ fn state(sequence: u64, state: TaskStateRecord) -> Record {
         message: Some("<script>".to_owned()),
         at_ms: 1_700_000_002_000,
         exit: None,
+        failed_process: None,
     })
 }
 

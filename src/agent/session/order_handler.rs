@@ -194,6 +194,7 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
             message: Some(reason.to_owned()),
             at: clock::wall(),
             exit: None,
+            failed_process: None,
             is_unready: false,
             has_data: false,
             has_port_conflict: false,

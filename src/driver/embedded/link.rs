@@ -586,6 +586,7 @@ impl Registration<'_> {
             )),
             at: clock::wall(),
             exit: None,
+            failed_process: None,
             is_unready: false,
             has_data: false,
             has_port_conflict: false,

@@ -312,6 +312,7 @@ impl Cluster {
             message,
             at: ms.map_or_else(clock::wall, Timestamp),
             exit,
+            failed_process: None,
             is_unready: false,
             has_data: false,
             has_port_conflict: false,

@@ -198,13 +198,23 @@ impl Plan {
         !self.is_deadlocked(Phase::Regular) && (limit == 0 || failed < limit)
     }
 
+    fn failed(&self) -> impl Iterator<Item = usize> {
+        self.members(Phase::Regular)
+            .filter(|at| self.state(*at) == ProcessState::Failed)
+    }
+
+    /// The regular process that has failed, if it is the only one.
+    pub(super) fn failed_process(&self) -> Option<usize> {
+        let mut failed = self.failed();
+        failed.next().filter(|_| failed.next().is_none())
+    }
+
     /// The exit of the process that [`Plan::failure`] describes, or status 0 if the plan has not failed.
     pub(super) fn exit(&self) -> Option<aurora_model::Exit> {
         if self.is_healthy() {
             return Some(aurora_model::Exit::Status(0));
         }
-        let mut regular = self.members(Phase::Regular);
-        let failed = regular.find(|at| self.state(*at) == ProcessState::Failed)?;
+        let failed = self.failed().next()?;
         match self.entries[failed].last.as_ref()? {
             RunOutcome::Exit(Exit::Code(code)) => {
                 u8::try_from(*code).ok().map(aurora_model::Exit::Status)
@@ -218,9 +228,7 @@ impl Plan {
 
     /// Describes the failure of the regular plan, if it has failed.
     pub(super) fn failure(&self) -> Option<String> {
-        let mut failed = self
-            .members(Phase::Regular)
-            .filter(|at| self.state(*at) == ProcessState::Failed);
+        let mut failed = self.failed();
         let at = failed.next()?;
         let (entry, more) = (&self.entries[at], failed.count());
         let what = match entry.last.as_ref()? {

@@ -143,6 +143,7 @@ pub(crate) struct Supervisor {
     /// The terminal state and message imposed on the task, unless it terminates on its own.
     forced: Option<(TaskState, String)>,
     exit: Option<aurora_model::Exit>,
+    failed_process: Option<usize>,
 }
 
 impl Supervisor {
@@ -165,6 +166,7 @@ impl Supervisor {
             is_childless: true,
             forced: None,
             exit: None,
+            failed_process: None,
         };
         new.report(TaskState::Starting, None);
         new.step(now);
@@ -538,8 +540,15 @@ impl Supervisor {
         self.exit
     }
 
+    /// The process to name in a report of `state`: the one that failed the task by itself.
+    pub(crate) fn failed_process(&self, state: TaskState) -> Option<String> {
+        let at = self.failed_process.filter(|_| state == TaskState::Failed)?;
+        Some(self.definition().processes[at].name.clone())
+    }
+
     fn end(&mut self) {
         self.exit = self.plan.exit().filter(|_| self.forced.is_none());
+        self.failed_process = self.plan.failed_process().filter(|_| self.forced.is_none());
         let natural = || {
             if self.plan.is_healthy() {
                 (TaskState::Finished, "Task finished.".to_owned())

@@ -25,6 +25,7 @@ fn report() -> TaskReport {
         message: Some("exit status 1".to_owned()),
         at: Timestamp(1_700_000_000_000),
         exit: None,
+        failed_process: None,
         is_unready: false,
         has_data: false,
         has_port_conflict: false,

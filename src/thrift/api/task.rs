@@ -242,6 +242,7 @@ thrift_struct! {
         101 actor "actor": opt String,
         102 exit_status "exitStatus": opt i32,
         103 exit_signal "exitSignal": opt i32,
+        104 failed_process "failedProcess": opt String,
     }
 
     /// A task and its placement.

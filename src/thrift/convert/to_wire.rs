@@ -79,6 +79,7 @@ fn task_event(event: &aurora_model::TaskEvent) -> api::TaskEvent {
         scheduler: event.scheduler.as_deref().map(str::to_owned),
         cause: event.cause.map(|cause| cause.name().to_owned()),
         actor: event.actor.as_deref().map(str::to_owned),
+        failed_process: event.failed_process.as_deref().map(str::to_owned),
         exit_status: event
             .exit
             .and_then(aurora_model::Exit::status)

@@ -408,3 +408,23 @@ fn problem_is_reported_from_the_first_moment_after_a_restart() {
         assert!(is_reported(&world));
     }
 }
+
+#[test]
+fn failed_deploy_quotes_only_the_failed_process() {
+    let world = started("failed-process");
+    let task = "task=job.task()(constraints=order('setup', 'main'), processes=[\
+                Process(name='setup', cmdline='echo noise >&2'), job.task().processes()[0]])";
+    let file = job_file(&world, "two", "'echo reason; exit 3'", task);
+    let output = text(&world.client(&["deploy", "--yes", &file]));
+    assert!(
+        output.contains("stdout of process main:\n  | reason"),
+        "{output}"
+    );
+    assert!(!output.contains("of process setup"), "{output}");
+    expect(
+        &world,
+        &["job", "status", &key("two"), "--json"],
+        0,
+        &["failedProcess"],
+    );
+}

@@ -84,6 +84,7 @@ impl Task {
             message: None,
             at_ms: 0,
             exit: None,
+            failed_process: None,
         };
         Record::Task(end).encode(&mut bytes);
         fs::write(self.path(paths::CHECKPOINT), bytes).unwrap();

@@ -59,7 +59,10 @@ impl Failure {
             _ => "failed",
         };
         let detail = message_of(task).map(|it| format!(": {it}"));
-        let process = message_of(task).and_then(failed_process);
+        let process = task
+            .task_events
+            .last()
+            .and_then(|it| it.failed_process.as_deref());
         Self {
             output: output(session, key, task, process),
             ..Self::new(format!(
@@ -129,14 +132,6 @@ impl Failure {
         let message = format!("{key}: {}{}\n{state}", self.cause, self.output);
         CommandError::new(self.exit, message.trim_end())
     }
-}
-
-/// Returns the failed process from the executor's message, if it was the only one.
-fn failed_process(message: &str) -> Option<&str> {
-    let (name, rest) = message
-        .strip_prefix("Task failed. Process '")?
-        .split_once("' ")?;
-    (!rest.contains(" more process")).then_some(name)
 }
 
 /// Formats the tail of stderr, or of stdout if stderr is empty. Uses the `culprit` process if it has output, otherwise
@@ -243,17 +238,6 @@ pub(super) fn quote(line: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn failed_process_is_parsed_only_if_unique() {
-        let one = "Task failed. Process 'main' failed with status 3";
-        assert_eq!(failed_process(one), Some("main"));
-        assert_eq!(
-            failed_process(&format!("{one}, and one more process failed.")),
-            None
-        );
-        assert_eq!(failed_process("Failed health check!"), None);
-    }
 
     #[test]
     fn output_is_limited_in_lines_and_width() {

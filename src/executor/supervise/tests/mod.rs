@@ -378,6 +378,8 @@ fn failure_message_includes_process_and_exit() {
     world.exit(0, Exit::Code(3));
     let expected = "Task failed. Process 'main' failed with status 3.";
     assert_eq!(message(&world), expected);
+    let culprit = |world: &World| world.supervisor.failed_process(TaskState::Failed);
+    assert_eq!(culprit(&world).as_deref(), Some("main"));
     let mut twice = process("main");
     twice.max_failures = 2;
     let mut definition = task(vec![twice, process("other")]);
@@ -392,6 +394,7 @@ fn failure_message_includes_process_and_exit() {
     let expected = "Task failed. Process 'main' failed with status 2 in the last of 2 failed runs, \
                     and one more process failed.";
     assert_eq!(message(&world), expected);
+    assert_eq!(culprit(&world), None);
     let mut definition = task(vec![process("main")]);
     definition.processes[0].max_failures = 0;
     let mut world = World::new(definition);

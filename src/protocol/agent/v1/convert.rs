@@ -147,6 +147,7 @@ impl From<v1::Report> for TaskReport {
         let failure = report.message.as_deref().filter(|_| is_failed);
         Self {
             exit: failure.and_then(aurora_model::v1::exit),
+            failed_process: None,
             task: TaskId::new(&report.task),
             sequence: report.sequence,
             state: match report.state {

@@ -62,6 +62,17 @@ fn build_failure() -> Op {
     op
 }
 
+fn process_failure() -> Op {
+    Op::SetStatus {
+        task: TaskId::new("t-0"),
+        event: TaskEvent {
+            failed_process: Some("main".into()),
+            ..event(ScheduleStatus::Failed)
+        },
+        failed: true,
+    }
+}
+
 fn access_ops() -> Vec<Op> {
     let remove = |kind| Op::RemoveAlert {
         kind,
@@ -299,6 +310,7 @@ pub(super) fn records() -> Vec<Record> {
         batch(vec![build_failure()]),
         batch(access_ops()),
         batch(notify_ops()),
+        batch(vec![process_failure()]),
     ]
 }
 
@@ -314,6 +326,7 @@ fn every_operation_requires_level_6() {
         .chain(data_ops())
         .chain(source_ops())
         .chain(notify_ops())
+        .chain([process_failure()])
     {
         assert_eq!(required_level(std::slice::from_ref(&op)), 6, "{op:?}");
     }
