@@ -55,6 +55,7 @@ fn with_updates(ids: &[(&str, aurora_model::UpdateStatus)]) -> Tables {
             user: Some("jane".into()),
             message: None,
             failure: None,
+            waits_for_build: false,
         };
         let range = aurora_model::InstanceRange { first: 0, last: 1 };
         let settings = JobUpdateSettings {

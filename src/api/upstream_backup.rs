@@ -243,6 +243,7 @@ fn update_event(event: &api::JobUpdateEvent) -> Option<UpdateEvent> {
         user: event.user.as_deref().map(Into::into),
         message: event.message.as_deref().map(Into::into),
         failure: None,
+        waits_for_build: false,
     })
 }
 

@@ -434,6 +434,8 @@ pub struct UpdateEvent {
     pub message: Option<ArcStr>,
     /// The failure that made the scheduler roll back or give up.
     pub failure: Option<UpdateFailure>,
+    /// Whether the update is held back from this event on, until the hosts have its `Build`.
+    pub waits_for_build: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -456,7 +458,7 @@ tagged_struct! {
         9 wait_for_batch_completion, 10 guarded since 6, 11 progress_deadline_secs since 6, 12 overlap since 6,
     }
     JobUpdate { 0 key, 1 user, 2 metadata, 3 initial, 4 desired, 5 settings }
-    UpdateEvent { 0 at, 1 status, 2 user, 3 message, 4 failure since 6 }
+    UpdateEvent { 0 at, 1 status, 2 user, 3 message, 4 failure since 6, 5 waits_for_build since 6 }
     UpdateFailure { 0 cause, 1 instance, 2 task }
     InstanceUpdateEvent { 0 instance, 1 at, 2 action, 3 message }
 }

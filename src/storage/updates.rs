@@ -377,6 +377,7 @@ mod tests {
             user: None,
             message: None,
             failure: None,
+            waits_for_build: false,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Holds an update back until the hosts have its `Build`, whichever client started it.
 
 use super::super::Engine;
-use super::{set_status, set_status_after};
+use super::{add_event, next_event, set_status, set_status_after};
 use crate::jobs::builds::{Builds, started};
 use crate::tasks::temporary::build_hosts;
 use aurora_base::clock::Now;
@@ -9,14 +9,12 @@ use aurora_domain::temporary::has_same_build;
 use aurora_model::{ScheduleStatus, UpdateFailure, UpdateFailureCause, UpdateStatus};
 use aurora_storage::UpdateRecord;
 
-const WAITING: &str = "Waiting for the build.";
-
 impl Engine {
     /// Returns whether the update must skip this turn. If the build has failed, it is rolled back with no task changed.
     pub(super) fn hold_for_build(&mut self, now: Now, record: &UpdateRecord) -> bool {
         let (key, update, status) = (record.key(), record.update(), record.status());
         let last = record.events().last();
-        let was_waiting = last.is_some_and(|it| it.message.as_deref() == Some(WAITING));
+        let was_waiting = last.is_some_and(|it| it.waits_for_build);
         let mut hosts = self
             .head
             .active_tasks_of_job(&key.job)
@@ -60,7 +58,12 @@ impl Engine {
             builds.start(step, config, &progress.pending);
             // The second event also restarts the progress deadline.
             match (was_waiting, is_waiting) {
-                (false, true) => set_status(step, key, status, None, Some(WAITING)),
+                (false, true) => {
+                    let mut event =
+                        next_event(step, key, status, None, Some("Waiting for the build."));
+                    event.waits_for_build = true;
+                    add_event(step, key, event);
+                }
                 (true, false) => set_status(step, key, status, None, Some("Finished waiting.")),
                 _ => {}
             }

@@ -101,16 +101,36 @@ fn set_status_after(
     message: Option<&str>,
     failure: Option<UpdateFailure>,
 ) {
-    let record = step.tables.updates().get(key);
-    let from = record.map_or(status, |record| record.status());
-    let last = record.map(|record| record.modified()).unwrap_or_default();
     let event = UpdateEvent {
+        failure: failure.filter(|_| step.context.level >= UpdateSettings::GUARDED_LEVEL),
+        ..next_event(step, key, status, user, message)
+    };
+    add_event(step, key, event);
+}
+
+/// Creates an event that is later than all others of the update.
+fn next_event(
+    step: &Step<'_>,
+    key: &UpdateKey,
+    status: UpdateStatus,
+    user: Option<&str>,
+    message: Option<&str>,
+) -> UpdateEvent {
+    let record = step.tables.updates().get(key);
+    let last = record.map(|record| record.modified()).unwrap_or_default();
+    UpdateEvent {
         at: step.now.wall.max(last + Duration::from_millis(1)),
         status,
         user: user.map(Into::into),
         message: message.map(Into::into),
-        failure: failure.filter(|_| step.context.level >= UpdateSettings::GUARDED_LEVEL),
-    };
+        failure: None,
+        waits_for_build: false,
+    }
+}
+
+fn add_event(step: &mut Step<'_>, key: &UpdateKey, event: UpdateEvent) {
+    let (record, status) = (step.tables.updates().get(key), event.status);
+    let from = record.map_or(status, |record| record.status());
     step.context.count(transition_counter(status), 1);
     step.apply(Op::Update(UpdateOp::Event {
         key: key.clone(),

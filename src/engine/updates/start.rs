@@ -47,6 +47,7 @@ pub(super) fn start(
         user: Some(user.into()),
         message: message.map(Into::into),
         failure: None,
+        waits_for_build: false,
     };
     let key = update.key.clone();
     if update.settings.progress_deadline().is_some() && !request.config.runtime.expose.is_empty() {
@@ -137,6 +138,7 @@ fn check_quota(step: &Step<'_>, update: &Arc<JobUpdate>) -> Result<(), Reply> {
         user: None,
         message: None,
         failure: None,
+        waits_for_build: false,
     };
     let update = Arc::clone(update);
     let op = Op::Update(UpdateOp::Start { update, event });

@@ -21,6 +21,7 @@ impl Engine {
                 user: None,
                 message: Some("Superseded by a later change of the job.".into()),
                 failure: None,
+                waits_for_build: false,
             },
         };
         let superseded = records.filter(|it| is_superseded(&self.head, it));

@@ -175,6 +175,7 @@ pub(crate) fn update(id: &str, events: u32, overrides: u32, metadata: u32) -> Ve
         user: Some("bench".into()),
         message: None,
         failure: None,
+        waits_for_build: false,
     };
     let update = Arc::new(update);
     let events = (0..events).map(happened).collect();

@@ -173,6 +173,7 @@ impl Cluster {
                 instance: 0,
                 task: None,
             }),
+            waits_for_build: false,
         };
         let start = Op::Update(UpdateOp::Start { update, event });
         self.tables.apply(&start).unwrap();

@@ -21,6 +21,7 @@ fn guarded_update_ops() -> Vec<Op> {
         user: None,
         message: None,
         failure,
+        waits_for_build: false,
     };
     let mut update = update(UpdateStrategy::Queue { group_size: 1 });
     let settings = &mut Arc::make_mut(&mut update).settings;
@@ -71,6 +72,14 @@ fn process_failure() -> Op {
         },
         failed: true,
     }
+}
+
+fn build_wait() -> Op {
+    let mut op = guarded_update_ops().remove(0);
+    if let Op::Update(UpdateOp::Event { event, .. }) = &mut op {
+        (event.failure, event.waits_for_build) = (None, true);
+    }
+    op
 }
 
 fn access_ops() -> Vec<Op> {
@@ -311,6 +320,7 @@ pub(super) fn records() -> Vec<Record> {
         batch(access_ops()),
         batch(notify_ops()),
         batch(vec![process_failure()]),
+        batch(vec![build_wait()]),
     ]
 }
 
@@ -326,7 +336,7 @@ fn every_operation_requires_level_6() {
         .chain(data_ops())
         .chain(source_ops())
         .chain(notify_ops())
-        .chain([process_failure()])
+        .chain([process_failure(), build_wait()])
     {
         assert_eq!(required_level(std::slice::from_ref(&op)), 6, "{op:?}");
     }

@@ -364,6 +364,7 @@ fn update_ops() -> Vec<Op> {
         user: Some("someone".into()),
         message: Some("because".into()),
         failure: None,
+        waits_for_build: false,
     };
     let instance = InstanceUpdateEvent {
         instance: 9,

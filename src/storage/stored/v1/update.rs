@@ -320,6 +320,7 @@ impl Reader {
             user: self.optional(event.user)?,
             message: self.optional(event.message)?,
             failure: None,
+            waits_for_build: false,
         })
     }
 
