@@ -185,6 +185,26 @@ fn banned_patterns_do_not_occur() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
+#[test]
+fn public_errors_are_not_strings() {
+    let function = r"(?:async |const )?fn [^{;]*";
+    let others = r"trait (?s:.*?)\n\}|type [^;]*|struct \w+\([^;]*|\w+: .*";
+    let item = regex_lite::Regex::new(&format!("^(?:{function}|{others})")).unwrap();
+    let value = r"(?:[^<>]|<(?:[^<>]|<(?:[^<>]|<[^<>]*>)*>)*>)*";
+    let untyped = format!(r"Result<{value},\s+(?:String|&(?:'\w+ )?str),?\s*>");
+    let untyped = regex_lite::Regex::new(&untyped).unwrap();
+    let mut wrong = Vec::new();
+    for (file, text) in rust_files("src").iter().filter(|it| !is_test(&it.0)) {
+        for (at, keyword) in text.match_indices("pub ") {
+            let found = item.find(&text[at + keyword.len()..]).map(|it| it.as_str());
+            if let Some(found) = found.filter(|it| it.contains("Result<") && untyped.is_match(it)) {
+                wrong.push(format!("src/{file}: needs an error type: {found}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
 /// Asserts that `package` links `expected` and none of `banned`, directly or indirectly.
 fn check_dependencies(package: &str, expected: &str, banned: &[&str]) {
     let output = std::process::Command::new(env!("CARGO"))

@@ -120,7 +120,7 @@ impl Api {
     pub(super) async fn set_secret(&self, origin: Origin<'_>, args: SetSecret) -> Handled {
         let id = secret_id(args.key.as_ref())?;
         let value = respond::required(args.value, "value")?;
-        value.check().map_err(respond::invalid)?;
+        value.check().map_err(|it| respond::invalid(it.as_str()))?;
         let value = value.0.as_bytes();
         let cipher = self
             .secret_cipher

@@ -5,6 +5,23 @@ const RECORD_MAX: usize = 256 << 20;
 /// Maximum number of digits in a length.
 const DIGITS_MAX: usize = 20;
 
+/// The stream is not valid RecordIO.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.as_str())]
+pub enum FramingError {
+    MissingLength,
+    InvalidLength,
+}
+
+impl FramingError {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::MissingLength => "a record has no length",
+            Self::InvalidLength => "a record has an invalid length",
+        }
+    }
+}
+
 /// Splits a stream into records, regardless of how it is chunked.
 #[derive(Debug, Default)]
 pub struct RecordIo {
@@ -28,12 +45,12 @@ impl RecordIo {
     /// # Errors
     ///
     /// The length prefix is missing or invalid.
-    pub fn next_record(&mut self) -> Result<Option<&[u8]>, &'static str> {
+    pub fn next_record(&mut self) -> Result<Option<&[u8]>, FramingError> {
         let rest = &self.buffer[self.taken..];
         let head = &rest[..rest.len().min(DIGITS_MAX + 1)];
         let Some(end) = head.iter().position(|byte| *byte == b'\n') else {
             return if head.len() > DIGITS_MAX {
-                Err("a record has no length")
+                Err(FramingError::MissingLength)
             } else {
                 Ok(None)
             };
@@ -41,7 +58,7 @@ impl RecordIo {
         let length = std::str::from_utf8(&rest[..end]).ok();
         let length: Option<usize> = length.and_then(|digits| digits.parse().ok());
         let length = length.filter(|length| *length <= RECORD_MAX);
-        let length = length.ok_or("a record has an invalid length")?;
+        let length = length.ok_or(FramingError::InvalidLength)?;
         let Some(record) = rest.get(end + 1..end + 1 + length) else {
             return Ok(None);
         };

@@ -5,7 +5,7 @@
 use super::secret_input::disable_core_dumps;
 use aurora_base::config_file;
 use aurora_model::is_identifier;
-use aurora_thrift::api::SecretText;
+use aurora_thrift::api::{InvalidSecret, SecretText};
 
 const NOT_AN_ASSIGNMENT: &str = "expected NAME=VALUE; put a value of several lines in quotes";
 const UNKNOWN_REFERENCE: &str = "only ${NAME} of an earlier line can be expanded; put the value in single \
@@ -84,7 +84,7 @@ impl EnvFile {
             _ => self.expand(unquoted(right)?, false)?,
         });
         if !value.0.is_empty() {
-            value.check()?;
+            value.check().map_err(InvalidSecret::as_str)?;
         }
         if let Some(at) = self.variables.iter().position(|it| it.name == name) {
             let earlier = self.variables.remove(at).line;
@@ -147,7 +147,7 @@ impl EnvFile {
                 _ => value.push(next),
             }
             if value.len() > SecretText::BYTES_MAX {
-                return Err(SecretText::TOO_LARGE);
+                return Err(InvalidSecret::TooLarge.as_str());
             }
         }
         Ok(value)

@@ -6,7 +6,8 @@
 use crate::clusters::Cluster;
 use aurora_base::config_file::{self, Json};
 use aurora_registry::{
-    CredentialSource, Credentials, Reference, Registry, RegistryError, RegistryOptions, Remedy,
+    CredentialError, CredentialSource, Credentials, Reference, Registry, RegistryError,
+    RegistryOptions, Remedy,
 };
 use serde_json::Value;
 use std::path::PathBuf;
@@ -91,7 +92,7 @@ fn explain(error: &RegistryError) -> String {
 }
 
 /// Returns the user's credentials as stored by `docker login` or `podman login`.
-fn credentials(image: &Reference) -> Result<Option<Credentials>, String> {
+fn credentials(image: &Reference) -> Result<Option<Credentials>, CredentialError> {
     let variable = |name| {
         std::env::var_os(name)
             .filter(|it| !it.is_empty())
@@ -105,10 +106,11 @@ fn credentials(image: &Reference) -> Result<Option<Credentials>, String> {
     ];
     for path in paths.into_iter().flatten().filter(|it| it.exists()) {
         let file: Value = config_file::load(path.clone(), |text| Json::new(text).parse())
-            .map_err(|it| it.to_string())?;
+            .map_err(|it| CredentialError::File(it.to_string()))?;
         let source = CredentialSource::find(image, &file);
-        let source = source.map_err(|reason| format!("{}: {reason}", path.display()))?;
-        if let Some(credentials) = source.resolve().map_err(|it| it.to_string())? {
+        let source = source
+            .map_err(|reason| CredentialError::File(format!("{}: {reason}", path.display())))?;
+        if let Some(credentials) = source.resolve()? {
             return Ok(Some(credentials));
         }
     }

@@ -36,7 +36,7 @@ mod uptime;
 mod wait;
 
 pub use commands::host::config::{DaemonConfig, EffectiveFlag, InspectHost};
-pub use commands::host::join::{JoinHost, JoinOptions};
+pub use commands::host::join::{JoinError, JoinHost, JoinOptions};
 
 use aurora_base::rng::Rng;
 use context::{Context, RealTime, Settings};

@@ -3,7 +3,7 @@
 use super::context::Context;
 use super::exit::{CommandError, Exit};
 use super::tty::RawMode;
-use aurora_thrift::api::SecretText;
+use aurora_thrift::api::{InvalidSecret, SecretText};
 use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::termios::{FlushArg, tcflush};
 use std::io::{self, BufRead, IsTerminal, Read};
@@ -79,7 +79,7 @@ fn read_line(input: &mut impl BufRead) -> Result<Vec<u8>, CommandError> {
 /// line ending: OpenSSH rejects a key without the last one.
 fn parse(bytes: &[u8]) -> Result<SecretText, &'static str> {
     if bytes.len() > INPUT_BYTES_MAX {
-        return Err(SecretText::TOO_LARGE);
+        return Err(InvalidSecret::TooLarge.as_str());
     }
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
@@ -92,7 +92,7 @@ fn parse(bytes: &[u8]) -> Result<SecretText, &'static str> {
         .or_else(|| text.strip_suffix('\n'));
     let line = stripped.filter(|it| !it.contains('\n'));
     let value = SecretText(line.unwrap_or(&text).to_owned());
-    value.check().map(|()| value)
+    value.check().map_err(InvalidSecret::as_str).map(|()| value)
 }
 
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {

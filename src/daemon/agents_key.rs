@@ -31,7 +31,7 @@ pub(super) fn load(file: &Path, replaces: Option<&str>) -> Result<(SecretKey, Ag
             let key = SecretKey::random(KeyKind::Agent);
             let (path, unsaved) = (file.to_owned(), key.clone());
             let save = move || {
-                keys::save(&path, &unsaved, None).map_err(|error| error.to_string())?;
+                keys::save(&path, &unsaved, None)?;
                 log::info!(
                     "generated the agent key {}; copy it to the agents and the other schedulers",
                     path.display()

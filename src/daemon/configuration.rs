@@ -48,6 +48,24 @@ const DAEMONS: [Daemon; 2] = [
     },
 ];
 
+#[derive(Debug, thiserror::Error)]
+enum ScriptError {
+    #[error("cannot run {0}: {1}")]
+    Spawn(String, io::Error),
+    #[error("{script} failed: {stderr}")]
+    Failed { script: String, stderr: String },
+}
+
+impl ScriptError {
+    fn is_permission_denied(&self) -> bool {
+        match self {
+            Self::Spawn(_, error) => error.kind() == ErrorKind::PermissionDenied,
+            // The shell has no exit status for this.
+            Self::Failed { stderr, .. } => stderr.contains("Permission denied"),
+        }
+    }
+}
+
 /// What a startup script would pass to its daemon.
 pub(super) struct Startup {
     pub args: Vec<String>,
@@ -57,14 +75,14 @@ pub(super) struct Startup {
 impl Startup {
     /// Runs a startup script in the mode that prints its flags. Returns `None` if its package is not installed.
     pub(super) fn read(service: &str) -> Option<Result<Self, String>> {
-        Self::script(service).map(|it| Self::run(&it))
+        Self::script(service).map(|it| Self::run(&it).map_err(|error| error.to_string()))
     }
 
     fn script(service: &str) -> Option<String> {
         Some(format!("/usr/bin/{service}-startup")).filter(|it| Path::new(it).exists())
     }
 
-    fn run(script: &str) -> Result<Self, String> {
+    fn run(script: &str) -> Result<Self, ScriptError> {
         let user = User::from_uid(geteuid()).ok().flatten();
         let login = user
             .into_iter()
@@ -76,10 +94,13 @@ impl Startup {
             .env("AURORA_PRINT_FLAGS", "1")
             .current_dir("/")
             .output()
-            .map_err(|error| format!("cannot run {script}: {error}"))?;
+            .map_err(|error| ScriptError::Spawn(script.to_owned(), error))?;
         let stderr = String::from_utf8_lossy(&output.stderr);
         if !output.status.success() {
-            return Err(format!("{script} failed: {}", redact_text(stderr.trim())));
+            return Err(ScriptError::Failed {
+                script: script.to_owned(),
+                stderr: redact_text(stderr.trim()),
+            });
         }
         // The configuration file is a shell script, which may print something first.
         let stdout = String::from_utf8_lossy(&output.stdout);
@@ -215,11 +236,11 @@ impl Daemon {
         }
         let startup = match Startup::run(script) {
             // The shell file includes one that only the daemon may read.
-            Err(error) if !has_same_access && error.contains("Permission denied") => {
+            Err(error) if !has_same_access && error.is_permission_denied() => {
                 config.unreadable.push("a file that it includes".into());
                 return Ok(());
             }
-            result => result.map_err(Failure::new)?,
+            result => result.map_err(|it| Failure::new(it.to_string()))?,
         };
         config.warnings = startup.warnings;
         let flags = if has_same_access {

@@ -166,7 +166,9 @@ fn run(program: Program, args: &[String], out: &mut dyn Write, err: &mut dyn Wri
         }
         Program::Agent => agent::run(args, out),
         Program::Client => {
-            return aurora_client::main(args, out, err, Some((join::run, configuration::inspect)));
+            let join: aurora_client::JoinHost =
+                |options, ctx| join::run(options, ctx).map_err(aurora_client::JoinError);
+            return aurora_client::main(args, out, err, Some((join, configuration::inspect)));
         }
         // Only their version is printed here.
         Program::CopyHelper | Program::Executor => Ok(()),

@@ -216,11 +216,12 @@ impl ExecutorFlags {
                 self.announcer.allows_paths = value == "true";
             }
             "announcer-ensemble" => {
-                self.announcer.ensemble = Some(Ensemble::parse(&value).map_err(choice)?);
+                self.announcer.ensemble =
+                    Some(Ensemble::parse(&value).map_err(|it| choice(it.as_str()))?);
             }
             "announcer-hostname" => self.announcer.hostname = Some(value),
             "announcer-serverset-path" => {
-                check_path(&value).map_err(choice)?;
+                check_path(&value).map_err(|it| choice(it.as_str()))?;
                 self.announcer.root = Some(value);
             }
             "announcer-zookeeper-auth-config" => self.announcer.access_file = Some(value),

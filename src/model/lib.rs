@@ -43,7 +43,7 @@ pub use image_process::ImageProcess;
 pub use job::{CronCollisionPolicy, JobConfiguration, JobKey};
 pub use job_build::Build;
 pub use launch::{ExecutorSetup, LaunchOrder, TaskReport, TaskState};
-pub use notify::{NotifyFormat, NotifyUrl};
+pub use notify::{InvalidNotify, NotifyFormat, NotifyUrl};
 pub use problem::{JobCondition, Problem, ProblemKey, ProblemKind, Severity, Subject};
 pub use quota::Quota;
 pub use read_policy::ReadPolicy;

@@ -4,6 +4,21 @@ use aurora_base::address::UrlParts;
 use aurora_base::tagged_enum;
 use std::fmt;
 
+/// The rule that a URL or a format violates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidNotify {
+    #[error("must start with https:// or http://")]
+    Scheme,
+    #[error("must be at most 2048 characters long")]
+    Length,
+    #[error("must contain only ASCII characters and no whitespace")]
+    Characters,
+    #[error("must have a valid host and port")]
+    Host,
+    #[error("must be json, ntfy, google-chat or teams")]
+    Format,
+}
+
 /// The `url` of a job's `Notify`. Only schedulers use it: it is never sent to an agent.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum NotifyUrl {
@@ -19,18 +34,18 @@ impl NotifyUrl {
     /// # Errors
     ///
     /// Returns the violated rule. The error never contains any part of the URL.
-    pub fn check(url: &str) -> Result<(), &'static str> {
+    pub fn check(url: &str) -> Result<(), InvalidNotify> {
         let has_host = UrlParts::split(url)
             .host_port()
             .is_some_and(|it| it.has_valid_host());
         if !url.starts_with("https://") && !url.starts_with("http://") {
-            Err("must start with https:// or http://")
+            Err(InvalidNotify::Scheme)
         } else if url.len() > 2_048 {
-            Err("must be at most 2048 characters long")
+            Err(InvalidNotify::Length)
         } else if !url.bytes().all(|byte| byte.is_ascii_graphic()) {
-            Err("must contain only ASCII characters and no whitespace")
+            Err(InvalidNotify::Characters)
         } else if !has_host {
-            Err("must have a valid host and port")
+            Err(InvalidNotify::Host)
         } else {
             Ok(())
         }
@@ -76,10 +91,10 @@ impl NotifyFormat {
     /// # Errors
     ///
     /// Returns the violated rule.
-    pub fn parse(name: &str) -> Result<Self, &'static str> {
+    pub fn parse(name: &str) -> Result<Self, InvalidNotify> {
         let all = [Self::Json, Self::Ntfy, Self::GoogleChat, Self::Teams];
         let found = all.into_iter().find(|it| it.name() == name);
-        found.ok_or("must be json, ntfy, google-chat or teams")
+        found.ok_or(InvalidNotify::Format)
     }
 
     /// Returns the usual format for the URL of a known service. It is only advice, because an ntfy template or a

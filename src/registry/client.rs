@@ -7,7 +7,9 @@ use crate::platform::Platforms;
 use crate::reference::{DOCKER_HUB, DOCKER_HUB_API, is_digest};
 use crate::retry::Retry;
 use crate::transport::{DOCUMENT_BYTES_MAX, Response, Transport, header, printable, read_document};
-use crate::{Blob, Credentials, Manifest, Reference, RegistryError, RegistryOptions};
+use crate::{
+    Blob, CredentialError, Credentials, Manifest, Reference, RegistryError, RegistryOptions,
+};
 use aurora_base::address::{HostPort, UrlParts, is_loopback};
 use aurora_base::sha256::Sha256;
 use serde_json::Value;
@@ -18,7 +20,8 @@ use ureq::http::Method;
 const INDEX_DEPTH_MAX: usize = 4;
 
 /// Returns the credentials for an image. For a mirror, the reference names the mirror as its registry.
-pub type CredentialLookup<'a> = dyn Fn(&Reference) -> Result<Option<Credentials>, String> + 'a;
+pub type CredentialLookup<'a> =
+    dyn Fn(&Reference) -> Result<Option<Credentials>, CredentialError> + 'a;
 
 /// A client for the servers that host one image.
 pub struct Registry<'a> {

@@ -10,6 +10,9 @@ use std::fmt;
 
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialError {
+    /// The file is unreadable or malformed. The message names it.
+    #[error("{0}")]
+    File(String),
     #[error("'auth' of {0} is not USER:PASSWORD in base64")]
     InvalidAuth(String),
     #[error("{0} is not in PATH")]

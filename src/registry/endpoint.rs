@@ -2,7 +2,7 @@
 
 use crate::challenge::Challenge;
 use crate::transport::{Response, Transport, Url, detail, read_document, status_error};
-use crate::{CredentialLookup, Credentials, Reference, RegistryError};
+use crate::{CredentialError, CredentialLookup, Credentials, Reference, RegistryError};
 use aurora_base::address::{UrlParts, is_loopback};
 use aurora_base::{base64, percent};
 use serde_json::Value;
@@ -34,7 +34,7 @@ pub(crate) struct Endpoint<'a> {
     bases: Vec<String>,
     lookup: &'a CredentialLookup<'a>,
     /// Looked up at the first challenge, because that may run a helper program.
-    credentials: OnceCell<Result<Option<Credentials>, String>>,
+    credentials: OnceCell<Result<Option<Credentials>, CredentialError>>,
     /// The `Authorization` header for each origin.
     authorizations: BTreeMap<String, String>,
 }

@@ -21,7 +21,7 @@ mod transport;
 
 pub use blob::BlobReader;
 pub use client::{CredentialLookup, Registry};
-pub use credentials::{CredentialSource, Credentials};
+pub use credentials::{CredentialError, CredentialSource, Credentials};
 pub use error::{RegistryError, Remedy};
 pub use manifest::{Blob, Manifest};
 pub use options::{InvalidOption, RegistryOptions};

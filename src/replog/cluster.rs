@@ -24,7 +24,7 @@ pub trait Owner: Debug + Send + Sync {
 
     /// Starts copying the data that is stored outside the log to the replica at `address`, which
     /// may be this one. Fails with the reason until the copy is complete.
-    fn copy_to(&self, address: &str) -> Boxed<Result<(), String>>;
+    fn copy_to(&self, address: &str) -> Boxed<std::io::Result<()>>;
 }
 
 /// The membership state of a replica.

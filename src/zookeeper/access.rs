@@ -1,5 +1,6 @@
 //! ZooKeeper credentials, and the ACLs of the nodes that we create.
 
+use crate::ensemble::Expected;
 use aurora_base::base64;
 use aurora_base::config_file::{Json, ParseError};
 use serde::Deserialize;
@@ -101,10 +102,10 @@ impl Access {
     /// # Errors
     ///
     /// Returns the expected format if there is not exactly one colon.
-    pub fn of_credentials(credentials: &str) -> Result<Self, &'static str> {
+    pub fn of_credentials(credentials: &str) -> Result<Self, Expected> {
         let (user, password) = credentials.split_once(':').unwrap_or_default();
         if user.is_empty() || password.is_empty() || password.contains(':') {
-            return Err("USER:PASSWORD, with one colon");
+            return Err(Expected::Credentials);
         }
         Ok(Self {
             credentials: vec![AuthInfo {

@@ -6,6 +6,25 @@ use std::net::{IpAddr, SocketAddr};
 
 const PORT: u16 = 2181;
 
+/// The format that an invalid setting should have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.as_str())]
+pub enum Expected {
+    Servers,
+    Path,
+    Credentials,
+}
+
+impl Expected {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Servers => "HOST:PORT,HOST:PORT",
+            Self::Path => "a path such as /aurora/scheduler",
+            Self::Credentials => "USER:PASSWORD, with one colon",
+        }
+    }
+}
+
 /// The servers' names and ports, and the chroot path of all nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ensemble {
@@ -19,13 +38,13 @@ impl Ensemble {
     /// # Errors
     ///
     /// Returns the expected format.
-    pub fn parse(text: &str) -> Result<Self, &'static str> {
+    pub fn parse(text: &str) -> Result<Self, Expected> {
         let (servers, chroot) = match text.split_once('/') {
             Some((servers, path)) => (servers, format!("/{path}")),
             None => (text, String::new()),
         };
         let servers: Option<Vec<_>> = servers.split(',').map(|it| server(it.trim())).collect();
-        let servers = servers.ok_or("HOST:PORT,HOST:PORT")?;
+        let servers = servers.ok_or(Expected::Servers)?;
         Ok(Self {
             servers,
             chroot: chroot.trim_end_matches('/').to_owned(),
@@ -37,7 +56,7 @@ impl Ensemble {
     /// # Errors
     ///
     /// If the path is invalid.
-    pub fn below(mut self, path: &str) -> Result<Self, &'static str> {
+    pub fn below(mut self, path: &str) -> Result<Self, Expected> {
         check_path(path)?;
         self.chroot.push_str(path.trim_end_matches('/'));
         Ok(self)
@@ -82,7 +101,7 @@ impl fmt::Display for Ensemble {
 /// # Errors
 ///
 /// Returns the expected format.
-pub fn check_path(path: &str) -> Result<(), &'static str> {
+pub fn check_path(path: &str) -> Result<(), Expected> {
     let parts = path
         .strip_prefix('/')
         .map(|rest| rest.trim_end_matches('/'));
@@ -91,7 +110,7 @@ pub fn check_path(path: &str) -> Result<(), &'static str> {
     if is_path && !path.chars().any(char::is_control) {
         Ok(())
     } else {
-        Err("a path such as /aurora/scheduler")
+        Err(Expected::Path)
     }
 }
 

@@ -59,14 +59,18 @@ fn describe(job: &LoadedJob) -> Value {
             *it = json!({"key": it["name"], "value": it["value"]});
         }
     }
-    let update = job.update.as_ref().map(|settings| {
-        let mut settings = to_json(settings);
-        if settings["blockIfNoPulsesAfterMs"] == 0 {
-            settings["blockIfNoPulsesAfterMs"] = Value::Null;
-        }
-        reshape(&mut settings, &["updateOnlyTheseInstances"], &[]);
-        settings
-    });
+    let update = job
+        .update
+        .as_ref()
+        .map_err(ToString::to_string)
+        .map(|settings| {
+            let mut settings = to_json(settings);
+            if settings["blockIfNoPulsesAfterMs"] == 0 {
+                settings["blockIfNoPulsesAfterMs"] = Value::Null;
+            }
+            reshape(&mut settings, &["updateOnlyTheseInstances"], &[]);
+            settings
+        });
     json!({"key": job.key, "job": job.job, "config": config, "update": update, "hooks": job.hooks})
 }
 

@@ -98,7 +98,7 @@ fn replace_job(
         let previous = update.settings.take().unwrap_or_default();
         update.settings = Some(JobUpdateSettings {
             update_only_these_instances: previous.update_only_these_instances,
-            ..job.update.map_err(|reason| invalid(&reason))?
+            ..job.update.map_err(|reason| invalid(&reason.to_string()))?
         });
     }
     if job.config.instance_count != original.config.instance_count {

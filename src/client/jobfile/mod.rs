@@ -82,6 +82,11 @@ pub struct LoadResponse {
     pub warnings: Vec<String>,
 }
 
+/// An error in `update_config`, which only fails the commands that use it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidUpdateConfig(String);
+
 /// One job of a file.
 #[derive(Clone, Debug)]
 pub struct LoadedJob {
@@ -95,7 +100,7 @@ pub struct LoadedJob {
     /// The ports that only a template can still use, each with the warning that packing prints if none does.
     pub(crate) unused_ports: Vec<(String, String)>,
     /// The update settings, or the reason why `update_config` is invalid (exit status 3).
-    pub update: Result<JobUpdateSettings, String>,
+    pub update: Result<JobUpdateSettings, InvalidUpdateConfig>,
     /// The names of the file's hooks, if the job enables them.
     pub hooks: Vec<String>,
     /// Zero-based index of the job in its file.

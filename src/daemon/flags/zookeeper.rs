@@ -7,12 +7,12 @@ use crate::daemon::exit::Failure;
 use crate::daemon::log_group::{KeyFiles, PeerDiscovery};
 use crate::daemon::log_tool;
 use aurora_base::secret::hide;
-use aurora_zookeeper::ensemble::check_path;
+use aurora_zookeeper::ensemble::{Expected, check_path};
 use aurora_zookeeper::member::PREFIX;
 use aurora_zookeeper::{Access, Directory, Ensemble};
 use std::path::Path;
 
-fn invalid(flags: &Values, name: &'static str) -> impl Fn(&str) -> Failure {
+fn invalid(flags: &Values, name: &'static str) -> impl Fn(Expected) -> Failure {
     let value = hide(flags.text(name).unwrap_or_default()).into_owned();
     move |expected| Failure::new(format!("-{name}={value}: expected {expected}"))
 }

@@ -222,7 +222,11 @@ impl Connection {
     pub(super) async fn events(&mut self) -> Result<Vec<Event>, MesosError> {
         loop {
             let mut events: Vec<Event> = Vec::new();
-            while let Some(record) = self.records.next_record().map_err(MesosError::Stream)? {
+            while let Some(record) = self
+                .records
+                .next_record()
+                .map_err(|it| MesosError::Stream(it.as_str()))?
+            {
                 match serde_json::from_slice(record) {
                     Ok(event) => events.push(event),
                     Err(error) => {

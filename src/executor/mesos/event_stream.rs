@@ -47,7 +47,7 @@ impl EventStream {
             if self.exchange.decoder.is_complete() {
                 return Err("the agent closed the event stream".to_owned());
             }
-            while let Some(record) = self.records.next_record()? {
+            while let Some(record) = self.records.next_record().map_err(|it| it.to_string())? {
                 records.push(record.to_vec());
             }
         }

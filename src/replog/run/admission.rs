@@ -282,7 +282,7 @@ async fn probe(hello: Arc<Hello>, key: SecretKey, owner: Option<Arc<dyn Owner>>)
         }
     };
     if let Some(owner) = owner {
-        owner.copy_to(address).await?;
+        owner.copy_to(address).await.map_err(|it| it.to_string())?;
     }
     let peers = report.members.iter();
     let peers = peers.filter(|it| it.is_connected && it.address != **address);

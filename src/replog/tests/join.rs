@@ -21,9 +21,11 @@ impl Owner for FakeOwner {
         Some(self.has_jobs)
     }
 
-    fn copy_to(&self, _: &str) -> Boxed<Result<(), String>> {
+    fn copy_to(&self, _: &str) -> Boxed<std::io::Result<()>> {
         let is_copying = self.is_copying.load(Ordering::Relaxed);
-        let result = is_copying.then(|| "copying".to_owned()).map_or(Ok(()), Err);
+        let result = is_copying
+            .then(|| std::io::Error::other("copying"))
+            .map_or(Ok(()), Err);
         Box::pin(std::future::ready(result))
     }
 }

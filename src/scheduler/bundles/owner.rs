@@ -4,6 +4,7 @@ use super::{BundleError, BundleId, Bundles, references};
 use crate::Handle;
 use aurora_replog::Owner;
 use futures_lite::future::Boxed;
+use std::io;
 
 #[derive(Clone, Debug)]
 pub(super) struct LogOwner {
@@ -17,13 +18,18 @@ impl Owner for LogOwner {
         is_leading.then(|| !self.scheduler.tables().is_blank())
     }
 
-    fn copy_to(&self, address: &str) -> Boxed<Result<(), String>> {
+    fn copy_to(&self, address: &str) -> Boxed<io::Result<()>> {
         let (owner, address) = (self.clone(), address.to_owned());
         Box::pin(async move {
             match owner.missing_at(&address).await {
                 Ok(0) => Ok(()),
-                Ok(count) => Err(format!("it is copying Files content ({count} missing)")),
-                Err(error) => Err(format!("cannot copy Files content to it: {error}")),
+                Ok(count) => Err(io::Error::new(
+                    io::ErrorKind::WouldBlock,
+                    format!("it is copying Files content ({count} missing)"),
+                )),
+                Err(error) => Err(io::Error::other(format!(
+                    "cannot copy Files content to it: {error}"
+                ))),
             }
         })
     }

@@ -59,7 +59,7 @@ pub struct AgentsKey {
 
 /// A callback that saves a newly generated key to its file.
 #[derive(Clone)]
-pub struct SaveKey(pub Arc<dyn Fn() -> Result<(), String> + Send + Sync>);
+pub struct SaveKey(pub Arc<dyn Fn() -> Result<(), aurora_net::keys::KeyError> + Send + Sync>);
 
 impl fmt::Debug for SaveKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

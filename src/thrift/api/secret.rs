@@ -6,6 +6,27 @@ use crate::describe::thrift_struct;
 use crate::value::{Input, Kind, Output, Read, Value};
 use std::fmt;
 
+/// The reason why an environment variable cannot hold a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.as_str())]
+pub enum InvalidSecret {
+    Empty,
+    Nul,
+    TooLarge,
+}
+
+impl InvalidSecret {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Empty => "The value is empty.",
+            Self::Nul => {
+                "The value contains a NUL byte, which an environment variable cannot hold. Encode it with base64."
+            }
+            Self::TooLarge => "The value is larger than the limit of 64 KiB.",
+        }
+    }
+}
+
 /// A string that `Debug` does not print.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SecretText(pub String);
@@ -13,23 +34,19 @@ pub struct SecretText(pub String);
 impl SecretText {
     /// Maximum length of a value, in bytes. Linux limits an environment variable to twice that.
     pub const BYTES_MAX: usize = 64 << 10;
-    /// The error message for a value that is too long.
-    pub const TOO_LARGE: &str = "The value is larger than the limit of 64 KiB.";
 
     /// Checks that the string is a valid environment variable value.
     ///
     /// # Errors
     ///
-    /// Returns a message that contains no part of the value.
-    pub fn check(&self) -> Result<(), &'static str> {
+    /// The error contains no part of the value.
+    pub fn check(&self) -> Result<(), InvalidSecret> {
         if self.0.is_empty() {
-            Err("The value is empty.")
+            Err(InvalidSecret::Empty)
         } else if self.0.len() > Self::BYTES_MAX {
-            Err(Self::TOO_LARGE)
+            Err(InvalidSecret::TooLarge)
         } else if self.0.contains('\0') {
-            Err(
-                "The value contains a NUL byte, which an environment variable cannot hold. Encode it with base64.",
-            )
+            Err(InvalidSecret::Nul)
         } else {
             Ok(())
         }

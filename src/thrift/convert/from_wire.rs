@@ -17,7 +17,7 @@ pub enum ConvertError {
     Network,
     /// An unknown notification format.
     #[error("The format of Notify {0}.")]
-    NotifyFormat(&'static str),
+    NotifyFormat(model::InvalidNotify),
     /// An instance range that is reversed or starts below zero.
     #[error("Instance range {0} to {1} is invalid.")]
     Range(i32, i32),

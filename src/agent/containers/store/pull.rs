@@ -6,7 +6,9 @@ use crate::containers::zstd::ZstdReader;
 use crate::containers::{credentials, layer};
 use aurora_base::{durable, format};
 use aurora_executor::image::ImageConfig;
-use aurora_registry::{Blob, CredentialSource, Reference, Registry, RegistryError, Remedy};
+use aurora_registry::{
+    Blob, CredentialError, CredentialSource, Reference, Registry, RegistryError, Remedy,
+};
 use flate2::bufread::MultiGzDecoder;
 use nix::unistd::syncfs;
 use serde_json::Value;
@@ -133,11 +135,11 @@ impl<'a> Pull<'a> {
         let store = self.store;
         let lookup = |server: &Reference| {
             if server == image {
-                return source.resolve().map_err(|it| it.to_string());
+                return source.resolve();
             }
-            credentials::of_agent(server, store.docker_config.as_deref())?
+            credentials::of_agent(server, store.docker_config.as_deref())
+                .map_err(CredentialError::File)?
                 .resolve()
-                .map_err(|it| it.to_string())
         };
         let is_cancelled = || self.is_cancelled();
         let mut registry =

@@ -29,7 +29,12 @@ pub struct JoinOptions {
 
 /// Joins this host to a cluster and returns a summary. It depends on the daemons' flags and the log, so the executable
 /// provides it.
-pub type JoinHost = fn(&JoinOptions, &mut Context<'_>) -> Result<String, String>;
+pub type JoinHost = fn(&JoinOptions, &mut Context<'_>) -> Result<String, JoinError>;
+
+/// The cause of a failed join, with its remedy.
+#[derive(Debug, thiserror::Error)]
+#[error("Cannot join: {0}")]
+pub struct JoinError(pub String);
 
 /// Parses `HOST[:PORT]`.
 fn address(text: &str, default_port: u16) -> Result<String, CommandError> {
@@ -112,7 +117,7 @@ pub(super) fn join(ctx: &mut Context<'_>, args: &HostJoin) -> Outcome {
         timeout: Duration::from_secs(args.timeout.0),
     };
     let joined = join(&options, ctx);
-    let summary = joined.map_err(|error| CommandError::failure(format!("Cannot join: {error}")))?;
+    let summary = joined.map_err(|error| CommandError::failure(error.to_string()))?;
     ctx.print(&summary);
     Ok(Exit::Ok)
 }

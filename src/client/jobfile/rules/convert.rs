@@ -120,7 +120,7 @@ fn notify_format(given: &Value) -> Result<Option<String>, ValidationError> {
         .as_str()
         .map(aurora_model::NotifyFormat::parse)
         .transpose();
-    parsed.map_err(|rule| ValidationError::new(".notify.format", rule))?;
+    parsed.map_err(|rule| ValidationError::new(".notify.format", rule.to_string()))?;
     Ok(text(given))
 }
 
@@ -139,7 +139,7 @@ fn notify_url(given: &Value) -> Result<Option<NotifyUrl>, ValidationError> {
         return Ok(text(&given["name"]).map(NotifyUrl::Secret));
     };
     aurora_model::NotifyUrl::check(&url)
-        .map_err(|rule| ValidationError::new(".notify.url", rule))?;
+        .map_err(|rule| ValidationError::new(".notify.url", rule.to_string()))?;
     Ok(Some(NotifyUrl::Url(url)))
 }
 

@@ -301,8 +301,9 @@ impl JobFile {
             convert::config(&whole, &key, user, &ports, &runtime, &data).map_err(invalid)?;
         sizes::check(&whole, &data).map_err(invalid)?;
         checks::check_announce(&whole, &referenced, &ends, warnings).map_err(invalid)?;
-        let update = update::settings(&whole["update_config"])
-            .map_err(|error| self.describe(job, &error.inside(".update_config")));
+        let update = update::settings(&whole["update_config"]).map_err(|error| {
+            super::InvalidUpdateConfig(self.describe(job, &error.inside(".update_config")))
+        });
         checks::check_rules(&whole, warnings)
             .map_err(|error| self.load_error(FileErrorKind::Fatal, job, error))?;
         let hooks = if whole["enable_hooks"] == true {
