@@ -211,7 +211,7 @@ def web() -> Iterator[Job]:
     modules = WORK.resolve() / "web/node_modules"
     require_download(modules / "html-validate", "npm packages")
     require("node", "chromium", "openssl", "nginx")
-    variables = [f"AURORA_NODE_MODULES={modules}", f"AURORA_PROGRAM={build.find('bin', 'aurora').path}"]
+    variables = [f"AURORA_NODE_MODULES={modules}", f"AURORA_WEB_CLUSTER={build.find('example', 'web-cluster').path}"]
     yield isolated(Job("web", "stories", ["env", *variables, "node", "tests/web/stories.mjs"], "lines"))
 
 

@@ -131,13 +131,13 @@ async function nginxStories(cluster, { url: base, certificate }) {
     const before = await text(page, "#tail");
     const errorPage = await page.evaluate(async () => (await fetch(location.href)).text());
     includes(errorPage, "Agent unreachable");
-    cluster.startAgent("worker", -1, 2);
+    await cluster.startAgent("worker", -1, 2);
     await wait("more output", async () => (await text(page, "#tail")).length > before.length);
   });
 }
 
 export async function onePortStories() {
-  const cluster = new Cluster();
+  const cluster = await Cluster.create();
   try {
     const ports = await cluster.openEnsemble("-trusted_proxies=127.0.0.1", "-forward_api_requests=true");
     const nginx = await startNginx(cluster, ports);

@@ -4,7 +4,7 @@ import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { pipeline } from "node:stream";
-import { freePorts, wait } from "./cluster.mjs";
+import { wait } from "./cluster.mjs";
 
 /** Forwards a free port to `target`, like `ssh -L`. Returns its URL. */
 export async function forwardPort(target) {
@@ -16,7 +16,7 @@ export async function forwardPort(target) {
 
 /** Starts nginx in front of three schedulers. Only the recipe's addresses and certificate are changed. */
 export async function startNginx(cluster, schedulerPorts) {
-  const [port] = await freePorts(1);
+  const [port] = await cluster.freePorts(1);
   const [certificate, key] = [cluster.path("nginx.pem"), cluster.path("nginx.key")];
   const made = spawnSync("openssl", [
     "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2",
@@ -41,7 +41,7 @@ export async function startNginx(cluster, schedulerPorts) {
     `daemon off; master_process off; pid ${cluster.path("nginx.pid")}; error_log stderr;`,
     "events {}", "http {", "access_log off;", ...temporary, recipe, "}",
   ].join("\n"));
-  cluster.start("nginx", ["-c", cluster.path("nginx.conf")], "nginx");
+  await cluster.start("nginx", ["-c", cluster.path("nginx.conf")], "nginx");
   await wait("nginx to listen", () => new Promise((done) => {
     const socket = connect(port, "127.0.0.1", () => done(socket.destroy())).on("error", () => done(false));
   }));

@@ -244,7 +244,7 @@ async function losses() {
     await cluster.kill("scheduler");
     await page.waitForSelector("#stale:not([hidden])", { timeout: 30_000 });
     includes(await text(page, "#stale"), "Connection lost. This page was last updated at");
-    cluster.startScheduler();
+    await cluster.startScheduler();
     await page.waitForSelector("#stale[hidden]", { timeout: 30_000 });
   });
 }
@@ -286,7 +286,7 @@ async function logins() {
 }
 
 async function troubleStories() {
-  cluster = new Cluster();
+  cluster = await Cluster.create();
   try {
     await cluster.open();
     await cluster.fill();

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { click, includes, story, text } from "./browser.mjs";
-import { Cluster, aurora, freePorts, wait } from "./cluster.mjs";
+import { Cluster, wait } from "./cluster.mjs";
 
 const JOB = "www-data/prod/web";
 const JOBS = `jobs = [Service(cluster='local', role='www-data', environment='prod', name='web',
@@ -10,16 +10,12 @@ const JOBS = `jobs = [Service(cluster='local', role='www-data', environment='pro
             resources=Resources(cpu=0.1, ram=32*MB, disk=32*MB)))]`;
 
 export async function uiCommandStories() {
-  const cluster = new Cluster();
+  const cluster = await Cluster.create();
   try {
-    [cluster.http, cluster.peers] = await freePorts(2);
     cluster.url = `http://127.0.0.1:${cluster.http}`;
-    cluster.schedulers = `127.0.0.1:${cluster.peers}`;
-    writeFileSync(cluster.path("clusters.json"), JSON.stringify([{ name: "local", scheduler_uri: cluster.url }]));
     writeFileSync(cluster.path("web.aurora"), JOBS);
-    cluster.initialize("scheduler");
-    cluster.startScheduler("-protected_mode=true", "-public_reads=false", `-local_socket=${cluster.path("socket")}`);
-    cluster.startAgent("worker", -1, 1);
+    await cluster.startScheduler("-protected_mode=true", "-public_reads=false", `-local_socket=${cluster.path("socket")}`);
+    await cluster.startAgent("worker", -1, 1);
     await wait("the scheduler to lead", () => cluster.get("/leaderhealth"));
     cluster.client("job", "create", "--wait-until=RUNNING", `local/${JOB}`, cluster.path("web.aurora"));
 
@@ -32,7 +28,7 @@ export async function uiCommandStories() {
     writeFileSync(cluster.path("browser"), `#!/bin/sh\necho "$1" > ${opened}\n`, { mode: 0o755 });
     writeFileSync(opened, "");
     const variables = Object.entries({ ...cluster.environment(), BROWSER: cluster.path("browser") });
-    cluster.start("ui", [...variables.map((it) => it.join("=")), aurora, "ui", `local/${JOB}`], "env");
+    await cluster.start("ui", [...variables.map((it) => it.join("=")), cluster.program, "ui", `local/${JOB}`], "env");
     const url = await wait("the browser to start", () => readFileSync(opened, "utf8").trim());
 
     await story("aurora ui shows output, and its buttons work", async (page) => {
