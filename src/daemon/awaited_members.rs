@@ -98,6 +98,7 @@ fn reason(ensemble: &EnsembleStatus, named: &[String]) -> String {
             missing => format!("Waiting for all members to form the ensemble: {missing}"),
         };
     }
+    // Learners do not count toward the quorum, so their absence cannot be the cause.
     let members = || {
         ensemble
             .members

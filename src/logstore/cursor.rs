@@ -40,6 +40,7 @@ impl Cursor {
         let (start, through) = if from == self.next && from < self.through {
             (self.start, through.min(self.through))
         } else {
+            // Runs are ordered by their first position, so the one that contains `from` may start this much earlier.
             let longest = Run::VALUES_MAX as u64;
             (Position(from.0.saturating_sub(longest - 1)), through)
         };
@@ -70,6 +71,7 @@ impl Cursor {
         result?;
         merge.emit_below(through.next());
         let next = merge.next;
+        // A page can end inside a run, which the next scan must then visit again.
         let open = passed.into_iter().find(|(_, last)| *last >= next);
         let start = open.map_or(start, |(first, _)| first.min(next));
         *self = Self {

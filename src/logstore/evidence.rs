@@ -117,6 +117,7 @@ impl EvidenceFile {
             Evidence::decode(bytes.get(at..end).unwrap_or_default())
         });
         match slots {
+            // A crash can tear one slot, so the other suffices. A newer release's slot may be the latest, though.
             [Err(error @ StoredError::Newer { .. }), _]
             | [_, Err(error @ StoredError::Newer { .. })]
             | [Err(error), Err(_)] => Err(error),

@@ -525,6 +525,7 @@ pub fn decode_run(key: &[u8], bytes: &[u8]) -> Result<Run, StoredError> {
         first: Position(stored.first),
         values: values.collect(),
     };
+    // COMPAT: existing logs may still have keys in the original format.
     let is_named = run_key(&run) == key || long_run_key(&run) == key;
     if run.values.is_empty() || !is_named {
         return Err(StoredError::Corrupt {

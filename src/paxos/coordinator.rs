@@ -123,6 +123,7 @@ impl Candidate {
         if !is_enough || !self.promises.contains_key(&self.ballot.replica) {
             return Next::Wait;
         }
+        // A promise omits the entries that its sender has learned, so they would look like gaps.
         let furthest = self.promises.iter().max_by_key(|(_, p)| p.learned);
         if let Some((id, promised)) = furthest
             && promised.learned > learned
@@ -169,6 +170,7 @@ impl Candidate {
             best.clear();
         }
         let end = best.last_key_value().map_or(learned, |(at, _)| *at);
+        // Nothing was chosen in a gap, but the watermark cannot pass it until it has a value.
         let values = (learned.0 + 1..=end.0)
             .map(|at| best.remove(&Position(at)).map_or(Value::Nop, |(_, v)| v))
             .collect();

@@ -190,6 +190,7 @@ impl Replica {
                 self.campaign(now, rng);
             }
         } else if promised.round >= ballot.round && !self.has_retried_election {
+            // The denial reveals the round to exceed. Retry only once: dueling candidates need randomized timeouts.
             self.has_retried_election = true;
             self.start_pre_vote(now, rng);
         }

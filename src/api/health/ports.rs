@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns at most one finding per job. This visits every exposed task, unless all hosts close their ports.
 pub(crate) fn open_ports(tables: &Tables, view: &View) -> Vec<Finding> {
+    // Only agents of 0.6.0 or later have a link port. Older ones neither close ports nor report that.
     let older = view
         .agents
         .iter()
@@ -32,6 +33,7 @@ pub(crate) fn open_ports(tables: &Tables, view: &View) -> Vec<Finding> {
             .filter(|_| !runtime.has_private_network())
         {
             let port = task.ports.get(&exposed.name);
+            // A task that listens on its public port itself is meant to be reachable there.
             let Some(port) = port.filter(|it| !exposed.is_public || **it != exposed.port) else {
                 continue;
             };

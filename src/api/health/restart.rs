@@ -127,6 +127,7 @@ fn missing_runtime(
     if config.container.is_plain() {
         return None;
     }
+    // If every host supports the container, the job's tasks need not be visited.
     let mut lacking = offered.iter().find_map(|it| it.lacking(config))?;
     let has_no_host = offered.iter().all(|it| it.lacking(config).is_some());
     let mut hosts = BTreeSet::new();
@@ -143,6 +144,7 @@ fn missing_runtime(
         }
     }
     let place = match hosts.len() {
+        // Between its runs, a cron job has no task that would reveal the problem.
         0 if has_no_host && tables.cron_job(job).is_some() => "any host".to_owned(),
         0 => return None,
         _ => list(hosts.into_iter()),

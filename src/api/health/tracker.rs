@@ -133,6 +133,7 @@ impl Tracker {
         } = evaluation;
         findings.extend(self.delivery_findings(tables));
         let mut found: BTreeSet<_> = findings.iter().map(|it| it.problem.key()).collect();
+        // A problem must last without interruption to become an alert.
         self.candidates.retain(|key, _| found.contains(key));
         let mut omitted = BTreeMap::new();
         for finding in findings {
@@ -149,6 +150,7 @@ impl Tracker {
             let mut is_changed = update_job_url(&mut entry.alert, tables);
             if entry.alert.resolved.is_none() && !found.contains(key) && !unknown.contains(key) {
                 let absent_since = *entry.absent_since.get_or_insert(now.mono);
+                // The hold grows with each recurrence, so that a flapping problem stays one open alert.
                 if now.mono.since(absent_since) >= hold(entry.alert.recurrences) {
                     resolve(&mut entry.alert, now.wall, has_cluster_url);
                     is_changed = true;

@@ -47,6 +47,7 @@ pub(super) fn instances(
         };
         let pin = tables.pin_of(replacement);
         let (waits_for, reason) = match replacement.status {
+            // Its data binds it to this host, so capacity elsewhere would not help.
             _ if pin.is_some_and(|pin| pin.host == record.host)
                 && !replacement.status.is_assigned() =>
             {

@@ -177,6 +177,7 @@ fn plan_all(
             (!args.dry_run).then_some(timeout),
         );
         let planned = planned.and_then(|step| uploads::check(session, step));
+        // The scheduler judges each job alone, but an earlier step may free the room that this one needs.
         match planned.and_then(|step| fit::check(step, &steps)) {
             Ok(step) => steps.push(step),
             Err(error) if matches!(error.exit, Exit::Api | Exit::CommandFailure) => {

@@ -345,6 +345,8 @@ impl<'a> Reader<'a> {
             return true;
         }
         task.unreachable = None;
+        // The requested start applies only to the first response. A log that appears later is new, so all of it is
+        // shown.
         task.from.begin = LogStart::default();
         let has_bytes = log.parts.iter().any(|part| !part.bytes.is_empty());
         let is_caught_up = log.parts.last().is_some_and(|it| it.details.is_caught_up);
@@ -373,6 +375,7 @@ impl<'a> Reader<'a> {
                 self.missing.entry(reason).or_default().push(without);
             }
             LogState::Absent | LogState::Unreachable(_) | LogState::Open => {
+                // A busy task never yields an empty response, but older agents give no other sign of the end.
                 task.is_over = !self.args.follow && (is_caught_up || !has_bytes);
             }
         }

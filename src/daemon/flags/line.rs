@@ -24,6 +24,7 @@ pub(super) fn parse(
     let (typed, rest) = line.split_at(end.unwrap_or(line.len()));
     let name = typed.trim_start_matches('-');
     let expected = "expected -name=value; this file has one flag per line and no shell variables";
+    // An unknown name without a dash is probably a variable from the shell configuration file.
     if name.is_empty() || name == typed && find(table, name).is_none() {
         return Err(expected.to_owned());
     }

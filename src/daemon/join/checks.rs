@@ -122,6 +122,7 @@ fn log_action(
             cluster.name
         ))
     } else if log.cluster == cluster.id {
+        // The stale copy of a removed member. The cluster has the current state, so its content does not matter.
         Ok(LogAction::SetAside)
     } else if log.has_peers {
         Err(format!(

@@ -58,6 +58,7 @@ impl Roster {
     pub(super) fn peers(&self, own: &Entry, size: usize) -> Result<String, String> {
         let addresses: Vec<&str> = self.0.keys().map(String::as_str).collect();
         let (count, list) = (addresses.len(), addresses.join(", "));
+        // With more members than the quorum size implies, two quorums need not overlap.
         if count > size {
             return Err(format!(
                 "{count} replicas are registered ({list}), but -native_log_quorum_size implies {size}; \

@@ -114,6 +114,7 @@ where
                 let ages = ages(&tasks, window);
                 for percentile in PERCENTILES {
                     let name = format!("{job}_job_uptime_{percentile}.00_sec");
+                    // This is the uptime that `percentile` percent of the instances reach or exceed.
                     put(name, quantile(&ages, 100 - percentile));
                 }
             }

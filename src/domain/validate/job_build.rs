@@ -36,6 +36,7 @@ pub(super) fn check(runtime: &RuntimeConfig, data: &str) -> Result<(), Invalid> 
     check_count("outputs of Build", outputs.len(), ITEMS_MAX)?;
     for (at, output) in outputs.iter().enumerate() {
         let (path, name) = (Path::new(output), quoted(output));
+        // An output replaces whatever is at its path, and `.logs` holds the output of the task's processes.
         if !is_relative_path(output) || path.starts_with(".logs") {
             return reject(format!(
                 "Build output {name} must be a file or directory in the sandbox, such as '.venv', and not '.logs'."

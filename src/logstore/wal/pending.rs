@@ -49,6 +49,7 @@ impl PendingChanges {
     pub(super) fn part(&self, from: &[u8]) -> (Changes, Option<Vec<u8>>) {
         let mut part = Changes::new();
         let mut end: Option<Vec<u8>> = None;
+        // The newest changes come last, so that they replace sealed ones with the same key.
         for changes in self.sealed.as_deref().into_iter().chain([&self.newest]) {
             let mut rest = changes.range::<[u8], _>((Bound::Included(from), Bound::Unbounded));
             let next = rest.by_ref().take(PART);
@@ -59,6 +60,7 @@ impl PendingChanges {
                 end = Some(key.clone());
             }
         }
+        // Beyond the earlier cutoff, one of the two maps is unread, so the part could be stale or incomplete.
         if let Some(end) = &end {
             part.split_off(end);
         }
@@ -75,6 +77,7 @@ pub(super) fn scan_merged(
     visit: &mut Visit<'_>,
 ) -> Result<ControlFlow<()>, StoreError> {
     let mut changes = changes.into_iter().peekable();
+    // The scan also stops at `end`, which must not be mistaken for the visitor's request to stop.
     let mut flow = ControlFlow::Continue(());
     database.scan(from, &mut |key, value| {
         if end.is_some_and(|end| key >= end) {

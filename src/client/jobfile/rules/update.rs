@@ -32,6 +32,7 @@ pub(super) fn settings(config: &Value) -> Result<JobUpdateSettings, ValidationEr
         let message = "cannot be combined with an update_strategy".to_owned();
         return reject("wait_for_batch_completion", message);
     }
+    // Defaults are already filled in, so an explicit size of 1 looks like none.
     if strategy.is_some() && batch > 1 {
         let message =
             "cannot be combined with an update_strategy, which sets its own batch size".to_owned();

@@ -89,6 +89,7 @@ impl Printer {
             output: part.end.output,
         };
         let earlier = self.unfinished.get(&source);
+        // After a gap or a restart, these bytes are not the rest of the unfinished line.
         if part.is_torn || earlier.is_some_and(|line| line.run != part.end.run) {
             self.finish_line(&source);
         }
@@ -113,6 +114,7 @@ impl Printer {
             if piece.ends_with(b"\n") || part.details.is_unterminated {
                 self.finish_line(&source);
             } else if line.bytes.len() > LINE_BYTES_MAX {
+                // Output without newlines must not grow the buffer without bound.
                 self.spill(&source, now);
             } else if self.open.as_ref() == Some(&source) {
                 self.preview(&source, now);

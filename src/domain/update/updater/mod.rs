@@ -291,10 +291,12 @@ impl Updater {
 
     /// Returns whether the task's termination is a failure.
     fn count_failure(&mut self, task: &ScheduledTask) -> bool {
+        // A task that was asked to stop can end in any state, so its whole history counts.
         let is_requested = task
             .events
             .iter()
             .any(|e| STOP_REQUESTED.contains(&e.status));
+        // These are faults of the host, and no evidence against the new configuration.
         let is_skipped = task.events.last().is_some_and(|it| {
             it.is_rejection()
                 || task.config.runtime.is_per_host && it.cause == Some(Cause::AgentLost)
