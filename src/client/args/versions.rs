@@ -42,6 +42,9 @@ pub(crate) struct JobRevert {
     /// a number from 'aurora job versions' (default: the previous successful version)
     #[argh(positional)]
     pub version: Option<i32>,
+    /// accepted as in 'aurora deploy'; a revert never prompts
+    #[argh(switch, short = 'y')]
+    pub yes: bool,
 }
 
 /// Set the instance count of a service or cron job.

@@ -100,7 +100,10 @@ fn service_is_scaled_reverted_stopped_and_started_by_name() {
         (status.lines().count(), &fixture.status("web")["version"]),
         (2, &json!(2))
     );
-    assert_eq!(fixture.change("job revert web"), json!(["active", 4, 2, 2]));
+    assert_eq!(
+        fixture.change("job revert web --yes"),
+        json!(["active", 4, 2, 2])
+    );
     assert!(
         fixture
             .expect(10, "job revert web")
