@@ -53,7 +53,7 @@ use loop_metrics::{Kind, LoopMetrics};
 use reads::Reads;
 use reclaim::Reclaimer;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
 use writer::Write;
@@ -84,8 +84,6 @@ const VIEW_SHARE: u32 = 20;
 
 /// Number of tasks at which the reclaimer thread pays off.
 const MANY_TASKS: usize = 10_000;
-/// Number of tasks that nearly fill the first heap of a thread.
-const LARGE_HEAP_TASKS: usize = 120_000;
 
 /// Time that shutdown waits for log entries in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -556,10 +554,6 @@ impl<L: LogPort> Loop<L> {
     fn check_size(&mut self) {
         if self.engine.task_count() >= MANY_TASKS {
             self.reclaimer.start();
-        }
-        if self.engine.task_count() >= LARGE_HEAP_TASKS {
-            static TUNED: Once = Once::new();
-            TUNED.call_once(rt::expect_large_heap);
         }
     }
 
