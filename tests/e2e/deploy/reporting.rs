@@ -428,3 +428,19 @@ fn failed_deploy_quotes_only_the_failed_process() {
         &["failedProcess"],
     );
 }
+
+#[test]
+fn failed_deploy_quotes_each_process_if_several_failed() {
+    let world = started("failed-processes");
+    let task = "task=job.task()(max_failures=2, processes=[\
+                Process(name='other', cmdline='echo noise; echo cause >&2; exit 4'), job.task().processes()[0]])";
+    let file = job_file(&world, "two", "'echo reason; exit 3'", task);
+    let output = text(&world.client(&["deploy", "--yes", &file]));
+    for quote in [
+        "stdout of process main:\n  | reason",
+        "stderr of process other:\n  | cause",
+    ] {
+        assert!(output.contains(quote), "{output}");
+    }
+    assert!(!output.contains("| noise"), "{output}");
+}

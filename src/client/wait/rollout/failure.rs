@@ -134,8 +134,8 @@ impl Failure {
     }
 }
 
-/// Formats the tail of stderr, or of stdout if stderr is empty. Uses the `culprit` process if it has output, otherwise
-/// all processes.
+/// Formats the tail of each process's stderr, or of its stdout if stderr is empty. Uses the `culprit` process if it has
+/// output, otherwise all processes.
 pub(super) fn output(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
@@ -146,22 +146,25 @@ pub(super) fn output(
         return String::new();
     }
     for process in culprit.map(Some).into_iter().chain([None]) {
+        let mut quotes = BTreeMap::new();
         for (stream, name) in [(Output::Stderr, "stderr"), (Output::Stdout, "stdout")] {
             let tails = match read_tails(session, key, task, stream, process) {
                 Ok(tails) => tails,
                 // A process that logs to the console has no log of its own.
-                Err(_) if process.is_some() => break,
+                Err(_) if process.is_some() || !quotes.is_empty() => break,
                 Err(reason) => return format!("\nIts logs are not available: {reason}"),
             };
-            let mut text = String::new();
-            for (process, tail) in tails.iter().filter(|(_, it)| !it.bytes.is_empty()) {
-                text.push_str(&format!("\nLast lines of {name} of process {process}:"));
-                text.push_str(&quoted(&tail.bytes));
+            for (process, tail) in tails.into_iter().filter(|(_, it)| !it.bytes.is_empty()) {
+                let heading = format!("\nLast lines of {name} of process {process}:");
+                quotes
+                    .entry(process)
+                    .or_insert(heading + &quoted(&tail.bytes));
             }
-            if !text.is_empty() {
-                let instance = instance_of(task).unwrap_or_default();
-                return format!("{text}\nFull logs: aurora task logs --history {key}/{instance}");
-            }
+        }
+        if !quotes.is_empty() {
+            let text = String::from_iter(quotes.into_values());
+            let instance = instance_of(task).unwrap_or_default();
+            return format!("{text}\nFull logs: aurora task logs --history {key}/{instance}");
         }
     }
     String::new()
