@@ -316,3 +316,19 @@ fn only_commands_of_the_client_use_commands() {
         }
     }
 }
+
+/// `dist` inherits the overrides of `release`, so an omission would ship a crate without optimization.
+#[test]
+fn packages_optimize_every_crate() {
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let crates = |profile: &str| -> BTreeSet<&str> {
+        let heading = format!("[profile.{profile}.package]");
+        let lines = manifest.lines().skip_while(|it| *it != heading).skip(1);
+        let lines = lines.take_while(|it| !it.starts_with('['));
+        lines
+            .filter_map(|it| Some(it.split_once(".opt-level")?.0))
+            .collect()
+    };
+    assert!(crates("release").contains("aurora"));
+    assert_eq!(&crates("release") - &crates("dist"), BTreeSet::new());
+}

@@ -1,6 +1,6 @@
 //! Tests of host selection: revocable resources and host ranking.
 
-use super::world::{World, config, create, key};
+use super::world::{World, config, create, key, kill};
 use crate::EngineOptions;
 use aurora_domain::placement::OfferOrder;
 use aurora_model::{
@@ -327,4 +327,35 @@ fn limit_released_on_one_host_applies_to_the_others() {
     assert_eq!(count(&world, "j", S::Lost), 1);
     assert_eq!(count(&world, "j", S::Running), 1);
     assert_eq!(count(&world, "j", S::Pending), 1);
+}
+
+#[test]
+fn launch_is_dropped_if_it_is_outdated_before_it_is_polled() {
+    let launches = |interfere: fn(&mut World)| {
+        let mut world = World::new(1);
+        world.agent_up("a");
+        world.command(None, &create(config("j", |_| {}), 1));
+        while !world.appending.is_empty() && count(&world, "j", S::Pending) == 0 {
+            world.learn();
+        }
+        world.pass(std::time::Duration::from_secs(1));
+        world.turn();
+        while let Some((ticket, payload)) = world.appending.pop_front() {
+            world.position += 1;
+            let learned = world
+                .engine
+                .handle_learned(world.position, Some(ticket), &payload);
+            learned.unwrap();
+        }
+        assert_eq!(count(&world, "j", S::Assigned), 1);
+        interfere(&mut world);
+        world.turn();
+        let orders = world.orders.iter();
+        orders
+            .filter(|it| matches!(it, DriverCommand::Launch { .. }))
+            .count()
+    };
+    assert_eq!(launches(|_| {}), 1);
+    assert_eq!(launches(|world| _ = world.command(None, &kill("j"))), 0);
+    assert_eq!(launches(|world| world.engine.step_down()), 0);
 }

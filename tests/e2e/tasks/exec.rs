@@ -130,6 +130,33 @@ fn check_no_process_outlives_its_client(tasks: &[Task<'_>]) {
     }
 }
 
+fn check_real_time_signal_is_ignored(task: &Task<'_>) {
+    let marker = task.world.path("real-time-marker").display().to_string();
+    let mut client = task.spawn(&[
+        "exec",
+        "-i",
+        &task.key,
+        "--",
+        "sh",
+        "-c",
+        "echo; cat",
+        &marker,
+    ]);
+    client
+        .stdout
+        .as_mut()
+        .unwrap()
+        .read_exact(&mut [0])
+        .unwrap();
+    let supervisors = format!("^[^ ]* enter.* {marker}");
+    let sent = Command::new("pkill")
+        .args(["-40", "-f", &supervisors])
+        .status();
+    assert!(sent.unwrap().success());
+    let output = client.wait_with_output().unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+}
+
 fn check_streams_and_memory(task: &Task<'_>, has_memory_limit: bool) {
     let script = "cat /dev/stdin >/dev/stdout; echo error >/dev/stderr";
     for flag in ["-it", "-ti", "-i", "-t"] {
@@ -295,6 +322,7 @@ fn commands_and_copies_work_in_images_and_docker_containers() {
     let docker = format!("Docker(image='{name}:{tag}')");
     let start = |name: &str, container: &str| Task::start(&world, name, container);
     let tasks = [start("image", &image), start("docker", &docker)];
+    check_real_time_signal_is_ignored(&tasks[0]);
     check_no_process_outlives_its_client(&tasks);
     for task in &tasks {
         check_streams_and_memory(task, has_cgroups(&world));
