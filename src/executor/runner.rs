@@ -543,8 +543,9 @@ impl Runner {
             self.logs.finish();
         }
         let exit = self.start.supervisor.exit().filter(|_| state.is_terminal());
+        let failed_process = self.start.supervisor.failed_process(state);
         if let Some(link) = &mut self.start.link {
-            link.report(state, message.as_deref(), exit);
+            link.report(state, message.as_deref(), exit, failed_process.as_deref());
         }
         self.sequence += 1;
         let record = TaskRecord {
@@ -553,7 +554,7 @@ impl Runner {
             message: message.as_deref().map(checkpoint::truncate_message),
             at_ms: clock::wall().as_ms(),
             exit,
-            failed_process: self.start.supervisor.failed_process(state),
+            failed_process,
         };
         let level = self.start.order.feature_level;
         self.start.writer.push_state(record, level);

@@ -18,6 +18,8 @@ use std::sync::Arc;
 pub const EXIT_STATUS_LABEL: &str = "org.apache.aurora.exit_status";
 /// The label in which our executor reports the signal that terminated a process.
 pub const EXIT_SIGNAL_LABEL: &str = "org.apache.aurora.exit_signal";
+/// The label in which our executor names the process that failed a task.
+pub const FAILED_PROCESS_LABEL: &str = "org.apache.aurora.failed_process";
 
 /// The resources that a host offers.
 #[derive(Clone, Debug, PartialEq, Eq)]

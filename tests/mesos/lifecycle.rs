@@ -166,6 +166,8 @@ fn jobs_run_finish_and_are_killed_on_mesos() {
     assert!(output.collect::<String>().contains("main"), "{bad:?}");
     let exit_status = |task: &ScheduledTask| task.task_events.last().unwrap().exit_status;
     assert_eq!(exit_status(bad), Some(3));
+    let end = bad.task_events.last().unwrap();
+    assert_eq!(end.failed_process.as_deref(), Some("main"));
     // No message implies this status, so it came in the label.
     let finished = tasks.iter().find(|task| status_of(task) == S::Finished);
     assert_eq!(exit_status(finished.unwrap()), Some(0));

@@ -13,7 +13,7 @@ use aurora_base::backoff::Backoff;
 use aurora_base::clock::{self, Instant, Timestamp};
 use aurora_base::rng::Rng;
 use aurora_model::{
-    AgentId, AgentProfile, AgentSession, AgentState, Attribute, Capabilities, Capability, Exit,
+    AgentId, AgentProfile, AgentSession, AgentState, Attribute, Capabilities, Capability,
     MilliCpus, ObserverPort, PortRange, Ports, Resources, TaskId, TaskReport, TaskState,
 };
 use aurora_protocol::driver::{AgentOffer, DriverCommand, DriverEvent, KnownTask, KnownWork};
@@ -286,7 +286,7 @@ impl Cluster {
                 .position(|(launch, _)| launch.order.task == *task)
         {
             waiting.remove(at);
-            return self.report(agent, task, TaskState::Killed, None, None, None);
+            return self.report(agent, task, TaskState::Killed, None, None);
         }
         self.call(json!({"type": "KILL", "kill": {
             "task_id": {"value": task.as_str()},
@@ -300,10 +300,10 @@ impl Cluster {
         task: &TaskId,
         state: TaskState,
         message: Option<String>,
-        at: Option<f64>,
-        exit: Option<Exit>,
+        status: Option<&Status>,
     ) {
         self.sequence += 1;
+        let at = status.and_then(|it| it.timestamp);
         let ms = at.map(|seconds| (seconds * 1_000.0) as i64);
         let report = TaskReport {
             task: task.clone(),
@@ -311,8 +311,8 @@ impl Cluster {
             state,
             message,
             at: ms.map_or_else(clock::wall, Timestamp),
-            exit,
-            failed_process: None,
+            exit: status.and_then(Status::exit),
+            failed_process: status.and_then(Status::failed_process),
             is_unready: false,
             has_data: false,
             has_port_conflict: false,
@@ -462,9 +462,8 @@ impl Cluster {
             // The agent has returned.
             self.changed.insert(agent.clone());
         }
-        let exit = status.exit();
-        let message = message(status.message, &status.reason);
-        self.report(&agent, &task, state, message, status.timestamp, exit);
+        let message = message(status.message.clone(), &status.reason);
+        self.report(&agent, &task, state, message, Some(&status));
         if let Some(uuid) = status.uuid {
             self.unacknowledged.insert((task, self.sequence), uuid);
         }
@@ -560,7 +559,7 @@ impl Cluster {
         for (agent, task) in late {
             let reason =
                 "The master did not offer the host's free resources again in time.".to_owned();
-            self.report(&agent, &task, TaskState::Lost, Some(reason), None, None);
+            self.report(&agent, &task, TaskState::Lost, Some(reason), None);
         }
     }
 
@@ -588,7 +587,7 @@ impl Cluster {
         }
         for (launch, reason) in invalid {
             let task = &launch.order.task;
-            self.report(id, task, TaskState::Failed, Some(reason), None, None);
+            self.report(id, task, TaskState::Failed, Some(reason), None);
         }
         if infos.is_empty() {
             return;

@@ -3,7 +3,7 @@
 //! Every field is optional, because a newer master may have values that an older schema lacks, and omits them.
 
 use aurora_model::Exit;
-use aurora_protocol::driver::{EXIT_SIGNAL_LABEL, EXIT_STATUS_LABEL};
+use aurora_protocol::driver::{EXIT_SIGNAL_LABEL, EXIT_STATUS_LABEL, FAILED_PROCESS_LABEL};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -127,12 +127,18 @@ struct Label {
 }
 
 impl Status {
+    fn label(&self, key: &str) -> Option<&str> {
+        let label = self.labels.labels.iter().find(|it| it.key == key)?;
+        Some(&label.value)
+    }
+
+    pub(super) fn failed_process(&self) -> Option<String> {
+        self.label(FAILED_PROCESS_LABEL).map(str::to_owned)
+    }
+
     /// Returns the exit status from our executor's label, or from the message of an older executor.
     pub(super) fn exit(&self) -> Option<Exit> {
-        let number = |key| {
-            let label = self.labels.labels.iter().find(|it| it.key == key)?;
-            label.value.parse().ok()
-        };
+        let number = |key| self.label(key)?.parse().ok();
         let status = number(EXIT_STATUS_LABEL).map(Exit::Status);
         let exit = status.or_else(|| number(EXIT_SIGNAL_LABEL).map(Exit::Signal));
         exit.or_else(|| aurora_model::v1::exit(self.message.as_deref()?))

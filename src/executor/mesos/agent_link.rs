@@ -12,7 +12,7 @@ use aurora_base::clock::{self, Instant};
 use aurora_base::rng::secret_bytes;
 use aurora_base::units::parse_duration;
 use aurora_model::{Exit, TaskState};
-use aurora_protocol::driver::{EXIT_SIGNAL_LABEL, EXIT_STATUS_LABEL};
+use aurora_protocol::driver::{EXIT_SIGNAL_LABEL, EXIT_STATUS_LABEL, FAILED_PROCESS_LABEL};
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::io;
@@ -124,7 +124,13 @@ impl AgentLink {
     }
 
     /// Queues a status update.
-    pub(crate) fn report(&mut self, state: TaskState, message: Option<&str>, exit: Option<Exit>) {
+    pub(crate) fn report(
+        &mut self,
+        state: TaskState,
+        message: Option<&str>,
+        exit: Option<Exit>,
+        failed_process: Option<&str>,
+    ) {
         let state = match state {
             TaskState::Failed => "TASK_FAILED",
             TaskState::Finished => "TASK_FINISHED",
@@ -144,13 +150,15 @@ impl AgentLink {
             Exit::Signal(signal) => (EXIT_SIGNAL_LABEL, signal),
         });
         let labels = labels.map(|(key, value)| json!({"key": key, "value": value.to_string()}));
+        let process = failed_process.map(|it| json!({"key": FAILED_PROCESS_LABEL, "value": it}));
+        let labels = Vec::from_iter(labels.into_iter().chain(process));
         let status = json!({
             "task_id": {"value": self.task_id},
             "executor_id": {"value": self.executor},
             "state": state,
             "source": "SOURCE_EXECUTOR",
             "message": message,
-            "labels": {"labels": labels.as_slice()},
+            "labels": {"labels": labels},
             "timestamp": clock::wall().as_ms() as f64 / 1_000.0,
             "uuid": uuid,
         });

@@ -84,7 +84,7 @@ fn prepare(info: &Value, host: &str, flags: &ExecutorFlags) -> Result<Task, Stri
 
 /// Reports that the task cannot start, and waits for the acknowledgement.
 pub(super) fn fail(link: &mut AgentLink, reason: &str) {
-    link.report(TaskState::Failed, Some(reason), None);
+    link.report(TaskState::Failed, Some(reason), None, None);
     while !link.is_done() {
         link.poll(clock::now());
         if !link.is_done() {
