@@ -125,7 +125,8 @@ impl Watch {
                         rt::sleep(POLL_INTERVAL_MAX).await;
                         continue;
                     }
-                    match self.try_start(&mut starts).await {
+                    // Boxed, or its large state would stay allocated for as long as the task runs.
+                    match Box::pin(self.try_start(&mut starts)).await {
                         Ok(()) => {}
                         Err(StartError::Permanent(state, message)) => {
                             if self.end_unstarted(state, &message).await {
@@ -457,5 +458,18 @@ impl Watch {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn state_of_a_running_task_is_small() {
+        fn size<F>(_: fn(Watch) -> F) -> usize {
+            size_of::<F>()
+        }
+        assert!(size(Watch::run) < 5 << 10, "{}", size(Watch::run));
     }
 }

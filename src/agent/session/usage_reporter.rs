@@ -52,6 +52,8 @@ impl UsageReporter {
             let changed = async {
                 runner.usage_changed().await;
                 rt::sleep(CHANGE_DELAY).await;
+                // Tasks have started or stopped, and the memory for that is free again.
+                rt::trim_heap();
             };
             let routine = async {
                 changed.or(rt::sleep(REPORT_INTERVAL)).await;
