@@ -70,6 +70,9 @@ fn verify(path: &Path) -> Result<Verified, CommandError> {
             LoadError::Corrupt { cause, .. } => {
                 format!("{path} is not a usable backup: it {cause}")
             }
+            LoadError::Io { cause, .. } if cause.kind() == io::ErrorKind::PermissionDenied => {
+                format!("Cannot read {path}: {cause}. Run this command as its owner, or with sudo.")
+            }
             LoadError::Io { cause, .. } => format!("{path} is not a usable backup: {cause}"),
             LoadError::Missing { .. } | LoadError::Name { .. } => error.to_string(),
         })
