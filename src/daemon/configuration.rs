@@ -4,7 +4,7 @@ use super::abandoned;
 use super::exit::Failure;
 use super::flags::{
     AGENT_FLAGS, AgentPlan, DEFAULT_KEY, Flag, SCHEDULER_FLAGS, SchedulerPlan, Source, Values,
-    open_access, redact_text, system_hostname, unused_security_file,
+    certificate_name_warning, open_access, redact_text, system_hostname, unused_security_file,
 };
 use super::join::{self, AGENT, SCHEDULER};
 use super::service_unit::{Unit, foreign_address};
@@ -295,6 +295,12 @@ impl Daemon {
             // A check must not create the audit log.
             plan.access.audit = None;
             open_access(&plan.access)?;
+            // The clients of a lone scheduler may use any name of its certificate, so there it stays a note.
+            if plan.log.peers.len() > 1 || !plan.log.join.is_empty() {
+                config
+                    .warnings
+                    .extend(certificate_name_warning(flags, &plan.hostname));
+            }
             config.notes.extend(plan.warnings);
         } else {
             config.warnings.extend(foreign_address(flags, "ip"));

@@ -65,7 +65,7 @@ pub(crate) use observer::{OBSERVER_FLAGS, ObserverPlan};
 pub(crate) use quickstart::{QUICKSTART_FLAGS, QuickstartOptions};
 pub(crate) use scheduler::SCHEDULER_FLAGS;
 pub(crate) use scheduler_options::SchedulerPlan;
-pub(crate) use shared::system_hostname;
+pub(crate) use shared::{certificate_name_warning, system_hostname};
 pub(crate) use source::Source;
 
 use aurora_base::argv::{self, Arg, ArgvError, Arity, Table};

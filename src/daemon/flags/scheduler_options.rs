@@ -2,7 +2,7 @@
 
 use super::access::{access, local_socket, lockout_warning, unused_security_file, warning};
 use super::mesos::{check_driver, check_without_master, mesos_options};
-use super::shared::{address, hostname, log_level, tls};
+use super::shared::{address, certificate_name_warning, hostname, log_level, tls};
 use super::{Values, containers, zookeeper};
 use crate::daemon::advertise::Advertisement;
 use crate::daemon::backups::BackupPlan;
@@ -128,6 +128,7 @@ impl SchedulerPlan {
         let access = access(flags)?;
         warnings.extend(super::health::format_warning(flags));
         warnings.extend(unused_security_file(flags));
+        warnings.extend(certificate_name_warning(flags, &hostname));
         warnings.extend(warning(&access, http).or_else(|| lockout_warning(flags, &access)));
         let mut engine = engine_options(flags, &hostname, executor, tiers.clone())?;
         let mut api = api_config(flags, tiers)?;

@@ -64,6 +64,16 @@ pub(crate) fn tls(flags: &Values) -> Result<Option<ServerTls>, Failure> {
         .map_err(|error| Failure::new(format!("cannot serve HTTPS: {error}")))
 }
 
+/// Warns if a scheduler's certificate lacks the name to which other schedulers send its clients.
+pub(crate) fn certificate_name_warning(flags: &Values, host: &str) -> Option<String> {
+    (!tls(flags).ok()??.is_valid_for(host)).then(|| {
+        format!(
+            "the certificate in -tls_certificate_file is not valid for {host}, so with several schedulers, HTTPS \
+             clients fail while this one leads; add {host} to its subjectAltName"
+        )
+    })
+}
+
 /// The value of a flag for the hostname; by default the system hostname.
 ///
 /// # Errors

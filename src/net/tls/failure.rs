@@ -78,7 +78,7 @@ fn describe_certificate(error: &CertificateError) -> String {
             "it is not valid yet; check the clock".into()
         }
         E::NotValidForNameContext { expected, .. } => format!(
-            "it is not valid for {}; use a name from its subjectAltName",
+            "it is not valid for {}; use a name from its subjectAltName, or add this one there",
             expected.to_str()
         ),
         E::Other(other) => words(&format!("{:?}", other.0)),

@@ -17,6 +17,7 @@ pub use failure::TlsFailure;
 pub use files::{TlsError, TlsFiles};
 
 use crate::rt;
+use aurora_base::address::strip_brackets;
 use aurora_base::clock;
 use aurora_base::sync::{Mutex, RwLock};
 use files::Loaded;
@@ -117,6 +118,13 @@ impl ServerTls {
     pub fn expiry(&self) -> Option<clock::Timestamp> {
         let expires = self.inner.renewal.lock().expires?;
         Some(clock::Timestamp(expires.as_millisecond()))
+    }
+
+    /// Whether clients accept the current certificate for the name or address `host`.
+    pub fn is_valid_for(&self, host: &str) -> bool {
+        let (current, name) = (self.inner.current.0.read(), strip_brackets(host).try_into());
+        let both = current.cert.first().zip(name.ok());
+        both.is_some_and(|(certificate, name)| client::verify_name(certificate, &name).is_ok())
     }
 
     /// Performs a handshake, without a timeout.

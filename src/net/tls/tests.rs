@@ -53,6 +53,8 @@ fn only_valid_renewed_certificate_is_loaded() {
     let authority = TestCa::new();
     let (one, two) = (authority.issue("one", RSA), authority.issue("two", P384));
     let tls = ServerTls::load(one.clone()).unwrap();
+    assert!(tls.is_valid_for("localhost") && tls.is_valid_for("127.0.0.1"));
+    assert!(!tls.is_valid_for("other") && !tls.is_valid_for("127.0.0.99"));
     let first = current_certificate(&tls);
     let left = tls.inner.renewal.lock().expires.unwrap().as_second() - clock::wall().as_ms() / 1000;
     assert!((29 * 86_400..=30 * 86_400).contains(&left), "{left}");
