@@ -18,6 +18,7 @@ import images
 import logout
 import network
 import operations
+import restore
 import setup
 import shared_data
 import single
@@ -82,6 +83,12 @@ SCENARIOS = {
         grow.dead_host_is_replaced,
         grow.cluster_shrinks_to_one,
         grow.removed_hosts_can_do_nothing,
+    ],
+    "restore": [
+        restore.lost_scheduler_is_restored_on_another_host,
+        restore.returned_host_is_told_to_keep_its_data,
+        restore.certificate_of_another_host_is_reported,
+        restore.job_continues_with_its_data,
     ],
     "upgrade3": [
         upgrade_cluster.old_release_runs_the_tutorial,

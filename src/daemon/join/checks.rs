@@ -5,7 +5,7 @@ use super::installation::{Installation, Membership, SCHEDULER_FLAGS_FILE, genera
 use super::names::HostEntry;
 use super::settings::{self, Inherited};
 use super::wire::{Cluster, LocalLog, Request, Response};
-use crate::daemon::flags::system_hostname;
+use crate::daemon::flags::{certificate_name_warning, system_hostname};
 use aurora_base::address::{HostPort, UrlParts, resolves_to_local_host};
 use aurora_base::version;
 use aurora_client::context::Context;
@@ -59,14 +59,18 @@ pub(super) fn is_known_agent(local: &Installation, cluster: &Cluster) -> bool {
     cluster.agents.iter().any(|it| Some(&it.id) == id.as_ref())
 }
 
+fn has_same_key(local: &Installation, cluster: &Cluster) -> bool {
+    let key = local.agent_key();
+    key.is_some_and(|it| it.fingerprint() == cluster.agent_key_fingerprint)
+}
+
 /// Rejects a host whose agent belongs to another cluster.
 pub(super) fn other_cluster(
     local: &Installation,
     previous: Option<&Membership>,
     cluster: &Cluster,
 ) -> Result<(), String> {
-    let fingerprint = local.agent_key().map(|key| key.fingerprint());
-    if fingerprint.as_ref() == Some(&cluster.agent_key_fingerprint) {
+    if has_same_key(local, cluster) {
         return Ok(());
     }
     let other = match previous {
@@ -100,13 +104,31 @@ pub(super) enum LogAction {
 
 pub(super) fn log(local: &Installation, cluster: &Cluster) -> Result<LogAction, String> {
     let has_joined = generated(SCHEDULER_FLAGS_FILE).exists();
-    log_action(local.log()?.as_ref(), cluster, has_joined)
+    let (path, name) = (local.log_path().unwrap_or_default(), &cluster.name);
+    // A restored cluster has a new log, but still needs the data directories on this host.
+    let after_restore = format!(
+        "do not remove jobs or data here. Stop aurora-scheduler, move {} away, and run this command again",
+        path.display()
+    );
+    log_action(local.log()?.as_ref(), cluster, has_joined, |otherwise| {
+        if has_same_key(local, cluster) {
+            format!(
+                "Cluster {name} has the same keys, as after a restore. To continue with its jobs, {after_restore}"
+            )
+        } else {
+            format!(
+                "If cluster {name} was restored from this host's backup, {after_restore}. Otherwise, {otherwise}"
+            )
+        }
+    })
 }
 
+/// `remedy` completes the advice for the log of another cluster.
 fn log_action(
     log: Option<&LocalLog>,
     cluster: &Cluster,
     has_joined: bool,
+    remedy: impl Fn(&str) -> String,
 ) -> Result<LogAction, String> {
     let Some(log) = log else {
         return Ok(LogAction::Nothing);
@@ -126,12 +148,15 @@ fn log_action(
         Ok(LogAction::SetAside)
     } else if log.has_peers {
         Err(format!(
-            "this host is a scheduler of another cluster; {MOVE_HINT}"
+            "this host is a scheduler of another cluster. {}",
+            remedy(MOVE_HINT)
         ))
     } else if let Some(content) = &log.content {
         Err(format!(
-            "this host has its own cluster with jobs: its log holds {content}. Kill its jobs, deschedule \
-             its cron jobs, remove its secrets and data, and run this command again"
+            "this host has its own cluster with jobs: its log holds {content}. {}",
+            remedy(
+                "copy the data that you need, remove its jobs, secrets and data, and run this command again"
+            )
         ))
     } else {
         Ok(LogAction::SetAside)
@@ -158,7 +183,11 @@ pub(super) fn name(local: &Installation, cluster: &Cluster, host: &str) -> Resul
 }
 
 /// Checks the configuration of a joining scheduler, and returns the flags that it inherits.
-pub(super) fn scheduler(local: &Installation, cluster: &Cluster) -> Result<Inherited, String> {
+pub(super) fn scheduler(
+    local: &Installation,
+    cluster: &Cluster,
+    host: &str,
+) -> Result<Inherited, String> {
     let missing =
         "this token is for a scheduler, but the aurora-scheduler package is not installed";
     let flags = local.scheduler.as_ref().ok_or(missing)?;
@@ -170,12 +199,17 @@ pub(super) fn scheduler(local: &Installation, cluster: &Cluster) -> Result<Inher
         "native_log_zk_group_path",
     ];
     let changed = conflicting.into_iter().find(|it| flags.is_changed(it));
-    match changed.and_then(|name| Some((name, flags.source(name)?))) {
-        Some((name, source)) => Err(format!(
+    if let Some((name, source)) = changed.and_then(|name| Some((name, flags.source(name)?))) {
+        return Err(format!(
             "{source} sets -{name}, which conflicts with joining; restore its default and run this command again"
-        )),
-        None => settings::inherit(&cluster.flags, flags, "/etc/aurora/scheduler.d/local.flags"),
+        ));
     }
+    let mut inherited =
+        settings::inherit(&cluster.flags, flags, "/etc/aurora/scheduler.d/local.flags")?;
+    inherited
+        .warnings
+        .extend(certificate_name_warning(flags, host));
+    Ok(inherited)
 }
 
 /// Checks connectivity in both directions between this host and every live member. Returns the members' client URLs.
@@ -289,7 +323,10 @@ mod tests {
                 has_peers,
                 content: has_jobs.then(|| "job a/b/c".into()),
             };
-            let action = format!("{:?}", log_action(Some(&log), &cluster, has_joined));
+            let action = format!(
+                "{:?}",
+                log_action(Some(&log), &cluster, has_joined, str::to_owned)
+            );
             assert!(action.contains(expected), "{log:?}: {action}");
         }
     }

@@ -142,7 +142,7 @@ fn configure(
         is_scheduler,
         is_complete: false,
     };
-    let inherited = is_scheduler.then(|| checks::scheduler(local, &cluster));
+    let inherited = is_scheduler.then(|| checks::scheduler(local, &cluster, &contact.host));
     let inherited = inherited.transpose()?.unwrap_or_default();
     let urls = checks::reachability(local, &cluster, contact, &entries, ctx)?;
     inherited.warnings.iter().for_each(|it| ctx.warn(it));
