@@ -299,7 +299,7 @@ impl Watch {
                 Event::Read(Ok(_)) => {
                     // The first nudge shows that the executor serves its sockets.
                     if std::mem::take(&mut may_lack_mask) {
-                        self.recover_mask().await;
+                        Box::pin(self.recover_mask()).await;
                     }
                     if self.task.publish_updates().await? {
                         return Ok(());
