@@ -63,15 +63,20 @@ fn require_regular_file(metadata: fs::Metadata) -> io::Result<()> {
 
 fn verify(path: &Path) -> Result<Verified, CommandError> {
     let metadata = fs::metadata(path).and_then(require_regular_file);
-    metadata.map_err(file_error(path))?;
+    match metadata.and_then(|()| fs::File::open(path)) {
+        Err(cause) if cause.kind() == io::ErrorKind::PermissionDenied => {
+            return Err(CommandError::failure(format!(
+                "Cannot read {}: {cause}. Run this command as its owner, or with sudo.",
+                path.display()
+            )));
+        }
+        opened => drop(opened.map_err(file_error(path))?),
+    }
     aurora_backup::verify(path).map_err(|error| {
         let path = path.display();
         CommandError::failure(match error {
             LoadError::Corrupt { cause, .. } => {
                 format!("{path} is not a usable backup: it {cause}")
-            }
-            LoadError::Io { cause, .. } if cause.kind() == io::ErrorKind::PermissionDenied => {
-                format!("Cannot read {path}: {cause}. Run this command as its owner, or with sudo.")
             }
             LoadError::Io { cause, .. } => format!("{path} is not a usable backup: {cause}"),
             LoadError::Missing { .. } | LoadError::Name { .. } => error.to_string(),
