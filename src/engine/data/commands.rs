@@ -179,9 +179,9 @@ fn move_to(
     if let Some(other) = other.filter(|_| is_per_host(&step.tables, job)) {
         return Err(Reply::invalid(format!(
             "Job {job} has one instance per host, and {host} already has the data of instance {0}, so one of the two \
-             would stay unused. To replace it, stop the job and run 'aurora data remove {1}/{0}' first.",
-            other.instance,
-            job.name()
+             would stay unused. To replace it, stop the job, copy what you need, and delete it with \
+             'aurora data remove {job}/{0}'.",
+            other.instance
         )));
     }
     let is_waiting = accept && is_waiting(step, old, &agent);
