@@ -296,7 +296,7 @@ impl Daemon {
             plan.access.audit = None;
             open_access(&plan.access)?;
             // The clients of a lone scheduler may use any name of its certificate, so there it stays a note.
-            if plan.log.peers.len() > 1 || !plan.log.join.is_empty() {
+            if plan.has_peers {
                 config
                     .warnings
                     .extend(certificate_name_warning(flags, &plan.hostname));

@@ -45,6 +45,8 @@ use std::time::Duration;
 pub(crate) struct SchedulerPlan {
     pub cluster: String,
     pub hostname: String,
+    /// Whether the flags name other schedulers, or a way to find them.
+    pub has_peers: bool,
     pub http: SocketAddr,
     /// The certificate of the HTTP port, if it serves HTTPS.
     pub tls: Option<ServerTls>,
@@ -154,6 +156,7 @@ impl SchedulerPlan {
             },
             api,
             hostname,
+            has_peers,
             sla_metrics: sla_metrics(flags)?,
             usage_intervals: (
                 flags.time("async_task_stat_update_interval"),

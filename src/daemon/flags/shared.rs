@@ -69,7 +69,7 @@ pub(crate) fn certificate_name_warning(flags: &Values, host: &str) -> Option<Str
     (!tls(flags).ok()??.is_valid_for(host)).then(|| {
         format!(
             "the certificate in -tls_certificate_file is not valid for {host}, so with several schedulers, HTTPS \
-             clients fail while this one leads; add {host} to its subjectAltName"
+             clients fail while this one leads; add that name to its subjectAltName"
         )
     })
 }
