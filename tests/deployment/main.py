@@ -89,6 +89,7 @@ SCENARIOS = {
         restore.returned_host_is_told_to_keep_its_data,
         restore.certificate_of_another_host_is_reported,
         restore.job_continues_with_its_data,
+        restore.joined_host_moves_to_a_cluster_with_other_keys,
     ],
     "upgrade3": [
         upgrade_cluster.old_release_runs_the_tutorial,

@@ -46,7 +46,7 @@ def returned_host_is_told_to_keep_its_data(cluster):
     old.boot()
     cluster.join_command = new.run("aurora host invite --scheduler")
     error = old.attempt(cluster.join_command).stderr
-    assert f"move {STATE}/db away" in error and "Otherwise" not in error, error
+    assert f"move {STATE}/db away" in error and "Data directories stay" in error, error
     old.run(f"systemctl stop aurora-scheduler; mv {STATE}/db /srv/old-db")
 
 
@@ -58,9 +58,21 @@ def certificate_of_another_host_is_reported(cluster):
     joined = old.attempt(cluster.join_command)
     assert joined.returncode == 0 and WRONG_NAME in joined.stderr, joined
     assert WRONG_NAME in old.attempt("aurora doctor").stdout
-    assert "is not valid for" not in new.attempt("aurora host config").stdout
+    assert "is not valid for" not in new.run("aurora host config")
 
 
 def job_continues_with_its_data(cluster):
     _, new = cluster.network.hosts
     wait_for("the job", lambda: "precious" in new.run("aurora logs journal", "shop"))
+
+
+def joined_host_moves_to_a_cluster_with_other_keys(cluster):
+    old, new = cluster.network.hosts
+    new.crash()
+    other = new_host(cluster, "three")
+    initialize(other)
+    command = other.run("aurora host invite")
+    error = old.attempt(command).stderr
+    assert f"stop aurora-scheduler, move {STATE}/db away, move /etc/aurora/joined away, and run" in error, error
+    old.run(f"systemctl stop aurora-scheduler; mv {STATE}/db /etc/aurora/joined /srv; {command}")
+    assert "precious" in old.path(JOURNAL).read_text()

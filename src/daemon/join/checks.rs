@@ -1,7 +1,7 @@
 //! Preflight checks of a join. None of them changes the host or consumes the token.
 
 use super::contact::{self, CallError, Contact};
-use super::installation::{Installation, Membership, SCHEDULER_FLAGS_FILE, generated};
+use super::installation::{DIRECTORY, Installation, Membership, SCHEDULER_FLAGS_FILE, generated};
 use super::names::HostEntry;
 use super::settings::{self, Inherited};
 use super::wire::{Cluster, LocalLog, Request, Response};
@@ -11,8 +11,32 @@ use aurora_base::version;
 use aurora_client::context::Context;
 use std::net::TcpListener;
 
-const MOVE_HINT: &str =
-    "to move it, remove it there with 'aurora host remove', then purge and reinstall its packages";
+/// The remedy for a host of another cluster. It deletes nothing, because a restored cluster has a new log and possibly
+/// new keys, but still needs the data directories on this host.
+fn how_to_leave(local: &Installation) -> String {
+    let paths = local.log_path().into_iter().chain([DIRECTORY.into()]);
+    let moves = paths.filter(|it| it.exists());
+    let mut steps = Vec::from_iter(moves.map(|it| format!("move {} away", it.display())));
+    if local.scheduler.is_some() {
+        steps.insert(0, "stop aurora-scheduler".to_owned());
+    }
+    if configured_scheduler(local).is_some() {
+        steps.push("remove the agent's flag -scheduler".to_owned());
+    }
+    format!(
+        "To leave that cluster, as after a restore elsewhere: {}, and run this command again. Data directories stay, \
+         but jobs and secrets are not carried over. If that cluster still runs, first use 'aurora backup save' there, \
+         and 'aurora host remove' if it has other hosts",
+        steps.join(", ")
+    )
+}
+
+/// Returns a scheduler on another host that the operator has configured for the agent.
+fn configured_scheduler(local: &Installation) -> Option<&str> {
+    let is_local = |it: HostPort<'_>| resolves_to_local_host(it.host);
+    let mut schedulers = local.agent.list("scheduler");
+    schedulers.find(|it| !HostPort::parse_with_port(it).is_some_and(is_local))
+}
 
 /// Returns the name under which this host joins.
 pub(super) fn host_name(
@@ -59,34 +83,27 @@ pub(super) fn is_known_agent(local: &Installation, cluster: &Cluster) -> bool {
     cluster.agents.iter().any(|it| Some(&it.id) == id.as_ref())
 }
 
-fn has_same_key(local: &Installation, cluster: &Cluster) -> bool {
-    let key = local.agent_key();
-    key.is_some_and(|it| it.fingerprint() == cluster.agent_key_fingerprint)
-}
-
 /// Rejects a host whose agent belongs to another cluster.
 pub(super) fn other_cluster(
     local: &Installation,
     previous: Option<&Membership>,
     cluster: &Cluster,
 ) -> Result<(), String> {
-    if has_same_key(local, cluster) {
+    let fingerprint = local.agent_key().map(|key| key.fingerprint());
+    if fingerprint.as_ref() == Some(&cluster.agent_key_fingerprint) {
         return Ok(());
     }
     let other = match previous {
         Some(previous) if previous.cluster_id == cluster.id => None,
         Some(previous) => previous.schedulers.first().map(String::as_str),
         // A manually configured agent that has connected before.
-        None if aurora_agent::host::has_fence(&local.work_dir()) => {
-            let is_local = |it: HostPort<'_>| resolves_to_local_host(it.host);
-            let mut schedulers = local.agent.list("scheduler");
-            schedulers.find(|it| !HostPort::parse_with_port(it).is_some_and(is_local))
-        }
+        None if aurora_agent::host::has_fence(&local.work_dir()) => configured_scheduler(local),
         None => None,
     };
     other.map_or(Ok(()), |scheduler| {
         Err(format!(
-            "this host belongs to another cluster, with the scheduler {scheduler}; {MOVE_HINT}"
+            "this host belongs to another cluster, with the scheduler {scheduler}. {}",
+            how_to_leave(local)
         ))
     })
 }
@@ -104,31 +121,16 @@ pub(super) enum LogAction {
 
 pub(super) fn log(local: &Installation, cluster: &Cluster) -> Result<LogAction, String> {
     let has_joined = generated(SCHEDULER_FLAGS_FILE).exists();
-    let (path, name) = (local.log_path().unwrap_or_default(), &cluster.name);
-    // A restored cluster has a new log, but still needs the data directories on this host.
-    let after_restore = format!(
-        "do not remove jobs or data here. Stop aurora-scheduler, move {} away, and run this command again",
-        path.display()
-    );
-    log_action(local.log()?.as_ref(), cluster, has_joined, |otherwise| {
-        if has_same_key(local, cluster) {
-            format!(
-                "Cluster {name} has the same keys, as after a restore. To continue with its jobs, {after_restore}"
-            )
-        } else {
-            format!(
-                "If cluster {name} was restored from this host's backup, {after_restore}. Otherwise, {otherwise}"
-            )
-        }
+    log_action(local.log()?.as_ref(), cluster, has_joined, || {
+        how_to_leave(local)
     })
 }
 
-/// `remedy` completes the advice for the log of another cluster.
 fn log_action(
     log: Option<&LocalLog>,
     cluster: &Cluster,
     has_joined: bool,
-    remedy: impl Fn(&str) -> String,
+    remedy: impl FnOnce() -> String,
 ) -> Result<LogAction, String> {
     let Some(log) = log else {
         return Ok(LogAction::Nothing);
@@ -149,14 +151,12 @@ fn log_action(
     } else if log.has_peers {
         Err(format!(
             "this host is a scheduler of another cluster. {}",
-            remedy(MOVE_HINT)
+            remedy()
         ))
     } else if let Some(content) = &log.content {
         Err(format!(
             "this host has its own cluster with jobs: its log holds {content}. {}",
-            remedy(
-                "copy the data that you need, remove its jobs, secrets and data, and run this command again"
-            )
+            remedy()
         ))
     } else {
         Ok(LogAction::SetAside)
@@ -325,7 +325,7 @@ mod tests {
             };
             let action = format!(
                 "{:?}",
-                log_action(Some(&log), &cluster, has_joined, str::to_owned)
+                log_action(Some(&log), &cluster, has_joined, String::new)
             );
             assert!(action.contains(expected), "{log:?}: {action}");
         }

@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The directory of all generated files. The startup scripts, the units and the client also refer to it.
-const DIRECTORY: &str = "/etc/aurora/joined";
+pub(super) const DIRECTORY: &str = "/etc/aurora/joined";
 pub(super) const AGENT_FLAGS_FILE: &str = "agent.flags";
 pub(super) const SCHEDULER_FLAGS_FILE: &str = "scheduler.flags";
 pub(super) const CLUSTERS_FILE: &str = "clusters.json";
