@@ -63,7 +63,7 @@ fn require_regular_file(metadata: fs::Metadata) -> io::Result<()> {
 
 fn verify(path: &Path) -> Result<Verified, CommandError> {
     let metadata = fs::metadata(path).and_then(require_regular_file);
-    match metadata.and_then(|()| fs::File::open(path)) {
+    match metadata.and_then(|()| File::open(path)) {
         Err(cause) if cause.kind() == io::ErrorKind::PermissionDenied => {
             return Err(CommandError::failure(format!(
                 "Cannot read {}: {cause}. Run this command as its owner, or with sudo.",
