@@ -319,7 +319,8 @@ fn removed_scheduler_decrypts_no_secret_and_a_member_that_was_down_catches_up() 
         world,
         &format!("host remove {}", ensemble.address(gone)),
         0,
-        "Its keys are revoked",
+        // The rotation may interrupt the request, and the reply to a retry is worded differently.
+        "keys are revoked",
     );
     // The removed scheduler keeps running, and is the first that the client tries.
     let uris = [gone, stays].map(|it| format!("http://127.0.0.1:{}", ensemble.members[it].http));
