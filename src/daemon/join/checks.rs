@@ -24,9 +24,10 @@ fn how_to_leave(local: &Installation) -> String {
         steps.push("remove the agent's flag -scheduler".to_owned());
     }
     format!(
-        "To leave that cluster, as after a restore elsewhere: {}, and run this command again. Data directories stay, \
-         but jobs and secrets are not carried over. If that cluster still runs, first use 'aurora backup save' there, \
-         and 'aurora host remove' if it has other hosts",
+        "Leaving that cluster stops this host's tasks, except those that the new cluster has restored. Data \
+         directories stay, but jobs and secrets are not carried over. If that cluster still runs, first use \
+         'aurora backup save' there, save its keys, and use 'aurora host remove' if it has other hosts. Then {}, and \
+         run this command again",
         steps.join(", ")
     )
 }
