@@ -19,7 +19,7 @@ def request(address, port, path, body=None, tls=None):
     with contextlib.closing(connection):
         connection.request("GET" if body is None else "POST", path, body, {"Content-Type": "application/json"})
         response = connection.getresponse()
-        return response.status, response.read().decode()
+        return response.status, response.read().decode(errors="replace")
 
 
 class Cluster:

@@ -15,7 +15,7 @@ ENVIRONMENT = ["PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "USER=root", 
 
 
 def shell(command, cwd=None):
-    result = subprocess.run(["sh", "-ec", command], cwd=cwd, capture_output=True, text=True)
+    result = subprocess.run(["sh", "-ec", command], cwd=cwd, capture_output=True, errors="replace")
     assert result.returncode == 0, f"{command}\n{result.stderr}"
     return result.stdout.strip()
 
@@ -151,7 +151,7 @@ class Host:
         try:
             result = subprocess.run(
                 ["nsenter", "--all", "--target", self.init, "env", "-i", *ENVIRONMENT, *command],
-                stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=300,
+                stdin=subprocess.DEVNULL, capture_output=True, errors="replace", timeout=300,
             )
         except subprocess.TimeoutExpired as error:
             raise RuntimeError(f"{self.name}: timed out: {script}\n{error.stdout}\n{error.stderr}") from None

@@ -236,9 +236,10 @@ def secrets_appear_nowhere(cluster):
     routes = re.findall(r'"([^":*]+)" => GET ', (PROJECT / "src/http/routes.rs").read_text())
     routes += [f"/scheduler/shop/prod/{job}" for job in ("db", "web", "web/0", "backup")]
     routes += [f"/scheduler/shop/prod/leak-{kind}" for kind in LEAKS]
-    pages = [leader.run(f"{CURL_AS_ROOT}{route} | iconv -c -f utf-8 -t utf-8 || :") for route in routes]
+    pages = [leader.run(f"{CURL_AS_ROOT}{route} || :") for route in routes]
     pages.append(leader.run(f"""{CURL_AS_ROOT}/apibeta/getTasksStatus -d '{{"query": {{}}}}'"""))
     assert len(routes) > 20 and "PGPASSWORD" in pages[-1]
+    assert pages[routes.index("/backup")].startswith("aurora backup")
     for host in cluster.hosts:
         for task in cluster.services():
             pages += [request(host.address, 1338, f"/{it}/{task}", tls=cluster.tls)[1] for it in ("task", "rawtask")]
