@@ -3,13 +3,14 @@
 use super::respond::{self, Handled, ReadResult, Rejection};
 use super::{Api, Origin};
 use aurora_engine::command::{Command, DataCommand};
-use aurora_model::{InstanceId, TaskConfig};
+use aurora_model::{InstanceId, JobKey, TaskConfig};
 use aurora_storage::{DataPin, DataState, Tables};
 use aurora_thrift::api::{
     DataCopy, DataStatus, DataUsage, ListData, ListDataResult, MoveData, RemoveData,
 };
 use aurora_thrift::convert;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 fn usage(tables: &Tables, pin: &DataPin, name: &str, state: &DataState) -> DataUsage {
     let declares = |config: &TaskConfig| config.runtime.own_data().any(|it| it == name);
@@ -30,6 +31,27 @@ fn usage(tables: &Tables, pin: &DataPin, name: &str, state: &DataState) -> DataU
     } else {
         DataUsage::Undeclared
     }
+}
+
+/// The names of the other jobs that are using each directory in the roles of `pins`.
+fn sharers<'a>(
+    tables: &'a Tables,
+    pins: &[&Arc<DataPin>],
+) -> BTreeMap<(&'a JobKey, InstanceId, &'a String), Vec<String>> {
+    let roles: BTreeSet<_> = pins.iter().map(|it| it.job.role()).collect();
+    // Unlike `jobs`, this includes the temporary jobs of `aurora run`.
+    let jobs = tables.jobs_from(None).map(|it| it.0);
+    let jobs = jobs.filter(|it| roles.contains(it.role()));
+    let mut found = BTreeMap::<_, Vec<_>>::new();
+    for task in jobs.flat_map(|job| tables.active_tasks_of_job(job)) {
+        for (owner, name) in task.shared_data_in_use() {
+            if let Some(pin) = tables.shared_pin(task.job(), task.instance, owner) {
+                let names = found.entry((&pin.job, pin.instance, name)).or_default();
+                names.push(task.job().name().to_owned());
+            }
+        }
+    }
+    found
 }
 
 fn to_wire((host, copy): (&str, &aurora_protocol::data::DataCopy)) -> DataCopy {
@@ -63,6 +85,7 @@ impl Api {
         let view = self.scheduler.view();
         let connected = view.agents.iter().filter(|agent| agent.connected);
         let connected: BTreeSet<&String> = connected.map(|agent| &agent.host).collect();
+        let mut sharers = sharers(&tables, &pins);
         let mut directories = Vec::new();
         for pin in pins {
             if !hosts.is_empty() && !hosts.contains(&pin.host) {
@@ -72,20 +95,25 @@ impl Api {
                 .directories
                 .iter()
                 .map(|it| (it, view.data_copies(pin, it.0)));
-            directories.extend(found.map(|((name, state), copies)| DataStatus {
-                fault: copies.fault,
-                copy: copies.pinned.map(|it| to_wire((&pin.host, it))),
-                other_copies: copies.others.into_iter().map(to_wire).collect(),
-                job: Some(convert::job_key_to_wire(&pin.job)),
-                instance: pin.instance.cast_signed(),
-                name: Some(name.clone()),
-                host: Some(pin.host.clone()),
-                is_host_connected: connected.contains(&pin.host),
-                usage: Some(usage(&tables, pin, name, state)),
-                removal_error: match state {
-                    DataState::RemovalFailed(error) => Some(error.clone()),
-                    _ => None,
-                },
+            directories.extend(found.map(|((name, state), copies)| {
+                DataStatus {
+                    fault: copies.fault,
+                    copy: copies.pinned.map(|it| to_wire((&pin.host, it))),
+                    other_copies: copies.others.into_iter().map(to_wire).collect(),
+                    job: Some(convert::job_key_to_wire(&pin.job)),
+                    instance: pin.instance.cast_signed(),
+                    name: Some(name.clone()),
+                    host: Some(pin.host.clone()),
+                    is_host_connected: connected.contains(&pin.host),
+                    usage: Some(usage(&tables, pin, name, state)),
+                    shared_by: sharers
+                        .remove(&(&pin.job, pin.instance, name))
+                        .unwrap_or_default(),
+                    removal_error: match state {
+                        DataState::RemovalFailed(error) => Some(error.clone()),
+                        _ => None,
+                    },
+                }
             }));
         }
         Ok(respond::found(ListDataResult { directories }))

@@ -264,6 +264,12 @@ impl ScheduledTask {
         &self.config.job
     }
 
+    /// The directories of other jobs that the task may have open, as the owner's name and the directory's name.
+    pub fn shared_data_in_use(&self) -> impl Iterator<Item = (&String, &String)> {
+        let shared = self.config.runtime.shared_data();
+        shared.filter(|_| self.status.is_assigned())
+    }
+
     /// Returns the ports that the task listens on. In a private network, its targets replace the assigned ones.
     pub fn listening_ports(&self) -> NamedPorts {
         let mut ports = self.ports.clone();

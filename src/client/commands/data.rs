@@ -35,11 +35,15 @@ fn table(cluster: &str, directories: &[DataStatus]) -> String {
     let row = |it: &DataStatus| {
         let mut state = match it.usage {
             Some(DataUsage::InUse) => "in use",
+            Some(DataUsage::Idle) if !it.shared_by.is_empty() => "in use",
             Some(DataUsage::Idle) | None => "idle",
             Some(DataUsage::Undeclared) => "no longer declared",
             Some(DataUsage::Removing) => "removing",
         }
         .to_owned();
+        if !it.shared_by.is_empty() {
+            state.push_str(&format!(", shared with {}", it.shared_by.join(" and ")));
+        }
         if !it.is_host_connected {
             state.push_str(", host not connected");
         }
@@ -93,6 +97,7 @@ fn to_json(cluster: &str, directories: &[DataStatus]) -> Value {
             "host": it.host,
             "host_connected": it.is_host_connected,
             "state": it.usage.map(DataUsage::name),
+            "shared_by": it.shared_by,
             "removal_error": it.removal_error,
             "fault": it.fault,
             "copy": it.copy.as_ref().map(copy),
@@ -213,13 +218,17 @@ pub(crate) fn remove(session: &mut Session<'_, '_>, args: &DataRemove) -> Outcom
     let (selection, found) = Selection::resolve(session, &args.target, args.name.as_ref())?;
     let cluster = &selection.key.cluster;
     // The scheduler rejects removal of a directory in use, so there is nothing to confirm.
-    let is_in_use = found.iter().any(|it| it.usage == Some(DataUsage::InUse));
+    let is_in_use = found
+        .iter()
+        .any(|it| it.usage == Some(DataUsage::InUse) || !it.shared_by.is_empty());
     if !args.yes {
         if is_in_use {
             let listed = table(cluster, &found);
             return Err(CommandError::new(
                 Exit::Api,
-                format!("The data is in use. Stop the job first with 'aurora job stop'.\n{listed}"),
+                format!(
+                    "The data is in use. Stop the jobs that use it first with 'aurora job stop'.\n{listed}"
+                ),
             ));
         }
         let prompt = if args.forget {

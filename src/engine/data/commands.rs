@@ -51,11 +51,9 @@ fn check_unused(
         |it: &&JobKey| (it.role(), it.environment()) == (pin.job.role(), pin.job.environment());
     let jobs = step.tables.jobs_from(None).map(|it| it.0).filter(beside);
     let tasks = jobs.filter_map(|job| step.tables.active_instance(job, pin.instance));
-    for task in tasks.filter(|it| it.status.is_assigned()) {
+    for task in tasks {
         if task
-            .config
-            .runtime
-            .shared_data()
+            .shared_data_in_use()
             .any(|(owner, it)| owner == pin.job.name() && it == name)
         {
             let verb = task

@@ -26,6 +26,7 @@ thrift_struct! {
         8 fault "fault": opt String,
         9 copy "copy": opt DataCopy,
         10 other_copies "otherCopies": list DataCopy,
+        11 shared_by "sharedBy": set String,
     }
 
     /// A copy of a data directory on a connected host.

@@ -215,6 +215,31 @@ jobs += [jobs[0](name='backup', data=[Data('pg', of='db')], task=jobs[0].task()(
 ";
 
 #[test]
+fn run_is_listed_while_it_uses_the_data_of_a_stopped_job() {
+    let cluster = Cluster::start("data-run");
+    let _one = cluster.agent("one");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_starts("one", 1);
+    cluster.run("stop db");
+    let sharer = || {
+        cluster.list()[0]["shared_by"][0]
+            .as_str()
+            .map(str::to_owned)
+    };
+    assert_eq!(sharer(), None);
+    std::thread::scope(|scope| {
+        scope.spawn(|| cluster.command("run db -- sleep 120"));
+        wait("the run", || sharer().is_some());
+        cluster.run(&format!(
+            "job killall local/{}/prod/{}",
+            role(),
+            sharer().unwrap()
+        ));
+    });
+    wait("the end of the run", || sharer().is_none());
+}
+
+#[test]
 fn job_that_shares_data_does_not_delay_its_owner() {
     let cluster = Cluster::start("data-shared");
     let _one = cluster.agent("one");
@@ -232,6 +257,9 @@ fn job_that_shares_data_does_not_delay_its_owner() {
     cluster.wait_for_starts("one", 2);
     cluster.run("job killall KEY");
     cluster.fails("data remove db --yes", "prod/backup");
+    cluster.fails("data remove db", "The data is in use");
+    let listed = cluster.run("data list");
+    assert!(listed.contains("in use, shared with backup"), "{listed}");
     let cron = file.replace(
         "of='db')]",
         "of='gone')], service=False, cron_schedule='0 3 1 1 *'",
