@@ -117,8 +117,8 @@ pub async fn run(
         .with_missing_users(host.missing_users())
         .with_ports(host.ports());
     status.read_policy = StoredReadPolicy::open(&work_dir);
-    status.support =
-        SupportMonitor::probe(&work_dir, &options.host.containers.image_store(&work_dir));
+    let image_store = options.host.containers.image_store(&work_dir);
+    status.support = SupportMonitor::probe(&work_dir, &image_store, host.cgroup_error());
     status.work_dir = Some(work_dir.clone());
     bundles.follow(&status);
     let (trigger, shutdown) = Shutdown::new();

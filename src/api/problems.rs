@@ -70,39 +70,44 @@ impl Api {
             .await?;
         let notes = notes.iter().map(|it| &it.problem).collect();
         let mut notes = self.visible_problems(caller, notes).await?;
-        notes.extend(self.image_obstacles(caller));
+        notes.extend(self.host_notes(caller));
         Ok(respond::found(GetProblemsResult { problems, notes }))
     }
 
-    /// Describes the hosts that cannot run some images. That is a problem only once a job is pending.
-    fn image_obstacles(&self, caller: &Caller) -> Vec<api::Problem> {
+    /// Describes what hosts lack. That is a problem only once a job is pending or fails.
+    fn host_notes(&self, caller: &Caller) -> Vec<api::Problem> {
         let view = self.scheduler.view();
         let is_relevant = |it: u32| {
             it != Capability::PrivateNetwork as u32 || self.config.expose.has_private_networks
         };
-        let notes = view
-            .agents
-            .iter()
-            .filter(|it| it.connected)
-            .filter_map(|agent| {
-                let obstacles = agent.profile.obstacles.iter();
-                let relevant = obstacles.filter(|it| is_relevant(*it.0));
-                let obstacle = relevant
-                    .map(|it| it.1.clone())
-                    .reduce(|a, b| a + ". " + &b)?;
-                Some(api::Problem {
-                    kind: Some("images_unavailable".to_owned()),
-                    subject_type: Some("host".to_owned()),
-                    subject: Some(agent.host.clone()),
-                    summary: Some(format!("host {} cannot run all images", agent.host)),
-                    detail: self
-                        .shows_internals(caller)
-                        .then(|| obstacle.replace(terminal::is_control, " ")),
-                    remedy: Some("Fix the cause, or run images on other hosts.".to_owned()),
-                    ..api::Problem::default()
-                })
-            });
-        notes.collect()
+        let mut notes = Vec::new();
+        for agent in view.agents.iter().filter(|it| it.connected) {
+            let note = |kind: &str, summary: &str, cause: &str, remedy: &str| api::Problem {
+                kind: Some(kind.to_owned()),
+                subject_type: Some("host".to_owned()),
+                subject: Some(agent.host.clone()),
+                summary: Some(format!("host {} {summary}", agent.host)),
+                detail: self
+                    .shows_internals(caller)
+                    .then(|| cause.replace(terminal::is_control, " ")),
+                remedy: Some(remedy.to_owned()),
+                ..api::Problem::default()
+            };
+            let obstacles = agent.profile.obstacles.iter();
+            let relevant = obstacles.filter(|it| is_relevant(*it.0));
+            if let Some(cause) = relevant.map(|it| it.1.clone()).reduce(|a, b| a + ". " + &b) {
+                let summary = "cannot run all images";
+                let remedy = "Fix the cause, or run images on other hosts.";
+                notes.push(note("images_unavailable", summary, &cause, remedy));
+            }
+            if let Some(cause) = &agent.profile.cgroup_error {
+                let summary = "has no cgroups, so it only samples the memory of tasks and does not limit their CPU";
+                let remedy = "Run the agent as root, with the kernel's memory controller enabled. To accept this, \
+                              restart the agent with -cgroup_root=none";
+                notes.push(note("cgroups_unavailable", summary, cause, remedy));
+            }
+        }
+        notes
     }
 
     fn shows_internals(&self, caller: &Caller) -> bool {

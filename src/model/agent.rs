@@ -193,6 +193,8 @@ pub struct AgentProfile {
     pub obstacles: BTreeMap<u32, String>,
     /// Whether its work directory was copied from another machine, which may still be running.
     pub is_clone: bool,
+    /// Why it has no cgroups, unless they are disabled.
+    pub cgroup_error: Option<String>,
 }
 
 impl AgentProfile {
@@ -210,6 +212,6 @@ tagged_enum! {
 tagged_struct! {
     AgentProfile {
         0 capabilities, 1 state, 2 revocable, 3 observer, 4 missing_users, 5 version, 6 link_port, 7 obstacles,
-        8 is_clone,
+        8 is_clone, 9 cgroup_error,
     }
 }

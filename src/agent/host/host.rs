@@ -249,6 +249,10 @@ impl TaskHost {
         self.shared.missing_users.clone()
     }
 
+    pub(crate) fn cgroup_error(&self) -> Option<String> {
+        self.shared.limiter.cgroup_error.clone()
+    }
+
     /// Returns the monitor of ports that other programs hold.
     pub(crate) fn ports(&self) -> PortMonitor {
         self.shared.ports.clone()

@@ -26,6 +26,7 @@ pub(crate) struct Support {
     pub(crate) capabilities: Capabilities,
     /// As in [`AgentProfile::obstacles`](aurora_model::AgentProfile::obstacles).
     pub(crate) obstacles: BTreeMap<u32, String>,
+    pub(crate) cgroup_error: Option<String>,
 }
 
 /// Changes when a package is installed or removed that matters to private networks: the missing packages and, because
@@ -43,8 +44,9 @@ pub(crate) struct SupportMonitor {
 
 impl SupportMonitor {
     /// Probes the host. Blocks.
-    pub(crate) fn probe(work_dir: &Path, image_store: &Path) -> Self {
+    pub(crate) fn probe(work_dir: &Path, image_store: &Path, cgroup_error: Option<String>) -> Self {
         let mut new = Self::default();
+        new.fixed.cgroup_error = cgroup_error;
         if Uid::effective().is_root() {
             for uid in [aurora_forwarder::UID, network::HELPER_ID] {
                 if let Ok(Some(User { name, .. })) = User::from_uid(Uid::from_raw(uid)) {

@@ -146,6 +146,8 @@ impl LimitedTask {
 pub(crate) struct Limiter {
     config: LimitConfig,
     cgroups: Option<Cgroups>,
+    /// Why cgroups are unavailable, unless they are disabled.
+    pub(crate) cgroup_error: Option<String>,
     commands: CommandCgroups,
     tasks: Mutex<BTreeMap<TaskId, LimitedTask>>,
 }
@@ -157,6 +159,7 @@ impl Limiter {
             .cgroup_root
             .as_deref()
             .map(|root| Cgroups::open(root, agent));
+        let mut cgroup_error = None;
         let cgroups = match cgroups {
             Some(Ok(cgroups)) => {
                 log::info!("using cgroups: {}", cgroups.describe());
@@ -168,6 +171,7 @@ impl Limiter {
                      are not limited per task",
                     config.memory_interval
                 );
+                cgroup_error = Some(reason.to_string());
                 None
             }
             None => {
@@ -178,6 +182,7 @@ impl Limiter {
         Self {
             config,
             cgroups,
+            cgroup_error,
             commands: CommandCgroups::default(),
             tasks: Mutex::new(BTreeMap::new()),
         }

@@ -392,6 +392,7 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
             obstacles: offering.support.obstacles.clone(),
             link_port: config.link_port,
             is_clone: offering.is_clone,
+            cgroup_error: offering.support.cgroup_error.clone(),
         },
         waits_for_leader: true,
         accepts_membership: true,

@@ -374,3 +374,27 @@ fn monit_follows_the_exit_status_of_doctor() {
     fs::write(world.path("clusters.json"), "[").unwrap();
     assert_eq!(world.client(&["doctor"]).status.code(), Some(2));
 }
+
+#[test]
+fn missing_cgroups_are_a_note_unless_they_are_disabled() {
+    // Every cgroup has a file of this name, so that not even root can create the directory.
+    for (root, is_noted) in [("cgroup.procs", true), ("none", false)] {
+        let mut world = World::new("no-cgroups");
+        world.start_scheduler();
+        world.wait_for_leader();
+        let mut args = world.agent_args();
+        args.push(format!("-cgroup_root={root}"));
+        world.start_agent_as(args);
+        wait("the agent's offer", || {
+            world
+                .get("/offers")
+                .is_some_and(|it| it.1.contains("127.0.0.1"))
+        });
+        let report = text(&world.client(&["doctor"]));
+        assert_eq!(
+            report.contains("NOTE: host 127.0.0.1 has no cgroups"),
+            is_noted,
+            "{report}"
+        );
+    }
+}
