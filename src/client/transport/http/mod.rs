@@ -18,7 +18,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 use ureq::config::ConfigBuilder;
 use ureq::http::{self, HeaderValue, StatusCode, header};
-use ureq::typestate::AgentScope;
+use ureq::typestate::{AgentScope, HttpCrateScope};
 
 /// The media type of the binary protocol.
 const BINARY: &str = "application/vnd.apache.thrift.binary";
@@ -41,6 +41,8 @@ const MAX_REPLY: u64 = 1 << 31;
 const MAX_REASON: u64 = 500;
 const MAX_REDIRECTS: usize = 5;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Applies while another scheduler is untried, so that a dead host does not stall every command.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(2);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 
@@ -61,6 +63,10 @@ pub struct HttpTransport {
     endpoints: Vec<String>,
     /// Index of the most recently used endpoint.
     current: usize,
+    /// Number of other endpoints that the first request has not tried.
+    untried: usize,
+    /// Whether an endpoint has exceeded [`FAILOVER_TIMEOUT`].
+    has_skipped: bool,
     /// Index of the endpoint on this host, which the socket serves.
     home: Option<usize>,
     settings: Settings,
@@ -103,6 +109,8 @@ impl HttpTransport {
             socket_address: None,
             is_socket_down: false,
             tunnel,
+            untried: endpoints.len() - 1,
+            has_skipped: false,
             endpoints,
             current: home.unwrap_or(0),
             home,
@@ -144,6 +152,8 @@ impl HttpTransport {
         }
         let pooled = self.pooled.as_ref().filter(|_| message.is_repeatable);
         let result = self.post_by(pooled.unwrap_or(&self.agent), url, auth, message);
+        self.has_skipped |=
+            self.untried > 0 && matches!(result, Err(ureq::Error::Timeout(ureq::Timeout::Connect)));
         result.map_err(|error| classify(&error, self.settings.ca_bundle.as_deref()))
     }
 
@@ -200,6 +210,20 @@ impl HttpTransport {
             .filter(|_| url.starts_with(tunnel::URL))
     }
 
+    fn configure<B: ureq::AsSendBody>(
+        &self,
+        agent: &ureq::Agent,
+        request: http::Request<B>,
+    ) -> ConfigBuilder<HttpCrateScope<B>> {
+        let timeout = match self.untried {
+            0 => CONNECT_TIMEOUT,
+            _ => FAILOVER_TIMEOUT,
+        };
+        agent
+            .configure_request(request)
+            .timeout_connect(Some(timeout))
+    }
+
     fn post_by(
         &self,
         agent: &ureq::Agent,
@@ -220,16 +244,19 @@ impl HttpTransport {
             request = request.header(header::AUTHORIZATION, auth);
         }
         match message.method {
-            Method::Get => agent.run(request.body(())?),
+            Method::Get => agent.run(self.configure(agent, request.body(())?).build()),
             Method::Download(_) => {
-                let request = agent.configure_request(request.body(())?);
+                let request = self.configure(agent, request.body(())?);
                 agent.run(request.timeout_per_read(Some(RESPONSE_TIMEOUT)).build())
             }
-            Method::Head => agent.run(request.method(http::Method::HEAD).body(())?),
+            Method::Head => {
+                let request = request.method(http::Method::HEAD).body(())?;
+                agent.run(self.configure(agent, request).build())
+            }
             Method::Post(body) => {
                 let request = request.method(http::Method::POST);
                 let request = request.header(header::CONTENT_TYPE, message.media);
-                let request = agent.configure_request(request.body(body)?);
+                let request = self.configure(agent, request.body(body)?);
                 agent.run(
                     request
                         .timeout_recv_response(Some(self.response_timeout))
@@ -248,7 +275,7 @@ impl HttpTransport {
                     // Otherwise a redirect or an error would arrive as a connection reset.
                     .header(header::EXPECT, "100-continue")
                     .body(ureq::SendBody::from_reader(&mut body))?;
-                let request = agent.configure_request(request);
+                let request = self.configure(agent, request);
                 let request = request.timeout_await_100(Some(CONNECT_TIMEOUT));
                 agent.run(request.timeout_send_body(Some(UPLOAD_TIMEOUT)).build())
             }
@@ -541,23 +568,42 @@ impl HttpTransport {
         Err(TransportError::NotSent(reason))
     }
 
-    /// Tries each scheduler in turn until one accepts the request.
+    /// A skipped scheduler may only be slow, so it gets the full timeout if no other one is usable.
     fn send_to_any(&mut self, message: &HttpRequest<'_>) -> Result<HttpResponse, TransportError> {
+        use TransportError::{Certificate, NotSent, UnknownHost};
+        let first = self.current;
+        let result = self.try_each(message);
+        self.untried = 0;
+        let is_unusable = matches!(result, Err(NotSent(_) | UnknownHost(_) | Certificate(_)));
+        if std::mem::take(&mut self.has_skipped) && is_unusable {
+            self.current = first;
+            return self.try_each(message);
+        }
+        result
+    }
+
+    /// Tries each scheduler in turn until one accepts the request.
+    fn try_each(&mut self, message: &HttpRequest<'_>) -> Result<HttpResponse, TransportError> {
         let mut last = None;
         for _ in 0..self.endpoints.len() {
             match self.follow(message) {
                 Err(broken @ TransportError::Broken(_)) => {
                     // The call may have been executed. A retry goes to the next scheduler.
-                    self.current = (self.current + 1) % self.endpoints.len();
+                    self.advance();
                     return Err(broken);
                 }
                 // The scheduler did not execute the call. Another one may be the leader.
                 Err(error) if !error.is_permanent() => last = Some(error),
                 result => return result,
             }
-            self.current = (self.current + 1) % self.endpoints.len();
+            self.advance();
         }
         Err(last.expect("there is at least one endpoint, and each has failed"))
+    }
+
+    fn advance(&mut self) {
+        self.current = (self.current + 1) % self.endpoints.len();
+        self.untried = self.untried.saturating_sub(1);
     }
 
     /// COMPAT: the redirects of upstream and of releases before 0.6.0 do not identify their sender.
@@ -691,6 +737,30 @@ pub(crate) fn host_of(url: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn slow_scheduler_is_tried_again_if_no_other_is_reachable() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let uri = format!(
+            "https://{}/,https://127.0.0.1:1/",
+            listener.local_addr().unwrap()
+        );
+        std::thread::spawn(move || {
+            let _ignored = listener.accept().unwrap();
+            let (mut second, _) = listener.accept().unwrap();
+            second.write_all(b"not a handshake").unwrap();
+            drop(second.read_to_end(&mut Vec::new()));
+        });
+        let settings = Settings {
+            ca_bundle: Some(aurora_testkit::repository().join("tests/fixtures/tls/authority.pem")),
+            scheduler_socket: "/nonexistent/scheduler.sock".into(),
+            ..Settings::from_env()
+        };
+        let error = HttpTransport::new(&uri, &settings)
+            .read_page("health")
+            .unwrap_err();
+        assert!(matches!(error, TransportError::Refused(_)), "{error:?}");
+    }
 
     #[test]
     fn redirects_resolve_to_other_hosts_and_paths() {
