@@ -30,7 +30,7 @@ impl TlsFailure {
     }
 
     /// Whether neither the peer's certificate nor its issuer is trusted.
-    pub(crate) fn is_untrusted(&self) -> bool {
+    pub fn is_untrusted(&self) -> bool {
         matches!(&self.0, Error::InvalidCertificate(it) if is_untrusted(it))
     }
 

@@ -67,7 +67,7 @@ fn https_works_with_trusted_ca() {
     let stranger = run_client(&world, "", &[]);
     assert!(!stranger.status.success());
     assert!(
-        text(&stranger).contains("SSL_CERT_FILE"),
+        text(&stranger).contains("SSL_CERT_FILE") && text(&stranger).contains("set ca_file"),
         "{}",
         text(&stranger)
     );

@@ -3,6 +3,7 @@
 use crate::transport::scheduler::TransportError;
 use crate::transport::tunnel::TunnelError;
 use aurora_base::secret::hide;
+use aurora_net::tls::TlsFailure;
 use aurora_net::web;
 use std::io;
 use std::path::Path;
@@ -20,7 +21,11 @@ pub(super) fn classify(error: &ureq::Error, trusted: Option<&Path>) -> Transport
             TransportError::NotSent(text)
         };
     }
+    let is_untrusted = web::tls_failure(error).is_some_and(TlsFailure::is_untrusted);
     match error {
+        _ if is_untrusted && trusted.is_none() => TransportError::Certificate(format!(
+            "{text}. To trust it for this cluster only, set ca_file in clusters.json"
+        )),
         _ if web::is_certificate_error(error) => TransportError::Certificate(text),
         ureq::Error::Io(io) if is_lookup(io) && !is_temporary_lookup(io) => {
             TransportError::UnknownHost(text)
