@@ -97,7 +97,8 @@ pub enum ArgvError {
     },
 }
 
-fn did_you_mean(nearest: Option<&str>) -> String {
+/// Formats the result of [`nearest`] as the end of an error message.
+pub fn did_you_mean(nearest: Option<&str>) -> String {
     nearest.map_or_else(String::new, |name| format!("; did you mean '{name}'?"))
 }
 

@@ -6,7 +6,7 @@ use crate::key::{ClusterJob, glob};
 use crate::names;
 use crate::render::history::time;
 use crate::session::Session;
-use aurora_base::format;
+use aurora_base::{argv, format};
 use aurora_thrift::api::{GetJobStatuses, JobKind, JobState, JobStatus, JobUsage};
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
@@ -20,9 +20,13 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Overview) -> Outcome 
     };
     let (mut jobs, problems) =
         names::statuses_and_problems(session, &cluster, GetJobStatuses::default())?;
-    jobs.retain(|(key, status)| names::is_listed(status) && matches(filter, key));
+    jobs.retain(|(_, status)| names::is_listed(status));
+    let (jobs, others): (Vec<_>, Vec<_>) = jobs.into_iter().partition(|it| matches(filter, &it.0));
     if jobs.is_empty() && args.filter.is_some() && filter != cluster {
-        let message = format!("No job in cluster {cluster} matches '{filter}'");
+        let names = others.iter().map(|(key, _)| key.job.name());
+        let name = filter.rsplit('/').next().unwrap_or_default();
+        let hint = argv::did_you_mean(argv::nearest(name, names).filter(|it| *it != name));
+        let message = format!("No job in cluster {cluster} matches '{filter}'{hint}");
         return Err(CommandError::parameter(message));
     }
     let zone = session.ctx.settings.zone.clone();

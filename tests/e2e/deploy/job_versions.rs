@@ -190,6 +190,8 @@ fn status_reports_schedules_and_problems() {
     assert!(fixture.status("nightly")["next_run"].is_string());
     assert_eq!(fixture.expect(0, "status devel").lines().count(), 5);
     fixture.expect(6, "status prod");
+    let typo = fixture.expect(6, "status nihgtly");
+    assert!(typo.contains("did you mean 'nightly'?"), "{typo}");
 }
 
 #[test]
