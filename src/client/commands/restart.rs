@@ -78,6 +78,10 @@ fn rolling(
     let mut queue: VecDeque<u32> = wanted.iter().copied().collect();
     let mut failures: BTreeMap<u32, u32> = BTreeMap::new();
     let mut abandoned: BTreeSet<u32> = BTreeSet::new();
+    session.ctx.info(&format!(
+        "Each instance must stay up for {} s (--watch-secs)",
+        args.watch_secs
+    ));
     while !queue.is_empty() {
         let size = queue.len().min(args.batch_size as usize);
         let batch: BTreeSet<u32> = queue.drain(..size).collect();
