@@ -37,7 +37,7 @@ def lost_scheduler_is_restored_on_another_host(cluster):
     old.crash()
     new.run(f"chown aurora:aurora {STATE}/*.key")
     initialize(new)
-    new.run("aurora backup restore /srv/saved --yes")
+    assert "leads a second cluster" in new.run("aurora backup restore /srv/saved --yes")
     wait_for("the job", lambda: "journal" in new.run("aurora status"))
 
 

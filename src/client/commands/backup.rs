@@ -208,6 +208,10 @@ fn save(session: &mut Session<'_, '_>, args: &BackupSave) -> Result<(), CommandE
     Ok(())
 }
 
+/// Neither cluster can detect the other, because they share no connection.
+const LOST_SCHEDULER: &str = "If this cluster replaces a lost scheduler, move that one's db directory away before it starts \
+    again. Otherwise it leads a second cluster, and runs its jobs a second time.";
+
 fn restore(session: &mut Session<'_, '_>, args: &BackupRestore) -> Result<(), CommandError> {
     let cluster = host::cluster(session, args.cluster.as_ref())?;
     let verified = verify(&args.file)?;
@@ -228,6 +232,7 @@ fn restore(session: &mut Session<'_, '_>, args: &BackupRestore) -> Result<(), Co
     scheduler.upload_backup(ctx, &name, &upload)?;
     drop(upload);
     let mut effects = stage(session, &cluster, &name)?;
+    effects.push(LOST_SCHEDULER.to_owned());
     effects.push(format!(
         "This replaces all jobs, secrets, quotas and host drains of cluster {cluster}: changes since the backup are \
          lost. Data directories are neither restored nor deleted."
