@@ -2,13 +2,14 @@
 //!
 //! A backup with bundles consists of a magic string, then a header frame (name and size) and the content of each
 //! bundle, then an empty frame, then a regular backup. The tables come last, so that a truncated file is always
-//! rejected.
+//! rejected. In a [wrapped](crate::wrap) backup, the tables take the place of the last bundle.
 
 use aurora_base::frame;
 use aurora_base::sha256::Sha256;
 use aurora_protocol::bundles::{BundleId, CHUNK_BYTES, decode, encode};
-use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::fs::{File, Metadata};
+use std::io::{self, Read, Seek, SeekFrom, Take, Write};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -34,6 +35,8 @@ pub struct Archive {
     /// The bundles, in file order.
     pub entries: Vec<Entry>,
     tables_offset: u64,
+    /// The position of the actual tables, if they are wrapped.
+    wrapped_tables: Option<Range<u64>>,
 }
 
 impl Archive {
@@ -43,6 +46,7 @@ impl Archive {
             file: File::open(path)?,
             entries: Vec::new(),
             tables_offset: 0,
+            wrapped_tables: None,
         };
         if archive.read_at(0, MAGIC.len())? != MAGIC {
             return Ok(archive);
@@ -60,22 +64,41 @@ impl Archive {
                 return Ok(archive);
             }
             let (id, size) = decode(header)?;
-            archive.entries.push(Entry { id, size, offset });
             at = offset.saturating_add(size);
+            if let Ok((_, _, true)) = decode::<(BundleId, u64, bool)>(header) {
+                archive.wrapped_tables = Some(offset..at);
+            } else {
+                archive.entries.push(Entry { id, size, offset });
+            }
         }
+    }
+
+    fn section(&self, offset: u64, limit: u64) -> io::Result<Take<&File>> {
+        (&self.file).seek(SeekFrom::Start(offset))?;
+        Ok((&self.file).take(limit))
     }
 
     fn read_at(&self, offset: u64, limit: usize) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
-        (&self.file).seek(SeekFrom::Start(offset))?;
-        (&self.file).take(limit as u64).read_to_end(&mut bytes)?;
+        self.section(offset, limit as u64)?
+            .read_to_end(&mut bytes)?;
         Ok(bytes)
     }
 
-    /// Returns the file, positioned at the regular backup.
-    pub fn into_tables(mut self) -> io::Result<File> {
-        self.file.seek(SeekFrom::Start(self.tables_offset))?;
-        Ok(self.file)
+    /// Returns the part of the file that holds the tables.
+    pub fn tables(&self) -> io::Result<Take<&File>> {
+        match &self.wrapped_tables {
+            Some(range) => self.section(range.start, range.end - range.start),
+            None => self.section(self.tables_offset, u64::MAX),
+        }
+    }
+
+    /// Returns the part of a wrapped backup that older releases take for the tables.
+    pub(crate) fn placeholder(&self) -> io::Result<Option<Take<&File>>> {
+        if self.wrapped_tables.is_none() {
+            return Ok(None);
+        }
+        self.section(self.tables_offset, u64::MAX).map(Some)
     }
 
     /// Reads the content of a bundle.
@@ -97,9 +120,9 @@ impl Archive {
         self.entries.iter().map(|it| &it.id)
     }
 
-    /// Returns the offset of the regular backup.
-    pub(crate) fn tables_offset(&self) -> u64 {
-        self.tables_offset
+    /// Returns the metadata of the file.
+    pub fn metadata(&self) -> io::Result<Metadata> {
+        self.file.metadata()
     }
 
     /// Whether every bundle matches its digest.
@@ -117,8 +140,17 @@ impl Archive {
 
 /// Returns the bytes that precede a bundle's content.
 pub fn bundle_header(id: &BundleId, size: u64, is_first: bool) -> Vec<u8> {
+    entry_header(&encode(&(id, size)), is_first)
+}
+
+/// Returns the bytes that precede wrapped tables. Older releases ignore the last field, and see a bundle.
+pub(crate) fn tables_header(id: &BundleId, size: u64, is_first: bool) -> Vec<u8> {
+    entry_header(&encode(&(id, size, true)), is_first)
+}
+
+fn entry_header(fields: &[u8], is_first: bool) -> Vec<u8> {
     let mut bytes = if is_first { MAGIC.to_vec() } else { Vec::new() };
-    frame::encode(&encode(&(id, size)), &mut bytes);
+    frame::encode(fields, &mut bytes);
     bytes
 }
 

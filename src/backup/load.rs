@@ -54,8 +54,7 @@ pub enum LoadError {
 ///
 /// See [`LoadError`].
 pub fn load(path: &Path) -> Result<Backup, LoadError> {
-    let mut decoder = Decoder::new();
-    feed(path, |bytes| decoder.take(bytes))?;
+    let decoder = feed_tables(path, Decoder::new())?;
     decoder.finish().map_err(corrupt(path))
 }
 
@@ -68,6 +67,8 @@ pub struct Verified {
     pub bundle_count: usize,
     /// The file size.
     pub bytes: u64,
+    /// Whether this release can load the tables.
+    pub is_loadable: bool,
 }
 
 /// Checks every byte of a backup file, including its bundles, without loading the tables.
@@ -77,19 +78,21 @@ pub struct Verified {
 /// See [`LoadError`].
 pub fn verify(path: &Path) -> Result<Verified, LoadError> {
     let summary = summarize(path)?;
-    let io = |cause| LoadError::Io {
-        path: path.to_owned(),
-        cause,
-    };
-    let archive = Archive::open(path).map_err(io)?;
-    if !archive.is_intact().map_err(io)? {
+    let io = io_error(path);
+    let archive = Archive::open(path).map_err(&io)?;
+    if !archive.is_intact().map_err(&io)? {
         let message = "the content of uploaded Files does not match its digest";
         return Err(io(io::Error::new(io::ErrorKind::InvalidData, message)));
     }
+    if let Some(placeholder) = archive.placeholder().map_err(&io)? {
+        let decoder = feed(path, placeholder, Decoder::verify_only())?;
+        decoder.finish_summary().map_err(corrupt(path))?;
+    }
     Ok(Verified {
+        is_loadable: summary.is_loadable(),
         header: summary.header,
         bundle_count: archive.ids().count(),
-        bytes: archive.tables_offset() + summary.bytes,
+        bytes: archive.metadata().map_err(&io)?.len(),
     })
 }
 
@@ -100,45 +103,43 @@ pub fn verify(path: &Path) -> Result<Verified, LoadError> {
 /// See [`LoadError`].
 pub fn lacking_files(path: &Path) -> Result<FilesByJob, LoadError> {
     let tables = load(path)?.tables;
-    let archive = Archive::open(path).map_err(|cause| LoadError::Io {
-        path: path.to_owned(),
-        cause,
-    })?;
+    let archive = Archive::open(path).map_err(io_error(path))?;
     let included: BTreeSet<_> = archive.ids().collect();
     Ok(needed_files(&tables, |id| !included.contains(id)))
 }
 
 /// Checks the tables of a backup file.
 pub fn summarize(path: &Path) -> Result<BackupSummary, LoadError> {
-    let mut decoder = Decoder::verify_only();
-    feed(path, |bytes| decoder.take(bytes))?;
+    let decoder = feed_tables(path, Decoder::verify_only())?;
     decoder.finish_summary().map_err(corrupt(path))
 }
 
-fn feed(
-    path: &Path,
-    mut take: impl FnMut(&[u8]) -> Result<(), BackupError>,
-) -> Result<(), LoadError> {
-    let io = |cause: io::Error| match cause.kind() {
-        io::ErrorKind::NotFound => LoadError::Missing {
-            path: path.to_path_buf(),
-        },
-        _ => LoadError::Io {
-            path: path.to_path_buf(),
-            cause,
-        },
-    };
-    let tables = Archive::open(path).and_then(Archive::into_tables);
-    let mut file = tables.map_err(io)?;
+fn feed_tables(path: &Path, decoder: Decoder) -> Result<Decoder, LoadError> {
+    let archive = Archive::open(path).map_err(io_error(path))?;
+    feed(path, archive.tables().map_err(io_error(path))?, decoder)
+}
+
+fn feed(path: &Path, mut input: impl Read, mut decoder: Decoder) -> Result<Decoder, LoadError> {
     let mut chunk = vec![0; READ_BUFFER_BYTES];
     loop {
-        let count = match file.read(&mut chunk) {
-            Ok(0) => return Ok(()),
+        let count = match input.read(&mut chunk) {
+            Ok(0) => return Ok(decoder),
             Ok(count) => count,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => return Err(io(error)),
+            Err(error) => return Err(io_error(path)(error)),
         };
-        take(chunk.get(..count).unwrap_or_default()).map_err(corrupt(path))?;
+        let bytes = chunk.get(..count).unwrap_or_default();
+        decoder.take(bytes).map_err(corrupt(path))?;
+    }
+}
+
+fn io_error(path: &Path) -> impl Fn(io::Error) -> LoadError {
+    move |cause| {
+        let path = path.to_path_buf();
+        match cause.kind() {
+            io::ErrorKind::NotFound => LoadError::Missing { path },
+            _ => LoadError::Io { path, cause },
+        }
     }
 }
 

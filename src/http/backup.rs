@@ -21,9 +21,15 @@ pub(super) async fn download(request: Request<Shared>) -> tide::Result {
     let Some(source) = &request.state().config.backups else {
         return Ok(unsupported());
     };
-    let export = match source.scheduler.read().await {
-        Ok(tables) => source.backups.export(tables).await,
+    let tables = match source.scheduler.read().await {
+        Ok(tables) => tables,
         Err(error) => return Ok(fail(&request, DOWNLOAD, 503, error.to_string()).await),
+    };
+    // Clients before 0.7.0 do not identify themselves, so later ones opt out.
+    let is_client_old = path::query(&request, "wrap").as_deref() != Some("false");
+    let export = match source.backups.export(tables, is_client_old).await {
+        Ok(export) => export,
+        Err(error) => return Ok(fail(&request, DOWNLOAD, 409, error.to_string()).await),
     };
     let mut response = Response::new(200);
     response.insert_header("content-type", "application/octet-stream");

@@ -32,7 +32,12 @@ pub(crate) fn run(session: &mut Session<'_, '_>, verb: &BackupVerb) -> Outcome {
         BackupVerb::Save(args) => save(session, args)?,
         BackupVerb::Verify(args) => {
             let verified = verify(&args.file)?;
-            if let Some(lacking) = lacking_files(&args.file)? {
+            if !verified.is_loadable {
+                session.ctx.print_error(&format!(
+                    "Warning: upgrade this client to {} to check that the backup has the uploads of all its jobs.",
+                    verified.header.program
+                ));
+            } else if let Some(lacking) = lacking_files(&args.file)? {
                 return Err(CommandError::failure(format!(
                     "{} is incomplete. {lacking}\nA restore needs another backup that has this content, or a deploy \
                      of these jobs afterwards.",
@@ -181,7 +186,16 @@ fn save(session: &mut Session<'_, '_>, args: &BackupSave) -> Result<(), CommandE
             error.message
         ))
     })?;
-    let lacking = lacking_files(draft.path())?;
+    let lacking = if missing_count == 0 {
+        None
+    } else if verified.is_loadable {
+        lacking_files(draft.path())?
+    } else {
+        Some(format!(
+            "It lacks {missing_count} Files upload(s). Upgrade this client to {} to list the jobs that need them.",
+            verified.header.program
+        ))
+    };
     // An incomplete backup must not replace a complete one, but its tables may be all that is left.
     let mut saved = target.clone();
     if lacking.is_some() {

@@ -16,17 +16,16 @@ fn import_entry(archive: &Archive, entry: &Entry, store: &Arc<Store>) -> Result<
 }
 
 /// Writes a copy that has only these bundles.
-fn copy(archive: Archive, entries: &[Entry], to: &mut File) -> io::Result<()> {
+fn copy(archive: &Archive, entries: &[Entry], to: &mut File) -> io::Result<()> {
     let mut section = Section::new(to);
     for entry in entries {
         section.begin(&entry.id, entry.size)?;
         archive.for_each_chunk(entry, |chunk| section.append(chunk))?;
     }
     section.finish()?;
-    let mut tables = archive.into_tables()?;
-    io::copy(&mut tables, to)?;
+    io::copy(&mut archive.tables()?, to)?;
     // The modification time determines a backup's age.
-    to.set_modified(tables.metadata()?.modified()?)?;
+    to.set_modified(archive.metadata()?.modified()?)?;
     to.sync_all()
 }
 
@@ -164,7 +163,7 @@ pub(super) fn deduplicate(
             }
         }
         if entries.len() < count {
-            copy(archive, &entries, &mut create(draft)?)?;
+            copy(&archive, &entries, &mut create(draft)?)?;
             fs::rename(draft, &path)?;
         }
         newer.extend(entries.into_iter().map(|it| it.id));
@@ -189,7 +188,7 @@ mod tests {
         let mut archive = Archive::open(path).unwrap();
         assert!(archive.is_intact().unwrap());
         let entries = std::mem::take(&mut archive.entries);
-        let tables = io::read_to_string(archive.into_tables().unwrap());
+        let tables = io::read_to_string(archive.tables().unwrap());
         assert_eq!(tables.unwrap(), "tables");
         entries.into_iter().map(|it| it.id).collect()
     }

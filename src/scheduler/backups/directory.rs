@@ -350,8 +350,10 @@ impl BackupDirectory {
         let mut bad = 0;
         for (_, name) in backups.into_iter().rev() {
             match summarize(&self.dir.join(&name)) {
-                Ok(summary) => return Ok((Some((name, summary.header)), bad)),
-                Err(_) => bad += 1,
+                Ok(summary) if summary.is_loadable() => {
+                    return Ok((Some((name, summary.header)), bad));
+                }
+                Ok(_) | Err(_) => bad += 1,
             }
         }
         Ok((None, bad))

@@ -17,4 +17,4 @@ mod transfer;
 pub use aurora_backup::LoadError;
 pub use directory::{BackupDirectory, SaveError};
 pub use service::{BackupOptions, BackupStatus, Backups, RecoveryError};
-pub use transfer::{Export, UploadError};
+pub use transfer::{Export, IncompleteError, UploadError};

@@ -4,7 +4,10 @@ use super::Backups;
 use super::directory::{create, discard};
 use crate::bundles::store::{Reader, SYNC_BYTES, Store, check_space};
 use crate::bundles::{BundleError, BundleId, references};
-use aurora_backup::{LoadError, UPLOAD_PREFIX, bundle_header, section_end, verify};
+use aurora_backup::{
+    FilesByJob, LoadError, UPLOAD_PREFIX, WRAPPED_LEVEL_MIN, bundle_header, needed_files,
+    section_end, verify, wrap,
+};
 use aurora_base::clock;
 use aurora_net::http1::Upload;
 use aurora_net::rt;
@@ -39,8 +42,17 @@ pub enum UploadError {
     Store(#[from] BundleError),
 }
 
+/// A backup that lacks uploads, requested by a client that would take it for complete.
+#[derive(Debug, Error)]
+#[error(
+    "the schedulers have lost uploaded files of {} job(s), such as {}. Run 'aurora deploy' for them, or upgrade this \
+     client to 0.7.0 or later, which saves an incomplete backup",
+    .0.len(),
+    .0.keys().next().map(ToString::to_string).unwrap_or_default()
+)]
+pub struct IncompleteError(FilesByJob);
+
 /// Produces the bytes of a backup file without writing one, so it works on a full disk.
-#[derive(Debug)]
 pub struct Export {
     /// The number of referenced bundles that no scheduler has.
     pub missing_count: usize,
@@ -48,9 +60,10 @@ pub struct Export {
     /// The bundles that remain to be sent, in reverse order.
     pending: Vec<BundleId>,
     current: Option<Reader>,
-    /// Whether the bundle section has been started and not yet closed.
-    is_in_section: bool,
-    tables: Encoder,
+    /// Whether a bundle has been sent.
+    has_started: bool,
+    /// Everything after the bundles.
+    rest: Box<dyn Iterator<Item = Vec<u8>> + Send>,
 }
 
 impl Export {
@@ -64,13 +77,10 @@ impl Export {
         }
         if let Some((id, store)) = self.pending.pop().zip(self.store.as_ref()) {
             let size = self.current.insert(store.read(&id)?).size;
-            let is_first = !std::mem::replace(&mut self.is_in_section, true);
+            let is_first = !std::mem::replace(&mut self.has_started, true);
             return Ok(Some(bundle_header(&id, size, is_first)));
         }
-        if std::mem::take(&mut self.is_in_section) {
-            return Ok(Some(section_end()));
-        }
-        Ok(self.tables.next())
+        Ok(self.rest.next())
     }
 
     /// Converts the export into a stream that produces chunks on demand.
@@ -88,24 +98,47 @@ impl Export {
 }
 
 impl Backups {
-    /// Starts a backup of `tables` with their bundles, for a client.
-    pub async fn export(&self, tables: Arc<Tables>) -> Export {
+    /// Starts a backup of `tables` with their bundles, for a client. An old client may need it [wrapped](wrap).
+    ///
+    /// # Errors
+    ///
+    /// A wrapped backup would be incomplete.
+    pub async fn export(
+        &self,
+        tables: Arc<Tables>,
+        is_client_old: bool,
+    ) -> Result<Export, IncompleteError> {
+        let is_wrapped = is_client_old && tables.level() >= WRAPPED_LEVEL_MIN;
         let (mut pending, mut missing_count) = (Vec::new(), 0);
         if let Some(bundles) = &self.bundles {
             let missing = bundles.fetch_all(&tables).await;
+            // The client cannot look into wrapped tables, and would replace a complete backup with this one.
+            if is_wrapped && !missing.is_empty() {
+                let lacking = needed_files(&tables, |id| missing.contains_key(id));
+                if !lacking.is_empty() {
+                    return Err(IncompleteError(lacking));
+                }
+            }
             let referenced = references(&tables).await.into_keys().rev();
             pending.extend(referenced.filter(|id| !missing.contains_key(id)));
             missing_count = missing.len();
         }
         let header = Header::of(&tables, &self.options.cluster, clock::wall());
-        Export {
+        let has_bundles = !pending.is_empty();
+        let rest: Box<dyn Iterator<Item = Vec<u8>> + Send> = if is_wrapped {
+            Box::new(rt::unblock(move || wrap(header, tables, has_bundles)).await)
+        } else {
+            let end = has_bundles.then(section_end);
+            Box::new(end.into_iter().chain(Encoder::new(header, tables)))
+        };
+        Ok(Export {
             missing_count,
             store: self.bundles.as_ref().map(|it| Arc::clone(it.store())),
             pending,
             current: None,
-            is_in_section: false,
-            tables: Encoder::new(header, tables),
-        }
+            has_started: false,
+            rest,
+        })
     }
 
     /// Stores and verifies an upload, which replaces any earlier one. [`Backups::stage`] accepts its name.

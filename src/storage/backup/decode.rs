@@ -6,6 +6,7 @@ use crate::ApplyError;
 use crate::stored::{self, Chunk, MAX_RECORD_BYTES, Record, StoredError};
 use crate::tables::Tables;
 use aurora_base::frame::{self, FrameError};
+use aurora_base::version;
 use thiserror::Error;
 
 /// The reason why a backup is invalid. Each message completes the sentence "it ...".
@@ -70,6 +71,15 @@ pub struct BackupSummary {
     pub bytes: u64,
     /// The checksum of the whole file.
     pub sum: u32,
+    /// The feature level of the tables.
+    pub level: u32,
+}
+
+impl BackupSummary {
+    /// Whether this release can load the tables.
+    pub fn is_loadable(&self) -> bool {
+        self.level <= version::feature_level()
+    }
 }
 
 #[derive(Debug)]
@@ -78,6 +88,8 @@ enum Expected {
     Header,
     /// The chunk with this index; the previous one was not the last.
     Chunk(Header, u32),
+    /// The chunk with this index, or the trailer. A newer release wrote the chunks, so only their checksums are known.
+    OpaqueChunk(Header, u32),
     End(Header, u32),
     Nothing(Header),
 }
@@ -103,7 +115,8 @@ impl Decoder {
         Self::with_mode(true)
     }
 
-    /// Creates a decoder that only verifies that every frame is intact, decodable and in order.
+    /// Creates a decoder that only verifies that every frame is intact, decodable and in order. The chunks of a newer
+    /// release are verified by their checksums alone.
     pub fn verify_only() -> Self {
         Self::with_mode(false)
     }
@@ -166,12 +179,19 @@ impl Decoder {
         let bytes = self.at + self.buffer.len() as u64;
         match self.expected {
             Expected::Nothing(header) => {
-                let sum = self.sum;
-                Ok((BackupSummary { header, bytes, sum }, self.tables))
+                let summary = BackupSummary {
+                    header,
+                    bytes,
+                    sum: self.sum,
+                    level: self.tables.level(),
+                };
+                Ok((summary, self.tables))
             }
-            Expected::Chunk(..) | Expected::End(..) | Expected::Header | Expected::Mark => {
-                Err(BackupError::Truncated { at: bytes })
-            }
+            Expected::Chunk(..)
+            | Expected::OpaqueChunk(..)
+            | Expected::End(..)
+            | Expected::Header
+            | Expected::Mark => Err(BackupError::Truncated { at: bytes }),
         }
     }
 
@@ -203,11 +223,22 @@ impl Decoder {
         let Some((payload, length)) = found else {
             return Ok(None);
         };
+        let level = stored::level_of(payload);
         let next = match std::mem::replace(&mut self.expected, Expected::Mark) {
             Expected::Header => match envelope::decode(payload, at)? {
                 Part::Header(header) => Expected::Chunk(header, 0),
                 Part::End { .. } => return Err(BackupError::Malformed { at }),
             },
+            Expected::Chunk(header, 0)
+                if !self.builds_tables && level > version::feature_level() =>
+            {
+                self.tables.set_level(level);
+                Expected::OpaqueChunk(header, 1)
+            }
+            // The trailer starts like a chunk of level 1, so it ends the run.
+            Expected::OpaqueChunk(header, index) if level == self.tables.level() => {
+                Expected::OpaqueChunk(header, index + 1)
+            }
             Expected::Chunk(header, index) => {
                 let whole = rest.get(..length).unwrap_or_default();
                 let record = stored::decode(whole);
@@ -218,16 +249,18 @@ impl Decoder {
                 let Record::Snapshot(chunk) = record else {
                     return Err(BackupError::Malformed { at });
                 };
-                self.tables.set_level(stored::level_of(payload));
+                self.tables.set_level(level);
                 self.chunk(header, index, &chunk)?
             }
-            Expected::End(header, count) => match envelope::decode(payload, at)? {
-                Part::End { chunks, sum } if chunks == count && sum == self.sum => {
-                    Expected::Nothing(header)
+            Expected::End(header, count) | Expected::OpaqueChunk(header, count) => {
+                match envelope::decode(payload, at)? {
+                    Part::End { chunks, sum } if chunks == count && sum == self.sum => {
+                        Expected::Nothing(header)
+                    }
+                    Part::End { .. } => return Err(BackupError::Sum),
+                    Part::Header(_) => return Err(BackupError::Malformed { at }),
                 }
-                Part::End { .. } => return Err(BackupError::Sum),
-                Part::Header(_) => return Err(BackupError::Malformed { at }),
-            },
+            }
             Expected::Mark | Expected::Nothing(_) => return Err(BackupError::Malformed { at }),
         };
         self.expected = next;

@@ -3,7 +3,8 @@
 //! A file consists of magic bytes followed by frames (length, CRC-32C): a header, the chunks of a [`Snapshot`] in the
 //! log's encoding, and a trailer with the number of chunks and the checksum of everything before it. A file with a
 //! missing trailer or a single flipped bit is rejected entirely. The chunks use the feature level of the log, so the
-//! previous release can read every backup taken before the level was raised.
+//! previous release can read every backup taken before the level was raised. The header and the trailer are
+//! frozen, so every release can verify the backups of later ones.
 //!
 //! This module performs no I/O: [`Encoder`] yields buffers to write, and [`Decoder`] consumes buffers that were read.
 //! Both hold one chunk at a time, regardless of the size of the backup.

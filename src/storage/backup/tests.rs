@@ -247,3 +247,23 @@ fn foreign_file_is_distinguished_from_corruption() {
     frame::encode(&[1, 2, 3], &mut later);
     assert_eq!(decoded(&later).unwrap_err(), BackupError::Version(2));
 }
+
+#[test]
+fn backup_of_a_newer_release_is_verified_but_not_loaded() {
+    let level = version::feature_level() + 1;
+    let mut tables = small();
+    tables.set_level(level);
+    let mut portions: Vec<Vec<u8>> = Encoder::new(header(&tables), Arc::new(tables)).collect();
+    let bytes = portions.concat();
+    let summary = verified(&bytes).unwrap();
+    assert_eq!((summary.level, summary.is_loadable()), (level, false));
+    assert_eq!(decoded(&bytes).unwrap_err(), BackupError::Version(level));
+    for at in 0..bytes.len() {
+        let mut flipped = bytes.clone();
+        flipped[at] ^= 1;
+        assert!(verified(&flipped).is_err(), "bit flipped at {at}");
+        assert!(verified(&bytes[..at]).is_err(), "truncated at {at}");
+    }
+    portions.insert(1, portions[1].clone());
+    assert_eq!(verified(&portions.concat()), Err(BackupError::Sum));
+}

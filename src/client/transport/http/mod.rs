@@ -411,7 +411,7 @@ impl Transport for HttpTransport {
 
     fn download_backup(&mut self, download: &Download<'_>) -> Result<u64, TransportError> {
         let response = self.send(&HttpRequest::for_bundle(
-            "backup",
+            "backup?wrap=false",
             Method::Download(download),
         ))?;
         let count = response.headers.get(MISSING_FILES);
