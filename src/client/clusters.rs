@@ -9,7 +9,7 @@ use aurora_base::address::{HostPort, UrlParts};
 use aurora_base::config_file::{self, Json};
 use aurora_base::secret::hide;
 use aurora_zookeeper::Ensemble;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use thiserror::Error;
@@ -20,6 +20,10 @@ const HTTP_PORT: u16 = 8081;
 const JOINED_FILE: &str = "joined/clusters.json";
 /// The scheduler address in the packaged cluster file.
 const PACKAGED_URI: &str = "http://127.0.0.1:8081";
+/// The cluster of a new installation.
+const LOCAL: &str = "local";
+/// Its alias, for upstream's documented commands. The packaged file has it as a full entry, which other clients need.
+const EXAMPLE: &str = "example";
 
 /// An invalid cluster file or an unknown cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -198,6 +202,12 @@ impl Cluster {
         self.text("scheduler_uri") == Ok(Some(PACKAGED_URI))
     }
 
+    fn has_address_of(&self, other: &Self) -> bool {
+        ["scheduler_uri", "zk", "zk_port", "scheduler_zk_path"]
+            .into_iter()
+            .all(|key| self.properties.get(key) == other.properties.get(key))
+    }
+
     fn learned(&self) -> Option<Learned> {
         Learned::read(self.text("slave_root").ok()??.as_ref())
     }
@@ -228,13 +238,55 @@ impl Clusters {
             known: BTreeMap::new(),
             files: files.to_vec(),
         };
-        for (index, path) in files.iter().enumerate() {
+        let Some((system, others)) = files.split_first() else {
+            return Ok(clusters);
+        };
+        clusters.read(system)?;
+        let aliased = clusters.aliased_by_example();
+        clusters.read_joined(&system.with_file_name(JOINED_FILE))?;
+        if aliased.is_some() {
+            clusters.known.remove(EXAMPLE);
+        }
+        for path in others {
             clusters.read(path)?;
-            if index == 0 {
-                clusters.read_joined(&path.with_file_name(JOINED_FILE))?;
-            }
+        }
+        if let Some(target) = aliased {
+            clusters.add_alias(EXAMPLE, &target);
         }
         Ok(clusters)
+    }
+
+    /// Returns the name of the cluster for which `example` is an alias, unless that entry has a setting of its own.
+    fn aliased_by_example(&self) -> Option<String> {
+        let example = self.known.get(EXAMPLE)?;
+        // The operator may have renamed `local`.
+        let is_twin = |other: &&Cluster| other.name != EXAMPLE && other.has_address_of(example);
+        let target = self.known.get(LOCAL).or_else(|| self.all().find(is_twin))?;
+        let packaged = json!({
+            "name": EXAMPLE,
+            "scheduler_uri": PACKAGED_URI,
+            "auth_mechanism": "UNAUTHENTICATED",
+            "slave_root": "/var/lib/aurora/agent",
+            "slave_run_directory": "latest",
+        });
+        for (key, value) in &example.properties {
+            if packaged.get(key) != Some(value) && target.properties.get(key) != Some(value) {
+                return None;
+            }
+        }
+        // Upstream's documentation has a shorter entry of that name.
+        let is_from_package = example.properties.contains_key("slave_root");
+        is_from_package.then(|| target.name.clone())
+    }
+
+    /// Adds a second name for a cluster, unless a cluster has that name.
+    fn add_alias(&mut self, name: &str, target: &str) {
+        let Some(mut alias) = self.known.get(target).cloned() else {
+            return;
+        };
+        name.clone_into(&mut alias.name);
+        alias.properties.insert("name".to_owned(), name.into());
+        self.known.entry(name.to_owned()).or_insert(alias);
     }
 
     fn read(&mut self, path: &Path) -> Result<(), ClusterError> {
@@ -283,9 +335,9 @@ impl Clusters {
         Ok(())
     }
 
-    /// Returns the cluster if there is exactly one. Entries that differ only in name, such as the packaged `local` and
-    /// `example`, count as one cluster, and `local` is preferred. On a host without a scheduler, such as a laptop, the
-    /// packaged entries are ignored if there are others.
+    /// Returns the cluster if there is exactly one. Entries that differ only in name count as one cluster, and `local`
+    /// stands for all entries with its address. On a host without a scheduler, such as a laptop, the packaged entries are
+    /// ignored if there are others.
     pub(crate) fn sole(&self, has_scheduler: impl FnOnce() -> bool) -> Option<&Cluster> {
         let (packaged, mut all): (Vec<_>, Vec<_>) = self.all().partition(|it| it.is_packaged());
         if all.is_empty() || !packaged.is_empty() && has_scheduler() {
@@ -296,10 +348,15 @@ impl Clusters {
             properties.remove("name");
             properties
         };
-        let first = *all.iter().min_by_key(|it| it.name != "local")?;
-        all.iter()
-            .all(|it| settings(it) == settings(first))
-            .then_some(first)
+        let first = *all.iter().min_by_key(|it| it.name != LOCAL)?;
+        let is_same = |other: &&Cluster| {
+            if first.name == LOCAL {
+                other.has_address_of(first)
+            } else {
+                settings(other) == settings(first)
+            }
+        };
+        all.iter().all(is_same).then_some(first)
     }
 
     fn add(&mut self, path: &Path, text: &str) -> Result<(), ClusterError> {
@@ -420,8 +477,80 @@ mod tests {
         std::fs::write(&file, packaged.replacen("127.0.0.1", "edited", 1)).unwrap();
         let clusters = Clusters::load(&[file]).unwrap();
         let uri = |name| clusters.get(name).unwrap().scheduler_uri().unwrap();
-        let expected = ["http://edited:8081/", "http://one:1/", "http://one:1/"];
+        let expected = [
+            "http://edited:8081/",
+            "http://edited:8081/",
+            "http://one:1/",
+        ];
         assert_eq!(["local", "example", "prod"].map(uri), expected);
+    }
+
+    /// Loads the packaged file after `edit`, a generated file and a user's file.
+    fn load_edited(edit: impl FnOnce(&mut Value), joined: &str, user: &str) -> Clusters {
+        let temp = aurora_testkit::temp_dir("edited");
+        let mut system =
+            serde_json::from_str(include_str!("../../packaging/clusters.json")).unwrap();
+        edit(&mut system);
+        let files = ["clusters.json", "user.json"].map(|it| temp.path().join(it));
+        std::fs::create_dir(temp.path().join("joined")).unwrap();
+        std::fs::write(temp.path().join(JOINED_FILE), joined).unwrap();
+        std::fs::write(&files[0], system.to_string()).unwrap();
+        std::fs::write(&files[1], user).unwrap();
+        Clusters::load(&files).unwrap()
+    }
+
+    #[test]
+    fn example_follows_every_edit_of_local() {
+        for (key, value) in [
+            ("docker_registry", "http://registry"),
+            ("scheduler_uri", "https://one:8443"),
+            ("auth_mechanism", "KERBEROS"),
+            ("zk", "one"),
+        ] {
+            let mut own = json!([{"name": "local", "scheduler_uri": PACKAGED_URI}]);
+            own[0][key] = value.into();
+            for clusters in [
+                load_edited(|system| system[0][key] = value.into(), "[]", "[]"),
+                load_edited(|_| (), "[]", &own.to_string()),
+            ] {
+                assert_eq!(clusters.sole(|| true).unwrap().name, "local", "{key}");
+                let example = clusters.get("example").unwrap();
+                assert_eq!(example.text(key), Ok(Some(value)));
+                assert_eq!(example.text("name"), Ok(Some("example")));
+            }
+        }
+    }
+
+    #[test]
+    fn edit_keeps_the_default_of_a_joined_or_renamed_cluster() {
+        let add = |system: &mut Value| system[0]["proxy_url"] = "http://proxy".into();
+        let joined = r#"[{"name": "prod", "scheduler_uri": "http://one:1"}]"#;
+        let clusters = load_edited(add, joined, "[]");
+        let sole = clusters.sole(|| true).unwrap();
+        assert_eq!(sole.scheduler_uri().unwrap(), "http://one:1/");
+        assert_eq!(sole.display_uri().unwrap(), "http://proxy/");
+
+        let rename = |system: &mut Value| {
+            add(system);
+            system[0]["name"] = "prod".into();
+        };
+        let clusters = load_edited(rename, "[]", "[]");
+        let sole = clusters.sole(|| true).unwrap();
+        assert_eq!(sole.display_uri().unwrap(), "http://proxy/");
+    }
+
+    #[test]
+    fn example_with_its_own_address_is_another_cluster() {
+        let own = r#"[{"name": "example", "scheduler_uri": "http://two"}]"#;
+        let edit = |system: &mut Value| system[1]["scheduler_uri"] = "http://two".into();
+        for clusters in [
+            load_edited(edit, "[]", "[]"),
+            load_edited(|_| (), "[]", own),
+        ] {
+            let uri = clusters.get("example").unwrap().scheduler_uri();
+            assert_eq!(uri.unwrap(), "http://two/");
+            assert_eq!(clusters.sole(|| true), None);
+        }
     }
 
     #[test]
