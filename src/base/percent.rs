@@ -25,6 +25,11 @@ pub fn decode(text: &str) -> Option<String> {
         .then(|| decoded.into_owned())
 }
 
+/// Decodes the user info of a URL as curl does: a malformed escape stays, and the result may be any bytes.
+pub fn decode_user_info(text: &str) -> Vec<u8> {
+    percent_decode_str(text).collect()
+}
+
 /// Decodes the names and values of a query or form, where `+` is a space. A malformed one is `None`.
 pub fn decode_pairs(text: &str) -> impl Iterator<Item = (Option<String>, Option<String>)> {
     text.split('&').filter(|pair| !pair.is_empty()).map(|pair| {

@@ -62,6 +62,10 @@ pub(super) fn resolve(cluster: &Cluster, (name, tag): &(String, String)) -> Resu
     let registry = cluster.text("docker_registry");
     let registry = registry.map_err(|error| error.to_string())?;
     let address = registry.unwrap_or(DEFAULT).trim_end_matches('/');
+    if address.contains('@') {
+        let reason = "the credentials of docker_registry belong in the Docker configuration file";
+        return Err(reason.to_owned());
+    }
     let (_, host) = address.split_once("://").ok_or_else(|| {
         format!("docker_registry '{address}' of this cluster must start with http:// or https://")
     })?;

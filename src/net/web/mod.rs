@@ -14,6 +14,7 @@ mod socket;
 mod tests;
 mod tls;
 pub(crate) mod trust;
+mod user_info;
 
 pub use retry_after::retry_after;
 pub use socket::Dialer;
@@ -24,7 +25,7 @@ use proxies::Proxies;
 use std::path::Path;
 use std::sync::Arc;
 use trust::{Trust, TrustError};
-use ureq::config::ConfigBuilder;
+use ureq::config::{ConfigBuilder, RedirectAuthHeaders};
 use ureq::typestate::AgentScope;
 
 /// The proxy settings and trusted CAs for requests.
@@ -125,7 +126,11 @@ impl Web {
     /// Creates an agent that reuses connections. The server may close one just as a request is sent, in which case it
     /// is unknown whether the request was received.
     pub fn pooled_agent(self, config: ConfigBuilder<AgentScope>) -> ureq::Agent {
-        let config = config.proxy(None).build();
+        let config = config
+            .proxy(None)
+            .middleware(user_info::move_to_header)
+            .redirect_auth_headers(RedirectAuthHeaders::SameHost)
+            .build();
         let web = Arc::new(self);
         ureq::Agent::with_parts(
             config,

@@ -289,3 +289,35 @@ fn socks_proxy_receives_host_name() {
     assert_eq!(place, b"a.example.invalid\0\x50");
     assert_eq!(&request, b"GET ");
 }
+
+#[test]
+fn credentials_in_a_url_are_decoded_and_stay_with_their_host() {
+    let (other, other_heads) = listen(|stream, _| response(stream, "done"));
+    let other = other.replace("127.0.0.1", "localhost");
+    let (address, heads) = listen(move |mut stream, head| {
+        let target = if head.starts_with("GET /first") {
+            "/second".to_owned()
+        } else {
+            format!("http://{other}/")
+        };
+        let head = format!("HTTP/1.1 302 Found\r\nLocation: {target}\r\nContent-Length: 0\r\n\r\n");
+        stream.write_all(head.as_bytes()).unwrap();
+    });
+    for (user_info, login) in [
+        ("me%40home:p%40ss%2F+%25", &b"me@home:p@ss/+%"[..]),
+        ("me:a:b%", b"me:a:b%"),
+        (":%ff", b":\xff"),
+        ("token", b"token:"),
+    ] {
+        let body = get(&[], &format!("http://{user_info}@{address}/first"));
+        assert_eq!(body.unwrap(), "done");
+        let header = format!(
+            "authorization: Basic {}\r\n",
+            aurora_base::base64::encode(login)
+        );
+        for head in heads.iter().take(2) {
+            assert!(head.contains(&header), "{user_info}: {head}");
+        }
+        assert!(!other_heads.recv().unwrap().contains("authorization"));
+    }
+}

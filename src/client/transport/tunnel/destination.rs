@@ -1,6 +1,7 @@
 //! Parsing of `ssh://[USER@]HOST[:PORT]`.
 
 use aurora_base::address::HostPort;
+use aurora_base::percent;
 use std::fmt;
 
 pub(crate) const SCHEME: &str = "ssh://";
@@ -39,11 +40,13 @@ impl Destination {
         if !is_name(address.host, "-._+:%") {
             return Err("has an invalid host");
         }
-        if user.is_some_and(|it| !is_name(it, "-._+@")) {
+        // As in ssh, the user may be percent-encoded.
+        let user = user.map(|it| percent::decode(it).unwrap_or_default());
+        if user.as_ref().is_some_and(|it| !is_name(it, "-._+@")) {
             return Err("has an invalid user");
         }
         Ok(Self {
-            user: user.map(str::to_owned),
+            user,
             host: address.host.to_owned(),
             port: address.port,
         })
@@ -88,6 +91,7 @@ mod tests {
                 "-l a@corp -p 22 -- 2001:db8::1",
             ),
             ("ssh://[::1]", "-- ::1"),
+            ("ssh://a%40corp@b", "-l a@corp -- b"),
         ] {
             let arguments = Destination::parse(uri).unwrap().arguments();
             assert_eq!(arguments.join(" "), expected);
@@ -103,6 +107,7 @@ mod tests {
             ("ssh://a b", "host"),
             ("ssh://a;b", "host"),
             ("ssh://-v@a", "user"),
+            ("ssh://%2Dv@a", "user"),
             ("ssh://@a", "user"),
             ("ssh://app:word@a", "password"),
             ("ssh://a:0", "port"),
