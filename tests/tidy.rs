@@ -317,18 +317,21 @@ fn only_commands_of_the_client_use_commands() {
     }
 }
 
-/// `dist` inherits the overrides of `release`, so an omission would ship a crate without optimization.
+/// `cargo install` and distributions build with `release`, so the packages must need nothing else.
 #[test]
-fn packages_optimize_every_crate() {
+fn release_profile_optimizes_every_crate() {
     let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
-    let crates = |profile: &str| -> BTreeSet<&str> {
-        let heading = format!("[profile.{profile}.package]");
-        let lines = manifest.lines().skip_while(|it| *it != heading).skip(1);
-        let lines = lines.take_while(|it| !it.starts_with('['));
-        lines
-            .filter_map(|it| Some(it.split_once(".opt-level")?.0))
-            .collect()
-    };
-    assert!(crates("release").contains("aurora"));
-    assert_eq!(&crates("release") - &crates("dist"), BTreeSet::new());
+    let sections = manifest.split("\n[");
+    let release: String = sections
+        .filter(|it| it.starts_with("profile.release"))
+        .collect();
+    assert!(release.contains("lto = \"fat\""), "{release}");
+    for (_, level) in release
+        .lines()
+        .filter_map(|it| it.split_once("opt-level = "))
+    {
+        assert!(["3", "\"s\""].contains(&level), "opt-level {level}");
+    }
+    let script = fs::read_to_string(root().join("packaging/build")).unwrap();
+    assert!(script.contains("\nprofile=release\n") && !script.contains("opt-level"));
 }
