@@ -52,7 +52,7 @@ fn full_disk_rejects_new_jobs_but_not_kills() {
 /// for its memory, because it covers every table, index and timer.
 #[test]
 fn state_levels_off_over_many_short_tasks() {
-    let hours = if std::env::var_os("AURORA_LONG").is_some() {
+    let hours = if std::env::var("AURORA_LONG").as_deref() == Ok("1") {
         75
     } else {
         6
