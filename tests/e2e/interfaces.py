@@ -80,6 +80,7 @@ backup save backup
 """
 READS = f"""
 backup verify backup
+backup verify-key replica.key
 config list jobs.aurora
 cron history @nightly
 cron show @nightly
@@ -130,12 +131,16 @@ job killall --no-batching @store
 data remove --yes @store
 secret remove @unused
 cron deschedule @nightly
+job remove --yes @failing
 host invite --address={HOST}
 host drain --force {HOST}
 host activate {HOST}
+host rotate-keys
 """
 # Client commands that print no JSON of their own, or need more than one host.
-NOT_RUN = "backup restore, host join, host remove, job open, task exec, task run, task scp, task ssh, ui"
+NOT_RUN = "backup restore, host join, host remove, job open, run, task exec, task run, task scp, task ssh, ui"
+# It needs the packages, so the scenario upgrade-app compares its fields.
+NOT_RUN += ", host config"
 # These are short for verbs of `job` and `task`.
 NOT_RUN += ", exec, logs, remove, restart, revert, scale, start, stop"
 PROGRAMS = ["admin", "agent", "log", "observer", "quickstart", "scheduler", "thermos"]
