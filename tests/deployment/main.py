@@ -24,6 +24,7 @@ import shared_data
 import single
 import tutorial
 import upgrade
+import upgrade_application
 import upgrade_cluster
 import workloads
 from cluster import Cluster
@@ -102,6 +103,13 @@ SCENARIOS = {
         upgrade_cluster.downgrade_keeps_shell_files_from_being_skipped,
         upgrade_cluster.downgrade_does_not_stop_a_working_scheduler,
         upgrade_cluster.downgrade_reports_flags_that_the_old_release_rejects,
+    ],
+    "upgrade-app": [
+        upgrade_application.old_release_runs_the_application,
+        upgrade_application.upgrade_changes_no_job,
+        upgrade_application.old_release_takes_over_again,
+        upgrade_application.old_client_works_after_the_level_has_risen,
+        upgrade_application.backups_of_the_old_client_are_restored,
     ],
     "shop3": [
         *INSTALL,
@@ -185,6 +193,10 @@ def missing_requirement(name):
         "default": (os.environ.get("AURORA_LONG") == "1", "long mode only"),
         "upgrade": (upgrade.OLD_PACKAGES, "no packages in $AURORA_RELEASES/8173d58"),
         "upgrade3": (upgrade_cluster.OLD_PACKAGES, "no packages in $AURORA_RELEASES/aea4e6b"),
+        "upgrade-app": (
+            upgrade_application.OLD_PACKAGES and images.is_available(),
+            "no packages in $AURORA_RELEASES/7180edc, no docker-registry, or no images in $AURORA_TEST_IMAGES",
+        ),
         "zookeeper": (zookeeper.JAR.exists(), "ZooKeeper is not installed"),
         "health": (shutil.which("prometheus"), "prometheus is not installed"),
         "images": (images.is_available(), "no docker-registry, or no images in $AURORA_TEST_IMAGES"),

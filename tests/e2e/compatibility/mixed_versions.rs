@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Returns a copy of the binary with a different version and feature level, patched as `packaging/build` does.
-fn stamped(directory: &Path, version: &str, level: u32) -> PathBuf {
+pub(super) fn stamped(directory: &Path, version: &str, level: u32) -> PathBuf {
     let mut bytes = fs::read(AURORA).unwrap();
     let mark = b"aurora's stamp: ";
     let places: Vec<usize> = bytes

@@ -2,6 +2,7 @@
 
 pub(crate) mod interfaces;
 pub(crate) mod mixed_versions;
+pub(crate) mod old_clients;
 pub(crate) mod responses;
 pub(crate) mod upgrade;
 pub(crate) mod upstream;

@@ -2,6 +2,7 @@
 
 use crate::ensemble::chaos::call_with_retries;
 use crate::ensemble::failover::{Ensemble, page};
+use aurora_base::version::feature_level;
 use aurora_harness::job::{create, id_of, job_of, kill, status_of, tasks_with_retries};
 use aurora_harness::releases;
 use aurora_harness::world::{AURORA, World, role, text, wait};
@@ -280,7 +281,7 @@ struct Service {
     pids: String,
 }
 
-fn upgrade_and_roll_back(commit: &str) {
+fn upgrade_and_roll_back(commit: &str, level: u32) {
     let mut cluster = Cluster::of_release(commit, "upgrade");
     let (old, new) = (cluster.old.clone(), Path::new(AURORA));
     let first = cluster.start_service("first");
@@ -289,7 +290,7 @@ fn upgrade_and_roll_back(commit: &str) {
     let old_backup = cluster.back_up("old");
 
     (0..HOSTS).for_each(|host| cluster.replace_host(host, new));
-    assert!(text(&cluster.log_tool("status")).contains("level    1\n"));
+    assert!(text(&cluster.log_tool("status")).contains(&format!("level    {level}\n")));
     cluster.check_undisturbed(&first);
     cluster.check_backup(&old_backup, &first);
     assert_eq!(cluster.last_event("exit3").exit_status, Some(3));
@@ -313,9 +314,12 @@ fn upgrade_and_roll_back(commit: &str) {
     );
     cluster.replace_host(0, new);
     let raised = cluster.log_tool("raise-level");
-    assert_eq!(text(&raised), "the cluster is at feature level 6\n");
+    assert_eq!(
+        text(&raised),
+        format!("the cluster is at feature level {}\n", feature_level())
+    );
 
-    // Version 2 records follow version 1 records in the log, and survive restarts and a snapshot.
+    // Records of the new level follow the old ones in the log, and survive restarts and a snapshot.
     assert_eq!(cluster.fail("abort", "kill -ABRT $$").exit_signal, Some(6));
     (0..2).for_each(|host| cluster.replace_host(host, new));
     cluster.run("admin scheduler_snapshot local");
@@ -334,12 +338,17 @@ fn upgrade_and_roll_back(commit: &str) {
 
 #[test]
 fn release_8001a82_is_upgraded_and_rolled_back() {
-    upgrade_and_roll_back("8001a82");
+    upgrade_and_roll_back("8001a82", 1);
 }
 
 #[test]
 fn release_8173d58_is_upgraded_and_rolled_back() {
-    upgrade_and_roll_back("8173d58");
+    upgrade_and_roll_back("8173d58", 1);
+}
+
+#[test]
+fn release_7180edc_is_upgraded_and_rolled_back() {
+    upgrade_and_roll_back("7180edc", 6);
 }
 
 #[test]
