@@ -112,8 +112,8 @@ fi
 if for_any workloads; then stages="$stages deployment "; fi
 
 PATH=$PATH:/usr/sbin:/sbin
-# Fuzzing alone needs none of these, and some of them start services.
-if [ "$*" != "tools fuzz" ]; then
+# Fuzzing or an audit alone needs none of these, and some of them start services.
+if [ "$*" != "tools fuzz" ] && [ "$*" != "tools audit" ]; then
     need bash:bash monit:monit promtool:prometheus sshd:openssh-server ssh:openssh-client readelf:binutils curl:curl \
         openssl:openssl krb5kdc:krb5-kdc kadmin.local:krb5-admin-server kinit:krb5-user ip:iproute2 strace:strace \
         pgrep:procps lsof:lsof
@@ -162,6 +162,7 @@ if for_any fuzz && lacks cargo-fuzz && [ ! -x "$work/cargo-fuzz/bin/cargo-fuzz" 
 fi
 # Debian 12 has no ntfy package.
 if for_any e2e && lacks ntfy && ! lacks micromamba; then check "ntfy" conda ntfy ntfy; fi
+if for_any audit && lacks cargo-deny && ! lacks micromamba; then check "cargo-deny" conda cargo-deny cargo-deny; fi
 if for_any vm && ! lacks apt-get; then check "kernel" sh tests/vm/kernel; fi
 if lacks micromamba; then
     say "micromamba is not installed; it downloads the cross toolchain"

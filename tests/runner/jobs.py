@@ -20,8 +20,6 @@ SLOTS_MAX = min(6 * CORES, 24)
 # One more job starts above the first share of spare time; below the second, a job that ends is not replaced.
 SPARE_HIGH, SPARE_LOW = 0.22, 0.08
 SAMPLE_SECS = 2
-# How long running jobs may continue after the time budget.
-GRACE_SECS = 900
 # With automatic process groups, the priority of a process counts only within its session.
 LOW_PRIORITY = ["sh", "-c", '{ echo 19 > /proc/self/autogroup; } 2>/dev/null; exec nice -n 19 "$@"', "sh"]
 # A passed check of a script, or a passed test of Python's unittest.
@@ -45,8 +43,6 @@ class Job:
     is_exclusive: bool = False
     # It waits while this many jobs of its stage are running.
     stage_slots: int = SLOTS_MAX
-    # It starts even after the time budget.
-    is_essential: bool = False
     # It starts when these have succeeded.
     after: list["Job"] = field(default_factory=list)
     status: int | None = None
@@ -140,14 +136,15 @@ class Slots:
             self.count = max(CORES, min(self.count, running - 1))
 
 
-def run_all(jobs: list[Job], logs: Path, deadline: float, finished: Callable[[Run], None]) -> list[Job]:
-    """Starts the jobs in order. Returns those that did not start, because of the deadline or a failure."""
+def run_all(jobs: list[Job], logs: Path, deadline: float, finished: Callable[[Run], object]) -> list[Job]:
+    """Starts the jobs in order, and stops them at the deadline. Returns those that did not start."""
     waiting, slots = list(jobs), Slots()
     running: list[Run] = []
 
     def may_start(job: Job) -> bool:
         return (
-            time.monotonic() < deadline + (GRACE_SECS - 1 if job.is_essential else 0)
+            # A timeout of 0 would mean none.
+            time.monotonic() < deadline - 2
             and all(it.status == 0 for it in job.after)
             and sum(run.job.stage == job.stage for run in running) < job.stage_slots
             and not (job.is_exclusive and any(run.job.is_exclusive for run in running))
@@ -161,7 +158,7 @@ def run_all(jobs: list[Job], logs: Path, deadline: float, finished: Callable[[Ru
                         break
                     if may_start(job):
                         waiting.remove(job)
-                        running.append(Run(job, logs, min(job.timeout_secs, deadline + GRACE_SECS - time.monotonic())))
+                        running.append(Run(job, logs, min(job.timeout_secs, deadline - time.monotonic())))
             if not running:
                 return waiting
             exited = select.select(running, [], [], 0.2)[0]

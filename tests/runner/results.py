@@ -11,6 +11,8 @@ from jobs import Job, Run
 OUT_OF_TIME = "time budget exhausted"
 # As in skip.sh and the test kit.
 LONG_ONLY = "long mode only"
+# As in the script audit.
+NO_ADVISORIES = "the advisory database is not available"
 SKIPPED_LINE = re.compile(r"^skipped: (.*?): (.*)$|^\S+ \((\S+)\).* \.\.\. skipped ['\"](.*)['\"]$", re.M)
 FAILED_LINE = re.compile(r"^(?:FAILED|FAIL|ERROR): ", re.M)
 # libtest writes its summary in pieces, between which a test's threads can still print. This piece is one write.
@@ -77,7 +79,8 @@ class Results:
         self.durations = (work / "durations").open("w", buffering=1)
         self.durations.write("seconds\tprocessor seconds\tname\n")
 
-    def record(self, run: Run) -> None:
+    def record(self, run: Run) -> int:
+        """Returns the number of tests that passed, or 0 if any failed or was skipped."""
         job, secs, output = run.job, run.ended - run.started, run.log.read_text(errors="replace")
         totals = self.stages[job.stage]
         totals.started, totals.ended = min(totals.started, run.started), run.ended
@@ -87,7 +90,7 @@ class Results:
         self.durations.writelines(f"{took:.2f}\t\t{job.title}: {name}\n" for name, took in run.checks)
         if run.has_timed_out and run.timeout_secs < job.timeout_secs and not FAILED_LINE.search(output):
             self.skips[f"the rest of {job.title}"] = OUT_OF_TIME
-            return
+            return 0
         skips = {it[0] or it[2]: it[1] or it[3] for it in reversed(SKIPPED_LINE.findall(output))}
         self.skips |= {f"{job.stage}: {name}": reason for name, reason in skips.items()}
         self.summaries += [f"{job.title}: {it}" for it in SUMMARY_LINE.findall(output)]
@@ -101,6 +104,7 @@ class Results:
         elif secs >= SLOW_SECS:
             self.slow[job.title] = secs
             print(f"{run.ended - self.started:5.0f} s  ok {job.title} ({secs:.0f} s)")
+        return 0 if failed or skips else passed
 
     def record_not_started(self, job: Job) -> None:
         failed = [it.title for it in job.after if it.status and it.title in self.failures]
@@ -110,19 +114,21 @@ class Results:
         self.failures.append(message)
         self.stages[stage].failed += 1
 
-    def fail_unexpected_skips(self) -> None:
+    def fail_skips(self, accepted: str) -> None:
+        """Turns every skip into a failure, unless it has this reason."""
         for name, reason in list(self.skips.items()):
-            if reason not in (OUT_OF_TIME, LONG_ONLY):
+            if reason != accepted:
                 del self.skips[name]
-                self.fail(name.partition(":")[0], f"{name} must run in CI, but was skipped: {reason}")
+                self.fail(name.partition(":")[0], f"{name} must run, but was skipped: {reason}")
 
     def summarize(self) -> bool:
         """Prints the stages, which overlap in time, and the totals. Returns whether nothing failed."""
         print(f"\n{'stage':12} passed  failed  from (s)  to (s)  sum of its tests (s)  processor (s)")
         for name, it in self.stages.items():
-            span = f"{it.started - self.started:9.0f} {it.ended - self.started:7.0f}"
+            span = f"{it.started - self.started:9.0f} {it.ended - self.started:7.0f}" if it.ended else " " * 17
             print(f"{name:12} {it.passed:6} {it.failed:7} {span} {it.secs:21.0f} {it.cpu_secs:14.0f}")
         print(f"total time: {time.monotonic() - self.started:.0f} s\n")
+        self.durations.close()
         slowest = sorted(self.slow.items(), key=lambda it: -it[1])
         (self.work / "slow-tests").write_text("".join(f"{secs:.0f} {title}\n" for title, secs in slowest))
         for summary in self.summaries:

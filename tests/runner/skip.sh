@@ -1,8 +1,7 @@
 # shellcheck shell=sh disable=SC2034
 # How a test script reports a skipped test. Rust tests print the same line with aurora_testkit::skip.
 
-# The only reasons that CI accepts.
-OUT_OF_TIME="time budget exhausted"
+# The only reason that CI accepts.
 LONG_ONLY="long mode only"
 
 # skip NAME REASON

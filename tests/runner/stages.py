@@ -68,6 +68,19 @@ def programs() -> Job:
     return Job("build", "static executor", ["sh", "tests/runner/programs"])
 
 
+@functools.cache
+def release_programs() -> Job:
+    """The optimized binaries, as `packaging/build` packages them."""
+    return Job("build", "release programs", ["packaging/build", "programs"])
+
+
+def packaged_programs() -> tuple[Job, str]:
+    """Returns the job that builds the binaries for the packages, and their directory."""
+    if is_long():
+        return release_programs(), os.path.abspath("target/packages/programs")
+    return programs(), os.path.abspath(WORK / "programs")
+
+
 def rust_tests(stage: str, program: build.Artifact) -> Iterator[Job]:
     """Each test is a process, so that it has its own duration and its own place in the queue."""
     os.environ["AURORA_TEST_CLIENT"] = build.find("bin", "aurora-cli").path
@@ -217,7 +230,9 @@ def web() -> Iterator[Job]:
 
 @functools.cache
 def host_packages() -> Job:
-    return Job("build", "deployment packages", ["sh", "tests/deployment/prepare", "packages"], after=[programs()])
+    builder, directory = packaged_programs()
+    command = ["sh", "tests/deployment/prepare", "packages", directory]
+    return Job("build", "deployment packages", command, after=[builder, programs()])
 
 
 def scenarios(stage: str) -> Iterator[Job]:
@@ -244,8 +259,9 @@ def workloads() -> Iterator[Job]:
 
 
 def packages() -> Iterator[Job]:
-    script = ["sh", "tests/packages/run.sh"]
-    built = Job("packages", "build", [*script, "build"], "lines", after=[programs()])
+    builder, directory = packaged_programs()
+    script = ["sh", "tests/packages/run.sh", "--from", directory]
+    built = Job("packages", "build", [*script, "build"], "lines", after=[builder])
     for part in "inspect", "deb", "rpm", "systemd":
         yield Job("packages", part, [*script, part], "lines", after=[built])
 
@@ -255,8 +271,8 @@ def bench() -> Iterator[Job]:
 
 
 def quickstart() -> Iterator[Job]:
-    command = ["cargo", "run", "--quiet", "--release", "--", "quickstart", "--once"]
-    yield Job("quickstart", "release build", command, is_exclusive=True)
+    command = ["cargo", "run", "--quiet", "--profile", "unoptimized", "--", "quickstart", "--once"]
+    yield Job("quickstart", "first command of the README", command, is_exclusive=True)
 
 
 def fuzz() -> Iterator[Job]:
@@ -270,10 +286,21 @@ def fuzz() -> Iterator[Job]:
         yield Job("fuzz", name, [*script, name], after=[fuzzer], stage_slots=max(CORES // 2, 1))
 
 
+def audit() -> Iterator[Job]:
+    """Known vulnerabilities of the dependencies."""
+    require("cargo-deny")
+    yield Job("audit", "advisories", ["sh", "tests/runner/audit"])
+
+
+def runner() -> Iterator[Job]:
+    yield Job("runner", "suite", [*PYTHON, "-m", "unittest", "discover", "-v", "-s", "tests/runner"], "lines")
+
+
 Stage = Callable[[], Iterator[Job]]
-QUICK: dict[str, Stage] = {"format": formatting, "unit": unit, "integration": integration, "loader": loader}
+QUICK: dict[str, Stage] = {"format": formatting} | {it.__name__: it for it in (unit, integration, loader, runner)}
 FULL = QUICK | {
     it.__name__: it for it in (lint, e2e, web, mesos, static, deployment, workloads, packages, platforms, vm)
 }
 LONG = FULL | {"mistakes": mistakes, "bench": bench, "quickstart": quickstart, "fuzz": fuzz}
-WITHOUT_BUILD = {"tools", "format", "mistakes", "bench", "quickstart", "fuzz"}
+RELEASE = LONG | {"audit": audit}
+WITHOUT_BUILD = {"tools", "format", "runner", "audit", "mistakes", "bench", "quickstart", "fuzz"}

@@ -14,8 +14,9 @@ from shutil import rmtree
 from typing import NoReturn
 
 import stages
-from jobs import Job, run_all
-from results import Results
+from jobs import Job, Run, run_all
+from progress import Progress, source_version
+from results import LONG_ONLY, NO_ADVISORIES, Results
 from stages import PYTHON, WORK
 
 # The durations of an earlier run, which order the queue. To update them, copy target/tests/slow-tests here.
@@ -24,7 +25,7 @@ SLOW_TESTS = Path("tests/runner/slow-tests")
 BACKGROUND_TIMEOUT_SECS = 3600
 LONG_TIMEOUT_SECS = 36000
 # Where install.sh unpacks programs.
-UNPACKED = ["docker/usr/sbin", "docker/usr/bin", "docker/bin", "nginx/usr/sbin", "ntfy/bin"]
+UNPACKED = ["docker/usr/sbin", "docker/usr/bin", "docker/bin", "nginx/usr/sbin", "ntfy/bin", "cargo-deny/bin"]
 
 
 @dataclass
@@ -32,6 +33,7 @@ class Options:
     stages: list[str] = field(default_factory=list)
     only: list[str] = field(default_factory=list)
     is_full: bool = False
+    is_release_check: bool = False
     minutes: float = math.inf
 
 
@@ -52,16 +54,21 @@ def parse(arguments: list[str]) -> Options:
                 os.environ["AURORA_INSTALL"] = "1"
             case "long", "", _:
                 os.environ["AURORA_LONG"] = "1"
+            case "--release-check", "", _:
+                options.is_release_check = True
+                os.environ["AURORA_LONG"] = "1"
             case "--only", "=", text:
                 options.only.append(text)
             case "--minutes", "=", minutes:
                 if not minutes.isdecimal():
                     usage_error(f"{argument} is not a whole number of minutes")
                 options.minutes = int(minutes)
-            case _ if argument in ("tools", "build", *stages.LONG):
+            case _ if argument in ("tools", "build", *stages.RELEASE):
                 options.stages.append(argument)
             case _:
                 usage_error(f"unknown {'option' if argument.startswith('-') else 'stage'} {argument}")
+    if not options.stages and options.is_release_check:
+        options.stages = list(stages.RELEASE)
     if not options.stages:
         options.is_full |= stages.is_long()
         options.stages = list(stages.LONG if stages.is_long() else stages.FULL if options.is_full else stages.QUICK)
@@ -97,25 +104,53 @@ def use_downloads() -> None:
 
 
 def select_jobs(options: Options) -> list[Job]:
-    """Returns the jobs in the order in which they should start."""
     jobs: list[Job] = []
-    for name in (it for it in options.stages if it in stages.LONG):
+    for name in (it for it in options.stages if it in stages.RELEASE):
         try:
-            listed = stages.LONG[name]()
+            listed = stages.RELEASE[name]()
             jobs += [job for job in listed if not options.only or any(text in job.title for text in options.only)]
         except stages.Unavailable as reason:
             jobs.append(stages.skipped(name, name, str(reason)))
+    if options.only and not jobs:
+        usage_error(f"no test of these stages matches {' or '.join(options.only)}")
+    return jobs
+
+
+def without_passed(jobs: list[Job], progress: Progress, results: Results) -> list[Job]:
+    """Counts the jobs that passed in an earlier run, and returns the others."""
+    remaining = [job for job in jobs if not progress.passed.get(job.title)]
+    # What they produced may be gone, so preparations run again.
+    preparations = {it for job in remaining for it in job.after}
+    for job in set(jobs) - set(remaining) - preparations:
+        results.stages[job.stage].passed += progress.passed[job.title]
+    return remaining
+
+
+def queue(selected: list[Job]) -> list[Job]:
+    """Returns the jobs and their preparations in the order in which they should start."""
     known = {title: int(secs) for secs, title in (it.split(" ", 1) for it in SLOW_TESTS.read_text().splitlines())}
-    jobs.sort(key=lambda job: -known.get(job.title, 0))
+    jobs = sorted(selected, key=lambda job: -known.get(job.title, 0))
     while preparations := list(dict.fromkeys(it for job in jobs for it in job.after if it not in jobs)):
         jobs[:0] = preparations
     for job in jobs:
-        job.is_essential = job.stage in stages.QUICK
         if job.is_background:
             job.timeout_secs = BACKGROUND_TIMEOUT_SECS
         if stages.is_long():
             job.timeout_secs = LONG_TIMEOUT_SECS
     return jobs
+
+
+def run_tests(options: Options, results: Results, deadline: float, progress: Progress | None) -> None:
+    def record(run: Run) -> None:
+        passed = results.record(run)
+        if progress:
+            progress.record(run.job, passed)
+
+    jobs = select_jobs(options)
+    if progress:
+        jobs = without_passed(jobs, progress, results)
+    for job in run_all(queue(jobs), WORK / "logs", deadline, record):
+        results.record_not_started(job)
 
 
 def main() -> int:
@@ -125,17 +160,18 @@ def main() -> int:
     rmtree(WORK / "logs", ignore_errors=True)
     WORK.mkdir(parents=True, exist_ok=True)
     results, deadline = Results(WORK), time.monotonic() + options.minutes * 60
+    progress = Progress(WORK / "release-check" / source_version()) if options.is_release_check else None
     if prepare(options, results, deadline):
         use_downloads()
-        jobs = select_jobs(options)
-        if options.only and not jobs:
-            usage_error(f"no test of these stages matches {' or '.join(options.only)}")
-        for job in run_all(jobs, WORK / "logs", deadline, results.record):
-            results.record_not_started(job)
+        run_tests(options, results, deadline, progress)
     else:
         results.fail("build", "the build did not succeed, so no test ran")
-    if options.is_full and os.environ.get("CI") == "true":
-        results.fail_unexpected_skips()
+    if progress:
+        results.fail_skips(NO_ADVISORIES)
+        minutes = progress.total_secs / 60
+        results.summaries.append(f"release check of {progress.path.name}: {minutes:.0f} minutes in all its runs")
+    elif options.is_full and os.environ.get("CI") == "true":
+        results.fail_skips(LONG_ONLY)
     return 0 if results.summarize() else 1
 
 
