@@ -336,8 +336,8 @@ impl Clusters {
     }
 
     /// Returns the cluster if there is exactly one. Entries that differ only in name count as one cluster, and `local`
-    /// stands for all entries with its address. On a host without a scheduler, such as a laptop, the packaged entries are
-    /// ignored if there are others.
+    /// stands for all entries with its address. On a host without a scheduler, such as a laptop, the packaged entries
+    /// are ignored if there are others.
     pub(crate) fn sole(&self, has_scheduler: impl FnOnce() -> bool) -> Option<&Cluster> {
         let (packaged, mut all): (Vec<_>, Vec<_>) = self.all().partition(|it| it.is_packaged());
         if all.is_empty() || !packaged.is_empty() && has_scheduler() {
