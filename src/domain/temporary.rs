@@ -100,7 +100,11 @@ fn base(job: &TaskConfig, key: &JobKey, is_build: bool) -> TaskConfig {
             image_process: job.runtime.image_process.clone(),
             network: job.runtime.network,
             has_no_new_privileges: job.runtime.has_no_new_privileges,
-            temporary: Some(Temporary { of, is_build }),
+            temporary: Some(Temporary {
+                of,
+                is_build,
+                targets: job.runtime.job_targets(),
+            }),
             ..RuntimeConfig::default()
         },
         ..TaskConfig::empty(key.clone())

@@ -72,6 +72,13 @@ pub struct Temporary {
     pub of: String,
     /// Whether the task finishes once its host has the job's build. Otherwise it hosts the command of `aurora run`.
     pub is_build: bool,
+    /// That job's fixed ports. The task does not reserve them, but its command may listen there.
+    pub targets: Vec<u16>,
+}
+
+impl Temporary {
+    /// The feature level that introduced `targets`.
+    pub const TARGETS_LEVEL: u32 = 7;
 }
 
 /// The network that a task uses.
@@ -196,6 +203,14 @@ impl RuntimeConfig {
     /// The fixed ports of its host that the task listens on. No other task there may have them.
     pub fn fixed_ports(&self) -> impl Iterator<Item = u16> + '_ {
         self.targets().filter(|_| !self.has_private_network())
+    }
+
+    /// The [fixed ports](Self::fixed_ports) of the task's job, also for a temporary task.
+    pub fn job_targets(&self) -> Vec<u16> {
+        match &self.temporary {
+            Some(temporary) => temporary.targets.clone(),
+            None => self.fixed_ports().collect(),
+        }
     }
 
     /// Whether a task may itself listen on a port of its host that another version exposes. One with named ports is
@@ -377,7 +392,7 @@ tagged_struct! {
     }
     Burst optional { 0 cpu, 1 ram, 2 disk }
     SecretFile { 0 name, 1 path, 2 variable }
-    Temporary { 0 of, 1 is_build }
+    Temporary { 0 of, 1 is_build, 2 targets since 7 }
     SecretRef { 0 name, 1 version }
     Bundle { 0 path, 1 digest, 2 size, 3 to since 6, 4 is_rendered since 6, 5 modified_secs since 6 }
     DataDirectory { 0 name, 1 path, 2 of since 6 }

@@ -18,6 +18,7 @@ use aurora_domain::placement::{
 use aurora_domain::temporary::{EXECUTOR, build_config, run_config};
 use aurora_model::{
     AgentState, Cause, InstanceId, JobConfiguration, Resources, ScheduledTask, TaskConfig,
+    Temporary,
 };
 use aurora_storage::{Reply, ReplyCode, Tables};
 use std::sync::Arc;
@@ -120,7 +121,13 @@ pub(crate) fn launch(
     let ports = free_ports(step, config, host, &Strays::default());
     let exhausted = || Reply::invalid(format!("Host {} has too few free ports.", host.host));
     let ports = ports.ok_or_else(exhausted)?;
-    step.add_tasks(config, [instance].into_iter(), reason);
+    let mut config = Arc::clone(config);
+    if step.context.level < Temporary::TARGETS_LEVEL
+        && let Some(temporary) = &mut Arc::make_mut(&mut config).runtime.temporary
+    {
+        temporary.targets.clear();
+    }
+    step.add_tasks(&config, [instance].into_iter(), reason);
     if let Some(task) = step.tables.active_instance(&config.job, instance).cloned() {
         step.assign(&task, &host.agent, &host.host, ports);
     }

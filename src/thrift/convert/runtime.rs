@@ -71,6 +71,7 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
         temporary: wire.temporary.as_ref().map(|it| model::Temporary {
             of: it.of.clone().unwrap_or_default(),
             is_build: it.is_build,
+            targets: Vec::new(),
         }),
     })
 }

@@ -261,6 +261,7 @@ fn source_ops() -> Vec<Op> {
             it.temporary = Some(Temporary {
                 of: "web".into(),
                 is_build: true,
+                targets: Vec::new(),
             })
         }),
         add_task(|it| it.files = bundle(|it| it.to = Some("/etc/a".into()))),

@@ -4,6 +4,7 @@ mod level_3;
 mod level_4;
 mod level_5;
 mod level_6;
+mod level_7;
 
 use super::*;
 use crate::{CachedReply, Leader, Reply, ReplyCode, ReplyResult, UpdateOp};
@@ -482,11 +483,13 @@ fn all_versions() -> impl Iterator<Item = (Record, u32)> {
     let level_4 = level_4::records().into_iter().map(|it| (it, 4));
     let level_5 = level_5::records().into_iter().map(|it| (it, 5));
     let level_6 = level_6::records().into_iter().map(|it| (it, 6));
+    let level_7 = level_7::records().into_iter().map(|it| (it, 7));
     v1.chain(v2)
         .chain(level_3)
         .chain(level_4)
         .chain(level_5)
         .chain(level_6)
+        .chain(level_7)
 }
 
 #[test]
@@ -497,7 +500,8 @@ fn stored_bytes_are_frozen() {
     let level_4 = include_str!("../../../../tests/fixtures/stored_level_4.hex");
     let level_5 = include_str!("../../../../tests/fixtures/stored_level_5.hex");
     let level_6 = include_str!("../../../../tests/fixtures/stored_level_6.hex");
-    let mut lines = [v1, v2, level_3, level_4, level_5, level_6]
+    let level_7 = include_str!("../../../../tests/fixtures/stored_level_7.hex");
+    let mut lines = [v1, v2, level_3, level_4, level_5, level_6, level_7]
         .into_iter()
         .flat_map(str::lines);
     for (record, level) in all_versions() {
