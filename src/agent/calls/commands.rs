@@ -171,10 +171,15 @@ async fn start(
     task: &TaskId,
     call: CommandCall,
 ) -> io::Result<Arc<RunningCommand>> {
-    let (host, task) = (host.clone(), task.clone());
+    let (own_host, own_task) = (host.clone(), task.clone());
     let terminal = call.terminal.filter(|_| matches!(call.work, Work::Run(_)));
-    let launch = rt::unblock(move || host.prepare_command(&task, call.work)).await?;
-    RunningCommand::start(launch, terminal.as_ref()).await
+    let launch = rt::unblock(move || own_host.prepare_command(&own_task, call.work)).await?;
+    let command = RunningCommand::start(launch, terminal.as_ref()).await?;
+    if let Some(process) = command.process.stat {
+        host.exposed_tasks()
+            .add_process(task, (process.pid, process.start_ticks));
+    }
+    Ok(command)
 }
 
 #[cfg(test)]

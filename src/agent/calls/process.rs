@@ -23,7 +23,7 @@ const UNKNOWN_STATUS: i32 = 255;
 
 pub(super) struct CommandProcess {
     /// `None` if the process exited before its status could be read.
-    stat: Option<ProcessStat>,
+    pub(super) stat: Option<ProcessStat>,
     kind: CommandKind,
 }
 

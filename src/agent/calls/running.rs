@@ -35,7 +35,7 @@ const HUNG_UP: i32 = 128 + Signal::SIGHUP as i32;
 
 /// A command that is running, or whose exit status the client may still request.
 pub(super) struct RunningCommand {
-    process: CommandProcess,
+    pub(super) process: CommandProcess,
     state: Mutex<State>,
     /// Notified on new output, on free input capacity, and on exit.
     progress: Notify,

@@ -3,6 +3,7 @@
 //! A packet that one table rejects is rejected, whatever others accept, so the rules of ufw, firewalld and Docker stay
 //! as they are. The table exists only while a port is closed, and outlives the agent like the tasks.
 
+use super::foreign_sockets::Endpoint;
 use aurora_base::missing::MissingOk;
 use aurora_forwarder::nft;
 use aurora_model::AgentId;
@@ -25,6 +26,12 @@ const MARKER_FILE: &str = "firewall";
 /// Other programs change many rules in a row.
 const SETTLE_TIME: Duration = Duration::from_millis(50);
 
+/// Remembers the UDP datagrams that were sent from closed ports, by remote address, remote port and local port. Any
+/// program may get such a port as its source port. Connection tracking would slow down all traffic of the host.
+const SENT_SETS: &str = "\
+set sent_ip { type ipv4_addr . inet_service . inet_service; flags dynamic, timeout; timeout 30s; size 65535; }
+set sent_ip6 { type ipv6_addr . inet_service . inet_service; flags dynamic, timeout; timeout 30s; size 65535; }";
+
 /// The closed ports, each with the addresses that may still connect.
 pub(super) type ClosedPorts = BTreeMap<u16, BTreeSet<IpAddr>>;
 
@@ -32,8 +39,8 @@ pub(super) type ClosedPorts = BTreeMap<u16, BTreeSet<IpAddr>>;
 pub(super) struct Firewall {
     table: String,
     marker: PathBuf,
-    /// `None` if the kernel's state is unknown.
-    installed: Option<ClosedPorts>,
+    /// The input rules; empty without a table. `None` if the kernel's state is unknown.
+    installed: Option<String>,
     /// Announces every change of the host's rules, while the table exists.
     changes: Option<Async<File>>,
     is_suspect: bool,
@@ -50,22 +57,26 @@ impl Firewall {
         let marker = directory.join(MARKER_FILE);
         Self {
             table: format!("aurora_{id}"),
-            installed: (!marker.exists()).then(ClosedPorts::new),
+            installed: (!marker.exists()).then(String::new),
             marker,
             changes: None,
             is_suspect: false,
         }
     }
 
-    /// Closes exactly these ports. The error names the cause and the remedy.
-    pub(super) async fn apply(&mut self, closed: &ClosedPorts) -> io::Result<()> {
-        let (table, rules) = (self.table.clone(), rules(closed));
+    /// Closes exactly these ports, except for the `foreign` endpoints. The error names the cause and the remedy.
+    pub(super) async fn apply(
+        &mut self,
+        closed: &ClosedPorts,
+        foreign: &BTreeSet<Endpoint>,
+    ) -> io::Result<()> {
+        let (table, rules) = (self.table.clone(), input_rules(closed, foreign));
         // Marks these rules, as opposed to an older copy that was saved with the host's.
         let comment = format!(
             "comment \"{:08x}\"",
             aurora_base::frame::checksum(rules.as_bytes())
         );
-        if self.installed.as_ref() == Some(closed) {
+        if self.installed.as_ref() == Some(&rules) {
             if !std::mem::take(&mut self.is_suspect) || !self.marker.exists() {
                 return Ok(());
             }
@@ -83,8 +94,11 @@ impl Firewall {
             if !nix::unistd::geteuid().is_root() {
                 return Err(io::Error::other("the agent is not root"));
             }
+            let output = output_rules(closed);
             script += &format!(
-                "table inet {table} {{\nchain input {{\ntype filter hook input priority -10\n{rules} {comment}\n}}\n}}\n"
+                "table inet {table} {{\n{SENT_SETS}\n\
+                 chain input {{\ntype filter hook input priority -10\n{rules} {comment}\n}}\n\
+                 chain output {{\ntype filter hook output priority -10\n{output}\n}}\n}}\n"
             );
             // ORDER: before the change, so that a flush right after it is noticed.
             self.changes = self.changes.take().or_else(|| subscribe().ok());
@@ -101,7 +115,7 @@ impl Firewall {
         } else {
             result?;
         }
-        self.installed = Some(closed.clone());
+        self.installed = Some(rules);
         Ok(())
     }
 
@@ -137,10 +151,38 @@ fn subscribe() -> io::Result<Async<File>> {
     Async::new(socket.into())
 }
 
-/// Only new connections are rejected, so the rules need no connection tracking.
-fn rules(closed: &ClosedPorts) -> String {
+fn port_list(closed: &ClosedPorts) -> String {
+    Vec::from_iter(closed.keys().map(u16::to_string)).join(", ")
+}
+
+fn output_rules(closed: &ClosedPorts) -> String {
+    let ports = port_list(closed);
+    let mut rules = "oif lo accept\n".to_owned();
+    for family in ["ip", "ip6"] {
+        rules += &format!(
+            "udp sport {{ {ports} }} update @sent_{family} {{ {family} daddr . udp dport . udp sport }}\n"
+        );
+    }
+    rules
+}
+
+/// Only new TCP connections are rejected, so replies pass without connection tracking.
+fn input_rules(closed: &ClosedPorts, foreign: &BTreeSet<Endpoint>) -> String {
+    if closed.is_empty() {
+        return String::new();
+    }
     let mut rules = "iif lo accept\n".to_owned();
+    for Endpoint { protocol, ip, port } in foreign {
+        let destination = match ip {
+            IpAddr::V4(ip) if ip.is_unspecified() => "meta nfproto ipv4".to_owned(),
+            IpAddr::V6(ip) if ip.is_unspecified() => "meta nfproto ipv6".to_owned(),
+            IpAddr::V4(ip) => format!("ip daddr {ip}"),
+            IpAddr::V6(ip) => format!("ip6 daddr {ip}"),
+        };
+        rules += &format!("{destination} {} dport {port} accept\n", protocol.name());
+    }
     for (family, is_ipv4) in [("ip", true), ("ip6", false)] {
+        rules += &format!("{family} saddr . udp sport . udp dport @sent_{family} accept\n");
         let pairs = closed
             .iter()
             .flat_map(|(port, ips)| ips.iter().map(move |ip| (ip, port)));
@@ -153,11 +195,7 @@ fn rules(closed: &ClosedPorts) -> String {
             );
         }
     }
-    let ports = closed
-        .keys()
-        .map(u16::to_string)
-        .collect::<Vec<_>>()
-        .join(", ");
+    let ports = port_list(closed);
     format!(
         "{rules}udp dport {{ {ports} }} drop\ntcp dport {{ {ports} }} tcp flags & (syn | ack) == syn reject with tcp reset"
     )

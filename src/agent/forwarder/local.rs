@@ -1,11 +1,13 @@
 //! This host's own tasks as backends, and their private networks.
 
 use super::firewall::ClosedPorts;
+use super::foreign_sockets::Owner;
 use crate::host::ExposedTask;
 use aurora_executor::network::PrivateNetwork;
 use aurora_forwarder::control::Backend;
-use aurora_model::{ExposedPort, TaskId};
+use aurora_model::TaskId;
 use aurora_net::rt;
+use aurora_protocol::routes::Route;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -35,20 +37,41 @@ pub(super) fn targets(tasks: &Tasks) -> Targets {
     targets
 }
 
-/// Returns the task ports of the host that are not public, each with its exposed port.
-pub(super) fn ports_to_close(tasks: &Tasks) -> impl Iterator<Item = &(ExposedPort, u16)> {
-    let ports = tasks
-        .values()
-        .filter(|it| !it.is_private)
-        .flat_map(|it| &it.ports);
-    ports.filter(|(exposed, port)| !exposed.is_public || exposed.port != *port)
+/// Returns the task ports of the host that are not public, each with its exposed port, if it has one.
+pub(super) fn ports_to_close(tasks: &Tasks, routes: &[Route]) -> BTreeMap<u16, Option<u16>> {
+    let tasks = || tasks.values().filter(|it| !it.is_private);
+    let mut ports = BTreeMap::new();
+    for task in tasks() {
+        let all = task.temporary_ports.iter().chain(&task.targets);
+        ports.extend(all.map(|port| (*port, None)));
+    }
+    // A temporary task must not close a target on which the forwarder or an instance serves the public.
+    for route in routes {
+        if route.exposed.is_public && !route.is_host_local {
+            ports.remove(&route.exposed.port);
+        }
+    }
+    for (exposed, port) in tasks().flat_map(|it| &it.ports) {
+        if exposed.is_public && exposed.port == *port {
+            ports.remove(port);
+        } else {
+            ports.insert(*port, Some(exposed.port));
+        }
+    }
+    ports
 }
 
-/// Returns the ports to close. `peers` gives the addresses that may reach the task ports behind an exposed port.
-pub(super) fn closed_ports(tasks: &Tasks, peers: impl Fn(u16) -> BTreeSet<IpAddr>) -> ClosedPorts {
-    ports_to_close(tasks)
-        .map(|(exposed, port)| (*port, peers(exposed.port)))
-        .collect()
+/// Returns the closed targets, each with the tasks that may listen on it.
+pub(super) fn target_owners(tasks: &Tasks, closed: &ClosedPorts) -> BTreeMap<u16, Owner> {
+    let mut owners = BTreeMap::<u16, Owner>::new();
+    for task in tasks.values() {
+        for port in task.targets.iter().filter(|it| closed.contains_key(it)) {
+            let owner = owners.entry(*port).or_default();
+            owner.uids.insert(task.uid);
+            owner.processes.extend(&task.processes);
+        }
+    }
+    owners
 }
 
 /// The private networks of running tasks.

@@ -13,6 +13,7 @@
 //! and exits after its last connection.
 
 mod firewall;
+mod foreign_sockets;
 mod listeners;
 mod local;
 mod process;
@@ -30,6 +31,7 @@ use aurora_net::rt;
 use aurora_protocol::agent::MESSAGE_BYTES_MAX;
 use aurora_protocol::routes::{BlockedPort, Route, RouteTable};
 use firewall::{ClosedPorts, Firewall};
+use foreign_sockets::ForeignSockets;
 use futures_lite::{FutureExt, future};
 use listeners::Listeners;
 use local::{Networks, Tasks};
@@ -66,6 +68,7 @@ pub(crate) struct Supervisor {
     ports: PortMonitor,
     tasks: ExposedTasks,
     firewall: Firewall,
+    foreign_sockets: ForeignSockets,
     networks: Networks,
     /// `None` while unknown; a running forwarder is left alone then.
     table: Option<RouteTable>,
@@ -102,6 +105,7 @@ impl Supervisor {
             key,
             ports: host.ports(),
             tasks,
+            foreign_sockets: ForeignSockets::default(),
             networks: Networks::default(),
             listeners: Listeners::reserving(reserved, clock::now() + RETURN_TIMEOUT),
             resolver: Resolver::default(),
@@ -154,6 +158,7 @@ impl Supervisor {
                     .or(local)
                     .or(exit)
                     .or(self.firewall.next_change())
+                    .or(self.foreign_sockets.change())
                     .await;
                 true
             };
@@ -171,7 +176,7 @@ impl Supervisor {
     pub(crate) async fn stop(mut self) {
         if self.tasks.snapshot().0.values().all(|it| it.is_terminal) {
             self.firewall
-                .apply(&ClosedPorts::new())
+                .apply(&ClosedPorts::new(), &BTreeSet::new())
                 .await
                 .unwrap_or_default();
         }
@@ -214,19 +219,29 @@ impl Supervisor {
     /// Closes the task ports, unless the table leaves them open. Returns those for which that failed.
     async fn close_ports(&mut self, tasks: &Tasks) -> Vec<BlockedPort> {
         let table = self.table.as_ref();
-        let peers = |port| {
-            table
-                .map(|it| routes::peers(it, port, &self.resolver))
-                .unwrap_or_default()
-        };
-        let mut closed = local::closed_ports(tasks, peers);
-        closed.retain(|_, _| table.is_none_or(|it| it.closes_task_ports));
-        let Err(error) = self.firewall.apply(&closed).await else {
+        let mut ports = local::ports_to_close(tasks, table.map_or(&[], |it| &it.routes));
+        if table.is_some_and(|it| !it.closes_task_ports) {
+            ports.clear();
+        }
+        let mut closed = ClosedPorts::new();
+        for (port, exposed) in &ports {
+            let peers = table.zip(*exposed);
+            let peers = peers.map(|(table, exposed)| routes::peers(table, exposed, &self.resolver));
+            closed.insert(*port, peers.unwrap_or_default());
+        }
+        let owners = local::target_owners(tasks, &closed);
+        let foreign = self.foreign_sockets.update(owners).await;
+        let Err(error) = self.firewall.apply(&closed, foreign).await else {
             return Vec::new();
         };
-        let ports =
-            local::ports_to_close(tasks).filter(|_| table.is_some_and(|it| it.closes_task_ports));
-        let ports: BTreeSet<u16> = ports.map(|(exposed, _)| exposed.port).collect();
+        // The cluster may not close ports at all.
+        if table.is_none() {
+            return Vec::new();
+        }
+        let ports = ports
+            .into_iter()
+            .map(|(port, exposed)| exposed.unwrap_or(port));
+        let ports: BTreeSet<u16> = ports.collect();
         let open = |port| BlockedPort {
             port,
             reason: error.to_string(),

@@ -145,6 +145,7 @@ async fn run(
     let (shared, own) = (task.shared.clone(), directory.clone());
     let order = rt::unblock(move || shared.builds.create(&own, &order).map(|()| order)).await?;
     task.shared.limiter.begin(&id, &order, &directory.sandbox());
+    task.shared.exposed.add_build(&id, parent).await;
     let watched = watch(&task.shared, &id, directory, secrets.clone(), watcher);
     let killed = async {
         task.wait_for_kill().await;
@@ -219,6 +220,7 @@ fn watch(
     let woken = shared.register(&id, &directory, clock::wall());
     Box::pin(async move {
         let Some(woken) = woken else {
+            shared.exposed.remove(&id);
             return (TaskState::Lost, String::new());
         };
         let task = LocalTask {

@@ -1,12 +1,13 @@
-//! The tasks of this host that have exposed ports or a private network, for the forwarder's supervisor.
+//! The tasks of this host that have ports to forward or close, or a private network, for the forwarder's supervisor.
 
 use super::directory::{History, TaskDirectory};
 use aurora_base::sync::Mutex;
+use aurora_executor::os::proc;
 use aurora_executor::readiness;
 use aurora_model::{ExposedPort, JobKey, TaskId, TaskReport, TaskState};
 use aurora_net::rt::{self, Notified, Notify};
 use aurora_protocol::order::Order;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +16,17 @@ use std::time::Duration;
 const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One such task.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ExposedTask {
     /// Each exposed port, with the task's port behind it.
     pub(crate) ports: Vec<(ExposedPort, u16)>,
+    /// The ports that were assigned to it, if it is a temporary task.
+    pub(crate) temporary_ports: Vec<u16>,
+    /// Its job's targets in the host's network. A temporary task or a build may listen on them too.
+    pub(crate) targets: Vec<u16>,
+    pub(crate) uid: u32,
+    /// The PID and start time of its executor and its commands, if it has targets.
+    pub(crate) processes: BTreeSet<(i32, u64)>,
     pub(crate) is_ready: bool,
     pub(crate) is_terminal: bool,
     /// The task's ports whose readiness probe has succeeded on `::1`.
@@ -51,20 +59,46 @@ impl ExposedTasks {
                 order.ports.iter().find(|port| port.0 == it.name)?.1,
             ))
         };
-        let new = ExposedTask {
+        let mut new = ExposedTask {
             ports: order.runtime.expose.iter().filter_map(number).collect(),
-            is_ready: false,
-            is_terminal: false,
-            ipv6_ports: Vec::new(),
+            targets: order.runtime.job_targets(),
+            uid: order.identity.uid,
             is_private: order.runtime.has_private_network(),
             directory: directory.path().to_owned(),
-            executor: None,
+            ..ExposedTask::default()
         };
+        if order.runtime.temporary.is_some() {
+            new.temporary_ports = super::ports::host_ports(order);
+        }
         let job = super::ports::job_of(order).map(|it| (task.clone(), it));
         self.0.0.lock().jobs.extend(job);
-        if new.is_private || !new.ports.is_empty() {
+        let has_ports =
+            !new.ports.is_empty() || !new.temporary_ports.is_empty() || !new.targets.is_empty();
+        if new.is_private || has_ports {
             self.change(|tasks| tasks.insert(task.clone(), new).is_none());
         }
+    }
+
+    /// Closes the targets of `parent` for the task that runs its build, and waits until that is applied.
+    pub(super) async fn add_build(&self, build: &TaskId, parent: &Order) {
+        let new = ExposedTask {
+            targets: parent.runtime.job_targets(),
+            uid: parent.identity.uid,
+            ..ExposedTask::default()
+        };
+        if !new.targets.is_empty() {
+            self.change(|tasks| tasks.insert(build.clone(), new).is_none());
+            self.wait_until_applied().await;
+        }
+    }
+
+    /// Records a process whose sockets, and those of its descendants, belong to a task.
+    pub(crate) fn add_process(&self, task: &TaskId, process: (i32, u64)) {
+        self.update(task, |it| {
+            if !it.targets.is_empty() && it.processes.insert(process) {
+                it.processes.retain(|(pid, _)| proc::stat(*pid).is_some());
+            }
+        });
     }
 
     pub(super) fn remove(&self, task: &TaskId) {
@@ -89,7 +123,11 @@ impl ExposedTasks {
     /// Reads what a running executor has recorded.
     pub(super) fn refresh(&self, task: &TaskId, directory: &TaskDirectory, history: &mut History) {
         if self.0.0.lock().tasks.contains_key(task) {
-            let executor = history.executor(directory).map(|(pid, _)| pid);
+            let executor = history.executor(directory);
+            if let Some(process) = executor {
+                self.add_process(task, process);
+            }
+            let executor = executor.map(|(pid, _)| pid);
             let ipv6_ports = readiness::ipv6_ports(&directory.read_readiness_file());
             self.update(task, |it| {
                 (it.executor, it.ipv6_ports) = (executor.filter(|_| it.is_private), ipv6_ports)

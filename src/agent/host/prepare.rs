@@ -61,7 +61,7 @@ pub(super) async fn prepare(
         return Ok(end);
     }
     task.shared.exposed.add(&task.id, &order, &task.directory);
-    if !order.ports.is_empty() {
+    if !order.ports.is_empty() || !order.runtime.job_targets().is_empty() {
         task.shared.exposed.wait_until_applied().await;
     }
     // Last, so that a task that fails earlier does not pin its instance.

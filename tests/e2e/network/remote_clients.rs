@@ -1,14 +1,17 @@
-//! The address under which a service sees the clients of a public port.
+//! What other machines can reach, and the address under which a service sees them.
 
 use aurora_harness::releases;
-use aurora_harness::world::{World, free_ports, processes_below, role, text, wait};
+use aurora_harness::world::{
+    World, client_program, create_shared_dir, free_ports, processes_below, role, text, wait,
+};
 use aurora_testkit::{require_program, require_root};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::os::fd::{AsFd, AsRawFd};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 const HOST_V4: &str = "192.0.2.1";
 const HOST_V6: &str = "2001:db8::1";
@@ -230,9 +233,7 @@ jobs = [Service(cluster='local', role='{}', environment='prod', name='db', expos
             "{output}"
         );
     }
-    let reachable = |port| {
-        other.run(|| [HOST_V4, HOST_V6].map(|host| TcpStream::connect((host, port)).is_ok()))
-    };
+    let reachable = |port| accepts(&other, port);
     assert_eq!(reachable(exposed), [true; 2]);
 
     world.kill_scheduler();
@@ -242,4 +243,149 @@ jobs = [Service(cluster='local', role='{}', environment='prod', name='db', expos
     wait("the other port", || reachable(named) == [true; 2]);
     connect("127.0.0.1", exposed);
     assert!(!text(&world.client(&["doctor"])).contains("task port"));
+}
+
+/// Takes a directory and ports. Lists those in the file `ports` there, and listens on them until it is deleted.
+const HOLDER: &str = r"
+import os, socket, sys, time
+directory, ports = sys.argv[1], sys.argv[2:]
+servers = [socket.create_server(('::', int(it)), family=socket.AF_INET6, dualstack_ipv6=True) for it in ports]
+with open(directory + '/new', 'w') as file:
+    file.write(' '.join(ports))
+os.rename(directory + '/new', directory + '/ports')
+while os.path.exists(directory + '/ports'):
+    time.sleep(0.02)
+";
+
+/// Starts a cluster that closes task ports, and returns it with another machine.
+fn closing_cluster(name: &str) -> Option<(World, Machine)> {
+    let other = Machine::next_to_new_host()?;
+    require_program("nft")?;
+    let mut world = World::new(name);
+    world.flags.push("-close_task_ports=true".to_owned());
+    world.start_scheduler();
+    let mut args = world.agent_args();
+    args.push("-allow_root_tasks=true".to_owned());
+    world.start_agent_as(args);
+    world.wait_for_leader();
+    Some((world, other))
+}
+
+/// Whether the other machine can connect over IPv4 and over IPv6.
+fn accepts(other: &Machine, port: u16) -> [bool; 2] {
+    other.run(|| [HOST_V4, HOST_V6].map(|host| TcpStream::connect((host, port)).is_ok()))
+}
+
+fn succeed(world: &World, args: &[&str]) {
+    let output = world.client(args);
+    assert!(output.status.success(), "{}", text(&output));
+}
+
+#[test]
+fn ports_of_builds_and_runs_are_closed() {
+    let Some((world, other)) = closing_cluster("temporary-ports") else {
+        return;
+    };
+    let (script, shared, file) = (
+        world.path("hold.py"),
+        world.path("shared"),
+        world.path("job.aurora"),
+    );
+    create_shared_dir(&shared);
+    fs::write(&script, HOLDER).unwrap();
+    let hold = format!("python3 {} {}", script.display(), shared.display());
+    let job = format!(
+        "jobs = [Service(role='{}', name='web', command='exec python3 -m http.server -b :: 8000',
+  build=Build('{hold} 8000 && mkdir out', output='out'), update_config=UpdateConfig(watch_secs=0),
+  expose=Expose('http', 8000, target=8000, public=True))]",
+        role()
+    );
+    fs::write(&file, job).unwrap();
+    // Runs the client, and checks the ports while its command listens on them.
+    let check = |args: &[&str], expected: &[bool]| {
+        let mut client = Command::new(client_program());
+        client.args(args).env("AURORA_CONFIG_ROOT", &world.dir);
+        let mut client = client.stdin(Stdio::null()).spawn().unwrap();
+        wait("the listeners", || shared.join("ports").exists());
+        let ports = fs::read_to_string(shared.join("ports")).unwrap();
+        let ports = ports.split(' ').map(|it| it.parse().unwrap());
+        let found = Vec::from_iter(ports.map(|port| accepts(&other, port)));
+        assert_eq!(
+            found,
+            Vec::from_iter(expected.iter().map(|it| [*it; 2])),
+            "{args:?}"
+        );
+        let is_public = accepts(&other, 8000);
+        fs::remove_file(shared.join("ports")).unwrap();
+        assert!(client.wait().unwrap().success());
+        is_public
+    };
+    check(&["deploy", "--yes", file.to_str().unwrap()], &[false]);
+
+    let run = format!("{hold} $PORT");
+    let service = check(&["run", "web", "--", "sh", "-c", &run], &[false]);
+    assert_eq!(
+        service, [true; 2],
+        "a run must not close the public service"
+    );
+
+    succeed(&world, &["stop", "web"]);
+    wait("the service to stop", || {
+        TcpListener::bind("[::]:8000").is_ok()
+    });
+    let run = format!("{hold} $PORT 8000");
+    check(&["run", "web", "--", "sh", "-c", &run], &[false, false]);
+}
+
+/// Whether a datagram from `sender` arrives at `receiver` under this address.
+fn delivers(sender: &UdpSocket, host: &str, receiver: &UdpSocket) -> bool {
+    let port = receiver.local_addr().unwrap().port();
+    receiver
+        .set_read_timeout(Some(Duration::from_millis(200)))
+        .unwrap();
+    sender.send_to(b"x", (host, port)).unwrap();
+    receiver.recv(&mut [0; 1]).is_ok()
+}
+
+#[test]
+fn target_closes_only_the_sockets_of_its_task() {
+    let Some((world, other)) = closing_cluster("foreign-sockets") else {
+        return;
+    };
+    let remote = other.run(|| UdpSocket::bind("[::]:53").unwrap());
+    let hosts = [&format!("::ffff:{HOST_V4}"), HOST_V6];
+    let receives = |socket: &UdpSocket| hosts.map(|host| delivers(&remote, host, socket));
+    let early = UdpSocket::bind("[::]:7001").unwrap();
+    // A socket of root belongs to a task only if one of its processes holds it.
+    let file = world.path("job.aurora");
+    let job = format!(
+        "def service(role, address, port):
+  command = 'exec python3 -m http.server -b %s %d' % (address, port)
+  return Service(role=role, name='web', command=command, update_config=UpdateConfig(watch_secs=0),
+    expose=Expose('http', port + 1000, target=port))
+jobs = [service('{}', '127.0.0.1', 7001), service('root', '::', 7003)]",
+        role()
+    );
+    fs::write(&file, job).unwrap();
+    succeed(&world, &["deploy", "--yes", file.to_str().unwrap()]);
+    assert_eq!(receives(&early), [true; 2]);
+
+    // Services of the host that start after the task.
+    let _listeners = [HOST_V4, HOST_V6].map(|host| TcpListener::bind((host, 7001)).unwrap());
+    let late = UdpSocket::bind("[::]:7003").unwrap();
+    wait("the TCP service", || accepts(&other, 7001) == [true; 2]);
+    wait("the UDP service", || receives(&late) == [true; 2]);
+    assert_eq!(accepts(&other, 7003), [false; 2]);
+
+    // A client whose source port is a target gets its replies at once.
+    drop(late);
+    wait("the port to close", || {
+        let rules = Command::new("nft").args(["list", "ruleset"]).output();
+        !text(&rules.unwrap()).contains("udp dport 7003 accept")
+    });
+    let client = UdpSocket::bind("[::]:7003").unwrap();
+    for server in ["::ffff:192.0.2.2", "2001:db8::2"] {
+        assert!(delivers(&client, server, &remote));
+    }
+    assert_eq!(receives(&client), [true; 2]);
 }
