@@ -1,7 +1,7 @@
 //! Detects that a daemon's files were copied to another machine.
 //!
-//! A clone has every file of its original, so only the facts around them differ. Another hardware ID is conclusive.
-//! Each of the other facts also changes on its own, with a rename, a new network card or a new disk, so it takes two.
+//! A clone has every file of its original, so only the facts around them differ. Each fact also changes on its own,
+//! with a rename, a new network card, a new disk or a hypervisor that assigns a new hardware ID, so it takes two.
 
 use super::keys::{self, SecretKey};
 use aurora_base::address::resolves_to_local_host;
@@ -12,7 +12,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-const HARDWARE: &str = "hardware";
 const HARDWARE_FILES: [&str; 3] = [
     "/sys/class/dmi/id/product_uuid",
     // Only root can read the first, so the scheduler's service copies it.
@@ -42,7 +41,7 @@ fn describe(directory: &Path, host: &str) -> io::Result<String> {
         format!("machine-id {}", read("/etc/machine-id").trim()),
     ];
     let ids = HARDWARE_FILES.map(|file| read(file).trim_matches(['\0', '\n']).to_lowercase());
-    lines.extend(ids.iter().map(|id| format!("{HARDWARE} {id}")));
+    lines.extend(ids.iter().map(|id| format!("hardware {id}")));
     // A clone has the same bridges and tunnels. A container has nothing else.
     // The scheduler's service has no netlink sockets.
     let links = Vec::from_iter(
@@ -75,8 +74,7 @@ fn changes(before: &str, now: &str) -> Facts {
 /// Returns the facts that differ, if they indicate another machine.
 fn differences(before: &str, now: &str) -> Option<String> {
     let changed = changes(before, now);
-    let is_other = changed.len() > 1 || changed.contains_key(HARDWARE);
-    is_other.then(|| Vec::from_iter(changed.into_keys()).join(", "))
+    (changed.len() > 1).then(|| Vec::from_iter(changed.into_keys()).join(", "))
 }
 
 /// Whether any fact differs from the record `name`.
@@ -144,16 +142,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_change_is_the_same_machine_unless_it_is_the_hardware() {
+    fn one_change_is_the_same_machine() {
         let before = "name a\ndirectory 1\nhardware x\nMAC 01\nMAC 02\n";
         for (now, expected) in [
             ("name b\ndirectory 1\nhardware x\nMAC 01\nMAC 03\n", None),
             ("name a\ndirectory 2\nhardware \n", None),
             ("name a\ndirectory 1\nhardware x\nMAC 03\n", None),
-            (
-                "name a\ndirectory 1\nhardware y\nMAC 01\n",
-                Some("hardware"),
-            ),
+            ("name a\ndirectory 1\nhardware y\nMAC 01\n", None),
+            ("name a\nhardware y\nMAC 03\n", Some("MAC, hardware")),
             ("name b\ndirectory 1\nMAC 03\n", Some("MAC, name")),
         ] {
             assert_eq!(differences(before, now).as_deref(), expected, "{now}");

@@ -584,10 +584,16 @@ fn keys_from_a_disk_image_are_reported_until_they_are_rotated() {
     let key = keys::load(&file, KeyKind::Replica).unwrap();
     assert!(!machine::is_key_from_image(&key, &file));
 
+    // A hardware ID and the network cards are all that differs in some copies.
+    let links = fs::read_dir("/sys/class/net").into_iter().flatten();
+    let has_card = links.flatten().any(|it| it.path().join("device").exists());
+    assert!(!has_card || origin.contains("\nMAC "), "{origin}");
+
     let elsewhere = origin
         .replace("name ", "name builder-")
         .replace("-id ", "-id 0")
-        .replace("hardware ", "hardware 0");
+        .replace("hardware ", "hardware 0")
+        .replace("MAC ", "MAC 0");
     fs::write(world.path("replica.key.origin"), elsewhere).unwrap();
     if !machine::is_key_from_image(&key, &file) {
         assert_eq!(
