@@ -51,8 +51,13 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             }
             if !copies.others.is_empty() {
                 let hosts = super::cluster::list(copies.others.iter().map(|(host, _)| *host));
-                let remedy = "'aurora data list' shows the generation of each copy. Unless the hosts share that storage, \
-                              delete the ones that you no longer need.";
+                let remedy = if copies.has_current() {
+                    "'aurora data list' shows the generation of each copy. Unless the hosts share that storage, \
+                     delete the ones that you no longer need."
+                } else {
+                    "Keep every copy: the pinned host has not reported a current one. 'aurora data list' shows their \
+                     generations."
+                };
                 findings.push(finding(
                     ProblemKind::DataCopies,
                     &format!("has another copy on {hosts}"),

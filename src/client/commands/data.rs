@@ -74,7 +74,10 @@ fn table(cluster: &str, directories: &[DataStatus]) -> String {
         };
         let mut lines = vec![line(&it.host, state, it.copy.as_ref())];
         for copy in &it.other_copies {
-            let state = format!("other copy, generation {}", copy.generation);
+            let mut state = format!("other copy, generation {}", copy.generation);
+            if it.copy.is_none() || it.fault.is_some() {
+                state.push_str(", keep: may be the only current one");
+            }
             lines.push(line(&copy.host, state, Some(copy)));
         }
         lines
@@ -319,7 +322,7 @@ pub(crate) fn move_to(session: &mut Session<'_, '_>, args: &DataMove) -> Outcome
     ctx.print(&format!("{key}/{instance} is pinned to {new}."));
     if old != new {
         ctx.print(&format!(
-            "No files were copied or deleted. Once the job runs on {new}, delete the old copy on {old}."
+            "No files were copied or deleted. Keep the copy on {old} until the job runs on {new} with its data."
         ));
     }
     Ok(Exit::Ok)

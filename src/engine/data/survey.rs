@@ -54,6 +54,17 @@ pub struct Copies<'a> {
     pub others: Vec<(&'a str, &'a DataCopy)>,
 }
 
+impl Copies<'_> {
+    /// Whether the pinned host has reported a usable copy, and no other host a later one.
+    pub fn has_current(&self) -> bool {
+        let Some(pinned) = self.pinned else {
+            return false;
+        };
+        let is_later = |it: &DataCopy| it.id == pinned.id && it.generation > pinned.generation;
+        self.fault.is_none() && !self.others.iter().any(|(_, it)| is_later(it))
+    }
+}
+
 fn key_of(pin: &DataPin, name: &str) -> DataKey {
     DataKey {
         job: pin.job.clone(),

@@ -145,8 +145,9 @@ fn check_current(
         return Err(OpenError::Missing { name, host, path });
     }
     let superseded = || {
-        is_superseded
-            .then(|| "a move has left it behind; delete it if it is no longer needed".to_owned())
+        is_superseded.then(|| {
+            "a move has left it behind; keep it until the current copy is in use".to_owned()
+        })
     };
     let Some(reason) = claim.mismatch(found).or_else(superseded) else {
         return Ok(());
