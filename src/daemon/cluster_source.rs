@@ -74,6 +74,12 @@ impl ClusterSource for LogCluster {
         self.scheduler.tables().keys().permits(agent, proven)
     }
 
+    fn is_sole_clone_on(&self, boot_id: &str) -> bool {
+        self.keys.as_ref().is_some_and(|it| it.keys.is_clone())
+            && self.log.members().len() == 1
+            && boot_id == aurora_executor::os::proc::boot_id()
+    }
+
     fn ticket(&self, public: &str) -> Option<SecretValue> {
         Some(SecretValue(
             self.keys.as_ref()?.keys.ticket(public).bytes().to_vec(),

@@ -1,5 +1,6 @@
 //! The capabilities and state that an agent advertises.
 
+use super::AgentId;
 use super::resources::Resources;
 use super::task::TaskConfig;
 use aurora_base::{tagged_enum, tagged_newtype, tagged_struct};
@@ -195,6 +196,17 @@ pub struct AgentProfile {
     pub is_clone: bool,
     /// Why it has no cgroups, unless they are disabled.
     pub cgroup_error: Option<String>,
+    /// Set by a clone, from release 0.7.0 on. The driver passes it to the scheduler only if that was copied with it.
+    pub origin: Option<CloneOrigin>,
+}
+
+/// What a clone reports in order to replace its original.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CloneOrigin {
+    /// The agent that it was copied from.
+    pub agent: AgentId,
+    /// The boot ID of the clone's machine.
+    pub boot_id: String,
 }
 
 impl AgentProfile {
@@ -212,6 +224,7 @@ tagged_enum! {
 tagged_struct! {
     AgentProfile {
         0 capabilities, 1 state, 2 revocable, 3 observer, 4 missing_users, 5 version, 6 link_port, 7 obstacles,
-        8 is_clone, 9 cgroup_error,
+        8 is_clone, 9 cgroup_error, 10 origin,
     }
+    CloneOrigin { 0 agent, 1 boot_id }
 }

@@ -29,7 +29,7 @@ pub mod tier;
 mod update;
 pub mod v1;
 
-pub use agent::{AgentProfile, AgentState, Capabilities, Capability, ObserverPort};
+pub use agent::{AgentProfile, AgentState, Capabilities, Capability, CloneOrigin, ObserverPort};
 pub use constraint::{Constraint, ConstraintKind};
 pub use container::{Container, DockerParameter, Image, Volume, VolumeMode};
 pub use cron::{CronJob, CronOutcome, CronRun, CronTrigger, MISSED_COUNT_MAX};

@@ -115,6 +115,8 @@ pub struct Keyring {
     pub key_file: PathBuf,
     /// `None` if it cannot be stored.
     pub host: Option<Arc<HostKey>>,
+    /// Whether the replica has ever been copied from another machine.
+    pub is_clone: bool,
     ring_file: PathBuf,
     ring: Mutex<Ring>,
     is_revoked: AtomicBool,
@@ -136,12 +138,21 @@ pub fn machine_file(log: &Path) -> PathBuf {
     )
 }
 
+/// Returns the file that exists if the replica in `log` was copied from another machine.
+fn clone_marker(log: &Path) -> PathBuf {
+    keys::with_suffix(log, "host-key.cloned")
+}
+
 fn open_host_key(log: &Path, address: &str) -> Result<HostKey, Box<dyn Error>> {
     let file = keys::with_suffix(log, "host-key");
     let record = machine_file(log);
     let name = record.file_name().unwrap_or_default().to_string_lossy();
     let directory = file.parent().unwrap_or(&file);
-    let disown = || fs::remove_file(&file).missing_ok().map(drop);
+    let disown = || {
+        // DURABILITY: writing the new record syncs the directory.
+        fs::write(clone_marker(log), [])?;
+        fs::remove_file(&file).missing_ok().map(drop)
+    };
     if let Some(facts) = machine::claim(directory, &name, address, disown)? {
         log::warn!(
             "{name} was copied from another machine ({facts} changed); generating a new one",
@@ -167,6 +178,7 @@ impl Keyring {
             }),
             ring_file: keys::with_suffix(log, "keyring"),
             host: host.ok().map(Arc::new),
+            is_clone: clone_marker(log).exists(),
             key,
             key_file,
             is_revoked: AtomicBool::new(false),
@@ -182,6 +194,7 @@ impl Keyring {
     pub fn reset(log: &Path) -> PathBuf {
         drop(fs::remove_file(keys::with_suffix(log, "host-key")));
         drop(fs::remove_file(machine_file(log)));
+        drop(fs::remove_file(clone_marker(log)));
         keys::with_suffix(log, "keyring")
     }
 

@@ -218,6 +218,11 @@ impl Keys {
         }
     }
 
+    /// Whether this scheduler was copied from another machine.
+    pub fn is_clone(&self) -> bool {
+        self.keyring.is_clone
+    }
+
     /// Returns the ticket of an agent with this public key.
     pub fn ticket(&self, public: &str) -> SecretKey {
         self.keyring.ticket(public)

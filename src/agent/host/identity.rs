@@ -48,9 +48,9 @@ pub(super) fn open_agent_id(work_dir: &Path, host: &str) -> Result<AgentId, Host
     let claimed = machine::claim(work_dir, MACHINE, host, || disown(work_dir));
     if let Some(differences) = claimed.map_err(file_error(work_dir))? {
         log::warn!(
-            "{} was copied from another machine ({differences} changed), so this agent is a new host without the \
-             original's tasks and data pins. If this machine replaces the original, move the pins to it with \
-             'aurora data move'",
+            "{} was copied from another machine ({differences} changed), so this agent is a new host. It gets the \
+             original's data pins only if the cluster's only scheduler was copied with it. Otherwise, if this machine \
+             replaces the original, move them with 'aurora data move'",
             work_dir.display()
         );
     }
@@ -88,9 +88,10 @@ pub(crate) fn confirm_machine(work_dir: &Path) {
     fs::remove_file(work_dir.join(CHANGED)).unwrap_or_default();
 }
 
-/// Whether `work_dir` was copied from another machine.
-pub(crate) fn is_clone(work_dir: &Path) -> bool {
-    work_dir.join(ORIGINAL_ID).exists()
+/// Returns the agent that `work_dir` was copied from, if it comes from another machine.
+pub(crate) fn original_id(work_dir: &Path) -> Option<AgentId> {
+    let bytes = fs::read(work_dir.join(ORIGINAL_ID)).ok()?;
+    Some(AgentId::new(String::from_utf8_lossy(&bytes).trim()))
 }
 
 /// Reads the agent's own key, generating it on first use.

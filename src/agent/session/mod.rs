@@ -39,8 +39,8 @@ use aurora_base::rng::Rng;
 use aurora_base::sync::Mutex;
 use aurora_base::version;
 use aurora_model::{
-    AgentProfile, AgentSession, AgentState, Attribute, Capabilities, Capability, ObserverPort,
-    Ports, Resources, TaskReport,
+    AgentId, AgentProfile, AgentSession, AgentState, Attribute, Capabilities, Capability,
+    CloneOrigin, ObserverPort, Ports, Resources, TaskReport,
 };
 use aurora_net::rt::{self, Notified, Notify, Shutdown};
 use aurora_protocol::agent::Hello;
@@ -147,7 +147,7 @@ pub struct OfferState {
     drains: bool,
     shortage: Option<String>,
     has_engine: bool,
-    is_clone: bool,
+    original: Option<AgentId>,
     support: Support,
     missing_users: BTreeSet<String>,
     busy_ports: BTreeSet<u16>,
@@ -190,7 +190,7 @@ impl SessionStatus {
             drains: self.is_draining(),
             shortage: self.shortage(),
             has_engine: self.has_engine(),
-            is_clone: self.work_dir.as_deref().is_some_and(crate::host::is_clone),
+            original: self.work_dir.as_deref().and_then(crate::host::original_id),
             support: self.support.current(),
             missing_users: self.missing_users.roles(),
             busy_ports: self.ports.busy(),
@@ -391,7 +391,11 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
             version: version::version().to_owned(),
             obstacles: offering.support.obstacles.clone(),
             link_port: config.link_port,
-            is_clone: offering.is_clone,
+            is_clone: offering.original.is_some(),
+            origin: offering.original.clone().map(|agent| CloneOrigin {
+                agent,
+                boot_id: aurora_executor::os::proc::boot_id(),
+            }),
             cgroup_error: offering.support.cgroup_error.clone(),
         },
         waits_for_leader: true,

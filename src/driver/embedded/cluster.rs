@@ -29,6 +29,11 @@ pub trait ClusterSource: fmt::Debug + Send + Sync + 'static {
         true
     }
 
+    /// Whether this is the cluster's only scheduler, and was copied to the machine with this boot ID.
+    fn is_sole_clone_on(&self, _boot_id: &str) -> bool {
+        false
+    }
+
     /// Returns the [ticket](Membership::ticket) for a public key.
     fn ticket(&self, _public: &str) -> Option<SecretValue> {
         None

@@ -69,7 +69,7 @@ pub(super) async fn serve(shared: &Shared, unauthenticated: Incoming) {
             return;
         }
     };
-    let greeted = match greet(shared, &mut connection, peer.ip()).await {
+    let mut greeted = match greet(shared, &mut connection, peer.ip()).await {
         Ok(Some(greeted)) => greeted,
         Ok(None) => return,
         // The agent was only waiting, and has found another scheduler or was stopped.
@@ -79,6 +79,10 @@ pub(super) async fn serve(shared: &Shared, unauthenticated: Incoming) {
             return;
         }
     };
+    let is_local = peer.ip().to_canonical().is_loopback() || Some(peer.ip()) == local;
+    if !is_local || !is_cloned_with_scheduler(shared, &greeted.hello) {
+        greeted.hello.profile.origin = None;
+    }
     let term = greeted.term.clone();
     let ended = async {
         term.ended().await;
@@ -86,6 +90,15 @@ pub(super) async fn serve(shared: &Shared, unauthenticated: Incoming) {
     serve_agent(shared, connection, greeted, peer, local)
         .or(ended)
         .await;
+}
+
+/// Whether an agent with a local connection was copied with the only scheduler. The address alone does not show that
+/// it runs on this machine, as it may use a tunnel. Neither does the boot ID, which containers share.
+fn is_cloned_with_scheduler(shared: &Shared, hello: &Hello) -> bool {
+    let (Some(cluster), Some(origin)) = (shared.cluster.get(), &hello.profile.origin) else {
+        return false;
+    };
+    cluster.is_sole_clone_on(&origin.boot_id)
 }
 
 /// An agent that has been admitted.

@@ -5,6 +5,7 @@ use crate::command::DataCommand;
 use crate::commands::{check_not_updating, restart_shards};
 use crate::jobs::per_host::is_per_host;
 use crate::step::{Outgoing, Step};
+use aurora_domain::placement::AgentHost;
 use aurora_domain::update::InjectedBug;
 use aurora_model::{AgentId, DataClaim, InstanceId, JobKey, ScheduleStatus};
 use aurora_storage::{DataPin, DataState, Reply};
@@ -138,6 +139,31 @@ fn is_waiting(step: &Step<'_>, pin: &DataPin, agent: &AgentId) -> bool {
     })
 }
 
+fn moved(old: &DataPin, agent: &AgentId, host: &str) -> DataPin {
+    let mut pin = old.clone();
+    (pin.agent, pin.host) = (agent.clone(), host.to_owned());
+    if old.agent != *agent {
+        for claim in pin.claims.values_mut() {
+            claim.issued = claim.issued.saturating_add(MOVE_GENERATIONS);
+        }
+    }
+    pin
+}
+
+/// Moves all pins of an agent to the host that replaces it.
+pub(crate) fn move_pins(step: &mut Step<'_>, from: &AgentId, to: &AgentHost) {
+    for old in Vec::from_iter(step.tables.data().on_agent(from).cloned()) {
+        let mut pin = moved(&old, &to.agent, &to.host);
+        for state in pin.directories.values_mut() {
+            // The new agent cannot determine whether the directory was created.
+            if matches!(state, DataState::Unconfirmed(_)) {
+                *state = DataState::Exists;
+            }
+        }
+        store(step, pin);
+    }
+}
+
 fn move_to(
     step: &mut Step<'_>,
     job: &JobKey,
@@ -183,11 +209,7 @@ fn move_to(
         )));
     }
     let is_waiting = accept && is_waiting(step, old, &agent);
-    let mut pin = DataPin::clone(old);
-    (pin.agent, pin.host) = (agent.clone(), target.host.clone());
-    for claim in pin.claims.values_mut().filter(|_| old.agent != agent) {
-        claim.issued = claim.issued.saturating_add(MOVE_GENERATIONS);
-    }
+    let mut pin = moved(old, &agent, host);
     for (name, state) in &mut pin.directories {
         check_unused(step, old, name, is_waiting)?;
         if *state == DataState::Removing {

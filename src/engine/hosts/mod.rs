@@ -9,5 +9,6 @@ pub(crate) mod removal;
 pub(crate) mod rename;
 pub(crate) mod replaced;
 pub(crate) mod reports;
+mod restored;
 pub(crate) mod strays;
 pub(crate) mod unavailable;

@@ -107,7 +107,7 @@ pub(crate) fn is_former_name(tables: &Tables, record: &HostAttributes) -> bool {
 }
 
 /// Removes the record of a former name, or hands it to another agent that shares the name.
-fn release_name(step: &mut Step<'_>, hosts: &HostIndex, old: &HostAttributes) {
+pub(super) fn release_name(step: &mut Step<'_>, hosts: &HostIndex, old: &HostAttributes) {
     let mut others = hosts
         .iter()
         .filter(|it| it.connected && it.agent != old.agent);

@@ -5,8 +5,8 @@
 //! for the new session. This cannot start the task twice, because an agent rejects ids that it has already seen. The
 //! task becomes LOST only if the host can no longer run it.
 
-use super::rename;
 use super::strays::{self, AgentStrays};
+use super::{rename, restored};
 use crate::Engine;
 use crate::data;
 use crate::placement::capacity::{is_revocable, needs};
@@ -65,6 +65,7 @@ impl Engine {
         self.leader.outranked = None;
         let mut agent_host = self.agent_host(offer);
         let mut step = Step::new(now, &mut self.context, &self.head);
+        restored::replace_original(&mut step, &self.leader.hosts, &agent_host);
         self.leader
             .host_names
             .connect(&mut step, &self.leader.hosts, &mut agent_host);

@@ -4,7 +4,8 @@ use crate::images::containers;
 use aurora_harness::engine;
 use aurora_harness::job;
 use aurora_harness::job::status_of;
-use aurora_harness::world::{AURORA, World, free_port, role, text, wait};
+use aurora_harness::world::{AURORA, World, free_port, kill_all_below, role, text, wait};
+use aurora_net::keyring::{Keyring, machine_file};
 use aurora_thrift::api::ScheduleStatus as S;
 use aurora_thrift::service::{ForceTaskState, Request};
 use serde_json::Value;
@@ -83,6 +84,20 @@ impl Cluster {
         wait(expected, || self.run("job status KEY").contains(expected));
     }
 
+    fn wait_for_advice_to_keep_copy_on(&self, host: &str) {
+        let problem = format!("has another copy on {host}");
+        wait(&problem, || {
+            let report = self.command("doctor").1;
+            report.contains(&problem)
+                && report.contains("Keep every copy")
+                && !report.contains("delete")
+        });
+        assert!(
+            self.run("data list")
+                .contains("may be the only current one")
+        );
+    }
+
     fn list(&self) -> Value {
         serde_json::from_str(&self.run("data list db --json")).unwrap()
     }
@@ -149,12 +164,7 @@ fn data_stays_on_its_host_until_it_is_moved_or_removed() {
             .run("data list")
             .contains("unusable: it is an older copy")
     });
-    wait("the problem", || {
-        cluster
-            .command("doctor")
-            .1
-            .contains("has another copy on two")
-    });
+    cluster.wait_for_advice_to_keep_copy_on("two");
     assert!(cluster.list()[0]["copy"]["size_bytes"].as_u64() > Some(0));
     cluster.run("job create KEY FILE");
     cluster.wait_for_status("Data 'pg' on host one is not current");
@@ -174,6 +184,55 @@ fn data_stays_on_its_host_until_it_is_moved_or_removed() {
     assert!(!cluster.directory("two").exists());
     assert!(directory.join("starts").exists());
     assert!(cluster.world.scheduler_log().contains("removeData"));
+}
+
+/// Changes two facts in a daemon's record of its machine, so that it takes itself for a clone.
+fn pretend_copied(record: &Path) {
+    let facts = fs::read_to_string(record).unwrap();
+    let facts = facts
+        .replace("name ", "name former-")
+        .replace("directory ", "directory 1");
+    fs::write(record, facts).unwrap();
+}
+
+#[test]
+fn clone_gets_the_data_only_if_the_only_scheduler_was_copied_with_it() {
+    let mut cluster = Cluster::start("data-restored");
+    let mut agent = cluster.agent("one");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_starts("one", 1);
+
+    // The whole machine is restored, first under its name and then under another one.
+    for (host, starts) in [("one", 2), ("two", 3)] {
+        drop(agent);
+        cluster.world.kill_scheduler();
+        kill_all_below(&cluster.world.path("one"));
+        pretend_copied(&machine_file(&cluster.world.path("db")));
+        pretend_copied(&cluster.world.path("one/machine"));
+        for suffix in ["", "-data"] {
+            let [from, to] = ["one", host].map(|it| cluster.world.path(&format!("{it}{suffix}")));
+            fs::rename(from, to).unwrap();
+        }
+        cluster.world.start_scheduler();
+        cluster.world.wait_for_leader();
+        agent = cluster.agent(host);
+        cluster.wait_for_starts(host, starts);
+    }
+    assert!(!cluster.run("host list").contains("one"));
+    cluster.run("host rotate-keys");
+
+    // Only the agent is copied, so its original may still be running.
+    cluster.run("job killall KEY");
+    drop(agent);
+    cluster.world.kill_scheduler();
+    Keyring::reset(&cluster.world.path("db"));
+    pretend_copied(&cluster.world.path("two/machine"));
+    cluster.world.start_scheduler();
+    cluster.world.wait_for_leader();
+    let _clone = cluster.agent("two");
+    cluster.wait_for_advice_to_keep_copy_on("two");
+    cluster.run("job create KEY FILE");
+    cluster.wait_for_status("only a clone of it is connected");
 }
 
 #[test]
