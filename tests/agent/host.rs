@@ -4,12 +4,15 @@ use crate::fixture::{Directory, TIMEOUT, executor_path, processes_of, until};
 use aurora_agent::host::{HostConfig, LaunchError, TaskHost};
 use aurora_base::clock::{self, Instant};
 use aurora_executor::checkpoint::{Record, Tail};
+use aurora_executor::confined::as_user;
 use aurora_model::{JobKey, LaunchOrder, TaskId, TaskReport, TaskState};
 use aurora_net::rt;
+use aurora_protocol::order::Identity;
 use aurora_testkit::require_root;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, Uid};
 use std::fs::{self, File};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -116,6 +119,45 @@ impl Agent {
         let text = fs::read_to_string(self.sandbox(task).join(file)).unwrap_or_default();
         text.lines().count()
     }
+}
+
+#[test]
+fn other_users_cannot_enter_a_sandbox_or_build_of_any_mode() {
+    if !require_root() {
+        return;
+    }
+    let root = Directory::new("host-closed");
+    let agent = Agent::open(config(&root.0));
+    let script = "chmod 777 .; touch opened; until [ -e go ]; do sleep 0.01; done; ls $PWD/out/";
+    let mut order = order("t", &data(script));
+    order.runtime.build = Some(aurora_model::Build {
+        command: "chmod 777 .; mkdir out".to_owned(),
+        outputs: vec!["out".to_owned()],
+        ..Default::default()
+    });
+    rt::block_on(agent.host.launch(order)).unwrap();
+    let sandbox = agent.sandbox("t");
+    until("the task runs", || sandbox.join("opened").metadata().ok());
+    let output = fs::read_link(sandbox.join("out")).unwrap();
+    let sandboxes = [&sandbox, output.parent().unwrap()];
+    let same_group = Identity {
+        uid: 70_001,
+        gid: sandbox.metadata().unwrap().gid(),
+        is_switched: true,
+        ..Identity::default()
+    };
+    let are_open = || sandboxes.map(|it| as_user(&same_group, || fs::read_dir(it)).is_ok());
+    assert_eq!(are_open(), [false, false]);
+    // As an earlier release leaves them.
+    for parent in sandboxes.map(|it| it.parent().unwrap()) {
+        rustix::fs::removexattr(parent, "system.posix_acl_access").unwrap();
+        fs::set_permissions(parent, fs::Permissions::from_mode(0o711)).unwrap();
+    }
+    assert_eq!(are_open(), [true, true]);
+    let agent = agent.reopen(config(&root.0));
+    assert_eq!(are_open(), [false, false]);
+    fs::write(sandbox.join("go"), "").unwrap();
+    agent.wait("t", TaskState::Finished);
 }
 
 #[test]

@@ -103,9 +103,13 @@ impl TaskHost {
         }
     }
 
-    /// Finishes the deletions that a previous agent started.
-    pub(super) fn resume_data_removals(&self) {
+    /// Closes the directories that a previous agent left open, and finishes the deletions that it started.
+    pub(super) fn recover_data(&self) {
         let shared = self.shared.clone();
-        rt::spawn("data-purge", rt::unblock(move || shared.data.purge_all())).detach();
+        let recovery = rt::unblock(move || {
+            shared.data.close_all();
+            shared.data.purge_all();
+        });
+        rt::spawn("data-recovery", recovery).detach();
     }
 }

@@ -1,5 +1,6 @@
 //! The directory of one task: its order, checkpoint, verdict and lock.
 
+use super::barrier;
 use super::restarts::Restarts;
 use crate::fetch::Unpacked;
 use aurora_base::clock::{self, Timestamp};
@@ -9,6 +10,7 @@ use aurora_base::sha256::Sha256;
 use aurora_executor::checkpoint::{
     self, Header, ProcessEvent, Record, Tail, TaskRecord, TaskStateRecord,
 };
+use aurora_executor::confined::acl::Access;
 use aurora_executor::confined::{Root, remove_tree};
 use aurora_executor::os::proc;
 use aurora_executor::readiness::{self, ReadinessRecord};
@@ -206,7 +208,7 @@ impl TaskDirectory {
 
     /// Creates the directory and, if `identity` is given, a sandbox owned by it.
     ///
-    /// Other users can traverse it to reach the sandbox, but can read nothing else.
+    /// That user can traverse it to reach the sandbox, but can read nothing else.
     pub(super) fn create(&self, identity: Option<&Identity>) -> io::Result<()> {
         // ORDER: the link is created first and removed last, so that a crash leaves no unnamed directory.
         if let (Some(link), Some(name)) = (&self.link, self.path.file_name()) {
@@ -221,6 +223,7 @@ impl TaskDirectory {
         let Some(identity) = identity else {
             return Ok(());
         };
+        barrier::admit(&self.path, identity.uid, identity.gid, Access::Search)?;
         let sandbox = self.sandbox();
         DirBuilder::new().mode(0o700).create(&sandbox)?;
         fs::set_permissions(&sandbox, Permissions::from_mode(0o700))?;
@@ -229,6 +232,17 @@ impl TaskDirectory {
             chown(&sandbox, Some(uid), Some(gid))?;
         }
         Ok(())
+    }
+
+    /// Closes a directory that an earlier release has left open to other users. Its task may be running.
+    pub(super) fn close(&self) {
+        if barrier::is_open(&self.path)
+            && let Ok(Some(Order { identity: user, .. })) = self.read_order()
+            && let Err(error) = barrier::admit(&self.path, user.uid, user.gid, Access::Search)
+        {
+            let path = self.path.display();
+            log::warn!("cannot close {path} to other users: {error}");
+        }
     }
 
     /// Stores the order. From this point, the task is either started or gets a verdict.

@@ -59,7 +59,8 @@ impl TaskHost {
         let paused = host.shared.data.pause();
         let kept = host.adopt_all()?;
         drop((paused, eviction_lock));
-        host.resume_data_removals();
+        host.shared.builds.close_all();
+        host.recover_data();
         let weak = Arc::downgrade(&host.shared);
         rt::spawn("sandboxes", sandboxes::run(weak, swept, kept)).detach();
         rt::spawn("lingering", check_lingering(Arc::downgrade(&host.shared))).detach();
@@ -82,6 +83,7 @@ impl TaskHost {
         let tasks_dir = &self.shared.tasks_dir;
         let mut kept = RetainedSandboxes::new();
         for directory in TaskDirectory::list(tasks_dir).map_err(file_error(tasks_dir))? {
+            directory.close();
             let path = directory.entry().to_owned();
             if let Some(at) = self.adopt(directory).map_err(file_error(&path))? {
                 kept.insert((at, path));

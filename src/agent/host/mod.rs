@@ -31,6 +31,7 @@
 //! executor nor a terminal record is reported lost only after all its processes are gone.
 
 mod access_check;
+mod barrier;
 mod build_store;
 mod builds;
 mod config;

@@ -18,6 +18,7 @@
 //! Paths are resolved by `openat2`. Where the kernel (before Linux 5.6) or a seccomp profile lacks it, a walk over
 //! descriptors enforces the same rules. There is no unconfined fallback.
 
+pub mod acl;
 mod entry;
 mod owner;
 mod resolve;

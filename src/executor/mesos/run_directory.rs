@@ -4,6 +4,7 @@
 //! would let that user replace the files that the executor and the observer trust. Here the user's group can only read
 //! it.
 
+use crate::confined::acl::{self, Access};
 use crate::paths;
 use aurora_base::missing::MissingOk;
 use aurora_base::rng::Rng;
@@ -70,8 +71,10 @@ pub(super) fn prepare(directory: &Path, order: &Order, info: &Value) -> io::Resu
     if user.is_switched {
         set_mode(&sandbox, 0o700)?;
         // ORDER: last, so that no other task of this user can swap a path while root walks the tree.
-        lchown(directory, None, Some(user.gid))?;
-        set_mode(directory, 0o750)?;
+        if !acl::admit_only(directory, user.uid, Access::Read)? {
+            lchown(directory, None, Some(user.gid))?;
+            set_mode(directory, 0o750)?;
+        }
     } else if order.container.is_docker() {
         // COMPAT: as upstream, for processes that switch to a user of the image.
         set_mode(&sandbox, 0o755)?;

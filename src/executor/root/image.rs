@@ -5,6 +5,7 @@ use super::volume::FileKind;
 use super::{ImageSpec, NONE, UNPRIVILEGED};
 use super::{add_user, attach, create_as_root, image_root, named, take};
 use crate::confined::Root;
+use crate::confined::acl::{self, Access};
 use crate::isolation::{IdRange, UserNamespace};
 use crate::os::Tree;
 use crate::{image_user, paths};
@@ -12,7 +13,7 @@ use aurora_protocol::order::Identity;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::unistd::{chdir, fchdir, pivot_root};
-use rustix::fs::{Mode, OFlags, XattrFlags, open, openat, setxattr};
+use rustix::fs::{Mode, OFlags, open, openat};
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind, Write};
@@ -232,29 +233,11 @@ pub(super) fn map_ids(tree: &Tree, namespace: &File, path: &Path) -> io::Result<
 fn share_sandbox(sandbox: Tree, role: &Identity) -> io::Result<()> {
     fs::set_permissions(".", Permissions::from_mode(0o700))?;
     // Without ACL support, only root reaches the sandbox on the host.
-    let acl = search_acl(role.uid);
-    setxattr(".", "system.posix_acl_access", &acl, XattrFlags::empty()).unwrap_or_default();
+    acl::admit_only(Path::new("."), role.uid, Access::Search).unwrap_or_default();
     fs::set_permissions(paths::SANDBOX, Permissions::from_mode(0o755))?;
     let task = std::env::current_dir()?;
     mount(NONE, ".", Some("tmpfs"), UNPRIVILEGED, Some("mode=755"))?;
     // No process of the task runs yet, and the resolved path has no symlinks.
     let target = create_directory(&task.join(paths::SANDBOX), 0o755)?;
     sandbox.put(target).map(drop)
-}
-
-/// The ACL `u::rwx,u:UID:x,g::-,m::x,o::-` in the format of `linux/posix_acl_xattr.h`.
-fn search_acl(uid: u32) -> Vec<u8> {
-    let mut acl = 2_u32.to_le_bytes().to_vec();
-    for (tag, permissions) in [
-        (0x01_u16, 7_u16),
-        (0x02, 1),
-        (0x04, 0),
-        (0x10, 1),
-        (0x20, 0),
-    ] {
-        acl.extend(tag.to_le_bytes());
-        acl.extend(permissions.to_le_bytes());
-        acl.extend(uid.to_le_bytes());
-    }
-    acl
 }

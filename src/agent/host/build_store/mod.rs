@@ -83,6 +83,13 @@ impl BuildStore {
         directory.store_order(order)
     }
 
+    /// Closes the builds that an earlier release has left open to other users. Blocks.
+    pub(super) fn close_all(&self) {
+        for directory in TaskDirectory::list(&self.root).unwrap_or_default() {
+            directory.close();
+        }
+    }
+
     pub(super) fn claim<'a>(&'a self, key: &'a str) -> Option<Claim<'a>> {
         let is_free = self.claimed.lock().insert(key.to_owned());
         is_free.then(|| Claim(self, key))

@@ -7,10 +7,12 @@
 //!                              /.removed-*/   a directory that is being deleted
 //! ```
 //!
-//! Only the agent can write to the parents of a directory, so root may use their paths.
+//! Only the agent can write to the parents of a directory, so root may use their paths. `INSTANCE` keeps other
+//! users out.
 
 mod copies;
 pub(super) mod id_ranges;
+mod parents;
 mod sizes;
 mod stamp;
 pub(super) mod store;

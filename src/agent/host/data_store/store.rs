@@ -2,14 +2,13 @@
 
 use super::super::access_check;
 use super::users::{IsAlive, LastUser, USER_FILE};
-use super::{id_ranges, stamp};
+use super::{id_ranges, parents, stamp};
 use aurora_base::durable;
 use aurora_base::missing::MissingOk;
 use aurora_base::rng::Rng;
 use aurora_base::sync::Mutex;
-use aurora_executor::confined::{remove_tree, transfer_ownership};
+use aurora_executor::confined::remove_tree;
 use aurora_executor::engine::EngineSpec;
-use aurora_executor::isolation::IdRange;
 use aurora_model::{DataDirectory, is_identifier};
 use aurora_protocol::data::DataKey;
 use aurora_protocol::order::{Identity, Order};
@@ -27,9 +26,6 @@ const NEW: &str = ".new";
 const REMOVED: &str = ".removed-";
 /// Levels from the root to the directory of an instance.
 const DEPTH: usize = 4;
-/// The mode of an instance's directory while its data belongs to the role's ID range. It keeps the host's users out,
-/// regardless of the modes that the image sets.
-const MAPPED_MODE: u32 = 0o710;
 
 /// Why data directories cannot be used.
 #[derive(Debug, Error)]
@@ -210,39 +206,6 @@ pub(in crate::host) fn create_parents(path: &Path) -> io::Result<()> {
     downwards.try_for_each(|parent| create(parent, 0o755, None))
 }
 
-/// Restricts an instance's directory for an image that runs with an ID range, or returns its data to the role's user
-/// when the job no longer does. The executor moves data into the range, because only it knows the image's user.
-fn update_mapping(
-    instance: &Path,
-    paths: &[PathBuf],
-    order: &Order,
-    ids: IdRange,
-) -> io::Result<()> {
-    let set_mode = |path: &Path, mode| fs::set_permissions(path, Permissions::from_mode(mode));
-    let mode = instance.metadata()?.mode() & 0o777;
-    if order.runtime.image_process.is_some() && !order.container.is_docker() {
-        // A directory that was restricted because of root in a Docker container must stay restricted.
-        return if mode & 0o077 == 0 {
-            Ok(())
-        } else {
-            set_mode(instance, MAPPED_MODE)
-        };
-    }
-    for path in subdirectories(instance) {
-        if ids.ids().contains(&path.metadata()?.uid()) {
-            set_mode(&path, 0o700)?;
-            if paths.contains(&path) {
-                let role = (order.identity.uid, order.identity.gid);
-                transfer_ownership(File::open(&path)?, &ids.ids(), role)?;
-            }
-        }
-    }
-    if mode == MAPPED_MODE {
-        set_mode(instance, 0o755)?;
-    }
-    Ok(())
-}
-
 /// Rejects a directory that the task could not write to, as after a copy from a host with other user IDs.
 fn check_owner(path: &Path, found: &Metadata, user: &Identity) -> Result<(), OpenError> {
     if !found.is_dir() {
@@ -332,13 +295,9 @@ impl DataStore {
         }
         create_parents(&instance).map_err(failed(&instance))?;
         if let Some(ids) = ids {
-            update_mapping(&instance, &paths, order, ids).map_err(failed(&instance))?;
+            parents::unmap(&instance, &paths, order, ids).map_err(failed(&instance))?;
         }
-        if has_image_user {
-            // Root in the container can create setuid programs.
-            let closed = fs::set_permissions(&instance, Permissions::from_mode(0o700));
-            closed.map_err(failed(&instance))?;
-        }
+        parents::close(&instance, order, has_image_user).map_err(failed(&instance))?;
         let owner = Some(&order.identity).filter(|it| it.is_switched);
         if let Some(user) = owner.filter(|_| !order.container.has_image())
             && let Some(closed) = access_check::blocking_ancestor(&instance, user)
@@ -394,11 +353,19 @@ impl DataStore {
             );
             return Err(unusable(&path, reason));
         }
-        let is_closed = metadata(&instance)?.is_some_and(|it| it.mode() & 0o077 == 0);
-        if has_image_user && !is_closed {
+        if has_image_user && !parents::is_sealed(&instance).map_err(failed(&instance))? {
             let reason = "this job runs as a user of its Docker image, who could leave setuid programs there. Run both \
                           jobs as users of their images, or neither.";
             return Err(unusable(&path, reason));
+        }
+        // After a move, this task may come first, and the copy may be open or admit a user ID of the old host.
+        if !order.container.has_image()
+            && user.uid != 0
+            && let Err(error) = parents::close(&instance, order, false)
+        {
+            // Data must remain readable on a disk that has become read-only.
+            let instance = instance.display();
+            log::warn!("cannot close {instance} to other users: {error}");
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 use super::add_paths;
 use super::store::{DataStore, OpenError, instance_of};
+use aurora_executor::confined::as_user;
 use aurora_executor::confined::fixture::unprivileged_user;
 use aurora_model::{Container, DataDirectory, JobKey};
 use aurora_protocol::data::DataKey;
@@ -48,6 +49,13 @@ fn order(task: &str) -> Order {
         path: Some("/var/lib/pg".to_owned()),
         of: None,
     }];
+    order
+}
+
+/// An order of another job that uses the same directory.
+fn sharing(task: &str) -> Order {
+    let mut order = order(task);
+    (order.job, order.runtime.data[0].of) = ("backup".to_owned(), Some("db".to_owned()));
     order
 }
 
@@ -172,6 +180,40 @@ fn role_owns_the_directory_and_root_its_parents() {
     assert!(fixture.store.retire(&key(), &|_| false).is_err());
 }
 
+#[test]
+fn only_the_role_reaches_data_of_any_mode() {
+    if !require_root() {
+        return;
+    }
+    let (fixture, role) = (Fixture::new(), unprivileged_user());
+    let mut same_group = role.clone();
+    same_group.uid += 1;
+    let (mut owner, mut backup) = (order("owner"), sharing("backup"));
+    (owner.identity, backup.identity) = (role.clone(), role.clone());
+    let (data, instance) = (fixture.path(PG), fixture.path("data/shop/prod/db/0"));
+    let set_mode = |path, mode| fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+    let readers = || [&role, &same_group].map(|it| as_user(it, || fs::read_dir(&data)).is_ok());
+    fixture.open(&owner).unwrap();
+    set_mode(&data, 0o777);
+    assert_eq!(readers(), [true, false]);
+    // As an earlier release leaves it, on this host or before a move.
+    set_mode(&instance, 0o755);
+    fixture.store.close_all();
+    assert_eq!(readers(), [true, false]);
+    set_mode(&instance, 0o755);
+    fixture.open(&backup).unwrap();
+    assert_eq!(readers(), [true, false]);
+    let mut as_built = owner.clone();
+    let (name, tag, volumes) = ("pg".to_owned(), String::new(), Vec::new());
+    let image = Some(aurora_model::Image::Docker { name, tag });
+    as_built.container = Container::Mesos { image, volumes };
+    as_built.runtime.image_process = Some(Default::default());
+    fixture.open(&as_built).unwrap();
+    assert_eq!(readers(), [false, false]);
+    fixture.open(&owner).unwrap();
+    assert_eq!(readers(), [true, false]);
+}
+
 fn claiming(confirmed: u64) -> Order {
     let mut order = order(&format!("task-{confirmed}"));
     let claim = aurora_model::DataClaim {
@@ -203,8 +245,7 @@ fn older_or_replaced_directory_is_rejected() {
 #[test]
 fn shared_directory_is_never_created_and_blocks_nobody() {
     let fixture = Fixture::new();
-    let mut backup = order("backup");
-    (backup.job, backup.runtime.data[0].of) = ("backup".to_owned(), Some("db".to_owned()));
+    let mut backup = sharing("backup");
     assert!(matches!(
         fixture.open(&backup),
         Err(OpenError::Missing { .. })
@@ -257,8 +298,7 @@ fn user_of_a_docker_image_shares_only_data_that_is_closed_to_the_host() {
         )
         .unwrap();
     };
-    let mut backup = order("backup");
-    (backup.job, backup.runtime.data[0].of) = ("backup".to_owned(), Some("db".to_owned()));
+    let backup = sharing("backup");
     run_as_image_user("backup");
     fixture.open(&order("process")).unwrap();
     let error = fixture.open(&backup).unwrap_err().to_string();
