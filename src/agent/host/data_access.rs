@@ -28,11 +28,6 @@ pub(super) fn restore_flag(shared: &Shared, task: &TaskId, directory: &Path) {
     }
 }
 
-pub(super) fn is_alive(shared: &Shared, task: &TaskId) -> bool {
-    let alive = shared.with(task, |entry| !entry.report.state.is_terminal());
-    alive.unwrap_or(false)
-}
-
 /// Waits until the task is the only user of its directories. Returns the outcome if it cannot start.
 pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared> {
     if order.runtime.data.is_empty() {
@@ -46,7 +41,7 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
         let opened = rt::unblock(move || {
             shared
                 .data
-                .open(&own, &directory, &|it| is_alive(&shared, it))?;
+                .open(&own, &directory, &|it| shared.is_alive(it))?;
             // ORDER: before the executor starts. Without it, the scheduler may release the pin.
             durable::write(&directory, OPENED, b"").map_err(store::failed(&directory))?;
             restore_flag(&shared, &id, &directory);

@@ -1,6 +1,5 @@
 //! Executes the scheduler's orders about data directories.
 
-use super::data_access::is_alive;
 use super::data_store::ORDER_TIMEOUT;
 use super::data_store::store::OpenError;
 use super::host::TaskHost;
@@ -46,7 +45,7 @@ impl TaskHost {
             // On a full disk, a directory stays due, and each new generation causes another survey.
             if marks && marked_at.is_none_or(|it| clock::now().since(it) > MARK_PAUSE) {
                 *marked_at = Some(clock::now());
-                shared.data.mark(&|it| is_alive(&shared, it));
+                shared.data.mark(&|it| shared.is_alive(it));
             }
             let copies = shared.data.survey();
             drop(marked_at);
@@ -91,7 +90,7 @@ impl TaskHost {
             key.instance
         );
         let shared = self.shared.clone();
-        let retired = rt::unblock(move || shared.data.retire(&key, &|it| is_alive(&shared, it)));
+        let retired = rt::unblock(move || shared.data.retire(&key, &|it| shared.is_alive(it)));
         let instance = retired.await?;
         let (shared, (done, result)) = (self.shared.clone(), async_channel::bounded(1));
         let purge = rt::unblock(move || done.try_send(shared.data.purge(&instance)).is_ok());

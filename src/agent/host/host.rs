@@ -180,6 +180,9 @@ impl TaskHost {
         shared.limiter.resume(task, order, &directory.sandbox());
         shared.lingering.add(task, order, directory.path());
         shared.builds.add_user(task, order);
+        if shared.with(task, |entry| entry.report.has_data) == Some(true) {
+            shared.data.add_reader(order);
+        }
         shared.ports.adopt(task, host_ports(order));
         let fixed = order.runtime.fixed_ports().collect();
         shared.ports.reserve_fixed(task, fixed);
@@ -235,10 +238,7 @@ impl TaskHost {
 
     /// Whether a task is known and not terminal.
     pub(crate) fn is_alive(&self, task: &TaskId) -> bool {
-        let alive = self
-            .shared
-            .with(task, |entry| !entry.report.state.is_terminal());
-        alive.unwrap_or(false)
+        self.shared.is_alive(task)
     }
 
     /// Returns the monitor of free disk space.

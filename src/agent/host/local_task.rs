@@ -201,7 +201,14 @@ async fn close_data(task: &LocalTask) -> BTreeMap<u64, u64> {
     );
     let closed = rt::unblock(move || {
         let order = TaskDirectory::at(directory).read_order().ok()??;
-        data_store::close(&shared.data, &shared.config.data_dir, &order, &id)
+        let is_alive = |it: &TaskId| shared.is_alive(it);
+        data_store::close(
+            &shared.data,
+            &shared.config.data_dir,
+            &order,
+            &id,
+            &is_alive,
+        )
     });
     rt::timeout(ORDER_TIMEOUT, closed)
         .await

@@ -196,6 +196,12 @@ impl Shared {
         })
     }
 
+    /// Whether a task is known and not terminal.
+    pub(super) fn is_alive(&self, task: &TaskId) -> bool {
+        let alive = self.with(task, |entry| !entry.report.state.is_terminal());
+        alive.unwrap_or(false)
+    }
+
     /// Adds a task to the table. Returns the channel that wakes its fiber, or `None` if the task is already known.
     pub(super) fn register(
         &self,

@@ -40,7 +40,7 @@ impl DataStore {
                 .and_then(|it| it.modified());
             let is_due =
                 written.is_ok_and(|it| !it.elapsed().is_ok_and(|it| it < ADVANCE_INTERVAL));
-            self.advance(&instance, true, |task| is_due && is_alive(task));
+            self.advance(&instance, true, is_alive, |task| is_due && is_alive(task));
         }
     }
 
@@ -51,38 +51,45 @@ impl DataStore {
     }
 
     /// Raises the generation of the directories of an instance's last task if it `has_written`. If it `adopts`, also
-    /// gives an identity to those that have content and no identity yet.
+    /// gives an identity to those that have content and no identity yet. Attributes that are behind catch up.
     pub(in crate::host) fn advance(
         &self,
         instance: &Path,
         adopts: bool,
+        is_alive: IsAlive<'_>,
         has_written: impl Fn(&TaskId) -> bool,
     ) {
         let due = |last: &LastUser| {
             let has_written = has_written(&TaskId::new(&last.task));
             let next = |name: &String| {
                 let (path, record) = (instance.join(escape(name)), last.records.get(name));
+                let is_in_use = self.readers.is_in_use(&path, is_alive);
                 let (id, generation) = match (stamp::read(&path, record), record) {
-                    (Some((id, now)), Some(old))
-                        if has_written && id == old.id && now >= old.generation =>
-                    {
-                        (id, now)
+                    (Some((id, now)), Some(old)) if id == old.id && now >= old.generation => {
+                        if has_written {
+                            (id, now.saturating_add(1))
+                        } else if old.needs_refresh(&path, is_in_use) {
+                            (id, now)
+                        } else {
+                            return None;
+                        }
                     }
                     (None, None) if adopts && path.is_dir() && !stamp::is_empty(&path) => {
-                        (Rng::from_os().next_u64() | 1, 0)
+                        (Rng::from_os().next_u64() | 1, 1)
                     }
                     _ => return None,
                 };
-                Some((name.clone(), path, id, generation.saturating_add(1)))
+                Some((name.clone(), path, id, generation, is_in_use))
             };
             Vec::from_iter(last.names.iter().filter_map(next))
         };
         // ORDER: a dead mount must block this first look, and not the holder of the lock.
         if LastUser::read(instance).is_ok_and(|it| it.is_some_and(|it| !due(&it).is_empty())) {
             self.update(instance, |last| {
-                for (name, path, id, generation) in due(last) {
-                    last.records
-                        .insert(name, stamp::write(&path, id, generation)?);
+                for (name, path, id, generation, is_in_use) in due(last) {
+                    let in_use = last.records.get(&name).filter(|_| is_in_use);
+                    let record = stamp::write(&path, id, generation, in_use)?;
+                    last.records.insert(name, record);
                 }
                 Ok(())
             });

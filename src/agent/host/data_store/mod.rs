@@ -13,6 +13,7 @@
 mod copies;
 pub(super) mod id_ranges;
 mod parents;
+mod readers;
 mod sizes;
 mod stamp;
 pub(super) mod store;
@@ -70,14 +71,16 @@ pub(super) fn close(
     root: &Path,
     order: &Order,
     task: &TaskId,
+    is_alive: users::IsAlive<'_>,
 ) -> Option<BTreeMap<u64, u64>> {
+    data.readers.remove(task);
     let instance = store::instance_of(root, order);
     for directory in order.runtime.data.iter().filter(|it| it.of.is_some()) {
         let owner = store::parent_of(root, order, directory);
-        data.advance(&owner, false, |_| true);
+        data.advance(&owner, false, is_alive, |_| true);
     }
     // Only a survey knows whether the feature level allows new identities.
-    data.advance(&instance, false, |last| last == task);
+    data.advance(&instance, false, is_alive, |last| last == task);
     let records = users::LastUser::read(&instance)
         .ok()??
         .records

@@ -2,6 +2,9 @@
 //!
 //! They are an extended attribute of the directory, which follows snapshots and `cp -a` and adds no entry to it. A
 //! [`Record`] beside the directory covers file systems and copies without extended attributes.
+//!
+//! Writing the attribute changes the directory's ctime, which makes `tar` fail. While a task uses the directory, only
+//! the record therefore advances, and names the attribute that it continues. The attribute catches up afterwards.
 
 use aurora_executor::os::is_mount_point;
 use nix::unistd::Uid;
@@ -24,10 +27,33 @@ pub(super) struct Record {
     /// Whether the scheduler has reported that another host has the current copy.
     #[serde(default)]
     pub(super) is_superseded: bool,
+    /// Whether the directory got an attribute in the format of release 0.6.0.
     has_attribute: bool,
+    /// The attribute that it got in the current format.
+    #[serde(default)]
+    anchor: Option<Anchor>,
     was_mounted: bool,
     /// The inode of its parent. If that differs, this record was copied along with the directory.
     parent: u64,
+}
+
+/// Ties a record to the directory that it describes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Anchor {
+    /// The generation in the attribute.
+    generation: u64,
+    inode: u64,
+}
+
+/// The value of the attribute.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+enum Attribute {
+    /// The identity and generation, as release 0.6.0 writes them.
+    Old(u64, u64),
+    /// COMPAT: release 0.6.0 would reject a directory whose attribute is behind. It cannot parse this format, and
+    /// uses the record instead.
+    Current { id: u64, generation: u64 },
 }
 
 /// Tasks cannot read a trusted attribute, so they cannot copy it to another directory either.
@@ -39,10 +65,14 @@ fn attribute() -> &'static str {
     }
 }
 
-fn read_attribute(path: &Path) -> Option<(u64, u64)> {
+fn read_attribute(path: &Path) -> Option<Attribute> {
     let mut bytes = [0_u8; 64];
     let length = lgetxattr(path, attribute(), &mut bytes[..]).ok()?;
     serde_json::from_slice(bytes.get(..length)?).ok()
+}
+
+fn inode(path: &Path) -> u64 {
+    path.symlink_metadata().map_or(0, |it| it.ino())
 }
 
 fn parent_inode(path: &Path) -> u64 {
@@ -82,24 +112,80 @@ impl Record {
             // Its files were moved to a disk of their own.
             !is_empty(path)
         } else {
-            !self.has_attribute && !is_unmounted
+            !self.has_attribute && self.anchor.is_none() && !is_unmounted
+        }
+    }
+
+    /// Returns the anchor if the directory is the one that this record continues, or was copied along with it.
+    fn anchor_in(&self, path: &Path) -> Option<Anchor> {
+        let anchor = self.anchor?;
+        let expected = Attribute::Current {
+            id: self.id,
+            generation: anchor.generation,
+        };
+        let is_replaced = self.parent == parent_inode(path) && anchor.inode != inode(path);
+        (read_attribute(path) == Some(expected) && !is_replaced).then_some(anchor)
+    }
+
+    /// Whether the attribute should be written again, although the generation stays.
+    pub(super) fn needs_refresh(&self, path: &Path, is_in_use: bool) -> bool {
+        if self.is_superseded {
+            return false;
+        }
+        // The old format cannot be continued, so it is replaced right after the upgrade, and not during a later backup.
+        if self.has_attribute {
+            return matches!(read_attribute(path), Some(Attribute::Old(..)));
+        }
+        let is_behind = |anchor: Anchor| anchor.generation < self.generation;
+        !is_in_use && self.anchor_in(path).is_some_and(is_behind)
+    }
+
+    /// `marked` is the generation in the attribute, if there is one.
+    fn new(path: &Path, id: u64, generation: u64, marked: Option<u64>) -> Self {
+        Self {
+            id,
+            generation,
+            is_superseded: false,
+            has_attribute: false,
+            anchor: marked.map(|generation| Anchor {
+                generation,
+                inode: inode(path),
+            }),
+            was_mounted: is_mounted(path),
+            parent: parent_inode(path),
         }
     }
 }
 
 /// Returns the identity and generation of a directory, if it has them.
 pub(super) fn read(path: &Path, record: Option<&Record>) -> Option<(u64, u64)> {
-    let recorded = || {
-        record
-            .filter(|it| it.applies_to(path))
-            .map(|it| (it.id, it.generation))
+    let record = match read_attribute(path) {
+        None => record.filter(|it| it.applies_to(path))?,
+        Some(Attribute::Old(id, generation) | Attribute::Current { id, generation }) => {
+            match record.filter(|it| it.anchor_in(path).is_some()) {
+                Some(record) => record,
+                None => return Some((id, generation)),
+            }
+        }
     };
-    read_attribute(path).or_else(recorded)
+    Some((record.id, record.generation))
 }
 
-/// Durably marks a directory. Returns the record to store beside it.
-pub(super) fn write(path: &Path, id: u64, generation: u64) -> io::Result<Record> {
-    let value = serde_json::to_vec(&(id, generation))?;
+/// Gives a directory an identity and generation. Returns the record to store beside it.
+///
+/// `in_use` is the previous record if a task may be reading the directory. That stays untouched if the record can be
+/// continued.
+pub(super) fn write(
+    path: &Path,
+    id: u64,
+    generation: u64,
+    in_use: Option<&Record>,
+) -> io::Result<Record> {
+    let continued = in_use.filter(|it| it.id == id);
+    if let Some(anchor) = continued.and_then(|it| it.anchor_in(path)) {
+        return Ok(Record::new(path, id, generation, Some(anchor.generation)));
+    }
+    let value = serde_json::to_vec(&Attribute::Current { id, generation })?;
     let written = File::open(path).and_then(|directory| {
         fsetxattr(&directory, attribute(), &value, XattrFlags::empty())?;
         directory.sync_all()
@@ -112,17 +198,10 @@ pub(super) fn write(path: &Path, id: u64, generation: u64) -> io::Result<Record>
             Some(Errno::NOTSUP | Errno::PERM | Errno::ACCESS | Errno::ROFS)
         )
     };
-    let has_attribute = match (written, read_attribute(path)) {
-        (Ok(()), _) => true,
-        (Err(error), None) if is_denied(&error) => false,
+    let marked = match (written, read_attribute(path)) {
+        (Ok(()), _) => Some(generation),
+        (Err(error), None) if is_denied(&error) => None,
         (Err(error), _) => return Err(error),
     };
-    Ok(Record {
-        id,
-        generation,
-        is_superseded: false,
-        has_attribute,
-        was_mounted: is_mounted(path),
-        parent: parent_inode(path),
-    })
+    Ok(Record::new(path, id, generation, marked))
 }

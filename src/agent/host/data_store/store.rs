@@ -1,6 +1,7 @@
 //! Creates and deletes data directories. Every method blocks.
 
 use super::super::access_check;
+use super::readers::Readers;
 use super::users::{IsAlive, LastUser, USER_FILE};
 use super::{id_ranges, parents, stamp};
 use aurora_base::durable;
@@ -230,6 +231,7 @@ pub(in crate::host) struct DataStore {
     pub(in crate::host) root: PathBuf,
     /// Makes the check for another user atomic with the change that follows.
     lock: Mutex<()>,
+    pub(super) readers: Readers,
     pub(in crate::host) sizes: super::sizes::Sizes,
     /// Held during a survey, which a dead mount can block forever. Holds when one last marked directories.
     pub(in crate::host) surveying: Arc<smol::lock::Mutex<Option<aurora_base::clock::Instant>>>,
@@ -242,6 +244,7 @@ impl DataStore {
         Self {
             root,
             lock,
+            readers: Readers::default(),
             sizes: Default::default(),
             surveying: Arc::default(),
         }
@@ -260,6 +263,24 @@ impl DataStore {
         is_alive: IsAlive<'_>,
     ) -> Result<(), OpenError> {
         let _guard = self.lock.lock();
+        self.open_locked(order, task_dir, is_alive)?;
+        self.add_reader(order);
+        Ok(())
+    }
+
+    /// Records that a task has opened its directories, which a restarted agent must repeat.
+    pub(in crate::host) fn add_reader(&self, order: &Order) {
+        if !order.runtime.data.is_empty() {
+            self.readers.add(&self.root, order);
+        }
+    }
+
+    fn open_locked(
+        &self,
+        order: &Order,
+        task_dir: &Path,
+        is_alive: IsAlive<'_>,
+    ) -> Result<(), OpenError> {
         // An image chooses the owner of its data.
         let has_image_user = EngineSpec::has_image_user(task_dir);
         for directory in order.runtime.data.iter().filter(|it| it.of.is_some()) {
@@ -318,12 +339,14 @@ impl DataStore {
         user.records = last.map(|it| it.records).unwrap_or_default();
         for (name, path) in order.runtime.own_data().zip(&paths) {
             if let Some(claim) = order.data_claims.get(name) {
-                let found =
-                    stamp::read(path, user.records.get(name)).filter(|(id, _)| *id == claim.id);
+                let old = user.records.get(name);
+                let found = stamp::read(path, old).filter(|(id, _)| *id == claim.id);
                 let generation = found
                     .map_or(0, |(_, it)| it.saturating_add(1))
                     .max(claim.issued);
-                let record = stamp::write(path, claim.id, generation).map_err(failed(path))?;
+                let in_use = old.filter(|_| self.readers.is_in_use(path, is_alive));
+                let record =
+                    stamp::write(path, claim.id, generation, in_use).map_err(failed(path))?;
                 user.records.insert(name.clone(), record);
             }
         }

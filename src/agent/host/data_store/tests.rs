@@ -1,8 +1,8 @@
-use super::add_paths;
 use super::store::{DataStore, OpenError, instance_of};
+use super::{add_paths, close};
 use aurora_executor::confined::as_user;
 use aurora_executor::confined::fixture::unprivileged_user;
-use aurora_model::{Container, DataDirectory, JobKey};
+use aurora_model::{Container, DataDirectory, JobKey, TaskId};
 use aurora_protocol::data::DataKey;
 use aurora_protocol::order::Order;
 use aurora_testkit::{require_root, temp_dir};
@@ -31,6 +31,28 @@ impl Fixture {
 
     fn open(&self, order: &Order) -> Result<(), OpenError> {
         self.store.open(order, &self.path(&order.task), &|_| false)
+    }
+
+    fn close(&self, order: &Order) {
+        let task = TaskId::new(&order.task);
+        close(&self.store, &self.store.root, order, &task, &|_| true);
+    }
+
+    /// Runs the periodic advance as if it were due.
+    fn advance(&self) {
+        let record = fs::File::open(self.path(PG).with_file_name(".user")).unwrap();
+        record.set_modified(std::time::UNIX_EPOCH).unwrap();
+        self.store.mark(&|_| true);
+    }
+
+    fn generation(&self) -> u64 {
+        self.store.survey()[0].generation
+    }
+
+    fn shell(&self, script: &str) {
+        let mut command = Command::new("sh");
+        let command = command.args(["-ec", script]).current_dir(self.path(""));
+        assert!(command.status().unwrap().success());
     }
 }
 
@@ -270,9 +292,12 @@ fn survey_adopts_a_directory_and_advances_it_while_its_task_runs() {
     fixture.open(&order("old")).unwrap();
     assert_eq!(generation(true), 0, "it may be an empty mount point");
     fs::write(fixture.path(PG).join("table"), "rows").unwrap();
-    fixture
-        .store
-        .advance(fixture.path(PG).parent().unwrap(), false, |_| true);
+    fixture.store.advance(
+        fixture.path(PG).parent().unwrap(),
+        false,
+        &|_| false,
+        |_| true,
+    );
     assert_eq!(
         fixture.store.survey()[0].id,
         0,
@@ -325,4 +350,79 @@ fn copy_that_a_move_left_behind_needs_to_be_accepted() {
     accepted.data_claims.get_mut("pg").unwrap().is_accepted = true;
     fixture.open(&accepted).unwrap();
     fixture.open(&claiming(2)).unwrap();
+}
+
+#[test]
+fn generation_advances_without_changing_a_directory_in_use() {
+    let fixture = Fixture::new();
+    let ctime = || {
+        // Timestamps are as coarse as the kernel's tick.
+        std::thread::sleep(std::time::Duration::from_millis(20));
+        let found = fixture.path(PG).metadata().unwrap();
+        (found.ctime(), found.ctime_nsec())
+    };
+    let (first, backup, command) = (claiming(0), sharing("backup"), sharing("command"));
+    fixture.open(&first).unwrap();
+    let before = ctime();
+    fixture.advance();
+    fixture.open(&backup).unwrap();
+    fixture.open(&command).unwrap();
+    fixture.close(&command);
+    fixture.close(&first);
+    let (second, is_alive) = (claiming(4), |it: &TaskId| it.as_str() == "backup");
+    let opened = fixture.store.open(&second, &fixture.path("t"), &is_alive);
+    opened.unwrap();
+    fixture.close(&second);
+    assert_eq!((fixture.generation(), ctime()), (6, before));
+    // Afterwards, the directory is current even without its record.
+    fixture.close(&backup);
+    fs::remove_file(fixture.path(PG).with_file_name(".user")).unwrap();
+    assert_eq!(fixture.generation(), 7);
+}
+
+#[test]
+fn copies_from_the_current_run_become_outdated() {
+    let fixture = Fixture::new();
+    let copy = |name: &str| DataStore::new(fixture.path(name)).survey()[0].generation;
+    fixture.open(&claiming(0)).unwrap();
+    fixture.advance();
+    fixture.shell(&format!("cp -a data early; cp -a {PG} alone"));
+    fixture.advance();
+    fixture.shell("cp -a data late");
+    assert_eq!([copy("early"), copy("late")], [2, 3]);
+    fixture.shell(&format!("mv {PG} current; mv alone {PG}"));
+    let error = fixture.open(&claiming(3)).unwrap_err().to_string();
+    assert!(error.contains("older copy"), "{error}");
+    // The task has ended unnoticed, as while the agent was down.
+    fixture.shell(&format!("rmdir {PG}; mv current {PG}"));
+    fixture.store.mark(&|_| false);
+    fs::remove_file(fixture.path(PG).with_file_name(".user")).unwrap();
+    assert_eq!(fixture.generation(), 3);
+}
+
+#[test]
+fn attribute_of_release_0_6_is_replaced_once() {
+    let fixture = Fixture::new();
+    fixture.open(&claiming(0)).unwrap();
+    let (path, flags) = (fixture.path(PG), rustix::fs::XattrFlags::REPLACE);
+    let set = |name: &&str| rustix::fs::setxattr(&path, *name, b"[7,3]", flags).is_ok();
+    let Some(name) = ["trusted.aurora.data", "user.aurora.data"]
+        .into_iter()
+        .find(set)
+    else {
+        return aurora_testkit::skip("the file system has no extended attributes");
+    };
+    let parent = path.parent().unwrap().metadata().unwrap().ino();
+    let record = serde_json::json!({"task": "task-0", "task_dir": "/t", "names": ["pg"], "records": {"pg":
+        {"id": 7, "generation": 3, "has_attribute": true, "was_mounted": false, "parent": parent}}});
+    fs::write(path.with_file_name(".user"), record.to_string()).unwrap();
+    fixture.store.mark(&|_| true);
+    fixture.advance();
+    let mut value = [0; 64];
+    let length = rustix::fs::getxattr(&path, name, &mut value[..]).unwrap();
+    assert_eq!(&value[..length], br#"{"id":7,"generation":3}"#);
+    // After a downgrade, that release relies on these two fields.
+    let record = fs::read_to_string(path.with_file_name(".user")).unwrap();
+    let fields = [r#""generation":4"#, r#""has_attribute":false"#];
+    assert!(fields.iter().all(|it| record.contains(it)), "{record}");
 }
