@@ -59,7 +59,8 @@ impl TaskHost {
         let paused = host.shared.data.pause();
         let kept = host.adopt_all()?;
         drop((paused, eviction_lock));
-        host.resume_data_removals();
+        host.shared.builds.close_all();
+        host.recover_data();
         let weak = Arc::downgrade(&host.shared);
         rt::spawn("sandboxes", sandboxes::run(weak, swept, kept)).detach();
         rt::spawn("lingering", check_lingering(Arc::downgrade(&host.shared))).detach();
@@ -82,6 +83,7 @@ impl TaskHost {
         let tasks_dir = &self.shared.tasks_dir;
         let mut kept = RetainedSandboxes::new();
         for directory in TaskDirectory::list(tasks_dir).map_err(file_error(tasks_dir))? {
+            directory.close();
             let path = directory.entry().to_owned();
             if let Some(at) = self.adopt(directory).map_err(file_error(&path))? {
                 kept.insert((at, path));
@@ -178,6 +180,9 @@ impl TaskHost {
         shared.limiter.resume(task, order, &directory.sandbox());
         shared.lingering.add(task, order, directory.path());
         shared.builds.add_user(task, order);
+        if shared.with(task, |entry| entry.report.has_data) == Some(true) {
+            shared.data.add_reader(order);
+        }
         shared.ports.adopt(task, host_ports(order));
         let fixed = order.runtime.fixed_ports().collect();
         shared.ports.reserve_fixed(task, fixed);
@@ -233,10 +238,7 @@ impl TaskHost {
 
     /// Whether a task is known and not terminal.
     pub(crate) fn is_alive(&self, task: &TaskId) -> bool {
-        let alive = self
-            .shared
-            .with(task, |entry| !entry.report.state.is_terminal());
-        alive.unwrap_or(false)
+        self.shared.is_alive(task)
     }
 
     /// Returns the monitor of free disk space.

@@ -1,7 +1,8 @@
-use super::add_paths;
 use super::store::{DataStore, OpenError, instance_of};
+use super::{add_paths, close};
+use aurora_executor::confined::as_user;
 use aurora_executor::confined::fixture::unprivileged_user;
-use aurora_model::{Container, DataDirectory, JobKey};
+use aurora_model::{Container, DataDirectory, JobKey, TaskId};
 use aurora_protocol::data::DataKey;
 use aurora_protocol::order::Order;
 use aurora_testkit::{require_root, temp_dir};
@@ -31,6 +32,28 @@ impl Fixture {
     fn open(&self, order: &Order) -> Result<(), OpenError> {
         self.store.open(order, &self.path(&order.task), &|_| false)
     }
+
+    fn close(&self, order: &Order) {
+        let task = TaskId::new(&order.task);
+        close(&self.store, &self.store.root, order, &task, &|_| true);
+    }
+
+    /// Runs the periodic advance as if it were due.
+    fn advance(&self) {
+        let record = fs::File::open(self.path(PG).with_file_name(".user")).unwrap();
+        record.set_modified(std::time::UNIX_EPOCH).unwrap();
+        self.store.mark(&|_| true);
+    }
+
+    fn generation(&self) -> u64 {
+        self.store.survey()[0].generation
+    }
+
+    fn shell(&self, script: &str) {
+        let mut command = Command::new("sh");
+        let command = command.args(["-ec", script]).current_dir(self.path(""));
+        assert!(command.status().unwrap().success());
+    }
 }
 
 const PG: &str = "data/shop/prod/db/0/pg";
@@ -48,6 +71,13 @@ fn order(task: &str) -> Order {
         path: Some("/var/lib/pg".to_owned()),
         of: None,
     }];
+    order
+}
+
+/// An order of another job that uses the same directory.
+fn sharing(task: &str) -> Order {
+    let mut order = order(task);
+    (order.job, order.runtime.data[0].of) = ("backup".to_owned(), Some("db".to_owned()));
     order
 }
 
@@ -172,6 +202,40 @@ fn role_owns_the_directory_and_root_its_parents() {
     assert!(fixture.store.retire(&key(), &|_| false).is_err());
 }
 
+#[test]
+fn only_the_role_reaches_data_of_any_mode() {
+    if !require_root() {
+        return;
+    }
+    let (fixture, role) = (Fixture::new(), unprivileged_user());
+    let mut same_group = role.clone();
+    same_group.uid += 1;
+    let (mut owner, mut backup) = (order("owner"), sharing("backup"));
+    (owner.identity, backup.identity) = (role.clone(), role.clone());
+    let (data, instance) = (fixture.path(PG), fixture.path("data/shop/prod/db/0"));
+    let set_mode = |path, mode| fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+    let readers = || [&role, &same_group].map(|it| as_user(it, || fs::read_dir(&data)).is_ok());
+    fixture.open(&owner).unwrap();
+    set_mode(&data, 0o777);
+    assert_eq!(readers(), [true, false]);
+    // As an earlier release leaves it, on this host or before a move.
+    set_mode(&instance, 0o755);
+    fixture.store.close_all();
+    assert_eq!(readers(), [true, false]);
+    set_mode(&instance, 0o755);
+    fixture.open(&backup).unwrap();
+    assert_eq!(readers(), [true, false]);
+    let mut as_built = owner.clone();
+    let (name, tag, volumes) = ("pg".to_owned(), String::new(), Vec::new());
+    let image = Some(aurora_model::Image::Docker { name, tag });
+    as_built.container = Container::Mesos { image, volumes };
+    as_built.runtime.image_process = Some(Default::default());
+    fixture.open(&as_built).unwrap();
+    assert_eq!(readers(), [false, false]);
+    fixture.open(&owner).unwrap();
+    assert_eq!(readers(), [true, false]);
+}
+
 fn claiming(confirmed: u64) -> Order {
     let mut order = order(&format!("task-{confirmed}"));
     let claim = aurora_model::DataClaim {
@@ -203,8 +267,7 @@ fn older_or_replaced_directory_is_rejected() {
 #[test]
 fn shared_directory_is_never_created_and_blocks_nobody() {
     let fixture = Fixture::new();
-    let mut backup = order("backup");
-    (backup.job, backup.runtime.data[0].of) = ("backup".to_owned(), Some("db".to_owned()));
+    let mut backup = sharing("backup");
     assert!(matches!(
         fixture.open(&backup),
         Err(OpenError::Missing { .. })
@@ -229,9 +292,12 @@ fn survey_adopts_a_directory_and_advances_it_while_its_task_runs() {
     fixture.open(&order("old")).unwrap();
     assert_eq!(generation(true), 0, "it may be an empty mount point");
     fs::write(fixture.path(PG).join("table"), "rows").unwrap();
-    fixture
-        .store
-        .advance(fixture.path(PG).parent().unwrap(), false, |_| true);
+    fixture.store.advance(
+        fixture.path(PG).parent().unwrap(),
+        false,
+        &|_| false,
+        |_| true,
+    );
     assert_eq!(
         fixture.store.survey()[0].id,
         0,
@@ -257,8 +323,7 @@ fn user_of_a_docker_image_shares_only_data_that_is_closed_to_the_host() {
         )
         .unwrap();
     };
-    let mut backup = order("backup");
-    (backup.job, backup.runtime.data[0].of) = ("backup".to_owned(), Some("db".to_owned()));
+    let backup = sharing("backup");
     run_as_image_user("backup");
     fixture.open(&order("process")).unwrap();
     let error = fixture.open(&backup).unwrap_err().to_string();
@@ -285,4 +350,79 @@ fn copy_that_a_move_left_behind_needs_to_be_accepted() {
     accepted.data_claims.get_mut("pg").unwrap().is_accepted = true;
     fixture.open(&accepted).unwrap();
     fixture.open(&claiming(2)).unwrap();
+}
+
+#[test]
+fn generation_advances_without_changing_a_directory_in_use() {
+    let fixture = Fixture::new();
+    let ctime = || {
+        // Timestamps are as coarse as the kernel's tick.
+        std::thread::sleep(std::time::Duration::from_millis(20));
+        let found = fixture.path(PG).metadata().unwrap();
+        (found.ctime(), found.ctime_nsec())
+    };
+    let (first, backup, command) = (claiming(0), sharing("backup"), sharing("command"));
+    fixture.open(&first).unwrap();
+    let before = ctime();
+    fixture.advance();
+    fixture.open(&backup).unwrap();
+    fixture.open(&command).unwrap();
+    fixture.close(&command);
+    fixture.close(&first);
+    let (second, is_alive) = (claiming(4), |it: &TaskId| it.as_str() == "backup");
+    let opened = fixture.store.open(&second, &fixture.path("t"), &is_alive);
+    opened.unwrap();
+    fixture.close(&second);
+    assert_eq!((fixture.generation(), ctime()), (6, before));
+    // Afterwards, the directory is current even without its record.
+    fixture.close(&backup);
+    fs::remove_file(fixture.path(PG).with_file_name(".user")).unwrap();
+    assert_eq!(fixture.generation(), 7);
+}
+
+#[test]
+fn copies_from_the_current_run_become_outdated() {
+    let fixture = Fixture::new();
+    let copy = |name: &str| DataStore::new(fixture.path(name)).survey()[0].generation;
+    fixture.open(&claiming(0)).unwrap();
+    fixture.advance();
+    fixture.shell(&format!("cp -a data early; cp -a {PG} alone"));
+    fixture.advance();
+    fixture.shell("cp -a data late");
+    assert_eq!([copy("early"), copy("late")], [2, 3]);
+    fixture.shell(&format!("mv {PG} current; mv alone {PG}"));
+    let error = fixture.open(&claiming(3)).unwrap_err().to_string();
+    assert!(error.contains("older copy"), "{error}");
+    // The task has ended unnoticed, as while the agent was down.
+    fixture.shell(&format!("rmdir {PG}; mv current {PG}"));
+    fixture.store.mark(&|_| false);
+    fs::remove_file(fixture.path(PG).with_file_name(".user")).unwrap();
+    assert_eq!(fixture.generation(), 3);
+}
+
+#[test]
+fn attribute_of_release_0_6_is_replaced_once() {
+    let fixture = Fixture::new();
+    fixture.open(&claiming(0)).unwrap();
+    let (path, flags) = (fixture.path(PG), rustix::fs::XattrFlags::REPLACE);
+    let set = |name: &&str| rustix::fs::setxattr(&path, *name, b"[7,3]", flags).is_ok();
+    let Some(name) = ["trusted.aurora.data", "user.aurora.data"]
+        .into_iter()
+        .find(set)
+    else {
+        return aurora_testkit::skip("the file system has no extended attributes");
+    };
+    let parent = path.parent().unwrap().metadata().unwrap().ino();
+    let record = serde_json::json!({"task": "task-0", "task_dir": "/t", "names": ["pg"], "records": {"pg":
+        {"id": 7, "generation": 3, "has_attribute": true, "was_mounted": false, "parent": parent}}});
+    fs::write(path.with_file_name(".user"), record.to_string()).unwrap();
+    fixture.store.mark(&|_| true);
+    fixture.advance();
+    let mut value = [0; 64];
+    let length = rustix::fs::getxattr(&path, name, &mut value[..]).unwrap();
+    assert_eq!(&value[..length], br#"{"id":7,"generation":3}"#);
+    // After a downgrade, that release relies on these two fields.
+    let record = fs::read_to_string(path.with_file_name(".user")).unwrap();
+    let fields = [r#""generation":4"#, r#""has_attribute":false"#];
+    assert!(fields.iter().all(|it| record.contains(it)), "{record}");
 }
