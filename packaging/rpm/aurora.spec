@@ -394,6 +394,17 @@ fi
 
 %changelog
 * Wed Dec 30 2026 The Aurora developers <aurora@aurora.invalid> - 0.7.0-1
+- Other users of a host can no longer reach a job's sandboxes, logs, builds or data, whatever modes the job or an
+  archive sets. The upgrade closes existing directories; a program that read them as another user needs a bind mount
+- The ports of aurora run, and a job's targets during runs and builds, are closed to other machines
+- A target no longer cuts off other services of the host, or replies to outbound UDP
+- A new hardware ID alone no longer makes a host a clone. A one-host cluster that is restored onto other hardware
+  starts its jobs. doctor advises deleting a copy of data only after it has seen the current one
+- A backup with tar no longer fails on unchanged data
+- Older clients can save the backups of a cluster at a higher feature level
+- The packaged cluster example is an alias of local
+- Percent-encoded credentials in URLs are decoded
+- The Cargo profile release builds the packaged binaries, and replaces dist
 - Feature level 7
 
 * Sat Dec 26 2026 The Aurora developers <aurora@aurora.invalid> - 0.6.0-1
