@@ -15,6 +15,8 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A task may bind its port before the agent knows its processes, so a new socket is not foreign at once.
 const GRACE_PERIOD: Duration = Duration::from_millis(500);
+/// A socket that has been foreign for this long is not checked again.
+const SETTLE_PERIOD: Duration = Duration::from_secs(30);
 /// The state of a listener in `/proc/net/tcp`.
 const TCP_LISTEN: &str = "0A";
 
@@ -133,6 +135,10 @@ impl ForeignSockets {
             };
             let ownership = match self.sockets.get(&socket) {
                 Some(Ownership::Own) => Ownership::Own,
+                // Each check reads the descriptors of all the owner's processes.
+                Some(Ownership::ForeignAfter(time)) if *time + SETTLE_PERIOD <= now => {
+                    Ownership::ForeignAfter(*time)
+                }
                 _ if owner.holds(&socket) => Ownership::Own,
                 Some(known) => *known,
                 None if self.owners.contains_key(&port) => {

@@ -63,9 +63,17 @@ pub(super) fn ports_to_close(tasks: &Tasks, routes: &[Route]) -> BTreeMap<u16, O
 
 /// Returns the closed targets, each with the tasks that may listen on it.
 pub(super) fn target_owners(tasks: &Tasks, closed: &ClosedPorts) -> BTreeMap<u16, Owner> {
+    // A run may name any target. If that is another task's assigned port, its socket must not count as foreign.
+    let mut assigned = BTreeSet::<u16>::new();
+    for task in tasks.values().filter(|it| !it.is_private) {
+        let exposed = task.ports.iter().map(|(_, port)| port);
+        assigned.extend(exposed.filter(|it| !task.targets.contains(it)));
+        assigned.extend(&task.temporary_ports);
+    }
+    let is_watched = |port: &&u16| closed.contains_key(port) && !assigned.contains(*port);
     let mut owners = BTreeMap::<u16, Owner>::new();
     for task in tasks.values() {
-        for port in task.targets.iter().filter(|it| closed.contains_key(it)) {
+        for port in task.targets.iter().filter(is_watched) {
             let owner = owners.entry(*port).or_default();
             owner.uids.insert(task.uid);
             owner.processes.extend(&task.processes);
@@ -112,5 +120,45 @@ impl Networks {
         let (networks, is_complete) = updated.await;
         self.0 = networks;
         is_complete
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use aurora_model::ExposedPort;
+
+    #[test]
+    fn target_of_a_run_does_not_open_the_assigned_port_of_another_task() {
+        let exposed = ExposedPort {
+            name: "http".to_owned(),
+            port: 8000,
+            is_public: false,
+            check: None,
+            uses_proxy_protocol: false,
+            drain_secs: 0,
+            target: None,
+        };
+        let service = ExposedTask {
+            ports: vec![(exposed, 31_005)],
+            ..ExposedTask::default()
+        };
+        let command = ExposedTask {
+            temporary_ports: vec![31_006],
+            ..ExposedTask::default()
+        };
+        let intruder = ExposedTask {
+            targets: vec![7000, 31_005, 31_006],
+            ..ExposedTask::default()
+        };
+        let tasks = [("a", service), ("b", command), ("c", intruder)];
+        let tasks = Tasks::from(tasks.map(|(id, task)| (TaskId::new(id), task)));
+        let closed = ports_to_close(&tasks, &[]).into_keys();
+        let closed: ClosedPorts = closed.map(|port| (port, BTreeSet::new())).collect();
+        assert_eq!(closed.len(), 3);
+        assert_eq!(
+            Vec::from_iter(target_owners(&tasks, &closed).into_keys()),
+            [7000]
+        );
     }
 }
