@@ -66,7 +66,10 @@ impl DataStore {
                 let is_in_use = self.readers.is_in_use(&path, is_alive);
                 let (id, generation) = match (stamp::read(&path, record), record) {
                     (Some((id, now)), Some(old)) if id == old.id && now >= old.generation => {
-                        if has_written {
+                        // After a crash, a disk of its own may move to another host without the record. Its
+                        // attribute must then be current, and that cannot change while the directory is in use.
+                        let must_wait = is_in_use && stamp::is_mounted(&path);
+                        if has_written && !must_wait {
                             (id, now.saturating_add(1))
                         } else if old.needs_refresh(&path, is_in_use) {
                             (id, now)

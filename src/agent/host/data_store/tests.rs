@@ -401,6 +401,23 @@ fn copies_from_the_current_run_become_outdated() {
 }
 
 #[test]
+fn own_disk_is_current_without_its_record_after_a_crash() {
+    if !require_root() {
+        return;
+    }
+    let fixture = Fixture::new();
+    fixture.open(&claiming(0)).unwrap();
+    fixture.shell(&format!("cp -a {PG} disk; mount --bind disk {PG}"));
+    fixture.open(&claiming(2)).unwrap();
+    fixture.advance();
+    let reported = fixture.generation();
+    fs::remove_file(fixture.path(PG).with_file_name(".user")).unwrap();
+    let opened = fixture.open(&claiming(reported));
+    fixture.shell(&format!("umount {PG}"));
+    opened.unwrap();
+}
+
+#[test]
 fn attribute_of_release_0_6_is_replaced_once() {
     let fixture = Fixture::new();
     fixture.open(&claiming(0)).unwrap();
