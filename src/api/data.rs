@@ -97,6 +97,7 @@ impl Api {
                 .map(|it| (it, view.data_copies(pin, it.0)));
             directories.extend(found.map(|((name, state), copies)| {
                 DataStatus {
+                    has_current_copy: Some(copies.has_current()),
                     fault: copies.fault,
                     copy: copies.pinned.map(|it| to_wire((&pin.host, it))),
                     other_copies: copies.others.into_iter().map(to_wire).collect(),

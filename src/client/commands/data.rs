@@ -75,7 +75,7 @@ fn table(cluster: &str, directories: &[DataStatus]) -> String {
         let mut lines = vec![line(&it.host, state, it.copy.as_ref())];
         for copy in &it.other_copies {
             let mut state = format!("other copy, generation {}", copy.generation);
-            if it.copy.is_none() || it.fault.is_some() {
+            if it.has_current_copy != Some(true) {
                 state.push_str(", keep: may be the only current one");
             }
             lines.push(line(&copy.host, state, Some(copy)));

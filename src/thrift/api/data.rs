@@ -27,6 +27,7 @@ thrift_struct! {
         9 copy "copy": opt DataCopy,
         10 other_copies "otherCopies": list DataCopy,
         11 shared_by "sharedBy": set String,
+        12 has_current_copy "hasCurrentCopy": opt bool,
     }
 
     /// A copy of a data directory on a connected host.
