@@ -14,6 +14,7 @@ pub(crate) fn check(mut step: Step, earlier: &[Step]) -> Result<Step, CommandErr
     if step.action.is_change() {
         step.warnings.extend(finalization_warning(&step));
         step.warnings.extend(shutdown_warning(&step));
+        step.warnings.extend(root_data_warning(&step));
     }
     let is_shrinking = step.action == Action::Scale && step.count() as usize <= step.current_count;
     let Some((misfit, reason)) = step.misfit.take().filter(|_| !is_shrinking) else {
@@ -52,6 +53,18 @@ fn shutdown_warning(step: &Step) -> Option<String> {
              host before you reboot it."
         )
     })
+}
+
+/// Warns about the data of a task that runs as root, whose parent directory the agent cannot close.
+fn root_data_warning(step: &Step) -> Option<String> {
+    let config = step.job.config.task_config.as_ref()?;
+    let runtime = config.runtime.as_ref()?;
+    if step.key.job.role() != "root" || runtime.data.is_empty() || runtime.image_process.is_some() {
+        return None;
+    }
+    let warning = "only their own modes protect the data directories of root from other users, and unpacking an \
+                   archive there can open them. Use another role if you can.";
+    Some(warning.to_owned())
 }
 
 /// Warns about a `finalization_wait` that was probably meant to delay the kill of a stopping task.

@@ -253,6 +253,18 @@ fn plan_warns_about_a_finalization_wait_without_effect() {
 }
 
 #[test]
+fn plan_warns_about_the_data_of_root() {
+    let world = started("deploy-root-data");
+    let warns = |more: &str| {
+        // A cron job is accepted although no agent runs tasks of root.
+        let job = format!("job('dump', 'true', cron_schedule='0 3 1 1 *', {more})");
+        deploy(&world, &job, &["--dry-run"], 0).contains("data directories of root")
+    };
+    assert!(warns("role='root', data=[Data('files')]"));
+    assert!(!warns("role='root'") && !warns("data=[Data('files')]"));
+}
+
+#[test]
 fn plan_warns_about_a_new_stop_timeout_that_a_shutdown_cuts_short() {
     const WARNING: &str = "a host shutdown waits only about four minutes";
     let world = started("deploy-long-stop");
