@@ -202,7 +202,8 @@ if [ "$long" = 1 ]; then
         # Build in another directory, so that neither paths nor earlier artifacts affect the result.
         rm -rf "$work/second" && mkdir -p "$work/second" || return 1
         cp -a Cargo.toml Cargo.lock LICENSE README.md src tests packaging systemd debian "$work/second" &&
-            (cd "$work/second" && packaging/build programs) > "$work/second.log" 2>&1 || return 1
+            env -C "$work/second" AURORA_COMMIT="$(git rev-parse HEAD)" packaging/build programs \
+                > "$work/second.log" 2>&1 || return 1
         for program in aurora aurora-executor; do
             cmp "$work/second/target/packages/programs/$program" "$programs/$program" || return 1
         done

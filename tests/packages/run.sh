@@ -6,9 +6,8 @@
 #     tests/packages/run.sh [--from DIRECTORY] [PART...]
 #
 # The part `build` comes first. `inspect`, `deb`, `rpm` and `systemd` can then run side by side. The default is all.
-# It uses the binaries of the test build. The long mode (AURORA_LONG=1) uses a release build, checks its size and
-# reproducibility, and boots a virtual machine. --from names a directory with prebuilt binaries, so that nothing
-# is compiled.
+# It uses the binaries of the test build. The long mode (AURORA_LONG=1) uses those of `packaging/build programs`, checks
+# their size and reproducibility, and boots a virtual machine. --from names a directory with other binaries.
 set -u
 cd "$(dirname "$0")/../.." || exit 2
 . tests/packages/check.sh
@@ -60,7 +59,6 @@ can_install() {
 }
 
 build() {
-    [ "$long" != 1 ] || [ -n "$is_prebuilt" ] || must "release build" packaging/build programs
     rm -rf "$out" "$work/repository" "$work/stubs" "$GNUPGHOME"
     mkdir -p "$out" "$GNUPGHOME"
     chmod 700 "$GNUPGHOME"

@@ -259,8 +259,8 @@ def workloads() -> Iterator[Job]:
 
 
 def packages() -> Iterator[Job]:
-    builder, directory = packaged_programs()
-    script = ["sh", "tests/packages/run.sh", "--from", directory]
+    builder, _ = packaged_programs()
+    script = ["sh", "tests/packages/run.sh"]
     built = Job("packages", "build", [*script, "build"], "lines", after=[builder])
     for part in "inspect", "deb", "rpm", "systemd":
         yield Job("packages", part, [*script, part], "lines", after=[built])

@@ -169,7 +169,9 @@ def main() -> int:
     if progress:
         results.fail_skips(NO_ADVISORIES)
         minutes = progress.total_secs / 60
-        results.summaries.append(f"release check of {progress.path.name}: {minutes:.0f} minutes in all its runs")
+        is_complete = set(stages.RELEASE) <= set(options.stages) and not options.only
+        scope = "release check" if is_complete else "part of the release check"
+        results.summaries.append(f"{scope} of {progress.path.name}: {minutes:.0f} minutes in all its runs")
     elif options.is_full and os.environ.get("CI") == "true":
         results.fail_skips(LONG_ONLY)
     return 0 if results.summarize() else 1
