@@ -408,7 +408,7 @@ fn own_disk_is_current_without_its_record_after_a_crash() {
     let fixture = Fixture::new();
     fixture.open(&claiming(0)).unwrap();
     fixture.shell(&format!("cp -a {PG} disk; mount --bind disk {PG}"));
-    fixture.open(&claiming(2)).unwrap();
+    fixture.open(&claiming(1)).unwrap();
     fixture.advance();
     let reported = fixture.generation();
     fs::remove_file(fixture.path(PG).with_file_name(".user")).unwrap();
