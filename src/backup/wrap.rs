@@ -40,7 +40,8 @@ fn placeholder(actual: &Header) -> Encoder {
     let mut header = Header::of(&blank, &actual.cluster, actual.taken);
     // Old clients print this after "written by aurora", also before they confirm a restore.
     header.program = format!(
-        "{}, which the schedulers need to restore it: older releases see none of its jobs and {} task(s)",
+        "{}. This client is too old to count its tasks: it has {}. Do not restore it to older schedulers, which would \
+         find no jobs in it",
         actual.program, actual.tasks
     );
     Encoder::new(header, blank)

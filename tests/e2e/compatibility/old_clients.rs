@@ -85,7 +85,10 @@ fn old_client_works(commit: &str) {
     }
 
     let saved = run(&world, &old, "backup save saved");
-    assert!(saved.contains("which the schedulers need"), "{saved}");
+    assert!(
+        saved.contains("Do not restore it to older schedulers"),
+        "{saved}"
+    );
     run(&world, &old, "backup verify saved");
     let verified = run(&world, new, "backup verify saved");
     assert!(
@@ -143,7 +146,10 @@ fn wrapped_backup_stops_no_task_of_an_old_scheduler() {
     let task = id_of(&tasks_with_retries(&world)[0]);
     fs::copy(source.path("saved"), world.path("saved")).unwrap();
     let restored = restore(&mut world, &old, &old);
-    assert!(restored.contains("which the schedulers need"), "{restored}");
+    assert!(
+        restored.contains("Do not restore it to older schedulers"),
+        "{restored}"
+    );
     wait("the agent's report", || {
         let output = client(&world, &old, &["backup", "restore", "saved"]).output();
         text(&output.unwrap()).contains(&task)
