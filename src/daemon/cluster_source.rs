@@ -74,10 +74,10 @@ impl ClusterSource for LogCluster {
         self.scheduler.tables().keys().permits(agent, proven)
     }
 
-    fn is_sole_clone_on(&self, boot_id: &str) -> bool {
+    fn is_sole_clone_on(&self, machine_id: &str) -> bool {
         self.keys.as_ref().is_some_and(|it| it.keys.is_clone())
             && self.log.members().len() == 1
-            && boot_id == aurora_executor::os::proc::boot_id()
+            && machine_id == aurora_net::machine::id()
     }
 
     fn ticket(&self, public: &str) -> Option<SecretValue> {

@@ -205,8 +205,8 @@ pub struct AgentProfile {
 pub struct CloneOrigin {
     /// The agent that it was copied from.
     pub agent: AgentId,
-    /// The boot ID of the clone's machine.
-    pub boot_id: String,
+    /// The ID of the clone's machine. Its boot ID would not do: in a container, a sandboxed service sees the host's.
+    pub machine_id: String,
 }
 
 impl AgentProfile {
@@ -226,5 +226,5 @@ tagged_struct! {
         0 capabilities, 1 state, 2 revocable, 3 observer, 4 missing_users, 5 version, 6 link_port, 7 obstacles,
         8 is_clone, 9 cgroup_error, 10 origin,
     }
-    CloneOrigin { 0 agent, 1 boot_id }
+    CloneOrigin { 0 agent, 1 machine_id }
 }

@@ -33,12 +33,18 @@ fn parse(text: &str) -> Facts {
     facts
 }
 
+/// Returns the ID of this installation of the operating system; empty if it has none.
+pub fn id() -> String {
+    let text = fs::read_to_string("/etc/machine-id").unwrap_or_default();
+    text.trim().to_owned()
+}
+
 fn describe(directory: &Path, host: &str) -> io::Result<String> {
     let read = |file: &str| fs::read_to_string(file).unwrap_or_default();
     let mut lines = vec![
         format!("name {host}"),
         format!("directory {}", fs::metadata(directory)?.ino()),
-        format!("machine-id {}", read("/etc/machine-id").trim()),
+        format!("machine-id {}", id()),
     ];
     let ids = HARDWARE_FILES.map(|file| read(file).trim_matches(['\0', '\n']).to_lowercase());
     lines.extend(ids.iter().map(|id| format!("hardware {id}")));

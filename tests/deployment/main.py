@@ -144,6 +144,7 @@ SCENARIOS = {
         single.installed_manual_has_no_broken_links,
         held_ports.ports_are_held_until_the_scheduler_is_stopped,
         single.agent_moves_to_another_disk,
+        single.host_is_restored_on_other_hardware,
     ],
     "images": [
         images.install_one_host,

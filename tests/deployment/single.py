@@ -3,7 +3,7 @@
 import json
 import re
 
-from hosts import CURL_AS_ROOT, PROJECT, documented, wait_for
+from hosts import CURL_AS_ROOT, PROJECT, documented, shell, wait_for
 
 EXAMPLE = "/usr/share/doc/aurora-tools/examples/hello_world.aurora"
 
@@ -139,6 +139,20 @@ def agent_moves_to_another_disk(cluster):
     host.run("systemctl stop aurora-agent; /usr/lib/aurora/end-tasks; umount /var/lib/aurora/agent")
     host.run("systemctl start aurora-agent; test /srv/aurora-agent -ef /var/lib/aurora/agent; aurora host config")
     assert host.run("cat /var/lib/aurora/agent/agent_id") == identity
+
+
+def host_is_restored_on_other_hardware(cluster):
+    """Continues with the job of the previous step, which records each start in its data."""
+    [host] = cluster.hosts
+    starts = wait_for("the job", lambda: host.run("curl -fsS -m 5 localhost:8001"))
+    identity = host.run("cat /var/lib/aurora/agent/agent_id")
+    host.crash()
+    host.write("/etc/machine-id", "")
+    shell(f"ip -n {host.id} link set eth0 address 02:00:00:00:00:01")
+    host.boot()
+    wait_for("its next start", lambda: host.run("curl -fsS -m 5 localhost:8001") == f"{starts}\nx")
+    assert host.run("cat /var/lib/aurora/agent/agent_id") != identity
+    assert "other copy" not in host.run("aurora data list")
 
 
 def installed_manual_has_no_broken_links(cluster):

@@ -394,7 +394,7 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
             is_clone: offering.original.is_some(),
             origin: offering.original.clone().map(|agent| CloneOrigin {
                 agent,
-                boot_id: aurora_executor::os::proc::boot_id(),
+                machine_id: aurora_net::machine::id(),
             }),
             cgroup_error: offering.support.cgroup_error.clone(),
         },

@@ -29,8 +29,8 @@ pub trait ClusterSource: fmt::Debug + Send + Sync + 'static {
         true
     }
 
-    /// Whether this is the cluster's only scheduler, and was copied to the machine with this boot ID.
-    fn is_sole_clone_on(&self, _boot_id: &str) -> bool {
+    /// Whether this is the cluster's only scheduler, and was copied to the machine with this ID.
+    fn is_sole_clone_on(&self, _machine_id: &str) -> bool {
         false
     }
 

@@ -93,12 +93,12 @@ pub(super) async fn serve(shared: &Shared, unauthenticated: Incoming) {
 }
 
 /// Whether an agent with a local connection was copied with the only scheduler. The address alone does not show that
-/// it runs on this machine, as it may use a tunnel. Neither does the boot ID, which containers share.
+/// it runs on this machine, as it may use a tunnel. Neither does the machine ID, which copies may share.
 fn is_cloned_with_scheduler(shared: &Shared, hello: &Hello) -> bool {
     let (Some(cluster), Some(origin)) = (shared.cluster.get(), &hello.profile.origin) else {
         return false;
     };
-    cluster.is_sole_clone_on(&origin.boot_id)
+    cluster.is_sole_clone_on(&origin.machine_id)
 }
 
 /// An agent that has been admitted.
