@@ -3,7 +3,9 @@
 //! Deadlines are measured from stored events, so they survive a failover.
 
 use super::Updater;
+use super::instances::Stage;
 use crate::update::{Availability, InjectedBug, JobView, RECONNECT_GRACE};
+use aurora_base::clock::Instant;
 use aurora_model::{
     InstanceId, ScheduleStatus, ScheduledTask, UpdateFailure, UpdateFailureCause as Cause,
 };
@@ -13,15 +15,38 @@ use std::time::Duration;
 const UNPLACEABLE_GRACE: Duration = Duration::from_secs(3);
 
 impl Updater {
+    /// Returns the time since which the target of a waiting instance has fit no host, if it fits none now.
+    pub(super) fn unplaceable_since(
+        &self,
+        instance: InstanceId,
+        job: &impl JobView,
+    ) -> Option<Instant> {
+        self.deadline?;
+        let task = job.active_task(instance)?;
+        let is_stuck = task.status == ScheduleStatus::Pending
+            && self.is_target(&task)
+            && !job.will_place(&task);
+        if !is_stuck && !self.must_keep(&task, job) {
+            return None;
+        }
+        match self.instances.stage(instance) {
+            Some(Stage::Working {
+                unplaceable_since: Some(since),
+                ..
+            }) => Some(since),
+            _ => Some(job.now()),
+        }
+    }
+
     /// Returns the failure of an instance that is not going to run its target configuration in time.
     pub(super) fn obstacle(
-        &mut self,
+        &self,
         instance: InstanceId,
+        unplaceable_since: Option<Instant>,
         job: &impl JobView,
     ) -> Option<UpdateFailure> {
         use ScheduleStatus::{Assigned, Partitioned, Pending, Running, Starting};
         let deadline = self.deadline?;
-        let unplaceable_since = self.unplaceable.remove(&instance);
         let task = job.active_task(instance)?;
         let is_kept = self.must_keep(&task, job);
         if !is_kept && !self.is_target(&task) {
@@ -33,18 +58,13 @@ impl Updater {
             // The other states have their own timeouts.
             _ => return None,
         };
-        let mut is_unplaceable = false;
-        if is_kept || task.status == Pending && !job.will_place(&task) {
-            let since = unplaceable_since.unwrap_or(job.now());
-            self.unplaceable.insert(instance, since);
-            // Nothing is down while a task is kept, so a disconnected host gets time to return.
-            let grace = if is_kept {
-                RECONNECT_GRACE
-            } else {
-                UNPLACEABLE_GRACE
-            };
-            is_unplaceable = job.now().since(since) >= grace;
-        }
+        // Nothing is down while a task is kept, so a disconnected host gets time to return.
+        let grace = if is_kept {
+            RECONNECT_GRACE
+        } else {
+            UNPLACEABLE_GRACE
+        };
+        let is_unplaceable = unplaceable_since.is_some_and(|at| job.now().since(at) >= grace);
         let waited = time_without_progress(&task, job).min(job.age(self.resumed_at));
         if !is_unplaceable && (is_kept || !has_expired(waited, limit, job)) {
             return None;
@@ -76,7 +96,7 @@ impl Updater {
             .requeued_at
             .map_or(Duration::MAX, |at| job.now().since(at));
         let waited = job.idle_time().min(since_requeue);
-        let is_stuck = self.working.is_empty() && has_expired(waited, limit, job);
+        let is_stuck = self.instances.working().is_empty() && has_expired(waited, limit, job);
         is_stuck.then(|| UpdateFailure {
             cause: Cause::InstanceDown,
             instance,

@@ -1,5 +1,6 @@
 //! Chooses the next instances of a guarded update, so that no more are down than the batch size allows.
 
+use super::instances::Stage;
 use super::{Direction, Updater};
 use crate::update::strategy::next_group;
 use crate::update::{Availability, InjectedBug, JobView};
@@ -31,7 +32,7 @@ impl Updater {
     pub(super) fn guarded_group(&self, slots: usize, job: &impl JobView) -> Group {
         let states = states(job);
         let state = |i: &InstanceId| states.get(i).copied().unwrap_or(Availability::Down);
-        let mut idle = Vec::from(self.idle.clone());
+        let mut idle = Vec::from(self.instances.idle().clone());
         if self.starts_together() {
             // Rolling back a creation leaves nothing to keep available.
             let is_free = |i: &InstanceId| self.only_adds || state(i) == Availability::Down;
@@ -65,10 +66,14 @@ impl Updater {
             return BTreeSet::new();
         }
         // The user has chosen to tolerate the failed instances.
-        let down = states
-            .iter()
-            .filter(|(i, it)| **it != Availability::Up && !self.failed.contains(i));
-        down.map(|(i, _)| i).chain(&self.working).copied().collect()
+        let mut down = self.instances.working().clone();
+        for (instance, state) in states {
+            if *state != Availability::Up && self.instances.stage(*instance) != Some(Stage::Failed)
+            {
+                down.insert(*instance);
+            }
+        }
+        down
     }
 
     /// Whether an instance may stop while those in `down` are down.
@@ -84,7 +89,8 @@ impl Updater {
             return state == Availability::Down || others < self.batch_size();
         }
         // The user has asked for fewer instances, but expects the remaining ones to serve.
-        let is_surplus = |i: &InstanceId| self.targets.get(i).is_some_and(Option::is_none);
+        let is_surplus =
+            |i: &InstanceId| self.instances.get(*i).is_some_and(|it| it.target.is_none());
         let needs_room = |i: &InstanceId| {
             let tasks = job.active_task(instance).zip(job.active_task(*i));
             tasks.is_some_and(|(surplus, it)| {
@@ -143,7 +149,7 @@ impl Updater {
         };
         self.is_guarded
             && !self.rolls_back
-            && self.working.iter().any(is_vacant)
+            && self.instances.working().iter().any(is_vacant)
             && !InjectedBug::AbandonInstances.is_on()
     }
 
@@ -152,13 +158,13 @@ impl Updater {
     /// This applies only at the start, because such members also turn unready together whenever they elect a leader.
     fn starts_together(&self) -> bool {
         let is_canary = self.pauses() && !self.only_adds;
-        self.touched.is_empty() && !is_canary && !InjectedBug::StartInBatches.is_on()
+        !self.instances.is_any_touched() && !is_canary && !InjectedBug::StartInBatches.is_on()
     }
 
     /// Returns the number of instances that the strategy currently allows to be down.
     fn batch_size(&self) -> usize {
         let forward = self.direction == Direction::Forward;
-        let left = self.idle.len() + self.working.len();
+        let left = self.instances.idle().len() + self.instances.working().len();
         next_group(&self.strategy, forward, self.batched, left, 0)
     }
 }

@@ -1,18 +1,21 @@
 //! Drives an update in one direction.
 
 mod deadline;
+mod failures;
 mod guard;
+mod instances;
 
 use super::instance::{NextStep, need};
 use super::strategy::next_group;
-use super::{Availability, InjectedBug, JobView};
+use super::{Availability, JobView};
 use aurora_base::clock::{Instant, Timestamp};
 use aurora_model::{
-    Cause, InstanceConfig, InstanceId, JobUpdate, ScheduleStatus, ScheduledTask, TaskConfig,
-    TaskId, UpdateAction, UpdateFailure, UpdateFailureCause, UpdateStrategy,
+    InstanceConfig, InstanceId, JobUpdate, ScheduleStatus, ScheduledTask, TaskConfig, UpdateAction,
+    UpdateFailure, UpdateFailureCause, UpdateStrategy,
 };
 use guard::Group;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use instances::{Instance, Instances, Stage};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -73,6 +76,25 @@ pub struct UpdateHistory {
     pub ended: Vec<Arc<ScheduledTask>>,
 }
 
+impl UpdateHistory {
+    fn stage(&self, instance: InstanceId) -> Stage {
+        if self.failed.contains(&instance) {
+            return Stage::Failed;
+        }
+        if self.unchanged.contains(&instance) {
+            return Stage::Unchanged;
+        }
+        // An update that is not guarded records no start, and checks every instance again.
+        if !self.begun.contains(&instance) {
+            return Stage::Idle;
+        }
+        if self.done.contains(&instance) {
+            return Stage::Done;
+        }
+        Stage::WAITING
+    }
+}
+
 /// A step of one instance, and its event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstanceAction {
@@ -106,14 +128,6 @@ pub struct Turn {
     pub outcome: TurnOutcome,
 }
 
-/// Task states that indicate a requested stop.
-const STOP_REQUESTED: [ScheduleStatus; 4] = [
-    ScheduleStatus::Draining,
-    ScheduleStatus::Killing,
-    ScheduleStatus::Preempting,
-    ScheduleStatus::Restarting,
-];
-
 /// Moves instances from their current to their target configuration. See the module documentation.
 #[derive(Clone, Debug)]
 pub struct Updater {
@@ -130,28 +144,12 @@ pub struct Updater {
     resumed_at: Timestamp,
     /// Whether the update changes and removes no instance.
     only_adds: bool,
-    /// The target configuration of each instance.
-    targets: BTreeMap<InstanceId, Option<Arc<TaskConfig>>>,
     /// Number of instances that the strategy divides into batches.
     batched: usize,
-    /// Instances that have not been started, in order.
-    idle: VecDeque<InstanceId>,
-    working: BTreeSet<InstanceId>,
-    /// The working instances that wait for a task to start or stop, or that have not been evaluated yet.
-    waiting: BTreeSet<InstanceId>,
-    /// The time since which the task of an instance has fit no host.
-    unplaceable: BTreeMap<InstanceId, Instant>,
+    instances: Instances,
     /// When an instance last gave up its turn, which stores no event.
     requeued_at: Option<Instant>,
-    done: BTreeSet<InstanceId>,
-    /// The instances that are left stopping on a failed host, and need a task if it returns.
-    skipped: BTreeSet<InstanceId>,
-    /// Failure count and last failed task of each instance.
-    failures: BTreeMap<InstanceId, (u32, TaskId)>,
-    failed: BTreeSet<InstanceId>,
     last_failure: UpdateFailure,
-    /// Instances started since the update was last resumed.
-    touched: BTreeSet<InstanceId>,
 }
 
 impl Updater {
@@ -159,21 +157,22 @@ impl Updater {
     pub fn new(update: &JobUpdate, direction: Direction, past: &UpdateHistory) -> Self {
         let initial = by_instance(update.initial.iter());
         let desired = by_instance(update.desired.iter());
-        let mut idle: VecDeque<InstanceId> = order(&initial, &desired).into();
+        let mut order = order(&initial, &desired);
         let targets = match direction {
             Direction::Forward => &desired,
             Direction::Back => &initial,
         };
-        let target = |i: &InstanceId| (*i, targets.get(i).cloned());
-        let targets: BTreeMap<_, _> = idle.iter().map(target).collect();
         if direction == Direction::Back {
-            let idle = idle.make_contiguous();
-            idle.reverse();
-            idle.sort_by_key(|i| !past.down.contains(i));
+            order.reverse();
+            order.sort_by_key(|id| !past.down.contains(id));
         }
-        let skipped = [&past.failed, &past.begun, &past.unchanged];
-        idle.retain(|i| !skipped.iter().any(|set| set.contains(i)));
-        let working = &(&past.begun - &past.done) - &past.failed;
+        let mut instances = Instances::default();
+        for &id in &order {
+            let stage = past.stage(id);
+            let is_touched = past.touched.contains(&id) || stage.is_working();
+            let target = targets.get(&id).cloned();
+            instances.push(id, Instance::new(target, stage, is_touched));
+        }
         let settings = &update.settings;
         let mut updater = Self {
             direction,
@@ -187,19 +186,14 @@ impl Updater {
             deadline: settings.progress_deadline(),
             resumed_at: past.resumed_at,
             only_adds: initial.is_empty(),
-            batched: targets.len(),
-            targets,
-            idle,
-            touched: &past.touched | &working,
-            waiting: working.clone(),
-            working,
-            unplaceable: BTreeMap::new(),
+            batched: order.len(),
+            instances,
             requeued_at: None,
-            done: past.done.clone(),
-            skipped: BTreeSet::new(),
-            failures: BTreeMap::new(),
-            failed: past.failed.clone(),
-            last_failure: exited(past.failed.last().copied().unwrap_or_default(), None),
+            last_failure: UpdateFailure {
+                cause: UpdateFailureCause::TaskExited,
+                instance: past.failed.last().copied().unwrap_or_default(),
+                task: None,
+            },
         };
         if updater.is_guarded && !updater.pauses() {
             // Added instances start together, and must not use up the small first batches.
@@ -209,25 +203,6 @@ impl Updater {
         updater
     }
 
-    fn recall_failures(&mut self, past: &UpdateHistory) {
-        for task in &past.ended {
-            let is_done = past.done.contains(&task.instance);
-            if self.is_guarded && !(is_done && InjectedBug::ForgetLateFailures.is_on()) {
-                self.handle_exit(task);
-            } else if past.touched.contains(&task.instance) && !is_done {
-                self.count_failure(task);
-            }
-        }
-        // Only the transition of the update stores a cause, and that may have been waiting for a replacement.
-        let mut ended = past.ended.iter();
-        let task =
-            ended.rfind(|it| it.instance == self.last_failure.instance && self.is_target(it));
-        self.last_failure.task = task.map(|it| it.id.clone());
-        if task.is_none() {
-            self.last_failure.cause = UpdateFailureCause::NotReady;
-        }
-    }
-
     pub fn direction(&self) -> Direction {
         self.direction
     }
@@ -235,79 +210,31 @@ impl Updater {
     /// Returns the instances that have been started and have neither completed nor failed.
     #[cfg(test)]
     pub(crate) fn working(&self) -> &BTreeSet<InstanceId> {
-        &self.working
+        self.instances.working()
     }
 
     /// Whether the instance is currently being updated.
     pub fn is_working(&self, instance: InstanceId) -> bool {
-        self.working.contains(&instance)
+        self.instances.working().contains(&instance)
     }
 
     /// Returns the instance's target configuration, or `None` if it is to be removed or is not part of the update.
     pub fn target(&self, instance: InstanceId) -> Option<&Arc<TaskConfig>> {
-        self.targets.get(&instance)?.as_ref()
+        self.instances.get(instance)?.target.as_ref()
     }
 
     /// Returns the instances that must be evaluated periodically, because deadlines and readiness have no events.
     /// Returns `None` if the update needs no such turns.
-    pub fn polled(&self) -> Option<&BTreeSet<InstanceId>> {
-        (self.deadline.is_some() || self.overlaps).then_some(&self.waiting)
-    }
-
-    /// Records that a task has terminated. This counts as a failure if its instance is being updated, it ran the target
-    /// configuration, and no stop was requested (a kill may still be in flight when a rollback starts).
-    ///
-    /// A guarded update also counts it if the instance is done, and then watches the replacement.
-    pub fn handle_exit(&mut self, task: &ScheduledTask) {
-        let instance = task.instance;
-        let (is_forward, is_done) = (
-            self.direction == Direction::Forward,
-            self.done.contains(&instance),
-        );
-        // A lost host says nothing about a configuration that has already worked.
-        let is_excused =
-            self.is_guarded && task.status == ScheduleStatus::Lost && (is_done || !is_forward);
-        let is_late =
-            self.is_guarded && is_forward && is_done && !InjectedBug::IgnoreLateFailures.is_on();
-        let is_watched = self.is_working(instance) || is_late && !self.failed.contains(&instance);
-        let was_skipped = self.skipped.remove(&instance) && task.status == ScheduleStatus::Killed;
-        if was_skipped || is_watched && !is_excused && self.count_failure(task) {
-            self.working.insert(instance);
-            self.waiting.insert(instance);
+    pub fn polled(&self) -> Option<Vec<InstanceId>> {
+        if self.deadline.is_none() && !self.overlaps {
+            return None;
         }
-    }
-
-    /// Watches a new task again because a process has failed within it, which amounts to this many `failures` so far.
-    pub fn handle_restart(&mut self, task: &ScheduledTask, failures: u32) {
-        let instance = task.instance;
-        if self.direction == Direction::Forward && !self.failed.contains(&instance) {
-            self.working.insert(instance);
-            self.waiting.insert(instance);
-            if failures > self.failures.get(&instance).map_or(0, |it| it.0) {
-                self.failures.insert(instance, (failures, task.id.clone()));
-            }
-        }
-    }
-
-    /// Returns whether the task's termination is a failure.
-    fn count_failure(&mut self, task: &ScheduledTask) -> bool {
-        // A task that was asked to stop can end in any state, so its whole history counts.
-        let is_requested = task
-            .events
-            .iter()
-            .any(|e| STOP_REQUESTED.contains(&e.status));
-        // These are faults of the host, and no evidence against the new configuration.
-        let is_skipped = task.events.last().is_some_and(|it| {
-            it.is_rejection()
-                || task.config.runtime.is_per_host && it.cause == Some(Cause::AgentLost)
-        });
-        let is_failure = !is_requested && !is_skipped && self.is_target(task);
-        if is_failure {
-            let count = self.failures.get(&task.instance).map_or(0, |it| it.0);
-            self.failures
-                .insert(task.instance, (count.saturating_add(1), task.id.clone()));
-        }
-        is_failure
+        let is_polled = |id: &InstanceId| match self.instances.stage(*id) {
+            Some(Stage::Working { is_polled, .. }) => is_polled,
+            _ => false,
+        };
+        let working = self.instances.working().iter().copied();
+        Some(working.filter(is_polled).collect())
     }
 
     fn is_target(&self, task: &ScheduledTask) -> bool {
@@ -323,7 +250,7 @@ impl Updater {
     ) -> Turn {
         let mut actions = Vec::new();
         for instance in changed {
-            if self.working.contains(&instance) {
+            if self.is_working(instance) {
                 let need = self.need(instance, job);
                 if need == NextStep::Kill && self.must_yield(instance, job) {
                     actions.push(self.requeue(instance, job.now()));
@@ -333,13 +260,13 @@ impl Updater {
             }
         }
         let outcome = loop {
-            if self.failed.len() > self.max_failed {
+            if self.instances.failed_count() > self.max_failed {
                 if self.must_finish_replacing(job) {
                     break TurnOutcome::Working;
                 }
                 break TurnOutcome::Failed(self.last_failure.clone());
             }
-            if self.idle.is_empty() && self.working.is_empty() {
+            if self.instances.idle().is_empty() && self.instances.working().is_empty() {
                 break TurnOutcome::Succeeded;
             }
             let Group { instances, blocker } = self.next_group(job);
@@ -351,15 +278,12 @@ impl Updater {
             }
             let group: Vec<_> = instances.iter().map(|i| (*i, self.need(*i, job))).collect();
             let new = |(i, need): &(InstanceId, NextStep)| {
-                *need != NextStep::Nothing && !self.touched.contains(i)
+                *need != NextStep::Nothing && !self.instances.is_touched(*i)
             };
-            if self.pauses() && !self.touched.is_empty() && group.iter().any(new) {
+            if self.pauses() && self.instances.is_any_touched() && group.iter().any(new) {
                 break TurnOutcome::Pause;
             }
             for (instance, need) in group {
-                let index = self.idle.iter().position(|it| *it == instance);
-                self.idle
-                    .remove(index.expect("a group has only idle instances"));
                 self.begin(instance, need, job, &mut actions);
             }
         };
@@ -367,19 +291,20 @@ impl Updater {
     }
 
     fn next_group(&self, job: &impl JobView) -> Group {
-        let (forward, idle) = (self.direction == Direction::Forward, self.idle.len());
+        let is_forward = self.direction == Direction::Forward;
+        let (idle, working) = (self.instances.idle(), self.instances.working().len());
         let slots = next_group(
             &self.strategy,
-            forward,
+            is_forward,
             self.batched,
-            idle,
-            self.working.len(),
-        )
-        .min(idle);
+            idle.len(),
+            working,
+        );
+        let slots = slots.min(idle.len());
         if self.is_guarded && slots > 0 {
             return self.guarded_group(slots, job);
         }
-        let instances = self.idle.iter().take(slots).copied().collect();
+        let instances = idle.iter().take(slots).copied().collect();
         Group {
             instances,
             blocker: None,
@@ -438,7 +363,7 @@ impl Updater {
         actions: &mut Vec<InstanceAction>,
     ) {
         if need == NextStep::Nothing {
-            self.note_if_skipped(instance, job);
+            self.finish(instance, Stage::Unchanged, job);
             let event = Some(self.direction.done());
             actions.push(InstanceAction {
                 instance,
@@ -447,8 +372,7 @@ impl Updater {
             });
             return;
         }
-        self.working.insert(instance);
-        self.touched.insert(instance);
+        self.instances.set_stage(instance, Stage::WAITING);
         let event = Some(self.direction.started());
         actions.push(InstanceAction {
             instance,
@@ -458,45 +382,23 @@ impl Updater {
         self.advance(instance, need, job, actions);
     }
 
-    fn note_if_skipped(&mut self, instance: InstanceId, job: &impl JobView) {
-        let task = job.active_task(instance);
-        if task.is_some_and(|it| it.status == ScheduleStatus::Killing && job.is_on_failed_host(&it))
-        {
-            self.skipped.insert(instance);
-        }
+    /// Moves an instance that needs nothing more to `stage`, unless its task is left on a failed host.
+    fn finish(&mut self, instance: InstanceId, stage: Stage, job: &impl JobView) {
+        let is_skipped = job.active_task(instance).is_some_and(|task| {
+            task.status == ScheduleStatus::Killing && job.is_on_failed_host(&task)
+        });
+        let stage = if is_skipped { Stage::Skipped } else { stage };
+        self.instances.set_stage(instance, stage);
     }
 
     /// Ends the turn of an instance whose task has not been stopped. It is next once the batch size allows it.
     fn requeue(&mut self, instance: InstanceId, now: Instant) -> InstanceAction {
         self.requeued_at = Some(now);
-        self.working.remove(&instance);
-        self.waiting.remove(&instance);
-        self.unplaceable.remove(&instance);
-        self.idle.push_front(instance);
+        self.instances.set_stage(instance, Stage::Idle);
         InstanceAction {
             instance,
             need: NextStep::Nothing,
             event: None,
-        }
-    }
-
-    /// Returns the failure of a working instance, if it has failed.
-    fn failure(
-        &mut self,
-        instance: InstanceId,
-        need: NextStep,
-        job: &impl JobView,
-    ) -> Option<UpdateFailure> {
-        match self.failures.get(&instance) {
-            Some((count, task)) if *count > self.max_failures => {
-                let mut failure = exited(instance, Some(task.clone()));
-                if job.task(task).is_some_and(|it| it.status.is_active()) {
-                    failure.cause = UpdateFailureCause::CrashLoop;
-                }
-                Some(failure)
-            }
-            _ if need == NextStep::Wait => self.obstacle(instance, job),
-            _ => None,
         }
     }
 
@@ -519,46 +421,44 @@ impl Updater {
         job: &impl JobView,
         actions: &mut Vec<InstanceAction>,
     ) {
-        let event = match self.failure(instance, need, job) {
-            Some(failure) if !self.is_restored(&failure, job) => {
-                self.failed.insert(instance);
-                self.last_failure = failure;
-                Some(self.direction.failed())
-            }
-            None if need != NextStep::Nothing => None,
-            Some(_) | None => {
-                self.done.insert(instance);
-                self.note_if_skipped(instance, job);
-                Some(self.direction.done())
-            }
-        };
-        let need = match event {
-            Some(_) => {
-                self.working.remove(&instance);
-                NextStep::Nothing
-            }
-            None => need,
-        };
-        if need == NextStep::Wait {
-            self.waiting.insert(instance);
-        } else {
-            self.waiting.remove(&instance);
-            self.unplaceable.remove(&instance);
-            actions.push(InstanceAction {
-                instance,
-                need,
-                event,
-            });
+        let mut unplaceable_since = None;
+        let mut failure = self.exceeded_limit(instance, job);
+        if failure.is_none() && need == NextStep::Wait {
+            unplaceable_since = self.unplaceable_since(instance, job);
+            failure = self.obstacle(instance, unplaceable_since, job);
         }
-    }
-}
-
-fn exited(instance: InstanceId, task: Option<TaskId>) -> UpdateFailure {
-    let cause = UpdateFailureCause::TaskExited;
-    UpdateFailure {
-        cause,
-        instance,
-        task,
+        let event = match failure {
+            Some(failure) if !self.is_restored(&failure, job) => {
+                self.instances.set_stage(instance, Stage::Failed);
+                self.last_failure = failure;
+                self.direction.failed()
+            }
+            None if need != NextStep::Nothing => {
+                let is_polled = need == NextStep::Wait;
+                let stage = Stage::Working {
+                    is_polled,
+                    unplaceable_since,
+                };
+                self.instances.set_stage(instance, stage);
+                if need != NextStep::Wait {
+                    actions.push(InstanceAction {
+                        instance,
+                        need,
+                        event: None,
+                    });
+                }
+                return;
+            }
+            Some(_) | None => {
+                self.finish(instance, Stage::Done, job);
+                self.direction.done()
+            }
+        };
+        actions.push(InstanceAction {
+            instance,
+            need: NextStep::Nothing,
+            event: Some(event),
+        });
     }
 }
 
