@@ -36,6 +36,8 @@ pub enum InjectedBug {
     HandOverUnready,
     /// A task stops some time into its turn, although other instances have gone down meanwhile.
     StopAfterOthers,
+    /// A task that is lost with its host counts as a failure of its version.
+    BlameLostHosts,
     /// A pin does not record that a task has written its generation.
     ForgetGeneration,
     /// A restore replaces the pins with those of the backup.

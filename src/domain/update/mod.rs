@@ -19,6 +19,7 @@
 //! - Instances that are down go first, and count against the batch size, whether the update changes them or not.
 //! - Instances that are new or down at the start begin together.
 //! - An instance is done only while it is ready, and its failures count until the update ends.
+//! - A task that is lost with its host is no failure.
 //! - Every wait has a deadline, except for pulses and SLA policies.
 //! - Even a failed update replaces every task that it has stopped.
 //! - A rollback skips unchanged instances, and does not wait for a host.

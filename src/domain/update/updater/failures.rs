@@ -15,6 +15,10 @@ const STOP_REQUESTED: [ScheduleStatus; 4] = [
     ScheduleStatus::Restarting,
 ];
 
+/// Number of lost tasks per instance that a guarded update attributes to their hosts. Without a limit, it would never
+/// end for a version that every agent rejects.
+const LOSSES_TOLERATED: u32 = 2;
+
 impl Updater {
     pub(super) fn recall_failures(&mut self, past: &UpdateHistory) {
         for task in &past.ended {
@@ -91,10 +95,15 @@ impl Updater {
         let Some(instance) = self.instances.get_mut(task.instance) else {
             return false;
         };
-        // A lost host says nothing about a configuration that has already worked.
-        let has_worked = instance.has_passed || self.direction == Direction::Back;
-        if self.is_guarded && task.status == ScheduleStatus::Lost && has_worked {
-            return false;
+        if self.is_guarded && task.status == ScheduleStatus::Lost {
+            // The previous version has already worked, and nothing could replace it.
+            if self.direction == Direction::Back {
+                return false;
+            }
+            instance.losses += 1;
+            if instance.losses <= LOSSES_TOLERATED && !InjectedBug::BlameLostHosts.is_on() {
+                return false;
+            }
         }
         let count = instance.failure_count().saturating_add(1);
         instance.failures = Some((count, task.id.clone()));

@@ -67,8 +67,8 @@ pub(super) struct Instance {
     stage: Stage,
     /// The number of its failures, and the task of the last one.
     pub(super) failures: Option<(u32, TaskId)>,
-    /// Whether it has been done at some time.
-    pub(super) has_passed: bool,
+    /// The number of its tasks that were lost with their hosts.
+    pub(super) losses: u32,
     /// Whether its turn has started since the update was last resumed.
     is_touched: bool,
 }
@@ -79,7 +79,7 @@ impl Instance {
             target,
             stage,
             failures: None,
-            has_passed: stage == Stage::Done,
+            losses: 0,
             is_touched,
         }
     }
@@ -151,8 +151,7 @@ impl Instances {
             Stage::Idle => self.idle.push_front(id),
             Stage::Working { .. } => drop(self.working.insert(id)),
             Stage::Failed => self.failed_count += 1,
-            Stage::Done => instance.has_passed = true,
-            Stage::Skipped | Stage::Unchanged => {}
+            Stage::Done | Stage::Skipped | Stage::Unchanged => {}
         }
     }
 
