@@ -2,7 +2,8 @@
 //!
 //! A drain request is stored exactly as long as its host is DRAINING: the step in which the last task leaves makes the
 //! host DRAINED. A task that its SLA policy protects is retried at each poll until the request times out. A job without
-//! a policy moves one instance at a time: the next one is drained once the replacement is running.
+//! a policy moves one instance at a time: the next one is drained once the replacement is running. Per-host jobs
+//! are drained last.
 //!
 //! SLA coordinators are queried through effects, with one request in flight per URL, so that a coordinator sees the
 //! result of its previous decision before it makes the next.
@@ -171,7 +172,7 @@ pub(crate) fn left(step: &mut Step<'_>, host: &str) {
 struct Remaining {
     /// Coordinator requests to send.
     queries: Vec<SlaRequest>,
-    /// Jobs that are waiting for a replacement or a build.
+    /// Jobs that are waiting for a replacement, a build or the exit of other tasks.
     waiting: BTreeSet<JobKey>,
 }
 
@@ -190,10 +191,19 @@ fn drain_host(step: &mut Step<'_>, host: &str) -> Remaining {
     shuffle(&mut ids, &mut step.context.rng);
     let mut remaining = Remaining::default();
     let rules = step.context.options.sla;
+    let has_other_tasks = step
+        .tables
+        .tasks_on_host(host)
+        .any(|task| task.status.is_assigned() && !task.config.runtime.is_per_host);
     for id in ids {
         let Some(task) = step.tables.task(&id).filter(stays).cloned() else {
             continue;
         };
+        // The other tasks may use a per-host service, such as a log shipper, until they have exited.
+        if task.config.runtime.is_per_host && has_other_tasks {
+            remaining.waiting.insert(task.job().clone());
+            continue;
+        }
         if remaining_ms(&request, &|at| step.age(at)) > 0
             && let Some(progress) = drain_wait(&step.tables, &step.context.connections, &task)
         {

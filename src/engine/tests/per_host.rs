@@ -388,3 +388,20 @@ fn revert_works_and_instance_commands_are_rejected() {
     });
     assert_eq!([scaled, killed.code], [ReplyCode::InvalidRequest; 2]);
 }
+
+#[test]
+fn drain_stops_the_instance_after_the_other_tasks_have_exited() {
+    let mut world = deployed(per_host(1));
+    world.submit(&create(config("worker", |it| it.is_service = true), 1));
+    world.run_all();
+    let worker = world.tables().active_instance(&key("worker"), 0).cloned();
+    let worker = worker.unwrap();
+    let (agent, host) = (worker.agent.clone().unwrap(), worker.host.clone().unwrap());
+    world.agents.get_mut(&agent).unwrap().stopping = Some(BTreeSet::new());
+    drain(&mut world, &host);
+    assert_eq!(world.statuses(&key("worker")), [T::Draining]);
+    assert_eq!(layout(&world), "a1 b1 c1");
+    world.report(&agent, &worker.id, TaskState::Killed);
+    world.run_until_idle();
+    assert!(layout(&world).contains(&format!("{host}1:DRAINING")));
+}
