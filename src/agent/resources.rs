@@ -221,6 +221,12 @@ pub(crate) fn build_memory(info: &str) -> u64 {
     available.map_or(0, |kb| (kb.unsigned_abs() << 10) / 10 * 9)
 }
 
+/// Returns the memory that new processes can get without swapping, in bytes.
+pub(crate) fn available_memory() -> Option<u64> {
+    let info = fs::read_to_string("/proc/meminfo").ok()?;
+    Some(meminfo_kb(&info, "MemAvailable:")?.unsigned_abs() << 10)
+}
+
 fn meminfo_kb(info: &str, label: &str) -> Option<i64> {
     let line = info.lines().find_map(|l| l.strip_prefix(label))?;
     line.split_whitespace().next()?.parse().ok()

@@ -101,10 +101,16 @@ fn deploy(
         is_explicit: it.is_explicit,
         replaced_data: BTreeSet::new(),
         confirmations: 0,
+        last_change: None,
     });
     if application.iter().any(|it| !is_identifier(&it.name)) {
         return Err(respond::invalid(
             "An application name must be 1 to 255 letters, digits, '_', '-' or '.'.",
+        ));
+    }
+    if deployment.id.iter().any(|it| !is_identifier(it)) {
+        return Err(respond::invalid(
+            "The ID of a deploy must be 1 to 255 letters, digits, '_', '-' or '.'.",
         ));
     }
     Ok(Command::Deploy(Box::new(DeployCommand {
@@ -112,6 +118,7 @@ fn deploy(
         revision: deployment.revision,
         application,
         replaces_data: deployment.replaces_data,
+        id: deployment.id,
         change,
     })))
 }

@@ -43,6 +43,7 @@ impl Api {
             states,
             now,
             usage,
+            is_polled: args.name.is_some(),
         };
         let records = keys.into_iter().filter_map(|key| tables.job_record(key));
         let statuses = records.map(|record| context.status(&record)).collect();
@@ -60,6 +61,8 @@ struct Context<'a> {
     now: Timestamp,
     hidden: Hidden,
     usage: &'a Usage,
+    /// Whether one job is requested, as by a command that waits for it.
+    is_polled: bool,
 }
 
 fn count(number: usize) -> i32 {
@@ -118,6 +121,7 @@ impl Context<'_> {
             state: Some(health.lifecycle),
             health: Some(health.condition.name().to_owned()),
             is_failing: health.is_failing(record),
+            is_settling: (self.is_polled && self.states.is_settling(key)).then_some(true),
             running: count(running.count()),
             active: count(tasks.len()),
             desired: desired.cast_signed(),

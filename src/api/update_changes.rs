@@ -6,8 +6,8 @@ use super::{Api, Origin, validate};
 use aurora_domain::update::{check_metadata, check_settings};
 use aurora_engine::command::Command;
 use aurora_engine::command::{UpdateChange, UpdateCommand, UpdateRequest};
-use aurora_model::UpdateKey;
-use aurora_storage::{Reply, ReplyResult};
+use aurora_model::{TaskConfig, UpdateKey};
+use aurora_storage::{JobState, Reply, ReplyResult};
 use aurora_thrift::api::*;
 use aurora_thrift::convert;
 use aurora_thrift::service::{PulseJobUpdate, StartJobUpdate};
@@ -87,12 +87,34 @@ impl Api {
         let mut config = validate::task(&self.config.rules, config, count)?;
         self.choose_network(&mut config);
         self.check_exposed_ports(&config)?;
+        let sets_switch = request.settings.iter().any(|it| it.switch.is_some());
+        if strict && !sets_switch && self.drops_edition(&config) {
+            return Err(respond::invalid(format!(
+                "Job {} uses switch or an HTTP port, as with edition = 2, and this update would drop that. Use a client \
+                 of version 0.7.0 or later. To drop it through the API, set switch to false.",
+                config.job
+            )));
+        }
         Ok(UpdateRequest {
             config: Arc::new(config),
             instance_count: count,
             settings,
             metadata,
         })
+    }
+
+    /// Whether an update to `config` without `switch` would have none of the fields that the job has from its edition.
+    /// A client of 0.6.0 takes `edition = 2` for a variable, and would drop them without notice.
+    pub(super) fn drops_edition(&self, config: &TaskConfig) -> bool {
+        let has_http = |config: &TaskConfig| config.runtime.expose.iter().any(|it| it.is_http);
+        let Some(record) = self.scheduler.tables().stored_record(&config.job).cloned() else {
+            return false;
+        };
+        if has_http(config) || *record.state() == JobState::Killed {
+            return false;
+        }
+        let current = record.current();
+        has_http(&current.job.task) || current.settings.iter().any(|it| it.switch)
     }
 
     /// Converts a reply and its payload into a response.

@@ -89,7 +89,7 @@ fn summary(record: &UpdateRecord) -> JobUpdateSummary {
     }
 }
 
-fn details(record: &UpdateRecord, hidden: &Hidden) -> JobUpdateDetails {
+fn details(tables: &Tables, record: &UpdateRecord, hidden: &Hidden) -> JobUpdateDetails {
     let events = record.events().iter();
     let instance_events = record.instance_events().iter();
     let mut details = JobUpdateDetails {
@@ -97,6 +97,7 @@ fn details(record: &UpdateRecord, hidden: &Hidden) -> JobUpdateDetails {
             summary: Some(summary(record)),
             instructions: Some(convert::update_instructions_to_wire(record.update())),
         }),
+        is_serving: tables.is_serving(record).then_some(true),
         update_events: events.map(convert::update_event_to_wire).collect(),
         instance_events: instance_events
             .map(convert::instance_event_to_wire)
@@ -140,10 +141,11 @@ impl Api {
     }
 
     async fn update_details_by_query(&self, caller: &Caller, query: &JobUpdateQuery) -> Listing {
-        let found = Query::new(query)?.run(&*self.scheduler.read().await?);
+        let (query, tables) = (Query::new(query)?, self.scheduler.read().await?);
+        let found = query.run(&tables);
         let jobs: Vec<&JobKey> = found.iter().map(|record| &record.key().job).collect();
         let hidden = self.hidden(caller, jobs).await?;
-        let rows = Rows::new(found, move |record| details(record, &hidden));
+        let rows = Rows::new(found, move |record| details(&tables, record, &hidden));
         let empty = GetJobUpdateDetailsResult::default();
         Ok((ResponseResult::GetJobUpdateDetailsResult(empty), rows))
     }
@@ -163,7 +165,7 @@ impl Api {
         };
         let hidden = self.hidden(caller, [&key.job]).await?;
         let result = GetJobUpdateDetailsResult {
-            details: Some(details(record, &hidden)),
+            details: Some(details(&tables, record, &hidden)),
             details_list: Vec::new(),
         };
         let warning = "The key argument is deprecated, use the query argument instead";
@@ -205,7 +207,10 @@ impl Api {
             remove: groups(&diff.remove),
             update: groups(&diff.update),
             unchanged: groups(&diff.unchanged),
-            overlap,
+            overlap: overlap.map(|(forecast, _)| forecast),
+            drops_edition: self.drops_edition(&request.config).then_some(true),
+            takes_over: aurora_engine::replaced_update(&tables, &request).map(|_| true),
+            switch_room: overlap.and_then(|(_, room)| room).map(u32::cast_signed),
         }))
     }
 }

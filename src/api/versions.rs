@@ -25,6 +25,14 @@ impl Api {
             instance_count: tables.desired_count(&record).cast_signed(),
             is_stopped: tables.is_stopped(&record),
             revision: None,
+            last_change: record
+                .application()
+                .and_then(|it| it.last_change.as_ref())
+                .map(|change| api::DeployedChange {
+                    deploy_id: change.deploy.clone(),
+                    timestamp_ms: change.at.as_ms(),
+                    version: (change.version != 0).then_some(change.version.cast_signed()),
+                }),
             previous_good_version: record.previous_good().map(|it| it.number.cast_signed()),
             application: record.application().map(|it| api::Application {
                 name: Some(it.name.clone()),

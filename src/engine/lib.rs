@@ -39,6 +39,7 @@ pub use hosts::replaced::REPLACED_REMEDY;
 pub use jobs::expose::check_port_conflicts;
 pub use options::{EngineOptions, RevocableRules};
 pub use tasks::readiness::Readiness;
+pub use updates::replaced_update;
 
 use crate::command::{AdminCommand, SlaRequest};
 use crate::command::{Command, SubmitError, id_of};
@@ -473,13 +474,18 @@ impl Engine {
             DriverEvent::AgentUp { offer, tasks } if self.is_retired(&offer.agent) => {
                 self.retired_agent_up(now, &offer.agent, &tasks);
             }
-            DriverEvent::BlockedPorts { agent, .. } if self.is_retired(&agent) => {}
+            DriverEvent::BlockedPorts { agent, .. }
+            | DriverEvent::Memory { agent, .. }
+            | DriverEvent::Traffic { agent, .. }
+                if self.is_retired(&agent) => {}
             DriverEvent::AgentOffers(offer) => self.agent_offers(now, offer),
             DriverEvent::AgentUp { offer, tasks } => self.agent_up(now, offer, &tasks),
             DriverEvent::BlockedPorts { agent, ports } => {
                 self.record_blocked_ports(agent, ports);
             }
             DriverEvent::Data { agent, report } => self.data_report(now, &agent, report),
+            DriverEvent::Memory { agent, memory } => self.leader.memory.set(agent, memory),
+            DriverEvent::Traffic { agent, counts } => self.record_traffic(agent, counts),
             DriverEvent::Outranked(agent) => self.handle_outranked(now, &agent),
             DriverEvent::ProcessFailures { agent, failures } => {
                 for (task, failure) in failures {

@@ -178,6 +178,21 @@ fn order(task: &ScheduledTask, tables: &Tables, context: &StepContext) -> Launch
         named_secret_values: BTreeMap::new(),
         existing_data: data::existing(tables, task),
         is_secondary: task.is_secondary,
+        is_on_trial: is_on_trial(task, tables),
         data_claims: data::claims(tables, task),
     }
+}
+
+/// Only tasks with an HTTP port are told, because the agents of others may be too old for the field.
+fn is_on_trial(task: &ScheduledTask, tables: &Tables) -> bool {
+    let Some(record) = tables.updates().active_of(task.job()) else {
+        return false;
+    };
+    let update = record.update();
+    // Instances that are only added have a version that already runs.
+    let mut others = tables.active_tasks_of_job(task.job());
+    let is_known = update.initial.is_empty() && others.any(|it| !update.affects(it.instance));
+    task.config.runtime.expose.iter().any(|it| it.is_http)
+        && update.desired_config(task.instance) == Some(&task.config)
+        && !is_known
 }

@@ -12,6 +12,7 @@ use super::placement::affinity::Affinity;
 use super::placement::holds::Holds;
 use super::placement::launches::Launches;
 use super::placement::limit_counts::LimitCounts;
+use super::placement::memory::MeasuredMemory;
 use super::placement::pending::Pending;
 use super::placement::preempt::Preemption;
 use super::placement::revocable::Revocable;
@@ -69,6 +70,7 @@ pub(super) struct LeaderState {
     pub(super) affinity: Affinity,
     pub(super) limit_counts: LimitCounts,
     pub(super) holds: Holds,
+    pub(super) memory: MeasuredMemory,
     pub(super) surveys: crate::data::survey::Surveys,
     pub(super) per_host: PerHostJobs,
     /// The time of the latest review of builds that an event has scheduled.

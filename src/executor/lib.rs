@@ -24,6 +24,7 @@ pub mod engine;
 pub mod enter;
 mod environment;
 pub mod flags;
+mod home_page;
 mod http;
 pub mod image;
 mod image_process;

@@ -2,6 +2,7 @@
 
 use super::capture::Capture;
 use super::definition::{HttpProbe, PortProbe};
+use super::home_page::{HomePage, Next};
 use super::http::{Call, Method, Response};
 use super::mask::Mask;
 use super::os::signal_group;
@@ -26,6 +27,8 @@ pub(super) enum Probe {
     },
     /// The readiness of an exposed port.
     Port { call: Call, port: PortProbe },
+    /// The first readiness of an HTTP port.
+    Home { call: Call, page: Box<HomePage> },
     Shell {
         command: String,
         shell: Capture,
@@ -92,7 +95,9 @@ impl Probe {
 
     pub(super) fn deadline(&self) -> Instant {
         match self {
-            Self::Http { call, .. } | Self::Port { call, .. } => call.deadline(),
+            Self::Home { call, .. } | Self::Http { call, .. } | Self::Port { call, .. } => {
+                call.deadline()
+            }
             Self::Shell { deadline, .. } => *deadline,
         }
     }
@@ -100,7 +105,7 @@ impl Probe {
     /// Returns the file descriptor to poll, if any, and whether to poll it for writing.
     pub(super) fn fd(&self) -> Option<(BorrowedFd<'_>, bool)> {
         match self {
-            Self::Http { call, .. } | Self::Port { call, .. } => {
+            Self::Home { call, .. } | Self::Http { call, .. } | Self::Port { call, .. } => {
                 Some((call.fd(), call.wants_write()))
             }
             Self::Shell { shell, .. } => Some((shell.fd()?, false)),
@@ -150,6 +155,16 @@ impl Probe {
                         "{failure}. {}",
                         describe(&call.url(mask), &answer, mask)
                     ))),
+                }
+            }
+            Self::Home { call, page } => {
+                let result = call.poll(now)?;
+                match page.handle(now, call, result, mask) {
+                    Next::Ask(next) => {
+                        *call = *next;
+                        None
+                    }
+                    Next::Done(outcome) => Some(outcome),
                 }
             }
             Self::Port { call, port } => Some(match call.poll(now)? {
@@ -228,7 +243,7 @@ fn port_error(port: &PortProbe, reason: &str) -> String {
     }
 }
 
-fn describe(url: &str, response: &Response, mask: &Mask) -> String {
+pub(super) fn describe(url: &str, response: &Response, mask: &Mask) -> String {
     let text = mask.text(&response.text());
     let words: Vec<&str> = text.split_whitespace().collect();
     let body = words.join(" ").replace(char::is_control, "");

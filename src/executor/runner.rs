@@ -7,6 +7,7 @@ use super::confined::exists_for;
 use super::control::Command;
 use super::definition::{Definition, HealthProbe};
 use super::environment::Environment;
+use super::home_page::HomePage;
 use super::http::{Call, Method};
 use super::isolation::PortBinder;
 use super::journal;
@@ -93,6 +94,8 @@ pub(super) struct Runner {
     call: Option<Call>,
     /// Checks in progress.
     probes: BTreeMap<CheckId, Probe>,
+    /// The HTTP ports that have never been ready, between their probes.
+    home_pages: BTreeMap<CheckId, Box<HomePage>>,
     /// Set if the task can become unready and runs under the native agent.
     readiness: Option<ReadinessWriter>,
     /// Set if the task has a daemon process.
@@ -124,6 +127,7 @@ impl Runner {
             recent_runs: has_daemon.then(RecentRuns::create).and_then(Result::ok),
             logs: Logs::new(&directory, &start.order, definition)?,
             disk_limit: None,
+            home_pages: HomePage::all(definition, &start.order),
             held_announcer: start.announcer.take_if(|_| start.order.is_secondary),
             sequence: start.order.reserved_sequence,
             start,
@@ -436,12 +440,22 @@ impl Runner {
         let over = |(check, probe): (&CheckId, &mut Probe)| Some((*check, probe.poll(now, mask)?));
         let over: Vec<_> = self.probes.iter_mut().filter_map(over).collect();
         for (check, outcome) in over {
-            if let Some(probe) = self.probes.remove(&check) {
-                // ORDER: before the task is reported as ready.
-                if let (Probe::Port { call, port }, None) = (&probe, &outcome) {
-                    self.record_family(port.number, call.uses_ipv6());
+            // ORDER: the address family is recorded before the task is reported as ready.
+            match (self.probes.remove(&check), &outcome) {
+                (Some(Probe::Port { call, port }), None) => {
+                    self.record_family(port.number, call.uses_ipv6())
                 }
-                probe.cancel();
+                (Some(Probe::Home { page, .. }), None) => {
+                    self.record_family(page.number, page.uses_ipv6)
+                }
+                (Some(Probe::Home { mut page, .. }), Some(_)) => {
+                    if let Some(message) = page.rejection.take() {
+                        self.start.supervisor.fail(now, message);
+                    }
+                    self.home_pages.insert(check, page);
+                }
+                (Some(probe), _) => probe.cancel(),
+                (None, _) => {}
             }
             self.handle_checked(now, check, outcome);
         }
@@ -647,6 +661,15 @@ impl Runner {
 
     fn begin_check(&mut self, check: CheckId) {
         let now = clock::now();
+        if let Some(page) = self.home_pages.remove(&check) {
+            return match page.begin(now) {
+                Ok(call) => drop(self.probes.insert(check, Probe::Home { call, page })),
+                Err(reason) => {
+                    self.home_pages.insert(check, page);
+                    self.handle_checked(now, check, Some(reason));
+                }
+            };
+        }
         let supervisor = &mut self.start.supervisor;
         let Some(definition) = self.start.definition.probes.get(check.0) else {
             return supervisor.handle_checked(now, check, None);

@@ -19,6 +19,7 @@ use crate::pool::{Pool, RETRY_INTERVAL};
 use crate::socket::{Position, Socket};
 use crate::source::Origin;
 use aurora_base::clock::Instant;
+use aurora_model::Traffic;
 use rustix::event::epoll::EventFlags;
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -36,6 +37,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 const LINGER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between checks whether another host has gone silent.
 const SILENCE_INTERVAL: Duration = Duration::from_secs(10);
+/// A request that is closed unanswered after more than this may be a long poll, and does not count as failed.
+const UNANSWERED_AGE_MAX: Duration = Duration::from_secs(2);
 /// Reads per direction before other connections get their turn.
 const READS_PER_TURN: usize = 8;
 
@@ -49,6 +52,19 @@ pub(crate) struct Context<'a> {
     pub(crate) pool: Option<&'a mut Pool>,
     pub(crate) dialer: &'a mut Dialer,
     pub(crate) warnings: &'a mut Vec<String>,
+    /// Set when the counts of a watched port change.
+    pub(crate) has_new_counts: &'a mut bool,
+}
+
+impl Context<'_> {
+    fn count(&mut self, backend: &Backend, traffic: Traffic) {
+        if traffic.requests() > 0
+            && let (Some(pool), Some(task)) = (&mut self.pool, &backend.task)
+        {
+            pool.counts.add(task, traffic, self.now);
+            *self.has_new_counts |= pool.is_watched;
+        }
+    }
 }
 
 /// The result of [`Connection::advance`].
@@ -84,6 +100,8 @@ struct Upstream {
     is_used: bool,
     /// Where the unanswered HTTP requests begin.
     request: Position,
+    /// When the backend was last sent data.
+    sent_at: Instant,
     /// Once one side is broken: the bytes that the other has acknowledged, and since when.
     stalled: Option<(u64, Instant)>,
 }
@@ -275,6 +293,7 @@ impl Connection {
                     is_draining: false,
                     is_used: false,
                     request: Position::default(),
+                    sent_at: context.now,
                     stalled: None,
                 };
                 self.enter(
@@ -425,17 +444,17 @@ impl Connection {
             }
         }
         // ORDER: a request must not go to a backend that is known to have closed.
-        let mut has_more = self.relay_to_client(&mut upstream.socket, context.buffer);
+        let mut has_more = self.relay_to_client(&mut upstream, context);
         upstream.is_draining |= upstream.socket.signal.take().is_some();
         if !upstream.socket.is_eof {
-            has_more |= self.relay_to_backend(&mut upstream, context.buffer);
+            has_more |= self.relay_to_backend(&mut upstream, context);
         }
         if self.leave_backend(&mut upstream, context) {
             return None;
         }
         if upstream.socket.is_eof {
             // The client may keep sending after the backend's FIN.
-            has_more |= self.relay_to_backend(&mut upstream, context.buffer);
+            has_more |= self.relay_to_backend(&mut upstream, context);
         }
         if self.pass_on_ends(&mut upstream, now) {
             return Some(Progress::Closed);
@@ -468,7 +487,17 @@ impl Connection {
         }
         // A request that has reached its backend may be what crashed it.
         let is_missed = socket.has_missed(upstream.request, http.is_idempotent);
+        let is_dropped = !is_missed && http.is_unanswered();
         let Some(requests) = http.retry().filter(|_| is_missed) else {
+            let is_client_waiting = !self.client.is_eof && !self.client.is_broken;
+            let is_prompt = context.now.since(upstream.sent_at) <= UNANSWERED_AGE_MAX;
+            if is_dropped && is_client_waiting && is_prompt {
+                let unanswered = Traffic {
+                    unanswered: 1,
+                    ..Traffic::default()
+                };
+                context.count(&upstream.backend, unanswered);
+            }
             self.http = None;
             return false;
         };
@@ -513,22 +542,30 @@ impl Connection {
     }
 
     /// Returns whether more data may be pending. EOF is read only after all data is written.
-    fn relay_to_client(&mut self, backend: &mut Socket, buffer: &mut [u8]) -> bool {
+    fn relay_to_client(&mut self, upstream: &mut Upstream, context: &mut Context<'_>) -> bool {
         for _ in 0..READS_PER_TURN {
             if !self.client.flush() {
                 return false;
             }
-            let Some(bytes) = backend.read(buffer) else {
+            let Some(bytes) = upstream.socket.read(context.buffer) else {
                 return false;
             };
-            self.http.take_if(|it| it.observe_response(bytes).is_err());
+            let mut answered = Traffic::default();
+            if let Some(http) = &mut self.http {
+                let observed = http.observe_response(bytes);
+                answered = std::mem::take(&mut http.answered);
+                if observed.is_err() {
+                    self.http = None;
+                }
+            }
             self.client.send(bytes);
+            context.count(&upstream.backend, answered);
         }
         true
     }
 
     /// Like [`Connection::relay_to_client`].
-    fn relay_to_backend(&mut self, upstream: &mut Upstream, buffer: &mut [u8]) -> bool {
+    fn relay_to_backend(&mut self, upstream: &mut Upstream, context: &mut Context<'_>) -> bool {
         for _ in 0..READS_PER_TURN {
             // The next request of a draining connection stays in the kernel until the next backend is connected.
             let is_paused = upstream.is_draining
@@ -536,10 +573,10 @@ impl Connection {
             if !upstream.socket.flush() || is_paused && !self.client.is_broken {
                 return false;
             }
-            let Some(bytes) = self.client.read(buffer) else {
+            let Some(bytes) = self.client.read(context.buffer) else {
                 return false;
             };
-            upstream.is_used = true;
+            (upstream.is_used, upstream.sent_at) = (true, context.now);
             if self.http.as_ref().is_some_and(Tracker::is_idle) {
                 upstream.request = upstream.socket.position();
             }

@@ -7,7 +7,7 @@
 
 use aurora_base::tagged::{DecodeError, Decoder, Encoder, Tagged};
 use aurora_base::{tagged_enum, tagged_struct};
-use aurora_model::{SecretValue, TaskId};
+use aurora_model::{SecretValue, TaskId, TaskTraffic};
 use rustix::net::{
     AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, SocketAddrUnix, SocketFlags, SocketType,
@@ -56,6 +56,8 @@ pub enum Message {
     NoSource(Address),
     /// A route. Further messages for the same port append backends.
     Route(Route),
+    /// The latest requests of a task behind a [watched](Route::is_watched) port.
+    Traffic(TaskTraffic),
     /// A line for the agent's log.
     Warning(String),
 }
@@ -69,6 +71,8 @@ pub struct Route {
     pub is_http: bool,
     /// The backends that may receive new connections.
     pub backends: Vec<Backend>,
+    /// Whether the agent gets the counts of its requests.
+    pub is_watched: bool,
 }
 
 /// A task that accepts connections.
@@ -123,10 +127,10 @@ impl Tagged for Address {
 
 tagged_enum!(Message {
     0 Commit, 1 Listeners, 2 Route(route), 3 Warning(text), 4 Exit, 5 DetectsRemoteClients, 6 NoSource(backend),
-    7 Keys(keys), 8 LinkPort(port), 9 Network(task), 10 Sockets { 0 is_ipv6 }, 11 Target(target),
+    7 Keys(keys), 8 LinkPort(port), 9 Network(task), 10 Sockets { 0 is_ipv6 }, 11 Target(target), 12 Traffic(count),
 });
 tagged_struct! {
-    Route { 0 port, 1 is_http, 2 backends }
+    Route { 0 port, 1 is_http, 2 backends, 3 is_watched }
     Backend { 0 address, 1 is_fallback, 2 uses_proxy_protocol, 3 task, 4 link_port, 5 is_private }
 }
 

@@ -3,6 +3,7 @@
 //! It only observes. Whenever the framing is in doubt it returns [`Opaque`], and the connection is forwarded as plain
 //! TCP from then on.
 
+use aurora_model::Traffic;
 use httparse::{Header, Status};
 use std::collections::VecDeque;
 use std::mem::MaybeUninit;
@@ -32,6 +33,8 @@ pub struct Tracker {
     retries: u8,
     /// Request bytes since the connection was idle.
     request_bytes: usize,
+    /// The responses so far, for the caller to take.
+    pub answered: Traffic,
 }
 
 /// The properties of a request that affect its response.
@@ -50,6 +53,11 @@ impl Tracker {
     /// Whether the next byte from the client starts a request.
     pub fn is_between_requests(&self) -> bool {
         self.requests.is_at_boundary()
+    }
+
+    /// Whether a request has received no byte of its response.
+    pub fn is_unanswered(&self) -> bool {
+        !self.pending.is_empty() && self.responses.is_at_boundary()
     }
 
     /// Whether the current requests fit into any receive window.
@@ -109,11 +117,15 @@ impl Tracker {
             let Some(length) = complete(parsed)? else {
                 return Ok(None);
             };
-            let code = match head.code.unwrap_or_default() {
-                101 => return Err(Opaque),
-                100..=199 => return Ok(Some((length, Part::Head))),
-                code => code,
-            };
+            let code = head.code.unwrap_or_default();
+            if matches!(code, 100 | 102..=199) {
+                return Ok(Some((length, Part::Head)));
+            }
+            self.answered.responses += 1;
+            self.answered.errors += u64::from(code >= 500);
+            if code == 101 {
+                return Err(Opaque);
+            }
             let request = self.pending.pop_front().ok_or(Opaque)?;
             if request.is_last || !is_persistent(head.version, head.headers) {
                 return Err(Opaque);

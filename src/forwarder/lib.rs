@@ -7,10 +7,12 @@
 //! A connection to another host goes over an encrypted link to the forwarder there, which connects to the task.
 //!
 //! It never modifies the data. On HTTP ports it tracks message boundaries (`http`), because a busy keep-alive
-//! connection never closes on its own, and can move to another backend only between two requests.
+//! connection never closes on its own, and can move to another backend only between two requests. It also counts
+//! how requests end (`counts`), by which an update judges a new version.
 
 mod connection;
 pub mod control;
+mod counts;
 mod dial;
 pub mod dummy;
 pub mod http;

@@ -1,9 +1,10 @@
 //! Load balancing across the backends of one port.
 
 use crate::control::{Address, Backend, Route};
+use crate::counts::Counts;
 use aurora_base::clock::Instant;
 use aurora_model::TaskId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long a backend is avoided after a failed connection attempt.
@@ -15,6 +16,8 @@ pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug, Default)]
 pub(crate) struct Pool {
     pub(crate) is_http: bool,
+    pub(crate) is_watched: bool,
+    pub(crate) counts: Counts,
     backends: Vec<Backend>,
     /// The last failure or attempt of each failing backend.
     failing: BTreeMap<(Address, Option<TaskId>), Instant>,
@@ -31,6 +34,14 @@ impl Pool {
         let mut failing = std::mem::take(&mut self.failing);
         failing.retain(|key, _| self.find(key).is_some());
         self.failing = failing;
+        self.is_watched = route.is_watched;
+        // A watch still needs the counts of tasks that have stopped or crashed.
+        if self.is_watched {
+            self.counts.repeat();
+        } else {
+            let tasks: BTreeSet<_> = self.backends.iter().flat_map(|it| &it.task).collect();
+            self.counts.retain(|task| tasks.contains(task));
+        }
         has_grown
     }
 

@@ -10,7 +10,7 @@ use crate::socket::Socket;
 use crate::source::Origin;
 use aurora_base::clock::{self, Instant};
 use aurora_base::share::{Capacity, ROOT};
-use aurora_model::TaskId;
+use aurora_model::{TaskId, TaskTraffic};
 use rustix::buffer::spare_capacity;
 use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
@@ -37,6 +37,8 @@ const RESERVED_DESCRIPTORS: usize = 64;
 /// Delay after running out of file descriptors. Clients wait in the backlog in the meantime.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// Minimum interval between reports of counts. It bounds how long a broken version keeps its traffic.
+const COUNTS_INTERVAL: Duration = Duration::from_millis(100);
 
 // An epoll token is an index, shifted left by two bits, and one of these kinds.
 const CLIENT: u64 = 0;
@@ -111,6 +113,9 @@ pub struct Forwarder {
     pub(crate) descriptors_max: usize,
     paused_until: Option<Instant>,
     next_overload_warning: Instant,
+    /// Whether a watched port has counts that the agent lacks.
+    has_new_counts: bool,
+    next_counts: Instant,
     dialer: Dialer,
     warnings: Vec<String>,
     buffer: Vec<u8>,
@@ -147,6 +152,8 @@ impl Forwarder {
                 .unwrap_or(usize::MAX),
             paused_until: None,
             next_overload_warning: Instant::ZERO,
+            has_new_counts: false,
+            next_counts: Instant::ZERO,
             dialer,
             warnings: Vec::new(),
             buffer: vec![0; BUFFER_BYTES],
@@ -197,6 +204,7 @@ impl Forwarder {
             self.expire_timers()?;
             self.advance_queued();
             self.send_warnings();
+            self.send_counts();
             if self.dialer.networks.is_broken {
                 return Err(io::Error::other(
                     "the helper for private networks has exited",
@@ -215,7 +223,11 @@ impl Forwarder {
             return Some(Timespec::default());
         }
         let timer = self.timers.first().map(|(at, _)| *at);
-        let next = timer.into_iter().chain(self.paused_until).min()?;
+        let counts = self.has_new_counts.then_some(self.next_counts);
+        let next = [timer, self.paused_until, counts]
+            .into_iter()
+            .flatten()
+            .min()?;
         next.since(self.now).try_into().ok()
     }
 
@@ -272,6 +284,7 @@ impl Forwarder {
             pool: self.pools.get_mut(&port),
             dialer: &mut self.dialer,
             warnings: &mut self.warnings,
+            has_new_counts: &mut self.has_new_counts,
         };
         let mut progress = if is_named && !slot.is_admitted {
             Progress::Closed
@@ -467,6 +480,29 @@ impl Forwarder {
         }
     }
 
+    fn send_counts(&mut self) {
+        if !self.has_new_counts || self.now < self.next_counts {
+            return;
+        }
+        (self.has_new_counts, self.next_counts) = (false, self.now + COUNTS_INTERVAL);
+        // The next agent gets all counts after its first commit.
+        let Some(agent) = &self.agent else {
+            return;
+        };
+        for (&port, pool) in self.pools.iter_mut().filter(|(_, it)| it.is_watched) {
+            let is_complete = pool.counts.report(|task, traffic| {
+                let task = task.clone();
+                let count = TaskTraffic {
+                    task,
+                    port,
+                    traffic,
+                };
+                control::send(&agent.socket, &Message::Traffic(count), &[]).is_ok()
+            });
+            self.has_new_counts |= !is_complete;
+        }
+    }
+
     fn serve_control(&mut self) -> io::Result<ControlFlow<()>> {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         if let Ok(socket) = rustix::net::accept_with(&self.control, flags) {
@@ -511,6 +547,7 @@ impl Forwarder {
                     Message::DetectsRemoteClients
                     | Message::Sockets { .. }
                     | Message::NoSource(_)
+                    | Message::Traffic(_)
                     | Message::Warning(_),
                 ) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
@@ -560,6 +597,7 @@ impl Forwarder {
         self.pools.retain(|port, _| routes.contains_key(port));
         let mut grown = BTreeSet::new();
         for (port, route) in routes {
+            self.has_new_counts |= route.is_watched;
             if self.pools.entry(port).or_default().update(route) {
                 grown.insert(port);
             }

@@ -32,6 +32,7 @@ pub(crate) fn route(port: u16, is_http: bool, backends: Vec<Backend>) -> Route {
         port,
         is_http,
         backends,
+        is_watched: false,
     }
 }
 

@@ -38,6 +38,8 @@ pub enum Capability {
     DataIdentity = 16,
     /// Implements builds, temporary tasks, rendered files, secret files and the defaults of a string `command`.
     SourceDeploy = 17,
+    /// Implements [`ExposedPort::is_http`](crate::ExposedPort::is_http).
+    HttpPorts = 18,
 }
 
 impl Capability {
@@ -68,6 +70,9 @@ impl Capability {
             Self::DataIdentity => "Agent cannot share data or check its identity: upgrade it",
             Self::SourceDeploy => {
                 "Agent does not support short job files, Build, aurora run or secrets in files and values: upgrade it"
+            }
+            Self::HttpPorts => {
+                "Agent does not support HTTP ports, the default of edition 2: upgrade it"
             }
             Self::Init => "Agent does not support init: upgrade it",
             Self::ImageLayers => "Agent cannot mount images: see its log",
@@ -116,6 +121,10 @@ impl Capabilities {
                 config.runtime.shared_data().next().is_some(),
             ),
             (Capability::SourceDeploy, config.runtime.is_source_deploy()),
+            (
+                Capability::HttpPorts,
+                config.runtime.expose.iter().any(|it| it.is_http),
+            ),
             (Capability::ImageProcess, process.is_some()),
             (
                 Capability::FixedPorts,

@@ -26,6 +26,7 @@ mod runtime;
 mod status;
 mod task;
 pub mod tier;
+mod traffic;
 mod update;
 pub mod v1;
 
@@ -57,6 +58,7 @@ pub use task::{
     ExecutorConfig, FetcherUri, InstanceId, InstanceKey, Metadata, PartitionPolicy, ScheduledTask,
     SlaPolicy, TaskConfig, TaskId, UNSECURE,
 };
+pub use traffic::{TaskTraffic, Traffic};
 pub use update::{
     InstanceConfig, InstanceRange, InstanceUpdateEvent, JobUpdate, PulseStatus, UpdateAction,
     UpdateEvent, UpdateFailure, UpdateFailureCause, UpdateKey, UpdateSettings, UpdateStatus,

@@ -266,6 +266,7 @@ impl RuntimeConfig {
             let mut parts = vec![format!("port {}", it.port)];
             parts.extend(it.target.map(|port| format!("target {port}")));
             parts.push(if it.is_public { "public" } else { "loopback" }.to_owned());
+            parts.extend(it.is_http.then(|| "HTTP".to_owned()));
             parts.extend(it.check.as_ref().map(|path| format!("check {path}")));
             parts.extend(it.uses_proxy_protocol.then(|| "PROXY protocol".to_owned()));
             parts.push(format!("drain {}s", it.drain_secs));
@@ -379,6 +380,8 @@ pub struct ExposedPort {
     pub drain_secs: u32,
     /// The fixed number of the task's named port. Without it, the scheduler assigns one.
     pub target: Option<u16>,
+    /// Whether the port speaks HTTP/1. Without `check`, a new task is then ready once `/` answers.
+    pub is_http: bool,
 }
 
 tagged_newtype!(SecretValue);
@@ -396,5 +399,8 @@ tagged_struct! {
     SecretRef { 0 name, 1 version }
     Bundle { 0 path, 1 digest, 2 size, 3 to since 6, 4 is_rendered since 6, 5 modified_secs since 6 }
     DataDirectory { 0 name, 1 path, 2 of since 6 }
-    ExposedPort { 0 name, 1 port, 2 is_public, 3 check, 4 uses_proxy_protocol, 5 drain_secs, 6 target since 5 }
+    ExposedPort {
+        0 name, 1 port, 2 is_public, 3 check, 4 uses_proxy_protocol, 5 drain_secs, 6 target since 5,
+        7 is_http since 7,
+    }
 }

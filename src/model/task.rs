@@ -255,7 +255,7 @@ pub struct ScheduledTask {
     /// The event history, oldest first.
     pub events: Vec<TaskEvent>,
     /// Whether another task represents the instance. In an update with `overlap`, this holds for the new task until
-    /// the handover, and for the old one after it. A secondary task gets no traffic.
+    /// the handover, and for the old one after it. A secondary task gets no traffic, except as a standby.
     pub is_secondary: bool,
 }
 

@@ -320,6 +320,11 @@ pub struct UpdateSettings {
     pub progress_deadline_secs: Option<u32>,
     /// Whether a replacement must be ready before the old task is stopped.
     pub overlap: bool,
+    /// Whether the replacements of a batch take over together as soon as they are ready, and the old tasks stay as a
+    /// standby during the watch. Implies `overlap` and `guarded`.
+    pub switch: bool,
+    /// Whether a switch passes whatever the new version does with its requests.
+    pub ignores_traffic: bool,
 }
 
 impl Default for UpdateSettings {
@@ -339,6 +344,8 @@ impl Default for UpdateSettings {
             guarded: None,
             progress_deadline_secs: None,
             overlap: false,
+            switch: false,
+            ignores_traffic: false,
         }
     }
 }
@@ -385,6 +392,8 @@ pub enum UpdateFailureCause {
     CrashLoop,
     /// The new `Build` failed on a host, before any instance was changed.
     BuildFailed,
+    /// The new version failed clearly more of its requests than the old one.
+    FailedRequests,
 }
 
 /// The failure that ended an update or its rollback.
@@ -418,6 +427,18 @@ impl JobUpdate {
     pub fn affects(&self, instance: InstanceId) -> bool {
         let mut groups = self.initial.iter().chain(&self.desired);
         groups.any(|group| group.contains(instance))
+    }
+
+    /// Returns the configuration that a rollback restores, or `None` if the update adds or skips the instance.
+    pub fn initial_config(&self, instance: InstanceId) -> Option<&Arc<TaskConfig>> {
+        let group = self.initial.iter().find(|group| group.contains(instance))?;
+        Some(&group.config)
+    }
+
+    /// Returns the new configuration, or `None` if the update removes or skips the instance.
+    pub fn desired_config(&self, instance: InstanceId) -> Option<&Arc<TaskConfig>> {
+        let group = self.desired.as_ref()?;
+        group.contains(instance).then_some(&group.config)
     }
 }
 
@@ -456,6 +477,7 @@ tagged_struct! {
         0 strategy, 1 max_per_instance_failures, 2 max_failed_instances, 3 min_wait_in_running_ms,
         4 rollback_on_failure, 5 only, 6 block_if_no_pulses_after_ms, 7 sla_aware, 8 group_size,
         9 wait_for_batch_completion, 10 guarded since 6, 11 progress_deadline_secs since 6, 12 overlap since 6,
+        13 switch since 7, 14 ignores_traffic since 7,
     }
     JobUpdate { 0 key, 1 user, 2 metadata, 3 initial, 4 desired, 5 settings }
     UpdateEvent { 0 at, 1 status, 2 user, 3 message, 4 failure since 6, 5 waits_for_build since 6 }
@@ -472,6 +494,7 @@ tagged_enum! {
     }
     UpdateFailureCause {
         0 TaskExited, 1 Unplaceable, 2 NotReady, 3 HostUnreachable, 4 InstanceDown, 5 CrashLoop, 6 BuildFailed,
+        7 FailedRequests since 7,
     }
     PulseStatus { 0 Ok, 1 Finished }
     UpdateStrategy {

@@ -6,11 +6,11 @@
 
 use crate::data::{DataOrder, DataReport};
 use crate::routes::{BlockedPort, RouteTable};
-use crate::usage::{ProcessFailure, UsageSink};
+use crate::usage::{HostMemory, ProcessFailure, UsageSink};
 use aurora_base::clock::Timestamp;
 use aurora_model::{
     AgentId, AgentProfile, AgentSession, Attribute, HostAttributes, LaunchOrder, Ports, Resources,
-    ScheduledTask, TaskId, TaskReport,
+    ScheduledTask, TaskId, TaskReport, TaskTraffic,
 };
 use std::sync::Arc;
 
@@ -116,6 +116,8 @@ pub enum DriverEvent {
         /// The previous ID, if any. It is no longer usable, and all its tasks were terminated with it.
         instead_of: Option<String>,
     },
+    /// A host has measured its memory.
+    Memory { agent: AgentId, memory: HostMemory },
     /// An agent was rejected, because it has accepted a later term than this one.
     Outranked(AgentId),
     /// Processes have failed recently within tasks that keep running. The same failure may be reported repeatedly.
@@ -142,6 +144,12 @@ pub enum DriverEvent {
         task: TaskId,
         /// A human-readable reason.
         message: Option<String>,
+    },
+    /// The latest requests that a host has forwarded to the tasks of watched updates.
+    Traffic {
+        agent: AgentId,
+        /// Replaces its previous counts.
+        counts: Vec<TaskTraffic>,
     },
     /// Maintenance of a host has been scheduled or cancelled.
     Unavailable {

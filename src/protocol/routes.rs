@@ -33,6 +33,10 @@ pub struct Route {
     pub peers: Vec<Peer>,
     /// Whether each host serves only its own instance, and leaves the port closed without one.
     pub is_host_local: bool,
+    /// Whether the forwarders follow HTTP requests although the port has no `check`.
+    pub is_http: bool,
+    /// Whether an update needs the counts of its requests.
+    pub is_watched: bool,
 }
 
 impl Route {
@@ -64,7 +68,7 @@ pub struct Backend {
     pub address: Option<String>,
     /// The port assigned to the task.
     pub port: u16,
-    /// Whether its agent is unreachable. The task may still run, so it is used when no other backend accepts.
+    /// Whether it is used only when no other backend accepts: it is a standby, or its agent is unreachable.
     pub is_fallback: bool,
     /// Whether its connections begin with a PROXY protocol header. Backends may differ during an update.
     pub uses_proxy_protocol: bool,
@@ -88,7 +92,7 @@ pub struct BlockedPort {
 tagged_struct! {
     BlockedPort { 0 port, 1 reason, 2 is_open }
     RouteTable { 0 routes, 1 closes_task_ports }
-    Route { 0 job, 1 exposed, 2 backends, 3 linked, 4 peers, 5 is_host_local }
+    Route { 0 job, 1 exposed, 2 backends, 3 linked, 4 peers, 5 is_host_local, 6 is_http, 7 is_watched }
     Peer { 0 agent, 1 host, 2 address }
     Backend {
         0 task, 1 agent, 2 host, 3 address, 4 port, 5 is_fallback, 6 uses_proxy_protocol, 7 link_port,

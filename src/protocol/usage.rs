@@ -8,6 +8,7 @@
 use aurora_base::clock::Timestamp;
 use aurora_base::tagged_struct;
 use aurora_model::{AgentId, Exit, TaskId};
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
@@ -49,9 +50,27 @@ pub struct UsageReport {
     pub certificate_expiry: Option<Timestamp>,
     /// The tasks whose executor is running.
     pub tasks: Vec<TaskSample>,
+    /// The memory that new processes can get without swapping; `None` before release 0.7.0.
+    pub available_memory_bytes: Option<u64>,
+}
+
+/// The part of a report that decides how many replacements fit beside a host's tasks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HostMemory {
+    pub available_bytes: u64,
+    /// The bytes that each task uses.
+    pub tasks: BTreeMap<TaskId, u64>,
 }
 
 impl UsageReport {
+    pub fn memory(&self) -> Option<HostMemory> {
+        let usage = |sample: &TaskSample| (sample.task.clone(), sample.memory_bytes);
+        Some(HostMemory {
+            available_bytes: self.available_memory_bytes?,
+            tasks: self.tasks.iter().map(usage).collect(),
+        })
+    }
+
     /// Returns the process failures that are not over.
     pub fn recent_failures(&self) -> Vec<(TaskId, ProcessFailure)> {
         let failure = |it: &TaskSample| Some((it.task.clone(), it.failure.clone()?));
@@ -137,7 +156,7 @@ impl ProcessFailure {
 }
 
 tagged_struct! {
-    UsageReport { 0 at, 1 disks, 2 certificate_expiry, 3 tasks }
+    UsageReport { 0 at, 1 disks, 2 certificate_expiry, 3 tasks, 4 available_memory_bytes }
     DiskSpace { 0 path, 1 free_bytes, 2 total_bytes }
     TaskSample {
         0 task, 1 cpu_milli, 2 memory_bytes, 3 disk_bytes, 4 process_restarts, 5 failure, 6 is_shared_memory_at_risk,

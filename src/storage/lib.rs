@@ -33,5 +33,6 @@ pub use reply::{CachedReply, Reply, ReplyCode, ReplyResult};
 pub use tables::{AgentLoad, JobTasks, Snapshot, Tables};
 pub use updates::{UpdateOp, UpdateRecord, Updates};
 pub use versions::{
-    Application, JobKind, JobRecord, JobState, JobVersion, VersionOp, VersionOutcome,
+    Application, DeployedChange, JobKind, JobRecord, JobState, JobVersion, VersionOp,
+    VersionOutcome,
 };

@@ -3,9 +3,10 @@
 use super::op::ApplyError;
 use aurora_base::clock::Timestamp;
 use aurora_base::tagged_enum;
+use aurora_domain::update::resumed;
 use aurora_model::{
-    InstanceId, InstanceUpdateEvent, JobKey, JobUpdate, UpdateAction, UpdateEvent, UpdateKey,
-    UpdateStatus,
+    InstanceId, InstanceUpdateEvent, JobKey, JobUpdate, ScheduledTask, UpdateAction, UpdateEvent,
+    UpdateKey, UpdateStatus,
 };
 use imbl::{OrdMap, Vector};
 use std::ops::Bound;
@@ -152,6 +153,36 @@ impl UpdateRecord {
         let since = self.events.last().map(|event| event.at).unwrap_or_default();
         let latest_first = self.instance_events.iter().rev();
         latest_first.take_while(move |event| event.at >= since)
+    }
+
+    /// Whether a task is secondary, and has the configuration that the update currently leads to.
+    pub fn is_replacement(&self, task: &ScheduledTask) -> bool {
+        let target = match resumed(self.status) {
+            UpdateStatus::RollingBack => self.update.initial_config(task.instance),
+            _ => self.update.desired_config(task.instance),
+        };
+        task.is_secondary && self.update.settings.overlap && target == Some(&task.config)
+    }
+
+    /// Whether a task is secondary, and stays so that traffic can return to it. In a rollback it is also a replacement.
+    pub fn is_standby(&self, task: &ScheduledTask) -> bool {
+        task.is_secondary
+            && self.update.settings.switch
+            && self.update.initial_config(task.instance) == Some(&task.config)
+    }
+
+    /// Whether the requests of the new version are being compared with those of an old one.
+    pub fn watches_traffic(&self) -> bool {
+        let settings = &self.update.settings;
+        settings.switch
+            && !settings.ignores_traffic
+            && self.status == UpdateStatus::RollingForward
+            && !self.update.initial.is_empty()
+    }
+
+    /// Whether another update of the job ends this one, instead of being rejected.
+    pub fn is_replaceable(&self) -> bool {
+        self.update.settings.switch && self.status == UpdateStatus::RollingForward
     }
 
     fn push(&mut self, event: &UpdateEvent) {

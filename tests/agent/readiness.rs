@@ -26,6 +26,7 @@ fn exposed(check: Option<&str>) -> ExposedPort {
         uses_proxy_protocol: false,
         drain_secs: 120,
         target: None,
+        is_http: false,
     }
 }
 

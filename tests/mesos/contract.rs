@@ -54,7 +54,9 @@ impl DriverUnderTest<'_> {
             | DriverEvent::BlockedPorts { .. }
             | DriverEvent::Data { .. }
             | DriverEvent::FrameworkNeeded { .. }
+            | DriverEvent::Memory { .. }
             | DriverEvent::ProcessFailures { .. }
+            | DriverEvent::Traffic { .. }
             | DriverEvent::Registered
             | DriverEvent::TaskUnreachable { .. }
             | DriverEvent::Outranked(_)

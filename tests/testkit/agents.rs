@@ -51,5 +51,6 @@ pub fn launch_order() -> LaunchOrder {
         runtime: Default::default(),
         secret_values: Default::default(),
         named_secret_values: Default::default(),
+        is_on_trial: false,
     }
 }

@@ -135,7 +135,9 @@ pub struct Validator {
     hosts: BTreeMap<String, Host>,
     instances: BTreeMap<JobKey, BTreeMap<u32, TaskId>>,
     /// The secondary tasks that may still take over their instance.
-    replacements: BTreeMap<(JobKey, u32), TaskId>,
+    replacements: BTreeSet<TaskId>,
+    /// The jobs that have had an update that keeps standbys.
+    switching: BTreeSet<JobKey>,
     /// The tasks that have lost their instance in the current entry.
     displaced: Vec<TaskId>,
     /// Number of assigned tasks by job, attribute and value.
@@ -245,6 +247,11 @@ impl Validator {
                 self.check_quota(&config);
             }
             Op::HandOver { task } => self.hand_over(&task),
+            Op::Update(aurora_storage::UpdateOp::Start { update, .. })
+                if update.settings.switch =>
+            {
+                self.switching.insert(update.key.job.clone());
+            }
             Op::Assign {
                 task,
                 host,
@@ -295,15 +302,17 @@ impl Validator {
             && let Some(old) = self.tasks.get_mut(&displaced)
         {
             old.is_secondary = true;
-            self.displaced.push(displaced);
+            if old.status == S::Running && self.switching.contains(&old.config.job) {
+                self.replacements.insert(displaced);
+            } else {
+                self.displaced.push(displaced);
+            }
         }
     }
 
     /// Ends a task's role as a replacement. Returns whether it had that role.
     fn withdraw(&mut self, id: &TaskId) -> bool {
-        let count = self.replacements.len();
-        self.replacements.retain(|_, task| task != id);
-        self.replacements.len() < count
+        self.replacements.remove(id)
     }
 
     fn make(
@@ -319,7 +328,17 @@ impl Validator {
         }
         let job = config.job.clone();
         let other = if is_secondary {
-            self.replacements.insert((job, instance), id.clone())
+            // A standby has another configuration.
+            let is_rival = |other: &Task| {
+                (&other.config.job, other.instance) == (&job, instance)
+                    && (other.config == config || !self.switching.contains(&job))
+            };
+            let mut others = self.replacements.iter();
+            let rival = others
+                .find(|it| self.tasks.get(*it).is_some_and(is_rival))
+                .cloned();
+            self.replacements.insert(id.clone());
+            rival
         } else {
             self.instances
                 .entry(job)
@@ -490,6 +509,7 @@ impl Validator {
             return self.fault(format!("{id} becomes {}, but is unknown", event.status));
         };
         let (from, last) = (task.status, task.last);
+        let may_switch = self.switching.contains(&task.config.job);
         (task.status, task.last) = (event.status, event.at.0);
         if event.at.0 < last {
             self.fault(format!(
@@ -497,7 +517,11 @@ impl Validator {
                 event.status
             ));
         }
-        if !next(from).contains(&event.status) {
+        // A task that takes over in a switch gets an event, from which its watch counts.
+        let starts_watch = (from, event.status) == (S::Running, S::Running)
+            && event.cause == Some(aurora_model::Cause::Update)
+            && may_switch;
+        if !next(from).contains(&event.status) && !starts_watch {
             self.fault(format!("{id} goes from {from} to {}", event.status));
         }
         if event.status == S::Killing {

@@ -241,6 +241,7 @@ mod tests {
                 uses_proxy_protocol: false,
                 drain_secs: 0,
                 target: None,
+                is_http: false,
             },
             backends: vec![Backend {
                 task: TaskId::new(task),
@@ -256,6 +257,8 @@ mod tests {
             linked: Vec::new(),
             peers: Vec::new(),
             is_host_local: false,
+            is_http: false,
+            is_watched: false,
         }
     }
 

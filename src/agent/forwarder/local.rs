@@ -138,6 +138,7 @@ mod tests {
             uses_proxy_protocol: false,
             drain_secs: 0,
             target: None,
+            is_http: false,
         };
         let service = ExposedTask {
             ports: vec![(exposed, 31_005)],

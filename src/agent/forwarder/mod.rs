@@ -153,7 +153,7 @@ impl Supervisor {
             }
             // This comes first, because a notification that loses the race is dropped.
             let is_stale = async {
-                let exit = next_exit(&mut self.processes, &self.directory);
+                let exit = next_exit(&mut self.processes, &self.directory, routing);
                 resolved
                     .or(local)
                     .or(exit)
@@ -433,12 +433,12 @@ impl Supervisor {
     }
 }
 
-/// Logs the forwarders' warnings until one of them exits.
-async fn next_exit(processes: &mut BTreeMap<String, Process>, directory: &Path) {
+/// Handles the forwarders' messages until one of them exits.
+async fn next_exit(processes: &mut BTreeMap<String, Process>, directory: &Path, routing: &Routing) {
     let name = future::poll_fn(|context| {
         let exited = processes
             .iter()
-            .find(|(_, it)| it.poll_exit(context).is_ready());
+            .find(|(_, it)| it.poll_exit(routing, context).is_ready());
         exited.map_or(Poll::Pending, |(name, _)| Poll::Ready(name.clone()))
     });
     let name = name.await;

@@ -3,6 +3,7 @@
 use super::listeners::Listeners;
 use super::local::{Networks, Targets};
 use crate::os;
+use crate::session::Routing;
 use aurora_forwarder::control::{
     self, BACKENDS_PER_MESSAGE, LISTENERS_PER_MESSAGE, Message, Route,
 };
@@ -178,12 +179,18 @@ impl Process {
         .await
     }
 
-    /// Logs the forwarder's warnings. Ready once it has exited.
-    pub(super) fn poll_exit(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+    /// Logs the forwarder's warnings, and passes its counts on. Ready once it has exited.
+    pub(super) fn poll_exit(
+        &self,
+        routing: &Routing,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
         loop {
             match control::receive(&self.socket, &mut Vec::<OwnedFd>::new()) {
                 Ok(Message::Warning(text)) => log::warn!("forwarder: {}", text.escape_debug()),
                 Ok(Message::NoSource(backend)) => provide_source(backend.0.ip()),
+                // One that is only draining would overwrite the counts of its successor.
+                Ok(Message::Traffic(count)) if self.has_listeners() => routing.set_traffic(count),
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     ready!(self.socket.poll_readable(context))?;
@@ -195,8 +202,10 @@ impl Process {
 
     /// Terminates the forwarder and waits for it to exit.
     pub(super) async fn stop(self) {
+        let ignored = Routing::default();
         if self.send(&Message::Exit, &[]).await.is_ok()
-            && let Err(error) = with_timeout(future::poll_fn(|it| self.poll_exit(it))).await
+            && let Err(error) =
+                with_timeout(future::poll_fn(|it| self.poll_exit(&ignored, it))).await
         {
             log::warn!("the forwarder did not exit: {error}");
         }

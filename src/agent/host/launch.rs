@@ -158,6 +158,7 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
         data_paths: Vec::new(),
         existing_data: order.existing_data.iter().cloned().collect(),
         is_secondary: order.is_secondary,
+        is_on_trial: order.is_on_trial,
         data_claims: order.data_claims.clone(),
         build_key: String::new(),
     }

@@ -43,6 +43,7 @@ fn report(shared: &Shared, cause: ReportCause) -> UsageReport {
         tasks: samples.collect(),
         disks: disks([&shared.config.work_dir, &shared.config.data_dir]),
         certificate_expiry: usage.certificate.get().and_then(ServerTls::expiry),
+        available_memory_bytes: crate::resources::available_memory(),
         at: clock::wall(),
     }
 }

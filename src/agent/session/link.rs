@@ -121,7 +121,7 @@ pub(super) async fn serve<R: TaskRunner>(
     let reading = read_messages(reader, &handler, config.timing, updates, is_guest);
     let reason = reading
         .or(leaving)
-        .or(handler.report_blocked_ports())
+        .or(handler.report_ports())
         .or(handler.usage.run(runner, &outbox))
         .await;
     hangup.hang_up();

@@ -358,6 +358,7 @@ fn capabilities(offering: &OfferState) -> Capabilities {
         Capability::Init,
         Capability::DataIdentity,
         Capability::SourceDeploy,
+        Capability::HttpPorts,
     ];
     all.into_iter()
         .chain(offering.has_engine.then_some(Capability::Docker))

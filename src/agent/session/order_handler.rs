@@ -118,16 +118,23 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
         result
     }
 
-    /// Reports the blocked ports after the first route table, and whenever they change. Never returns.
-    pub(super) async fn report_blocked_ports(&self) -> LinkError {
-        let mut reported = None;
+    /// Reports the blocked ports and the counts of watched ones after the first route table, and whenever they change.
+    /// Never returns.
+    pub(super) async fn report_ports(&self) -> LinkError {
+        let (mut reported_ports, mut reported_counts) = (None, Vec::new());
         loop {
             let change = self.routing.change();
-            let ports = self.routing.blocked_ports();
-            if self.has_routes.load(Ordering::Relaxed) && reported.as_ref() != Some(&ports) {
-                reported = Some(ports.clone());
-                // If the connection is closing, the next one repeats the report.
+            let (ports, counts) = (self.routing.blocked_ports(), self.routing.traffic());
+            let has_routes = self.has_routes.load(Ordering::Relaxed);
+            // If the connection is closing, the next one repeats the reports.
+            if has_routes && reported_ports.as_ref() != Some(&ports) {
+                reported_ports = Some(ports.clone());
                 let message = Box::new(AgentMessage::BlockedPorts(ports));
+                self.outbox.send(message).await.unwrap_or_default();
+            }
+            if has_routes && reported_counts != counts {
+                reported_counts.clone_from(&counts);
+                let message = Box::new(AgentMessage::Traffic(counts));
                 self.outbox.send(message).await.unwrap_or_default();
             }
             change.await;

@@ -1,11 +1,13 @@
 //! The state that the session shares with the forwarder's supervisor.
 
 use aurora_base::sync::Mutex;
+use aurora_model::{TaskId, TaskTraffic};
 use aurora_net::rt::{Notified, Notify};
 use aurora_protocol::routes::{BlockedPort, RouteTable};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The leader's latest route table, and the ports that this host cannot serve. Clones share one state.
+/// The leader's latest route table, and what the forwarder reports about its ports. Clones share one state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Routing(Arc<Shared>);
 
@@ -13,12 +15,26 @@ pub(crate) struct Routing(Arc<Shared>);
 struct Shared {
     table: Mutex<Option<RouteTable>>,
     blocked_ports: Mutex<Vec<BlockedPort>>,
+    counts: Mutex<Counts>,
     change: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    /// The ports that the leader watches. A restarted agent may get counts before it has heard of any.
+    watched: BTreeSet<u16>,
+    latest: BTreeMap<(u16, TaskId), TaskTraffic>,
 }
 
 impl Routing {
     /// Replaces any table that the supervisor has not taken yet.
     pub(super) fn set_table(&self, table: RouteTable) {
+        let watched = table.routes.iter().filter(|it| it.is_watched);
+        let watched: BTreeSet<_> = watched.map(|it| it.exposed.port).collect();
+        let mut counts = self.0.counts.lock();
+        counts.latest.retain(|(port, _), _| watched.contains(port));
+        counts.watched = watched;
+        drop(counts);
         *self.0.table.lock() = Some(table);
         self.0.change.notify_all();
     }
@@ -36,7 +52,22 @@ impl Routing {
         self.0.blocked_ports.lock().clone()
     }
 
-    /// Completes when the table or the blocked ports are set.
+    pub(crate) fn set_traffic(&self, count: TaskTraffic) {
+        let key = (count.port, count.task.clone());
+        self.0.counts.lock().latest.insert(key, count);
+        self.0.change.notify_all();
+    }
+
+    /// Returns the counts of the watched ports.
+    pub(super) fn traffic(&self) -> Vec<TaskTraffic> {
+        let counts = self.0.counts.lock();
+        let all = counts.latest.values();
+        all.filter(|it| counts.watched.contains(&it.port))
+            .cloned()
+            .collect()
+    }
+
+    /// Completes when anything is set.
     pub(crate) fn change(&self) -> Notified {
         self.0.change.listen()
     }

@@ -13,6 +13,7 @@ mod message;
 mod outcomes;
 pub(crate) mod ports;
 mod restart;
+mod settling;
 mod state;
 #[cfg(test)]
 mod tests;

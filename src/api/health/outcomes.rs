@@ -102,6 +102,7 @@ pub(super) fn of_update(
     let (newest, status) = (record.newest(), update.status());
     if status.is_active() {
         let summary = match status {
+            _ if states.tables.is_serving(update) => "update in progress: watching the new version",
             UpdateStatus::RollingForward => "update in progress",
             UpdateStatus::RollingBack => "update is rolling back",
             _ if status.is_awaiting_pulse() => "update is waiting for a pulse",
@@ -151,6 +152,7 @@ fn explain(states: &JobStates<'_>, update: &Arc<UpdateRecord>, summary: &str) ->
             F::HostUnreachable => "needs an unreachable host",
             F::InstanceDown => "was down",
             F::CrashLoop => "was in a crash loop",
+            F::FailedRequests => "failed its requests",
             F::BuildFailed => "could not be built",
         };
         summary.push_str(&format!(" (instance {} {what})", failure.instance));

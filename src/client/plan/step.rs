@@ -203,6 +203,7 @@ impl Step {
     /// Returns the conditions under which the scheduler applies the step.
     pub(crate) fn deployment(&self) -> Deployment {
         Deployment {
+            id: None,
             revision: self.versions.as_ref().and_then(|it| it.revision.clone()),
             application: self.application.clone(),
             replaces_data: self.replaces_data,

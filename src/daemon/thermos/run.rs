@@ -261,6 +261,7 @@ fn order(job: &LoadedJob, options: &RunOptions) -> Result<LaunchOrder, String> {
         existing_data: Default::default(),
         data_claims: Default::default(),
         is_secondary: false,
+        is_on_trial: false,
         runtime,
         secret_values: Default::default(),
         named_secret_values: Default::default(),

@@ -38,6 +38,12 @@ pub enum InjectedBug {
     StopAfterOthers,
     /// A task that is lost with its host counts as a failure of its version.
     BlameLostHosts,
+    /// Failed requests do not fail an update.
+    IgnoreTraffic,
+    /// The old task is killed at the switch.
+    DropStandby,
+    /// An update that takes over from another rolls back to that one's version.
+    ForgetWayBack,
     /// A pin does not record that a task has written its generation.
     ForgetGeneration,
     /// A restore replaces the pins with those of the backup.

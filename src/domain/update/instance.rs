@@ -12,8 +12,10 @@ pub enum NextStep {
     Nothing,
     /// Add a task.
     Add,
-    /// Kill the instance's task.
+    /// Kill the instance's task, or let its replacement take over.
     Kill,
+    /// Start a replacement beside the task, in an update with `switch`.
+    StartBeside,
     /// Wait for the task to start or stop.
     Wait,
     /// The task must keep running for this much longer.

@@ -25,6 +25,9 @@
 //! - A rollback skips unchanged instances, and does not wait for a host.
 //!
 //! Its order depends on the state of the job, so a new updater restores the instances in progress from the events.
+//!
+//! An update with `switch` is guarded. Its batch size limits the replacements that run beside old tasks, and at most
+//! one serving instance stops without one. It also fails if the new version fails its requests.
 
 mod config_match;
 mod diff;
@@ -36,6 +39,7 @@ mod status;
 mod strategy;
 #[cfg(test)]
 mod tests;
+mod traffic;
 mod updater;
 mod view;
 
@@ -50,5 +54,6 @@ pub use settings::{check_metadata, check_settings, irrelevant};
 pub use status::{awaiting, can_transition, failed, paused, resumed};
 #[cfg(test)]
 pub(crate) use strategy::next_group;
+pub use traffic::is_clearly_worse;
 pub use updater::{Direction, InstanceAction, Turn, TurnOutcome, UpdateHistory, Updater};
 pub use view::{Availability, JobView, RECONNECT_GRACE};

@@ -64,6 +64,9 @@ pub fn check_settings(
     if settings.progress_deadline_secs == Some(0) {
         return reject("progressDeadlineSecs must be positive.");
     }
+    if settings.switch && !(settings.overlap && settings.is_guarded()) {
+        return reject("switch cannot be combined with overlap=false or guarded=false.");
+    }
     if settings.sla_aware && config.sla_policy.is_none() {
         return reject("slaAware is true, but no task slaPolicy is specified.");
     }

@@ -108,6 +108,7 @@ fn next_steps_match_expected_table() {
                 NextStep::Kill => "kill",
                 NextStep::Wait => "wait",
                 NextStep::Watch(_) => "watch",
+                NextStep::StartBeside => "beside",
             };
             let wait = Duration::from_millis(500);
             let early_age = |at| Timestamp(1_499).since(at);
@@ -311,12 +312,28 @@ impl JobView for Job {
         false
     }
 
-    fn has_unconfirmed_ports(&self) -> bool {
+    fn waits_for_reports(&self) -> bool {
         false
     }
 
-    fn has_standby(&self, _: &ScheduledTask) -> bool {
+    fn has_replacement(&self, _: InstanceId) -> bool {
         false
+    }
+
+    fn can_start_beside(&self, _: &ScheduledTask, _: &TaskConfig) -> bool {
+        false
+    }
+
+    fn room(&self, _: &TaskConfig, _: usize) -> usize {
+        0
+    }
+
+    fn is_freeing_room(&self) -> bool {
+        false
+    }
+
+    fn traffic_failure(&self) -> Option<aurora_model::UpdateFailure> {
+        None
     }
 
     fn expects_agent(&self, _: &ScheduledTask) -> bool {
@@ -370,7 +387,8 @@ impl Job {
                     let config = Arc::clone(updater.target(act.instance).unwrap());
                     self.put(act.instance, &config, T::Pending);
                 }
-                NextStep::Nothing | NextStep::Wait | NextStep::Watch(_) => {}
+                NextStep::Nothing | NextStep::StartBeside | NextStep::Wait | NextStep::Watch(_) => {
+                }
             }
         }
         turn

@@ -1,7 +1,7 @@
 //! What an updater knows about its job.
 
 use aurora_base::clock::{Instant, Timestamp};
-use aurora_model::{InstanceId, ScheduledTask, TaskConfig, TaskId};
+use aurora_model::{InstanceId, ScheduledTask, TaskConfig, TaskId, UpdateFailure};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,11 +44,23 @@ pub trait JobView {
     /// Whether a task of a per-host job is on a host that has failed, which must not hold up the others.
     fn is_on_failed_host(&self, task: &ScheduledTask) -> bool;
 
-    /// Whether it is still in doubt that hosts can listen on the ports that the update adds.
-    fn has_unconfirmed_ports(&self) -> bool;
+    /// Whether hosts may yet report something that fails the update: a new port that is blocked, or failed requests.
+    fn waits_for_reports(&self) -> bool;
 
-    /// Whether a replacement runs beside a task, so that stopping it takes nothing down.
-    fn has_standby(&self, task: &ScheduledTask) -> bool;
+    /// Whether a replacement runs beside an instance's task, so that stopping that takes nothing down.
+    fn has_replacement(&self, instance: InstanceId) -> bool;
+
+    /// Whether a task can get a replacement with this configuration now, and has none yet.
+    fn can_start_beside(&self, task: &ScheduledTask, config: &TaskConfig) -> bool;
+
+    /// Returns how many tasks with this configuration fit beside the job's current ones, up to `wanted`.
+    fn room(&self, config: &TaskConfig, wanted: usize) -> usize;
+
+    /// Whether tasks that have been replaced are still stopping.
+    fn is_freeing_room(&self) -> bool;
+
+    /// Returns the failure of a new version that fails its requests.
+    fn traffic_failure(&self) -> Option<UpdateFailure>;
 
     /// Whether the agent of a task is disconnected, but may just be restarting or looking for the new leader.
     fn expects_agent(&self, task: &ScheduledTask) -> bool;

@@ -451,6 +451,7 @@ mod tests {
                 uses_proxy_protocol: false,
                 drain_secs: DRAIN_SECS_MAX,
                 target: None,
+                is_http: false,
             }],
             timeout_secs: 1,
             has_stop_signal: false,

@@ -487,7 +487,16 @@ impl Registration<'_> {
                     agent: self.agent.clone(),
                     report,
                 }),
+                AgentMessage::Traffic(counts) => Some(DriverEvent::Traffic {
+                    agent: self.agent.clone(),
+                    counts,
+                }),
                 AgentMessage::Usage(report) => {
+                    if let Some(memory) = report.memory() {
+                        let agent = self.agent.clone();
+                        self.emit(Some(DriverEvent::Memory { agent, memory }))
+                            .await?;
+                    }
                     let (agent, failures) = (self.agent.clone(), report.recent_failures());
                     if let Some(sink) = self.shared.usage.get() {
                         sink.handle_report(self.agent, self.host, report);

@@ -87,11 +87,14 @@ mod tests {
                 uses_proxy_protocol: false,
                 drain_secs: 0,
                 target: None,
+                is_http: false,
             },
             backends: ["local", "remote", "unknown"].map(backend).into(),
             linked: Vec::new(),
             peers: Vec::new(),
             is_host_local: false,
+            is_http: false,
+            is_watched: false,
         }];
         let mut routing = Routing {
             table: Some(Arc::new(RouteTable {

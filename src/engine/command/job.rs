@@ -39,6 +39,8 @@ pub struct DeployCommand {
     pub application: Option<Application>,
     /// Whether the change starts an empty data directory in place of an earlier one.
     pub replaces_data: bool,
+    /// Identifies the deploy across its jobs.
+    pub id: Option<String>,
     /// The change to the job, if any.
     pub change: Option<Command>,
 }

@@ -5,6 +5,7 @@ use super::capacity::{is_revocable, needs};
 use super::fixed_ports;
 use super::holds::Holds;
 use super::launches::Launches;
+use super::memory::MeasuredMemory;
 use super::pending::Group;
 use super::preempt::Preemption;
 use super::revocable::Revocable;
@@ -16,6 +17,7 @@ use crate::jobs::builds::Builds;
 use crate::options::EngineOptions;
 use crate::step::{Step, StepResult};
 use crate::timers::Timer;
+use crate::updates::is_switching;
 use aurora_base::clock::{Instant, Now};
 use aurora_domain::placement::{
     AgentHost, Demand, HostIndex, Limits, NearestFit, Scan, Search, assign_ports,
@@ -113,6 +115,7 @@ struct PlacementContext<'e> {
     launches: &'e Launches,
     strays: &'e Strays,
     holds: &'e Holds,
+    memory: &'e MeasuredMemory,
     preemption: &'e Preemption,
     revocable: &'e Revocable,
 }
@@ -139,8 +142,12 @@ impl<'e> PlacementContext<'e> {
             let reserved = self.holds.held(tables, &agent_host.agent, demand.config);
             left.minus(held).minus(reserved)
         };
+        let is_extra = task.is_secondary && is_switching(tables, task.job());
         let is_closed = |agent_host: &AgentHost| {
             let config = demand.config;
+            if is_extra && self.memory.room(tables, &agent_host.agent, &config.job) == 0 {
+                return true;
+            }
             self.failing.is_closed(&agent_host.agent, config, self.now)
                 || self.launches.busy.contains(&agent_host.agent)
                 || self.strays.blocks(&agent_host.agent, &config.job)
@@ -226,6 +233,7 @@ impl Engine {
                 launches: &self.leader.launches,
                 strays: &self.leader.strays,
                 holds: &self.leader.holds,
+                memory: &self.leader.memory,
                 preemption: &self.leader.preemption,
                 revocable: &self.leader.revocable,
             };

@@ -7,6 +7,7 @@ pub(crate) mod fixed_ports;
 pub(crate) mod holds;
 pub(crate) mod launches;
 pub(crate) mod limit_counts;
+pub(crate) mod memory;
 pub(crate) mod pending;
 pub(crate) mod preempt;
 pub(crate) mod revocable;

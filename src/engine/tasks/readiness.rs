@@ -31,7 +31,7 @@ pub(crate) struct Reported {
 /// A change to [`Readiness`] that is waiting for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ReadinessUpdate {
-    /// An update may expose new ports, which the agents must try to open before any task stops.
+    /// An update has changed the routes without a task: it exposes new ports, or starts or ends a watch.
     Ports,
     Reachable(AgentId),
     Report(TaskId, Reported),

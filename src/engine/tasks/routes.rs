@@ -170,6 +170,7 @@ fn task_routes(
     let is_routed = |task: &&Arc<ScheduledTask>| {
         let successor = || tables.active_instance(task.job(), task.instance);
         !task.is_secondary
+            || is_standby(tables, task)
             || task.status == ScheduleStatus::Killing
                 && successor().is_some_and(|it| it.agent.is_none())
     };
@@ -191,11 +192,32 @@ fn task_routes(
             if route.job == *task.job() {
                 // While a job changes to per-host, its old tasks still need the forwarders.
                 route.is_host_local &= is_host_local(&task.config, exposed);
-                add_backend(route, candidate, exposed, readiness, absent);
+                if is_standby(tables, task) {
+                    add_fallback(route, task, exposed);
+                } else {
+                    add_backend(route, candidate, exposed, readiness, absent);
+                }
             }
         }
     }
     by_port
+}
+
+/// Whether a task gets the traffic when no new one accepts it. Forwarders do that without a leader.
+fn is_standby(tables: &Tables, task: &ScheduledTask) -> bool {
+    let Some(record) = tables.updates().active_of(task.job()) else {
+        return false;
+    };
+    // An instance that a switch removes stays until the others have passed their watch.
+    let update = record.update();
+    let is_surplus = || {
+        update.desired_config(task.instance).is_none()
+            && update.affects(task.instance)
+            && tables.is_serving(record)
+    };
+    task.status == ScheduleStatus::Running
+        && update.settings.switch
+        && (record.is_standby(task) || is_surplus())
 }
 
 /// Finds the tasks that were given up because their agent did not respond. They may still be running, and an instance
@@ -276,7 +298,8 @@ fn add_update_routes(by_port: &mut BTreeMap<u16, Route>, tables: &Tables) {
         let desired = update.desired.iter().filter(|_| is_forward);
         for group in update.initial.iter().chain(desired) {
             for exposed in &group.config.runtime.expose {
-                route_of(by_port, &group.config, exposed);
+                let route = route_of(by_port, &group.config, exposed);
+                route.is_watched |= route.job == update.key.job && record.watches_traffic();
             }
         }
     }
@@ -290,14 +313,17 @@ fn route_of<'a>(
     by_port.entry(exposed.port).or_insert_with(|| Route {
         job: config.job.clone(),
         exposed: ExposedPort {
-            // Backends carry their own ports, and older agents would reject a table with this field.
+            // Backends carry their own ports, and older agents would reject a table with these fields.
             target: None,
+            is_http: false,
             ..exposed.clone()
         },
         backends: Vec::new(),
         linked: Vec::new(),
         peers: Vec::new(),
         is_host_local: is_host_local(config, exposed),
+        is_http: exposed.is_http,
+        is_watched: false,
     })
 }
 
@@ -333,25 +359,35 @@ fn add_backend(
     if is_unready && (task.status != Running || task.is_secondary) {
         return;
     }
-    let (Some(agent), Some(host), Some(port)) =
-        (&task.agent, &task.host, task.ports.get(&exposed.name))
-    else {
+    let Some(backend) = backend(task, exposed, is_fallback || is_unready) else {
         return;
     };
-    let list = if is_unready || task.config.runtime.has_private_network() {
+    if is_unready || task.config.runtime.has_private_network() {
+        route.linked.push(backend);
+    } else {
+        route.backends.push(backend);
+    }
+}
+
+fn add_fallback(route: &mut Route, task: &ScheduledTask, exposed: &ExposedPort) {
+    let list = if task.config.runtime.has_private_network() {
         &mut route.linked
     } else {
         &mut route.backends
     };
-    list.push(Backend {
+    list.extend(backend(task, exposed, true));
+}
+
+fn backend(task: &ScheduledTask, exposed: &ExposedPort, is_fallback: bool) -> Option<Backend> {
+    Some(Backend {
         task: task.id.clone(),
-        agent: agent.clone(),
-        host: host.to_string(),
+        agent: task.agent.clone()?,
+        host: task.host.as_ref()?.to_string(),
         address: None,
-        port: *port,
-        is_fallback: is_fallback || is_unready,
+        port: *task.ports.get(&exposed.name)?,
+        is_fallback,
         uses_proxy_protocol: exposed.uses_proxy_protocol,
         link_port: None,
         is_agent_unknown: false,
-    });
+    })
 }

@@ -39,6 +39,7 @@ mod spread;
 mod stopping;
 mod strays;
 mod stress;
+mod switch;
 mod temporary;
 mod update_stress;
 mod updates;

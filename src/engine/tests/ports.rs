@@ -23,6 +23,7 @@ fn exposing(number: i64, ports: &[u16]) -> TaskConfig {
         uses_proxy_protocol: false,
         drain_secs: 0,
         target: None,
+        is_http: false,
     };
     (config.is_service, config.runtime.expose) = (true, ports.iter().map(exposed).collect());
     config

@@ -23,6 +23,7 @@ pub(super) fn exposed(port: u16, priority: i32) -> TaskConfig {
             uses_proxy_protocol: false,
             drain_secs: 10,
             target: None,
+            is_http: false,
         }];
     })
 }

@@ -341,9 +341,11 @@ fn planned(world: &World, change: Option<Command>) -> Command {
             is_explicit: true,
             replaced_data: Default::default(),
             confirmations: 0,
+            last_change: None,
         }),
         replaces_data: false,
         change,
+        id: None,
     }))
 }
 

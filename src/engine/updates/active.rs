@@ -6,7 +6,8 @@ use crate::TaskChange;
 use aurora_base::clock::{Instant, Now};
 use aurora_domain::update::{Direction, UpdateHistory, Updater};
 use aurora_model::{
-    InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskId, UpdateKey, UpdateStatus,
+    AgentId, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskId, TaskTraffic, UpdateKey,
+    UpdateStatus,
 };
 use aurora_storage::{Tables, UpdateOp, UpdateRecord};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +35,8 @@ pub(crate) struct ActiveUpdates {
     pub(super) rolling: BTreeMap<JobKey, Rolling>,
     /// The new tasks in which a process has failed.
     pub(super) restarting: BTreeMap<TaskId, Restarting>,
+    /// The latest counts of each host that has any.
+    pub(crate) traffic: BTreeMap<AgentId, Vec<TaskTraffic>>,
     pub(super) term_start: Instant,
     marked: BTreeMap<JobKey, BTreeSet<InstanceId>>,
     due: BTreeSet<(Instant, JobKey, Option<InstanceId>)>,
@@ -127,6 +130,9 @@ impl ActiveUpdates {
         }
         if rolling.updater.is_working(task.instance) {
             self.mark(task.job().clone(), Some(task.instance));
+        } else if task.is_secondary {
+            // The next batch of a switch may be waiting for its room.
+            self.mark(task.job().clone(), None);
         }
     }
 
@@ -208,7 +214,13 @@ fn past(tables: &Tables, record: &UpdateRecord, direction: Direction) -> UpdateH
         match direction {
             Direction::Forward => since = record.created(),
             Direction::Back => {
-                past.unchanged = instances().filter(|i| !record.has_any_action(*i)).collect()
+                // An update that this one took over from may have changed an instance.
+                let is_initial = |i: &InstanceId| {
+                    let task = tables.active_instance(job, *i);
+                    task.is_none_or(|task| updates.initial_config(*i) == Some(&task.config))
+                };
+                let is_unchanged = |i: &InstanceId| !record.has_any_action(*i) && is_initial(i);
+                past.unchanged = instances().filter(is_unchanged).collect();
             }
         }
     }

@@ -14,14 +14,19 @@ pub(crate) mod processes;
 mod prune;
 mod start;
 mod superseded;
+mod takeover;
+mod traffic;
 mod turn;
 mod view;
 mod waits;
 
 pub(super) use active::ActiveUpdates;
+pub(super) use overlap::is_switching;
 pub(super) use start::update_diff;
+pub use takeover::replaced_update;
 
-use super::step::Step;
+use super::step::{Outgoing, Step};
+use super::tasks::readiness::ReadinessUpdate;
 use super::versions;
 use crate::command::UpdateCommand;
 use aurora_base::clock::{Instant, Now};
@@ -129,15 +134,23 @@ fn next_event(
 }
 
 fn add_event(step: &mut Step<'_>, key: &UpdateKey, event: UpdateEvent) {
-    let (record, status) = (step.tables.updates().get(key), event.status);
-    let from = record.map_or(status, |record| record.status());
-    step.context.count(transition_counter(status), 1);
+    let status = event.status;
+    store_event(step, key, event);
+    overlap::kill_unused(step, &key.job);
+    versions::follow_update(step, key, status);
+}
+
+fn store_event(step: &mut Step<'_>, key: &UpdateKey, event: UpdateEvent) {
+    if is_switching(&step.tables, &key.job) {
+        // The status decides whether the forwarders report their counts.
+        step.outbox
+            .push(Outgoing::Readiness(ReadinessUpdate::Ports));
+    }
+    step.context.count(transition_counter(event.status), 1);
     step.apply(Op::Update(UpdateOp::Event {
         key: key.clone(),
         event,
     }));
-    overlap::follow_status(step, key, from, status);
-    versions::follow_update(step, key, status);
 }
 
 /// Returns the counter for update transitions into `status`.

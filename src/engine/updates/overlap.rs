@@ -5,17 +5,21 @@
 //! and failure limit. When it is due to take over, the updater is shown the old task again, and the step that kills
 //! that task also swaps the two.
 //!
-//! All state is in the tasks, so a new leader simply continues.
+//! With `switch`, the replacements of a batch are due together, as soon as all are ready. The old task is not killed
+//! then, but becomes a standby, and the watch starts again. In a rollback, the standby is a replacement that is ready.
+//!
+//! The role of a secondary task follows from its configuration. All state is in the tasks, so a new leader
+//! simply continues.
 
 use super::super::commands::check_quota;
 use super::super::step::{Reason, Step};
 use super::view::UpdatedJob;
-use aurora_domain::update::{Availability, InjectedBug, JobView, overlap_conflict, resumed};
+use aurora_domain::quota::Consumption;
+use aurora_domain::update::{Availability, InjectedBug, JobView, overlap_conflict};
 use aurora_model::{
-    Cause, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, UpdateKey,
-    UpdateStatus,
+    Cause, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, UpdateStatus,
 };
-use aurora_storage::{Op, Tables};
+use aurora_storage::{Op, Tables, UpdateRecord};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,6 +40,10 @@ impl UpdatedJob<'_> {
         if let Some(new) = replacement(tables, task.job(), task.instance) {
             return if self.is_due(task, new) { task } else { new };
         }
+        // A switch waits between its batches instead, so that an open connection does not delay its verdict.
+        if self.record.update().settings.switch {
+            return task;
+        }
         // The instance is not done while its previous task is stopping, since the next one may need that room.
         let stopping = tables.secondary_tasks_of(task.job(), task.instance).next();
         let stopping = stopping.filter(|_| task.status == ScheduleStatus::Running);
@@ -55,28 +63,91 @@ impl UpdatedJob<'_> {
             // If the replacement could not start even without the old task, that one keeps running.
             return age >= PENDING_MIN
                 && !is_lost
-                && (age >= PENDING_MAX && was_rejected()
-                    || !self.forecast().has_room(&new.config, 1))
+                && (age >= PENDING_MAX && was_rejected() || !self.has_room_for(new))
                 && self.engine.unavailable_secrets(&new.config).is_none()
                 && self.forecast().will_place_without(new, old);
         }
-        // The watch is not worth an outage, and in a rollback the old task is the suspect one.
+        if self.availability(new) != Availability::Up && !InjectedBug::HandOverUnready.is_on() {
+            return false;
+        }
+        // Waiting is not worth an outage, and in a rollback the old task is the suspect one.
         let is_urgent = old.status != ScheduleStatus::Running
             || self.engine.is_reported_unready(old)
             || self.record.status() == UpdateStatus::RollingBack;
-        (self.availability(new) == Availability::Up || InjectedBug::HandOverUnready.is_on())
-            && (is_urgent || age >= self.record.update().settings.min_wait())
+        if is_urgent {
+            return true;
+        }
+        let settings = &self.record.update().settings;
+        if settings.switch {
+            return self.is_batch_ready();
+        }
+        age >= settings.min_wait()
+    }
+
+    fn has_room_for(&self, new: &ScheduledTask) -> bool {
+        if self.record.update().settings.switch {
+            // The quota already includes the task.
+            let room = self
+                .forecast()
+                .switch_room(&new.config, 1, &Consumption::default());
+            return room > 0;
+        }
+        self.forecast().has_room(&new.config, 1)
+    }
+
+    /// Whether the replacements of a switch are ready, apart from those that have found no host.
+    pub(super) fn is_batch_ready(&self) -> bool {
+        let is_awaited = |task: &Arc<ScheduledTask>| match task.status {
+            ScheduleStatus::Pending => {
+                self.age(task.last_event_at().unwrap_or_default()) < PENDING_MIN
+            }
+            _ => self.availability(task) != Availability::Up,
+        };
+        let check = || !self.replacements().any(is_awaited);
+        *self.is_batch_ready.get_or_init(check)
+    }
+
+    pub(super) fn replacements(&self) -> impl Iterator<Item = &Arc<ScheduledTask>> {
+        let tasks = self.engine.head.secondary_tasks(&self.record.key().job);
+        tasks.filter(|task| is_kept(task) && self.record.is_replacement(task))
     }
 }
 
-/// Returns the task that has been started to replace an instance's current one.
+fn is_kept(task: &ScheduledTask) -> bool {
+    task.status != ScheduleStatus::Killing
+}
+
+/// Whether the job has an active update with `switch`.
+pub(crate) fn is_switching(tables: &Tables, job: &JobKey) -> bool {
+    let record = tables.updates().active_of(job);
+    record.is_some_and(|it| it.update().settings.switch)
+}
+
+/// Returns the task that is to replace an instance's current one.
 pub(super) fn replacement<'t>(
     tables: &'t Tables,
     job: &JobKey,
     instance: InstanceId,
 ) -> Option<&'t Arc<ScheduledTask>> {
+    let record = tables.updates().active_of(job)?;
     let mut tasks = tables.secondary_tasks_of(job, instance);
-    tasks.find(|task| task.status != ScheduleStatus::Killing)
+    tasks.find(|task| is_kept(task) && record.is_replacement(task))
+}
+
+/// Whether `old` needs a replacement and may have one beside it, if there is room.
+pub(super) fn may_start_beside(tables: &Tables, old: &ScheduledTask, config: &TaskConfig) -> bool {
+    // A partitioned task may still be serving.
+    if !matches!(
+        old.status,
+        ScheduleStatus::Partitioned | ScheduleStatus::Running
+    ) {
+        return false;
+    }
+    if replacement(tables, old.job(), old.instance).is_some() && !InjectedBug::ReplaceTwice.is_on()
+    {
+        return false;
+    }
+    overlap_conflict(&old.config, config).is_none()
 }
 
 /// Starts a replacement beside `old`, unless it has one or must stop first. Returns whether it did.
@@ -85,14 +156,8 @@ pub(super) fn start_beside(
     old: &ScheduledTask,
     config: &Arc<TaskConfig>,
 ) -> bool {
-    // A partitioned task may still be serving.
-    let can_start = matches!(
-        old.status,
-        ScheduleStatus::Partitioned | ScheduleStatus::Running
-    ) && (replacement(&step.tables, old.job(), old.instance).is_none()
-        || InjectedBug::ReplaceTwice.is_on())
-        && overlap_conflict(&old.config, config).is_none()
-        && check_quota(step, config, 1).is_ok();
+    let can_start =
+        may_start_beside(&step.tables, old, config) && check_quota(step, config, 1).is_ok();
     if can_start {
         let reason = Reason::new(Cause::Update, "Starts beside the task that it replaces.");
         let op = Op::AddSecondaryTask {
@@ -120,26 +185,69 @@ pub(super) fn hand_over(step: &mut Step<'_>, old: &ScheduledTask) -> bool {
     new.status.is_assigned()
 }
 
-/// Kills an update's replacements if it ends or turns back. A pause keeps them, or an update with intermittent pulses
-/// might never finish.
-pub(super) fn follow_status(
-    step: &mut Step<'_>,
-    key: &UpdateKey,
-    from: UpdateStatus,
-    to: UpdateStatus,
-) {
-    if (!to.is_active() || resumed(from) != resumed(to)) && !InjectedBug::KeepReplacements.is_on() {
-        let tasks = step.tables.secondary_tasks(&key.job);
-        for instance in Vec::from_iter(tasks.map(|task| task.instance)) {
-            cancel(step, key, instance);
-        }
+/// Starts the watch of the task that has just taken over from `old` in a switch. Returns whether `old` stays as its
+/// standby.
+pub(super) fn begin_watch(step: &mut Step<'_>, record: &UpdateRecord, old: &ScheduledTask) -> bool {
+    if !record.update().settings.switch || record.status() != UpdateStatus::RollingForward {
+        return false;
+    }
+    let new = step
+        .tables
+        .active_instance(old.job(), old.instance)
+        .cloned();
+    let Some(new) = new.filter(|it| it.id != old.id && it.status == ScheduleStatus::Running) else {
+        return false;
+    };
+    // A task is watched from its last event on.
+    let message = format!("Took over in job update {}", record.key().id);
+    step.note(&new, Reason::new(Cause::Update, message));
+    let is_standby = step
+        .tables
+        .task(&old.id)
+        .is_some_and(|it| record.is_standby(it));
+    is_standby && old.status == ScheduleStatus::Running && !InjectedBug::DropStandby.is_on()
+}
+
+/// Gives an instance back to its standby, if it has one. That is for a failure that the update tolerates.
+pub(super) fn hand_back(step: &mut Step<'_>, record: &UpdateRecord, instance: InstanceId) {
+    let is_running_standby = |task: &&Arc<ScheduledTask>| {
+        task.status == ScheduleStatus::Running && record.is_standby(task)
+    };
+    let tasks = step.tables.secondary_tasks_of(&record.key().job, instance);
+    let standby = tasks.filter(is_running_standby).last().cloned();
+    if let Some(standby) = standby {
+        let task = standby.id.clone();
+        step.apply(Op::HandOver { task });
     }
 }
 
-/// Kills the replacement of an instance, if it has one that has not taken over.
-pub(super) fn cancel(step: &mut Step<'_>, key: &UpdateKey, instance: InstanceId) {
-    if let Some(task) = replacement(&step.tables, &key.job, instance).cloned() {
-        let message = format!("Killed before it took over in job update {}", key.id);
+/// Kills the secondary tasks that the job's active update does not need, or all if it has none. A pause keeps them, or
+/// an update with intermittent pulses might never finish.
+pub(super) fn kill_unused(step: &mut Step<'_>, job: &JobKey) {
+    if InjectedBug::KeepReplacements.is_on() {
+        return;
+    }
+    let record = step.tables.updates().active_of(job).cloned();
+    let is_needed = |task: &ScheduledTask| {
+        record
+            .iter()
+            .any(|it| it.is_replacement(task) || it.is_standby(task))
+    };
+    let tasks = step.tables.secondary_tasks(job);
+    let unused = tasks.filter(|task| !is_needed(task)).cloned().collect();
+    kill(step, unused);
+}
+
+/// Kills the secondary tasks of an instance whose turn is over.
+pub(super) fn kill_secondary(step: &mut Step<'_>, job: &JobKey, instance: InstanceId) {
+    let tasks = step.tables.secondary_tasks_of(job, instance);
+    let tasks = tasks.cloned().collect();
+    kill(step, tasks);
+}
+
+fn kill(step: &mut Step<'_>, tasks: Vec<Arc<ScheduledTask>>) {
+    for task in tasks.iter().filter(|task| is_kept(task)) {
+        let message = "Killed because another task serves its instance after a job update.";
         let reason = Reason::new(Cause::Update, message);
         step.transition(&task.id, ScheduleStatus::Killing, reason);
     }

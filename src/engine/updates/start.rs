@@ -2,7 +2,7 @@
 
 use super::super::commands::check_size;
 use super::super::step::{Outgoing, Step};
-use super::transition_counter;
+use super::{overlap, takeover, transition_counter};
 use crate::command::UpdateRequest;
 use crate::jobs::per_host;
 use crate::jobs::per_host::Connections;
@@ -28,8 +28,10 @@ pub(super) fn start(
         let message = "Cron jobs may only be created/updated by calling scheduleCronJob.";
         return Err(Reply::invalid(message));
     }
-    let diff = changes(step, request)?;
-    if diff.is_empty() {
+    let mut diff = changes(step, request)?;
+    if let Some(previous) = takeover::replaced_update(&step.tables, request) {
+        takeover::take_over(step, &previous, &mut diff, request.instance_count, user);
+    } else if diff.is_empty() {
         let message = "Job is unchanged by proposed update.";
         return Ok(Reply::with(ReplyCode::Ok, message));
     }
@@ -55,6 +57,7 @@ pub(super) fn start(
             .push(Outgoing::Readiness(ReadinessUpdate::Ports));
     }
     step.apply(Op::Update(UpdateOp::Start { update, event }));
+    overlap::kill_unused(step, job);
     step.context.count(transition_counter(status), 1);
     let count = request.instance_count.into();
     step.context.count("thrift_workload_startJobUpdate", count);

@@ -82,6 +82,10 @@ impl Engine {
             instances.extend(polled);
         }
         let view = UpdatedJob::new(self, &record, now);
+        if update.settings.switch && view.is_batch_ready() {
+            // The last replacement to become ready lets all of them take over.
+            instances.extend(view.replacements().map(|task| task.instance));
+        }
         let turn = rolling.updater.evaluate(instances, &view);
         let explanation = match &turn.outcome {
             TurnOutcome::Failed(failure) => Some(view.explain(failure)),
@@ -104,11 +108,8 @@ impl Engine {
                 .updates
                 .mark_at(now.mono + pause, job.clone(), instance);
         }
-        let is_per_host = record
-            .update()
-            .desired
-            .iter()
-            .any(|it| it.config.runtime.is_per_host);
+        let mut desired = update.desired.iter();
+        let is_per_host = desired.any(|it| it.config.runtime.is_per_host);
         let hold = self.context.options.update_affinity;
         if let Some(hold) = hold.or(is_per_host.then_some(PER_HOST_HOLD)) {
             self.reserve_for_updates(now, after.reserved, hold);
@@ -183,9 +184,12 @@ fn apply_turn(
         if act.event == Some(rolling.updater.direction().started()) {
             skip_penalty(step, rolling, act.instance);
         }
-        // The instance has failed, or has given up its turn.
-        if act.need == NextStep::Nothing && act.event != Some(rolling.updater.direction().done()) {
-            overlap::cancel(step, &rolling.key, act.instance);
+        if act.event == Some(UpdateAction::UpdateFailed) {
+            overlap::hand_back(step, record, act.instance);
+        }
+        // The instance is done, has failed, or has given up its turn.
+        if act.need == NextStep::Nothing {
+            overlap::kill_secondary(step, &rolling.key.job, act.instance);
         }
         let notes = ActionOutputs {
             events: &mut events,
@@ -277,37 +281,73 @@ fn apply_action(
                 step.add_tasks(&config, std::iter::once(instance), Cause::Update.into());
             }
         }
-        NextStep::Kill => {
-            let job = &record.key().job;
-            let Some(task) = step.tables.active_instance(job, instance).cloned() else {
-                return;
-            };
-            let next = rolling.updater.target(instance);
-            let beside = next.filter(|_| record.update().settings.overlap);
-            if beside.is_some_and(|next| overlap::start_beside(step, &task, next))
-                || !is_allowed(step, rolling, record, &task, &mut notes)
-            {
-                return;
-            }
-            let is_placed = overlap::hand_over(step, &task);
-            let reason = format!("Killed for job update {}", record.key().id);
-            step.transition(
-                &task.id,
-                ScheduleStatus::Killing,
-                Reason::new(Cause::Update, reason),
-            );
-            let next = rolling.updater.target(instance);
-            let agent = task.agent.clone().filter(|_| task.status.is_assigned());
-            if let Some(agent) = agent
-                && !is_placed
-                && next.is_some_and(|next| {
-                    next.runtime.is_per_host || fits_in_place(&task.config, next)
-                })
-            {
-                let key = (task.job().clone(), instance);
-                notes.after.reserved.push((key, agent));
+        NextStep::StartBeside => {
+            let task = step
+                .tables
+                .active_instance(&record.key().job, instance)
+                .cloned();
+            if let (Some(task), Some(next)) = (task, rolling.updater.target(instance)) {
+                overlap::start_beside(step, &task, next);
             }
         }
+        NextStep::Kill => {
+            if let Some(task) = step
+                .tables
+                .active_instance(&record.key().job, instance)
+                .cloned()
+            {
+                replace(step, rolling, record, &task, &mut notes);
+            }
+        }
+    }
+}
+
+/// Takes the next step toward the end of an instance's current task.
+fn replace(
+    step: &mut Step<'_>,
+    rolling: &mut Rolling,
+    record: &UpdateRecord,
+    task: &Arc<ScheduledTask>,
+    notes: &mut ActionOutputs<'_>,
+) {
+    let (instance, settings) = (task.instance, &record.update().settings);
+    let next = rolling.updater.target(instance).cloned();
+    // In a switch, the updater has already found that no replacement can start.
+    if settings.overlap
+        && !settings.switch
+        && let Some(next) = &next
+        && overlap::start_beside(step, task, next)
+    {
+        return;
+    }
+    if !is_allowed(step, rolling, record, task, notes) {
+        return;
+    }
+    let is_placed = overlap::hand_over(step, task);
+    if overlap::begin_watch(step, record, task) {
+        return;
+    }
+    let reason = Reason::new(
+        Cause::Update,
+        format!("Killed for job update {}", record.key().id),
+    );
+    step.transition(&task.id, ScheduleStatus::Killing, reason);
+    let Some(next) = next.filter(|_| !is_placed) else {
+        return;
+    };
+    if settings.switch && task.status == ScheduleStatus::Running {
+        let action = rolling.updater.direction().started();
+        let text = "No second task fits beside the previous one, so that stops first.";
+        notes
+            .events
+            .push(event(step, record, instance, action, Some(text)));
+    }
+    if let Some(agent) = &task.agent
+        && task.status.is_assigned()
+        && (next.runtime.is_per_host || fits_in_place(&task.config, &next))
+    {
+        let key = (task.job().clone(), instance);
+        notes.after.reserved.push((key, agent.clone()));
     }
 }
 

@@ -1,13 +1,14 @@
 //! The engine's state as an updater sees it, and the explanation of a failure.
 
 use super::super::Engine;
+use super::overlap;
 use crate::jobs::per_host::Vacancies;
 use crate::view::Forecast;
 use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::format;
 use aurora_domain::lifecycle::is_presumed_lost;
 use aurora_domain::placement::PendingReason;
-use aurora_domain::update::{Availability, InjectedBug, JobView};
+use aurora_domain::update::{Availability, InjectedBug, JobView, overlap_conflict};
 use aurora_model::{
     AgentId, InstanceId, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, UpdateFailure,
     UpdateFailureCause as Cause,
@@ -23,6 +24,9 @@ pub(super) struct UpdatedJob<'a> {
     pub(super) record: &'a UpdateRecord,
     now: Now,
     forecast: OnceCell<Forecast>,
+    pub(super) is_batch_ready: OnceCell<bool>,
+    /// Whether one more replacement of a switch fits.
+    has_room: OnceCell<bool>,
     vacancies: OnceCell<Vacancies<'a>>,
     /// The latest forecast for tasks without data, which holds for all that share their configuration.
     placeable: Cell<Option<(*const TaskConfig, bool)>>,
@@ -35,6 +39,8 @@ impl<'a> UpdatedJob<'a> {
             record,
             now,
             forecast: OnceCell::new(),
+            is_batch_ready: OnceCell::new(),
+            has_room: OnceCell::new(),
             vacancies: OnceCell::new(),
             placeable: Cell::new(None),
         }
@@ -54,6 +60,10 @@ impl<'a> UpdatedJob<'a> {
                 options.agent_reconnect_timeout.is_none() || InjectedBug::TrustUnseenAgents.is_on()
             }
         }
+    }
+
+    pub(super) fn is_reachable_task(&self, task: &ScheduledTask) -> bool {
+        task.agent.as_ref().is_some_and(|it| self.is_reachable(it))
     }
 
     /// Whether an unplaced task's instance may still be running on a host that cannot be reached.
@@ -93,6 +103,7 @@ impl<'a> UpdatedJob<'a> {
         match failure.cause {
             Cause::TaskExited => format!("Latest failure: instance {instance} exited."),
             Cause::BuildFailed => format!("{name} could not be built"),
+            Cause::FailedRequests => self.describe_traffic(),
             Cause::CrashLoop => format!("{name} is in a crash loop{detail}"),
             Cause::Unplaceable if status == ScheduleStatus::Running => {
                 let new = self.record.update().desired.as_ref();
@@ -195,9 +206,7 @@ impl JobView for UpdatedJob<'_> {
             ..old.clone()
         };
         // With `overlap`, the replacement may already occupy its room. Mesos does not announce a full host.
-        head.secondary_tasks_of(old.job(), old.instance)
-            .next()
-            .is_some()
+        overlap::replacement(head, old.job(), old.instance).is_some()
             || !self.keeps_for_ports(old)
                 && (old.agent.as_ref().is_some_and(|it| hosts.get(it).is_none())
                     || self.forecast().will_place_without(&new(), old))
@@ -215,13 +224,37 @@ impl JobView for UpdatedJob<'_> {
             && self.vacancies().is_served
     }
 
-    fn has_unconfirmed_ports(&self) -> bool {
-        self.waits_for_ports()
+    fn waits_for_reports(&self) -> bool {
+        self.waits_for_ports() || self.waits_for_counts()
     }
 
-    fn has_standby(&self, task: &ScheduledTask) -> bool {
-        let new = super::overlap::replacement(&self.engine.head, task.job(), task.instance);
+    fn has_replacement(&self, instance: InstanceId) -> bool {
+        let new = overlap::replacement(&self.engine.head, &self.record.key().job, instance);
         new.is_some_and(|it| it.agent.is_some())
+    }
+
+    fn can_start_beside(&self, task: &ScheduledTask, config: &TaskConfig) -> bool {
+        overlap::may_start_beside(&self.engine.head, task, config)
+            && *self.has_room.get_or_init(|| self.room(config, 1) > 0)
+    }
+
+    fn room(&self, config: &TaskConfig, wanted: usize) -> usize {
+        let mut initial = self.record.update().initial.iter();
+        if initial.any(|old| overlap_conflict(&old.config, config).is_some()) {
+            return 0;
+        }
+        let used = self.engine.head.consumption(config.job.role());
+        let wanted = u32::try_from(wanted).unwrap_or(u32::MAX);
+        self.forecast().switch_room(config, wanted, &used) as usize
+    }
+
+    fn is_freeing_room(&self) -> bool {
+        let mut tasks = self.engine.head.secondary_tasks(&self.record.key().job);
+        tasks.any(|it| it.status == ScheduleStatus::Killing && self.is_reachable_task(it))
+    }
+
+    fn traffic_failure(&self) -> Option<UpdateFailure> {
+        self.judge_traffic()
     }
 
     fn expects_agent(&self, task: &ScheduledTask) -> bool {

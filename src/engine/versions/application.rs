@@ -5,7 +5,7 @@ use crate::command::DeployCommand;
 use crate::commands;
 use crate::step::Step;
 use aurora_model::JobKey;
-use aurora_storage::{Application, DataPin, JobKind, JobRecord, Reply, VersionOp};
+use aurora_storage::{Application, DataPin, DeployedChange, JobKind, JobRecord, Reply, VersionOp};
 
 /// Runs a step of a deploy. The check and the change are one step of the engine, so nothing can come between them.
 pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
@@ -20,6 +20,7 @@ pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
         mark_data_replaced(step, job);
     }
     let change = command.change.as_ref();
+    let newest = step.tables.job_record(job).map(|it| it.newest().number);
     let reply = change.map_or_else(Reply::ok, |change| commands::run(step, change));
     if let Some(application) = &command.application {
         let Some(record) = adopt(step, job) else {
@@ -29,6 +30,16 @@ pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
         if let Some(old) = record.application() {
             application.replaced_data.clone_from(&old.replaced_data);
             application.confirmations = old.confirmations.wrapping_add(change.is_none().into());
+            application.last_change.clone_from(&old.last_change);
+        }
+        let is_tracked = command.id.is_some() || application.last_change.is_some();
+        if change.is_some() && is_tracked && step.context.level >= DeployedChange::LEVEL {
+            let number = record.newest().number;
+            application.last_change = Some(DeployedChange {
+                deploy: command.id.clone(),
+                at: step.now.wall,
+                version: if Some(number) == newest { 0 } else { number },
+            });
         }
         set(step, &record, Some(application));
     }

@@ -90,7 +90,10 @@ fn revert(
         let message = format!("Already reverting {key} to version {}.", current.reverts_to);
         return ok(message).map(|it| it.with_result(ReplyResult::Update(update.key().clone())));
     }
-    check_not_updating(step, key)?;
+    let active = step.tables.updates().active_of(key);
+    if !active.is_some_and(|update| update.is_replaceable()) {
+        check_not_updating(step, key)?;
+    }
     if is_repeat && number.is_none() && current.is_good {
         return Err(Reply::invalid(format!(
             "Job {key} was already reverted to version {}. To revert it again, specify a version.",
@@ -388,7 +391,6 @@ fn stop(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Re
     }
     let mut message = format!("Stopped {key}.");
     if let Some(update) = update {
-        let current = record.current();
         let abort = UpdateCommand::Change {
             key: update.key().clone(),
             change: UpdateChange::Abort,
@@ -396,10 +398,7 @@ fn stop(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Re
             user: user.to_owned(),
         };
         updates::run(step, &abort)?;
-        let is_deploying = current.update.as_ref() == Some(&update.key().id);
-        if is_deploying && record.version(current.replaces).is_some() {
-            super::set_current(step, key, current.replaces);
-        }
+        super::discard_update(step, update.key());
         message = format!("Aborted the active update and stopped {key}.");
     }
     let cron = suspend_cron_entry(step, key);

@@ -210,7 +210,9 @@ fn submit(step: &mut Step<'_>, mut new: JobVersion) {
         return apply(step, VersionOp::Put(Arc::new(new)));
     };
     let current = record.current();
-    if current.matches(&new.job) {
+    // Ending an update has made the target of a revert current. Without a number, a repeated revert would go on.
+    let ends_update = new.reverts_to != 0 && record.newest().outcome == VersionOutcome::Aborted;
+    if current.matches(&new.job) && !ends_update {
         let mut merged = JobVersion::clone(current);
         // A failed scale-up does not invalidate a version that was already deployed.
         if new.update.is_none() || !current.is_good {
@@ -280,6 +282,17 @@ pub(super) fn follow_update(step: &mut Step<'_>, key: &UpdateKey, status: Update
         && record.version(version.replaces).is_some()
     {
         set_current(step, job, version.replaces);
+    }
+}
+
+/// Makes the version before that of an unfinished update current again.
+pub(super) fn discard_update(step: &mut Step<'_>, key: &UpdateKey) {
+    let Some(record) = step.tables.stored_record(&key.job).cloned() else {
+        return;
+    };
+    let current = record.current();
+    if current.update.as_ref() == Some(&key.id) && record.version(current.replaces).is_some() {
+        set_current(step, &key.job, current.replaces);
     }
 }
 

@@ -8,6 +8,7 @@ use crate::jobs::expose;
 use crate::jobs::per_host::Connections;
 use crate::placement::capacity::{is_revocable, needs};
 use crate::placement::holds::Holds;
+use crate::placement::memory::MeasuredMemory;
 use crate::placement::revocable::Revocable;
 use crate::step::Step;
 use crate::{Engine, EngineOptions, commands, updates};
@@ -15,6 +16,7 @@ use aurora_base::clock::Now;
 use aurora_base::rng::Rng;
 use aurora_domain::placement::{AgentHost, Demand, Limits, evaluate};
 use aurora_domain::preemption::VictimFilter;
+use aurora_domain::quota::{self, Consumption};
 use aurora_domain::update::{Diff, RECONNECT_GRACE};
 use aurora_model::{AgentId, Resources, ScheduleStatus, ScheduledTask, TaskConfig};
 use aurora_storage::{Op, Reply, ReplyCode, Tables};
@@ -28,6 +30,7 @@ pub struct Forecast {
     pub(super) hosts: OrdMap<AgentId, Arc<AgentHost>>,
     revocable: Revocable,
     holds: Holds,
+    memory: MeasuredMemory,
     pub(super) tables: Tables,
     /// Whether an agent may be about to reconnect.
     pub(super) expects_agents: bool,
@@ -40,6 +43,7 @@ impl Engine {
             hosts: self.leader.hosts.snapshot(),
             revocable: self.leader.revocable.clone(),
             holds: self.leader.holds.clone(),
+            memory: self.leader.memory.clone(),
             tables: self.head.clone(),
             expects_agents: self.expects_agents(self.seen_at),
         }
@@ -117,9 +121,25 @@ impl Forecast {
     }
 
     /// Whether `count` more tasks will fit without preemption. They must have neither data nor fixed ports.
-    pub fn has_room(&self, config: &TaskConfig, mut count: u32) -> bool {
+    pub fn has_room(&self, config: &TaskConfig, count: u32) -> bool {
+        self.room(config, count, |_| u64::MAX) == count
+    }
+
+    /// Returns how many replacements of a switch fit beside the job's tasks, up to `wanted`. Unlike
+    /// [`Self::has_room`], it considers the measured memory, and the quota of a role that has `used` so much.
+    pub fn switch_room(&self, config: &TaskConfig, wanted: u32, used: &Consumption) -> u32 {
+        let by_memory = |agent: &AgentId| self.memory.room(&self.tables, agent, &config.job);
+        let on_hosts = self.room(config, wanted, by_memory);
+        let quota = self.tables.quota(config.job.role()).unwrap_or_default();
+        let is_allowed = |count: &u32| quota::check_addition(quota, used, config, *count).is_ok();
+        (1..=on_hosts).rev().find(is_allowed).unwrap_or(0)
+    }
+
+    /// Returns how many more tasks will fit, up to `wanted` in total and `most` on each host.
+    fn room(&self, config: &TaskConfig, wanted: u32, most: impl Fn(&AgentId) -> u64) -> u32 {
         let need = needs(config, self.options.executor_overhead);
         let (demand, mut limits) = (Demand { config, need }, self.lasting_limits(config));
+        let mut count = 0;
         for agent_host in self
             .hosts
             .values()
@@ -127,17 +147,23 @@ impl Forecast {
         {
             let host = agent_host.candidate();
             let mut free = self.eventual_capacity(agent_host, config, false);
-            while count > 0 && evaluate(&demand, &host, limits.as_ref(), || free).is_none() {
-                (count, free) = (count - 1, free.minus(need));
+            for _ in 0..most(&agent_host.agent) {
+                if count == wanted || evaluate(&demand, &host, limits.as_ref(), || free).is_some() {
+                    break;
+                }
+                (count, free) = (count + 1, free.minus(need));
                 if let Some(limits) = &mut limits {
                     limits.add(&agent_host.attributes);
                 }
             }
-            if count == 0 {
-                return true;
+            if count == wanted {
+                return count;
             }
         }
-        self.expects_agents && self.has_unseen_hosts()
+        if self.expects_agents && self.has_unseen_hosts() {
+            return wanted;
+        }
+        count
     }
 
     pub(super) fn connections(&self) -> Connections {

@@ -7,7 +7,7 @@ use std::fmt::Display;
 
 /// Size limit for incomplete headers or an incomplete chunk size line.
 const PENDING_BYTES_MAX: usize = 64 << 10;
-pub(super) const NOT_HTTP: &str = "the response is not HTTP";
+pub(crate) const NOT_HTTP: &str = "the response is not HTTP";
 
 /// Encodes a request. A POST has a body, which may be empty; each line of `headers` ends in CRLF.
 pub(crate) fn encode_request(

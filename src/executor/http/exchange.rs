@@ -10,6 +10,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 
 /// [`Exchange::poll`] truncates a longer response.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
+pub(crate) const NO_RESPONSE: &str = "connection closed without a response";
 
 /// The result of one attempt to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,7 +128,7 @@ impl Exchange {
                 (Ok(Progress::Blocked), _) if now < self.deadline => return None,
                 (Ok(Progress::Blocked), 0) => return fail("timed out waiting for a response"),
                 (Ok(Progress::Blocked), _) => return fail("timed out reading the response"),
-                (Ok(Progress::Closed), 0) => return fail("connection closed without a response"),
+                (Ok(Progress::Closed), 0) => return fail(NO_RESPONSE),
                 (Ok(Progress::Closed), _) => break,
                 (Err(error), _) => return Some(Err(error)),
             }

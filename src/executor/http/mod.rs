@@ -4,8 +4,8 @@ mod codec;
 mod exchange;
 mod redirect;
 
-pub(crate) use codec::{Response, encode_request};
-pub(crate) use exchange::{Exchange, Progress};
+pub(crate) use codec::{NOT_HTTP, Response, encode_request};
+pub(crate) use exchange::{Exchange, NO_RESPONSE, Progress};
 
 use super::mask::Mask;
 use aurora_base::clock::Instant;
@@ -155,6 +155,10 @@ impl Call {
             };
             let rejected = match result {
                 Err(error) if error.kind() == ErrorKind::ConnectionRefused => Some(error),
+                // A server that closes the connection before it has read the request resets it.
+                Err(error) if error.kind() == ErrorKind::ConnectionReset => {
+                    return Some(Err(NO_RESPONSE.to_owned()));
+                }
                 result => return Some(result.map_err(|error| error.to_string())),
             };
             match connect(

@@ -4,8 +4,10 @@ use super::definition::ExposedPorts;
 use aurora_base::clock::Instant;
 use std::time::Duration;
 
-/// Interval between probes until a port is ready for the first time. A deployment waits for that.
-const STARTUP_INTERVAL: Duration = Duration::from_millis(100);
+/// Bounds of the interval between probes until a port is ready for the first time. A deploy waits for that, so it is a
+/// tenth of the time so far.
+const STARTUP_INTERVAL_MIN: Duration = Duration::from_millis(10);
+const STARTUP_INTERVAL_MAX: Duration = Duration::from_millis(100);
 /// Interval between probes afterwards.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Number of consecutive failures that leave a port ready, because a busy server may respond late to one probe.
@@ -83,7 +85,8 @@ impl PortChecks {
         let interval = if port.was_ready {
             INTERVAL
         } else {
-            STARTUP_INTERVAL
+            let waited = now.since(self.started.unwrap_or(now));
+            (waited / 10).clamp(STARTUP_INTERVAL_MIN, STARTUP_INTERVAL_MAX)
         };
         port.due = Some(now + interval);
     }

@@ -124,7 +124,7 @@ pub(super) fn agent_message(message: &mut AgentMessage) -> Checked {
             check(is_valid, "length of a reason")
         }
         AgentMessage::Data(it) => data_report(it),
-        AgentMessage::Heartbeat => Ok(()),
+        AgentMessage::Heartbeat | AgentMessage::Traffic(_) => Ok(()),
         AgentMessage::Hello(it) => hello(it),
         AgentMessage::Report(it) => report(it),
         AgentMessage::Tasks { reports, .. } => {

@@ -31,7 +31,7 @@ use aurora_base::tagged::{DecodeError, Decoder, Encoder};
 use aurora_base::{tagged_enum, tagged_struct};
 use aurora_model::{
     AgentId, AgentProfile, AgentSession, Attribute, LaunchOrder, Ports, ReadPolicy, Resources,
-    TaskId, TaskReport,
+    TaskId, TaskReport, TaskTraffic,
 };
 pub use membership::Membership;
 use thiserror::Error;
@@ -122,6 +122,8 @@ pub enum AgentMessage {
         last: bool,
         reports: Vec<TaskReport>,
     },
+    /// All counts of the [watched](crate::routes::Route::is_watched) ports. Older schedulers watch none.
+    Traffic(Vec<TaskTraffic>),
     /// Sent only after [`Order::ReportUsage`] on the same connection, because older schedulers reject it.
     Usage(UsageReport),
 }
@@ -208,6 +210,7 @@ tagged_enum! {
         4 Data(report),
         8 BlockedPorts(ports),
         9 Usage(report),
+        10 Traffic(counts),
     }
     SchedulerMessage {
         0 Heartbeat,

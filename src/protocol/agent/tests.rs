@@ -97,6 +97,7 @@ fn scheduler_messages() -> Vec<SchedulerMessage> {
         runtime: Default::default(),
         secret_values: Default::default(),
         named_secret_values: Default::default(),
+        is_on_trial: false,
     };
     vec![
         SchedulerMessage::welcome(300),

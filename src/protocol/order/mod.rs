@@ -109,6 +109,8 @@ pub struct Order {
     pub existing_data: Vec<String>,
     /// Whether the task starts beside the one that it replaces.
     pub is_secondary: bool,
+    /// Whether an update has yet to accept its version. Its HTTP ports must then answer without an error.
+    pub is_on_trial: bool,
     /// The expected identity and generation of each data directory, by name.
     pub data_claims: std::collections::BTreeMap<String, aurora_model::DataClaim>,
     /// The name of the directory with the result of its build, if it has one.
@@ -124,6 +126,7 @@ tagged_struct! {
         16 taken_at_ms, 17 flags, 18 wrapper, 19 wrapper_files, 20 uris, 21 container, 22 mounts,
         23 is_revocable, 24 reserved_sequence, 25 feature_level, 26 runtime,
         27 data_paths, 28 existing_data, 29 is_secondary, 30 data_claims since 6, 31 build_key since 6,
+        32 is_on_trial since 7,
     }
 }
 

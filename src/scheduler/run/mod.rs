@@ -442,7 +442,9 @@ impl<L: LogPort> Loop<L> {
                 let kind = match &event {
                     DriverEvent::AgentDown { .. }
                     | DriverEvent::BlockedPorts { .. }
-                    | DriverEvent::ProcessFailures { .. } => Kind::Change,
+                    | DriverEvent::Memory { .. }
+                    | DriverEvent::ProcessFailures { .. }
+                    | DriverEvent::Traffic { .. } => Kind::Change,
                     DriverEvent::AgentOffers(_) | DriverEvent::AgentUp { .. } => Kind::Offer,
                     DriverEvent::Status { report, .. } => {
                         self.metrics.delivered(now.wall, report.at);

@@ -2,10 +2,13 @@
 
 use super::Tables;
 use super::trie::Keyed;
+use crate::UpdateRecord;
 use crate::op::ApplyError;
 use crate::versions::{JobKind, JobRecord, JobState, JobVersion, VersionOp, VersionOutcome};
 use aurora_base::{frame, tagged::Encoder};
-use aurora_model::{CronJob, InstanceId, InstanceRange, JobKey, ScheduleStatus, TaskConfig};
+use aurora_model::{
+    CronJob, InstanceId, InstanceRange, JobKey, ScheduleStatus, TaskConfig, UpdateStatus,
+};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -82,6 +85,23 @@ impl Tables {
             }
         }
         instances
+    }
+
+    /// Whether an update with `switch` has only its watch left: every instance that stays runs the new version.
+    pub fn is_serving(&self, record: &UpdateRecord) -> bool {
+        let update = record.update();
+        let Some(desired) = &update.desired else {
+            return false;
+        };
+        let is_switched = |instance| {
+            let task = self.active_instance(&update.key.job, instance);
+            task.is_some_and(|it| {
+                it.status == ScheduleStatus::Running && it.config == desired.config
+            })
+        };
+        update.settings.switch
+            && record.status() == UpdateStatus::RollingForward
+            && desired.instances().all(is_switched)
     }
 
     /// Whether a job is stopped. It keeps that state during an update, in case of a rollback.

@@ -158,6 +158,23 @@ pub struct Application {
     pub replaced_data: BTreeSet<JobKey>,
     /// Counts the deploys that found the job unchanged, so that they too invalidate older plans.
     pub confirmations: u32,
+    /// The last deploy that has changed the job, once one of them had an ID.
+    pub last_change: Option<DeployedChange>,
+}
+
+/// What a deploy did to one of its jobs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeployedChange {
+    /// The ID of the deploy, which is the same for all its jobs. Only some clients send one.
+    pub deploy: Option<String>,
+    pub at: Timestamp,
+    /// The version that it added, or 0 if it only scaled, started or ran the job.
+    pub version: u32,
+}
+
+impl DeployedChange {
+    /// The feature level that introduced it.
+    pub const LEVEL: u32 = 7;
 }
 
 impl Application {
@@ -329,7 +346,8 @@ tagged_struct! {
         0 number, 1 created, 2 user, 3 job, 4 settings, 5 update, 6 replaces, 7 reverts_to,
         8 outcome, 9 is_good,
     }
-    Application { 0 name, 1 is_explicit, 2 replaced_data, 3 confirmations }
+    Application { 0 name, 1 is_explicit, 2 replaced_data, 3 confirmations, 4 last_change since 7 }
+    DeployedChange { 0 deploy, 1 at, 2 version }
 }
 tagged_enum! {
     VersionOutcome { 0 InProgress, 1 Deployed, 2 Succeeded, 3 RolledBack, 4 Failed, 5 Aborted }

@@ -16,6 +16,8 @@ thrift_struct! {
         2 application "application": opt Application,
         // The job starts with an empty data directory in place of an earlier one.
         3 replaces_data "replacesData": plain bool,
+        // The same in all calls of one deploy. It is recorded for each job that they change.
+        4 id "id": opt String,
     }
 
     /// The arguments of `removeJob` and `setJobApplication`.

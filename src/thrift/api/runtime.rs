@@ -101,5 +101,6 @@ thrift_struct! {
         5 uses_proxy_protocol "usesProxyProtocol": plain bool,
         6 drain_secs "drainSecs": plain i32,
         7 target "target": opt i32,
+        8 is_http "isHttp": opt bool,
     }
 }

@@ -13,6 +13,7 @@ thrift_enum! {
         InstanceDown "INSTANCE_DOWN" = 4,
         CrashLoop "CRASH_LOOP" = 5,
         BuildFailed "BUILD_FAILED" = 6,
+        FailedRequests "FAILED_REQUESTS" = 7,
     }
 
     /// Whether an update can start each new task before it stops the old one, or why not.
@@ -75,6 +76,9 @@ thrift_struct! {
         100 guarded "guarded": opt bool,
         101 progress_deadline_secs "progressDeadlineSecs": opt i32,
         102 overlap "overlap": opt bool,
+        // False confirms that a job stops using the defaults of edition 2.
+        103 switch "switch": opt bool,
+        104 watch_traffic "watchTraffic": opt bool,
     }
 
     /// The failure that ended an update or its rollback.
@@ -136,6 +140,8 @@ thrift_struct! {
         1 update "update": opt JobUpdate,
         2 update_events "updateEvents": list JobUpdateEvent,
         3 instance_events "instanceEvents": list JobInstanceUpdateEvent,
+        // Set while a switch only has its watch left.
+        100 is_serving "isServing": opt bool,
     }
 
     JobUpdateRequest {

@@ -72,6 +72,15 @@ thrift_struct! {
         7 replaced_data "replacedData": list JobKey,
         // The default target of a revert.
         8 previous_good_version "previousGoodVersion": opt i32,
+        9 last_change "lastChange": opt DeployedChange,
+    }
+
+    /// What a deploy did to one of its jobs.
+    DeployedChange {
+        1 deploy_id "deployId": opt String,
+        2 timestamp_ms "timestampMs": plain i64,
+        // Unset if it added no version.
+        3 version "version": opt i32,
     }
 
     /// A reason why a job needs attention, with a description for display.
@@ -109,6 +118,8 @@ thrift_struct! {
         13 health "health": opt String,
         // Whether that state means that at least part of the job does not run.
         14 is_failing "isFailing": plain bool,
+        // Set while a running instance has not been up for long enough to rule out a crash loop.
+        15 is_settling "isSettling": opt bool,
     }
 
     /// The status of jobs, ordered by key.

@@ -34,6 +34,7 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
             name: set(it.name.clone(), "Expose name")?,
             port: number(it.port, "Expose port")?,
             is_public: it.is_public,
+            is_http: it.is_http == Some(true),
             check: it.check.clone(),
             uses_proxy_protocol: it.uses_proxy_protocol,
             drain_secs: number(it.drain_secs, "Expose drain_secs")?,
@@ -142,6 +143,7 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
         uses_proxy_protocol: it.uses_proxy_protocol,
         drain_secs: it.drain_secs.cast_signed(),
         target: it.target.map(i32::from),
+        is_http: it.is_http.then_some(true),
     });
     let image_process = config.image_process.as_ref().map(|it| api::ImageProcess {
         has_entrypoint: it.entrypoint.is_some(),

@@ -76,6 +76,7 @@ pub fn update_settings(
         .iter()
         .map(range)
         .collect();
+    let switch = settings.switch == Some(true);
     Ok(model::UpdateSettings {
         strategy,
         max_per_instance_failures: settings.max_per_instance_failures,
@@ -87,12 +88,14 @@ pub fn update_settings(
         sla_aware: settings.sla_aware,
         group_size,
         wait_for_batch_completion: settings.wait_for_batch_completion,
-        guarded: settings.guarded,
+        guarded: settings.guarded.or(switch.then_some(true)),
         // Validation rejects zero.
         progress_deadline_secs: settings
             .progress_deadline_secs
             .map(|secs| secs.max(0).cast_unsigned()),
-        overlap: settings.overlap == Some(true),
+        overlap: settings.overlap.unwrap_or(switch),
+        switch,
+        ignores_traffic: switch && settings.watch_traffic == Some(false),
     })
 }
 
@@ -172,6 +175,7 @@ pub fn update_failure_to_wire(failure: &model::UpdateFailure) -> api::JobUpdateF
         Cause::InstanceDown => Wire::InstanceDown,
         Cause::CrashLoop => Wire::CrashLoop,
         Cause::BuildFailed => Wire::BuildFailed,
+        Cause::FailedRequests => Wire::FailedRequests,
     };
     api::JobUpdateFailure {
         cause: Some(cause),
@@ -237,6 +241,8 @@ pub fn update_settings_to_wire(settings: &model::UpdateSettings) -> api::JobUpda
         guarded: settings.guarded,
         progress_deadline_secs: settings.progress_deadline_secs.map(u32::cast_signed),
         overlap: settings.overlap.then_some(true),
+        switch: settings.switch.then_some(true),
+        watch_traffic: settings.ignores_traffic.then_some(false),
     }
 }
 

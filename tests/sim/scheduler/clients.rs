@@ -103,6 +103,8 @@ pub fn settings(rng: &mut Rng) -> UpdateSettings {
         guarded: None,
         progress_deadline_secs: None,
         overlap: false,
+        ignores_traffic: false,
+        switch: false,
     }
 }
 

@@ -60,7 +60,13 @@ pub(super) fn settings(config: &Value) -> Result<JobUpdateSettings, ValidationEr
         update_only_these_instances: Vec::new(),
         guarded: config["guarded"].as_bool(),
         progress_deadline_secs: progress_deadline(config)?,
-        overlap: (config["overlap"] == true).then_some(true),
+        overlap: if config["switch"] == true {
+            Some(config["overlap"] != false)
+        } else {
+            (config["overlap"] == true).then_some(true)
+        },
+        switch: (config["switch"] == true).then_some(true),
+        watch_traffic: (config["watch_traffic"] == false).then_some(false),
     })
 }
 

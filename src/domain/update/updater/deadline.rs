@@ -52,6 +52,10 @@ impl Updater {
         if !is_kept && !self.is_target(&task) {
             return None;
         }
+        // A ready replacement waits for the others of its batch, which have their own deadlines.
+        if self.switches && task.is_secondary && job.availability(&task) == Availability::Up {
+            return None;
+        }
         let limit = match task.status {
             Assigned | Partitioned | Pending | Starting => deadline,
             Running => deadline + self.min_wait,

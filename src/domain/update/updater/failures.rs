@@ -70,6 +70,10 @@ impl Updater {
         if self.direction == Direction::Back || self.instances.stage(id) == Some(Stage::Failed) {
             return;
         }
+        // The task may belong to an update that this one took over from.
+        if !self.is_target(task) {
+            return;
+        }
         let Some(instance) = self.instances.get_mut(id) else {
             return;
         };
@@ -108,6 +112,11 @@ impl Updater {
         let count = instance.failure_count().saturating_add(1);
         instance.failures = Some((count, task.id.clone()));
         true
+    }
+
+    /// Returns the last failure, if more instances have failed than the update allows.
+    pub(super) fn exceeded_total(&self) -> Option<&UpdateFailure> {
+        (self.instances.failed_count() > self.max_failed).then_some(&self.last_failure)
     }
 
     /// Returns the failure of an instance that has failed more often than the update allows.

@@ -15,7 +15,16 @@ pub(super) struct Group {
     pub(super) blocker: Option<InstanceId>,
 }
 
-fn states(job: &impl JobView) -> BTreeMap<InstanceId, Availability> {
+impl Group {
+    pub(super) fn of(instances: Vec<InstanceId>) -> Self {
+        Self {
+            instances,
+            blocker: None,
+        }
+    }
+}
+
+pub(super) fn states(job: &impl JobView) -> BTreeMap<InstanceId, Availability> {
     // A task that is being killed needs its replacement now, even if its host has not received the order.
     let of_task = |task: &ScheduledTask| match task.status {
         ScheduleStatus::Killing => Availability::Down,
@@ -38,10 +47,7 @@ impl Updater {
             let is_free = |i: &InstanceId| self.only_adds || state(i) == Availability::Down;
             let instances: Vec<_> = idle.iter().copied().filter(is_free).collect();
             if instances.len() > slots {
-                return Group {
-                    instances,
-                    blocker: None,
-                };
+                return Group::of(instances);
             }
         }
         if !InjectedBug::UpdateInOrder.is_on() {
@@ -111,7 +117,7 @@ impl Updater {
     pub(super) fn must_yield(&self, instance: InstanceId, job: &impl JobView) -> bool {
         let task = job.active_task(instance).filter(|_| self.is_guarded);
         task.is_some_and(|task| {
-            !job.has_standby(&task)
+            !job.has_replacement(instance)
                 && !self.may_go_down(
                     instance,
                     job.availability(&task),
@@ -137,7 +143,7 @@ impl Updater {
         self.is_guarded
             && self.direction == Direction::Forward
             && job.expects_agent(task)
-            && !job.has_standby(task)
+            && !job.has_replacement(task.instance)
     }
 
     /// Whether a failed update must go on, because it has stopped a task that nothing else would replace.
@@ -163,6 +169,10 @@ impl Updater {
 
     /// Returns the number of instances that the strategy currently allows to be down.
     fn batch_size(&self) -> usize {
+        // Its strategy counts replacements, and usually covers all instances.
+        if self.switches {
+            return 1;
+        }
         let forward = self.direction == Direction::Forward;
         let left = self.instances.idle().len() + self.instances.working().len();
         next_group(&self.strategy, forward, self.batched, left, 0)

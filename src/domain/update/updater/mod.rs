@@ -4,6 +4,7 @@ mod deadline;
 mod failures;
 mod guard;
 mod instances;
+mod switch;
 
 use super::instance::{NextStep, need};
 use super::strategy::next_group;
@@ -140,6 +141,7 @@ pub struct Updater {
     /// Whether a failure is followed by a rollback.
     rolls_back: bool,
     overlaps: bool,
+    switches: bool,
     deadline: Option<Duration>,
     resumed_at: Timestamp,
     /// Whether the update changes and removes no instance.
@@ -179,10 +181,16 @@ impl Updater {
             strategy: settings.strategy.clone(),
             max_failures: u32::try_from(settings.max_per_instance_failures).unwrap_or(0),
             max_failed: usize::try_from(settings.max_failed_instances).unwrap_or(0),
-            min_wait: settings.min_wait(),
+            min_wait: if settings.switch && direction == Direction::Back {
+                // That version has passed a watch, and its standbys may be younger than a long one.
+                Duration::ZERO
+            } else {
+                settings.min_wait()
+            },
             is_guarded: settings.is_guarded(),
             rolls_back: settings.rollback_on_failure && direction == Direction::Forward,
             overlaps: settings.overlap,
+            switches: settings.switch,
             deadline: settings.progress_deadline(),
             resumed_at: past.resumed_at,
             only_adds: initial.is_empty(),
@@ -259,15 +267,21 @@ impl Updater {
                 }
             }
         }
+        let traffic_failure = job.traffic_failure();
+        // The room of a batch shows only once the standbys of the previous one have been killed.
+        let ends_batch = self.switches && !actions.is_empty();
         let outcome = loop {
-            if self.instances.failed_count() > self.max_failed {
+            if let Some(failure) = self.exceeded_total().or(traffic_failure.as_ref()) {
                 if self.must_finish_replacing(job) {
                     break TurnOutcome::Working;
                 }
-                break TurnOutcome::Failed(self.last_failure.clone());
+                break TurnOutcome::Failed(failure.clone());
             }
             if self.instances.idle().is_empty() && self.instances.working().is_empty() {
                 break TurnOutcome::Succeeded;
+            }
+            if ends_batch {
+                break TurnOutcome::Working;
             }
             let Group { instances, blocker } = self.next_group(job);
             if instances.is_empty() {
@@ -301,14 +315,13 @@ impl Updater {
             working,
         );
         let slots = slots.min(idle.len());
+        if self.switches {
+            return self.switch_group(slots, job);
+        }
         if self.is_guarded && slots > 0 {
             return self.guarded_group(slots, job);
         }
-        let instances = idle.iter().take(slots).copied().collect();
-        Group {
-            instances,
-            blocker: None,
-        }
+        Group::of(idle.iter().take(slots).copied().collect())
     }
 
     fn pauses(&self) -> bool {
@@ -345,10 +358,17 @@ impl Updater {
         if step == NextStep::Kill && task.as_deref().is_some_and(is_kept) {
             return NextStep::Wait;
         }
+        if step == NextStep::Kill
+            && self.switches
+            && let (Some(task), Some(target)) = (&task, self.target(instance))
+            && job.can_start_beside(task, target)
+        {
+            return NextStep::StartBeside;
+        }
         let is_secondary = task.as_ref().is_some_and(|task| task.is_secondary);
         let is_down = || task.is_some_and(|task| job.availability(&task) != Availability::Up);
         if step == NextStep::Nothing
-            && (is_secondary || self.is_guarded && is_down() || job.has_unconfirmed_ports())
+            && (is_secondary || self.is_guarded && is_down() || job.waits_for_reports())
         {
             return NextStep::Wait;
         }
@@ -434,7 +454,8 @@ impl Updater {
                 self.direction.failed()
             }
             None if need != NextStep::Nothing => {
-                let is_polled = need == NextStep::Wait;
+                // A replacement that the quota rejects leaves no event.
+                let is_polled = matches!(need, NextStep::StartBeside | NextStep::Wait);
                 let stage = Stage::Working {
                     is_polled,
                     unplaceable_since,

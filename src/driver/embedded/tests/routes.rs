@@ -16,11 +16,14 @@ fn table(port: u16) -> Arc<RouteTable> {
             uses_proxy_protocol: false,
             drain_secs: 0,
             target: None,
+            is_http: false,
         },
         backends: Vec::new(),
         linked: Vec::new(),
         peers: Vec::new(),
         is_host_local: false,
+        is_http: false,
+        is_watched: false,
     }];
     Arc::new(RouteTable {
         routes,

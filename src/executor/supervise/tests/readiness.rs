@@ -48,7 +48,7 @@ fn health_check_starts_when_the_ports_are_ready() {
     assert_eq!(world.open, [CheckId(1)].into());
     world.complete_check(1, Some("refused"));
     world.tick();
-    assert_eq!(world.now - start, Duration::from_millis(100));
+    assert_eq!(world.now - start, Duration::from_millis(10));
     world.complete_check(1, None);
     assert_eq!(
         (world.reports.len(), &world.open),

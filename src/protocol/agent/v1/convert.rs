@@ -13,9 +13,10 @@ impl From<&AgentMessage> for v1::AgentMessage {
     fn from(message: &AgentMessage) -> Self {
         match message {
             // Version 1 schedulers cannot request these messages, so they never receive them.
-            AgentMessage::BlockedPorts(_) | AgentMessage::Data(_) | AgentMessage::Usage(_) => {
-                Self::Heartbeat
-            }
+            AgentMessage::BlockedPorts(_)
+            | AgentMessage::Data(_)
+            | AgentMessage::Traffic(_)
+            | AgentMessage::Usage(_) => Self::Heartbeat,
             AgentMessage::Heartbeat => Self::Heartbeat,
             AgentMessage::Hello(hello) => {
                 Self::Hello((&profile::embed(Hello::clone(hello))).into())
@@ -324,6 +325,7 @@ impl TryFrom<v1::LaunchOrder> for LaunchOrder {
             existing_data: Default::default(),
             data_claims: Default::default(),
             is_secondary: false,
+            is_on_trial: false,
             runtime: Default::default(),
             secret_values: Default::default(),
             named_secret_values: Default::default(),

@@ -32,6 +32,7 @@ fn runtime() -> RuntimeConfig {
             uses_proxy_protocol: true,
             drain_secs: 30,
             target: None,
+            is_http: false,
         }],
         timeout_secs: 600,
         has_stop_signal: true,

@@ -68,6 +68,7 @@ fn image_ops() -> Vec<Op> {
         uses_proxy_protocol: false,
         drain_secs: 10,
         target: Some(80),
+        is_http: false,
     });
     let add = |config| Op::AddTasks {
         config: Arc::new(config),

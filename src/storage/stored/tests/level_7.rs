@@ -1,7 +1,12 @@
 //! Records with every operation, field and variant that feature level 7 added.
 
 use super::*;
-use aurora_model::Temporary;
+use crate::{Application, DeployedChange, JobVersion, UpdateOp, VersionOp, VersionOutcome};
+use aurora_model::{
+    ExposedPort, Temporary, UpdateEvent, UpdateFailure, UpdateFailureCause, UpdateKey,
+    UpdateSettings, UpdateStatus,
+};
+use std::collections::BTreeSet;
 
 fn temporary_targets() -> Op {
     let mut config = TaskConfig::empty(JobKey::new("role", "prod", "job").unwrap());
@@ -17,11 +22,85 @@ fn temporary_targets() -> Op {
     }
 }
 
+/// Returns a version to which `change` adds one field.
+fn version(change: fn(&mut JobVersion)) -> Op {
+    let config = Arc::new(TaskConfig::empty(
+        JobKey::new("role", "prod", "job").unwrap(),
+    ));
+    let job = JobVersion::configuration(&config, 1);
+    let mut version = JobVersion::new(job, "user", Timestamp(1), VersionOutcome::Deployed);
+    change(&mut version);
+    Op::Version(VersionOp::Put(Arc::new(version)))
+}
+
+fn last_change() -> Op {
+    let application = Application {
+        name: "shop".to_owned(),
+        is_explicit: true,
+        replaced_data: BTreeSet::new(),
+        confirmations: 0,
+        last_change: Some(DeployedChange {
+            deploy: Some("id".to_owned()),
+            at: Timestamp(1),
+            version: 2,
+        }),
+    };
+    Op::Version(VersionOp::SetApplication {
+        job: JobKey::new("role", "prod", "job").unwrap(),
+        application: Some(application),
+    })
+}
+
+fn switch() -> Vec<Op> {
+    let failure = UpdateOp::Event {
+        key: UpdateKey {
+            job: JobKey::new("role", "prod", "job").unwrap(),
+            id: "id".into(),
+        },
+        event: UpdateEvent {
+            at: Timestamp(1),
+            status: UpdateStatus::RollingBack,
+            user: None,
+            message: None,
+            failure: Some(UpdateFailure {
+                cause: UpdateFailureCause::FailedRequests,
+                instance: 0,
+                task: None,
+            }),
+            waits_for_build: false,
+        },
+    };
+    vec![
+        last_change(),
+        version(|it| it.settings.insert(UpdateSettings::default()).switch = true),
+        version(|it| {
+            it.settings
+                .insert(UpdateSettings::default())
+                .ignores_traffic = true
+        }),
+        version(|it| {
+            Arc::make_mut(&mut it.job.task).runtime.expose = vec![ExposedPort {
+                name: "http".to_owned(),
+                port: 8000,
+                is_public: false,
+                check: None,
+                uses_proxy_protocol: false,
+                drain_secs: 10,
+                target: None,
+                is_http: true,
+            }];
+        }),
+        Op::Update(failure),
+    ]
+}
+
 pub(super) fn records() -> Vec<Record> {
-    vec![batch(vec![temporary_targets()])]
+    vec![batch(vec![temporary_targets()]), batch(switch())]
 }
 
 #[test]
 fn every_operation_requires_level_7() {
-    assert_eq!(required_level(&[temporary_targets()]), 7);
+    for op in switch().into_iter().chain([temporary_targets()]) {
+        assert_eq!(required_level(std::slice::from_ref(&op)), 7, "{op:?}");
+    }
 }

@@ -346,6 +346,8 @@ fn update(strategy: UpdateStrategy) -> Arc<JobUpdate> {
             guarded: None,
             progress_deadline_secs: None,
             overlap: false,
+            ignores_traffic: false,
+            switch: false,
         },
     })
 }

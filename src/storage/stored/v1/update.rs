@@ -194,6 +194,8 @@ impl SettingsV1 {
             guarded: None,
             progress_deadline_secs: None,
             overlap: false,
+            switch: false,
+            ignores_traffic: false,
         })
     }
 }

@@ -21,6 +21,10 @@ pub enum Violation {
     RouteDropped,
     /// With `overlap` and enough room, a serving task was stopped before its replacement had been ready.
     StoppedBeforeStart,
+    /// An old task was killed at a switch, instead of staying as a standby.
+    StandbyKilled,
+    /// A rollback has not restored the last version that passed.
+    WrongWayBack,
     /// A replacement that had not taken over was not killed when its update ended.
     ReplacementLeft,
     /// The validator has found a fault, such as a second replacement of one instance.
@@ -95,6 +99,7 @@ impl Checker {
                 self.placed.insert(task.instance, task.id.clone());
             }
         }
+        self.displaced = None;
         self.validator.entry(entry);
         if !self.validator.faults().is_empty() {
             return Err(Violation::InvalidLog);
@@ -121,8 +126,18 @@ impl Checker {
         if is_cancelled || !agents.iter().any(|agent| is_running(agent, &victim.id)) {
             return Ok(());
         }
-        let update = self.tables.updates().active().next().unwrap().update();
+        let record = self.tables.updates().active().next().unwrap();
+        let update = record.update();
         let successor = self.tables.active_instance(victim.job(), victim.instance);
+        if update.settings.switch
+            && record.status() == UpdateStatus::RollingForward
+            && victim.status == ScheduleStatus::Running
+            && update.initial_config(victim.instance) == Some(&victim.config)
+            && successor
+                .is_some_and(|it| it.id != victim.id && it.status == ScheduleStatus::Running)
+        {
+            return Err(Violation::StandbyKilled);
+        }
         if successor.is_some_and(|it| it.id != victim.id && has_run(it)) {
             return Ok(());
         }
@@ -139,7 +154,12 @@ impl Checker {
             .filter(|task| task.id != victim.id && is_up(task))
             .count();
         let down = update.desired.as_ref().unwrap().count() as usize - up;
-        if down > update.settings.group_size as usize {
+        let allowed = if update.settings.switch {
+            1
+        } else {
+            update.settings.group_size as usize
+        };
+        if down > allowed {
             return Err(Violation::TooManyDown);
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! A leader, its log and its agents, which run one exposed service whose members need a quorum to become ready.
 
 use super::checker::{Checker, Violation};
+use super::traffic::Forwarder;
 use crate::agents::{self, Agent, addressee};
 use crate::{clients, data};
 use aurora_base::backoff::Backoff;
@@ -10,7 +11,7 @@ use aurora_engine::command::{Command, UpdateCommand, UpdateRequest};
 use aurora_engine::{Effect, Engine, EngineOptions};
 use aurora_model::{
     AgentSession, ExposedPort, InstanceId, MilliCpus, ScheduleStatus, TaskConfig, TaskId,
-    TaskState, UpdateKey, UpdateSettings,
+    TaskState, UpdateKey, UpdateSettings, UpdateStrategy,
 };
 use aurora_protocol::driver::{DriverCommand, DriverEvent};
 use aurora_protocol::routes::RouteTable;
@@ -32,6 +33,10 @@ pub enum Release {
     /// Crashes after its watch period.
     CrashesLate,
     NeverReady,
+    /// Becomes ready, but answers every request with an error.
+    FailsRequests,
+    /// Crashes once it has had a request.
+    CrashesOnTraffic,
 }
 
 /// How updates replace tasks.
@@ -39,6 +44,7 @@ pub enum Release {
 pub enum Mode {
     StopFirst,
     Overlap,
+    Switch,
 }
 
 /// A task that an agent has started.
@@ -48,13 +54,14 @@ struct Process {
     version: MilliCpus,
     /// The time of its next state change.
     due: Instant,
+    has_had_request: bool,
 }
 
 pub struct Cluster {
     pub rng: Rng,
     pub checker: Checker,
     pub has_partitions: bool,
-    mode: Mode,
+    pub mode: Mode,
     now: Now,
     engine: Engine,
     log: Vec<Vec<u8>>,
@@ -62,6 +69,7 @@ pub struct Cluster {
     /// The table of the current leader. Until it has one, forwarders keep the previous table, which was checked.
     routes: Option<Arc<RouteTable>>,
     agents: Vec<Agent>,
+    forwarders: Vec<Forwarder>,
     orders: Vec<DriverCommand>,
     processes: BTreeMap<TaskId, Process>,
     config: TaskConfig,
@@ -94,6 +102,7 @@ fn service(has_data: bool) -> TaskConfig {
         uses_proxy_protocol: false,
         drain_secs: 0,
         target: None,
+        is_http: false,
     }];
     config
 }
@@ -114,6 +123,7 @@ impl Cluster {
             term_end: Instant::ZERO,
             routes: None,
             agents: (0..HOSTS).map(|it| Agent::new(it, true)).collect(),
+            forwarders: (0..HOSTS).map(|_| Forwarder::default()).collect(),
             orders: Vec::new(),
             processes: BTreeMap::new(),
             config: service(!rng.one_in(3) && mode == Mode::StopFirst),
@@ -122,7 +132,7 @@ impl Cluster {
             broken: None,
             rng,
         };
-        if mode == Mode::Overlap {
+        if mode != Mode::StopFirst {
             cluster.instances = 1 + cluster.rng.below(HOSTS as u64) as u32;
             cluster.checker.has_room = !cluster.rng.one_in(3);
             if !cluster.checker.has_room {
@@ -141,14 +151,20 @@ impl Cluster {
     pub fn deploy(&mut self, release: Release) -> Result<UpdateKey, Violation> {
         self.config.resources.cpus.0 += 1;
         self.releases.insert(self.config.resources.cpus, release);
-        let settings = UpdateSettings {
+        let mut settings = UpdateSettings {
             guarded: Some(true),
             progress_deadline_secs: Some(DEADLINE_SECS),
             max_per_instance_failures: i32::from(self.rng.one_in(2)),
             min_wait_in_running_ms: 3_000,
-            overlap: self.mode == Mode::Overlap,
+            overlap: self.mode != Mode::StopFirst,
+            switch: self.mode == Mode::Switch,
             ..clients::settings(&mut self.rng)
         };
+        if settings.switch && !self.rng.one_in(3) {
+            settings.group_size = self.instances.cast_signed();
+            let group_size = settings.group_size;
+            settings.strategy = UpdateStrategy::Queue { group_size };
+        }
         let command = Command::Update(UpdateCommand::Start {
             request: Box::new(UpdateRequest {
                 config: Arc::new(self.config.clone()),
@@ -176,6 +192,30 @@ impl Cluster {
     pub fn break_instance(&mut self) {
         let instance = self.rng.below(self.instances.into()) as u32;
         self.broken = Some((instance, self.config.resources.cpus));
+    }
+
+    /// Returns the version of each instance.
+    pub fn versions(&self) -> Vec<MilliCpus> {
+        let tasks = self.checker.tables.active_tasks_of_job(&self.config.job);
+        tasks.map(|it| it.config.resources.cpus).collect()
+    }
+
+    /// Whether the instances with these versions work.
+    pub fn are_good(&self, versions: &[MilliCpus]) -> bool {
+        self.broken.is_none() && versions.iter().all(|it| self.releases[it] == Release::Good)
+    }
+
+    /// Returns the host of a task that has the latest version and the traffic.
+    pub fn host_in_watch(&self) -> Option<usize> {
+        let mut tasks = self.checker.tables.active_tasks_of_job(&self.config.job);
+        let task =
+            tasks.find(|it| *it.config == self.config && it.status == ScheduleStatus::Running)?;
+        Some(self.processes.get(&task.id)?.host)
+    }
+
+    /// Cuts a host off until [`Cluster::heal`].
+    pub fn lose_host(&mut self, host: usize) {
+        self.agents[host].is_partitioned = true;
     }
 
     pub fn heal(&mut self) {
@@ -248,6 +288,9 @@ impl Cluster {
             self.change_connections();
             self.deliver_orders();
             self.run_processes();
+            if self.mode == Mode::Switch {
+                self.send_requests();
+            }
             if self.now.mono >= self.term_end {
                 // The leader's last decisions are lost, but the reports behind them may have been committed.
                 if self.rng.one_in(2) {
@@ -360,6 +403,7 @@ impl Cluster {
                         instance,
                         version,
                         due,
+                        has_had_request: false,
                     },
                 );
             }
@@ -387,9 +431,8 @@ impl Cluster {
             ) {
                 _ if is_broken => TaskState::Failed,
                 (Release::CrashesLate, TaskState::Running) => TaskState::Failed,
-                (Release::CrashesLate | Release::Good, TaskState::Starting) if has_quorum => {
-                    TaskState::Running
-                }
+                (Release::NeverReady, _) => continue,
+                (_, TaskState::Starting) if has_quorum => TaskState::Running,
                 _ => continue,
             };
             process.due = self.now.mono + self.rng.duration(TICK * 7, TICK * 20);
@@ -397,6 +440,37 @@ impl Cluster {
         }
         for (host, task, state) in changes {
             self.report(host, &task, state);
+        }
+    }
+
+    fn send_requests(&mut self) {
+        for (host, forwarder) in self.forwarders.iter_mut().enumerate() {
+            if self.agents[host].is_partitioned {
+                continue;
+            }
+            if self.agents[host].connected.is_some() && self.routes.is_some() {
+                forwarder.table.clone_from(&self.routes);
+            }
+            forwarder.send(|task| {
+                let process = self.processes.get_mut(task)?;
+                if self.agents[process.host].is_partitioned {
+                    return None;
+                }
+                process.has_had_request = true;
+                Some(self.releases[&process.version] == Release::FailsRequests)
+            });
+            if self.agents[host].connected.is_some() && self.routes.is_some() {
+                let (agent, counts) = (self.agents[host].id.clone(), forwarder.report());
+                self.engine
+                    .handle_driver(self.now, DriverEvent::Traffic { agent, counts });
+            }
+        }
+        let crashes = |it: &Process| {
+            it.has_had_request && self.releases[&it.version] == Release::CrashesOnTraffic
+        };
+        let crashed = self.processes.iter().filter(|(_, it)| crashes(it));
+        for (task, host) in Vec::from_iter(crashed.map(|(task, it)| (task.clone(), it.host))) {
+            self.report(host, &task, TaskState::Failed);
         }
     }
 

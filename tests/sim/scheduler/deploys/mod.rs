@@ -1,16 +1,17 @@
-//! Guarded deploys of good, late-crashing and never-ready versions, with and without `overlap`, under partitions and
+//! Guarded deploys of good and broken versions, with and without `overlap` and `switch`, under partitions and
 //! failovers.
 //!
 //! The log is reduced to a list whose tail a failover loses, and connected agents report without delay. The checks can
 //! therefore compare each decision with what was really running at that moment.
 //!
-//! `AURORA_SEED=n cargo test -p aurora-sim-scheduler replay_deploys` reruns one seed in both modes.
+//! `AURORA_SEED=n cargo test -p aurora-sim-scheduler replay_deploys` reruns one seed in all modes.
 
 mod checker;
 mod cluster;
+mod traffic;
 
 use aurora_domain::update::InjectedBug;
-use aurora_model::UpdateStatus;
+use aurora_model::{UpdateKey, UpdateStatus};
 use checker::Violation;
 use cluster::{Cluster, Mode, Release};
 use std::collections::BTreeSet;
@@ -30,8 +31,7 @@ fn run(seed: u64, mode: Mode) -> Result<Vec<UpdateStatus>, Violation> {
 fn live(cluster: &mut Cluster) -> Result<Vec<UpdateStatus>, Violation> {
     let mut ends = vec![deploy(cluster, Release::Good)?];
     for _ in 0..DEPLOYS {
-        let releases = [Release::Good, Release::CrashesLate, Release::NeverReady];
-        let release = releases[cluster.rng.index(releases.len())];
+        let release = choose_release(cluster);
         cluster.has_partitions = cluster.rng.one_in(2);
         if cluster.rng.one_in(4) {
             cluster.break_instance();
@@ -49,17 +49,63 @@ fn live(cluster: &mut Cluster) -> Result<Vec<UpdateStatus>, Violation> {
     Ok(ends)
 }
 
-fn deploy(cluster: &mut Cluster, release: Release) -> Result<UpdateStatus, Violation> {
-    let key = cluster.deploy(release)?;
-    let status = |it: &Cluster| it.checker.tables.updates().get(&key).unwrap().status();
-    if !cluster.run(ENDS_WITHIN, |it| !status(it).is_active())? {
+fn choose_release(cluster: &mut Cluster) -> Release {
+    use Release::{CrashesLate, CrashesOnTraffic, FailsRequests, Good, NeverReady};
+    let releases: &[_] = match cluster.mode {
+        Mode::StopFirst | Mode::Overlap => &[Good, CrashesLate, NeverReady],
+        Mode::Switch => &[
+            Good,
+            Good,
+            CrashesLate,
+            CrashesOnTraffic,
+            FailsRequests,
+            NeverReady,
+        ],
+    };
+    releases[cluster.rng.index(releases.len())]
+}
+
+fn deploy(cluster: &mut Cluster, mut release: Release) -> Result<UpdateStatus, Violation> {
+    let before = cluster.versions();
+    let mut key = cluster.deploy(release)?;
+    let status =
+        |it: &Cluster, key: &UpdateKey| it.checker.tables.updates().get(key).unwrap().status();
+    if cluster.mode == Mode::Switch && !before.is_empty() {
+        let is_rolling = |it: &Cluster| status(it, &key) == UpdateStatus::RollingForward;
+        cluster.run(ENDS_WITHIN, |it| {
+            it.host_in_watch().is_some() || !is_rolling(it)
+        })?;
+        match (
+            cluster.host_in_watch().filter(|_| is_rolling(cluster)),
+            cluster.rng.below(3),
+        ) {
+            (Some(host), 0) if cluster.checker.has_room => cluster.lose_host(host),
+            (Some(_), 1) => {
+                release = choose_release(cluster);
+                key = cluster.deploy(release)?;
+            }
+            _ => {}
+        }
+    }
+    if !cluster.run(ENDS_WITHIN, |it| !status(it, &key).is_active())? {
         return Err(Violation::NoEnd);
     }
-    let status = status(cluster);
+    let status = status(cluster, &key);
     cluster.checker.check_end(&key)?;
+    if cluster.mode == Mode::Switch
+        && status == UpdateStatus::RolledBack
+        && cluster.versions() != before
+    {
+        return Err(Violation::WrongWayBack);
+    }
+    // A partition can keep all requests from a version, and one that fails them is no worse than its like.
+    let is_judged = !cluster.has_partitions && cluster.are_good(&before);
     match (release, status == UpdateStatus::RolledForward) {
         (Release::Good, false) if !cluster.has_partitions => Err(Violation::GoodReleaseFailed),
         (Release::NeverReady, true) => Err(Violation::BadReleaseDeployed),
+        (Release::CrashesOnTraffic | Release::FailsRequests, true) if is_judged => {
+            Err(Violation::BadReleaseDeployed)
+        }
         _ => Ok(status),
     }
 }
@@ -72,6 +118,11 @@ fn deploys_keep_the_service_available_and_end() {
 #[test]
 fn overlapping_deploys_keep_the_service_available_and_end() {
     run_seeds(Mode::Overlap);
+}
+
+#[test]
+fn switching_deploys_keep_the_service_available_and_end() {
+    run_seeds(Mode::Switch);
 }
 
 fn run_seeds(mode: Mode) {
@@ -89,7 +140,7 @@ fn run_seeds(mode: Mode) {
 
 #[test]
 fn replay_deploys() {
-    for mode in [Mode::StopFirst, Mode::Overlap] {
+    for mode in [Mode::StopFirst, Mode::Overlap, Mode::Switch] {
         let mut cluster = Cluster::new(crate::number("AURORA_SEED").unwrap_or(1), mode);
         if let Err(violation) = live(&mut cluster) {
             panic!("{mode:?}: {violation:?}\n{}", cluster.describe());
@@ -132,6 +183,21 @@ fn every_broken_rule_of_overlap_is_found() {
         (InjectedBug::StopAfterOthers, Violation::TooManyDown),
     ];
     find_bugs(Mode::Overlap, &bugs);
+}
+
+#[test]
+#[cfg_attr(
+    not(debug_assertions),
+    ignore = "release builds have no injection points"
+)]
+fn every_broken_rule_of_switch_is_found() {
+    let bugs = [
+        (InjectedBug::IgnoreTraffic, Violation::BadReleaseDeployed),
+        (InjectedBug::DropStandby, Violation::StandbyKilled),
+        (InjectedBug::BlameLostHosts, Violation::GoodReleaseFailed),
+        (InjectedBug::ForgetWayBack, Violation::WrongWayBack),
+    ];
+    find_bugs(Mode::Switch, &bugs);
 }
 
 fn find_bugs(mode: Mode, bugs: &[(InjectedBug, Violation)]) {

@@ -1,0 +1,77 @@
+//! Decides whether the running tasks of a service have been up for long enough. A crash loop passes through RUNNING
+//! too, so a command that starts tasks waits for this.
+
+use super::is_failure;
+use super::state::JobStates;
+use aurora_model::job_data::JobData;
+use aurora_model::{Cause, JobKey, ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_protocol::usage::STABLE_RUN;
+use std::time::Duration;
+
+/// For a task that no update has watched. It catches a process that exits immediately.
+const FIRST_RUN: Duration = Duration::from_secs(1);
+/// For a task that replaces another.
+const RESTARTED_RUN: Duration = Duration::from_secs(3);
+/// Added to `min_duration`: time for a process to start, crash and start again, and for the agent to report it.
+const PROCESS_MARGIN: Duration = Duration::from_secs(3);
+/// A later first restart of a process is not awaited.
+const PROCESS_WAIT_MAX: Duration = Duration::from_secs(11);
+
+impl JobStates<'_> {
+    /// Whether a running task is too young to rule out a crash loop.
+    pub fn is_settling(&self, job: &JobKey) -> bool {
+        let uptime =
+            |task: &ScheduledTask| self.now.since(task.last_event_at().unwrap_or_default());
+        let tasks = self.tables.active_tasks_of_job(job);
+        let is_running = |task: &&ScheduledTask| {
+            task.config.is_service && task.status == ScheduleStatus::Running
+        };
+        let running: Vec<_> = tasks.map(|task| &**task).filter(is_running).collect();
+        if running
+            .iter()
+            .any(|task| uptime(task) < self.required_uptime(task))
+        {
+            return true;
+        }
+        let Some(oldest) = running.into_iter().max_by_key(|task| uptime(task)) else {
+            return false;
+        };
+        uptime(oldest) < PROCESS_WAIT_MAX
+            && first_restart(&oldest.config).is_some_and(|after| uptime(oldest) < after)
+    }
+
+    fn required_uptime(&self, task: &ScheduledTask) -> Duration {
+        let Some(ancestor) = &task.ancestor else {
+            let cause = task.events.first().and_then(|event| event.cause);
+            return match cause {
+                Some(Cause::Update) => Duration::ZERO,
+                _ => FIRST_RUN,
+            };
+        };
+        let failed = self.tables.task(ancestor);
+        let Some(failed) = failed.filter(|it| is_failure(it) && it.status != ScheduleStatus::Lost)
+        else {
+            return RESTARTED_RUN;
+        };
+        // It must clearly outlast the task that failed.
+        let mut events = failed.events.iter();
+        let started = events.find(|event| event.status == ScheduleStatus::Running);
+        let ended = failed.last_event_at().unwrap_or_default();
+        let ran = started.map_or(Duration::ZERO, |event| ended.since(event.at));
+        (ran * 2).clamp(RESTARTED_RUN, STABLE_RUN)
+    }
+}
+
+/// Returns when a process that exits immediately would be known to have restarted, if the executor restarts any.
+fn first_restart(config: &TaskConfig) -> Option<Duration> {
+    // A task with an exposed port has already passed its readiness check.
+    if !config.runtime.expose.is_empty() {
+        return None;
+    }
+    let task = JobData::parse(config.executor.as_ref()?.data.as_deref()?).task;
+    let processes = task.processes.iter();
+    let restarted = processes.filter(|it| !it.is_final && (it.daemon || it.max_failures != 1));
+    let delay = restarted.map(|process| process.min_duration).min()?;
+    let after = delay.saturating_add(PROCESS_MARGIN);
+    (after <= PROCESS_WAIT_MAX).then_some(after)
+}

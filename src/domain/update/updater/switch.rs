@@ -1,0 +1,43 @@
+//! Chooses the next instances of an update with `switch`, whose replacements start and take over as one batch.
+
+use super::Updater;
+use super::guard::{Group, states};
+use crate::update::{Availability, JobView};
+use aurora_model::InstanceId;
+
+impl Updater {
+    /// Returns up to `slots` idle instances, as far as the hosts have room for their replacements.
+    pub(super) fn switch_group(&self, slots: usize, job: &impl JobView) -> Group {
+        let idle = self.instances.idle().iter().copied();
+        let has_replacement = |id: &InstanceId| job.has_replacement(*id);
+        // In a rollback these are the standbys, to which traffic must return at once.
+        let prepared: Vec<_> = idle.clone().filter(has_replacement).collect();
+        if !prepared.is_empty() {
+            return Group::of(prepared);
+        }
+        if slots == 0 || !self.instances.working().is_empty() {
+            return Group::default();
+        }
+        let mut kept: Vec<_> = idle.filter(|id| self.target(*id).is_some()).collect();
+        let Some(target) = kept.first().and_then(|id| self.target(*id)) else {
+            // Only surplus instances are left.
+            return self.guarded_group(slots, job);
+        };
+        let wanted = slots.min(kept.len());
+        let room = job.room(target, wanted);
+        // The batch size also limits how many old tasks may linger, for example with connections to a database.
+        if job.is_freeing_room() && (room < wanted || self.instances.is_any_touched()) {
+            return Group::default();
+        }
+        let states = states(job);
+        let state = |id: &InstanceId| states.get(id).copied().unwrap_or(Availability::Down);
+        kept.sort_by_key(state);
+        let down = kept.partition_point(|id| state(id) == Availability::Down);
+        if room <= down {
+            // No room is left beside a task that serves, so those stop first, one at a time.
+            return self.guarded_group(1, job);
+        }
+        kept.truncate(room);
+        Group::of(kept)
+    }
+}

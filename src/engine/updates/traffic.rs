@@ -1,0 +1,146 @@
+//! Judges a new version by the requests that the forwarders report.
+//!
+//! This is soft state. Each report has all of a host's counts, and is repeated to a new leader.
+
+use super::super::Engine;
+use super::view::UpdatedJob;
+use aurora_domain::update::{InjectedBug, JobView, is_clearly_worse};
+use aurora_model::{
+    AgentId, ScheduleStatus, ScheduledTask, TaskTraffic, Traffic, UpdateFailure, UpdateFailureCause,
+};
+use std::time::Duration;
+
+/// Time for a new leader to send its first route table, and for the agents to reply with their counts.
+const FIRST_COUNTS_DELAY: Duration = Duration::from_secs(5);
+
+/// The requests of both versions of an update.
+#[derive(Default)]
+struct Evidence<'a> {
+    new: Traffic,
+    old: Traffic,
+    /// The new task with the most failures in one report, and their number.
+    worst: Option<(u64, &'a ScheduledTask)>,
+}
+
+impl Engine {
+    /// Replaces the counts of a host.
+    pub(crate) fn record_traffic(&mut self, agent: AgentId, counts: Vec<TaskTraffic>) {
+        let updates = &mut self.leader.updates;
+        for count in &counts {
+            if let Some(task) = self.head.task(&count.task)
+                && updates.rolling.contains_key(task.job())
+            {
+                updates.mark(task.job().clone(), None);
+            }
+        }
+        if counts.is_empty() {
+            updates.traffic.remove(&agent);
+        } else {
+            updates.traffic.insert(agent, counts);
+        }
+    }
+}
+
+impl UpdatedJob<'_> {
+    fn evidence(&self) -> Evidence<'_> {
+        let (update, mut evidence) = (self.record.update(), Evidence::default());
+        for count in self.engine.leader.updates.traffic.values().flatten() {
+            let Some(task) = self.engine.head.task(&count.task) else {
+                continue;
+            };
+            if *task.job() != update.key.job {
+                continue;
+            }
+            if update
+                .initial
+                .iter()
+                .any(|group| group.config == task.config)
+            {
+                evidence.old += count.traffic;
+            } else if self.is_on_trial(task) {
+                evidence.new += count.traffic;
+                let failures = count.traffic.failures();
+                if evidence.worst.is_none_or(|(most, _)| failures > most) {
+                    evidence.worst = Some((failures, task));
+                }
+            }
+        }
+        evidence
+    }
+
+    /// Whether the requests of a task say something about the new version.
+    fn is_on_trial(&self, task: &ScheduledTask) -> bool {
+        if self.record.update().desired_config(task.instance) != Some(&task.config) {
+            return false;
+        }
+        match task.status {
+            // The requests that were cut off with a host are no fault of the version.
+            ScheduleStatus::Running => self.is_reachable_task(task),
+            // Older tasks belong to an earlier attempt, whose cause may have been fixed since.
+            ScheduleStatus::Failed | ScheduleStatus::Finished => {
+                task.events.first().map(|event| event.at) >= Some(self.record.created())
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether the requests that failed without a leader, or during a pause, may not have been reported yet.
+    pub(super) fn waits_for_counts(&self) -> bool {
+        let has_new_leader = self.age(self.record.created()) > self.term_age();
+        let mut events = self.record.events().iter().rev();
+        let is_just_resumed = match (events.next(), events.next()) {
+            (Some(last), Some(before)) => {
+                !before.status.is_rolling() && self.age(last.at) < FIRST_COUNTS_DELAY
+            }
+            _ => false,
+        };
+        self.record.watches_traffic()
+            && (is_just_resumed || has_new_leader && self.term_age() < FIRST_COUNTS_DELAY)
+    }
+
+    /// Returns the failure of a new version whose requests are clearly worse than those of the old one.
+    pub(super) fn judge_traffic(&self) -> Option<UpdateFailure> {
+        if !self.record.watches_traffic() || InjectedBug::IgnoreTraffic.is_on() {
+            return None;
+        }
+        let Evidence { new, old, worst } = self.evidence();
+        if !is_clearly_worse(new, old) {
+            return None;
+        }
+        // An old version that neither runs nor has answered anything would be no improvement.
+        let (tables, update) = (&self.engine.head, self.record.update());
+        let job = &update.key.job;
+        let mut tasks = tables
+            .active_tasks_of_job(job)
+            .chain(tables.secondary_tasks(job));
+        let is_old_running = tasks.any(|task| {
+            task.status == ScheduleStatus::Running
+                && update.initial_config(task.instance) == Some(&task.config)
+        });
+        if !is_old_running && old.requests() == 0 {
+            return None;
+        }
+        let (_, task) = worst?;
+        Some(UpdateFailure {
+            cause: UpdateFailureCause::FailedRequests,
+            instance: task.instance,
+            task: Some(task.id.clone()),
+        })
+    }
+
+    /// Returns the figures behind [`Self::judge_traffic`].
+    pub(super) fn describe_traffic(&self) -> String {
+        let Evidence { new, old, .. } = self.evidence();
+        let before = match old.requests() {
+            0 => "the previous version had no recent request".to_owned(),
+            count => format!("the previous version failed {} of {count}", old.failures()),
+        };
+        format!(
+            "the new version failed {} of {} requests ({} with a 5xx status, {} closed unanswered); {before}",
+            new.failures(),
+            new.requests(),
+            new.errors,
+            new.unanswered
+        )
+    }
+}
