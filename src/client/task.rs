@@ -40,7 +40,8 @@ pub(crate) fn is_per_host(config: &TaskConfig) -> bool {
     config.runtime.iter().any(|it| it.is_per_host == Some(true))
 }
 
-/// Returns the active tasks, without those of a per-host job that are unreachable or stopping, unless it has no others.
+/// Returns the tasks that represent the instances. Those of a per-host job that are unreachable or stopping are left
+/// out, unless it has no others.
 pub(crate) fn expected(tasks: &[ScheduledTask]) -> impl Iterator<Item = &ScheduledTask> {
     let is_away = |it: &ScheduledTask| {
         // An update leaves such a task stopping.
@@ -49,7 +50,9 @@ pub(crate) fn expected(tasks: &[ScheduledTask]) -> impl Iterator<Item = &Schedul
             Some(ScheduleStatus::Partitioned | ScheduleStatus::Killing)
         ) && config_of(it).is_some_and(is_per_host)
     };
-    let active = tasks.iter().filter(|it| is_active(it));
+    let active = tasks
+        .iter()
+        .filter(|it| is_active(it) && it.is_secondary.is_none());
     let has_others = active.clone().any(|it| !is_away(it));
     active.filter(move |it| !has_others || !is_away(it))
 }

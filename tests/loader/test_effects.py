@@ -143,9 +143,10 @@ def outside(answer):
     """The request to the scheduler, without the executor's data."""
     answer = copy.deepcopy(answer)
     for job in answer["jobs"]:
-        # A session packs the files into the request later, and a deploy reads `rerun`.
+        # A session packs the files into the request later, and a deploy reads `rerun` and `rollback_together`.
         whole = job.pop("job")
         job["later"] = [whole.get("files"), whole.get("build", {}).get("inputs"), whole.get("rerun")]
+        job["later"].append(whole["update_config"].get("rollback_together"))
         del job["config"]["taskConfig"]["executorConfig"]["data"]
     return answer["jobs"]
 

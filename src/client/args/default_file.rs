@@ -13,6 +13,11 @@ pub(crate) fn is_file(path: &str) -> bool {
     fs::metadata(path).is_ok_and(|it| !it.is_dir())
 }
 
+/// Returns whether an argument names a job file rather than a job.
+pub(crate) fn is_job_file(path: &str) -> bool {
+    path.ends_with(SUFFIX) && is_file(path)
+}
+
 /// Returns the sorted names in the working directory, except hidden ones such as the lock files of editors.
 pub(crate) fn visible_entries() -> Vec<String> {
     let entries = fs::read_dir(".").into_iter().flatten().flatten();
@@ -25,9 +30,7 @@ pub(crate) fn visible_entries() -> Vec<String> {
 /// Returns the job files in the working directory.
 pub(crate) fn candidates() -> Vec<String> {
     let names = visible_entries().into_iter();
-    names
-        .filter(|it| it.ends_with(SUFFIX) && is_file(it))
-        .collect()
+    names.filter(|it| is_job_file(it)).collect()
 }
 
 /// Returns the only job file in the working directory. `remedy` completes the error if there is none.

@@ -46,6 +46,9 @@ pub(crate) struct Deploy {
     /// do not resolve image tags to digests
     #[argh(switch)]
     pub no_pin: bool,
+    /// return once the last service serves, and leave its watch to the scheduler
+    #[argh(switch)]
+    pub no_watch: bool,
     /// timeout for a task to be scheduled or to become ready (default: 5m)
     #[argh(option, arg_name = "duration")]
     pub timeout: Option<Span>,

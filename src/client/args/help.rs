@@ -75,6 +75,9 @@ pub(super) fn text(path: &[&str]) -> String {
         // argh allows only the last argument to be optional.
         text = text.replacen("<config_file>", "[<config_file>]", 1);
     }
+    if long == ["job", "revert"] {
+        text = text.replacen("<job>", "[<job>]", 1);
+    }
     match (text.find("\nCommands:\n"), text.find("\nExamples:\n")) {
         (Some(start), Some(end)) if path.is_empty() => text.replace_range(start..end, &groups()),
         // Only commands accept the shared options; nouns list their verbs instead.

@@ -144,6 +144,11 @@ pub(crate) fn read(args: &[String], extra: &[Flag]) -> Result<Invocation, Comman
     if path == ["deploy"] {
         default_file::insert(&mut parsed)?;
     }
+    if long_path(&path) == ["job", "revert"] && !parsed.iter().any(|it| matches!(it, Arg::Word(_)))
+    {
+        let file = default_file::find("Specify the job to revert, or a job file.")?;
+        parsed.insert(0, Arg::Word(file));
+    }
     run(&path, level, &table, &parsed, verbose)
 }
 
@@ -496,6 +501,7 @@ mod tests {
             match parse(line) {
                 Ok(Invocation::Run { path: parsed, .. }) => assert_eq!(parsed[..path.len()], *path),
                 Err(error) if line == "deploy" => assert!(error.message.contains("aurora init")),
+                Err(error) if line == "job revert" => assert!(error.message.contains("job file")),
                 other => assert_eq!(line, "quickstart", "{other:?}"),
             }
         }

@@ -33,15 +33,26 @@ pub(crate) struct JobVersions {
     subcommand,
     name = "revert",
     example = "aurora job revert web",
-    example = "aurora job revert web 3"
+    example = "aurora job revert web 3",
+    example = "aurora job revert",
+    note = "With a job file, this reverts its last deploy, apart from batch jobs and jobs with data."
 )]
 pub(crate) struct JobRevert {
-    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME
+    /// the job, as [[CLUSTER/]ROLE/ENV/]NAME, or a job file (default: the only .aurora file in this directory)
     #[argh(positional)]
-    pub job: JobName,
+    pub job: String,
     /// a number from 'aurora job versions' (default: the previous successful version)
     #[argh(positional)]
     pub version: Option<i32>,
+    /// the environment of the file's jobs that set none
+    #[argh(option, arg_name = "name")]
+    pub environment: Option<String>,
+    /// bind a template variable of the job file; may be repeated
+    #[argh(option, arg_name = "name=value")]
+    pub bind: Vec<Binding>,
+    /// read the job file as JSON
+    #[argh(switch)]
+    pub read_json: bool,
     /// accepted as in 'aurora deploy'; a revert never prompts
     #[argh(switch, short = 'y')]
     pub yes: bool,

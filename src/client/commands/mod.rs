@@ -23,6 +23,7 @@ mod plan;
 mod quota;
 mod remove;
 mod restart;
+mod revert;
 mod run;
 mod secret;
 mod sla;
@@ -128,7 +129,7 @@ fn run_job(session: &mut Session<'_, '_>, verb: &JobVerb) -> Outcome {
         JobVerb::Plan(args) => plan::plan(session, args),
         JobVerb::History(args) => history::job(session, args),
         JobVerb::Versions(args) => versions::versions(session, args),
-        JobVerb::Revert(args) => versions::revert(session, args),
+        JobVerb::Revert(args) => revert::revert(session, args),
         JobVerb::Scale(args) => versions::scale(session, args),
         JobVerb::Stop(args) => versions::stop(session, args),
         JobVerb::Start(args) => versions::start(session, args),

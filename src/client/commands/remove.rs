@@ -6,6 +6,7 @@ use crate::admin::cluster::quoted;
 use crate::args::{JobRemove, default_file};
 use crate::defaults::KeyDefaults;
 use crate::exit::{CommandError, Exit, Outcome};
+use crate::key::Binding;
 use crate::key::{ClusterJob, KeyError};
 use crate::names::{self, JobName};
 use crate::plan::application::Application;
@@ -15,17 +16,24 @@ use aurora_thrift::service::Request;
 use std::collections::BTreeSet;
 
 pub(crate) fn remove(session: &mut Session<'_, '_>, args: &JobRemove) -> Outcome {
-    let is_job_file = |it: &str| it.ends_with(default_file::SUFFIX) && default_file::is_file(it);
     let file = match args.jobs.as_slice() {
         [] => Some(default_file::find(
             "Specify the jobs to remove, or a job file.",
         )?),
-        [file] if args.read_json || is_job_file(file) => Some(file.clone()),
+        [file] if args.read_json || default_file::is_job_file(file) => Some(file.clone()),
         _ => None,
     };
     // All jobs are resolved first: a mistyped name must not leave the removal half done.
     let keys = match &file {
-        Some(file) => jobs_of_file(session, args, file)?,
+        Some(path) => {
+            let selection = FileSelection {
+                path,
+                bind: &args.bind,
+                read_json: args.read_json,
+                environment: args.environment.as_deref(),
+            };
+            jobs_of_file(session, &selection)?
+        }
         None => named_jobs(session, args)?,
     };
     let listed = Vec::from_iter(keys.iter().map(ToString::to_string)).join(", ");
@@ -54,10 +62,8 @@ pub(crate) fn remove(session: &mut Session<'_, '_>, args: &JobRemove) -> Outcome
     Ok(Exit::Ok)
 }
 
-fn is_selected(args: &JobRemove, key: &ClusterJob) -> bool {
-    args.environment
-        .as_ref()
-        .is_none_or(|it| it == key.job.environment())
+fn is_selected(environment: Option<&str>, key: &ClusterJob) -> bool {
+    environment.is_none_or(|it| it == key.job.environment())
 }
 
 fn named_jobs(
@@ -72,7 +78,7 @@ fn named_jobs(
         // The name of a failed job must not select a healthy one in another environment.
         let key =
             name.resolve_preferring(session, args.environment.as_deref(), names::is_listed)?;
-        if !is_selected(args, &key) {
+        if !is_selected(args.environment.as_deref(), &key) {
             return Err(CommandError::parameter(format!(
                 "{key} does not match --environment. Nothing was changed."
             )));
@@ -83,16 +89,24 @@ fn named_jobs(
     Ok(Vec::from_iter(keys))
 }
 
+/// A job file, and the options that decide the keys of its jobs.
+pub(super) struct FileSelection<'a> {
+    pub(super) path: &'a str,
+    pub(super) bind: &'a [Binding],
+    pub(super) read_json: bool,
+    pub(super) environment: Option<&'a str>,
+}
+
 /// Returns the deployed jobs of a file in reverse order, so that a database outlives its clients.
-fn jobs_of_file(
+pub(super) fn jobs_of_file(
     session: &mut Session<'_, '_>,
-    args: &JobRemove,
-    path: &str,
+    selection: &FileSelection<'_>,
 ) -> Result<Vec<ClusterJob>, CommandError> {
-    let source = JobSource::new(path.as_ref(), &args.bind, args.read_json);
+    let path = selection.path;
+    let source = JobSource::new(path.as_ref(), selection.bind, selection.read_json);
     let request = session.load_request(&source, None);
     let given = KeyDefaults {
-        environment: args.environment.as_deref(),
+        environment: selection.environment,
         ..KeyDefaults::default()
     };
     let file = session.read_file_with(&request, given)?;
@@ -104,7 +118,7 @@ fn jobs_of_file(
             "{path} has a job without a valid key. Pass the --bind options of its deploy."
         )));
     }
-    keys.retain(|key| is_selected(args, key));
+    keys.retain(|key| is_selected(selection.environment, key));
     let environments = BTreeSet::from_iter(keys.iter().map(|it| it.job.environment()));
     if environments.len() > 1 {
         let all = Vec::from_iter(environments).join(", ");
@@ -131,7 +145,7 @@ fn jobs_of_file(
             .filter(|it| *it != application)
         {
             return Err(rejected(format!(
-                "{key} belongs to the application '{owner}', but {path} is '{application}'. Remove the jobs by name."
+                "{key} belongs to the application '{owner}', but {path} is '{application}'. Name the jobs instead."
             )));
         }
         deployed.push(key);

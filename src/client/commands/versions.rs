@@ -1,7 +1,7 @@
-//! `aurora job versions`, `revert`, `scale`, `stop` and `start`.
+//! `aurora job versions`, `scale`, `stop` and `start`.
 
 use super::overview;
-use crate::args::{JobRevert, JobScale, JobStart, JobStop, JobVersions};
+use crate::args::{JobScale, JobStart, JobStop, JobVersions};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
@@ -11,20 +11,18 @@ use crate::render::history::time;
 use crate::render::to_json;
 use crate::session::Session;
 use crate::transport::scheduler::{Retry, details};
-use crate::wait;
-use crate::wait::rollout::{DEFAULT_TIMEOUT, batch, job_build, service};
+use crate::wait::rollout::{DEFAULT_TIMEOUT, batch, service};
+use crate::wait::{self, Stopping};
 use aurora_base::format;
 use aurora_thrift::api::{
     DeployedJob, Deployment, GetJobVersionsResult, JobArguments, JobKind, JobState, JobVersion,
-    ResponseCode, ResponseResult, RevertJob, ScaleJob, ScheduleStatus, VersionOutcome,
+    ResponseCode, ResponseResult, ScaleJob, ScheduleStatus, VersionOutcome,
 };
 use aurora_thrift::service::Request;
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Time for which new instances are watched once running, to catch a process that exits immediately.
-const CRASH_WATCH: Duration = Duration::from_secs(1);
 /// Exceeds the scheduler's default timeout, after which it marks the task as lost.
 const KILL_TIMEOUT: Duration = Duration::from_secs(330);
 
@@ -96,47 +94,6 @@ fn version_json(version: &JobVersion, is_current: bool, zone: &TimeZone) -> Valu
     })
 }
 
-pub(crate) fn revert(session: &mut Session<'_, '_>, args: &JobRevert) -> Outcome {
-    let key = resolve(session, &args.job)?;
-    let remedy = "\nNothing was changed. If the host is at fault, repair it or run 'aurora host drain' for it.";
-    build_version(session, &key, args.version)
-        .map_err(|it| CommandError::new(it.exit, it.message + remedy))?;
-    let request = Request::RevertJob(Box::new(RevertJob {
-        job: Some(convert::job_key(&key.job)),
-        version: args.version,
-    }));
-    if let Some(ResponseResult::StartJobUpdateResult(started)) = submit(session, &key, &request)? {
-        let update = started
-            .key
-            .ok_or_else(|| CommandError::missing("update key"))?;
-        session.ctx.report("update", update.id.clone());
-        service::await_update(session, &key, &update, DEFAULT_TIMEOUT)?;
-    }
-    finish(session, &key)
-}
-
-/// Provides the build of the version that a revert restores, which a host may have removed or never had.
-fn build_version(
-    session: &mut Session<'_, '_>,
-    key: &ClusterJob,
-    number: Option<i32>,
-) -> Result<(), CommandError> {
-    // A revert needs no permission to read the versions, and reports all other errors itself.
-    let response = session.call(
-        &key.cluster,
-        &Request::GetJobVersions(arguments(key)),
-        Retry::Always,
-    );
-    let Ok(Some(ResponseResult::GetJobVersionsResult(found))) = response.map(|it| it.result) else {
-        return Ok(());
-    };
-    let number = number.or(found.previous_good_version);
-    let target = found.versions.iter().filter(|it| Some(it.number) == number);
-    target
-        .flat_map(|it| &it.configuration)
-        .try_for_each(|it| job_build::provide(session, key, it, DEFAULT_TIMEOUT))
-}
-
 pub(crate) fn scale(session: &mut Session<'_, '_>, args: &JobScale) -> Outcome {
     let key = resolve(session, &args.job)?;
     let before = status(session, &key)?;
@@ -152,7 +109,7 @@ pub(crate) fn scale(session: &mut Session<'_, '_>, args: &JobScale) -> Outcome {
     if !is_growing {
         await_killed(session, &key)?;
     } else if before.kind == Some(JobKind::Service) && before.state != Some(JobState::Stopped) {
-        await_service(session, &key)?;
+        service::await_running(session, &key, DEFAULT_TIMEOUT)?;
     }
     finish(session, &key)
 }
@@ -170,7 +127,7 @@ pub(crate) fn start(session: &mut Session<'_, '_>, args: &JobStart) -> Outcome {
     await_free_instances(session, &key)?;
     submit(session, &key, &Request::StartJob(arguments(&key)))?;
     match kind {
-        Some(JobKind::Service) => await_service(session, &key)?,
+        Some(JobKind::Service) => service::await_running(session, &key, DEFAULT_TIMEOUT)?,
         Some(JobKind::Batch) => await_batch(session, &key)?,
         Some(JobKind::Cron) | None => {}
     }
@@ -199,14 +156,17 @@ pub(super) fn arguments(key: &ClusterJob) -> Box<JobArguments> {
     Box::new(JobArguments { job })
 }
 
-fn resolve(session: &mut Session<'_, '_>, name: &JobName) -> Result<ClusterJob, CommandError> {
+pub(super) fn resolve(
+    session: &mut Session<'_, '_>,
+    name: &JobName,
+) -> Result<ClusterJob, CommandError> {
     let key = name.resolve(session)?;
     session.ctx.report("job", key.to_string());
     Ok(key)
 }
 
 /// Submits a change and prints the scheduler's message.
-fn submit(
+pub(super) fn submit(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     request: &Request,
@@ -242,7 +202,8 @@ fn await_free_instances(
 /// Waits until the tasks that are being killed have exited, which frees their instances.
 fn await_killed(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
     let status = |it: &_| format!("waiting for instances {} to exit", ranges(it));
-    let Some((late, limit)) = wait::await_kills(session, key, KILL_TIMEOUT, status)? else {
+    let Some((late, limit)) = wait::await_kills(session, key, KILL_TIMEOUT, Stopping::All, status)?
+    else {
         return Ok(());
     };
     let message = format!(
@@ -251,12 +212,6 @@ fn await_killed(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), C
         format::duration(limit)
     );
     Err(CommandError::new(Exit::Timeout, message))
-}
-
-fn await_service(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
-    service::await_running(session, key, DEFAULT_TIMEOUT)?;
-    session.ctx.time().sleep(CRASH_WATCH);
-    service::await_running(session, key, DEFAULT_TIMEOUT)
 }
 
 fn await_batch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
@@ -274,7 +229,7 @@ fn await_batch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), Co
 }
 
 /// Reports the state in which the command left the job.
-fn finish(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome {
+pub(super) fn finish(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome {
     let status = status(session, key)?;
     let (state, health) = (overview::state(&status), overview::health(&status));
     let (running, desired, version) = (status.running, status.desired, status.version);

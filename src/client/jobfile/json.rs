@@ -26,7 +26,7 @@ pub(super) fn read(request: &LoadRequest, exports: &Value) -> Result<JobFile, Lo
         ),
     })?;
     let text = Arc::new(Json::new(&text));
-    let data: Value = serde_json::from_str(text.as_str()).map_err(|reason| {
+    let mut data: Value = serde_json::from_str(text.as_str()).map_err(|reason| {
         let line = u32::try_from(reason.line()).ok();
         error(
             FileErrorKind::Syntax,
@@ -43,6 +43,7 @@ pub(super) fn read(request: &LoadRequest, exports: &Value) -> Result<JobFile, Lo
     let invalid = |message| error(FileErrorKind::Type, message, None);
     let bindings = bindings(&request.bindings).map_err(invalid)?;
     let application = data["application"].as_str().map(str::to_owned);
+    let edition = data.as_object_mut().and_then(|it| it.remove("edition"));
     let given = entries(data).map_err(invalid)?;
     let given = given.into_iter().map(|(root, value)| RawJob {
         source_map: SourceMap::Text {
@@ -54,10 +55,11 @@ pub(super) fn read(request: &LoadRequest, exports: &Value) -> Result<JobFile, Lo
         value,
         problem: None,
         omits_key: false,
+        edition: edition.clone().unwrap_or_default(),
     });
     let mut file = JobFile::shape(&file, given, bindings)?;
     file.application = application;
-    file.warnings = warnings;
+    file.warnings.extend(warnings);
     Ok(file)
 }
 
@@ -81,6 +83,7 @@ pub(super) fn from_task(
         source_map: SourceMap::Fields(BTreeMap::new()),
         problem: None,
         omits_key: false,
+        edition: Value::Null,
     };
     JobFile::shape(&file, [given], bindings)
 }

@@ -29,6 +29,8 @@ pub(crate) struct EvaluatedJob {
     problem: Option<(String, String)>,
     #[serde(default)]
     omits_key: bool,
+    #[serde(default)]
+    edition: Value,
 }
 
 impl EvaluatedJob {
@@ -40,6 +42,7 @@ impl EvaluatedJob {
             source_map: SourceMap::Fields(self.places),
             problem: self.problem.map(problem),
             omits_key: self.omits_key,
+            edition: self.edition,
         }
     }
 

@@ -15,8 +15,21 @@ from .values import Empty, Environment, Run, String
 
 _STANDARD = {"mesos.role": "{{role}}", "mesos.cluster": "{{cluster}}", "thermos.user": "{{role}}"}
 
-_DEFAULT_DEPENDS_ON_JOB = ("lifecycle", "watch_secs")
+_DEFAULT_DEPENDS_ON_JOB = ("batch_size", "lifecycle", "watch_secs")
 """Attributes that are omitted unless the file sets them: the client chooses their defaults."""
+
+
+_file: Dict[str, Any] = {}
+"""What every job gets from the file that was run last, also after a hook has changed it."""
+
+
+def set_edition(edition: Any) -> None:
+    """Records the file's variable `edition`, which older files may use for any kind of value."""
+    _file.clear()
+    if edition is not None:
+        is_number = type(edition) in (int, float) and abs(edition) < 2**53
+        is_text = type(edition) is str and all(ord(char) < 128 for char in edition)
+        _file["edition"] = edition if is_number or is_text else False
 
 
 def jobs_of(names, file, bindings):
@@ -92,6 +105,7 @@ class _Handover(object):
         self._problem = None
         data = self._value(job, Job, refs.NOTHING, "")
         self.answer = {"job": data, "places": self._places, "problem": self._problem}
+        self.answer.update(_file)
         if getattr(job, "_omits_key", False):
             self.answer["omits_key"] = True
 

@@ -20,6 +20,7 @@ Answer:
      "jobs": null | [                null: the file sets none
        {"job": {...},                as in a JSON job file; null stands for Empty
         "places": {FIELD: [FILE, LINE], ...},
+        "edition": NUMBER | TEXT | false,     only if the file has that variable; false for other types
         "problem": [FIELD, TEXT] | null}, ...],     a reference that cannot be followed
      "hooks": [NAME, ...],
      "application": TEXT | null}     the file's variable `application`; empty unless it is an ASCII string
@@ -82,6 +83,7 @@ class Loader(object):
             names["jobs"] = handover.jobs_around(exported, request["exports"], file)
         self._hooks = hooks.listed(names.get("hooks"), file)
         self._are_made = False
+        handover.set_edition(names.get("edition"))
         jobs = handover.jobs_of(names, file, request.get("bindings") or [])
         self._jobs = jobs or []
         application = names.get("application")

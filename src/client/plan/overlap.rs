@@ -1,7 +1,7 @@
 //! The plan's line on whether an update starts each new task before it stops the old one.
 
 use super::load::exposed_ports;
-use super::request::update_diff;
+use super::request::{instances, update_diff};
 use super::step::{Action, Step};
 use crate::exit::CommandError;
 use crate::session::Session;
@@ -31,7 +31,19 @@ pub(crate) fn annotate(session: &mut Session<'_, '_>, step: &mut Step) -> Result
     if !is_requested && !is_interrupted {
         return Ok(());
     }
-    let forecast = update_diff(session, &step.key.cluster, &update)?.overlap;
+    let diff = update_diff(session, &step.key.cluster, &update)?;
+    let forecast = diff.overlap;
+    let wanted = batch.min(instances(&diff.update).len());
+    let room = diff.switch_room.map(|it| it.unsigned_abs() as usize);
+    if let Some(room) = room
+        && (1..wanted).contains(&room)
+    {
+        step.hints.push(format!(
+            "there is room for only {room} of {wanted} additional tasks, so the instances switch in batches"
+        ));
+    }
+    // Whatever its batch size, a switch stops only one instance at a time.
+    let is_interrupted = is_interrupted && (room.is_none() || count == 1);
     let is_announced = step.job.job["announce"].is_object();
     if is_requested && is_announced && forecast == Some(OverlapForecast::Possible) {
         step.hints.push(ANNOUNCED.to_owned());

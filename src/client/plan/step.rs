@@ -3,7 +3,7 @@
 use super::changes::Changes;
 use super::cron_job;
 use super::current::{changes, current_job, current_version, is_equivalent, versions};
-use super::request::{Update, numbers, populated, update_diff};
+use super::request::{Update, agree_on_switch, numbers, populated, update_diff};
 use super::updates::{active, update_details};
 use super::updates::{paused, status_of};
 use crate::exit::{CommandError, Exit};
@@ -13,7 +13,7 @@ use crate::render::fields::Difference;
 use crate::session::{Session, instance_of, task_query};
 use crate::task::{config_of, is_active, is_per_host};
 use crate::transport::scheduler::{COMMAND_FAILURE, Retry};
-use crate::wait;
+use crate::wait::{self, Stopping};
 use aurora_thrift::api::{
     Application, Deployment, GetJobVersionsResult, JobConfiguration, JobUpdateDetails,
     JobUpdateKey, JobUpdateSettings, JobUpdateStatus, Misfit, ResponseResult, ScheduleStatus,
@@ -126,6 +126,12 @@ pub(crate) struct Step {
     pub application: Option<Application>,
     /// Whether the job starts with an empty data directory in place of an earlier one.
     pub replaces_data: bool,
+    /// An earlier update that is still being watched.
+    pub watched_update: Option<JobUpdateKey>,
+    /// Identifies the deploy in the jobs that it changes, so that a revert finds them.
+    pub deploy_id: Option<String>,
+    /// The update that applying the step has started or joined.
+    pub started_update: Option<JobUpdateKey>,
 }
 
 impl Step {
@@ -157,6 +163,9 @@ impl Step {
             is_rerun,
             application: None,
             replaces_data: false,
+            watched_update: None,
+            deploy_id: None,
+            started_update: None,
             key,
             job,
         };
@@ -203,10 +212,10 @@ impl Step {
     /// Returns the conditions under which the scheduler applies the step.
     pub(crate) fn deployment(&self) -> Deployment {
         Deployment {
-            id: None,
             revision: self.versions.as_ref().and_then(|it| it.revision.clone()),
             application: self.application.clone(),
             replaces_data: self.replaces_data,
+            id: self.deploy_id.clone(),
         }
     }
 
@@ -222,6 +231,16 @@ impl Step {
 
     pub(crate) fn recorded_application(&self) -> Option<&Application> {
         self.versions.as_ref()?.application.as_ref()
+    }
+
+    /// Returns the ID of the last deploy that changed the job before this plan.
+    pub(crate) fn last_deploy_id(&self) -> Option<String> {
+        self.versions
+            .as_ref()?
+            .last_change
+            .as_ref()?
+            .deploy_id
+            .clone()
     }
 
     /// Returns the cluster, role and environment.
@@ -301,6 +320,10 @@ impl Step {
     ) -> Result<(), CommandError> {
         let key = &self.key;
         let diff = update_diff(session, &key.cluster, &self.update()?)?;
+        if let Ok(settings) = &mut self.job.update {
+            agree_on_switch(settings, &diff, key)?;
+        }
+        let takes_over = diff.takes_over == Some(true);
         let diff = Changes::new(&diff, wanted);
         (self.current_count, self.fields) = (diff.current_count(), diff.fields());
         let count = self.current_count + diff.add.len() - diff.remove.len();
@@ -315,7 +338,7 @@ impl Step {
             Action::Scale
         };
         match update {
-            Some(update) => self.plan_with_update(session, wanted, &diff, update),
+            Some(update) => self.plan_with_update(session, wanted, &diff, update, takes_over),
             None => Ok(()),
         }
     }
@@ -326,10 +349,17 @@ impl Step {
         wanted: &TaskConfig,
         diff: &Changes,
         update: JobUpdateKey,
+        takes_over: bool,
     ) -> Result<(), CommandError> {
         use JobUpdateStatus as S;
         let key = &self.key;
         let details = update_details(session, &key.cluster, update.clone())?.unwrap_or_default();
+        self.watched_update = details.is_serving.map(|_| update.clone());
+        if takes_over {
+            self.action = Action::Update;
+            self.note = Some("ends the update that is in progress".to_owned());
+            return Ok(());
+        }
         match status_of(&details) {
             Some(S::RollForwardPaused | S::RollBackPaused) => return Err(paused(key)),
             Some(S::RollForwardAwaitingPulse | S::RollingForward | S::RolledForward) => {
@@ -475,12 +505,12 @@ fn await_kills(
     timeout: Option<Duration>,
 ) -> Result<Option<String>, CommandError> {
     let Some(timeout) = timeout else {
-        let stopping = session.tasks(key, &[ScheduleStatus::Killing], None, Exit::Api)?;
+        let stopping = Stopping::Instances.tasks(session, key)?;
         let warning = "this plan counts tasks that are still stopping. A deploy waits for them, so its plan may differ";
         return Ok(stopping.first().map(|_| warning.to_owned()));
     };
     let status = |_: &_| "waiting for killed tasks to exit".to_owned();
-    if wait::await_kills(session, key, timeout, status)?.is_none() {
+    if wait::await_kills(session, key, timeout, Stopping::Instances, status)?.is_none() {
         return Ok(None);
     }
     let message =

@@ -27,6 +27,11 @@ fn level_5_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
         .or(target)
 }
 
+fn level_7_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
+    let has_http = runtime.expose.iter().any(|it| it.is_http.is_some());
+    has_http.then_some("an HTTP port, the default of edition 2")
+}
+
 fn level_6_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
     let init = runtime.image_process.as_ref().and_then(|it| it.init);
     (runtime.stop_timeout_secs.map(|_| "stop_timeout_secs"))
@@ -86,7 +91,7 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<()
         expose: runtime
             .iter()
             .flat_map(|it| &it.expose)
-            .filter(|it| it.target.is_some())
+            .filter(|it| it.target.is_some() || it.is_http.is_some())
             .cloned()
             .collect(),
         ..RuntimeConfig::default()
@@ -121,7 +126,8 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<()
     let level_5 = dropped(level_5_feature)
         .or(dropped_notify)
         .zip(Some("0.5.0"));
-    if let Some((feature, release)) = level_6.or(level_5) {
+    let level_7 = dropped(level_7_feature).zip(Some("0.7.0"));
+    if let Some((feature, release)) = level_7.or(level_6).or(level_5) {
         let message = format!(
             "The scheduler of cluster {} is too old for {}, which has {feature}. Upgrade it to {release} or later.",
             job.key.cluster, job.key

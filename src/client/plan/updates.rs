@@ -8,8 +8,9 @@ use crate::key::ClusterJob;
 use crate::session::Session;
 use crate::transport::scheduler::{Retry, details, expect_ok};
 use aurora_thrift::api::{
-    ACTIVE_JOB_UPDATE_STATES, JobUpdateDetails, JobUpdateKey, JobUpdateQuery, JobUpdateStatus,
-    JobUpdateSummary, Metadata, Response, ResponseCode, ResponseResult, StartJobUpdateResult,
+    ACTIVE_JOB_UPDATE_STATES, JobUpdateDetails, JobUpdateKey, JobUpdateQuery, JobUpdateSettings,
+    JobUpdateStatus, JobUpdateSummary, Metadata, Response, ResponseCode, ResponseResult,
+    StartJobUpdateResult,
 };
 use aurora_thrift::api::{GetJobUpdateDetailsResult, GetJobUpdateSummariesResult};
 use aurora_thrift::service::{GetJobUpdateDetails, GetJobUpdateSummaries, Request, StartJobUpdate};
@@ -121,6 +122,11 @@ pub(crate) fn summaries(
 pub(crate) fn status_of(details: &JobUpdateDetails) -> Option<JobUpdateStatus> {
     let summary = details.update.as_ref()?.summary.as_ref()?;
     summary.state.as_ref()?.status
+}
+
+pub(crate) fn settings_of(details: &JobUpdateDetails) -> Option<&JobUpdateSettings> {
+    let instructions = details.update.as_ref()?.instructions.as_ref()?;
+    instructions.settings.as_ref()
 }
 
 /// Returns the error for a job whose update is paused.

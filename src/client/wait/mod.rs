@@ -210,16 +210,37 @@ pub(crate) fn wait(
     })
 }
 
-/// Waits until no task of the job is being killed, and shows the `status` of the remaining instances. Returns those
+/// Which of the tasks that are being killed matter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stopping {
+    All,
+    /// Not those that another task has replaced. They may linger with an open connection.
+    Instances,
+}
+
+impl Stopping {
+    pub(crate) fn tasks(
+        self,
+        session: &mut Session<'_, '_>,
+        key: &ClusterJob,
+    ) -> Result<Vec<ScheduledTask>, CommandError> {
+        let mut tasks = session.tasks(key, &[ScheduleStatus::Killing], None, Exit::Api)?;
+        tasks.retain(|task| self == Self::All || task.is_secondary.is_none());
+        Ok(tasks)
+    }
+}
+
+/// Waits until none of the `stopping` tasks is left, and shows the `status` of the remaining instances. Returns those
 /// and the timeout if `limit`, extended by their `stop_timeout_secs`, expires.
 pub(crate) fn await_kills(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     limit: Duration,
+    stopping: Stopping,
     status: impl Fn(&BTreeSet<u32>) -> String,
 ) -> Result<Option<(BTreeSet<u32>, Duration)>, CommandError> {
     Waiter::new(session, Pace::Adaptive, true).until(session, |session, waiter| {
-        let tasks = session.tasks(key, &[ScheduleStatus::Killing], None, Exit::Api)?;
+        let tasks = stopping.tasks(session, key)?;
         if tasks.is_empty() {
             return Ok(Some(None));
         }

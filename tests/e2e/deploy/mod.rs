@@ -12,5 +12,6 @@ pub(crate) mod plans;
 pub(crate) mod reporting;
 pub(crate) mod reverts;
 pub(crate) mod short_form;
+pub(crate) mod switch;
 pub(crate) mod updates;
 pub(crate) mod verbs;

@@ -95,7 +95,7 @@ fn ignore(job_file: &str) -> io::Result<Vec<String>> {
 }
 
 fn render(name: &str, project: &Project, secrets: &[String]) -> String {
-    let mut text = format!("application = '{name}'\n\napp = Job(\n  files='.',\n");
+    let mut text = format!("edition = 2\napplication = '{name}'\n\napp = Job(\n  files='.',\n");
     if !project.install.is_empty() {
         let command = literal(&project.install.join(" && "));
         let (inputs, output) = (list(&project.inputs), list(&project.outputs));

@@ -5,6 +5,7 @@
 
 mod checks;
 mod convert;
+mod edition;
 mod image;
 mod node;
 mod ports;
@@ -22,6 +23,7 @@ mod update;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use edition::HINT as EDITION_HINT;
 pub(super) use node::ValidationError;
 pub(super) use render::Binding;
 
@@ -29,6 +31,7 @@ use super::source_map::SourceMap;
 use super::{FileError, FileErrorKind, LoadError, LoadResponse, LoadedJob, LoadedKey};
 use aurora_model::RuntimeConfig;
 use aurora_model::job_data::{JobData, predecessors};
+use edition::Edition;
 use node::Node;
 use render::{Renderer, UnboundRef};
 use serde_json::Value;
@@ -51,6 +54,8 @@ pub(super) struct RawJob {
     pub problem: Option<ValidationError>,
     /// Whether `value` has parts of its key that the file omits.
     pub omits_key: bool,
+    /// The `edition` of its file, or null.
+    pub edition: Value,
 }
 
 #[derive(Debug)]
@@ -78,6 +83,8 @@ pub struct JobFile {
     pub(crate) application: Option<String>,
     /// Whether a job leaves part of its key to the defaults, which all projects of a user share.
     pub(crate) omits_keys: bool,
+    /// Whether a job has a string `command`, and the file has no `edition`.
+    pub(crate) lacks_edition: bool,
     /// Error message to use if there are no jobs.
     pub(super) empty_message: &'static str,
 }
@@ -97,12 +104,20 @@ impl JobFile {
             hooks: Vec::new(),
             application: None,
             omits_keys: false,
+            lacks_edition: false,
             empty_message: "`jobs` is empty",
         };
         for (at, mut given) in given.into_iter().enumerate() {
             let omits_key = given.omits_key || KEY_PARTS.iter().any(|it| given.value[it].is_null());
             file.omits_keys |= omits_key;
-            let expanded = short::apply_defaults(&mut given.value, omits_key);
+            file.lacks_edition |= given.edition.is_null() && given.value["command"].is_string();
+            if at == 0 && edition::is_other_variable(&given.edition) {
+                file.warnings
+                    .push(format!("Warning: {name}: {}", edition::IGNORED));
+            }
+            let edition = Edition::of(&given.edition)
+                .map_err(|message| LoadError::in_file(FileErrorKind::Type, message, name, None))?;
+            let expanded = short::apply_defaults(&mut given.value, omits_key, edition);
             runtime::apply_exposed_defaults(&mut given.value);
             let is_per_host = given.value["instances"] == RuntimeConfig::PER_HOST;
             if is_per_host {

@@ -3,6 +3,7 @@
 //! It only adds defaults. The result is a job in the long form, which loads again to the same request.
 
 use super::convert::{items, text};
+use super::edition::Edition;
 use super::image::runs_as_built;
 use super::node::ValidationError;
 use super::runtime::{SHORT_WATCH_SECS, normalize_signal};
@@ -14,6 +15,8 @@ use serde_json::{Value, json};
 const RESOURCES: [&str; 3] = ["cpu", "ram", "disk"];
 /// Ten tasks and their executors fit into what a host with one core and 1 GB offers.
 const RESERVED: (f64, u64, u64) = (0.05, 32 << 20, 64 << 20);
+/// Long enough for a quiet service to get requests. The new version serves meanwhile.
+const SWITCH_WATCH_SECS: u32 = 10;
 /// The path of the sandbox in an image.
 const SANDBOX: &str = "/mnt/mesos/sandbox";
 
@@ -37,14 +40,18 @@ fn take(job: &mut Value, name: &str) -> Option<Value> {
 }
 
 /// Applies the defaults that do not depend on references, before the job is matched against the schema.
-pub(super) fn apply_defaults(job: &mut Value, omits_key: bool) -> Result<(), ValidationError> {
+pub(super) fn apply_defaults(
+    job: &mut Value,
+    omits_key: bool,
+    edition: Edition,
+) -> Result<(), ValidationError> {
     if !job.is_object() {
         return Ok(());
     }
     let lists = |job: &Value| ["files", "data", "expose"].map(|it| job[it].clone());
     let given = lists(job);
     wrap_single_values(job, schema::job());
-    expand_items(job);
+    expand_items(job, edition);
     // An image job that needs nothing of the short form keeps its earlier, limited default.
     let is_short = has_command(job)
         || (omits_key || lists(job) != given) && runs_as_built(job)
@@ -52,6 +59,7 @@ pub(super) fn apply_defaults(job: &mut Value, omits_key: bool) -> Result<(), Val
     if has_command(job) {
         apply_command_defaults(job)?;
     }
+    apply_update_defaults(job, edition);
     if is_short {
         reserve(job)?;
     }
@@ -80,11 +88,12 @@ fn scalars<'j>(job: &'j mut Value, list: &str) -> impl Iterator<Item = &'j mut V
 }
 
 /// Turns paths, names and port numbers into structs.
-fn expand_items(job: &mut Value) {
+fn expand_items(job: &mut Value, edition: Edition) {
     scalars(job, "files").for_each(|it| *it = json!({"path": it}));
     scalars(job, "data").for_each(|it| *it = json!({"name": it}));
     // Nothing passes an assigned port to the image's own command.
     let is_fixed = runs_as_built(job) && !has_command(job);
+    let speaks_http = edition.has_http_ports && has_command(job) && !runs_as_built(job);
     let mut is_http = !is_fixed && items(&job["expose"]).all(|it| it["name"] != "http");
     for port in scalars(job, "expose") {
         let name = if std::mem::take(&mut is_http) {
@@ -93,6 +102,9 @@ fn expand_items(job: &mut Value) {
             format!("port{}", super::pyjson::text(port))
         };
         *port = json!({"name": name, "port": port, "target": is_fixed.then_some(&port)});
+        if speaks_http {
+            port["http"] = true.into();
+        }
     }
 }
 
@@ -103,7 +115,6 @@ fn apply_command_defaults(job: &mut Value) -> Result<(), ValidationError> {
     }
     set_default(job, "setuid", false);
     set_default(job, "rerun", true);
-    set_default(&mut job["update_config"], "watch_secs", SHORT_WATCH_SECS);
     let Some(port) = text(&job["expose"][0]["name"]) else {
         return Ok(());
     };
@@ -112,15 +123,57 @@ fn apply_command_defaults(job: &mut Value) -> Result<(), ValidationError> {
         "PORT",
         format!("{{{{thermos.ports[{port}]}}}}"),
     );
+    Ok(())
+}
+
+fn apply_update_defaults(job: &mut Value, edition: Edition) {
+    let is_exposed = text(&job["expose"][0]["name"]).is_some();
     // The plan would warn at every update that such a job cannot overlap.
-    let is_on_host = !runs_as_built(job) || job["network"] == "host";
-    let is_exclusive = items(&job["data"]).next().is_some()
-        || job["instances"] == RuntimeConfig::PER_HOST
-        || is_on_host && items(&job["expose"]).any(|it| !it["target"].is_null());
-    if !is_exclusive {
+    let can_overlap = !is_exclusive(job);
+    if has_command(job) && is_exposed && can_overlap && !has_writable_volume(job) {
         set_default(&mut job["update_config"], "overlap", true);
     }
-    Ok(())
+    let update = &job["update_config"];
+    if edition.switches && can_overlap && update["overlap"] == true && update["guarded"] != false {
+        set_default(&mut job["update_config"], "switch", true);
+    }
+    if job["update_config"]["switch"] == true && can_overlap {
+        let instances = job.get("instances").cloned().unwrap_or_default();
+        let update = &mut job["update_config"];
+        set_default(update, "watch_secs", SWITCH_WATCH_SECS);
+        if update["update_strategy"].is_null() && !instances.is_null() {
+            set_default(update, "batch_size", instances);
+        }
+    }
+    if has_command(job) {
+        set_default(&mut job["update_config"], "watch_secs", SHORT_WATCH_SECS);
+    }
+    if edition.rolls_back_together {
+        set_default(&mut job["update_config"], "rollback_together", true);
+    }
+}
+
+/// Whether the scheduler never runs two tasks of one instance.
+fn is_exclusive(job: &Value) -> bool {
+    let is_on_host = !runs_as_built(job) || job["network"] == "host";
+    items(&job["data"]).next().is_some()
+        || job["instances"] == RuntimeConfig::PER_HOST
+        || is_on_host && items(&job["expose"]).any(|it| !it["target"].is_null())
+}
+
+/// Whether two tasks on one host would write to the same directory.
+fn has_writable_volume(job: &Value) -> bool {
+    let container = job["container"].get("docker").unwrap_or(&job["container"]);
+    let is_writable_mount = |parameter: &Value| {
+        let mut options = parameter["value"]
+            .as_str()
+            .unwrap_or_default()
+            .split([':', ',']);
+        matches!(parameter["name"].as_str(), Some("mount" | "v" | "volume"))
+            && !options.any(|option| matches!(option, "readonly" | "ro"))
+    };
+    items(&container["volumes"]).any(|volume| volume["mode"] == "RW")
+        || items(&container["parameters"]).any(is_writable_mount)
 }
 
 /// Reserves little of each resource, and removes the limit of those that the job omits.

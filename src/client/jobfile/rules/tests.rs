@@ -296,3 +296,77 @@ fn bindings_and_job_selection_apply() {
     request.file = PathBuf::from("/no/such/file");
     assert_eq!(outcome(&request), "0:not_found: no field");
 }
+
+/// Returns the switch, overlap, batch size, watch in seconds and HTTP port of a service with these fields.
+fn update_defaults(edition: &str, fields: &str) -> (bool, bool, i32, i32, bool) {
+    let key = r#""cluster": "c", "role": "r", "environment": "prod", "name": "n""#;
+    let job = format!(
+        r#"{{{key}, "service": true, "instances": 3, "command": "serve $PORT", {fields}}}"#
+    );
+    let file = job_file(&format!(r#"{{{edition} "jobs": [{job}]}}"#));
+    let job = load(&request(file.path().to_owned()))
+        .unwrap()
+        .jobs
+        .remove(0);
+    let (update, runtime) = (
+        job.update.unwrap(),
+        job.config.task_config.unwrap().runtime.unwrap(),
+    );
+    (
+        update.switch.is_some(),
+        update.overlap.is_some(),
+        update.update_group_size,
+        update.min_wait_in_instance_running_ms / 1_000,
+        runtime.expose.iter().any(|it| it.is_http.is_some()),
+    )
+}
+
+#[test]
+fn edition_only_chooses_defaults() {
+    const PORT: &str = r#""expose": 8000"#;
+    for edition in ["", r#""edition": 1,"#, r#""edition": "enterprise","#] {
+        assert_eq!(update_defaults(edition, PORT), (false, true, 1, 2, false));
+    }
+    let explicit = r#""expose": {"name": "http", "port": 8000, "http": true}, "update_config": {"switch": true}"#;
+    assert_eq!(update_defaults("", explicit), (true, true, 3, 10, true));
+    let volume = |mode| {
+        format!(
+            r#""container": {{"volumes": [{{"host_path": "/a", "container_path": "/b", "mode": "{mode}"}}]}}"#
+        )
+    };
+    for (fields, expected) in [
+        (r#""env": {}"#, (true, true, 3, 10, true)),
+        (r#""image": "i""#, (true, true, 3, 10, false)),
+        (r#""data": "d""#, (false, false, 1, 2, true)),
+        (
+            r#""update_config": {"batch_size": 1, "watch_secs": 4}"#,
+            (true, true, 1, 4, true),
+        ),
+        (
+            r#""update_config": {"switch": false}"#,
+            (false, true, 1, 2, true),
+        ),
+        (
+            r#""update_config": {"overlap": false}"#,
+            (false, false, 1, 2, true),
+        ),
+        (&volume("RO"), (true, true, 3, 10, true)),
+        (&volume("RW"), (false, false, 1, 2, true)),
+    ] {
+        assert_eq!(
+            update_defaults(r#""edition": 2,"#, &format!("{PORT}, {fields}")),
+            expected,
+            "{fields}"
+        );
+    }
+    let tcp = r#""expose": {"name": "redis", "port": 6379}"#;
+    assert_eq!(
+        update_defaults(r#""edition": 2,"#, tcp),
+        (true, true, 3, 10, false)
+    );
+    for unknown in ["0", "3", "2.5", r#""2""#] {
+        let file = job_file(&format!(r#"{{"edition": {unknown}, "jobs": [{{}}]}}"#));
+        let error = load(&request(file.path().to_owned())).unwrap_err();
+        assert!(error.to_string().contains("unknown edition"), "{error}");
+    }
+}

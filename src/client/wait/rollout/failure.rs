@@ -80,7 +80,9 @@ impl Failure {
         event: &JobUpdateEvent,
         tasks: &[ScheduledTask],
     ) -> Option<Self> {
-        use JobUpdateFailureCause::{CrashLoop, InstanceDown, NotReady, TaskExited};
+        use JobUpdateFailureCause::{
+            CrashLoop, FailedRequests, InstanceDown, NotReady, TaskExited,
+        };
         let failure = event.failure.as_ref()?;
         let task = tasks
             .iter()
@@ -88,7 +90,9 @@ impl Failure {
         let mut found = Self::new(event.message.clone()?);
         match (failure.cause, task) {
             (Some(TaskExited), Some(task)) => return Some(Self::of_task(session, key, task)),
-            (Some(CrashLoop), Some(task)) => found.output = output(session, key, task, None),
+            (Some(CrashLoop | FailedRequests), Some(task)) => {
+                found.output = output(session, key, task, None)
+            }
             (Some(InstanceDown | NotReady), _) => {
                 found.exit = Exit::Timeout;
                 found

@@ -10,6 +10,7 @@ pub(crate) mod restarts;
 mod running;
 pub(crate) mod service;
 mod watch;
+pub(crate) mod watches;
 
 use std::time::Duration;
 

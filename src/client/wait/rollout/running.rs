@@ -7,22 +7,18 @@ use crate::exit::CommandError;
 use crate::key::ClusterJob;
 use crate::names;
 use crate::session::{Session, instance_of, wire_instances};
-use crate::task::{changed_at, ended_ids, expected, has_exited, id_of};
+use crate::task::{ended_ids, expected, has_exited, id_of};
 use crate::transport::scheduler::Retry;
 use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
 use aurora_thrift::service::{Request, RestartShards};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a restarted task must stay up before it counts as running: a crash loop passes through RUNNING too.
-const STABLE_AFTER: Duration = Duration::from_secs(3);
-/// Upper bound of that time for a service that has been failing.
-const STABLE_AFTER_MAX: Duration = Duration::from_secs(60);
 /// Number of lost tasks after which an instance counts as failed. A single loss is attributed to the host.
 const LOSSES_MAX: usize = 3;
 
-/// Waits until every active instance of a service is running. Instances that are throttled for flapping are started
-/// immediately.
+/// Waits until every active instance of a service is running, and has done so for as long as the scheduler requires.
+/// Instances that are throttled for flapping are started immediately.
 ///
 /// # Errors
 ///
@@ -37,27 +33,24 @@ pub(crate) fn await_running(
     let tasks = watch.poll(session)?;
     let earlier = ended_ids(&tasks);
     // ORDER: a restart resets the failures of an instance.
-    let stable_after = stable_after(session, key, &tasks)
-        .min(timeout)
-        .max(STABLE_AFTER);
+    warn_if_failing(session, key, &tasks);
     skip_penalties(session, key, &tasks)?;
+    let (start, mut is_settled) = (session.ctx.time().now(), false);
     loop {
         let tasks = watch.poll(session)?;
         if let Some(task) = crashed(&tasks, &earlier) {
             return Err(Failure::of_task(session, key, task).into_error(key, state));
         }
-        let time = session.ctx.time();
-        let is_stable = |task: &ScheduledTask| {
-            let up_ms = u64::try_from(time.wall().as_ms() - changed_at(task)).unwrap_or(0);
-            // The local observation bounds the wait if the clocks differ.
-            let up = Duration::from_millis(up_ms).max(watch.age(time.now(), task));
-            task.ancestor_id.is_none() || up >= stable_after
-        };
-        let is_up =
-            |task: &&ScheduledTask| task.status == Some(ScheduleStatus::Running) && is_stable(task);
+        let is_up = |task: &&ScheduledTask| task.status == Some(ScheduleStatus::Running);
         let (up, awaited): (Vec<_>, Vec<_>) = expected(&tasks).partition(is_up);
-        if awaited.is_empty() {
+        if awaited.is_empty() && is_settled {
             return Ok(());
+        }
+        let is_late = session.ctx.time().now().since(start) >= timeout;
+        is_settled = awaited.is_empty() && (is_late || !is_settling(session, key));
+        // A task that has just exited is not settling either, so the tasks are checked once more.
+        if is_settled {
+            continue;
         }
         let heading = format!("{}/{} running", up.len(), up.len() + awaited.len());
         if let Some(obstacle) = watch.check(session, &heading, &awaited)? {
@@ -67,35 +60,28 @@ pub(crate) fn await_running(
     }
 }
 
-/// Returns how long an instance must stay up to clearly outlast the failed task that the scheduler reports, if any.
-fn stable_after(
-    session: &mut Session<'_, '_>,
-    key: &ClusterJob,
-    tasks: &[ScheduledTask],
-) -> Duration {
-    let has_failed = tasks.iter().any(has_exited);
-    let status = has_failed
-        .then(|| names::status(session, key).ok())
-        .flatten();
-    let found = status
-        .iter()
-        .flat_map(|it| &it.problems)
-        .find_map(|problem| {
-            let id = problem.task_id.as_deref()?;
-            let task = tasks.iter().find(|it| id_of(it) == id && has_exited(it))?;
-            Some((task, problem.message.as_deref()?))
-        });
-    let Some((task, message)) = found else {
-        return Duration::ZERO;
+/// Whether the scheduler has yet to rule out a crash loop, which passes through RUNNING too.
+fn is_settling(session: &mut Session<'_, '_>, key: &ClusterJob) -> bool {
+    names::status(session, key).is_ok_and(|status| status.is_settling == Some(true))
+}
+
+/// Explains why the wait may take longer, if the scheduler reports a failed task.
+fn warn_if_failing(session: &mut Session<'_, '_>, key: &ClusterJob, tasks: &[ScheduledTask]) {
+    if !tasks.iter().any(has_exited) {
+        return;
+    }
+    let Ok(status) = names::status(session, key) else {
+        return;
     };
-    let name = key.job.name();
-    session.ctx.warn(&format!(
-        "{name} has been failing, and must now stay up: {message}"
-    ));
-    let mut events = task.task_events.iter();
-    let started = events.find(|it| it.status == Some(ScheduleStatus::Running));
-    let ran_ms = started.map_or(0, |it| changed_at(task) - it.timestamp);
-    Duration::from_millis(ran_ms.unsigned_abs().saturating_mul(2)).min(STABLE_AFTER_MAX)
+    let has_failed = |id: &str| tasks.iter().any(|it| id_of(it) == id && has_exited(it));
+    let mut problems = status.problems.into_iter();
+    let problem = problems.find(|it| it.task_id.as_deref().is_some_and(has_failed));
+    if let Some(message) = problem.and_then(|it| it.message) {
+        let name = key.job.name();
+        session.ctx.warn(&format!(
+            "{name} has been failing, and must now stay up: {message}"
+        ));
+    }
 }
 
 /// Returns a task that shows that the service does not stay up, ignoring the `earlier` tasks.

@@ -6,14 +6,14 @@ use super::watch::Watch;
 use crate::exit::{CommandError, Exit};
 use crate::key::ClusterJob;
 use crate::plan::request::{Update, numbers};
-use crate::plan::updates::{paused, status_of, submit, update_details};
+use crate::plan::updates::{paused, settings_of, status_of, submit, update_details};
 use crate::render::diff::ranges;
 use crate::session::{Session, instance_of};
 use crate::task::{changed_at, has_exited, is_active, label, newest};
 use crate::transport::scheduler::{Retry, expect_ok};
 use aurora_thrift::api::{
     JobUpdateAction, JobUpdateDetails, JobUpdateFailure, JobUpdateFailureCause, JobUpdateKey,
-    JobUpdateSettings, JobUpdateStatus, ResponseCode, ScheduleStatus, ScheduledTask,
+    JobUpdateStatus, ResponseCode, ScheduleStatus, ScheduledTask,
 };
 use aurora_thrift::service::{AbortJobUpdate, Request, RollbackJobUpdate};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,13 +22,21 @@ use std::time::Duration;
 /// Maximum length of a cause stored in the update's history. The scheduler accepts 1,024 characters.
 const MESSAGE_CHARS_MAX: usize = 900;
 
-/// Starts an update, waits for it, and waits until all instances are running. Returns its key, or `None` if the job
-/// needed no change. Unless its settings say otherwise, the update is guarded and `timeout` is its progress deadline.
+/// How far a successful update has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reached {
+    /// The new version has the traffic, and is still being watched.
+    Serving,
+    End,
+}
+
+/// Starts an update. Returns its key, or `None` if the job needed no change. Unless its settings say otherwise, the
+/// update is guarded and `timeout` is its progress deadline.
 ///
 /// # Errors
 ///
-/// See [`await_update`] and [`await_running`]. Also fails if the scheduler rejects the update.
-pub(crate) fn update(
+/// Fails if the scheduler rejects the update.
+pub(crate) fn start(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     mut update: Update,
@@ -39,12 +47,7 @@ pub(crate) fn update(
     settings.guarded.get_or_insert(true);
     let secs = i32::try_from(timeout.as_secs()).unwrap_or(i32::MAX);
     settings.progress_deadline_secs.get_or_insert(secs);
-    let (started, _) = submit(session, key, update, message, None)?;
-    if let Some(started) = &started {
-        await_update(session, key, started, timeout)?;
-    }
-    await_running(session, key, timeout)?;
-    Ok(started)
+    Ok(submit(session, key, update, message, None)?.0)
 }
 
 /// Waits for an update to finish, including any rollback.
@@ -61,19 +64,49 @@ pub(crate) fn await_update(
     update: &JobUpdateKey,
     timeout: Duration,
 ) -> Result<(), CommandError> {
-    match follow(session, key, update, timeout)? {
-        None => Ok(()),
-        Some(error) => Err(error),
-    }
+    follow(session, key, update, Reached::End, timeout)?.map(|_| ())
 }
 
-/// Like [`await_update`], but returns the failure of a finished update as a value.
-pub(crate) fn follow(
+/// Like [`await_update`], but returns as soon as a switch only has its watch left.
+pub(crate) fn await_serving(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     update: &JobUpdateKey,
     timeout: Duration,
-) -> Result<Option<CommandError>, CommandError> {
+) -> Result<Reached, CommandError> {
+    follow(session, key, update, Reached::Serving, timeout)?
+}
+
+/// Waits until an earlier version serves again, through a rollback of `update` or because `update` is a revert.
+pub(crate) fn await_return(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    update: &JobUpdateKey,
+    timeout: Duration,
+) -> Result<(), CommandError> {
+    let details = update_details(session, &key.cluster, update.clone())?;
+    let is_rollback = matches!(
+        details.as_ref().and_then(status_of),
+        Some(JobUpdateStatus::RolledBack | JobUpdateStatus::RollingBack)
+    );
+    let Err(error) = follow(session, key, update, Reached::Serving, timeout)? else {
+        return Ok(());
+    };
+    let details = update_details(session, &key.cluster, update.clone())?;
+    if is_rollback && details.as_ref().and_then(status_of) == Some(JobUpdateStatus::RolledBack) {
+        return Ok(());
+    }
+    Err(error)
+}
+
+/// Waits until an update has reached `goal` or has finished. The inner error is the failure of a finished update.
+pub(crate) fn follow(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    update: &JobUpdateKey,
+    goal: Reached,
+    timeout: Duration,
+) -> Result<Result<Reached, CommandError>, CommandError> {
     use JobUpdateStatus as S;
     let mut watch = Watch::new(session, key, timeout);
     // Why this client stopped the update, and why it stopped the rollback.
@@ -82,15 +115,19 @@ pub(crate) fn follow(
     loop {
         let details = update_details(session, &key.cluster, update.clone())?;
         let details = details.ok_or_else(|| CommandError::parameter("Job update not found."))?;
+        if goal == Reached::Serving && details.is_serving == Some(true) {
+            return Ok(Ok(goal));
+        }
         let tasks = watch.poll(session)?;
         let status = status_of(&details).ok_or_else(|| CommandError::missing("state"))?;
         let now = session.ctx.time().now();
         match status {
-            S::RolledForward => return Ok(None),
+            S::RolledForward => return Ok(Ok(Reached::End)),
             S::RolledBack | S::Aborted | S::Error | S::Failed => {
                 let failure = failure.unwrap_or_else(|| cause(session, key, &details, &tasks));
                 let state = final_state(&details, &tasks, rollback_failure);
-                return Ok(Some(failure.into_error(key, &state)));
+                let state = state + batch_size_hint(&details);
+                return Ok(Err(failure.into_error(key, &state)));
             }
             S::RollForwardPaused | S::RollBackPaused => return Err(paused(key)),
             S::RollForwardAwaitingPulse | S::RollBackAwaitingPulse => {
@@ -148,9 +185,32 @@ fn without_pulse(key: &ClusterJob) -> CommandError {
     CommandError::new(Exit::Timeout, message)
 }
 
-fn settings_of(details: &JobUpdateDetails) -> Option<&JobUpdateSettings> {
-    let instructions = details.update.as_ref()?.instructions.as_ref()?;
-    instructions.settings.as_ref()
+/// Names `batch_size` if the tasks of a switch have failed while several replacements ran at once.
+fn batch_size_hint(details: &JobUpdateDetails) -> &'static str {
+    use JobUpdateFailureCause::{CrashLoop, FailedRequests, NotReady, TaskExited};
+    let instructions = details
+        .update
+        .as_ref()
+        .and_then(|it| it.instructions.as_ref());
+    let initial = instructions.iter().flat_map(|it| &it.initial_state);
+    let replaced = numbers(initial.flat_map(|group| &group.instances)).len();
+    let is_batched =
+        settings_of(details).is_some_and(|it| it.switch == Some(true) && it.update_group_size > 1);
+    let mut causes = details
+        .update_events
+        .iter()
+        .filter_map(|it| it.failure.as_ref()?.cause);
+    if replaced < 2
+        || !is_batched
+        || !matches!(
+            causes.next(),
+            Some(CrashLoop | FailedRequests | NotReady | TaskExited)
+        )
+    {
+        return "";
+    }
+    "\nThe new tasks ran beside the old ones. If that exhausted a limit, such as the connections of a database, set \
+     UpdateConfig(batch_size=1)."
 }
 
 fn has_deadline(details: &JobUpdateDetails) -> bool {
@@ -228,7 +288,7 @@ fn progress(details: &JobUpdateDetails, is_forward: bool) -> (String, BTreeSet<u
 }
 
 /// Rolls back or aborts an update.
-fn stop(
+pub(crate) fn stop(
     session: &mut Session<'_, '_>,
     job: &ClusterJob,
     update: &JobUpdateKey,

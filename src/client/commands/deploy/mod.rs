@@ -2,20 +2,27 @@
 //!
 //! The client keeps no state. Each plan is derived from the cluster, so a deploy can be interrupted and repeated.
 
+mod apply;
+mod undo;
+
+pub(super) use undo::has_data;
+
 use crate::args::Deploy;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::files;
+use crate::jobfile::EDITION_HINT;
 use crate::key::ClusterJob;
 use crate::plan::application::Leftover;
 use crate::plan::cron_job;
 use crate::plan::step::{Action, Kind, Step};
-use crate::plan::{application, data, fit, load, network, render, uploads};
+use crate::plan::{application, data, fit, load, render, uploads};
 use crate::session::Session;
 use crate::transport::scheduler::Retry;
 use crate::tty::InterruptNotice;
-use crate::wait::ports;
-use crate::wait::rollout::{DEFAULT_TIMEOUT, batch, job_build, restarts, service};
-use aurora_base::format;
+use crate::wait::rollout::service::{self, Reached};
+use crate::wait::rollout::{DEFAULT_TIMEOUT, batch, job_build, restarts};
+use apply::Rollout;
+use aurora_base::rng::Rng;
 use aurora_thrift::service::{Request, ScheduleCronJob};
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -28,13 +35,23 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     if timeout.is_zero() {
         return Err(CommandError::parameter("--timeout must be at least 1s"));
     }
-    let (mut steps, leftovers) = plan_all(session, args, timeout)?;
+    if args.prune && args.no_watch {
+        return Err(CommandError::parameter(
+            "--prune removes jobs only once all others have passed, so it cannot be combined with --no-watch",
+        ));
+    }
+    let file = load::jobs(session, args)?;
+    let lacks_edition = file.lacks_edition;
+    let (mut steps, leftovers) = plan_all(session, args, file, timeout)?;
     session.ctx.report("jobs", render::json(&steps, &[]));
     session.ctx.report(
         "leftovers",
         render::leftovers_json(&leftovers, args.prune, 0),
     );
-    let plan = render::plan(&steps, &leftovers, args.prune);
+    let mut plan = render::plan(&steps, &leftovers, args.prune);
+    if lacks_edition {
+        plan += &format!("\n  Note: {EDITION_HINT}");
+    }
     session.ctx.print(&plan);
     if args.list_files {
         uploads::list(session, &steps)?;
@@ -58,35 +75,8 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     for step in &steps {
         application::record(session, step);
     }
-    let time = session.ctx.time();
     let removals = if args.prune { &*leftovers } else { &[] };
-    let mut results = Vec::new();
-    for at in 0..steps.len() {
-        let start = time.now();
-        let skipped = skipped(&steps[at + 1..], removals);
-        let key = &steps[at].key;
-        notice.set(&format!(
-            "Interrupted at {key}. An update or run that has started continues.{skipped}"
-        ));
-        let applied = converge(session, args, &mut steps[at], timeout);
-        let step = &steps[at];
-        let applied = applied.and_then(|()| ports::check(session, step));
-        let applied = applied.inspect(|()| network::check_open_ports(session, step));
-        let applied = applied.and_then(|()| check_restarts(session, step));
-        let result = match &applied {
-            Ok(failing) => failing.clone().unwrap_or(render::result(step).to_owned()),
-            Err(_) => "failed".to_owned(),
-        };
-        results.push(result.clone());
-        session.ctx.report("jobs", render::json(&steps, &results));
-        applied.map_err(|error| CommandError::new(error.exit, error.message + &skipped))?;
-        let took = time.now().since(start);
-        let took = match took.as_secs() {
-            0 => String::new(),
-            _ => format!(" ({})", format::duration(took)),
-        };
-        session.ctx.print(&format!("{}: {result}{took}", step.key));
-    }
+    Rollout::new(args, &mut steps, removals, timeout, &notice).run(session)?;
     // Last, so that a failed deploy does not remove the job that a new one was to replace.
     prune(session, &steps, removals, &notice)?;
     if let Some(ports) = render::ports(&steps) {
@@ -164,9 +154,9 @@ fn prune(
 fn plan_all(
     session: &mut Session<'_, '_>,
     args: &Deploy,
+    file: load::Loaded,
     timeout: Duration,
 ) -> Result<(Vec<Step>, Vec<Leftover>), CommandError> {
-    let file = load::jobs(session, args)?;
     let (mut steps, mut problems) = (Vec::new(), Vec::new());
     for (key, job) in file.jobs {
         let planned = Step::plan(
@@ -213,6 +203,18 @@ fn plan_all(
         return Err(CommandError::new(Exit::Api, message));
     }
     steps.iter_mut().for_each(Step::warn_unguarded);
+    if steps.iter().any(undo::is_together) {
+        // A deploy that joins an update continues the one that was interrupted.
+        let joined = steps
+            .iter()
+            .find(|it| matches!(it.action, Action::AwaitUpdate(_)));
+        let id = joined
+            .and_then(Step::last_deploy_id)
+            .unwrap_or_else(|| Rng::from_os().uuid());
+        steps
+            .iter_mut()
+            .for_each(|it| it.deploy_id = Some(id.clone()));
+    }
     data::plan(session, &file.application, leftovers.as_deref(), &mut steps);
     Ok((steps, leftovers.unwrap_or_default()))
 }
@@ -234,17 +236,6 @@ fn describe(problems: &[(ClusterJob, CommandError)]) -> String {
         None => error.message.clone(),
     };
     groups.into_iter().map(text).collect::<Vec<_>>().join("\n")
-}
-
-/// Returns the state of a service that is failing although its tasks are running.
-fn check_restarts(
-    session: &mut Session<'_, '_>,
-    step: &Step,
-) -> Result<Option<String>, CommandError> {
-    match &step.job.config.task_config {
-        Some(config) if step.kind == Kind::Service => restarts::check(session, &step.key, config),
-        _ => Ok(None),
-    }
 }
 
 pub(super) fn is_interactive(session: &Session<'_, '_>) -> bool {
@@ -271,7 +262,7 @@ fn converge(
     args: &Deploy,
     step: &mut Step,
     timeout: Duration,
-) -> Result<(), CommandError> {
+) -> Result<Reached, CommandError> {
     session
         .hooks
         .set_job(&step.job, &args.config_file, args.read_json);
@@ -346,13 +337,19 @@ fn replan(
 fn apply(
     session: &mut Session<'_, '_>,
     args: &Deploy,
-    step: &Step,
+    step: &mut Step,
     timeout: Duration,
-) -> Result<(), CommandError> {
+) -> Result<Reached, CommandError> {
     let (key, config) = (&step.key, &step.job.config);
     if let Some(update) = &step.rollback {
         // That update's failure belongs to an earlier deploy.
-        service::follow(session, key, update, timeout)?;
+        drop(service::follow(
+            session,
+            key,
+            update,
+            Reached::End,
+            timeout,
+        )?);
         // The job could not be validated during the rollback.
         replan(session, step, timeout)?;
     }
@@ -364,29 +361,30 @@ fn apply(
             if let (Some(_), Some(settings)) = (&args.timeout, &mut update.request.settings) {
                 settings.progress_deadline_secs = None;
             }
-            service::update(session, key, update, message, timeout).map(|_| ())
+            step.started_update = service::start(session, key, update, message, timeout)?;
         }
-        Action::AwaitUpdate(update) => {
-            service::await_update(session, key, update, timeout)?;
-            service::await_running(session, key, timeout)
-        }
-        Action::Unchanged if step.kind == Kind::Service => {
-            service::await_running(session, key, timeout)
-        }
-        Action::Unchanged => Ok(()),
-        Action::Run => batch::run(session, key, config, step.deployment(), timeout),
-        Action::AwaitRun(tasks) => batch::attach(session, key, step.count(), tasks, timeout),
+        Action::AwaitUpdate(update) => step.started_update = Some(update.clone()),
+        Action::Unchanged => {}
+        Action::Run => batch::run(session, key, config, step.deployment(), timeout)?,
+        Action::AwaitRun(tasks) => batch::attach(session, key, step.count(), tasks, timeout)?,
         Action::Schedule => {
             let request = Request::ScheduleCronJob(Box::new(ScheduleCronJob {
                 deployment: Some(step.deployment()),
                 description: Some(config.clone()),
             }));
             let heading = format!("{key} cannot be scheduled:");
-            let scheduled =
-                session.call_ok(&key.cluster, &request, Retry::ById, (Exit::Api, &heading));
-            scheduled.map(|_| ())
+            session.call_ok(&key.cluster, &request, Retry::ById, (Exit::Api, &heading))?;
         }
     }
+    if let Some(update) = &step.started_update
+        && service::await_serving(session, key, update, timeout)? == Reached::Serving
+    {
+        return Ok(Reached::Serving);
+    }
+    if step.kind == Kind::Service {
+        service::await_running(session, key, timeout)?;
+    }
+    Ok(Reached::End)
 }
 
 /// Lists the changes that are left undone if the deploy stops, as lines to append to a message.

@@ -1,0 +1,249 @@
+//! Applies the steps of a deploy in order. A service that switches does not hold up the next one while it is watched.
+
+use super::{converge, skipped, undo};
+use crate::args::Deploy;
+use crate::exit::CommandError;
+use crate::key::ClusterJob;
+use crate::plan::application::Leftover;
+use crate::plan::step::{Action, Kind, Step};
+use crate::plan::{network, render};
+use crate::session::Session;
+use crate::tty::InterruptNotice;
+use crate::wait::ports;
+use crate::wait::rollout::restarts;
+use crate::wait::rollout::service::{self, Reached};
+use crate::wait::rollout::watches::Watches;
+use aurora_base::clock::Instant;
+use aurora_base::format;
+use aurora_thrift::api::JobUpdateKey;
+use std::time::Duration;
+
+/// The progress of a deploy.
+pub(super) struct Rollout<'a> {
+    args: &'a Deploy,
+    steps: &'a mut [Step],
+    removals: &'a [Leftover],
+    timeout: Duration,
+    notice: &'a InterruptNotice,
+    /// The start of each step so far.
+    started: Vec<Instant>,
+    /// The state of each step that serves or has ended.
+    results: Vec<String>,
+    watches: Watches,
+}
+
+/// An error, and the step that it belongs to, if any.
+struct Failure(Option<usize>, CommandError);
+
+impl From<CommandError> for Failure {
+    fn from(error: CommandError) -> Self {
+        Self(None, error)
+    }
+}
+
+impl<'a> Rollout<'a> {
+    pub(super) fn new(
+        args: &'a Deploy,
+        steps: &'a mut [Step],
+        removals: &'a [Leftover],
+        timeout: Duration,
+        notice: &'a InterruptNotice,
+    ) -> Self {
+        Self {
+            args,
+            steps,
+            removals,
+            timeout,
+            notice,
+            started: Vec::new(),
+            results: Vec::new(),
+            watches: Watches::default(),
+        }
+    }
+
+    /// Applies all steps, and waits for their watches unless `--no-watch` is given.
+    pub(super) fn run(mut self, session: &mut Session<'_, '_>) -> Result<(), CommandError> {
+        let Err(Failure(failed, mut error)) = self.apply_all(session) else {
+            return Ok(());
+        };
+        if let Some(failed) = failed {
+            self.set_result(session, failed, "failed");
+            error.message += &self.clean_up(session, failed);
+        }
+        Err(CommandError::new(
+            error.exit,
+            error.message + &self.skipped(),
+        ))
+    }
+
+    fn apply_all(&mut self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
+        for at in 0..self.steps.len() {
+            // What such a step does to the data could break a standby, and cannot be rolled back.
+            if self.steps[at].changes_data() {
+                self.await_watches(session)?;
+                self.await_earlier_watches(session, at)?;
+            }
+            while let Some(ended) = self.watches.take_ended(session)? {
+                self.end_watch(session, &ended)?;
+            }
+            self.apply(session, at)
+                .map_err(|error| Failure(Some(at), error))?;
+        }
+        if !self.args.no_watch {
+            self.await_watches(session)?;
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, session: &mut Session<'_, '_>, at: usize) -> Result<(), CommandError> {
+        self.started.push(session.ctx.time().now());
+        self.notice.set(&format!(
+            "Interrupted at {}. An update or run that has started continues.{}{}",
+            self.steps[at].key,
+            self.watch_notice(),
+            self.skipped()
+        ));
+        let reached = converge(session, self.args, &mut self.steps[at], self.timeout)?;
+        let step = &self.steps[at];
+        let (Reached::Serving, Some(update)) = (reached, &step.started_update) else {
+            ports::check(session, step)?;
+            return self.finish(session, at);
+        };
+        if let Err(error) = ports::check(session, step) {
+            // The scheduler rolls back an update whose new port stays blocked, and names the cause.
+            service::await_update(session, &step.key, update, self.timeout)?;
+            return Err(error);
+        }
+        self.watches.add(&step.key, update);
+        let (key, took) = (&step.key, self.took(session, at));
+        session.ctx.print(&format!("{key}: serving{took}"));
+        self.set_result(session, at, "serving");
+        Ok(())
+    }
+
+    fn await_watches(&mut self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
+        while !self.watches.is_empty() {
+            self.notice.set(&format!(
+                "Interrupted.{}{}",
+                self.watch_notice(),
+                self.skipped()
+            ));
+            if let Some(ended) = self.watches.next_ended(session)? {
+                self.end_watch(session, &ended)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for the watches that an earlier deploy has left, of the jobs after `at`. Their verdicts belong to it.
+    fn await_earlier_watches(
+        &self,
+        session: &mut Session<'_, '_>,
+        at: usize,
+    ) -> Result<(), CommandError> {
+        for step in &self.steps[at + 1..] {
+            if let Some(update) = &step.watched_update {
+                drop(service::follow(
+                    session,
+                    &step.key,
+                    update,
+                    Reached::End,
+                    self.timeout,
+                )?);
+            }
+        }
+        Ok(())
+    }
+
+    fn end_watch(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        (key, update): &(ClusterJob, JobUpdateKey),
+    ) -> Result<(), Failure> {
+        let at = self.steps.iter().position(|step| step.key == *key);
+        let at = at.expect("a watch belongs to a step");
+        let verdict = service::await_update(session, key, update, self.timeout);
+        let finished = verdict.and_then(|()| self.finish(session, at));
+        finished.map_err(|error| Failure(Some(at), error))
+    }
+
+    /// Reports a step that has succeeded.
+    fn finish(&mut self, session: &mut Session<'_, '_>, at: usize) -> Result<(), CommandError> {
+        let step = &self.steps[at];
+        network::check_open_ports(session, step);
+        let failing = match step.kind {
+            Kind::Service => restarts::check(session, &step.key)?,
+            Kind::Batch | Kind::Cron => None,
+        };
+        let result = failing.unwrap_or(render::result(step).to_owned());
+        let (key, took) = (&step.key, self.took(session, at));
+        session.ctx.print(&format!("{key}: {result}{took}"));
+        self.set_result(session, at, &result);
+        Ok(())
+    }
+
+    /// Rolls back the other jobs after a failure, or else waits for their watches. Returns lines for the error.
+    fn clean_up(&mut self, session: &mut Session<'_, '_>, failed: usize) -> String {
+        self.notice.set(&format!(
+            "Interrupted after {} had failed. \"aurora revert\" undoes the rest of this deploy.",
+            self.steps[failed].key
+        ));
+        let steps = &self.steps[..self.started.len()];
+        let (undone, mut text) = undo::undo(session, steps, failed, self.timeout);
+        for &at in &undone {
+            self.watches.remove(&self.steps[at].key);
+            self.set_result(session, at, "rolled back");
+        }
+        while !self.args.no_watch
+            && let Err(Failure(at, error)) = self.await_watches(session)
+        {
+            text += &format!("\n{}", error.message);
+            let Some(at) = at else { break };
+            self.set_result(session, at, "failed");
+        }
+        text
+    }
+
+    fn set_result(&mut self, session: &mut Session<'_, '_>, at: usize, result: &str) {
+        self.results
+            .resize(self.results.len().max(at + 1), String::new());
+        result.clone_into(&mut self.results[at]);
+        session
+            .ctx
+            .report("jobs", render::json(self.steps, &self.results));
+    }
+
+    fn took(&self, session: &Session<'_, '_>, at: usize) -> String {
+        let took = session.ctx.time().now().since(self.started[at]);
+        match took.as_secs() {
+            0 => String::new(),
+            _ => format!(" ({})", format::duration(took)),
+        }
+    }
+
+    fn skipped(&self) -> String {
+        skipped(&self.steps[self.started.len()..], self.removals)
+    }
+
+    fn watch_notice(&self) -> String {
+        if self.watches.is_empty() {
+            return String::new();
+        }
+        format!(
+            "\nThe scheduler keeps watching {}, and rolls back only a job that fails. \"aurora revert\" undoes the \
+             rest.",
+            self.watches.names()
+        )
+    }
+}
+
+impl Step {
+    /// Whether it runs a batch job, such as a migration.
+    pub(super) fn runs_batch(&self) -> bool {
+        matches!(self.action, Action::Run | Action::AwaitRun(_))
+    }
+
+    fn changes_data(&self) -> bool {
+        self.runs_batch() || self.action.is_change() && undo::has_data(&self.job.config)
+    }
+}

@@ -1,0 +1,60 @@
+//! The editions of the job file. An edition only chooses the defaults of fields that any file can set.
+
+use serde_json::Value;
+
+/// The defaults that differ between editions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Edition {
+    /// `switch` in `update_config`, for a job that overlaps.
+    pub(super) switches: bool,
+    /// `http` of a bare port number, for a job with a string `command` and no image.
+    pub(super) has_http_ports: bool,
+    /// `rollback_together` in `update_config`.
+    pub(super) rolls_back_together: bool,
+}
+
+/// The editions from 1 on. A file without one has the first.
+const EDITIONS: [Edition; 2] = [
+    Edition {
+        switches: false,
+        has_http_ports: false,
+        rolls_back_together: false,
+    },
+    Edition {
+        switches: true,
+        has_http_ports: true,
+        rolls_back_together: true,
+    },
+];
+
+/// The plan's line for a file in the short form that has no edition.
+pub(crate) const HINT: &str = "with edition = 2 at the top of the file, traffic switches at once and failed requests roll a release back";
+
+/// The warning for a value that [is no edition](is_other_variable).
+pub(super) const IGNORED: &str = "edition is ignored, because it is not a number";
+
+/// Whether a file's `edition` is meant as something else. Files that predate editions may have a variable of that name.
+pub(super) fn is_other_variable(given: &Value) -> bool {
+    match given {
+        Value::Null | Value::Number(_) => false,
+        Value::String(text) => text.trim().parse::<u32>().is_err(),
+        Value::Array(_) | Value::Bool(_) | Value::Object(_) => true,
+    }
+}
+
+impl Edition {
+    /// Returns the edition that a file's `edition` selects, or why there is none.
+    pub(super) fn of(given: &Value) -> Result<Self, String> {
+        if given.is_null() || is_other_variable(given) {
+            return Ok(EDITIONS[0]);
+        }
+        let mut editions = (1..).zip(EDITIONS);
+        match editions.find(|(number, _)| given.as_u64() == Some(*number)) {
+            Some((_, edition)) => Ok(edition),
+            None => Err(format!(
+                "unknown edition {given}; write edition = {}, or upgrade the client if the file needs a later one",
+                EDITIONS.len()
+            )),
+        }
+    }
+}

@@ -1,0 +1,317 @@
+//! Edition 2: traffic switches at once, requests judge the release, and an application goes back as a whole.
+
+use super::plans::{assert_has, read, run, started};
+use aurora_harness::releases;
+use aurora_harness::world::{WAIT_TIMEOUT, World, free_port, role, text, wait};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use std::fs;
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+/// Replies with its version, which also selects how it is broken. `/pid` and `/poll` work in all versions.
+const SERVER: &str = r#"
+import http.server, os, sys, time
+version, directory = sys.argv[1:]
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version = 'HTTP/1.1'
+    def do_GET(self):
+        open(f'{directory}/requests', 'a').write(f'{version} {self.path}\n')
+        if self.path == '/poll':
+            time.sleep(2.5)
+        if self.path == '/poll' or self.path == '/work' and version == 'drops':
+            self.close_connection = True
+            return
+        is_error = version.startswith('rootless') if self.path == '/' else version == 'errors'
+        body = f'{os.getpid() if self.path == "/pid" else version}\n'.encode()
+        self.wfile.write(b'HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s' % (500 if is_error else 200, len(body), body))
+    def log_message(self, *_): pass
+if version == 'redis':
+    Handler.handle = lambda self: self.wfile.write(b'-ERR unknown command\r\n')
+if version == 'postgres':
+    Handler.handle = lambda self: None
+http.server.ThreadingHTTPServer(('127.0.0.1', int(os.environ['PORT'])), Handler).serve_forever()
+"#;
+
+struct App {
+    world: World,
+    ports: [u16; 2],
+}
+
+impl App {
+    fn new(name: &str) -> Self {
+        let world = started(name);
+        fs::write(world.path("server.py"), SERVER).unwrap();
+        let ports = [free_port(), free_port()];
+        Self { world, ports }
+    }
+
+    /// Writes a file in which `web(VERSION)` and `api(VERSION)` are services, and returns its path.
+    fn write(&self, jobs: &str) -> String {
+        let (directory, [web, api]) = (self.world.dir.display(), self.ports);
+        let source = format!(
+            "edition = 2
+base = Job(cluster='local', role='{}', environment='prod')
+def service(name, port, version, watch=1, **more):
+  return base(name=name, service=True, expose=port, command='python3 {directory}/server.py %s {directory}' % version,
+              update_config=UpdateConfig(watch_secs=watch), **more)
+def web(version, **more): return service('web', {web}, version, **more)
+def api(version, **more): return service('api', {api}, version, **more)
+jobs = [{jobs}]",
+            role()
+        );
+        fs::write(self.world.path("app.aurora"), source).unwrap();
+        self.world.path("app.aurora").display().to_string()
+    }
+
+    #[track_caller]
+    fn deploy(&self, jobs: &str, options: &str, status: i32) -> String {
+        let line = format!("deploy {} {options}", self.write(jobs));
+        run(&self.world, line.trim_end(), status)
+    }
+
+    fn versions(&self) -> [String; 2] {
+        self.ports.map(|port| get(port, "/work").unwrap())
+    }
+
+    /// Runs `action` while one keep-alive client requests `path`. Returns the replies, in which repeats are merged.
+    fn under_load<T>(&self, path: &str, action: impl FnOnce() -> T) -> (T, Vec<String>) {
+        let is_done = AtomicBool::new(false);
+        let mut client = connect(self.ports[0]);
+        let mut next = || {
+            thread::sleep(Duration::from_millis(10));
+            request(&mut client, path).unwrap_or_else(|_| {
+                client = connect(self.ports[0]);
+                "closed".to_owned()
+            })
+        };
+        let mut replies = Vec::from_iter((0..20).map(|_| next()));
+        thread::scope(|scope| {
+            let load = scope.spawn(|| {
+                while !is_done.load(Ordering::Relaxed) {
+                    replies.push(next());
+                }
+                replies.push(next());
+                replies.dedup();
+                replies
+            });
+            let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(action));
+            is_done.store(true, Ordering::Relaxed);
+            (result.unwrap(), load.join().unwrap())
+        })
+    }
+}
+
+fn connect(port: u16) -> BufReader<TcpStream> {
+    let stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
+    BufReader::new(stream)
+}
+
+fn request(client: &mut BufReader<TcpStream>, path: &str) -> io::Result<String> {
+    client
+        .get_mut()
+        .write_all(format!("GET {path} HTTP/1.1\r\n\r\n").as_bytes())?;
+    let body = client.lines().nth(3);
+    body.unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()))
+}
+
+fn get(port: u16, path: &str) -> io::Result<String> {
+    request(&mut connect(port), path)
+}
+
+#[test]
+fn requests_decide_whether_a_release_stays() {
+    let app = App::new("switch-requests");
+    app.deploy("web('one', instances=2)", "", 0);
+    let (output, replies) =
+        app.under_load("/work", || app.deploy("web('two', instances=2)", "", 0));
+    assert_eq!(replies, ["one", "two"], "{output}");
+    let (serving, running) = (output.find("web: serving"), output.find("web: running"));
+    assert!(serving.is_some() && serving < running, "{output}");
+
+    for (version, reply, figure) in [
+        ("errors", "errors", "0 closed unanswered"),
+        ("drops", "closed", "(0 with a 5xx"),
+    ] {
+        let jobs = format!("web('{version}', instances=2, watch=300)");
+        let (output, replies) = app.under_load("/work", || app.deploy(&jobs, "", 4));
+        assert_has(
+            &output,
+            &[
+                "the new version failed",
+                figure,
+                "previous version failed 0 of",
+                "batch_size=1",
+            ],
+        );
+        assert_eq!(replies, ["two", reply, "two"]);
+    }
+    let requests = read(&app.world, "requests");
+    assert_eq!(
+        requests.matches("two /\n").count(),
+        2,
+        "only the first probe of each task requests /"
+    );
+}
+
+#[test]
+fn long_polls_that_end_without_a_response_do_not_count() {
+    let app = App::new("switch-polls");
+    app.deploy("web('one')", "", 0);
+    app.deploy("web('two', watch=6)", "--no-watch", 0);
+    thread::scope(|scope| {
+        for _ in 0..20 {
+            scope.spawn(|| get(app.ports[0], "/poll").unwrap_err());
+        }
+    });
+    app.deploy("web('two', watch=6)", "", 0);
+}
+
+#[test]
+fn standby_serves_without_a_leader_and_is_the_way_back_for_later_deploys() {
+    let mut app = App::new("switch-standby");
+    let port = app.ports[0];
+    app.deploy("web('one')", "", 0);
+    let standby = get(port, "/pid").unwrap();
+    app.deploy("web('two', watch=300)", "--no-watch", 0);
+    let output = app.deploy("web('three', watch=300)", "--no-watch", 0);
+    assert_has(
+        &output,
+        &["ends the update that is in progress", "web: serving"],
+    );
+    wait("the switch", || get(port, "/work").unwrap() == "three");
+
+    app.world.kill_scheduler();
+    let new = get(port, "/pid").unwrap().parse().unwrap();
+    kill(Pid::from_raw(new), Signal::SIGKILL).unwrap();
+    wait("the standby", || {
+        get(port, "/pid").is_ok_and(|it| it == standby)
+    });
+    app.world.start_scheduler();
+    app.world.wait_for_leader();
+    wait("the rollback", || {
+        run(&app.world, "job versions web", 0).contains("1 (current)")
+    });
+    assert_eq!(get(port, "/pid").unwrap(), standby);
+
+    app.deploy("web('four', watch=300)", "--no-watch", 0);
+    assert_has(&run(&app.world, "revert web", 0), &["to version 1."]);
+    assert_eq!(get(port, "/pid").unwrap(), standby);
+}
+
+#[test]
+fn bare_port_must_speak_http_and_answer_as_well_as_before() {
+    let app = App::new("switch-http");
+    for version in ["redis", "postgres"] {
+        let output = app.deploy(&format!("web('{version}')"), "", 4);
+        let remedy = format!("expose=Expose('http', {})", app.ports[0]);
+        assert_has(&output, &["its reply is not HTTP", &remedy]);
+    }
+    app.deploy("web('one')", "", 0);
+    let brief = "health_check_config=HealthCheckConfig(ready_timeout_secs=8)";
+    let output = app.deploy(&format!("web('rootless1', {brief})"), "", 4);
+    assert_has(&output, &["returned status 500"]);
+
+    let tcp = format!("web('rootless1')(expose=Expose('http', {}))", app.ports[0]);
+    app.deploy(&tcp, "", 0);
+    app.deploy("web('rootless2')", "", 0);
+    // There is no other task to compare with, but the version has been accepted.
+    run(&app.world, "stop web", 0);
+    run(&app.world, "start web", 0);
+    assert_eq!(get(app.ports[0], "/work").unwrap(), "rootless2");
+}
+
+#[test]
+fn application_goes_back_as_a_whole_unless_a_batch_job_has_run() {
+    let app = App::new("switch-together");
+    let store = |version| {
+        format!(
+            "base(name='store', service=True, data='d', command='sleep 60{version}', update_config=UpdateConfig(watch_secs=0))"
+        )
+    };
+    app.deploy(&format!("{}, api('one'), web('one')", store(1)), "", 0);
+    // The first service is still being watched, or has passed, when the second one fails.
+    for watch in [300, 0] {
+        let output = app.deploy(
+            &format!("{}, api('two', watch={watch}), web('redis')", store(watch)),
+            "",
+            4,
+        );
+        assert_has(
+            &output,
+            &["Also rolled back: api", "because of their data: store"],
+        );
+        wait("the way back", || app.versions() == ["one", "one"]);
+    }
+
+    let migrate = "base(name='migrate', command='true')";
+    let output = app.deploy(
+        &format!("{}, {migrate}, api('three'), web('redis')", store(3)),
+        "",
+        4,
+    );
+    assert_has(
+        &output,
+        &["because a batch job has run: api", "aurora revert"],
+    );
+    assert_eq!(app.versions(), ["one", "three"]);
+    let revert = format!("revert {}", app.world.path("app.aurora").display());
+    let expected = [
+        "migrate: left as it is",
+        "store: left as it is",
+        "web: left as it is",
+        "api: reverted",
+    ];
+    assert_has(&run(&app.world, &revert, 0), &expected);
+    assert_eq!(app.versions(), ["one", "one"]);
+    assert_has(&run(&app.world, &revert, 4), &["nothing to revert"]);
+
+    app.deploy("api('four')", "", 0);
+    app.deploy("api('four', instances=2)", "", 0);
+    assert_has(&run(&app.world, &revert, 4), &["only scaled or started it"]);
+}
+
+#[test]
+fn batch_job_waits_for_the_watch_of_an_earlier_service() {
+    let app = App::new("switch-batch");
+    app.deploy("web('one')", "", 0);
+    let jobs = "web('errors', watch=300), base(name='cleanup', command='true')";
+    let (output, _) = app.under_load("/work", || app.deploy(jobs, "--no-watch", 4));
+    assert_has(&output, &["web: serving", "Not deployed: cleanup"]);
+}
+
+#[test]
+fn only_a_client_that_knows_editions_may_drop_their_fields() {
+    let app = App::new("switch-old-client");
+    app.deploy("web('one')", "", 0);
+    let file = app.write("web('two')");
+    let old = releases::install("7180edc", &app.world.path("old"));
+    let mut command = Command::new(old);
+    command
+        .args(["deploy", &file])
+        .env("AURORA_CONFIG_ROOT", &app.world.dir);
+    let output = command.env("HOME", &app.world.dir).output().unwrap();
+    assert!(!output.status.success());
+    assert_has(
+        &text(&output),
+        &["this update would drop that", "Nothing was changed"],
+    );
+
+    let source = fs::read_to_string(&file).unwrap();
+    fs::write(&file, source.replace("edition = 2", "")).unwrap();
+    assert_has(
+        &run(&app.world, &format!("deploy {file}"), 0),
+        &["Note: with edition = 2"],
+    );
+    assert_eq!(get(app.ports[0], "/work").unwrap(), "two");
+    fs::write(&file, source.replace("edition = 2", "edition = 3")).unwrap();
+    assert_has(
+        &run(&app.world, &format!("deploy {file}"), 3),
+        &["unknown edition 3"],
+    );
+}
