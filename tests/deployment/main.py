@@ -22,6 +22,7 @@ import restore
 import setup
 import shared_data
 import single
+import switch
 import tutorial
 import upgrade
 import upgrade_application
@@ -170,6 +171,12 @@ SCENARIOS = {
         etcd.members_form_a_cluster,
         etcd.update_fails_no_write,
         etcd.update_with_a_host_down_keeps_the_quorum,
+    ],
+    "switch": [
+        *INSTALL,
+        switch.puma_with_a_syntax_error_leaves_the_old_release,
+        switch.gunicorn_with_a_view_that_raises_is_rolled_back,
+        switch.open_websocket_delays_neither_the_switch_nor_the_way_back,
     ],
     "logout": [
         tutorial.install_one_host,

@@ -1,0 +1,105 @@
+"""Broken releases of Puma and gunicorn on three hosts, with the file that `aurora init` writes."""
+
+import socket
+
+from cluster import request
+from hosts import wait_for
+from load import PORT, load
+
+PUMA = {
+    "Procfile": "web: puma --workers 2 --bind tcp://127.0.0.1:$PORT\n",
+    "config.ru": """
+run lambda { |env|
+  if env['HTTP_UPGRADE'] == 'websocket'
+    socket = env['rack.hijack'].call
+    socket.write("HTTP/1.1 101 Switching Protocols\\r\\nUpgrade: websocket\\r\\nConnection: Upgrade\\r\\n\\r\\n")
+    Thread.new { socket.each_line { socket.write("first\\n") } }
+    [-1, {}, []]
+  else
+    [env['PATH_INFO'] == '/broken' ? 500 : 200, {}, ['first']]
+  end
+}
+""",
+}
+
+GUNICORN = {
+    "Procfile": "web: gunicorn --bind 127.0.0.1:$PORT app:app\n",
+    "app.py": """
+def app(environ, start_response):
+    body = b'home' if environ['PATH_INFO'] == '/' else b'works'
+    start_response('200 OK', [('Content-Length', str(len(body)))])
+    return [body]
+""",
+}
+
+
+def project(cluster, name, files, port):
+    """Deploys three instances, and returns a function that runs a command in the project's directory."""
+    client = cluster.follower()
+    for path, text in files.items():
+        client.write(f"/home/shop/{name}/{path}", text)
+    client.run(f"chown -R shop: /home/shop/{name}")
+    fields = f"name='{name}', instances=3, health_check_config=HealthCheckConfig(ready_timeout_secs=40),"
+    edit = f"s/name='web',/{fields}/; s/expose=8000/expose=Expose('http', {port}, public=True, http=True)/"
+    client.run(f'cd {name}; aurora init; sed -i "{edit}" {name}.aurora; aurora deploy', "shop")
+    return lambda script: client.attempt(f"cd {name}; {script}", "shop")
+
+
+def replies(cluster, port, path):
+    return {request(host.address, port, path) for host in cluster.hosts for _ in range(3)}
+
+
+def puma_with_a_syntax_error_leaves_the_old_release(cluster):
+    cluster.puma = project(cluster, "ruby", PUMA, PORT)
+    before = set(cluster.tasks("ruby", "RUNNING"))
+    with load(cluster, has_orders=False):
+        result = cluster.puma("echo 'def (' >> config.ru; aurora deploy --timeout 10s")
+    assert result.returncode != 0 and "The update was rolled back" in result.stderr, result
+    assert replies(cluster, PORT, "/") == {(200, "first")}
+    assert set(cluster.tasks("ruby", "RUNNING")) == before
+    cluster.puma("sed -i '$d' config.ru")
+
+
+def gunicorn_with_a_view_that_raises_is_rolled_back(cluster):
+    port = PORT + 1
+    run = project(cluster, "python", GUNICORN, port)
+    before = set(cluster.tasks("python", "RUNNING"))
+    traffic = f"(while sleep 0.05; do curl -s -o /dev/null localhost:{port}/view; done) & trap 'kill $!' EXIT; sleep 2"
+    result = run(f"{traffic}; sed -i \"s/b'works'/1 \\/ 0/\" app.py; aurora deploy")
+    assert result.returncode == 4 and "the new version failed" in result.stderr, result
+    assert "ZeroDivisionError" in result.stderr, result
+    assert replies(cluster, port, "/view") == {(200, "works")}
+    assert set(cluster.tasks("python", "RUNNING")) == before
+
+
+def open_websocket(host):
+    stream = socket.create_connection((host.address, PORT), timeout=60).makefile("rwb", buffering=0)
+    stream.write(b"GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+    assert b" 101 " in stream.readline()
+    while stream.readline().strip():
+        pass
+    return stream
+
+
+def version_behind(stream):
+    stream.write(b"\n")
+    return stream.readline().decode().strip()
+
+
+def open_websocket_delays_neither_the_switch_nor_the_way_back(cluster):
+    """An instance waits two minutes for each connection, so one that is still open has not been waited for."""
+    patient = "s/http=True/&, drain_secs=120/; s/instances=3,/& update_config=UpdateConfig(watch_secs=600),/"
+    old = open_websocket(cluster.hosts[0])
+    result = cluster.puma(f"sed -i '{patient}' ruby.aurora; sed -i s/first/second/ config.ru; aurora deploy --no-watch")
+    assert result.returncode == 0, result
+    wait_for("the switch", lambda: replies(cluster, PORT, "/") == {(200, "second")}, timeout=10)
+    new = open_websocket(cluster.hosts[1])
+    assert (version_behind(old), version_behind(new)) == ("first", "second")
+
+    def has_gone_back():
+        replies(cluster, PORT, "/broken")
+        return replies(cluster, PORT, "/") == {(200, "first")}
+
+    wait_for("the way back", has_gone_back, timeout=30, interval=0.1)
+    wait_for("the verdict", lambda: "was rolled back" in cluster.puma("aurora status").stdout, timeout=10)
+    assert (version_behind(old), version_behind(new)) == ("first", "second")
