@@ -13,7 +13,7 @@ def request(port: int) -> str | None:
     """Returns the body, nothing if the request fails, or None if the port refuses the connection."""
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=5)
     try:
-        connection.request("GET", "/")
+        connection.request("GET", "/work")
         response = connection.getresponse()
         return response.read().decode() if response.status == 200 else ""
     except ConnectionRefusedError:

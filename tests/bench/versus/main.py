@@ -9,6 +9,7 @@ Rows:
   start    start, status and stop of one task and of --tasks
   crash    restart after a first and a second SIGKILL
   edit     from a one-line edit of a web service under load until all --instances serve it, and failed requests
+  broken   failed requests until the old version serves again, after a release that answers 500; aurora only
   scale    start time and memory at each of --sizes; aurora only, and not run by default
   uploads  an unchanged deploy, an edit and the agent's disk use with 20 MB and 200 MB of files; likewise
 """
@@ -29,7 +30,7 @@ from systems import Aurora, Compose, Nomad, Supervisord, System
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 SYSTEMS: dict[str, type[System]] = {kind.name: kind for kind in (Aurora, Supervisord, Nomad, Compose)}
-ROWS = ["idle", "start", "edit", "crash", "scale", "uploads"]
+ROWS = ["idle", "start", "edit", "broken", "crash", "scale", "uploads"]
 AURORA_ROWS = {"scale", "uploads"}
 
 
@@ -41,7 +42,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--nomad", type=Path, help=f"default: installs {install.NOMAD} from conda-forge with micromamba")
     add("--compose", type=Path, help=f"default: installs {install.COMPOSE} from conda-forge with micromamba")
     add("--systems", default=",".join(SYSTEMS), help="default: %(default)s")
-    add("--rows", default="idle,start,edit,crash", help="default: %(default)s")
+    add("--rows", default="idle,start,edit,broken,crash", help="default: %(default)s")
     add("--tasks", type=int, default=200, help="default: %(default)s")
     add("--sizes", default="250,500,1000,2000", help="tasks of the row scale; default: %(default)s")
     add("--runs", type=int, default=5, help="samples of each median; default: %(default)s")
@@ -76,6 +77,9 @@ def measure(options: argparse.Namespace) -> None:
                 rows.start(report, systems, options.tasks, options.runs)
             if "edit" in options.rows:
                 rows.edit(report, systems, options.instances, options.runs)
+            if "broken" in options.rows and Aurora.name in options.systems:
+                aurora = systems[options.systems.index(Aurora.name)]
+                rows.broken_release(report, aurora, options.instances, options.runs)
             if "crash" in options.rows:
                 rows.crashes(report, systems, options.runs)
             processes.kill_all()

@@ -18,6 +18,7 @@ SLOW_RUNS = 3
 SLOW_SECS = 30
 # supervisord counts a process as started after one second, and crashes before that differently.
 SECS_BEFORE_CRASH = 3
+SECS_BEFORE_RELEASE = 2
 UPLOADED_FILES = (2_000, 20_000)
 
 
@@ -151,6 +152,31 @@ def edit(report: Report, systems: list[System], instances: int, runs: int) -> No
         report.add(f"{system.name}_edit_failures_max", max(it.failures for it in loads[system]), "requests")
         report.add(f"{system.name}_edit_pause_max_s", max(it.longest_pause() for it in loads[system]), "s")
         system.stop(job)
+
+
+def break_once(system: System, old: Job) -> tuple[int, float]:
+    """Deploys a release that answers 500 under load. Returns the failed requests, and the seconds that they span."""
+    new = system.new_job(old.instances, is_server=True, name=old.name, status=500)
+    load = Load(lambda: system.ports([old, new]))
+    load.start()
+    # The old version's requests are what the new one is compared with.
+    time.sleep(SECS_BEFORE_RELEASE)
+    if system.spawn(system.update_command(new)).wait() == 0:
+        raise RuntimeError(f"{system.name} has deployed a release that answers 500")
+    wait_until(new.is_stopped, "the rollback")
+    load.is_done.set()
+    load.join()
+    return load.failures, load.longest_pause()
+
+
+def broken_release(report: Report, system: System, instances: int, runs: int) -> None:
+    """Only aurora has this row: the others do not look at requests, and keep the release."""
+    job = system.new_job(instances, is_server=True)
+    system.start(job)
+    failures, seconds = zip(*(break_once(system, job) for _ in range(runs)), strict=True)
+    report.add(f"{system.name}_broken_failures", median(failures), "requests")
+    report.add(f"{system.name}_broken_s", median(seconds), "s")
+    system.stop(job)
 
 
 def scale(report: Report, create: Callable[[], System], sizes: list[int], runs: int) -> None:

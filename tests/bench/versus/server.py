@@ -12,12 +12,14 @@ from socketserver import TCPServer
 
 # Each version has its own directory. This is the line that the benchmark edits.
 PID_DIR = Path("")
+# The status of the page that clients request. A broken release still answers other paths.
+WORK_STATUS = 200
 
 
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         body = f"{PID_DIR.name} {os.getpid()}".encode()
-        self.send_response(200)
+        self.send_response(WORK_STATUS if self.path == "/work" else 200)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)

@@ -119,13 +119,14 @@ class System(ABC):
         self.check(child)
         return seconds
 
-    def new_job(self, instances: int, *, is_server: bool = False, name: str | None = None) -> Job:
+    def new_job(self, instances: int, *, is_server: bool = False, name: str | None = None, status: int = 200) -> Job:
         self.job_count += 1
         pid_dir = self.directory / f"pids{self.job_count}"
         pid_dir.mkdir()
         pid_dir.chmod(0o777)
         if is_server:
             source = Path(__file__).with_name("server.py").read_text()
+            source = source.replace("WORK_STATUS = 200", f"WORK_STATUS = {status}")
             self.write("app/server.py", source.replace('Path("")', f'Path("{pid_dir}")'))
         return Job(name or f"job{self.job_count}", instances, pid_dir, is_server)
 
@@ -198,7 +199,8 @@ class Aurora(System):
         fields = f"name={job.name!r}, role={USER!r}, command={' '.join(job.command())!r}, instances={job.instances}"
         if job.is_server:
             fields += f", files='app', expose={self.PORT}"
-        return [str(self.program), "deploy", self.write(f"{job.name}.aurora", f"jobs = [Service({fields})]")]
+        text = f"edition = 2\njobs = [Service({fields})]"
+        return [str(self.program), "deploy", self.write(f"{job.name}.aurora", text)]
 
     def stop_command(self, job: Job) -> list[str]:
         return [str(self.program), "stop", job.name]
