@@ -405,6 +405,13 @@ fi
 - The packaged cluster example is an alias of local
 - Percent-encoded credentials in URLs are decoded
 - The Cargo profile release builds the packaged binaries, and replaces dist
+- edition = 2 in a job file selects new defaults. Its updates switch traffic at once, keep the old tasks as a standby,
+  and are rolled back if the new version fails its requests. A bare port number means HTTP
+- In edition 2, a failed deploy rolls back its other services too, and aurora revert without a job undoes a file's
+  last deploy. aurora deploy has --no-watch
+- A host that is lost during a guarded update no longer rolls it back
+- A job with a writable host volume no longer overlaps by default
+- A drain stops per-host jobs last
 - Feature level 7
 
 * Sat Dec 26 2026 The Aurora developers <aurora@aurora.invalid> - 0.6.0-1
