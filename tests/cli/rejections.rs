@@ -9,7 +9,7 @@ use std::thread;
 
 /// Sends the same response on every connection, and reports the request heads.
 pub(crate) fn serve<S>(
-    mut accept: impl FnMut() -> S + Send + 'static,
+    accept: impl FnMut() -> S + Send + 'static,
     status: &str,
     text: &str,
 ) -> Receiver<String>
@@ -17,9 +17,23 @@ where
     S: Write,
     for<'s> &'s S: Read,
 {
-    let length = text.len();
-    let response = format!(
-        "HTTP/1.1 {status}\r\nContent-Type: text/plain\r\nContent-Length: {length}\r\n\r\n{text}"
+    let status = status.to_owned();
+    serve_by(accept, move |_| status.clone(), text)
+}
+
+/// Like [`serve`], with a status that depends on the request's head.
+pub(crate) fn serve_by<S>(
+    mut accept: impl FnMut() -> S + Send + 'static,
+    status: impl Fn(&str) -> String + Send + 'static,
+    text: &str,
+) -> Receiver<String>
+where
+    S: Write,
+    for<'s> &'s S: Read,
+{
+    let rest = format!(
+        "Content-Type: text/plain\r\nContent-Length: {}\r\n\r\n{text}",
+        text.len()
     );
     let (sender, heads) = sync_channel(100);
     thread::spawn(move || {
@@ -38,6 +52,7 @@ where
             let (_, length) = head.split_once("content-length: ").unwrap_or(("", "0\r"));
             let length = length.split_once('\r').unwrap().0.parse().unwrap();
             reader.read_exact(&mut vec![0; length]).unwrap();
+            let response = format!("HTTP/1.1 {}\r\n{rest}", status(&head));
             sender.send(head).unwrap();
             stream.write_all(response.as_bytes()).unwrap();
         }

@@ -1,6 +1,6 @@
 //! Requests and credentials reach only the cluster's schedulers.
 
-use crate::rejections::{run_killall, serve};
+use crate::rejections::{run_killall, serve, serve_by};
 use crate::{TestDir, reach::at};
 use std::net::TcpListener;
 use std::os::linux::net::SocketAddrExt;
@@ -66,6 +66,28 @@ fn denial_by_another_scheduler_waits_for_the_socket() {
     let (other, _heads) = server("127.0.0.2", DENIED);
     let dir = at(&format!("http://127.0.0.1:1,{other}"));
     assert_waits(&dir, "cannot identify your Unix user");
+}
+
+#[test]
+fn socket_is_tried_again_after_an_election() {
+    let other = crate::fake::Fake::start();
+    other.put("www", "hello", 1);
+    let dir = at(&format!("http://127.0.0.1:1,http://{}", other.address));
+    let socket = UnixListener::bind(dir.0.path().join("scheduler.sock")).unwrap();
+    let is_home = |head: &str| head.contains("host: 127.0.0.1:1\r");
+    let status = move |head: &str| {
+        if is_home(head) {
+            "503 No leader"
+        } else {
+            "421 Misdirected"
+        }
+        .to_owned()
+    };
+    let heads = serve_by(move || socket.accept().unwrap().0, status, "");
+    assert_eq!(run_killall(&dir).status, 0);
+    let calls = other.calls().len();
+    assert!(calls > 1);
+    assert_eq!(heads.try_iter().filter(|it| is_home(it)).count(), calls);
 }
 
 #[test]

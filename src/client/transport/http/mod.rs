@@ -57,6 +57,8 @@ pub struct HttpTransport {
     socket_address: Option<String>,
     /// Whether the last attempt to connect to the socket failed.
     is_socket_down: bool,
+    /// Whether the last request to the socket got a response, even if only that there is no leader.
+    has_socket_responded: bool,
     /// For an `ssh://` address: the counterparts of `agent` and `pooled`.
     tunnel: Option<[ureq::Agent; 2]>,
     /// Scheduler URIs, each with a trailing slash.
@@ -108,6 +110,7 @@ impl HttpTransport {
             local: Web::over(socket).agent(config()),
             socket_address: None,
             is_socket_down: false,
+            has_socket_responded: false,
             tunnel,
             untried: endpoints.len() - 1,
             has_skipped: false,
@@ -178,6 +181,7 @@ impl HttpTransport {
             &self.settings.scheduler_socket,
             UrlParts::split(url).authority,
         );
+        self.has_socket_responded = result.is_ok();
         self.is_socket_down = matches!(result, Err(ureq::Error::ConnectionFailed));
         if self.is_socket_down {
             if self.socket_address.as_deref() == Some(address) {
@@ -530,7 +534,8 @@ impl HttpTransport {
     ) -> Result<HttpResponse, TransportError> {
         let socket = self.settings.scheduler_socket.clone();
         let is_back = |it: &Self| it.is_socket_down && UnixStream::connect(&socket).is_ok();
-        if is_back(self) {
+        // Another scheduler would hide messages and logs from an anonymous client, long after the election.
+        if self.has_socket_responded || is_back(self) {
             self.current = self.home.unwrap_or(self.current);
         }
         let first = self.send_to_any(message);
