@@ -158,7 +158,7 @@ impl HomePage {
             let port = self.exposed.port;
             self.rejection = Some(format!(
                 "Port {port} is exposed as HTTP, but {symptom}. For another protocol, or for TLS, write \
-                 expose=Expose('{}', {port}).",
+                 expose=Expose('{}', {port}, http=False).",
                 self.exposed.name
             ));
         }

@@ -4,10 +4,10 @@ use super::readiness::Readiness;
 use crate::Engine;
 use crate::timers::Timer;
 use aurora_base::clock::Now;
-use aurora_domain::update::InjectedBug;
+use aurora_domain::update::{InjectedBug, resumed};
 use aurora_model::{
     AgentId, Cause, ExposedPort, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig,
-    UpdateStatus,
+    UpdateAction, UpdateStatus,
 };
 use aurora_protocol::routes::{Backend, BlockedPort, Peer, Route, RouteTable};
 use aurora_storage::Tables;
@@ -170,7 +170,7 @@ fn task_routes(
     let is_routed = |task: &&Arc<ScheduledTask>| {
         let successor = || tables.active_instance(task.job(), task.instance);
         !task.is_secondary
-            || is_standby(tables, task)
+            || role(tables, task) != Role::Ordinary
             || task.status == ScheduleStatus::Killing
                 && successor().is_some_and(|it| it.agent.is_none())
     };
@@ -192,10 +192,11 @@ fn task_routes(
             if route.job == *task.job() {
                 // While a job changes to per-host, its old tasks still need the forwarders.
                 route.is_host_local &= is_host_local(&task.config, exposed);
-                if is_standby(tables, task) {
-                    add_fallback(route, task, exposed);
-                } else {
-                    add_backend(route, candidate, exposed, readiness, absent);
+                match role(tables, task) {
+                    Role::Fallback => add_fallback(route, task, exposed),
+                    Role::Ordinary | Role::Restored => {
+                        add_backend(route, candidate, exposed, readiness, absent)
+                    }
                 }
             }
         }
@@ -203,21 +204,47 @@ fn task_routes(
     by_port
 }
 
-/// Whether a task gets the traffic when no new one accepts it. Forwarders do that without a leader.
-fn is_standby(tables: &Tables, task: &ScheduledTask) -> bool {
-    let Some(record) = tables.updates().active_of(task.job()) else {
-        return false;
+/// How an update with `switch` changes the traffic of a running task.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Ordinary,
+    /// It gets a connection only if no other task accepts it. Forwarders do that without a leader.
+    Fallback,
+    /// It is secondary, but the update is returning to its version.
+    Restored,
+}
+
+fn role(tables: &Tables, task: &ScheduledTask) -> Role {
+    let record = tables.updates().active_of(task.job());
+    let record = record.filter(|it| it.update().settings.switch);
+    let Some(record) = record.filter(|_| task.status == ScheduleStatus::Running) else {
+        return Role::Ordinary;
     };
-    // An instance that a switch removes stays until the others have passed their watch.
-    let update = record.update();
-    let is_surplus = || {
-        update.desired_config(task.instance).is_none()
-            && update.affects(task.instance)
-            && tables.is_serving(record)
+    let (update, instance) = (record.update(), task.instance);
+    let is_back = resumed(record.status()) == UpdateStatus::RollingBack;
+    if record.is_standby(task) {
+        return if is_back {
+            Role::Restored
+        } else {
+            Role::Fallback
+        };
+    }
+    if task.is_secondary || !update.affects(instance) {
+        return Role::Ordinary;
+    }
+    let is_fallback = if is_back {
+        // Its standby may be gone. Batches that have passed keep their traffic, which the others could not carry.
+        update.initial_config(instance) != Some(&task.config)
+            && !record.has_action(instance, UpdateAction::Updated)
+    } else {
+        // An instance that a switch removes stays until the others have passed their watch.
+        update.desired_config(instance).is_none() && tables.is_serving(record)
     };
-    task.status == ScheduleStatus::Running
-        && update.settings.switch
-        && (record.is_standby(task) || is_surplus())
+    if is_fallback {
+        Role::Fallback
+    } else {
+        Role::Ordinary
+    }
 }
 
 /// Finds the tasks that were given up because their agent did not respond. They may still be running, and an instance

@@ -6,6 +6,7 @@ use super::readiness::exposed;
 use super::updates::{change, start};
 use super::world::{World, key};
 use crate::command::{JobAction, UpdateChange};
+use aurora_domain::update::RECONNECT_GRACE;
 use aurora_model::{
     AgentId, MilliCpus, ScheduleStatus as T, ScheduledTask, TaskConfig, TaskState, TaskTraffic,
     Traffic, UpdateFailureCause, UpdateKey, UpdateSettings, UpdateStatus as S,
@@ -320,6 +321,46 @@ fn host_that_is_lost_during_the_watch_does_not_fail_it() {
     );
     assert_eq!(service.tasks(2, T::Lost).len(), 1);
     assert_eq!(service.tasks(2, T::Running).len(), 3);
+}
+
+#[test]
+fn rollback_does_not_wait_for_the_host_of_a_standby() {
+    let mut service = Service::on(&["a", "b", "c"]);
+    service.measure("b", 0);
+    service.deploy(2, switch(3));
+    service.make_ready(3);
+    service.world.agent_down("b");
+    service.serve(&[(1, 0), (2, 100)]);
+    assert_eq!(service.routed(), "11 (12)");
+    service.world.skip(RECONNECT_GRACE.as_secs() + 1);
+    assert_eq!(service.routed(), "11 (2)");
+    service.make_ready(1);
+    assert_eq!(
+        (service.state(), &*service.routed()),
+        (S::RolledBack, "111 ()")
+    );
+}
+
+#[test]
+fn watch_without_requests_is_reported() {
+    for has_requests in [false, true] {
+        let mut service = Service::on(&["a"]);
+        let mut config = web(2);
+        config.runtime.expose[0].check = Some("/".to_owned());
+        service.update = service.world.started(&start(config, 3, switch(3)));
+        service.world.run_until_idle();
+        service.make_ready(3);
+        if has_requests {
+            service.serve(&[(2, 0)]);
+        }
+        service.world.skip(WATCH_SECS);
+        let record = service.world.record(&service.update);
+        let last = record.events().last().unwrap();
+        assert_eq!(
+            (last.status, last.message.is_none()),
+            (S::RolledForward, has_requests)
+        );
+    }
 }
 
 #[test]

@@ -107,6 +107,23 @@ impl UpdatedJob<'_> {
         *self.is_batch_ready.get_or_init(check)
     }
 
+    /// Returns the standbys that a rollback must not wait for: their host is unreachable, unlike that of the task that
+    /// they are to replace.
+    pub(super) fn absent_standbys(&self) -> Vec<Arc<ScheduledTask>> {
+        if self.record.status() != UpdateStatus::RollingBack {
+            return Vec::new();
+        }
+        let is_absent = |task: &&Arc<ScheduledTask>| {
+            let current = self.engine.head.active_instance(task.job(), task.instance);
+            self.record.is_standby(task)
+                && task.agent.is_some()
+                && !self.is_reachable_task(task)
+                && !self.expects_agent(task)
+                && current.is_some_and(|it| self.is_reachable_task(it))
+        };
+        self.replacements().filter(is_absent).cloned().collect()
+    }
+
     pub(super) fn replacements(&self) -> impl Iterator<Item = &Arc<ScheduledTask>> {
         let tasks = self.engine.head.secondary_tasks(&self.record.key().job);
         tasks.filter(|task| is_kept(task) && self.record.is_replacement(task))
@@ -245,7 +262,7 @@ pub(super) fn kill_secondary(step: &mut Step<'_>, job: &JobKey, instance: Instan
     kill(step, tasks);
 }
 
-fn kill(step: &mut Step<'_>, tasks: Vec<Arc<ScheduledTask>>) {
+pub(super) fn kill(step: &mut Step<'_>, tasks: Vec<Arc<ScheduledTask>>) {
     for task in tasks.iter().filter(|task| is_kept(task)) {
         let message = "Killed because another task serves its instance after a job update.";
         let reason = Reason::new(Cause::Update, message);

@@ -128,6 +128,17 @@ impl UpdatedJob<'_> {
         })
     }
 
+    /// Returns a notice if a watch that counts requests has seen none.
+    pub(super) fn lack_of_traffic(&self) -> Option<String> {
+        let config = &self.record.update().desired.as_ref()?.config;
+        let mut ports = config.runtime.expose.iter();
+        let is_untested = self.record.watches_traffic()
+            && ports.any(|it| it.is_http || it.check.is_some())
+            && self.evidence().new.requests() == 0;
+        let notice = "no request was answered during the watch, so it only checked that the tasks keep running";
+        is_untested.then(|| notice.to_owned())
+    }
+
     /// Returns the figures behind [`Self::judge_traffic`].
     pub(super) fn describe_traffic(&self) -> String {
         let Evidence { new, old, .. } = self.evidence();

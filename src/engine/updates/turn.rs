@@ -87,12 +87,13 @@ impl Engine {
             instances.extend(view.replacements().map(|task| task.instance));
         }
         let turn = rolling.updater.evaluate(instances, &view);
-        let explanation = match &turn.outcome {
-            TurnOutcome::Failed(failure) => Some(view.explain(failure)),
-            TurnOutcome::Pause | TurnOutcome::Succeeded | TurnOutcome::Working => None,
-        };
+        let explanation = view.explain_outcome(&turn.outcome);
+        let absent_standbys = view.absent_standbys();
         let mut step = Step::new(now, &mut self.context, &self.head);
         apply_turn(&mut step, &mut rolling, &record, &turn, &mut after);
+        if turn.outcome == TurnOutcome::Working {
+            overlap::kill(&mut step, absent_standbys);
+        }
         apply_outcome(
             &mut step,
             &rolling,
@@ -206,7 +207,7 @@ fn apply_turn(
     }
 }
 
-/// Transitions the update if the turn has ended or paused it. `explanation` describes a failure.
+/// Transitions the update if the turn has ended or paused it. `explanation` describes its end.
 fn apply_outcome(
     step: &mut Step<'_>,
     rolling: &Rolling,
@@ -222,7 +223,7 @@ fn apply_outcome(
             None,
         ),
         TurnOutcome::Succeeded => match rolling.updater.direction() {
-            Direction::Forward => (UpdateStatus::RolledForward, None, None),
+            Direction::Forward => (UpdateStatus::RolledForward, explanation, None),
             Direction::Back => (UpdateStatus::RolledBack, None, None),
         },
         TurnOutcome::Failed(failure) => {

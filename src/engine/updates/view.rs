@@ -8,7 +8,7 @@ use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::format;
 use aurora_domain::lifecycle::is_presumed_lost;
 use aurora_domain::placement::PendingReason;
-use aurora_domain::update::{Availability, InjectedBug, JobView, overlap_conflict};
+use aurora_domain::update::{Availability, InjectedBug, JobView, TurnOutcome, overlap_conflict};
 use aurora_model::{
     AgentId, InstanceId, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, UpdateFailure,
     UpdateFailureCause as Cause,
@@ -85,8 +85,16 @@ impl<'a> UpdatedJob<'a> {
         self.vacancies.get_or_init(find)
     }
 
-    /// Returns the message for the event that records a failure.
-    pub(super) fn explain(&self, failure: &UpdateFailure) -> String {
+    /// Returns the message for the event that ends a direction, if it has one.
+    pub(super) fn explain_outcome(&self, outcome: &TurnOutcome) -> Option<String> {
+        match outcome {
+            TurnOutcome::Failed(failure) => Some(self.explain(failure)),
+            TurnOutcome::Succeeded => self.lack_of_traffic(),
+            TurnOutcome::Pause | TurnOutcome::Working => None,
+        }
+    }
+
+    fn explain(&self, failure: &UpdateFailure) -> String {
         let instance = failure.instance;
         let task = self.active_task(instance);
         let name = match task.as_ref().and_then(|task| task.host.as_ref()) {

@@ -169,7 +169,8 @@ fn long_polls_that_end_without_a_response_do_not_count() {
             scope.spawn(|| get(app.ports[0], "/poll").unwrap_err());
         }
     });
-    app.deploy("web('two', watch=6)", "", 0);
+    let output = app.deploy("web('two', watch=6)", "", 0);
+    assert_has(&output, &["no request was answered during the watch"]);
 }
 
 #[test]
@@ -209,7 +210,7 @@ fn bare_port_must_speak_http_and_answer_as_well_as_before() {
     let app = App::new("switch-http");
     for version in ["redis", "postgres"] {
         let output = app.deploy(&format!("web('{version}')"), "", 4);
-        let remedy = format!("expose=Expose('http', {})", app.ports[0]);
+        let remedy = format!("expose=Expose('http', {}, http=False)", app.ports[0]);
         assert_has(&output, &["its reply is not HTTP", &remedy]);
     }
     app.deploy("web('one')", "", 0);
@@ -282,7 +283,10 @@ fn batch_job_waits_for_the_watch_of_an_earlier_service() {
     app.deploy("web('one')", "", 0);
     let jobs = "web('errors', watch=300), base(name='cleanup', command='true')";
     let (output, _) = app.under_load("/work", || app.deploy(jobs, "--no-watch", 4));
-    assert_has(&output, &["web: serving", "Not deployed: cleanup"]);
+    assert_has(
+        &output,
+        &["the new version failed", "Not deployed: cleanup"],
+    );
 }
 
 #[test]

@@ -90,7 +90,11 @@ impl<'a> Rollout<'a> {
                 .map_err(|error| Failure(Some(at), error))?;
         }
         if !self.args.no_watch {
-            self.await_watches(session)?;
+            return self.await_watches(session);
+        }
+        let changed = self.steps.iter().filter(|it| it.action.is_change());
+        if !self.watches.is_empty() && changed.count() > 1 {
+            session.ctx.warn(self.watch_notice().trim_start());
         }
         Ok(())
     }

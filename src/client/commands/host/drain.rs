@@ -46,7 +46,9 @@ fn name(it: &DrainingInstance) -> String {
 fn reason(it: &DrainingInstance) -> String {
     let text = match it.waits_for {
         Some(DrainWait::Sla) => "is held by its SLA policy (--force overrides it)",
-        Some(DrainWait::Turn) => "is waiting for the job's other instances to run",
+        Some(DrainWait::Turn) => {
+            "is waiting for the job's other instances to run, or as a per-host job for the other jobs to leave"
+        }
         Some(DrainWait::Build) => "is waiting for its build on other hosts (--force overrides it)",
         Some(DrainWait::Stopping) => "is stopping",
         Some(DrainWait::Agent) => "cannot be stopped: the agent is not connected",

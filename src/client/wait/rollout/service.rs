@@ -122,7 +122,13 @@ pub(crate) fn follow(
         let status = status_of(&details).ok_or_else(|| CommandError::missing("state"))?;
         let now = session.ctx.time().now();
         match status {
-            S::RolledForward => return Ok(Ok(Reached::End)),
+            S::RolledForward => {
+                let last = details.update_events.last();
+                if let Some(notice) = last.and_then(|it| it.message.as_ref()) {
+                    session.ctx.info(&format!("{}: {notice}", key.job.name()));
+                }
+                return Ok(Ok(Reached::End));
+            }
             S::RolledBack | S::Aborted | S::Error | S::Failed => {
                 let failure = failure.unwrap_or_else(|| cause(session, key, &details, &tasks));
                 let state = final_state(&details, &tasks, rollback_failure);
@@ -234,7 +240,10 @@ fn awaited<'t>(
     }
     active.retain(|instance, _| working.contains(instance));
     let awaited: Vec<_> = active.into_values().collect();
-    heading.extend(running_note(details, &awaited));
+    // The rollback of a switch has no watch.
+    if is_forward || settings_of(details).is_none_or(|it| it.switch != Some(true)) {
+        heading.extend(running_note(details, &awaited));
+    }
     (heading, awaited)
 }
 
