@@ -1,10 +1,14 @@
 //! Task logs, exec and file copies without SSH.
 
-use aurora_harness::world::{World, client_program, create_shared_dir, role, text, wait};
+use aurora_harness::world::{
+    WAIT_TIMEOUT, World, client_program, create_shared_dir, role, text, wait,
+};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::pty::{Winsize, openpty};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{Read, Write};
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
@@ -253,17 +257,29 @@ pub(crate) fn check_interactive_shell(world: &World, place: &str) {
     let mut read_until = |what: &str| {
         let mut buffer = [0; 4096];
         while !seen.contains(what) {
+            let timeout = PollTimeout::try_from(WAIT_TIMEOUT).unwrap();
+            let ready = poll(
+                &mut [PollFd::new(reader.as_fd(), PollFlags::POLLIN)],
+                timeout,
+            );
+            assert_eq!(ready, Ok(1), "no {what:?} in {seen:?}");
             let count = reader.read(&mut buffer).unwrap();
             seen.push_str(&String::from_utf8_lossy(&buffer[..count]));
         }
+        seen = seen.split_once(what).unwrap().1.to_owned();
     };
     terminal
-        .write_all(b"stty size; echo $TERM $((40+2)); sleep 1000\n")
+        .write_all(b"PS1=prompt$((3+4)); stty size; echo $TERM $((40+2)); cat\n")
         .unwrap();
     read_until("33 77");
     read_until("vt100 42");
-    // Ctrl-C interrupts `sleep`, not the client.
+    // Bash loses a Ctrl-C while it starts a command, so wait until both the terminal and `cat` have repeated a line.
+    terminal.write_all(b"ping\n").unwrap();
+    read_until("ping");
+    read_until("ping");
+    // Ctrl-C interrupts `cat`, not the client.
     terminal.write_all(b"\x03").unwrap();
+    read_until("prompt7");
     terminal.write_all(b"echo $((50+5)); exit 9\n").unwrap();
     read_until("55");
     assert_eq!(child.wait().unwrap().code(), Some(9));
