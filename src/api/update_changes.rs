@@ -106,15 +106,14 @@ impl Api {
     /// Whether an update to `config` without `switch` would have none of the fields that the job has from its edition.
     /// A client of 0.6.0 takes `edition = 2` for a variable, and would drop them without notice.
     pub(super) fn drops_edition(&self, config: &TaskConfig) -> bool {
-        let has_http = |config: &TaskConfig| config.runtime.expose.iter().any(|it| it.is_http);
         let Some(record) = self.scheduler.tables().stored_record(&config.job).cloned() else {
             return false;
         };
-        if has_http(config) || *record.state() == JobState::Killed {
+        if config.runtime.has_http_port() || *record.state() == JobState::Killed {
             return false;
         }
         let current = record.current();
-        has_http(&current.job.task) || current.settings.iter().any(|it| it.switch)
+        current.job.task.runtime.has_http_port() || current.settings.iter().any(|it| it.switch)
     }
 
     /// Converts a reply and its payload into a response.

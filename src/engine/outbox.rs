@@ -192,7 +192,7 @@ fn is_on_trial(task: &ScheduledTask, tables: &Tables) -> bool {
     // Instances that are only added have a version that already runs.
     let mut others = tables.active_tasks_of_job(task.job());
     let is_known = update.initial.is_empty() && others.any(|it| !update.affects(it.instance));
-    task.config.runtime.expose.iter().any(|it| it.is_http)
+    task.config.runtime.has_http_port()
         && update.desired_config(task.instance) == Some(&task.config)
         && !is_known
 }

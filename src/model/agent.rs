@@ -121,10 +121,7 @@ impl Capabilities {
                 config.runtime.shared_data().next().is_some(),
             ),
             (Capability::SourceDeploy, config.runtime.is_source_deploy()),
-            (
-                Capability::HttpPorts,
-                config.runtime.expose.iter().any(|it| it.is_http),
-            ),
+            (Capability::HttpPorts, config.runtime.has_http_port()),
             (Capability::ImageProcess, process.is_some()),
             (
                 Capability::FixedPorts,

@@ -226,6 +226,11 @@ impl RuntimeConfig {
             && (!has_named_ports || !is_exposed && numbers.any(|it| it == number))
     }
 
+    /// Whether an exposed port has [`ExposedPort::is_http`].
+    pub fn has_http_port(&self) -> bool {
+        self.expose.iter().any(|it| it.is_http)
+    }
+
     /// Returns a human-readable description of each setting, keyed by a name such as `env[HOME]`.
     pub fn describe(&self) -> Vec<(String, String)> {
         let mut all = Vec::new();
