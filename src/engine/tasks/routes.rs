@@ -166,11 +166,12 @@ fn task_routes(
     readiness: &Readiness,
     absent: &BTreeSet<AgentId>,
 ) -> BTreeMap<u16, Route> {
+    let switched = switched_jobs(tables);
     // A task that has been killed to make room keeps its route until it really stops.
     let is_routed = |task: &&Arc<ScheduledTask>| {
         let successor = || tables.active_instance(task.job(), task.instance);
         !task.is_secondary
-            || role(tables, task) != Role::Ordinary
+            || role(tables, task, &switched) != Role::Ordinary
             || task.status == ScheduleStatus::Killing
                 && successor().is_some_and(|it| it.agent.is_none())
     };
@@ -192,7 +193,7 @@ fn task_routes(
             if route.job == *task.job() {
                 // While a job changes to per-host, its old tasks still need the forwarders.
                 route.is_host_local &= is_host_local(&task.config, exposed);
-                match role(tables, task) {
+                match role(tables, task, &switched) {
                     Role::Fallback => add_fallback(route, task, exposed),
                     Role::Ordinary | Role::Restored => {
                         add_backend(route, candidate, exposed, readiness, absent)
@@ -214,7 +215,13 @@ enum Role {
     Restored,
 }
 
-fn role(tables: &Tables, task: &ScheduledTask) -> Role {
+/// Returns the jobs whose new version has all of its instances. Asking that for each task would be quadratic.
+fn switched_jobs(tables: &Tables) -> BTreeSet<&JobKey> {
+    let serving = tables.updates().active().filter(|it| tables.is_serving(it));
+    serving.map(|record| &record.update().key.job).collect()
+}
+
+fn role(tables: &Tables, task: &ScheduledTask, switched: &BTreeSet<&JobKey>) -> Role {
     let record = tables.updates().active_of(task.job());
     let record = record.filter(|it| it.update().settings.switch);
     let Some(record) = record.filter(|_| task.status == ScheduleStatus::Running) else {
@@ -238,7 +245,7 @@ fn role(tables: &Tables, task: &ScheduledTask) -> Role {
             && !record.has_action(instance, UpdateAction::Updated)
     } else {
         // An instance that a switch removes stays until the others have passed their watch.
-        update.desired_config(instance).is_none() && tables.is_serving(record)
+        update.desired_config(instance).is_none() && switched.contains(task.job())
     };
     if is_fallback {
         Role::Fallback
