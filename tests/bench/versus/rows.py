@@ -155,7 +155,7 @@ def edit(report: Report, systems: list[System], instances: int, runs: int) -> No
 
 
 def break_once(system: System, old: Job) -> tuple[int, float]:
-    """Deploys a release that answers 500 under load. Returns the failed requests, and the seconds that they span."""
+    """Deploys a release that answers 500 under load. Returns the failed requests, and the longest pause in seconds."""
     new = system.new_job(old.instances, is_server=True, name=old.name, status=500)
     load = Load(lambda: system.ports([old, new]))
     load.start()
