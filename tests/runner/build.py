@@ -17,6 +17,8 @@ from typing import Any
 
 ROOT = Path(__file__).resolve().parents[2]
 MESSAGES = ROOT / "target/tests/build.json"
+# The long simulations spend far more time in these crates than it takes to optimize them. Debug assertions stay on.
+SIMULATED_CRATES = ["base", "domain", "engine", "model", "storage", "validator"]
 
 
 @dataclass
@@ -34,6 +36,8 @@ def build(with_lints: bool) -> int:
     lints = {"RUSTC_WORKSPACE_WRAPPER": "clippy-driver", "CLIPPY_ARGS": "--cap-lints=warn"} if with_lints else {}
     targets = ["--all-targets"] if with_lints else ["--bins", "--tests", "--examples"]
     command = ["cargo", "build", "--workspace", "--locked", "--quiet", "--message-format=json", *targets]
+    if os.environ.get("AURORA_LONG") == "1":
+        command += [f"--config=profile.dev.package.aurora-{name}.opt-level=2" for name in SIMULATED_CRATES]
     MESSAGES.parent.mkdir(parents=True, exist_ok=True)
     with MESSAGES.open("w") as output:
         status = subprocess.call(command, cwd=ROOT, stdout=output, env={**os.environ, **lints})
