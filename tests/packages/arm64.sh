@@ -1,7 +1,8 @@
 #!/bin/sh
 # Cross-builds the arm64 packages, and runs a job from them on an emulated arm64 host. Run it as root:
 #
-#     tests/packages/arm64.sh [OPTION...]
+#     tests/packages/arm64.sh build [OPTION...]
+#     tests/packages/arm64.sh run
 #
 # The options go to packaging/build. It needs `sh tests/runner/install.sh toolchain`.
 set -u
@@ -16,14 +17,21 @@ tree=$work/tree
 for tool in aarch64-linux-gnu-gcc qemu-aarch64 qemu-system-aarch64 mmdebstrap cpio dh rpmbuild; do
     command -v "$tool" >/dev/null 2>&1 || skip_script arm64 "$tool is not installed"
 done
-rm -rf "$tree" "$work/out"
+rm -rf "$tree"
 mkdir -p "$work"
 
 . tests/runner/toolchain.sh
 command -v cargo-zigbuild >/dev/null || skip_script arm64 "needs --install and micromamba to download the cross toolchain"
 
-export CARGO_TARGET_DIR="$work/target"
-must "arm64 packages are built" packaging/build deb rpm --portable --target $target --out "$work/out" "$@"
+if [ "${1:-}" = build ]; then
+    shift
+    rm -rf "$work/out"
+    export CARGO_TARGET_DIR="$work/target"
+    must "arm64 packages are built" packaging/build deb rpm --portable --target $target --out "$work/out" "$@"
+    exit
+fi
+[ "$*" = run ] || die "the argument must be build or run"
+
 deb=$(echo "$work"/out/aurora-tools_*.deb)
 check "the deb is for arm64 and needs only glibc 2.17" [ \
     "$(dpkg-deb -W --showformat '${Architecture} ${Depends}' "$deb")" = "arm64 libc6 (>= 2.17)" ]

@@ -196,22 +196,7 @@ same_again() {
         [ ! -e "$package" ] || cmp "$package" "$out/$(basename "$package")" || return 1
     done
 }
-if [ "$long" = 1 ]; then
-    check "packaging is reproducible" same_again
-    compiled_again() {
-        # Build in another directory, so that neither paths nor earlier artifacts affect the result.
-        rm -rf "$work/second" && mkdir -p "$work/second" || return 1
-        cp -a Cargo.toml Cargo.lock LICENSE README.md src tests packaging systemd debian "$work/second" &&
-            env -C "$work/second" AURORA_COMMIT="$(git rev-parse HEAD)" packaging/build programs \
-                > "$work/second.log" 2>&1 || return 1
-        for program in aurora aurora-executor; do
-            cmp "$work/second/target/packages/programs/$program" "$programs/$program" || return 1
-        done
-        rm -rf "$work/second"
-    }
-    # Only if the first binaries were built the same way.
-    [ -n "$is_prebuilt" ] || check "the build is reproducible" compiled_again
-fi
+[ "$long" != 1 ] || check "packaging is reproducible" same_again
 small() { [ "$(stat -c %s "$out"/aurora-tools_"$first"_*.deb)" -le 8388608 ]; }
 case $kinds in *deb*)
     [ "$long" != 1 ] || check "the main package is at most 8 MiB" small

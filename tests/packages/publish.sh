@@ -81,19 +81,3 @@ if [ "$(id -u)" != 0 ] || lacks mmdebstrap || lacks dh || [ "${AURORA_INSTALL:-1
 else
     check "ufw and firewalld read the profiles" firewalls_read_the_profiles
 fi
-
-# As a distribution's build system does: offline, without Git, from the source RPM alone.
-source_rpm_builds() {
-    rm -rf "$work/source"
-    { packaging/build srpm --out "$work/source" &&
-        CARGO_NET_OFFLINE=true rpmbuild --rebuild --nodeps --define "_topdir $work/source" "$work"/source/*.src.rpm
-    } > "$work/source.log" 2>&1 || { tail -n 40 "$work/source.log"; return 1; }
-    rpm2archive -n - < "$(echo "$work"/source/RPMS/*/aurora-tools-*.rpm)" | tar -x -C "$work/source" ./usr/bin/aurora &&
-        [ "$("$work/source/usr/bin/aurora" --version)" = "aurora $first ($(git rev-parse HEAD | cut -c1-8))" ]
-}
-if [ "$long" = 1 ] && ! lacks rpmbuild; then
-    check "the source RPM builds" source_rpm_builds
-    sh tests/packages/arm64.sh
-else
-    skip "the source RPM and arm64 packages" "$LONG_ONLY"
-fi

@@ -5,9 +5,11 @@
 #     sh tests/run --install packages
 #     tests/packages/run.sh [--from DIRECTORY] [PART...]
 #
-# The part `build` comes first. `inspect`, `deb`, `rpm` and `systemd` can then run side by side. The default is all.
+# The part `build` comes first. `inspect`, `deb`, `rpm` and `systemd` can then run side by side. These are the default.
 # It uses the binaries of the test build. The long mode (AURORA_LONG=1) uses those of `packaging/build programs`, checks
-# their size and reproducibility, and boots a virtual machine. --from names a directory with other binaries.
+# their size, and boots a virtual machine. --from names a directory with other binaries.
+#
+# The parts `reproducible` and `srpm` belong to the long mode. Each makes a release build of its own.
 set -u
 cd "$(dirname "$0")/../.." || exit 2
 . tests/packages/check.sh
@@ -126,6 +128,27 @@ life() {
 }
 order_and_mounts() { sh tests/packages/order_and_mounts.sh "$1" "$base" "$out" "$work/stubs"; }
 
+# Builds in another directory, so that neither paths nor earlier artifacts affect the result.
+compiled_again() {
+    rm -rf "$work/second" && mkdir -p "$work/second" || return 1
+    cp -a Cargo.toml Cargo.lock LICENSE README.md src tests packaging systemd debian "$work/second" &&
+        env -C "$work/second" AURORA_COMMIT="$(git rev-parse HEAD)" packaging/build programs || return 1
+    for program in aurora aurora-executor; do
+        cmp "$work/second/target/packages/programs/$program" "$programs/$program" || return 1
+    done
+    rm -rf "$work/second"
+}
+
+# As a distribution's build system does: offline, without Git, from the source RPM alone.
+source_rpm_builds() {
+    rm -rf "$work/source"
+    { packaging/build srpm --out "$work/source" &&
+        CARGO_NET_OFFLINE=true rpmbuild --rebuild --nodeps --define "_topdir $work/source" "$work"/source/*.src.rpm
+    } > "$work/source.log" 2>&1 || { tail -n 40 "$work/source.log"; return 1; }
+    rpm2archive -n - < "$(echo "$work"/source/RPMS/*/aurora-tools-*.rpm)" | tar -x -C "$work/source" ./usr/bin/aurora &&
+        [ "$("$work/source/usr/bin/aurora" --version)" = "aurora $first ($(git rev-parse HEAD | cut -c1-8))" ]
+}
+
 for part in $parts; do
     case $part in
     build) build ;;
@@ -152,6 +175,10 @@ for part in $parts; do
         else
             skip "a virtual machine" "$LONG_ONLY"
         fi ;;
+    reproducible) check "the build is reproducible" compiled_again ;;
+    srpm)
+        has_kind rpm || continue
+        check "the source RPM builds" source_rpm_builds ;;
     *) die "unknown part $part" ;;
     esac
 done

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import build
 from jobs import CORES, Job
+from results import LONG_ONLY
 
 WORK = Path("target/tests")
 PORTABLE = str(WORK / "portable")
@@ -169,7 +170,9 @@ def mistakes() -> Iterator[Job]:
 def portable_packages() -> Job:
     options = f"--portable --target x86_64-unknown-linux-gnu --out {PORTABLE}"
     script = f". tests/runner/toolchain.sh && rm -rf {PORTABLE} && packaging/build deb client {options}"
-    return Job("build", "portable packages", ["sh", "-c", script], is_background=True)
+    # In the default directory, it would hold Cargo's lock at a low priority while the release programs wait.
+    command = ["env", f"CARGO_TARGET_DIR={PORTABLE}-build", "sh", "-c", script]
+    return Job("build", "portable packages", command, is_background=True)
 
 
 def with_toolchain(job: Job, *downloads: str) -> Job:
@@ -264,6 +267,15 @@ def packages() -> Iterator[Job]:
     built = Job("packages", "build", [*script, "build"], "lines", after=[builder])
     for part in "inspect", "deb", "rpm", "systemd":
         yield Job("packages", part, [*script, part], "lines", after=[built])
+    if not is_long():
+        yield skipped("packages", "the source RPM and arm64 packages", LONG_ONLY)
+        return
+    # One job for each release build, so that a continued release check repeats none that has passed.
+    yield Job("packages", "reproducible", [*script, "reproducible"], "lines", is_background=True, after=[builder])
+    yield Job("packages", "srpm", [*script, "srpm"], "lines", is_background=True)
+    arm64 = ["sh", "tests/packages/arm64.sh"]
+    cross_built = Job("packages", "arm64 build", [*arm64, "build"], "lines", is_background=True)
+    yield Job("packages", "arm64", [*arm64, "run"], "lines", after=[cross_built])
 
 
 def bench() -> Iterator[Job]:
