@@ -21,7 +21,7 @@ where
     serve_by(accept, move |_| status.clone(), text)
 }
 
-/// Like [`serve`], with a status that depends on the request's head.
+/// Like [`serve`], with a status that depends on the request's head. An empty one closes the connection instead.
 pub(crate) fn serve_by<S>(
     mut accept: impl FnMut() -> S + Send + 'static,
     status: impl Fn(&str) -> String + Send + 'static,
@@ -52,8 +52,12 @@ where
             let (_, length) = head.split_once("content-length: ").unwrap_or(("", "0\r"));
             let length = length.split_once('\r').unwrap().0.parse().unwrap();
             reader.read_exact(&mut vec![0; length]).unwrap();
-            let response = format!("HTTP/1.1 {}\r\n{rest}", status(&head));
+            let status = status(&head);
             sender.send(head).unwrap();
+            if status.is_empty() {
+                continue;
+            }
+            let response = format!("HTTP/1.1 {status}\r\n{rest}");
             stream.write_all(response.as_bytes()).unwrap();
         }
     });

@@ -69,25 +69,31 @@ fn denial_by_another_scheduler_waits_for_the_socket() {
 }
 
 #[test]
-fn socket_is_tried_again_after_an_election() {
-    let other = crate::fake::Fake::start();
-    other.put("www", "hello", 1);
-    let dir = at(&format!("http://127.0.0.1:1,http://{}", other.address));
-    let socket = UnixListener::bind(dir.0.path().join("scheduler.sock")).unwrap();
-    let is_home = |head: &str| head.contains("host: 127.0.0.1:1\r");
-    let status = move |head: &str| {
-        if is_home(head) {
-            "503 No leader"
-        } else {
-            "421 Misdirected"
-        }
-        .to_owned()
-    };
-    let heads = serve_by(move || socket.accept().unwrap().0, status, "");
-    assert_eq!(run_killall(&dir).status, 0);
-    let calls = other.calls().len();
-    assert!(calls > 1);
-    assert_eq!(heads.try_iter().filter(|it| is_home(it)).count(), calls);
+fn socket_is_tried_again_after_an_election_but_not_for_every_call() {
+    // A follower closes the connection if the leader dies during the call.
+    for failure in ["503 No leader", ""] {
+        let other = crate::fake::Fake::start();
+        other.put("www", "hello", 3);
+        let dir = at(&format!("http://127.0.0.1:1,http://{}", other.address));
+        let socket = UnixListener::bind(dir.0.path().join("scheduler.sock")).unwrap();
+        let is_home = |head: &str| head.contains("host: 127.0.0.1:1\r");
+        let status = move |head: &str| {
+            if is_home(head) {
+                failure
+            } else {
+                "421 Misdirected"
+            }
+            .to_owned()
+        };
+        let heads = serve_by(move || socket.accept().unwrap().0, status, "");
+        assert_eq!(run_killall(&dir).status, 0, "{failure}");
+        assert!(other.calls().len() > 2);
+        assert_eq!(
+            heads.try_iter().filter(|it| is_home(it)).count(),
+            2,
+            "{failure}"
+        );
+    }
 }
 
 #[test]

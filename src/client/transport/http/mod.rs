@@ -8,6 +8,7 @@ use super::scheduler::{BundleStatus, Download, Reply, Transport, TransportError,
 use super::tunnel::{self, Tunnel};
 use crate::context::Settings;
 use aurora_base::address::UrlParts;
+use aurora_base::clock::{self, Instant};
 use aurora_net::web::Web;
 use aurora_thrift::api::{Response, ResponseCode};
 use aurora_thrift::message::{self, Protocol};
@@ -43,6 +44,8 @@ const MAX_REDIRECTS: usize = 5;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Applies while another scheduler is untried, so that a dead host does not stall every command.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The least time between two returns to the local scheduler. If it is cut off from its peers, each takes seconds.
+const RETURN_INTERVAL: Duration = Duration::from_secs(30);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 
@@ -57,8 +60,10 @@ pub struct HttpTransport {
     socket_address: Option<String>,
     /// Whether the last attempt to connect to the socket failed.
     is_socket_down: bool,
-    /// Whether the last request to the socket got a response, even if only that there is no leader.
-    has_socket_responded: bool,
+    /// Whether the last request to the socket timed out.
+    is_socket_hung: bool,
+    /// The time of the last [`Self::return_home`].
+    returned_at: Option<Instant>,
     /// For an `ssh://` address: the counterparts of `agent` and `pooled`.
     tunnel: Option<[ureq::Agent; 2]>,
     /// Scheduler URIs, each with a trailing slash.
@@ -110,7 +115,8 @@ impl HttpTransport {
             local: Web::over(socket).agent(config()),
             socket_address: None,
             is_socket_down: false,
-            has_socket_responded: false,
+            is_socket_hung: false,
+            returned_at: None,
             tunnel,
             untried: endpoints.len() - 1,
             has_skipped: false,
@@ -181,7 +187,7 @@ impl HttpTransport {
             &self.settings.scheduler_socket,
             UrlParts::split(url).authority,
         );
-        self.has_socket_responded = result.is_ok();
+        self.is_socket_hung = matches!(result, Err(ureq::Error::Timeout(_)));
         self.is_socket_down = matches!(result, Err(ureq::Error::ConnectionFailed));
         if self.is_socket_down {
             if self.socket_address.as_deref() == Some(address) {
@@ -534,8 +540,7 @@ impl HttpTransport {
     ) -> Result<HttpResponse, TransportError> {
         let socket = self.settings.scheduler_socket.clone();
         let is_back = |it: &Self| it.is_socket_down && UnixStream::connect(&socket).is_ok();
-        // Another scheduler would hide messages and logs from an anonymous client, long after the election.
-        if self.has_socket_responded || is_back(self) {
+        if is_back(self) {
             self.current = self.home.unwrap_or(self.current);
         }
         let first = self.send_to_any(message);
@@ -544,6 +549,9 @@ impl HttpTransport {
             is_denied(message, &first) || matches!(first, Err(TransportError::Certificate(_)));
         // A starting scheduler may open its port before its socket.
         if !is_rejected || home == self.current && !is_back(self) {
+            if first.is_ok() && home != self.current {
+                self.return_home(home);
+            }
             return first;
         }
         let elsewhere = std::mem::replace(&mut self.current, home);
@@ -571,6 +579,22 @@ impl HttpTransport {
             local::not_listening(&socket)
         );
         Err(TransportError::NotSent(reason))
+    }
+
+    /// Selects the local scheduler again once another one has responded, so that any election is over. The other one
+    /// would hide messages and logs from an anonymous client.
+    fn return_home(&mut self, home: usize) {
+        if self.is_socket_down || self.is_socket_hung {
+            return;
+        }
+        let now = clock::now();
+        if self
+            .returned_at
+            .is_none_or(|at| now.since(at) >= RETURN_INTERVAL)
+        {
+            self.current = home;
+            self.returned_at = Some(now);
+        }
     }
 
     /// A skipped scheduler may only be slow, so it gets the full timeout if no other one is usable.
