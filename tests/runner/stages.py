@@ -279,7 +279,9 @@ def packages() -> Iterator[Job]:
 
 
 def bench() -> Iterator[Job]:
-    yield Job("bench", "build", ["cargo", "bench", "--workspace", "--quiet", "--no-run"], is_background=True)
+    # By default it would overwrite the programs in target/release, which the packages are made of.
+    command = ["cargo", "bench", "--workspace", "--quiet", "--no-run", "--target-dir", str(WORK / "bench")]
+    yield Job("bench", "build", command, is_background=True)
 
 
 def quickstart() -> Iterator[Job]:
