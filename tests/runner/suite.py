@@ -80,7 +80,7 @@ def prepare(options: Options, results: Results, deadline: float) -> bool:
     """Installs and builds. Returns whether the build succeeded."""
 
     def run(jobs: list[Job]) -> None:
-        for job in run_all(jobs, WORK / "logs", deadline, results.record):
+        for job in run_all(queue(jobs), WORK / "logs", deadline, results.record):
             results.record_not_started(job)
 
     install = ["sh", "tests/runner/install.sh"]
