@@ -197,7 +197,8 @@ fn named_secrets_to_wire(config: &model::RuntimeConfig) -> Option<api::NamedSecr
         path: Some(it.path.clone()),
         variable: it.variable.clone(),
     });
-    (!config.named_secrets.is_empty()).then(|| api::NamedSecrets {
+    let is_empty = config.named_secrets.is_empty() && config.secret_files.is_empty();
+    (!is_empty).then(|| api::NamedSecrets {
         secrets: secrets.map(|it| secret_to_wire(None, it)).collect(),
         files: files.collect(),
     })

@@ -32,6 +32,20 @@ proptest! {
 }
 
 #[test]
+fn secret_file_without_its_secret_is_kept_for_validation() {
+    let config = aurora_model::RuntimeConfig {
+        secret_files: vec![aurora_model::SecretFile {
+            name: "db".to_owned(),
+            path: "password".to_owned(),
+            variable: None,
+        }],
+        ..Default::default()
+    };
+    let wire = runtime_config_to_wire(&config);
+    assert_eq!(runtime_config(wire.as_ref()), Ok(config));
+}
+
+#[test]
 fn every_status_round_trips() {
     for status in api::ScheduleStatus::ALL {
         assert_eq!(status_to_wire(schedule_status(*status)), *status);
