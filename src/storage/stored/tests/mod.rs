@@ -589,8 +589,11 @@ fn corrupt_payload_with_valid_checksum_never_panics() {
             let mut framed = Vec::new();
             frame::encode(&bad, &mut framed);
             if let Ok(changed) = decode(&framed) {
-                // A corrupt level may be too low for the record's fields, which encoding would then omit.
-                let level = level_of(&bad).max(level);
+                // A corrupt level or field number can yield a field that encoding at the record's level would omit.
+                let level = match level_of(&bad) {
+                    1 => 1,
+                    _ => version::feature_level(),
+                };
                 assert_eq!(decode(&encode(&changed, level)), Ok(changed));
             }
         }
