@@ -6,7 +6,8 @@ use super::world::{World, create, key, seeds};
 use crate::command::UpdateChange;
 use aurora_domain::update::can_transition;
 use aurora_model::{
-    AgentId, ScheduleStatus as T, TaskId, TaskState, UpdateKey, UpdateStatus as S, UpdateStrategy,
+    AgentId, ScheduleStatus as T, TaskId, TaskState, UpdateAction, UpdateKey, UpdateStatus as S,
+    UpdateStrategy,
 };
 use aurora_storage::UpdateRecord;
 use std::collections::BTreeSet;
@@ -17,7 +18,7 @@ const AGENTS: [&str; 3] = ["a", "b", "c"];
 /// The faults that a simulation injects.
 #[derive(Clone, Copy, PartialEq)]
 enum FaultProfile {
-    /// Failovers and user commands only; tasks start normally.
+    /// Failovers, reconnects and user commands only; tasks start normally.
     Benign,
     /// Also task failures and agent disconnects.
     Faulty,
@@ -131,6 +132,23 @@ impl StressTest {
         (0..self.instances).filter(|i| !up(i)).count()
     }
 
+    /// Returns the number of instances that are down, and that an update has given up because a reconnecting agent lost
+    /// their launch. It may continue without them.
+    fn lost(&self) -> usize {
+        let (tables, job) = (self.world.tables(), key("j"));
+        let Some(record) = tables.updates().all().max_by_key(|it| it.created()) else {
+            return 0;
+        };
+        let has_failed = |instance| {
+            record.has_action(instance, UpdateAction::UpdateFailed)
+                || record.has_action(instance, UpdateAction::RollbackFailed)
+        };
+        let tasks = tables.active_tasks_of_job(&job);
+        let down = tasks.filter(|task| task.status != T::Running && has_failed(task.instance));
+        let ancestors = down.filter_map(|task| tables.task(task.ancestor.as_ref()?));
+        ancestors.filter(|task| task.status == T::Lost).count()
+    }
+
     fn report(&mut self) {
         let world = &mut self.world;
         let agent = AgentId::new(AGENTS[world.rng.index(3)]);
@@ -188,7 +206,7 @@ impl StressTest {
 
     fn check(&self, seed: u64) {
         if self.faults == FaultProfile::Benign {
-            let down = self.down();
+            let down = self.down() - self.lost();
             assert!(
                 down <= self.most,
                 "seed {seed}: {down} down of {}",
