@@ -259,7 +259,15 @@ impl Cluster {
             ));
         }
         let tasks = tables.active_tasks_of_job(&self.config.job);
-        for task in tasks.chain(tables.secondary_tasks(&self.config.job)) {
+        let ended = tables
+            .job(&self.config.job)
+            .into_iter()
+            .flat_map(|job| job.ended());
+        let ended = ended.filter_map(|(_, id)| tables.task(id));
+        for task in ended
+            .chain(tasks)
+            .chain(tables.secondary_tasks(&self.config.job))
+        {
             let (version, pin) = (task.config.resources.cpus, tables.pin_of(task));
             text.push_str(&format!(
                 "{} {version:?} on {:?}: {:?} {pin:?}\n",
