@@ -151,15 +151,16 @@ pub(super) fn replacement<'t>(
     tasks.find(|task| is_kept(task) && record.is_replacement(task))
 }
 
+/// Whether a task has started. A partitioned one may still be serving.
+pub(super) fn may_be_serving(task: &ScheduledTask) -> bool {
+    matches!(
+        task.status,
+        ScheduleStatus::Partitioned | ScheduleStatus::Running
+    )
+}
+
 /// Whether `old` needs a replacement and may have one beside it, if there is room.
 pub(super) fn may_start_beside(tables: &Tables, old: &ScheduledTask, config: &TaskConfig) -> bool {
-    // A partitioned task may still be serving.
-    if !matches!(
-        old.status,
-        ScheduleStatus::Partitioned | ScheduleStatus::Running
-    ) {
-        return false;
-    }
     if replacement(tables, old.job(), old.instance).is_some() && !InjectedBug::ReplaceTwice.is_on()
     {
         return false;

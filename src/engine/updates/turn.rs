@@ -317,6 +317,7 @@ fn replace(
     if settings.overlap
         && !settings.switch
         && let Some(next) = &next
+        && overlap::may_be_serving(task)
         && overlap::start_beside(step, task, next)
     {
         return;

@@ -242,6 +242,12 @@ impl JobView for UpdatedJob<'_> {
     }
 
     fn can_start_beside(&self, task: &ScheduledTask, config: &TaskConfig) -> bool {
+        // On an unreachable host, a task may be running whatever its last known state. Plain `overlap` may stop such a
+        // task first, within its batch size, but the batch of a switch has all instances.
+        let is_cut_off = task.agent.is_some() && !self.is_reachable_task(task);
+        if !is_cut_off && !overlap::may_be_serving(task) {
+            return false;
+        }
         overlap::may_start_beside(&self.engine.head, task, config)
             && *self.has_room.get_or_init(|| self.room(config, 1) > 0)
     }

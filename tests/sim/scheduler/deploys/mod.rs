@@ -139,6 +139,13 @@ fn run_seeds(mode: Mode) {
 }
 
 #[test]
+fn switch_keeps_a_starting_task_on_an_unreachable_host() {
+    for seed in [144, 427, 976] {
+        assert_eq!(run(seed, Mode::Switch).err(), None, "seed {seed}");
+    }
+}
+
+#[test]
 fn replay_deploys() {
     for mode in [Mode::StopFirst, Mode::Overlap, Mode::Switch] {
         let mut cluster = Cluster::new(crate::number("AURORA_SEED").unwrap_or(1), mode);
