@@ -3,7 +3,7 @@
 use super::readiness::Readiness;
 use crate::Engine;
 use crate::timers::Timer;
-use aurora_base::clock::Now;
+use aurora_base::clock::{Now, Timestamp};
 use aurora_domain::update::{InjectedBug, resumed};
 use aurora_model::{
     AgentId, Cause, ExposedPort, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig,
@@ -274,10 +274,15 @@ impl<'a> LostTasks<'a> {
             return None;
         }
         let tables = self.tables;
-        let previous = match &task.ancestor {
-            Some(ancestor) => tables.task(ancestor)?,
-            None if InjectedBug::DropRouteEarly.is_on() => return None,
-            None => {
+        let ancestor = match &task.ancestor {
+            Some(id) => Some(tables.task(id)?),
+            None => None,
+        };
+        let previous = match ancestor {
+            // A replacement that ended before it took over never had the route.
+            Some(ancestor) if !ancestor.is_secondary => ancestor,
+            _ if InjectedBug::DropRouteEarly.is_on() => return None,
+            _ => {
                 let ended = tables.job(task.job())?.ended();
                 let ended = ended.filter_map(|(_, id)| tables.task(id));
                 let latest = self.latest.entry(task.job());
@@ -304,23 +309,26 @@ impl<'a> LostTasks<'a> {
 fn last_routed<'a>(
     ended: impl Iterator<Item = &'a Arc<ScheduledTask>>,
 ) -> BTreeMap<InstanceId, &'a Arc<ScheduledTask>> {
-    let created = |it: &ScheduledTask| it.events.first().map(|it| it.at);
     let mut found = BTreeMap::<_, &Arc<ScheduledTask>>::new();
     for task in ended {
-        // A secondary task had it only if it was stopped to make room, and no successor has had it since.
-        let is_displaced = || {
-            task.events
-                .iter()
-                .any(|it| it.status == ScheduleStatus::Killing)
-                && found
-                    .get(&task.instance)
-                    .is_none_or(|it| created(it) < created(task))
-        };
-        if !task.is_secondary || is_displaced() {
+        let until = routed_until(task);
+        let latest = found.get(&task.instance).and_then(|it| routed_until(it));
+        if until.is_some() && until >= latest {
             found.insert(task.instance, task);
         }
     }
     found
+}
+
+/// Returns the last time at which a terminal task can have represented its instance.
+fn routed_until(task: &ScheduledTask) -> Option<Timestamp> {
+    if !task.is_secondary {
+        return task.last_event_at();
+    }
+    // A task that is stopped to make room becomes secondary as it is killed.
+    let mut events = task.events.iter();
+    let kill = events.find(|it| it.status == ScheduleStatus::Killing)?;
+    Some(kill.at)
 }
 
 /// Adds the routes of active updates. An update adds an instance's new task only after the old one has terminated, and

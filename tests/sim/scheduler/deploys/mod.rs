@@ -146,6 +146,13 @@ fn switch_keeps_a_starting_task_on_an_unreachable_host() {
 }
 
 #[test]
+fn lost_task_keeps_its_route_if_its_replacement_was_rescheduled_or_cancelled() {
+    for (seed, mode) in [(2874, Mode::Overlap), (2381, Mode::Switch)] {
+        assert_eq!(run(seed, mode).err(), None, "seed {seed}");
+    }
+}
+
+#[test]
 fn replay_deploys() {
     for mode in [Mode::StopFirst, Mode::Overlap, Mode::Switch] {
         let mut cluster = Cluster::new(crate::number("AURORA_SEED").unwrap_or(1), mode);
