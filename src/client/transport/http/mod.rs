@@ -62,7 +62,7 @@ pub struct HttpTransport {
     is_socket_down: bool,
     /// Whether the last request to the socket timed out.
     is_socket_hung: bool,
-    /// The time of the last [`Self::return_home`].
+    /// The time of the last [`Self::return_home`], unless the socket has worked since.
     returned_at: Option<Instant>,
     /// For an `ssh://` address: the counterparts of `agent` and `pooled`.
     tunnel: Option<[ureq::Agent; 2]>,
@@ -205,6 +205,7 @@ impl HttpTransport {
         // Health checks, and a scheduler that is starting, respond regardless of the port.
         if response.status().is_success() && message.path != "health" {
             self.socket_address = Some(address.to_owned());
+            self.returned_at = None;
         }
         if withholds && !response.status().is_redirection() {
             self.default_credentials = DefaultCredentials::Withheld;
