@@ -339,6 +339,13 @@ fn cause(
     {
         return Failure::of_task(session, key, task);
     }
+    if let Some(failure) = end.and_then(|event| event.failure.as_ref()) {
+        return Failure::new(format!(
+            "instance {} failed, and the scheduler hides the cause from this client; run 'aurora update info {key}' on \
+             the host of a running scheduler",
+            failure.instance_id
+        ));
+    }
     let user = user.map(|it| format!(" by {it}")).unwrap_or_default();
     let message = message.map(|it| format!(": {it}")).unwrap_or_default();
     Failure::new(format!("the update was stopped{user}{message}"))
