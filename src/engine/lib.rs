@@ -485,7 +485,7 @@ impl Engine {
             }
             DriverEvent::Data { agent, report } => self.data_report(now, &agent, report),
             DriverEvent::Memory { agent, memory } => self.leader.memory.set(agent, memory),
-            DriverEvent::Traffic { agent, counts } => self.record_traffic(agent, counts),
+            DriverEvent::Traffic { agent, counts } => self.record_traffic(now, agent, counts),
             DriverEvent::Outranked(agent) => self.handle_outranked(now, &agent),
             DriverEvent::ProcessFailures { agent, failures } => {
                 for (task, failure) in failures {

@@ -3,6 +3,7 @@
 use super::task::TaskId;
 use aurora_base::tagged_struct;
 use std::ops::AddAssign;
+use std::time::Duration;
 
 /// How a number of requests ended. Requests that are still open, or that their clients gave up, are not counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -40,6 +41,11 @@ pub struct TaskTraffic {
     /// The exposed port.
     pub port: u16,
     pub traffic: Traffic,
+}
+
+impl TaskTraffic {
+    /// An agent repeats unchanged counts at this interval, so that a host that is cut off differs from an idle one.
+    pub const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 }
 
 tagged_struct! {

@@ -8,7 +8,8 @@ use crate::host::{HostError, LaunchError};
 use crate::runner::TaskRunner;
 use async_channel::Sender;
 use aurora_base::clock;
-use aurora_model::{AgentSession, LaunchOrder, TaskId, TaskReport, TaskState};
+use aurora_model::{AgentSession, LaunchOrder, TaskId, TaskReport, TaskState, TaskTraffic};
+use aurora_net::rt;
 use aurora_protocol::agent::{AgentMessage, Order, UNKNOWN_TASK_SEQUENCE};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -119,9 +120,9 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
     }
 
     /// Reports the blocked ports and the counts of watched ones after the first route table, and whenever they change.
-    /// Never returns.
+    /// Counts are repeated while there are any. Never returns.
     pub(super) async fn report_ports(&self) -> LinkError {
-        let (mut reported_ports, mut reported_counts) = (None, Vec::new());
+        let (mut reported_ports, mut has_counts) = (None, false);
         loop {
             let change = self.routing.change();
             let (ports, counts) = (self.routing.blocked_ports(), self.routing.traffic());
@@ -132,12 +133,17 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
                 let message = Box::new(AgentMessage::BlockedPorts(ports));
                 self.outbox.send(message).await.unwrap_or_default();
             }
-            if has_routes && reported_counts != counts {
-                reported_counts.clone_from(&counts);
+            if has_routes && (has_counts || !counts.is_empty()) {
+                has_counts = !counts.is_empty();
                 let message = Box::new(AgentMessage::Traffic(counts));
                 self.outbox.send(message).await.unwrap_or_default();
             }
-            change.await;
+            if has_counts {
+                let repeat = rt::timeout(TaskTraffic::REPEAT_INTERVAL, change);
+                repeat.await.unwrap_or_default();
+            } else {
+                change.await;
+            }
         }
     }
 

@@ -181,6 +181,26 @@ fn version_of_current(world: &World) -> i64 {
 }
 
 #[test]
+fn watch_waits_for_a_host_whose_reports_have_stopped() {
+    for is_back in [true, false] {
+        let mut service = Service::switched(switch(3));
+        service.serve(&[(1, 0), (2, 0)]);
+        service.world.skip(WATCH_SECS + 1);
+        assert_eq!(service.routed(), "222 (111)");
+        if is_back {
+            service.serve(&[(1, 0), (2, 100)]);
+            service.assert_back_without_a_start();
+            continue;
+        }
+        service.world.skip(10);
+        assert_eq!(service.state(), S::RolledForward);
+        let record = service.world.record(&service.update);
+        let notice = record.events().last().unwrap().message.clone().unwrap();
+        assert!(notice.starts_with("host a stopped reporting"), "{notice}");
+    }
+}
+
+#[test]
 fn replacements_take_over_together_and_the_watch_follows() {
     let mut service = Service::on(&["a"]);
     service.deploy(2, switch(3));
@@ -282,8 +302,10 @@ fn requests_do_not_fail_an_improvement_or_an_update_that_ignores_them() {
             ignores_traffic,
             ..switch(3)
         });
-        service.serve(&[(1, old_errors), (2, 50)]);
-        service.world.skip(WATCH_SECS);
+        for _ in 0..WATCH_SECS {
+            service.serve(&[(1, old_errors), (2, 50)]);
+            service.world.skip(1);
+        }
         assert_eq!(service.state(), S::RolledForward);
     }
 }
@@ -350,10 +372,12 @@ fn watch_without_requests_is_reported() {
         service.update = service.world.started(&start(config, 3, switch(3)));
         service.world.run_until_idle();
         service.make_ready(3);
-        if has_requests {
-            service.serve(&[(2, 0)]);
+        for _ in 0..WATCH_SECS {
+            if has_requests {
+                service.serve(&[(2, 0)]);
+            }
+            service.world.skip(1);
         }
-        service.world.skip(WATCH_SECS);
         let record = service.world.record(&service.update);
         let last = record.events().last().unwrap();
         assert_eq!(

@@ -35,8 +35,8 @@ pub(crate) struct ActiveUpdates {
     pub(super) rolling: BTreeMap<JobKey, Rolling>,
     /// The new tasks in which a process has failed.
     pub(super) restarting: BTreeMap<TaskId, Restarting>,
-    /// The latest counts of each host that has any.
-    pub(crate) traffic: BTreeMap<AgentId, Vec<TaskTraffic>>,
+    /// The latest counts of each host that has any, and the time of their report.
+    pub(crate) traffic: BTreeMap<AgentId, (Vec<TaskTraffic>, Instant)>,
     pub(super) term_start: Instant,
     marked: BTreeMap<JobKey, BTreeSet<InstanceId>>,
     due: BTreeSet<(Instant, JobKey, Option<InstanceId>)>,

@@ -4,6 +4,7 @@
 
 use super::super::Engine;
 use super::view::UpdatedJob;
+use aurora_base::clock::Now;
 use aurora_domain::update::{InjectedBug, JobView, is_clearly_worse};
 use aurora_model::{
     AgentId, ScheduleStatus, ScheduledTask, TaskTraffic, Traffic, UpdateFailure, UpdateFailureCause,
@@ -12,6 +13,11 @@ use std::time::Duration;
 
 /// Time for a new leader to send its first route table, and for the agents to reply with their counts.
 const FIRST_COUNTS_DELAY: Duration = Duration::from_secs(5);
+
+/// A host that has not repeated its counts for this long may be cut off, with failed requests that it cannot report.
+const SILENCE_MIN: Duration = TaskTraffic::REPEAT_INTERVAL.saturating_mul(3);
+/// How long a watch waits for such a host.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// The requests of both versions of an update.
 #[derive(Default)]
@@ -24,7 +30,7 @@ struct Evidence<'a> {
 
 impl Engine {
     /// Replaces the counts of a host.
-    pub(crate) fn record_traffic(&mut self, agent: AgentId, counts: Vec<TaskTraffic>) {
+    pub(crate) fn record_traffic(&mut self, now: Now, agent: AgentId, counts: Vec<TaskTraffic>) {
         let updates = &mut self.leader.updates;
         for count in &counts {
             if let Some(task) = self.head.task(&count.task)
@@ -36,7 +42,7 @@ impl Engine {
         if counts.is_empty() {
             updates.traffic.remove(&agent);
         } else {
-            updates.traffic.insert(agent, counts);
+            updates.traffic.insert(agent, (counts, now.mono));
         }
     }
 }
@@ -44,7 +50,8 @@ impl Engine {
 impl UpdatedJob<'_> {
     fn evidence(&self) -> Evidence<'_> {
         let (update, mut evidence) = (self.record.update(), Evidence::default());
-        for count in self.engine.leader.updates.traffic.values().flatten() {
+        let reports = self.engine.leader.updates.traffic.values();
+        for count in reports.flat_map(|(counts, _)| counts) {
             let Some(task) = self.engine.head.task(&count.task) else {
                 continue;
             };
@@ -84,8 +91,37 @@ impl UpdatedJob<'_> {
         }
     }
 
-    /// Whether the requests that failed without a leader, or during a pause, may not have been reported yet.
+    /// Returns the host that has been silent longest after it reported requests during this update, and for how long.
+    fn silent_host(&self) -> Option<(&AgentId, Duration)> {
+        if !self.record.watches_traffic() {
+            return None;
+        }
+        let is_of_job = |count: &TaskTraffic| {
+            let task = self.engine.head.task(&count.task);
+            task.is_some_and(|it| *it.job() == self.record.key().job)
+        };
+        let mut silent = Vec::new();
+        for (agent, (counts, at)) in &self.engine.leader.updates.traffic {
+            let silence = self.now().since(*at);
+            let is_current = silence <= self.age(self.record.created());
+            if silence >= SILENCE_MIN && is_current && counts.iter().any(is_of_job) {
+                silent.push((agent, silence));
+            }
+        }
+        silent.into_iter().max_by_key(|(_, silence)| *silence)
+    }
+
+    /// Whether requests that failed on a silent host, without a leader or during a pause may still be reported.
     pub(super) fn waits_for_counts(&self) -> bool {
+        // Waiting past the progress deadline would fail a good version.
+        let deadline = self.record.update().settings.progress_deadline();
+        let limit = deadline.unwrap_or(SILENCE_MAX).min(SILENCE_MAX);
+        if self
+            .silent_host()
+            .is_some_and(|(_, silence)| silence < limit)
+        {
+            return true;
+        }
         let has_new_leader = self.age(self.record.created()) > self.term_age();
         let mut events = self.record.events().iter().rev();
         let is_just_resumed = match (events.next(), events.next()) {
@@ -128,8 +164,15 @@ impl UpdatedJob<'_> {
         })
     }
 
-    /// Returns a notice if a watch that counts requests has seen none.
+    /// Returns a notice if a watch that counts requests has seen none, or not those of every host.
     pub(super) fn lack_of_traffic(&self) -> Option<String> {
+        if let Some((agent, _)) = self.silent_host() {
+            let host = self.engine.leader.hosts.get(agent);
+            let name = host.map_or_else(|| agent.to_string(), |it| it.host.to_string());
+            return Some(format!(
+                "host {name} stopped reporting during the watch, so its later requests were not checked"
+            ));
+        }
         let config = &self.record.update().desired.as_ref()?.config;
         let mut ports = config.runtime.expose.iter();
         let is_untested = self.record.watches_traffic()

@@ -174,6 +174,16 @@ fn long_polls_that_end_without_a_response_do_not_count() {
 }
 
 #[test]
+fn idle_host_is_not_taken_for_one_that_is_cut_off() {
+    let app = App::new("switch-idle");
+    app.deploy("web('one')", "", 0);
+    wait("a response", || get(app.ports[0], "/").is_ok());
+    let output = app.deploy("web('two', watch=5)", "", 0);
+    // The notice about a silent host would replace this one.
+    assert_has(&output, &["no request was answered during the watch"]);
+}
+
+#[test]
 fn standby_serves_without_a_leader_and_is_the_way_back_for_later_deploys() {
     let mut app = App::new("switch-standby");
     let port = app.ports[0];
