@@ -196,11 +196,27 @@ fn kill_tasks(
         let outcome = step.transition(&task.id, ScheduleStatus::Killing, reason.clone());
         killed += u64::from(outcome == Outcome::Success);
     }
+    if instances.is_empty() {
+        killed += kill_temporary_tasks(step, job, &reason);
+    }
     step.context.count("thrift_workload_killTasks", killed);
     Ok(match killed {
         0 => Reply::with(ReplyCode::Ok, "No tasks to kill."),
         _ => Reply::ok(),
     })
+}
+
+/// Ends the builds and runs of a job. Returns the number of their tasks.
+pub(super) fn kill_temporary_tasks(step: &mut Step<'_>, job: &JobKey, reason: &Reason) -> u64 {
+    let active = step
+        .tables
+        .temporary_tasks_of(job)
+        .filter(|it| it.status.is_active());
+    let ids: Vec<_> = active.map(|it| it.id.clone()).collect();
+    for id in &ids {
+        step.transition(id, ScheduleStatus::Killing, reason.clone());
+    }
+    ids.len() as u64
 }
 
 pub(super) fn restart_shards(

@@ -20,7 +20,9 @@ use aurora_model::{
     AgentState, Cause, InstanceId, JobConfiguration, Resources, ScheduledTask, TaskConfig,
     Temporary,
 };
-use aurora_storage::{Reply, ReplyCode, Tables};
+use aurora_storage::{JobState, Reply, ReplyCode, Tables};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,6 +30,8 @@ use std::time::Duration;
 const PER_ROLE_MAX: usize = 32;
 /// Time for a client to read the outcome and the logs after the last task has terminated.
 const RETENTION: Duration = Duration::from_secs(600);
+/// Number of builds, and separately of runs, that stay beyond that time as the history of a job.
+const HISTORY_PER_JOB: usize = 5;
 
 pub(crate) fn run(step: &mut Step<'_>, command: &TemporaryCommand) -> Result<Reply, Reply> {
     let key = &command.key;
@@ -104,7 +108,7 @@ pub(crate) fn check_limit(step: &Step<'_>, role: &str, is_build: bool) -> Result
     let what = if is_build { "builds" } else { "runs" };
     Err(Reply::invalid(format!(
         "Role {role} has reached the limit of {PER_ROLE_MAX} concurrent {what}. Wait for one to end, or end one with \
-         'aurora job killall {}/{}'.",
+         'aurora job killall {}/{}'. 'aurora status' lists them.",
         step.context.options.cluster,
         last.job()
     )))
@@ -241,7 +245,7 @@ fn run_host<'c>(
 }
 
 impl Engine {
-    /// Removes the tasks of the builds and runs that have ended.
+    /// Removes the tasks of the builds and runs that have ended, except the latest ones of each job.
     pub(crate) fn prune_temporary_tasks(&mut self, now: Now) {
         let is_expired = |task: &Arc<ScheduledTask>| {
             let at = task.last_event_at().unwrap_or_default();
@@ -249,12 +253,26 @@ impl Engine {
         };
         let tables = &self.head;
         let records = builds::records(tables);
-        let jobs = tables.temporary_jobs().filter(|it| !records.contains(it));
-        let expired = jobs.filter(|it| tables.tasks_of_job(it).all(is_expired));
-        let tasks: Vec<_> = expired
-            .flat_map(|it| tables.tasks_of_job(it))
-            .cloned()
-            .collect();
+        let mut histories: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for key in tables.temporary_jobs() {
+            if let Some(last) = tables.tasks_of_job(key).max_by_key(|it| it.last_event_at()) {
+                let group = (tables.owning_job(key), builds::is_build(last));
+                histories.entry(group).or_default().push(last);
+            }
+        }
+        let mut tasks = Vec::new();
+        for ((job, _), mut history) in histories {
+            let exists = tables
+                .job_record(job)
+                .is_some_and(|it| *it.state() != JobState::Killed);
+            let kept = if exists { HISTORY_PER_JOB } else { 0 };
+            history.sort_by_key(|it| Reverse(it.last_event_at()));
+            for key in history.iter().skip(kept).map(|it| it.job()) {
+                if !records.contains(key) && tables.tasks_of_job(key).all(is_expired) {
+                    tasks.extend(tables.tasks_of_job(key).cloned());
+                }
+            }
+        }
         if !tasks.is_empty() {
             self.run_step(now, |step| tasks.iter().for_each(|it| step.remove(it)));
         }

@@ -2,7 +2,9 @@
 
 use super::maintenance::{drain, run_all};
 use super::world::{World, config, create, key, kill, total};
-use crate::command::{Command, DataCommand, SubmitError, TemporaryCommand, TemporaryKind};
+use crate::command::{
+    Command, DataCommand, JobAction, JobCommand, SubmitError, TemporaryCommand, TemporaryKind,
+};
 use aurora_domain::update::RECONNECT_GRACE;
 use aurora_model::{
     AgentId, Build, Capability, DataDirectory, ScheduleStatus as S, TaskConfig, TaskState,
@@ -156,4 +158,80 @@ fn limit_on_runs_does_not_block_a_build() {
     }
     assert_rejected(&start(&mut world, "t", run(None)), "limit of 32");
     assert_eq!(start(&mut world, "t", build(1)), Reply::ok());
+}
+
+fn control(action: JobAction) -> Command {
+    let (job, user) = (key("db"), "me".to_owned());
+    Command::Job(JobCommand { job, action, user })
+}
+
+/// Returns the names of the builds and runs of `db` that are in this state.
+fn names(world: &World, status: S) -> Vec<String> {
+    let (tables, job) = (world.tables(), key("db"));
+    let tasks = tables
+        .temporary_tasks_of(&job)
+        .filter(|it| it.status == status);
+    tasks.map(|it| it.job().name().to_owned()).collect()
+}
+
+#[test]
+fn builds_and_runs_end_with_their_job() {
+    for end in [
+        control(JobAction::Stop),
+        control(JobAction::Remove),
+        kill("db"),
+    ] {
+        let mut world = cluster(&["a"]);
+        let assert_ends = |world: &mut World, count: usize| {
+            run_all(world);
+            assert_eq!(names(world, S::Running).len(), count);
+            assert_eq!(world.submit(&end).code, ReplyCode::Ok);
+            assert!(names(world, S::Running).is_empty(), "{end:?}");
+            world.skip(5);
+        };
+        // Its key has the same prefix, but it belongs to another job.
+        let other = Arc::new(TaskConfig {
+            job: key("db-run"),
+            ..db()
+        });
+        start(
+            &mut world,
+            "db-run-build-1",
+            TemporaryKind::Build(JobVersion::configuration(&other, 1)),
+        );
+        start(&mut world, "db-build-1", build(1));
+        assert_ends(&mut world, 1);
+        assert!(world.tables().job_record(&key("db")).is_none());
+
+        world.submit(&create(db(), 1));
+        run_all(&mut world);
+        start(&mut world, "db-build-2", build(1));
+        start(&mut world, "db-run-1", run(None));
+        assert_ends(&mut world, 2);
+        start(&mut world, "db-run-2", run(None));
+        assert_ends(&mut world, 1);
+        assert_eq!(world.statuses(&key("db-run-build-1")), [S::Running]);
+    }
+}
+
+#[test]
+fn latest_builds_and_runs_stay_until_the_job_is_removed() {
+    let mut world = cluster(&["a"]);
+    world.submit(&create(db(), 1));
+    run_all(&mut world);
+    start(&mut world, "db-build-1", build(1));
+    for number in (1..8).rev() {
+        start(&mut world, &format!("db-run-{number}"), run(None));
+        run_all(&mut world);
+        world.submit(&control(JobAction::Stop));
+        world.skip(5);
+    }
+    world.skip(700);
+    assert_eq!(
+        names(&world, S::Killed).join(" "),
+        "db-build-1 db-run-1 db-run-2 db-run-3 db-run-4 db-run-5"
+    );
+    world.submit(&control(JobAction::Remove));
+    world.skip(700);
+    assert_eq!(world.tables().temporary_jobs().count(), 0);
 }

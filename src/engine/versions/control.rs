@@ -4,7 +4,7 @@ use super::{
     adopt, application, apply, record_cron, record_update, set_outcome, set_state, submit,
 };
 use crate::command::{JobAction, JobCommand, UpdateChange, UpdateCommand, UpdateRequest};
-use crate::commands::{check_quota, check_size};
+use crate::commands::{check_quota, check_size, kill_temporary_tasks};
 use crate::jobs::{cron_runs, expose, per_host, secrets};
 use crate::step::{Reason, Step};
 use crate::updates;
@@ -24,6 +24,11 @@ use std::sync::Arc;
 pub(crate) fn run(step: &mut Step<'_>, command: &JobCommand) -> Result<Reply, Reply> {
     let JobCommand { job, action, user } = command;
     let Some(record) = adopt(step, job) else {
+        // The first deploy of a job builds before it creates the record.
+        let has_tasks = step.tables.temporary_tasks_of(job).next().is_some();
+        if has_tasks && matches!(action, JobAction::Stop | JobAction::Remove) {
+            return finish_stop(step, job, user, format!("Job {job} is not deployed"));
+        }
         return Err(super::no_such_job(job));
     };
     match *action {
@@ -381,7 +386,7 @@ fn stop(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Re
         } else {
             "not running"
         };
-        return ok(format!("Job {key} is {state}."));
+        return finish_stop(step, key, user, format!("Job {key} is {state}"));
     }
     check_level(step, "Stopping a job")?;
     // An unfinished update is discarded, so that the job restarts with its last working configuration.
@@ -389,7 +394,7 @@ fn stop(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Re
     if instances.is_empty() {
         instances = step.tables.instances_after_update(key, true);
     }
-    let mut message = format!("Stopped {key}.");
+    let mut message = format!("Stopped {key}");
     if let Some(update) = update {
         let abort = UpdateCommand::Change {
             key: update.key().clone(),
@@ -399,15 +404,40 @@ fn stop(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Re
         };
         updates::run(step, &abort)?;
         super::discard_update(step, update.key());
-        message = format!("Aborted the active update and stopped {key}.");
+        message = format!("Aborted the active update and stopped {key}");
     }
     let cron = suspend_cron_entry(step, key);
     let instances = InstanceRange::of(instances);
     set_state(step, key, JobState::Stopped { instances, cron });
-    let reason = Reason::new(Cause::Kill, format!("Stopped by {user}")).by(user);
     let active = step.tables.active_instances(key);
-    kill(step, key, active.into_iter(), &reason);
-    ok(message)
+    kill(step, key, active.into_iter(), &stop_reason(user));
+    finish_stop(step, key, user, message)
+}
+
+fn stop_reason(user: &str) -> Reason {
+    Reason::new(Cause::Kill, format!("Stopped by {user}")).by(user)
+}
+
+/// Ends a job's builds and runs, and completes `message` with the other jobs that still use its data.
+fn finish_stop(
+    step: &mut Step<'_>,
+    job: &JobKey,
+    user: &str,
+    mut message: String,
+) -> Result<Reply, Reply> {
+    let users = step.tables.data_users(job).into_iter();
+    let others = users
+        .map(|it| step.tables.owning_job(it))
+        .filter(|it| *it != job);
+    let others: BTreeSet<_> = others.map(ToString::to_string).collect();
+    if !others.is_empty() {
+        let others = Vec::from_iter(others).join(", ");
+        message = format!("{message}, but its data is still in use by {others}");
+    }
+    match kill_temporary_tasks(step, job, &stop_reason(user)) {
+        0 => ok(format!("{message}.")),
+        _ => ok(format!("{message}. Ended its builds and runs.")),
+    }
 }
 
 /// Ends a job. Like that of a killed job, its record stays until its last task is pruned.

@@ -452,6 +452,36 @@ impl Tables {
         self.temporary.iter()
     }
 
+    /// Returns the tasks of a job's builds and runs, including terminal ones. The job need not exist.
+    pub fn temporary_tasks_of(&self, job: &JobKey) -> impl Iterator<Item = &Arc<ScheduledTask>> {
+        let keys = [true, false].into_iter().flat_map(move |is_build| {
+            let prefix = temporary::name_prefix(job, is_build);
+            let first = JobKey::new(job.role(), job.environment(), &prefix);
+            first.into_iter().flat_map(|first| {
+                let keys = self.temporary.range(first.clone()..);
+                keys.take_while(move |it| it.sort_key().starts_with(first.sort_key()))
+            })
+        });
+        let own = keys.filter(move |it| self.owning_job(it) == job);
+        own.flat_map(|it| self.tasks_of_job(it))
+    }
+
+    /// Returns the keys of the runs and other jobs whose tasks are using a job's data.
+    pub fn data_users(&self, job: &JobKey) -> Vec<&JobKey> {
+        if self.data().of_job(job).next().is_none() {
+            return Vec::new();
+        }
+        let uses_data = |task: &Arc<ScheduledTask>| {
+            task.shared_data_in_use()
+                .any(|(owner, _)| owner == job.name())
+        };
+        let keys = self.jobs.iter_from(job.role()).map(|it| &it.job);
+        keys.take_while(|it| it.role() == job.role())
+            .filter(|it| it.environment() == job.environment())
+            .filter(|it| self.tasks_of_job(it).any(uses_data))
+            .collect()
+    }
+
     /// Returns the job whose permissions apply to the tasks with this key.
     pub fn owning_job<'a>(&'a self, job: &'a JobKey) -> &'a JobKey {
         self.job(job).and_then(JobTasks::parent).unwrap_or(job)
