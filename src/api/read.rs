@@ -23,7 +23,17 @@ impl Api {
         query: Option<&TaskQuery>,
         to_wire: fn(&ScheduledTask) -> aurora_thrift::api::ScheduledTask,
     ) -> Listing {
-        let found = fetch(&task_query(query)?, &*self.scheduler.read().await?);
+        let with_temporary = query.is_some_and(|it| it.with_temporary == Some(true));
+        let (mut query, tables) = (task_query(query)?, self.scheduler.read().await?);
+        if with_temporary {
+            let tasks = query
+                .jobs
+                .iter()
+                .flat_map(|it| tables.temporary_tasks_of(it));
+            let keys: Vec<_> = tasks.map(|it| it.job().clone()).collect();
+            query.jobs.extend(keys);
+        }
+        let found = fetch(&query, &tables);
         let parents: Vec<_> = found.iter().filter_map(|it| parent(&it.config)).collect();
         let hidden = self
             .hidden(caller, found.iter().map(job_of).chain(&parents))

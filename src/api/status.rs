@@ -2,7 +2,7 @@
 
 use super::Api;
 use super::health::{CauseKind, JobCause, JobStates, is_failure};
-use super::redact::Hidden;
+use super::redact::{self, Hidden};
 use super::respond::{self, ReadResult};
 use aurora_access::Caller;
 use aurora_base::clock::{self, Timestamp};
@@ -12,6 +12,7 @@ use aurora_scheduler::usage::Usage;
 use aurora_storage::{JobKind, JobRecord, Tables};
 use aurora_thrift::api::{self, GetJobStatuses, GetJobStatusesResult, JobProblem, JobProblemKind};
 use aurora_thrift::convert;
+use std::collections::BTreeSet;
 use std::iter::successors;
 use std::sync::Arc;
 
@@ -32,6 +33,7 @@ impl Api {
         let open = problems.iter().map(Problem::key);
         let states = JobStates::new(now, &tables, &view, usage, open);
         let mut keys = states.keys();
+        keys.extend(tables.temporary_jobs().map(|it| tables.owning_job(it)));
         keys.retain(|key| {
             is(&args.role, key.role())
                 && is(&args.environment, key.environment())
@@ -45,8 +47,10 @@ impl Api {
             usage,
             is_polled: args.name.is_some(),
         };
-        let records = keys.into_iter().filter_map(|key| tables.job_record(key));
-        let statuses = records.map(|record| context.status(&record)).collect();
+        let statuses = keys
+            .into_iter()
+            .filter_map(|key| context.status(key))
+            .collect();
         let others = problems.iter().filter(|it| it.subject.job().is_none());
         Ok(respond::found(GetJobStatusesResult {
             statuses,
@@ -94,7 +98,36 @@ fn problem(cause: &JobCause, shows_detail: bool) -> JobProblem {
 }
 
 impl Context<'_> {
-    fn status(&self, record: &JobRecord) -> api::JobStatus {
+    fn status(&self, key: &JobKey) -> Option<api::JobStatus> {
+        let tables = self.tables;
+        let mut status = if let Some(record) = tables.job_record(key) {
+            self.recorded_status(&record)
+        } else {
+            tables.temporary_tasks_of(key).next()?;
+            let health = self.states.of_key(key);
+            api::JobStatus {
+                key: Some(convert::job_key_to_wire(key)),
+                state: Some(health.lifecycle),
+                health: Some(health.condition.name().to_owned()),
+                ..api::JobStatus::default()
+            }
+        };
+        let active = tables
+            .temporary_tasks_of(key)
+            .filter(|it| it.status.is_active());
+        status.temporary_tasks = active
+            .map(|it| convert::scheduled_task_to_wire(it))
+            .collect();
+        status.temporary_tasks.iter_mut().for_each(redact::task);
+        if self.is_polled {
+            let users = tables.data_users(key).into_iter();
+            let users: BTreeSet<_> = users.map(|it| tables.owning_job(it)).collect();
+            status.data_users = users.into_iter().map(convert::job_key_to_wire).collect();
+        }
+        Some(status)
+    }
+
+    fn recorded_status(&self, record: &JobRecord) -> api::JobStatus {
         let (tables, key, current) = (self.tables, record.key(), record.current());
         let (health, is_shown) = (self.states.of(record), !self.hidden.contains(key));
         let mut tasks: Vec<_> = tables.active_tasks_of_job(key).collect();
@@ -131,6 +164,7 @@ impl Context<'_> {
             next_cron_run_ms: next_run.map(|at| at.as_ms()),
             problems: problems.collect(),
             usage: self.usage(key).filter(|_| !tasks.is_empty()),
+            ..api::JobStatus::default()
         }
     }
 

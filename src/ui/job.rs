@@ -36,7 +36,7 @@ pub async fn job(request: Request<Shared>) -> tide::Result {
     let key = job_of(&request)?;
     request.state().config.usage.refreshed().await;
     render(request, move |context| match &key {
-        Ok(key) => job_page(context, key),
+        Ok(key) => job_page(context, context.tables.owning_job(key)),
         Err(error) => not_found(error, Vec::new()),
     })
     .await
@@ -60,7 +60,8 @@ fn job_page(context: &Context, key: &JobKey) -> Page {
     let record = tables.stored_record(key);
     let is_recorded = record.is_some_and(|it| *it.state() != JobState::Killed);
     let updated = tables.updates().of_job(key).next().is_some();
-    if tables.job(key).is_none() && cron.is_none() && !updated && !is_recorded {
+    let has_tasks = tables.job(key).is_some() || tables.temporary_tasks_of(key).next().is_some();
+    if !has_tasks && cron.is_none() && !updated && !is_recorded {
         let text = "No such job, and none of its tasks are in the history.";
         let page = not_found(text, crumbs(key, None));
         // If a job has disappeared, the change history shows who killed it.
@@ -72,11 +73,17 @@ fn job_page(context: &Context, key: &JobKey) -> Page {
     let (broken, kind) = (health.failing(), Kind::of(tables, key));
     let mut available = Vec::from_iter(cron.map(|_| JobAction::Run));
     available.extend(controls(context, key, kind, &health));
+    let has_temporary = tables
+        .temporary_tasks_of(key)
+        .any(|it| it.status.is_active());
+    if has_temporary && !available.contains(&JobAction::Stop) {
+        available.push(JobAction::Stop);
+    }
     if !active.is_empty() {
         available.extend([JobAction::Restart, JobAction::Kill]);
     }
     let body = html! {
-        h1 { (key.name()) small { (kind.name()) } }
+        h1 { (key.name()) @if tables.job_record(key).is_some() { small { (kind.name()) } } }
         p.lead { (state_chip(&health)) " " (task_counts(&active, &broken)) }
         (causes(context, key, &health))
         (actions::for_job(context, key, &available, None))
@@ -86,6 +93,7 @@ fn job_page(context: &Context, key: &JobKey) -> Page {
         (overview(key, &active, &broken))
         (usage::of_job(context, key))
         (instances(context, &active, &broken))
+        (tasks::builds_and_runs(context, key))
         (update_list::of_job(context, key))
         (history::section(context, key))
         (context.private(key, || html! {

@@ -6,12 +6,15 @@ use super::links::job_path;
 use super::parts::{chip, task_chip};
 use super::{pending, text};
 use aurora_api::health::is_failure;
-use aurora_model::{ScheduleStatus, ScheduledTask, TaskEvent};
+use aurora_model::{JobKey, ScheduleStatus, ScheduledTask, TaskEvent};
 use maud::{Markup, html};
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 /// Maximum number of characters shown for a message.
 const CHARS: usize = 300;
+/// Maximum number of tasks of builds and runs on the page of a job.
+const TEMPORARY_MAX: usize = 100;
 
 /// Renders one row per task. `with_job` adds the job key, for lists that span several jobs.
 pub(super) fn active(context: &Context, tasks: &[Arc<ScheduledTask>], with_job: bool) -> Markup {
@@ -32,7 +35,8 @@ fn active_row(context: &Context, task: &ScheduledTask, with_job: bool) -> Markup
         tr data-key=(task.id) {
             th scope="row" {
                 a href=(address) {
-                    @if with_job { (task.job()) "/" (task.instance) } @else { (task.instance) }
+                    @if let Some(kind) = temporary_kind(task) { (kind) " of " (context.tables.owning_job(task.job())) }
+                    @else if with_job { (task.job()) "/" (task.instance) } @else { (task.instance) }
                 }
             }
             td data-label="State" { (task_chip(context, task)) }
@@ -41,6 +45,38 @@ fn active_row(context: &Context, task: &ScheduledTask, with_job: bool) -> Markup
             td data-label="Reason" { (pending_reason(context, task)) }
             td data-label="Links" { @if let Some(host) = &task.host { (context.task_links(host, &task.id)) } }
         }
+    }
+}
+
+fn temporary_kind(task: &ScheduledTask) -> Option<&'static str> {
+    let temporary = task.config.runtime.temporary.as_ref()?;
+    Some(if temporary.is_build { "build" } else { "run" })
+}
+
+/// Renders the builds and runs of a job: the active ones, then the latest.
+pub(super) fn builds_and_runs(context: &Context, job: &JobKey) -> Markup {
+    let mut tasks: Vec<_> = context.tables.temporary_tasks_of(job).collect();
+    if tasks.is_empty() {
+        return html! {};
+    }
+    tasks.sort_by_key(|it| Reverse((it.status.is_active(), it.last_event_at())));
+    html! {
+        h2 #builds { "Builds and runs" small { (tasks.len().min(TEMPORARY_MAX)) " of " (tasks.len()) } }
+        div.scroll { table.stack {
+            thead { tr { th { "Task" } th { "State" } th { "Started" } th { "Host" } th { "Reason" } th { "Links" } } }
+            tbody { @for task in tasks.iter().take(TEMPORARY_MAX) {
+                tr data-key=(task.id) {
+                    th scope="row" { (temporary_kind(task).unwrap_or_default()) }
+                    td data-label="State" { (task_chip(context, task)) }
+                    td data-label="Started" { @if let Some(event) = task.events.first() {
+                        (context.ago(event.at)) " ago" @if let Some(user) = &event.actor { " by " (user) }
+                    } }
+                    td data-label="Host" { @if let Some(host) = &task.host { (context.host_link(host)) } }
+                    td data-label="Reason" { (pending_reason(context, task)) (details(context, task)) }
+                    td data-label="Links" { @if let Some(host) = &task.host { (context.task_links(host, &task.id)) } }
+                }
+            } }
+        } }
     }
 }
 

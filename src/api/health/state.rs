@@ -222,18 +222,28 @@ impl<'a> JobStates<'a> {
             .collect()
     }
 
-    /// Returns the state of the job with this key; an unknown job counts as killed.
+    /// Returns the state of the job with this key. An unknown job counts as killed, unless its first deploy builds.
     pub fn of_key(&self, job: &JobKey) -> JobHealth {
-        match self.tables.job_record(job) {
-            Some(record) => self.of(&record),
-            None => JobHealth {
-                condition: JobCondition::Killed,
-                causes: Vec::new(),
-                active: 0,
-                excused: BTreeSet::new(),
-                missing: 0,
-                lifecycle: api::JobState::Killed,
-            },
+        if let Some(record) = self.tables.job_record(job) {
+            return self.of(&record);
+        }
+        let tasks = self.tables.temporary_tasks_of(job);
+        let is_building = tasks
+            .filter(|it| it.status.is_active() && it.status != ScheduleStatus::Killing)
+            .flat_map(|it| &it.config.runtime.temporary)
+            .any(|it| it.is_build);
+        let (condition, lifecycle) = if is_building {
+            (JobCondition::Deploying, api::JobState::Active)
+        } else {
+            (JobCondition::Killed, api::JobState::Killed)
+        };
+        JobHealth {
+            condition,
+            causes: Vec::new(),
+            active: 0,
+            excused: BTreeSet::new(),
+            missing: 0,
+            lifecycle,
         }
     }
 

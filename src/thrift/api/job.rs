@@ -63,6 +63,8 @@ thrift_struct! {
         11 job_keys "jobKeys": set JobKey,
         12 offset "offset": plain i32,
         13 limit "limit": plain i32,
+        // Whether a listing adds the builds and runs of `jobKeys`, under their own keys.
+        100 with_temporary "withTemporary": opt bool,
     }
 
     /// The maintenance mode of a host.

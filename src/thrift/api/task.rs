@@ -267,5 +267,7 @@ thrift_struct! {
         101 last_probe "lastProbe": opt String,
         // Set while another task represents the instance, during an update with `overlap`.
         100 is_secondary "isSecondary": opt bool,
+        // `build` or `run` for a temporary task. Unlike its configuration, this is never redacted.
+        102 temporary_kind "temporaryKind": opt String,
     }
 }

@@ -120,6 +120,10 @@ thrift_struct! {
         14 is_failing "isFailing": plain bool,
         // Set while a running instance has not been up for long enough to rule out a crash loop.
         15 is_settling "isSettling": opt bool,
+        // The active tasks of builds and runs, redacted.
+        16 temporary_tasks "temporaryTasks": list ScheduledTask,
+        // If one job is requested, the jobs that use its data. They include the job itself while a run does.
+        17 data_users "dataUsers": list JobKey,
     }
 
     /// The status of jobs, ordered by key.

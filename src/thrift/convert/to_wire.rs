@@ -50,6 +50,7 @@ pub fn quota_to_wire(quota: aurora_model::Quota) -> api::ResourceAggregate {
 /// Converts a task with its placement and events.
 pub fn scheduled_task_to_wire(task: &aurora_model::ScheduledTask) -> api::ScheduledTask {
     let ports = task.listening_ports().into_iter();
+    let temporary = task.config.runtime.temporary.as_ref();
     api::ScheduledTask {
         last_probe: None,
         assigned_task: Some(api::AssignedTask {
@@ -68,6 +69,7 @@ pub fn scheduled_task_to_wire(task: &aurora_model::ScheduledTask) -> api::Schedu
         task_events: task.events.iter().map(task_event).collect(),
         ancestor_id: task.ancestor.as_ref().map(|id| id.as_str().to_owned()),
         is_secondary: task.is_secondary.then_some(true),
+        temporary_kind: temporary.map(|it| if it.is_build { "build" } else { "run" }.to_owned()),
     }
 }
 
