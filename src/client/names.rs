@@ -423,9 +423,11 @@ pub(crate) fn valid_keys(file: &JobFile) -> Vec<ClusterJob> {
         .collect()
 }
 
-/// Whether `aurora status` lists a job. A killed one remains while it has a problem.
+/// Whether `aurora status` lists a job. A killed one remains while it has a problem, a build or a run.
 pub(crate) fn is_listed(status: &JobStatus) -> bool {
-    status.state != Some(JobState::Killed) || !status.problems.is_empty()
+    status.state != Some(JobState::Killed)
+        || !status.problems.is_empty()
+        || !status.temporary_tasks.is_empty()
 }
 
 /// Returns the name of the only configured cluster.

@@ -10,6 +10,7 @@ use super::hooks::Hooks;
 use super::images;
 use super::jobfile::{self, JobFile, LoadError, LoadRequest, LoadResponse, LoadedJob, LoadedKey};
 use super::key::{Binding, ClusterJob};
+use super::temporary::TemporaryTask;
 use super::transport::scheduler;
 use super::transport::scheduler::{COMMAND_FAILURE, Retry, Scheduler, Transport};
 use aurora_base::rng::Rng;
@@ -231,7 +232,30 @@ impl<'w, 'a> Session<'w, 'a> {
         instances: Option<&BTreeSet<u32>>,
         exit: Exit,
     ) -> Result<Vec<ScheduledTask>, CommandError> {
-        let query = task_query(&key.job, statuses, instances);
+        self.query_tasks(key, task_query(&key.job, statuses, instances), exit)
+    }
+
+    /// Like [`Session::tasks`], but returns the tasks of all instances, and those of the job's builds and runs.
+    pub(crate) fn tasks_and_temporary(
+        &mut self,
+        key: &ClusterJob,
+        statuses: &[ScheduleStatus],
+        exit: Exit,
+    ) -> Result<(Vec<ScheduledTask>, Vec<TemporaryTask>), CommandError> {
+        let mut query = task_query(&key.job, statuses, None);
+        query.with_temporary = Some(true);
+        let mut tasks = self.query_tasks(key, query, exit)?;
+        let temporary = TemporaryTask::among(key, &tasks);
+        tasks.retain(|it| TemporaryTask::new(key, it).is_none());
+        Ok((tasks, temporary))
+    }
+
+    fn query_tasks(
+        &mut self,
+        key: &ClusterJob,
+        query: TaskQuery,
+        exit: Exit,
+    ) -> Result<Vec<ScheduledTask>, CommandError> {
         let request = Request::GetTasksWithoutConfigs(Box::new(GetTasksWithoutConfigs {
             query: Some(query),
         }));

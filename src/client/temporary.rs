@@ -1,12 +1,95 @@
-//! Starts temporary tasks. They run under a generated job key.
+//! Starts and lists temporary tasks. They run under a generated job key.
 
 use super::convert;
 use super::exit::{CommandError, Exit};
 use super::key::ClusterJob;
 use super::session::Session;
+use super::task::{config_of, host_of};
 use super::transport::scheduler::Retry;
-use aurora_thrift::api::{JobConfiguration, StartBuild, StartRun, TemporaryJobResult};
+use aurora_base::clock::Timestamp;
+use aurora_base::format;
+use aurora_thrift::api::{
+    ACTIVE_STATES, JobConfiguration, ScheduleStatus, ScheduledTask, StartBuild, StartRun,
+    TemporaryJobResult,
+};
 use aurora_thrift::service::Request;
+use serde_json::{Value, json};
+use std::cmp::Reverse;
+
+/// One task of a build or a run.
+#[derive(Clone, Debug)]
+pub(crate) struct TemporaryTask {
+    /// The generated key.
+    pub key: ClusterJob,
+    pub kind: String,
+    pub host: String,
+    state: ScheduleStatus,
+    began: Timestamp,
+    user: Option<String>,
+}
+
+impl TemporaryTask {
+    /// Returns `None` for a task that has the key of `job` itself.
+    pub(crate) fn new(job: &ClusterJob, task: &ScheduledTask) -> Option<Self> {
+        let (kind, first) = (task.temporary_kind.clone()?, task.task_events.first()?);
+        let key = convert::model_key(config_of(task)?.job.as_ref()?);
+        let (cluster, job) = (job.cluster.clone(), key.filter(|it| *it != job.job)?);
+        Some(Self {
+            key: ClusterJob { cluster, job },
+            kind,
+            host: host_of(task).unwrap_or("-").to_owned(),
+            state: task.status?,
+            began: Timestamp(first.timestamp),
+            user: first.actor.clone(),
+        })
+    }
+
+    /// Returns the builds and runs of a job: the active ones, then the latest.
+    pub(crate) fn among(job: &ClusterJob, tasks: &[ScheduledTask]) -> Vec<Self> {
+        let mut found: Vec<_> = tasks.iter().filter_map(|it| Self::new(job, it)).collect();
+        found.sort_by_key(|it| Reverse((it.is_active(), it.began)));
+        found
+    }
+
+    pub(crate) fn is_active(&self) -> bool {
+        ACTIVE_STATES.contains(&self.state)
+    }
+
+    /// Describes the task without its kind: `RUNNING on host1, started 5s ago by jane`.
+    pub(crate) fn summary(&self, now: Timestamp) -> String {
+        let (state, host, age) = (
+            self.state,
+            &self.host,
+            format::duration(now.since(self.began)),
+        );
+        let user = self.user.as_ref().map(|it| format!(" by {it}"));
+        format!(
+            "{state} on {host}, started {age} ago{}",
+            user.unwrap_or_default()
+        )
+    }
+
+    pub(crate) fn json(&self) -> Value {
+        json!({
+            "kind": self.kind,
+            "state": self.state.name(),
+            "host": self.host,
+            "began": self.began.as_ms(),
+            "user": self.user,
+            "key": self.key.to_string(),
+        })
+    }
+}
+
+/// Lists the builds and runs of one job, with the commands that show their output. Returns `None` if there are none.
+pub(crate) fn listing(tasks: &[TemporaryTask], now: Timestamp) -> Option<String> {
+    let mut lines = vec![format!("Builds and runs ({}):", tasks.len())];
+    for task in tasks {
+        let (kind, summary, key) = (&task.kind, task.summary(now), &task.key);
+        lines.push(format!("\t{kind}: {summary}; see 'aurora logs {key}'"));
+    }
+    (!tasks.is_empty()).then(|| lines.join("\n"))
+}
 
 /// Starts the build of a job whose files are uploaded. The returned job has one assigned task for each host that can
 /// run the job, and so may have none.

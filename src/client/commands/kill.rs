@@ -9,8 +9,8 @@ use crate::key::ClusterJob;
 use crate::session::{Session, instance_of, show_instances, wire_instances};
 use crate::task::{config_of, is_per_host};
 use crate::transport::scheduler::Retry;
-use crate::wait::{KILL_TIMEOUT, TargetState, wait};
-use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
+use crate::wait::{KILL_TIMEOUT, TargetState, await_temporary_kills, wait};
+use aurora_thrift::api::{ACTIVE_STATES, ScheduleStatus, ScheduledTask};
 use aurora_thrift::service::{KillTasks, Request};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -52,7 +52,7 @@ pub(crate) fn kill(session: &mut Session<'_, '_>, args: &Kill) -> Outcome {
     finish(session, key, args.open_browser, "Job kill succeeded")
 }
 
-/// Kills all instances.
+/// Kills all instances, builds and runs.
 pub(crate) fn kill_all(session: &mut Session<'_, '_>, args: &KillAll) -> Outcome {
     let key = &args.key.resolve(session)?;
     let batch_size = args.batch_size.unwrap_or(1);
@@ -60,7 +60,7 @@ pub(crate) fn kill_all(session: &mut Session<'_, '_>, args: &KillAll) -> Outcome
     check_limits(batch_size, max_total_failures)?;
     let config = args.config.as_ref().or(args.config_file.as_ref());
     session.read_hooks(key, config, &args.bind, args.read_json)?;
-    let tasks = session.active_tasks(key)?;
+    let (tasks, temporary) = session.tasks_and_temporary(key, ACTIVE_STATES, Exit::Api)?;
     warn_about_sla_policy(session, &tasks, "Killing");
     let options = KillOptions {
         key,
@@ -79,7 +79,17 @@ pub(crate) fn kill_all(session: &mut Session<'_, '_>, args: &KillAll) -> Outcome
         } else {
             instances.clone()
         };
-        kill_in_batches(session, &options, &instances, &unwatched)?;
+        if !instances.is_empty() || temporary.is_empty() {
+            kill_in_batches(session, &options, &instances, &unwatched)?;
+        }
+        // A request for the whole job would also turn a stopped job into a killed one.
+        for key in temporary.iter().map(|it| &it.key).collect::<BTreeSet<_>>() {
+            send(session, &KillOptions { key, ..options }, None)?;
+        }
+    }
+    if !temporary.is_empty() {
+        await_temporary_kills(session, key, KILL_TIMEOUT)?;
+        session.ctx.print("Successfully killed builds and runs");
     }
     finish(session, key, args.open_browser, "Job killall succeeded")
 }

@@ -6,6 +6,7 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::{ClusterJob, PartialKey};
 use crate::render::status::{self, JobTasks};
 use crate::session::Session;
+use crate::temporary;
 use crate::transport::tunnel;
 use crate::wait::pending;
 use aurora_thrift::api::GetJobsResult;
@@ -34,11 +35,12 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Status) -> Outcome {
     let pattern = args.key.resolve(session)?;
     let mut found = Vec::new();
     for key in matching(session, &pattern)? {
-        let tasks = session.tasks(&key, &[], None, Exit::InvalidParameter)?;
-        if tasks.is_empty() {
+        let (tasks, temporary) = session.tasks_and_temporary(&key, &[], Exit::InvalidParameter)?;
+        if tasks.is_empty() && temporary.is_empty() {
             continue;
         }
         let mut job = JobTasks::new(key.clone(), tasks);
+        job.temporary = temporary;
         if job.is_pending() && !session.ctx.json {
             // Show the tasks even if the pending reasons are unavailable.
             job.explain(&pending::reasons(session, &key).unwrap_or_default());
@@ -66,6 +68,9 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Status) -> Outcome {
     };
     for job in &found {
         session.ctx.print(&status::text(job, &zone, no_message));
+        if let Some(text) = temporary::listing(&job.temporary, session.ctx.time().wall()) {
+            session.ctx.print(&text);
+        }
     }
     Ok(Exit::Ok)
 }

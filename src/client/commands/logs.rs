@@ -11,6 +11,7 @@ use crate::key::InstanceSpec;
 use crate::render::logs::{Format, Names, Printer};
 use crate::session::{Session, instance_of, show_instances, task_query};
 use crate::task::{config_of, host_of, id_of, is_active};
+use crate::temporary::{self, TemporaryTask};
 use aurora_base::clock::Instant;
 use aurora_model::job_data::JobData;
 use aurora_protocol::log_details::LogOptions;
@@ -106,7 +107,20 @@ impl<'a> Reader<'a> {
         spec: &'a InstanceSpec,
     ) -> Result<Self, CommandError> {
         let InstanceSpec { key, instances } = spec;
-        let tasks = session.tasks(key, &[], instances.as_ref(), Exit::Api)?;
+        let (tasks, mut others) = match instances {
+            Some(wanted) => (
+                session.tasks(key, &[], Some(wanted), Exit::Api)?,
+                Vec::new(),
+            ),
+            None => session.tasks_and_temporary(key, &[], Exit::Api)?,
+        };
+        // If no instance has run, a build that has ended may be the reason.
+        if !tasks.is_empty() {
+            others.retain(TemporaryTask::is_active);
+        }
+        if let Some(hint) = temporary::listing(&others, session.ctx.time().wall()) {
+            session.ctx.print_error(&hint);
+        }
         let since_ms = args.since.map(|since| instant_of(since, session.ctx));
         let names = if args.no_names {
             Names::default()

@@ -6,6 +6,7 @@ use crate::key::{ClusterJob, glob};
 use crate::names;
 use crate::render::history::time;
 use crate::session::Session;
+use crate::temporary::TemporaryTask;
 use aurora_base::{argv, format};
 use aurora_thrift::api::{GetJobStatuses, JobKind, JobState, JobStatus, JobUsage};
 use jiff::tz::TimeZone;
@@ -49,6 +50,7 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Overview) -> Outcome 
         for line in format::table(&rows) {
             session.ctx.print(&line);
         }
+        print_builds_and_runs(session, &jobs);
     }
     if !problems.is_empty() && !session.ctx.json {
         let lines: Vec<_> = problems.iter().map(super::doctor::headline).collect();
@@ -56,6 +58,23 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Overview) -> Outcome 
         session.ctx.print(&text);
     }
     Ok(Exit::Ok)
+}
+
+fn print_builds_and_runs(session: &mut Session<'_, '_>, jobs: &[(ClusterJob, JobStatus)]) {
+    let (now, mut lines) = (session.ctx.time().wall(), Vec::new());
+    for (key, status) in jobs {
+        for task in TemporaryTask::among(key, &status.temporary_tasks) {
+            lines.push(format!(
+                "{} of {}: {}",
+                task.kind,
+                key.job,
+                task.summary(now)
+            ));
+        }
+    }
+    if !lines.is_empty() {
+        session.ctx.print(&format!("\n{}", lines.join("\n")));
+    }
 }
 
 /// Returns whether the parts of the filter match consecutive parts of the key.
@@ -152,6 +171,7 @@ fn to_json(key: &ClusterJob, status: &JobStatus, zone: &TimeZone) -> Value {
     let next_run = status
         .next_cron_run_ms
         .map(|at| time(at, zone).timestamp().to_string());
+    let temporary = TemporaryTask::among(key, &status.temporary_tasks);
     json!({
         "job": key.to_string(),
         "kind": status.kind.map(|kind| kind.name().to_lowercase()),
@@ -170,6 +190,7 @@ fn to_json(key: &ClusterJob, status: &JobStatus, zone: &TimeZone) -> Value {
         "ports": status.exposed_ports,
         "next_run": next_run,
         "problems": Value::from_iter(problems),
+        "builds_and_runs": temporary.iter().map(TemporaryTask::json).collect::<Value>(),
     })
 }
 

@@ -16,7 +16,7 @@ use crate::wait::{self, Stopping};
 use aurora_base::format;
 use aurora_thrift::api::{
     DeployedJob, Deployment, GetJobVersionsResult, JobArguments, JobKind, JobState, JobVersion,
-    ResponseCode, ResponseResult, ScaleJob, ScheduleStatus, VersionOutcome,
+    Response, ResponseCode, ResponseResult, ScaleJob, ScheduleStatus, VersionOutcome,
 };
 use aurora_thrift::service::Request;
 use jiff::tz::TimeZone;
@@ -116,8 +116,11 @@ pub(crate) fn scale(session: &mut Session<'_, '_>, args: &JobScale) -> Outcome {
 
 pub(crate) fn stop(session: &mut Session<'_, '_>, args: &JobStop) -> Outcome {
     let key = resolve(session, &args.job)?;
-    submit(session, &key, &Request::StopJob(arguments(&key)))?;
+    let response = send(session, &key, &Request::StopJob(arguments(&key)))?;
     await_killed(session, &key)?;
+    wait::await_temporary_kills(session, &key, KILL_TIMEOUT)?;
+    // Only now is it safe to copy or restore the data.
+    print_messages(session, &response);
     finish(session, &key)
 }
 
@@ -148,7 +151,8 @@ pub(super) fn remove_job(
         }),
     }));
     submit(session, key, &request)?;
-    await_killed(session, key)
+    await_killed(session, key)?;
+    wait::await_temporary_kills(session, key, KILL_TIMEOUT)
 }
 
 pub(super) fn arguments(key: &ClusterJob) -> Box<JobArguments> {
@@ -171,15 +175,28 @@ pub(super) fn submit(
     key: &ClusterJob,
     request: &Request,
 ) -> Result<Option<ResponseResult>, CommandError> {
+    let response = send(session, key, request)?;
+    print_messages(session, &response);
+    Ok(response.result)
+}
+
+fn send(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    request: &Request,
+) -> Result<Response, CommandError> {
     let response = session.call(&key.cluster, request, Retry::ById)?;
     if response.response_code != Some(ResponseCode::Ok) {
         return Err(CommandError::new(Exit::Api, details(&response)));
     }
+    Ok(response)
+}
+
+fn print_messages(session: &mut Session<'_, '_>, response: &Response) {
     let mut lines = response.details.iter().filter_map(|it| it.message.as_ref());
     session.ctx.print(lines.next().map_or("", String::as_str));
     // The result is followed by any warnings.
     lines.for_each(|it| session.ctx.print_error(it));
-    Ok(response.result)
 }
 
 /// Waits for stopping tasks before a command that reuses their instances.
@@ -233,7 +250,13 @@ pub(super) fn finish(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome
     let status = status(session, key)?;
     let (state, health) = (overview::state(&status), overview::health(&status));
     let (running, desired, version) = (status.running, status.desired, status.version);
-    let text = format!("{key}: {health}, version {version}, {running}/{desired} running");
+    let mut text = format!("{key}: {health}, version {version}, {running}/{desired} running");
+    let users = status.data_users.iter().filter_map(convert::model_key);
+    let users: Vec<_> = users.map(|it| it.to_string()).collect();
+    if status.active == 0 && !users.is_empty() {
+        text = format!("{text}; its data is still in use by {}", users.join(", "));
+        session.ctx.report("data_used_by", users);
+    }
     session.ctx.print(&text);
     session.ctx.report("state", state);
     session.ctx.report("health", health);

@@ -4,6 +4,7 @@ use super::to_json;
 use crate::key::{ClusterJob, PartialKey};
 use crate::session::instance_of;
 use crate::task::id_of;
+use crate::temporary::TemporaryTask;
 use aurora_thrift::api::{
     ACTIVE_STATES, Mode, Resource, ScheduleStatus, ScheduledTask, TaskConfig, TaskEvent,
 };
@@ -21,6 +22,7 @@ pub(crate) struct JobTasks {
     key: ClusterJob,
     active: Vec<ScheduledTask>,
     inactive: Vec<ScheduledTask>,
+    pub temporary: Vec<TemporaryTask>,
 }
 
 impl JobTasks {
@@ -37,6 +39,7 @@ impl JobTasks {
             key,
             active,
             inactive,
+            temporary: Vec::new(),
         }
     }
 }
@@ -171,11 +174,15 @@ pub(crate) fn json(jobs: &[JobTasks]) -> String {
     let all: Vec<Value> = jobs
         .iter()
         .map(|job| {
-            json!({
+            let mut value = json!({
                 "job": job.key.to_string(),
                 "active": group(&job.active),
                 "inactive": group(&job.inactive),
-            })
+            });
+            if !job.temporary.is_empty() {
+                value["builds_and_runs"] = job.temporary.iter().map(TemporaryTask::json).collect();
+            }
+            value
         })
         .collect();
     serde_json::to_string_pretty(&all).unwrap_or_default()

@@ -257,6 +257,30 @@ pub(crate) fn await_kills(
     })
 }
 
+/// Waits until the builds and runs of a job that are being killed have exited. Fails when `limit` expires.
+pub(crate) fn await_temporary_kills(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    limit: Duration,
+) -> Result<(), CommandError> {
+    Waiter::new(session, Pace::Adaptive, true).until(session, |session, waiter| {
+        let (_, tasks) = session.tasks_and_temporary(key, &[ScheduleStatus::Killing], Exit::Api)?;
+        let Some(task) = tasks
+            .first()
+            .map(|it| format!("a {} on {}", it.kind, it.host))
+        else {
+            return Ok(Some(()));
+        };
+        if waiter.elapsed(session) >= limit {
+            let message = format!("{key}: {task} has not exited. The scheduler keeps killing it.");
+            return Err(CommandError::new(Exit::Timeout, message));
+        }
+        let text = format!("{}: waiting for {task} to exit", key.job.name());
+        waiter.show(session, &text);
+        Ok(None)
+    })
+}
+
 /// Waits for the first launch of a new job. Returns the agent's message if it rejects the task.
 ///
 /// # Errors

@@ -64,7 +64,7 @@ pub(crate) fn run(world: &World, line: &str, status: i32) -> String {
     text(&output)
 }
 
-fn spawn_deploy(world: &World, jobs: &str) -> Child {
+pub(crate) fn spawn_deploy(world: &World, jobs: &str) -> Child {
     let mut command = command(world, jobs, &[]);
     let piped = command.stdout(Stdio::piped()).stderr(Stdio::piped());
     piped.spawn().unwrap()

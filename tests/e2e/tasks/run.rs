@@ -1,6 +1,6 @@
 //! `aurora run`, and the API of temporary tasks.
 
-use crate::deploy::plans::{assert_has, deploy, key, read, run, started};
+use crate::deploy::plans::{active, assert_has, deploy, key, read, run, spawn_deploy, started};
 use aurora_harness::job;
 use aurora_harness::world::{World, client_program, free_port, role, text, wait};
 use aurora_thrift::api::{Build, RuntimeConfig, Temporary};
@@ -134,6 +134,7 @@ fn permissions_are_those_of_the_job() {
     assert_has(&denied, &[&format!("startRun:{}:prod:b", role())]);
     wait("the agent", || run(&world, "host list", 0).contains("256"));
     let console = attach(&world, "a");
+    assert_has(&run(&world, "status a", 0), &["run of", "ago by dev"]);
     let temporary = key(&running(&world)[0]);
     run(&world, &format!("task logs {temporary}"), 0);
     run(&world, &format!("job killall {temporary}"), 0);
@@ -180,4 +181,81 @@ fn only_the_scheduler_creates_temporary_tasks() {
     assert_eq!(call("startBuild", &runtime), first);
     runtime.temporary = Some(Temporary::default());
     assert_has(&call("createJob", &runtime), &["Only the scheduler"]);
+}
+
+fn json(world: &World, line: &str) -> Value {
+    let args: Vec<_> = line.split(' ').chain(["--json"]).collect();
+    serde_json::from_slice(&world.client(&args).stdout).unwrap()
+}
+
+fn page(world: &World, name: &str) -> String {
+    world
+        .get(&format!("/scheduler/{}/prod/{name}", role()))
+        .unwrap()
+        .1
+}
+
+#[test]
+fn run_is_shown_and_ended_with_its_job() {
+    let world = started("run-stop");
+    let jobs = "service('db', 'exec sleep 600', data=[Data('pg')]),
+                service('reader', 'exec sleep 600', data=[Data('pg', of='db')])";
+    deploy(&world, jobs, &[], 0);
+    let mut console = attach(&world, "db");
+    assert_has(
+        &run(&world, "status", 0),
+        &[&format!("run of {}/prod/db: RUNNING on", role())],
+    );
+    assert_eq!(
+        json(&world, "status db")[0]["builds_and_runs"][0]["kind"],
+        "run"
+    );
+    assert_has(&page(&world, "db"), &["Builds and runs", "1 of 1 running"]);
+    assert_eq!(active(&world, "db"), ["RUNNING"]);
+    assert_eq!(json(&world, "job history db").as_array().unwrap().len(), 1);
+
+    let reader = format!("{}/prod/reader", role());
+    assert_has(
+        &run(&world, "stop db", 0),
+        &[&format!("but its data is still in use by {reader}.")],
+    );
+    assert_has(&run(&world, "job status db", 0), &["run: KILLED on"]);
+    assert!(!console.wait().unwrap().success());
+    assert_eq!(json(&world, "stop db")["data_used_by"][0], reader);
+    run(&world, "stop reader", 0);
+
+    for end in ["stop db", "job killall db", "remove db --yes"] {
+        let mut console = attach(&world, "db");
+        assert_eq!(json(&world, "status db")[0]["state"], "stopped");
+        assert!(!run(&world, end, 0).contains("in use"), "{end}");
+        let status = json(&world, &format!("job status {}", key("db")));
+        assert_eq!(status[0]["builds_and_runs"][0]["state"], "KILLED", "{end}");
+        assert!(!console.wait().unwrap().success());
+    }
+}
+
+#[test]
+fn first_build_is_shown_and_ended_before_its_job_exists() {
+    let world = started("run-first-build");
+    wait("the agent", || run(&world, "host list", 0).contains("256"));
+    let job = "service('web', 'true', build=Build('exec sleep 600', output='out'))";
+    for end in ["stop web", "job killall web", "remove web --yes"] {
+        let mut deploy = spawn_deploy(&world, job);
+        wait("the build", || {
+            run(&world, "status", 0).contains("/prod/web: STARTING")
+        });
+        assert_has(&run(&world, "status web", 0), &["deploying", "build of"]);
+        assert_has(
+            &run(&world, "job status web", 0),
+            &["Active tasks (0)", "build: STARTING"],
+        );
+        assert_has(
+            &run(&world, "logs web", 6),
+            &[&format!("aurora logs {}", key("web-build-"))],
+        );
+        assert_has(&page(&world, "web"), &["Builds and runs", "do=stop"]);
+        run(&world, end, 0);
+        assert_has(&run(&world, "status", 0), &["has no jobs"]);
+        assert!(!deploy.wait().unwrap().success());
+    }
 }
