@@ -389,6 +389,13 @@ pub struct ExposedPort {
     pub is_http: bool,
 }
 
+impl ExposedPort {
+    /// Whether forwarders may read its requests and responses.
+    pub fn speaks_http(&self) -> bool {
+        self.is_http || self.check.is_some()
+    }
+}
+
 tagged_newtype!(SecretValue);
 tagged_enum!(Network { 0 Host, 1 Private });
 tagged_struct! {

@@ -1,9 +1,10 @@
 """Broken releases of Puma and gunicorn on three hosts, with the file that `aurora init` writes."""
 
 import socket
+from concurrent.futures import ThreadPoolExecutor
 
 from cluster import request
-from hosts import wait_for
+from hosts import shell, wait_for
 from load import PORT, load
 
 PUMA = {
@@ -40,7 +41,7 @@ def project(cluster, name, files, port):
         client.write(f"/home/shop/{name}/{path}", text)
     client.run(f"chown -R shop: /home/shop/{name}")
     fields = f"name='{name}', instances=3, health_check_config=HealthCheckConfig(ready_timeout_secs=40),"
-    edit = f"s/name='web',/{fields}/; s/expose=8000/expose=Expose('http', {port}, public=True, http=True)/"
+    edit = f"s/name='[a-z-]*web',/{fields}/; s/expose=[0-9]*/expose=Expose('http', {port}, public=True, http=True)/"
     client.run(f'cd {name}; aurora init; sed -i "{edit}" {name}.aurora; aurora deploy', "shop")
     return lambda script: client.attempt(f"cd {name}; {script}", "shop")
 
@@ -62,7 +63,7 @@ def puma_with_a_syntax_error_leaves_the_old_release(cluster):
 
 def gunicorn_with_a_view_that_raises_is_rolled_back(cluster):
     port = PORT + 1
-    run = project(cluster, "python", GUNICORN, port)
+    run = cluster.gunicorn = project(cluster, "python", GUNICORN, port)
     before = set(cluster.tasks("python", "RUNNING"))
     traffic = f"(while sleep 0.05; do curl -s -o /dev/null localhost:{port}/view; done) & trap 'kill $!' EXIT; sleep 2"
     result = run(f"{traffic}; sed -i \"s/b'works'/1 \\/ 0/\" app.py; aurora deploy")
@@ -103,3 +104,31 @@ def open_websocket_delays_neither_the_switch_nor_the_way_back(cluster):
     wait_for("the way back", has_gone_back, timeout=30, interval=0.1)
     wait_for("the verdict", lambda: "was rolled back" in cluster.puma("aurora status").stdout, timeout=10)
     assert (version_behind(old), version_behind(new)) == ("first", "second")
+
+
+def deploy_and_cut_off_a_host(cluster, edit, home, meanwhile):
+    """Cuts off the host that is neither the leader nor the client once it serves `home`."""
+    [victim] = (it for it in cluster.hosts if it not in (cluster.leader(), cluster.follower()))
+    with ThreadPoolExecutor() as pool:
+        deploy = pool.submit(cluster.gunicorn, f"sed -i {edit} app.py; aurora deploy --timeout 20s")
+        wait_for("the switch", lambda: request(victim.address, PORT + 1, "/") == (200, home), interval=0.1)
+        victim.run(f"for _ in $(seq 15); do curl -s localhost:{PORT + 1}; sleep 0.1; done")
+        shell(f"ip link set {victim.id} down")
+        meanwhile(victim)
+        return deploy.result()
+
+
+def requests_on_a_host_that_was_cut_off_still_count(cluster):
+    def fail_requests_and_return(host):
+        host.attempt(f"timeout 12 sh -c 'while sleep 0.1; do curl -s -m 1 localhost:{PORT + 1}/view; done'")
+        shell(f"ip link set {host.id} up")
+
+    result = deploy_and_cut_off_a_host(cluster, "s/home/bad/", "bad", fail_requests_and_return)
+    assert result.returncode == 4 and "the new version failed" in result.stderr, result
+    wait_for("the old release", lambda: replies(cluster, PORT + 1, "/view") == {(200, "works")})
+
+
+def host_that_stays_down_does_not_roll_back_a_good_release(cluster):
+    result = deploy_and_cut_off_a_host(cluster, "'s/bad/good/; s,1 / 0,bytes(),'", "good", lambda host: host.crash())
+    assert result.returncode == 0 and "stopped reporting" in result.stdout + result.stderr, result
+    assert request(cluster.leader().address, PORT + 1, "/") == (200, "good")

@@ -105,7 +105,7 @@ pub(super) fn resolve(
             });
         routes.push(control::Route {
             port,
-            is_http: route.is_http || route.exposed.check.is_some(),
+            is_http: route.is_http || route.exposed.speaks_http(),
             is_watched: route.is_watched,
             backends: backends.collect(),
         });

@@ -341,8 +341,31 @@ fn host_that_is_lost_during_the_watch_does_not_fail_it() {
         service.world.conclude(&service.update),
         (S::RolledForward, vec![])
     );
-    assert_eq!(service.tasks(2, T::Lost).len(), 1);
-    assert_eq!(service.tasks(2, T::Running).len(), 3);
+    assert!(service.tasks(1, T::Running).is_empty());
+}
+
+#[test]
+fn host_that_stays_down_does_not_reach_a_short_deadline() {
+    for (has_counts, deadline) in [(false, 5), (true, 5), (true, 60)] {
+        let mut service = Service::on(&["a", "b", "c"]);
+        service.deploy(
+            2,
+            UpdateSettings {
+                progress_deadline_secs: deadline,
+                ..switch(3)
+            },
+        );
+        service.make_ready(3);
+        service.world.skip(WATCH_SECS - 5);
+        if has_counts {
+            service.serve(&[(1, 0), (2, 0)]);
+        }
+        service.world.agent_down("a");
+        for _ in 0..RECONNECT_GRACE.as_secs() + 2 {
+            service.world.skip(1);
+        }
+        assert_eq!(service.state(), S::RolledForward, "{has_counts} {deadline}");
+    }
 }
 
 #[test]
@@ -529,4 +552,24 @@ fn way_back_from_a_deploy_during_a_revert_is_the_restored_version() {
     service.deploy(3, switch(3));
     service.make_ready(3);
     assert_eq!(service.routed(), "333 (111)");
+}
+
+#[test]
+fn new_leader_waits_for_a_host_that_it_has_not_seen_and_names_it() {
+    let mut service = Service::switched(switch(3));
+    join(&mut service.world, "edge");
+    service.world.run_until_idle();
+    service.world.skip(1);
+    service.world.crash(0);
+    service.world.skip(1);
+    service.world.agent_up("a");
+    service.world.skip(WATCH_SECS + 1);
+    assert_eq!(service.state(), S::RollingForward);
+    service.world.skip(10);
+    let record = service.world.record(&service.update);
+    let notice = record.events().last().unwrap().message.clone().unwrap();
+    assert!(
+        notice.starts_with("host edge stopped reporting"),
+        "{notice}"
+    );
 }

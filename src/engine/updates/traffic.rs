@@ -5,9 +5,10 @@
 use super::super::Engine;
 use super::view::UpdatedJob;
 use aurora_base::clock::Now;
-use aurora_domain::update::{InjectedBug, JobView, is_clearly_worse};
+use aurora_domain::update::{InjectedBug, JobView, RECONNECT_GRACE, is_clearly_worse};
 use aurora_model::{
-    AgentId, ScheduleStatus, ScheduledTask, TaskTraffic, Traffic, UpdateFailure, UpdateFailureCause,
+    AgentId, ExposedPort, ScheduleStatus, ScheduledTask, TaskTraffic, Traffic, UpdateFailure,
+    UpdateFailureCause,
 };
 use std::time::Duration;
 
@@ -16,8 +17,6 @@ const FIRST_COUNTS_DELAY: Duration = Duration::from_secs(5);
 
 /// A host that has not repeated its counts for this long may be cut off, with failed requests that it cannot report.
 const SILENCE_MIN: Duration = TaskTraffic::REPEAT_INTERVAL.saturating_mul(3);
-/// How long a watch waits for such a host.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// The requests of both versions of an update.
 #[derive(Default)]
@@ -91,10 +90,14 @@ impl UpdatedJob<'_> {
         }
     }
 
-    /// Returns the host that has been silent longest after it reported requests during this update, and for how long.
-    fn silent_host(&self) -> Option<(&AgentId, Duration)> {
+    /// Returns the hosts that may have requests of this update to report, and for how long each has been silent.
+    fn silent_hosts(&self) -> &[(AgentId, Duration)] {
+        self.silent_hosts.get_or_init(|| self.find_silent_hosts())
+    }
+
+    fn find_silent_hosts(&self) -> Vec<(AgentId, Duration)> {
         if !self.record.watches_traffic() {
-            return None;
+            return Vec::new();
         }
         let is_of_job = |count: &TaskTraffic| {
             let task = self.engine.head.task(&count.task);
@@ -105,24 +108,34 @@ impl UpdatedJob<'_> {
             let silence = self.now().since(*at);
             let is_current = silence <= self.age(self.record.created());
             if silence >= SILENCE_MIN && is_current && counts.iter().any(is_of_job) {
-                silent.push((agent, silence));
+                silent.push((agent.clone(), silence));
             }
         }
-        silent.into_iter().max_by_key(|(_, silence)| *silence)
+        if self.has_new_leader() {
+            // Only the previous leader knew which hosts had requests.
+            let unseen = self
+                .engine
+                .head
+                .hosts()
+                .filter(|it| self.engine.leader.hosts.get(&it.agent).is_none());
+            silent.extend(unseen.map(|it| (it.agent.clone(), self.term_age())));
+        }
+        silent
+    }
+
+    fn has_new_leader(&self) -> bool {
+        self.age(self.record.created()) > self.term_age()
     }
 
     /// Whether requests that failed on a silent host, without a leader or during a pause may still be reported.
     pub(super) fn waits_for_counts(&self) -> bool {
-        // Waiting past the progress deadline would fail a good version.
-        let deadline = self.record.update().settings.progress_deadline();
-        let limit = deadline.unwrap_or(SILENCE_MAX).min(SILENCE_MAX);
         if self
-            .silent_host()
-            .is_some_and(|(_, silence)| silence < limit)
+            .silent_hosts()
+            .iter()
+            .any(|(_, silence)| *silence < RECONNECT_GRACE)
         {
             return true;
         }
-        let has_new_leader = self.age(self.record.created()) > self.term_age();
         let mut events = self.record.events().iter().rev();
         let is_just_resumed = match (events.next(), events.next()) {
             (Some(last), Some(before)) => {
@@ -131,7 +144,7 @@ impl UpdatedJob<'_> {
             _ => false,
         };
         self.record.watches_traffic()
-            && (is_just_resumed || has_new_leader && self.term_age() < FIRST_COUNTS_DELAY)
+            && (is_just_resumed || self.has_new_leader() && self.term_age() < FIRST_COUNTS_DELAY)
     }
 
     /// Returns the failure of a new version whose requests are clearly worse than those of the old one.
@@ -166,20 +179,20 @@ impl UpdatedJob<'_> {
 
     /// Returns a notice if a watch that counts requests has seen none, or not those of every host.
     pub(super) fn lack_of_traffic(&self) -> Option<String> {
-        if let Some((agent, _)) = self.silent_host() {
-            let host = self.engine.leader.hosts.get(agent);
-            let name = host.map_or_else(|| agent.to_string(), |it| it.host.to_string());
-            return Some(format!(
-                "host {name} stopped reporting during the watch, so its later requests were not checked"
-            ));
+        let mut notices = Vec::new();
+        for (agent, _) in self.silent_hosts() {
+            let host = self.engine.head.hosts().find(|it| it.agent == *agent);
+            let name = host.map_or(agent.as_str(), |it| &it.host);
+            notices.push(format!("host {name} stopped reporting during the watch, so its later requests were not checked"));
         }
         let config = &self.record.update().desired.as_ref()?.config;
         let mut ports = config.runtime.expose.iter();
         let is_untested = self.record.watches_traffic()
-            && ports.any(|it| it.is_http || it.check.is_some())
+            && ports.any(ExposedPort::speaks_http)
             && self.evidence().new.requests() == 0;
         let notice = "no request was answered during the watch, so it only checked that the tasks keep running";
-        is_untested.then(|| notice.to_owned())
+        notices.extend(is_untested.then(|| notice.to_owned()));
+        (!notices.is_empty()).then(|| notices.join("; "))
     }
 
     /// Returns the figures behind [`Self::judge_traffic`].

@@ -25,6 +25,7 @@ pub(super) struct UpdatedJob<'a> {
     now: Now,
     forecast: OnceCell<Forecast>,
     pub(super) is_batch_ready: OnceCell<bool>,
+    pub(super) silent_hosts: OnceCell<Vec<(AgentId, Duration)>>,
     /// Whether one more replacement of a switch fits.
     has_room: OnceCell<bool>,
     vacancies: OnceCell<Vacancies<'a>>,
@@ -40,6 +41,7 @@ impl<'a> UpdatedJob<'a> {
             now,
             forecast: OnceCell::new(),
             is_batch_ready: OnceCell::new(),
+            silent_hosts: OnceCell::new(),
             has_room: OnceCell::new(),
             vacancies: OnceCell::new(),
             placeable: Cell::new(None),

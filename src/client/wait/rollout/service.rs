@@ -265,6 +265,8 @@ fn running_note(details: &JobUpdateDetails, awaited: &[&ScheduledTask]) -> Optio
     let secs = settings.min_wait_in_instance_running_ms / 1_000;
     let sla = if settings.sla_aware {
         " and the SLA policy"
+    } else if settings.switch == Some(true) {
+        " and the reports of all hosts"
     } else {
         ""
     };

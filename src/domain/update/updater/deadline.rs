@@ -52,8 +52,9 @@ impl Updater {
         if !is_kept && !self.is_target(&task) {
             return None;
         }
-        // A ready replacement waits for the others of its batch, which have their own deadlines.
-        if self.switches && task.is_secondary && job.availability(&task) == Availability::Up {
+        // A ready task waits only for the others of its batch or for reports, which have their own limits.
+        let is_ready = self.switches && !is_kept && job.availability(&task) == Availability::Up;
+        if is_ready || self.uptime_elsewhere(&task, job).is_some() {
             return None;
         }
         let limit = match task.status {

@@ -347,6 +347,12 @@ impl Updater {
         if has_no_host {
             return NextStep::Nothing;
         }
+        if task
+            .as_ref()
+            .is_some_and(|it| self.has_passed_elsewhere(it, job))
+        {
+            return NextStep::Nothing;
+        }
         let step = need(
             self.target(instance),
             task.as_deref(),

@@ -1,11 +1,41 @@
-//! Chooses the next instances of an update with `switch`, whose replacements start and take over as one batch.
+//! The rules of an update with `switch`, whose replacements start and take over as one batch.
 
 use super::Updater;
 use super::guard::{Group, states};
-use crate::update::{Availability, JobView};
-use aurora_model::InstanceId;
+use crate::update::{Availability, Direction, JobView};
+use aurora_model::{InstanceId, ScheduledTask};
+use std::time::Duration;
 
 impl Updater {
+    /// If a new task has taken over and its host is unreachable, returns for how long the new version has been up on
+    /// another host. That instance then decides the outcome, since a lost host says nothing about a version.
+    pub(super) fn uptime_elsewhere(
+        &self,
+        task: &ScheduledTask,
+        job: &impl JobView,
+    ) -> Option<Duration> {
+        let has_switched = self.switches
+            && self.direction == Direction::Forward
+            && !task.is_secondary
+            && self.is_target(task);
+        if !has_switched || job.availability(task) != Availability::Unknown {
+            return None;
+        }
+        let others = job
+            .active_tasks()
+            .filter(|it| self.is_target(it) && job.availability(it) == Availability::Up);
+        others
+            .filter_map(|it| it.last_event_at())
+            .min()
+            .map(|at| job.age(at))
+    }
+
+    pub(super) fn has_passed_elsewhere(&self, task: &ScheduledTask, job: &impl JobView) -> bool {
+        self.uptime_elsewhere(task, job) >= Some(self.min_wait)
+            && !job.expects_agent(task)
+            && !job.waits_for_reports()
+    }
+
     /// Returns up to `slots` idle instances, as far as the hosts have room for their replacements.
     pub(super) fn switch_group(&self, slots: usize, job: &impl JobView) -> Group {
         let idle = self.instances.idle().iter().copied();
