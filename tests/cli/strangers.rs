@@ -97,6 +97,67 @@ fn socket_is_tried_again_after_an_election_but_not_for_every_call() {
 }
 
 #[test]
+fn socket_that_has_recovered_is_tried_again_after_the_next_election() {
+    use std::io::{Read, Write};
+    let other = crate::fake::Fake::start();
+    other.put("www", "hello", 3);
+    let (address, (sender, served)) = (other.address, std::sync::mpsc::sync_channel(100));
+    let dir = at(&format!("http://127.0.0.1:1,http://{address}"));
+    let socket = UnixListener::bind(dir.0.path().join("scheduler.sock")).unwrap();
+    let read = |stream: &mut dyn Read| {
+        let (mut head, mut byte) = (String::new(), [0]);
+        while !head.ends_with("\r\n\r\n") {
+            stream.read_exact(&mut byte).ok()?;
+            head.push(byte[0].into());
+        }
+        let length = head
+            .to_lowercase()
+            .lines()
+            .find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());
+        let mut body = vec![0; length.unwrap_or(0)];
+        stream.read_exact(&mut body).ok()?;
+        Some((head, body))
+    };
+    std::thread::spawn(move || {
+        let mut count = 0;
+        for mut stream in socket.incoming().flatten() {
+            let Some((head, body)) = read(&mut stream) else {
+                continue;
+            };
+            let is_home = head.contains("host: 127.0.0.1:1\r");
+            count += u32::from(is_home);
+            let empty = |status| {
+                (
+                    format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n"),
+                    Vec::new(),
+                )
+            };
+            let (head, body) = match (is_home, count) {
+                (false, _) => empty("421 Misdirected"),
+                (true, 1 | 3) => empty("503 No leader"),
+                (true, _) => {
+                    sender.send(count).unwrap();
+                    let mut leader = std::net::TcpStream::connect(address).unwrap();
+                    leader
+                        .write_all(&[head.as_bytes(), &body].concat())
+                        .unwrap();
+                    read(&mut leader).unwrap()
+                }
+            };
+            let head = head.replacen("\r\n", "\r\nConnection: close\r\n", 1);
+            stream
+                .write_all(&[head.as_bytes(), &body].concat())
+                .unwrap();
+        }
+    });
+    assert_eq!(
+        crate::run(&dir.0, "job killall --batch-size=1 west/www/prod/hello").status,
+        0
+    );
+    assert_eq!(Vec::from_iter(served.try_iter().take(2)), [2, 4]);
+}
+
+#[test]
 fn socket_that_appears_during_a_command_is_used() {
     let port = TcpListener::bind("127.0.0.1:0").unwrap();
     let dir = at(&format!("http://{}", port.local_addr().unwrap()));

@@ -12,8 +12,8 @@ use crate::session::{Session, instance_of};
 use crate::task::{changed_at, has_exited, is_active, label, newest};
 use crate::transport::scheduler::{Retry, expect_ok};
 use aurora_thrift::api::{
-    JobUpdateAction, JobUpdateDetails, JobUpdateFailure, JobUpdateFailureCause, JobUpdateKey,
-    JobUpdateStatus, ResponseCode, ScheduleStatus, ScheduledTask,
+    JobUpdateAction, JobUpdateDetails, JobUpdateEvent, JobUpdateFailure, JobUpdateFailureCause,
+    JobUpdateKey, JobUpdateStatus, ResponseCode, ScheduleStatus, ScheduledTask,
 };
 use aurora_thrift::service::{AbortJobUpdate, Request, RollbackJobUpdate};
 use std::collections::{BTreeMap, BTreeSet};
@@ -335,12 +335,16 @@ fn cause(
     if let Some(failure) = end.and_then(|event| Failure::of_event(session, key, event, tasks)) {
         return failure;
     }
-    let (user, message) = end.map_or((None, None), |it| (it.user.as_ref(), it.message.as_ref()));
-    if user.is_none()
+    if end.is_none_or(|it| it.user.is_none())
         && let Some(task) = failed_task(details, tasks, JobUpdateAction::InstanceUpdateFailed)
     {
         return Failure::of_task(session, key, task);
     }
+    cause_without_task(key, end)
+}
+
+fn cause_without_task(key: &ClusterJob, end: Option<&JobUpdateEvent>) -> Failure {
+    let (user, message) = end.map_or((None, None), |it| (it.user.as_ref(), it.message.as_ref()));
     if let Some(failure) = end.and_then(|event| event.failure.as_ref()) {
         return Failure::new(format!(
             "instance {} failed, and the scheduler hides the cause from this client; run 'aurora update info {key}' on \
@@ -407,5 +411,28 @@ fn final_state(
         None => {
             "The update was not rolled back: instances may have either configuration.".to_owned()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failure_with_a_hidden_cause_is_not_called_a_stop() {
+        let (key, mut event) = (
+            "local/www/prod/web".parse().unwrap(),
+            JobUpdateEvent::default(),
+        );
+        assert_eq!(
+            cause_without_task(&key, Some(&event)).cause,
+            "the update was stopped"
+        );
+        event.failure.get_or_insert_default().instance_id = 2;
+        let cause = cause_without_task(&key, Some(&event)).cause;
+        assert!(
+            cause.starts_with("instance 2 failed") && cause.contains("aurora update info"),
+            "{cause}"
+        );
     }
 }
