@@ -126,6 +126,11 @@ groups:
         annotations:
           summary: "A host lacks the container runtime or the build of {{ $labels.subject }}"
           description: *doctor
+      - alert: AuroraBuildsDiffer
+        expr: max without (instance) (aurora_problem{kind="builds_differ"})
+        annotations:
+          summary: "The instances of {{ $labels.subject }} run different results of its build"
+          description: *doctor
       - alert: AuroraBackupStale
         expr: max without (instance) (aurora_problem{kind="backup_stale"})
         annotations:

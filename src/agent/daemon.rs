@@ -119,6 +119,9 @@ pub async fn run(
     status.read_policy = StoredReadPolicy::open(&work_dir);
     let image_store = options.host.containers.image_store(&work_dir);
     status.support = SupportMonitor::probe(&work_dir, &image_store, host.cgroup_error());
+    status
+        .support
+        .probe_view(&options.host.executor_path, host.tasks_dir());
     status.work_dir = Some(work_dir.clone());
     bundles.follow(&status);
     let (trigger, shutdown) = Shutdown::new();

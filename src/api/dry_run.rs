@@ -31,6 +31,7 @@ impl Api {
             task_config: None,
             misfit,
             misfit_reason,
+            build_note: self.scheduler.view().build_note(&tables, &task, count),
         }))
     }
 
@@ -116,7 +117,7 @@ fn without_files(description: &JobConfiguration) -> JobConfiguration {
     let task = description.task_config.as_mut();
     if let Some(runtime) = task.and_then(|task| task.runtime.as_mut()) {
         runtime.files.clear();
-        if let Some(build) = &mut runtime.build {
+        for build in runtime.builds_mut() {
             build.inputs.clear();
         }
     }

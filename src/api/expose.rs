@@ -102,6 +102,10 @@ impl Api {
     ) -> Result<aurora_model::JobConfiguration, Invalid> {
         let mut job = validate::job(&self.config.rules, description)?;
         self.choose_network(Arc::make_mut(&mut job.task));
+        self.inherit_rebuild(
+            description.task_config.as_ref(),
+            Arc::make_mut(&mut job.task),
+        );
         Ok(job)
     }
 

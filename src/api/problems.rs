@@ -96,7 +96,15 @@ impl Api {
             let obstacles = agent.profile.obstacles.iter();
             let relevant = obstacles.filter(|it| is_relevant(*it.0));
             if let Some(cause) = relevant.map(|it| it.1.clone()).reduce(|a, b| a + ". " + &b) {
-                let summary = "cannot run all images";
+                let lacks_view = agent
+                    .profile
+                    .obstacles
+                    .contains_key(&(Capability::HostView as u32));
+                let summary = if lacks_view {
+                    "cannot run all images and builds"
+                } else {
+                    "cannot run all images"
+                };
                 let remedy = "Fix the cause, or run images on other hosts.";
                 notes.push(note("images_unavailable", summary, &cause, remedy));
             }

@@ -7,8 +7,8 @@ use aurora_base::rng::Rng;
 use aurora_domain::temporary::name_prefix;
 use aurora_domain::validate::check_key_length;
 use aurora_engine::command::{Command, TemporaryCommand, TemporaryKind};
-use aurora_model::JobKey;
-use aurora_thrift::api::{StartBuild, StartRun, TemporaryJobResult};
+use aurora_model::{JobKey, TaskConfig};
+use aurora_thrift::api::{self, StartBuild, StartRun, TemporaryJobResult};
 use aurora_thrift::convert;
 
 impl Api {
@@ -16,12 +16,41 @@ impl Api {
         let description = respond::required(args.description.as_ref(), "description")?;
         let job = self.validate_job(description)?;
         let key = job.key.clone();
-        if job.task.runtime.build.is_none() {
+        if !job.task.runtime.has_build() {
             return Err(respond::invalid(format!("Job {key} has no Build.")));
+        }
+        if let Some(awaited) = &args.awaited {
+            let command = TemporaryCommand {
+                key: respond::asserted_key(Some(awaited))?,
+                kind: TemporaryKind::AwaitBuild(key),
+                user: origin.user(),
+            };
+            return self
+                .submit(origin, Command::Temporary(Box::new(command)))
+                .await;
         }
         self.require_files(&job.task).await?;
         self.start_temporary(origin, &key, TemporaryKind::Build(job))
             .await
+    }
+
+    /// Keeps the next deploy after `--rebuild` from returning to the result that was replaced.
+    pub(super) fn inherit_rebuild(&self, given: Option<&api::TaskConfig>, config: &mut TaskConfig) {
+        let given = given.and_then(|it| it.runtime.as_ref()?.rebuild_id);
+        if given.is_some() || !config.runtime.has_build() {
+            return;
+        }
+        let tables = self.scheduler.tables();
+        if let Some(record) = tables.stored_record(&config.job) {
+            config.runtime.rebuild_id = record.current().job.task.runtime.rebuild_id;
+            return;
+        }
+        // A new job shares the results of the role's jobs with the same build.
+        let command = |it: &TaskConfig| it.runtime.builds().next().map(|it| it.command.clone());
+        let others = tables.stored_records().map(|it| &it.current().job.task);
+        let alike = others
+            .filter(|it| it.job.role() == config.job.role() && command(it) == command(config));
+        config.runtime.rebuild_id = alike.map(|it| it.runtime.rebuild_id).max().unwrap_or(0);
     }
 
     pub(super) async fn start_run(&self, origin: Origin<'_>, args: StartRun) -> Handled {
@@ -52,7 +81,8 @@ impl Api {
             Some(id) => frame::checksum(id.as_bytes()),
             None => frame::checksum(Rng::from_os().uuid().as_bytes()),
         };
-        let prefix = name_prefix(of, matches!(kind, TemporaryKind::Build(_)));
+        let is_build = matches!(kind, TemporaryKind::Build(_));
+        let prefix = name_prefix(of, is_build);
         let name = format!("{prefix}{suffix:08x}");
         let key = JobKey::new(of.role(), of.environment(), &name);
         let key = key.map_err(|error| respond::invalid(error.to_string()))?;
@@ -61,7 +91,11 @@ impl Api {
         let command = Command::Temporary(Box::new(TemporaryCommand { key, kind, user }));
         let outcome = self.submit(origin, command).await?;
         if outcome.is_ok() {
-            return Ok(respond::found(TemporaryJobResult { job }).into());
+            return Ok(respond::found(TemporaryJobResult {
+                job,
+                is_awaitable: is_build.then_some(true),
+            })
+            .into());
         }
         Ok(outcome)
     }

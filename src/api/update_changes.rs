@@ -86,12 +86,13 @@ impl Api {
         check_metadata(&metadata)?;
         let mut config = validate::task(&self.config.rules, config, count)?;
         self.choose_network(&mut config);
+        self.inherit_rebuild(request.task_config.as_ref(), &mut config);
         self.check_exposed_ports(&config)?;
         let sets_switch = request.settings.iter().any(|it| it.switch.is_some());
         if strict && !sets_switch && self.drops_edition(&config) {
             return Err(respond::invalid(format!(
-                "Job {} uses switch or an HTTP port, as with edition = 2, and this update would drop that. Use a client \
-                 of version 0.7.0 or later. To drop it through the API, set switch to false.",
+                "Job {} uses switch, build_once or an HTTP port, as with edition = 2, and this update would drop that. \
+                 Use a client of version 0.7.0 or later. To drop it through the API, set switch to false.",
                 config.job
             )));
         }
@@ -109,11 +110,13 @@ impl Api {
         let Some(record) = self.scheduler.tables().stored_record(&config.job).cloned() else {
             return false;
         };
-        if config.runtime.has_http_port() || *record.state() == JobState::Killed {
+        let has_fields =
+            |it: &TaskConfig| it.runtime.has_http_port() || it.runtime.has_build_steps();
+        if has_fields(config) || *record.state() == JobState::Killed {
             return false;
         }
         let current = record.current();
-        current.job.task.runtime.has_http_port() || current.settings.iter().any(|it| it.switch)
+        has_fields(&current.job.task) || current.settings.iter().any(|it| it.switch)
     }
 
     /// Converts a reply and its payload into a response.

@@ -6,7 +6,7 @@ use super::key::ClusterJob;
 use super::session::Session;
 use super::task::{config_of, host_of};
 use super::transport::scheduler::Retry;
-use aurora_base::clock::Timestamp;
+use aurora_base::clock::{Instant, Timestamp};
 use aurora_base::format;
 use aurora_thrift::api::{
     ACTIVE_STATES, JobConfiguration, ScheduleStatus, ScheduledTask, StartBuild, StartRun,
@@ -15,6 +15,7 @@ use aurora_thrift::api::{
 use aurora_thrift::service::Request;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
+use std::time::Duration;
 
 /// One task of a build or a run.
 #[derive(Clone, Debug)]
@@ -91,21 +92,56 @@ pub(crate) fn listing(tasks: &[TemporaryTask], now: Timestamp) -> Option<String>
     (!tasks.is_empty()).then(|| lines.join("\n"))
 }
 
+/// A third of the time after which the scheduler ends the build of a silent client.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Tells the scheduler that this client still waits for a build.
+pub(crate) struct Heartbeat {
+    request: Request,
+    due: Instant,
+}
+
+impl Heartbeat {
+    pub(crate) fn send_if_due(&mut self, session: &mut Session<'_, '_>, cluster: &str) {
+        let now = session.ctx.time().now();
+        if now >= self.due && session.call(cluster, &self.request, Retry::Always).is_ok() {
+            self.due = now + HEARTBEAT_INTERVAL;
+        }
+    }
+}
+
 /// Starts the build of a job whose files are uploaded. The returned job has one assigned task for each host that can
 /// run the job, and so may have none.
 pub(crate) fn start_build(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     config: &JobConfiguration,
-) -> Result<ClusterJob, CommandError> {
-    let description = Some(config.clone());
-    let request = Request::StartBuild(Box::new(StartBuild { description }));
-    start(
+) -> Result<(ClusterJob, Heartbeat), CommandError> {
+    let request = |awaited| {
+        Request::StartBuild(Box::new(StartBuild {
+            description: Some(config.clone()),
+            awaited,
+        }))
+    };
+    let (builder, result) = start(
         session,
         key,
-        &request,
+        &request(None),
         &format!("Failed to start the build of {key}:"),
-    )
+    )?;
+    // A scheduler of 0.6.0 would start another build.
+    let due = if result.is_awaitable == Some(true) {
+        session.ctx.time().now()
+    } else {
+        Instant::NEVER
+    };
+    Ok((
+        builder,
+        Heartbeat {
+            request: request(result.job),
+            due,
+        },
+    ))
 }
 
 /// Starts a task that waits for a command.
@@ -118,7 +154,7 @@ pub(crate) fn start_run(
         job: Some(convert::job_key(&key.job)),
         instance: instance.map(u32::cast_signed),
     }));
-    start(session, key, &request, "Failed to start a temporary task:")
+    start(session, key, &request, "Failed to start a temporary task:").map(|(job, _)| job)
 }
 
 fn start(
@@ -126,14 +162,17 @@ fn start(
     key: &ClusterJob,
     request: &Request,
     heading: &str,
-) -> Result<ClusterJob, CommandError> {
+) -> Result<(ClusterJob, TemporaryJobResult), CommandError> {
     let cluster = key.cluster.clone();
     let result = session.call_ok(&cluster, request, Retry::ById, (Exit::Api, heading))?;
-    let job = result.and_then(|it| TemporaryJobResult::try_from(it).ok()?.job);
+    let result = result
+        .and_then(|it| TemporaryJobResult::try_from(it).ok())
+        .unwrap_or_default();
     let unnamed = || CommandError::new(Exit::Unknown, "The scheduler's response has no job key");
-    let job = job
+    let job = result
+        .job
         .as_ref()
         .and_then(convert::model_key)
         .ok_or_else(unnamed)?;
-    Ok(ClusterJob { cluster, job })
+    Ok((ClusterJob { cluster, job }, result))
 }

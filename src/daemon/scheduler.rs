@@ -277,6 +277,7 @@ async fn serve(
     if let Some((mesos, _)) = &mesos {
         mesos.set_confirm(confirm(&handle));
     }
+    bundles.relay_builds(handle.clone(), call_agent(calls.clone()));
     bundles.start(handle.clone(), downloads, copies, shutdown.clone());
     watch(&plan, &handle, &log, notifier, &shutdown);
     let join = join_server(&plan, &advertised, &handle, &log, &access);
@@ -709,4 +710,16 @@ async fn publish_log(log: LogHandle) {
         activity.await;
         rt::tick(Duration::from_secs(1)).await;
     }
+}
+
+fn call_agent(calls: TaskCalls) -> aurora_scheduler::bundles::CallAgent {
+    Box::new(move |agent, call, limit| {
+        let calls = calls.clone();
+        Box::pin(async move {
+            calls
+                .call(&agent, call, limit)
+                .await
+                .map_err(std::io::Error::other)
+        })
+    })
 }

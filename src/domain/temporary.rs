@@ -18,14 +18,22 @@ pub fn parent(config: &TaskConfig) -> Option<JobKey> {
 
 /// Returns the start of the names of a job's temporary tasks of one kind.
 pub fn name_prefix(job: &JobKey, is_build: bool) -> String {
-    let kind = if is_build { "build" } else { "run" };
+    let kind = Temporary::kind(is_build);
     format!("{:.40}-{kind}-", job.name())
 }
 
 /// Whether two configurations of a job use the same result of a `Build`.
 pub fn has_same_build(a: &TaskConfig, b: &TaskConfig) -> bool {
     let user = |it: &TaskConfig| it.runtime.image_process.as_ref().map(|it| it.user.clone());
-    a.runtime.build == b.runtime.build
+    let (one, other) = (&a.runtime, &b.runtime);
+    // COMPAT: a build on each host keeps its result when a secret changes.
+    if one.has_build_steps() && one.build_secrets() != other.build_secrets() {
+        return false;
+    }
+    one.build == other.build
+        && one.build_steps == other.build_steps
+        && one.rebuild_id == other.rebuild_id
+        && one.build_files() == other.build_files()
         && user(a) == user(b)
         && a.container.without_published_ports() == b.container.without_published_ports()
 }
@@ -96,6 +104,9 @@ fn base(job: &TaskConfig, key: &JobKey, is_build: bool) -> TaskConfig {
         container: job.container.without_published_ports(),
         runtime: RuntimeConfig {
             build: job.runtime.build.clone(),
+            build_steps: job.runtime.build_steps.clone(),
+            rebuild_id: job.runtime.rebuild_id,
+            files: job.runtime.build_files(),
             named_secrets: job.runtime.build_secrets(),
             image_process: job.runtime.image_process.clone(),
             network: job.runtime.network,

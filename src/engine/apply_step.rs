@@ -126,7 +126,7 @@ impl Engine {
                 self.leader.pending.add(now.mono, task, soon);
             }
             self.set_task_timer(now, task);
-            if task.status.is_terminal() && crate::jobs::builds::is_build(task) {
+            if crate::jobs::builds::is_build(task) {
                 self.review_builds_soon(now);
             }
         }

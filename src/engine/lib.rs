@@ -198,6 +198,7 @@ impl Engine {
                 connections: Default::default(),
                 process_loops: Default::default(),
                 pulses: Default::default(),
+                build_heartbeats: Default::default(),
                 unknown_tasks: Default::default(),
                 kills_unknown: false,
                 counters: Default::default(),

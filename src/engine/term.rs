@@ -157,6 +157,7 @@ impl Engine {
         self.head = Tables::clone(&self.committed);
         let ended = std::mem::take(&mut self.leader);
         self.context.pulses.clear();
+        self.context.build_heartbeats.clear();
         self.context.unknown_tasks.clear();
         self.context.kills_unknown = false;
         if let Some(token) = ended.restoring.and_then(Restoring::pending_token) {

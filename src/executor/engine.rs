@@ -61,7 +61,9 @@ impl EngineSpec {
     /// Sets the order's user, and the capabilities of the children of this process.
     pub(super) fn apply(&self, order: &mut Order) -> io::Result<()> {
         match &self.user {
-            Some(user) => order.identity = image_user::resolve(user)?,
+            Some(user) => {
+                order.identity = image_user::resolve(user, &crate::confined::Root::system()?)?
+            }
             None => paths::SANDBOX_ALIAS.clone_into(&mut order.identity.home),
         }
         if let Some(home) = &self.home {

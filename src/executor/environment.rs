@@ -5,7 +5,7 @@ use super::engine;
 use super::flags::ExecutorFlags;
 use super::mustache::fill_once;
 use super::paths;
-use super::root::ImageSpec;
+use super::root::{ImageSpec, fixed_sandbox};
 use super::secrets::Secrets;
 use aurora_model::SecretFile;
 use aurora_protocol::order::{Identity, Order};
@@ -34,6 +34,10 @@ pub(super) struct Environment {
     secret_files: Vec<SecretFile>,
     /// Their programs come first in the inherited `PATH`.
     build_outputs: Vec<String>,
+    /// Replaces the path of the sandbox.
+    fixed_sandbox: Option<&'static Path>,
+    /// Whether the task runs the result of build steps, and is not one of them.
+    has_built_sandbox: bool,
     /// Whether the job defines no processes, and so gets the environment that `docker run` would provide.
     is_image_process: bool,
 }
@@ -94,6 +98,8 @@ impl Environment {
             job: Vec::new(),
             secret_files: Vec::new(),
             build_outputs: Vec::new(),
+            fixed_sandbox: None,
+            has_built_sandbox: false,
             is_image_process: false,
         }
     }
@@ -131,10 +137,11 @@ impl Environment {
         self.job = all.collect();
         self.build_outputs = order
             .runtime
-            .build
-            .iter()
+            .builds()
             .flat_map(|it| it.outputs.clone())
             .collect();
+        self.fixed_sandbox = fixed_sandbox(order);
+        self.has_built_sandbox = order.runtime.has_build_steps() && !order.is_build_step;
         self.secret_files.clone_from(&order.runtime.secret_files);
         self
     }
@@ -143,14 +150,39 @@ impl Environment {
         let outputs = self.build_outputs.iter().map(|it| sandbox.join(it));
         let directories = outputs.flat_map(|it| [it.join("bin"), it.join(".bin")]);
         let existing = directories.filter(|it| exists_for(user, it));
-        let first = Vec::from_iter(existing.map(|it| it.display().to_string())).join(":");
+        // These need not exist yet: a step may create one, and then use it.
+        let usual = self
+            .fixed_sandbox
+            .iter()
+            .flat_map(|it| [it.join(".venv/bin"), it.join("node_modules/.bin")]);
+        let first =
+            Vec::from_iter(usual.chain(existing).map(|it| it.display().to_string())).join(":");
         let (name, rest) = self.inherited.iter().rfind(|it| it.0 == PATH.0)?;
         (!first.is_empty()).then(|| (name.clone(), format!("{first}:{rest}")))
     }
 
     /// Returns the environment for a process of `user`. For duplicate names, the last value wins.
     pub(super) fn complete(&self, sandbox: &Path, user: &Identity) -> Vec<(String, String)> {
-        let mut job = Vec::from_iter(self.path_with_build(sandbox, user));
+        let mut job = Vec::new();
+        if let Some(fixed) = self.fixed_sandbox {
+            job.push((
+                paths::SANDBOX_VARIABLE.to_owned(),
+                sandbox.display().to_string(),
+            ));
+            // Also in an image: tools install interpreters and browsers there.
+            job.push(("HOME".to_owned(), fixed.display().to_string()));
+            // Outside a `node_modules`, the project's package.json would apply to the package manager's own code.
+            let corepack = fixed.join(".cache/node_modules/corepack");
+            job.push(("COREPACK_HOME".to_owned(), corepack.display().to_string()));
+            // Otherwise Yarn loads packages from the cache, which is not part of the result.
+            job.push(("YARN_ENABLE_GLOBAL_CACHE".to_owned(), "false".to_owned()));
+        }
+        let sandbox = self.fixed_sandbox.unwrap_or(sandbox);
+        // `uv run` would install the project again in each task, because its files have new inode times.
+        if self.has_built_sandbox && exists_for(user, &sandbox.join(".venv")) {
+            job.push(("UV_NO_SYNC".to_owned(), "1".to_owned()));
+        }
+        job.extend(self.path_with_build(sandbox, user));
         job.extend_from_slice(&self.job);
         for file in &self.secret_files {
             let path = sandbox.join(&file.path).display().to_string();

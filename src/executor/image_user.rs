@@ -8,16 +8,16 @@ use std::path::Path;
 /// Size limit of an image's `/etc/passwd` and `/etc/group`.
 pub(super) const ACCOUNTS_BYTES_MAX: u64 = 4 << 20;
 
-/// Resolves `USER[:GROUP]` to IDs of the image, which must be the current root directory. An empty user is root.
-pub(super) fn resolve(user: &str) -> io::Result<Identity> {
-    let (passwd, group) = (read("/etc/passwd")?, read("/etc/group")?);
+/// Resolves `USER[:GROUP]` to IDs of the image at `root`. An empty user is root.
+pub(super) fn resolve(user: &str, root: &Root) -> io::Result<Identity> {
+    let (passwd, group) = (read(root, "/etc/passwd")?, read(root, "/etc/group")?);
     lookup(user, &passwd, &group).map_err(io::Error::other)
 }
 
 /// Reads an account file. An image without it can still use numeric IDs.
-fn read(path: &str) -> io::Result<String> {
+fn read(root: &Root, path: &str) -> io::Result<String> {
     let mut bytes = Vec::new();
-    if let Ok(file) = Root::system()?.open_file(Path::new(path)) {
+    if let Ok(file) = root.open_file(Path::new(path)) {
         file.take(ACCOUNTS_BYTES_MAX).read_to_end(&mut bytes)?;
     }
     Ok(String::from_utf8_lossy(&bytes).into_owned())
@@ -99,7 +99,7 @@ fn lookup(spec: &str, passwd: &str, groups: &str) -> Result<Identity, String> {
 
 /// Resolves a group name or number in the image.
 pub(super) fn resolve_group(group: &str) -> io::Result<u32> {
-    let found = find(&read("/etc/group")?, group).map(|(id, _)| id);
+    let found = find(&read(&Root::system()?, "/etc/group")?, group).map(|(id, _)| id);
     found.ok_or_else(|| {
         let group = group.escape_debug();
         io::Error::other(format!(

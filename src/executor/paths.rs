@@ -34,6 +34,8 @@ pub const SHARED_MEMORY_LIMIT: &str = "shared-memory-limit";
 pub const WRAPPER: &str = "executor";
 /// Describes the file system that the executor builds for a task with an image or volumes.
 pub const ROOT: &str = "root";
+/// Lists the layers of the sandbox of a task with build steps, written by the agent.
+pub const SANDBOX_LAYERS: &str = "sandbox-layers";
 /// The task's writable layer of that file system.
 pub const LAYER: &str = "layer";
 /// Describes the user namespace of an image that runs as built, written by the executor.
@@ -46,6 +48,10 @@ pub(crate) const NETWORK_PORTS: &str = "network-ports";
 pub const SANDBOX: &str = "sandbox";
 /// The second path of the sandbox in an image, as in Mesos.
 pub const SANDBOX_ALIAS: &str = "/mnt/mesos/sandbox";
+/// The second path of a sandbox with build steps, without an image.
+pub(crate) const HOST_SANDBOX_ALIAS: &str = "/aurora-sandbox";
+/// The sandbox's own path, for a task that works at a second one.
+pub const SANDBOX_VARIABLE: &str = "AURORA_SANDBOX";
 /// The directory in the sandbox that holds the output of the processes.
 pub const LOGS: &str = ".logs";
 /// The subdirectory of [`LOGS`] for shared console output. No process can have this name.

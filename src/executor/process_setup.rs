@@ -6,7 +6,7 @@ use super::image_process::ImageProcessSpec;
 use super::isolation::{PortBinder, Restrictions};
 use super::network::{self, TaskNetwork};
 use super::os::unshare_pid_namespace;
-use super::root::{RootSpec, add_user};
+use super::root::{RootSpec, add_user, fixed_sandbox};
 use super::task_files::ImageUsers;
 use super::{journal, paths};
 use aurora_protocol::order::Order;
@@ -36,7 +36,8 @@ impl ProcessSetup {
     pub(super) fn read(order: &Order) -> io::Result<Self> {
         let image = ImageProcessSpec::read(order)?;
         Ok(Self {
-            directory: engine::working_directory(order, image.as_ref()),
+            directory: engine::working_directory(order, image.as_ref())
+                .or(fixed_sandbox(order).map(Path::to_owned)),
             engine: EngineSpec::read(Path::new("."))?,
             image,
             ..Self::default()

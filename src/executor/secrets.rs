@@ -48,6 +48,10 @@ impl Secrets {
         keys.find(|key| !self.0.contains_key(key))
     }
 
+    pub fn named(&self, name: &str) -> Option<&SecretValue> {
+        self.0.get(&reference(name))
+    }
+
     /// Encodes the values for a peer.
     pub fn encode(&self) -> Vec<u8> {
         Encoder::message(Vec::new()).finish(&self.0)

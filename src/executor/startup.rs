@@ -17,7 +17,7 @@ use super::network::TaskNetwork;
 use super::os::{Detached, Isolation, Ready, detach, proc, reset_sigchld};
 use super::paths;
 use super::process_setup::ProcessSetup;
-use super::root::RootSpec;
+use super::root::{self, RootSpec};
 use super::runner::{Runner, RunnerSetup};
 use super::secrets::{SecretServer, Secrets};
 use super::task_files;
@@ -33,6 +33,7 @@ use nix::sys::statfs::{CGROUP_SUPER_MAGIC, CGROUP2_SUPER_MAGIC, fstatfs};
 use rustix::fs::OFlags;
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
+use std::io::Write;
 use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -205,8 +206,22 @@ fn run_other_mode(arguments: &[String]) -> std::io::Result<Option<ExitCode>> {
             aurora_forwarder::serve_sockets()?;
             Some(ExitCode::SUCCESS)
         }
+        Some((first, [path])) if first == root::PROBE_VIEW => {
+            Some(report(root::probe_view(Path::new(path))))
+        }
+        Some((first, [path])) if first == root::PROBE_LAYERS => {
+            Some(report(root::probe_layers(Path::new(path))))
+        }
         Some(_) | None => None,
     })
+}
+
+fn report(outcome: std::io::Result<()>) -> ExitCode {
+    let Err(error) = outcome else {
+        return ExitCode::SUCCESS;
+    };
+    writeln!(std::io::stderr(), "{error}").unwrap_or_default();
+    ExitCode::FAILURE
 }
 
 /// Runs the host's forwarder instead of a task. The agent passes the control socket as standard input.

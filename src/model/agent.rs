@@ -40,6 +40,10 @@ pub enum Capability {
     SourceDeploy = 17,
     /// Implements [`ExposedPort::is_http`](crate::ExposedPort::is_http).
     HttpPorts = 18,
+    /// Implements the `build_steps` and the `rebuild_id` of a [`RuntimeConfig`](crate::RuntimeConfig).
+    BuildSteps = 19,
+    /// Gives a task without an image its own view of the host's file system.
+    HostView = 20,
 }
 
 impl Capability {
@@ -73,6 +77,12 @@ impl Capability {
             }
             Self::HttpPorts => {
                 "Agent does not support HTTP ports, the default of edition 2: upgrade it"
+            }
+            Self::BuildSteps => {
+                "Agent does not support --rebuild or the builds of edition 2: upgrade it"
+            }
+            Self::HostView => {
+                "Agent cannot create the mount namespace that the builds of edition 2 need: see its log"
             }
             Self::Init => "Agent does not support init: upgrade it",
             Self::ImageLayers => "Agent cannot mount images: see its log",
@@ -122,6 +132,14 @@ impl Capabilities {
             ),
             (Capability::SourceDeploy, config.runtime.is_source_deploy()),
             (Capability::HttpPorts, config.runtime.has_http_port()),
+            (
+                Capability::BuildSteps,
+                config.runtime.has_build_steps() || config.runtime.rebuild_id != 0,
+            ),
+            (
+                Capability::HostView,
+                config.runtime.has_build_steps() && !container.has_image(),
+            ),
             (Capability::ImageProcess, process.is_some()),
             (
                 Capability::FixedPorts,
@@ -204,6 +222,8 @@ pub struct AgentProfile {
     pub cgroup_error: Option<String>,
     /// Set by a clone, from release 0.7.0 on. The driver passes it to the scheduler only if that was copied with it.
     pub origin: Option<CloneOrigin>,
+    /// Empty before release 0.7.0.
+    pub platform: crate::Platform,
 }
 
 /// What a clone reports in order to replace its original.
@@ -230,7 +250,7 @@ tagged_enum! {
 tagged_struct! {
     AgentProfile {
         0 capabilities, 1 state, 2 revocable, 3 observer, 4 missing_users, 5 version, 6 link_port, 7 obstacles,
-        8 is_clone, 9 cgroup_error, 10 origin,
+        8 is_clone, 9 cgroup_error, 10 origin, 11 platform,
     }
     CloneOrigin { 0 agent, 1 machine_id }
 }

@@ -42,7 +42,7 @@ pub use host::{
 pub use identifier::{IdentifierError, is_identifier};
 pub use image_process::ImageProcess;
 pub use job::{CronCollisionPolicy, JobConfiguration, JobKey};
-pub use job_build::Build;
+pub use job_build::{Build, BuildIdentity, Platform};
 pub use launch::{ExecutorSetup, LaunchOrder, TaskReport, TaskState};
 pub use notify::{InvalidNotify, NotifyFormat, NotifyUrl};
 pub use problem::{JobCondition, Problem, ProblemKey, ProblemKind, Severity, Subject};

@@ -94,6 +94,8 @@ pub enum ProblemKind {
     SecretsUnreadable,
     /// Hosts lack what they need to start a job's container again.
     RuntimeMissing,
+    /// Instances of one version run different results of its build.
+    BuildsDiffer,
     /// A data directory is missing, outdated or replaced.
     DataUnusable,
     /// A data directory exists on several hosts.
@@ -136,7 +138,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 32] = [
+    pub const ALL: [Self; 33] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -150,6 +152,7 @@ impl ProblemKind {
         Self::FilesCopiesMissing,
         Self::SecretsUnreadable,
         Self::RuntimeMissing,
+        Self::BuildsDiffer,
         Self::DataUnusable,
         Self::DataCopies,
         Self::CrashLoop,
@@ -187,6 +190,7 @@ impl ProblemKind {
             Self::FilesCopiesMissing => "files_copies_missing",
             Self::SecretsUnreadable => "secrets_unreadable",
             Self::RuntimeMissing => "runtime_missing",
+            Self::BuildsDiffer => "builds_differ",
             Self::DataUnusable => "data_unusable",
             Self::DataCopies => "data_copies",
             Self::CrashLoop => "crash_loop",
@@ -308,6 +312,7 @@ tagged_enum! {
         29 DuplicateHost since 6, 30 KeysNotRevoked since 6, 31 KeyNotSaved since 6,
         38 FilesLost since 6, 39 FilesCopiesMissing since 6, 40 SecretsUnreadable since 6, 41 RuntimeMissing since 6,
         32 DataUnusable since 6, 33 DataCopies since 6, 34 KeysFromImage since 6, 48 SecurityFile since 6,
+        49 BuildsDiffer since 7,
     }
     Severity { 0 Critical, 1 Warning }
     Subject { 0 Cluster, 1 Member(address), 2 Host(name), 3 Job(job) }

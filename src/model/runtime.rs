@@ -44,6 +44,10 @@ pub struct RuntimeConfig {
     pub secret_files: Vec<SecretFile>,
     /// Set by the scheduler for a task that serves one command of a client.
     pub temporary: Option<Temporary>,
+    /// Instead of `build`: steps that run on one host, and whose results form the sandbox together with the uploads.
+    pub build_steps: Vec<Build>,
+    /// Set by `aurora deploy --rebuild`, and inherited by later versions. Only results with the same ID are reused.
+    pub rebuild_id: u64,
 }
 
 /// The resources of which a task may use more than it reserves.
@@ -79,6 +83,11 @@ pub struct Temporary {
 impl Temporary {
     /// The feature level that introduced `targets`.
     pub const TARGETS_LEVEL: u32 = 7;
+
+    /// The word for such a task in names and listings.
+    pub fn kind(is_build: bool) -> &'static str {
+        if is_build { "build" } else { "run" }
+    }
 }
 
 /// The network that a task uses.
@@ -135,7 +144,7 @@ impl RuntimeConfig {
     pub fn is_source_deploy(&self) -> bool {
         self.burst != Burst::default()
             || self.has_no_new_privileges
-            || self.build.is_some()
+            || self.has_build()
             || !self.named_secrets.is_empty()
             || self.temporary.is_some()
             || self
@@ -144,9 +153,35 @@ impl RuntimeConfig {
                 .any(|it| it.to.is_some() || it.is_rendered)
     }
 
+    /// The job's build, or its steps.
+    pub fn builds(&self) -> impl Iterator<Item = &Build> + Clone {
+        self.build.iter().chain(&self.build_steps)
+    }
+
+    pub fn has_build(&self) -> bool {
+        self.builds().next().is_some()
+    }
+
+    /// Whether the sandbox consists of layers, and has the same path in all tasks and steps.
+    pub fn has_build_steps(&self) -> bool {
+        !self.build_steps.is_empty()
+    }
+
+    /// The `files` that the result of the build depends on, which is independent of their times.
+    pub fn build_files(&self) -> Vec<Bundle> {
+        if !self.build_steps.iter().any(|it| it.sees_upload) {
+            return Vec::new();
+        }
+        let without_time = |bundle: &Bundle| Bundle {
+            modified_secs: 0,
+            ..bundle.clone()
+        };
+        self.files.iter().map(without_time).collect()
+    }
+
     /// All uploads that a task needs.
     pub fn bundles(&self) -> impl Iterator<Item = &Bundle> + Clone {
-        let inputs = self.build.iter().flat_map(|it| &it.inputs);
+        let inputs = self.builds().flat_map(|it| &it.inputs);
         self.files.iter().chain(inputs)
     }
 
@@ -157,11 +192,7 @@ impl RuntimeConfig {
 
     /// The secrets that the build itself uses.
     pub fn build_secrets(&self) -> Vec<SecretRef> {
-        let is_used = |secret: &&SecretRef| {
-            let reference = format!("{{{{secret[{}]}}}}", secret.name);
-            let mut values = self.build.iter().flat_map(|it| it.env.values());
-            values.any(|it| it.contains(&reference))
-        };
+        let is_used = |secret: &&SecretRef| self.builds().any(|it| it.uses(secret));
         self.named_secrets.iter().filter(is_used).cloned().collect()
     }
 
@@ -290,7 +321,13 @@ impl RuntimeConfig {
         let per_host = || ("instances".to_owned(), Self::PER_HOST.to_owned());
         all.extend(self.is_per_host.then(per_host));
         all.extend(self.image_process.iter().flat_map(ImageProcess::describe));
-        all.extend(self.build.iter().flat_map(Build::describe));
+        all.extend(self.build.iter().flat_map(|it| it.describe("build")));
+        for (at, step) in self.build_steps.iter().enumerate() {
+            all.extend(step.describe(&format!("build[{at}]")));
+        }
+        if self.rebuild_id != 0 {
+            all.push(("rebuild".to_owned(), format!("{:x}", self.rebuild_id)));
+        }
         let setuid = || ("setuid".to_owned(), "false".to_owned());
         all.extend(self.has_no_new_privileges.then(setuid));
         all
@@ -403,7 +440,7 @@ tagged_struct! {
         0 env, 1 secrets, 2 files, 3 data, 4 expose, 5 timeout_secs, 6 has_stop_signal, 7 image_process since 5,
         8 stop_timeout_secs since 6, 9 network since 6, 10 is_per_host since 6, 11 burst since 6,
         12 has_no_new_privileges since 6, 13 build since 6, 14 named_secrets since 6, 15 secret_files since 6,
-        16 temporary since 6,
+        16 temporary since 6, 17 build_steps since 7, 18 rebuild_id since 7,
     }
     Burst optional { 0 cpu, 1 ram, 2 disk }
     SecretFile { 0 name, 1 path, 2 variable }

@@ -63,7 +63,7 @@ impl fmt::Display for BundleId {
     }
 }
 
-/// A request to a scheduler. Agents may only send [`Request::Get`].
+/// A request to a scheduler. Agents may only send [`Request::Get`] and [`Request::Build`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
     /// Downloads a bundle.
@@ -78,6 +78,8 @@ pub enum Request {
     Collect(Duration),
     /// Makes the leader start the missing copies on all connected schedulers. Returns their `Count`.
     Sync,
+    /// Finds or reads the result of a step. It has responses of its own.
+    Build(crate::builds::BuildRequest),
 }
 
 /// A scheduler's response.

@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 pub mod agent;
+pub mod builds;
 pub mod bundles;
 pub mod data;
 pub mod driver;

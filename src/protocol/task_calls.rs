@@ -65,6 +65,8 @@ pub enum TaskCall {
     Observe(ObserverCall),
     /// Start a command in root's share of the host's limits. Only schedulers send it.
     RootCommand(CommandCall),
+    /// Ask about a step of a build. Only schedulers send it, and the response is not a [`TaskResponse`].
+    Build(crate::builds::BuildCall),
 }
 
 /// The response to a [`TaskCall`].

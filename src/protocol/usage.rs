@@ -7,7 +7,7 @@
 
 use aurora_base::clock::Timestamp;
 use aurora_base::tagged_struct;
-use aurora_model::{AgentId, Exit, TaskId};
+use aurora_model::{AgentId, BuildIdentity, Exit, TaskId};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
@@ -108,6 +108,7 @@ pub struct TaskSample {
     pub is_shared_memory_at_risk: bool,
     /// Why the last probe failed, while the task is starting or not ready. It may quote the task.
     pub last_probe: Option<String>,
+    pub build: Option<BuildIdentity>,
 }
 
 /// A failed run of a process.
@@ -160,7 +161,7 @@ tagged_struct! {
     DiskSpace { 0 path, 1 free_bytes, 2 total_bytes }
     TaskSample {
         0 task, 1 cpu_milli, 2 memory_bytes, 3 disk_bytes, 4 process_restarts, 5 failure, 6 is_shared_memory_at_risk,
-        7 last_probe,
+        7 last_probe, 8 build,
     }
     ProcessFailure { 0 process, 1 streak, 2 at, 3 exit, 4 restarted_at }
 }

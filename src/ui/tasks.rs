@@ -50,7 +50,7 @@ fn active_row(context: &Context, task: &ScheduledTask, with_job: bool) -> Markup
 
 fn temporary_kind(task: &ScheduledTask) -> Option<&'static str> {
     let temporary = task.config.runtime.temporary.as_ref()?;
-    Some(if temporary.is_build { "build" } else { "run" })
+    Some(aurora_model::Temporary::kind(temporary.is_build))
 }
 
 /// Renders the builds and runs of a job: the active ones, then the latest.

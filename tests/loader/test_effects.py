@@ -145,7 +145,9 @@ def outside(answer):
     for job in answer["jobs"]:
         # A session packs the files into the request later, and a deploy reads `rerun` and `rollback_together`.
         whole = job.pop("job")
-        job["later"] = [whole.get("files"), whole.get("build", {}).get("inputs"), whole.get("rerun")]
+        build = whole.get("build", [])
+        steps = build if isinstance(build, list) else [build]
+        job["later"] = [whole.get("files"), [it.get("inputs") for it in steps], whole.get("rerun")]
         job["later"].append(whole["update_config"].get("rollback_together"))
         del job["config"]["taskConfig"]["executorConfig"]["data"]
     return answer["jobs"]

@@ -70,6 +70,11 @@ impl CallHandler {
                 let (response, _permit) = self.relay.serve(call).await;
                 (response, self.response_permits.acquire_arc().await)
             }
+            Ok(TaskCall::Build(call)) => {
+                let _permit = self.response_permits.acquire_arc().await;
+                let bytes = self.host.serve_build(call).await;
+                return CallResponse { bytes, _permit };
+            }
             Err(unknown) => {
                 let reason = format!("the task's agent received {unknown}");
                 (

@@ -6,20 +6,18 @@ use crate::host::TaskDirectory;
 use crate::os::unshare;
 use aurora_executor::engine::EngineSpec;
 use aurora_executor::isolation::Restrictions;
-use aurora_executor::os::{proc, set_ids};
+use aurora_executor::os::{acquire_capabilities, proc, set_ids};
+use aurora_executor::paths::SANDBOX_ALIAS;
 use aurora_protocol::order::Order;
-use nix::libc::{CLONE_NEWNS, CLONE_NEWUSER};
+use nix::libc::CLONE_NEWNS;
 use nix::mount::{MsFlags, mount};
 use nix::sys::stat::{Mode, umask};
-use nix::unistd::{Gid, Uid, chdir, chroot, fchdir};
+use nix::unistd::{Uid, chdir, chroot, fchdir};
 use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-
-/// The second path of the sandbox in a container.
-const SANDBOX_ALIAS: &str = "/mnt/mesos/sandbox";
 
 /// Changes the root directory and the user, and makes the sandbox the current directory.
 pub(super) fn enter(
@@ -102,22 +100,4 @@ fn enter_sandbox_only(directory: &Path, sandbox: &Path) -> io::Result<()> {
     }
     chdir(directory)?;
     Ok(chroot(".")?)
-}
-
-/// An agent that is not root needs a user namespace for `chroot` and `mount`.
-fn acquire_capabilities() -> io::Result<()> {
-    let (uid, gid) = (Uid::effective(), Gid::effective());
-    if uid.is_root() {
-        return Ok(());
-    }
-    let entered = unshare(CLONE_NEWUSER).and_then(|()| {
-        fs::write("/proc/self/setgroups", "deny")?;
-        fs::write("/proc/self/uid_map", format!("{uid} {uid} 1"))?;
-        fs::write("/proc/self/gid_map", format!("{gid} {gid} 1"))
-    });
-    entered.map_err(|error| {
-        io::Error::other(format!(
-            "cannot create a user namespace ({error}); allow unprivileged user namespaces, or run the agent as root"
-        ))
-    })
 }

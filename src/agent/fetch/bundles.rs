@@ -48,12 +48,16 @@ impl BundleSource {
         self.session.get_or_init(|| session.clone());
     }
 
-    fn leader(&self) -> Option<String> {
+    pub(super) fn leader(&self) -> Option<String> {
         self.session.get()?.scheduler()
     }
 
     /// Runs one step of a download. A failover aborts it, because the old leader may never respond.
-    fn step<T, E>(&self, leader: &str, work: impl Future<Output = Result<T, E>>) -> io::Result<T>
+    pub(super) fn step<T, E>(
+        &self,
+        leader: &str,
+        work: impl Future<Output = Result<T, E>>,
+    ) -> io::Result<T>
     where
         E: std::error::Error + Send + Sync + 'static,
     {
@@ -72,6 +76,15 @@ impl BundleSource {
         rt::block_on(rt::timeout(FRAME_TIMEOUT, work.or(failover))).map_err(io::Error::other)?
     }
 
+    pub(super) fn connect(&self, leader: &str) -> io::Result<Connection> {
+        let stream = self.step(leader, TcpStream::connect(leader))?;
+        let (protocol, limit) = (Protocol::AgentFiles, MESSAGE_BYTES_MAX);
+        let key = self.key.accepted();
+        let key = key.ok_or_else(|| io::Error::other("no scheduler has accepted the agent key"))?;
+        let dialing = frames::dial(stream, protocol, &key, limit, CONNECT_TIMEOUT);
+        self.step(leader, dialing)
+    }
+
     /// Requests a bundle. Returns the connection and the size of the content that follows on it.
     fn request(
         &self,
@@ -79,12 +92,7 @@ impl BundleSource {
         id: &BundleId,
         budget: &mut Budget<'_>,
     ) -> Result<(Connection, u64), Cause> {
-        let stream = self.step(leader, TcpStream::connect(leader))?;
-        let (protocol, limit) = (Protocol::AgentFiles, MESSAGE_BYTES_MAX);
-        let key = self.key.accepted();
-        let key = key.ok_or_else(|| io::Error::other("no scheduler has accepted the agent key"))?;
-        let dialing = frames::dial(stream, protocol, &key, limit, CONNECT_TIMEOUT);
-        let mut connection = self.step(leader, dialing)?;
+        let mut connection = self.connect(leader)?;
         let request = encode(&Request::Get(id.clone()));
         self.step(leader, connection.writer.send(&request))?;
         loop {

@@ -12,6 +12,7 @@
 //! A local file is opened as the task's user, so the kernel checks the permissions.
 
 mod archive;
+mod builds;
 mod bundles;
 mod cache;
 #[cfg(test)]
@@ -30,6 +31,7 @@ mod unpacked;
 mod unpacker;
 mod zip;
 
+pub(super) use builds::{BuildLink, LeaderConnection};
 pub use bundles::BundleSource;
 pub(super) use bundles::TaskFiles;
 pub(super) use cache::Cache;

@@ -48,7 +48,7 @@ impl Stamp {
 pub(crate) struct Unpacked(pub(crate) Vec<u8>);
 
 impl Unpacked {
-    pub(super) fn add(&mut self, path: &Path, entry: &Entry) -> io::Result<()> {
+    pub(crate) fn add(&mut self, path: &Path, entry: &Entry) -> io::Result<()> {
         if let Some(stamp) = Stamp::of(entry) {
             let record = (path.as_os_str().as_bytes(), stamp);
             postcard::to_io(&record, &mut self.0).map_err(io::Error::other)?;

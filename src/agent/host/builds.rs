@@ -3,13 +3,13 @@
 //! A build runs as a task that only this agent knows, so it gets the user, image, cgroup and logs of any other. Its
 //! directory is named after everything that determines the result, and never moves, because shebangs contain its path.
 
-use super::build_store::{self, BuildStore, order};
+use super::build_store::{self, BuildStore, Claim, Usage, order};
 use super::directory::{History, TaskDirectory};
 use super::local_task::{LocalTask, Prepared, Watcher, report};
 use super::shared::Shared;
+use aurora_base::backoff::Backoff;
 use aurora_base::missing::MissingOk;
-use aurora_base::{clock, durable, format};
-use aurora_executor::checkpoint::TaskStateRecord;
+use aurora_base::{clock, format};
 use aurora_executor::confined::{Root, as_user, open_as_owner};
 use aurora_executor::secrets::Secrets;
 use aurora_model::{Build, Exit, TaskId, TaskState};
@@ -25,169 +25,249 @@ use std::time::Duration;
 
 /// Marks a task whose output is that of its build.
 const WAITED: &str = "building";
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(50));
 /// Each report counts as progress toward the deadline of an update.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Links the outputs of the order's build into the sandbox, after building them if necessary. Returns the task's
-/// outcome if its executor is not to start.
-pub(super) async fn prepare(
-    task: &LocalTask,
+/// The outcome of a task that does not get its build.
+pub(super) struct Unbuilt(pub(super) Prepared);
+
+impl From<io::Error> for Unbuilt {
+    fn from(error: io::Error) -> Self {
+        Self(Prepared::Failed(format!("Build failed: {error}")))
+    }
+}
+
+/// Provides the build of one task.
+pub(super) struct Builder<'a> {
+    pub(super) task: &'a LocalTask,
+    pub(super) order: &'a Order,
+    pub(super) secrets: &'a Secrets,
+    pub(super) watcher: Watcher,
+}
+
+/// Returns the names and directories of the build logs that belong to the logs of `process`, or of all processes.
+pub(crate) fn log_directories(
+    task: &TaskDirectory,
     order: &Order,
-    secrets: &Secrets,
-    watcher: Watcher,
-) -> Option<Prepared> {
-    let build = order.runtime.build.as_ref()?;
-    let store = &task.shared.builds;
-    store.add_user(&task.id, order);
-    let directory = store.directory(&order.build_key);
-    let provided = async {
-        if let Some(end) = provide(task, order, secrets, watcher, &directory).await? {
-            return Ok(Some(end));
+    process: Option<&str>,
+) -> Vec<(String, TaskDirectory)> {
+    let mut steps = Usage::read(task, order).steps;
+    if order.runtime.build.is_some() {
+        steps.push((order.build_key.clone(), task.path().join(WAITED).exists()));
+    }
+    let root = build_store::root_in(task.path().ancestors().nth(2).unwrap_or(task.path()));
+    let mut all = Vec::new();
+    for (number, (key, is_own)) in (1..).zip(steps) {
+        let name = match number {
+            1 => Build::PROCESS.to_owned(),
+            _ => format!("{} {number}", Build::PROCESS),
+        };
+        if order::is_key(&key) && process.map_or(is_own, |it| it == Build::PROCESS) {
+            all.push((name, TaskDirectory::at(root.join(key))));
         }
-        if order
+    }
+    all
+}
+
+impl Builder<'_> {
+    pub(super) fn store(&self) -> &BuildStore {
+        &self.task.shared.builds
+    }
+
+    /// Whether the task ends once its host has the build.
+    pub(super) fn only_builds(&self) -> bool {
+        self.order
             .runtime
             .temporary
             .as_ref()
             .is_some_and(|it| it.is_build)
-        {
-            return Ok(Some(Prepared::Finished("The build is ready.".to_owned())));
+    }
+
+    pub(super) async fn report(&self, message: String) {
+        report(self.task, self.order, message).await;
+    }
+
+    /// Runs `work`, and reports now and then that it continues. Returns the task's outcome if it is not to start.
+    pub(super) async fn supervise(
+        &self,
+        work: impl Future<Output = Result<(), Unbuilt>>,
+    ) -> Option<Prepared> {
+        let progress = async {
+            let start = clock::now();
+            loop {
+                rt::sleep(REPORT_INTERVAL).await;
+                let time = format::duration(clock::now().since(start));
+                self.report(format!("Building for {time}.")).await;
+            }
+        };
+        match work.or(progress).await {
+            Ok(()) if self.only_builds() => {
+                Some(Prepared::Finished("The build is ready.".to_owned()))
+            }
+            Ok(()) => None,
+            Err(_) if self.task.killed_at().is_some() => Some(Prepared::Killed),
+            Err(Unbuilt(end)) => Some(end),
         }
-        fs::remove_file(task.directory.path().join(WAITED)).missing_ok()?;
+    }
+
+    pub(super) async fn pause(&self, time: Duration) -> Result<(), Unbuilt> {
+        if self.task.killed_at().is_some() {
+            return Err(Unbuilt(Prepared::Killed));
+        }
+        self.task.wait_or_woken(time).await;
+        Ok(())
+    }
+
+    /// Waits for the exclusive right to a directory. If its holder is killed, this task starts over.
+    pub(super) async fn claim<'k>(&'k self, key: &'k str) -> Result<Claim<'k>, Unbuilt> {
+        let mut delay = Duration::ZERO;
+        loop {
+            if let Some(claim) = self.store().claim(key) {
+                return Ok(claim);
+            }
+            delay = POLL_BACKOFF.double(delay);
+            self.pause(delay).await?;
+        }
+    }
+
+    /// Runs the task of a build, whose directory exists. Returns the cause if its command fails.
+    pub(super) async fn execute(
+        &self,
+        order: &Order,
+        directory: &TaskDirectory,
+    ) -> Result<Option<String>, Unbuilt> {
+        let (task, id) = (self.task, TaskId::new(&order.task));
+        task.shared.limiter.begin(&id, order, &directory.sandbox());
+        task.shared.exposed.add_build(&id, self.order).await;
+        let watched = watch(
+            &task.shared,
+            &id,
+            directory,
+            self.secrets.clone(),
+            self.watcher,
+        );
+        let killed = async {
+            task.wait_for_kill().await;
+            task.shared.kill(&id);
+            std::future::pending().await
+        };
+        match watched.or(killed).await {
+            (TaskState::Finished, _) => Ok(None),
+            _ if task.killed_at().is_some() => Err(Unbuilt(Prepared::Killed)),
+            (TaskState::Failed, message) => Ok(Some(message)),
+            (_, message) => Err(Unbuilt(Prepared::Lost(format!(
+                "Build interrupted. {message}"
+            )))),
+        }
+    }
+
+    /// Links the outputs of a build that runs on each host into the sandbox, after building them if necessary.
+    pub(super) async fn link_outputs(&self, build: &Build) -> Result<(), Unbuilt> {
+        let Self { task, order, .. } = self;
+        self.store()
+            .add_user(&task.id, order, Usage::read(&task.directory, order));
+        let directory = self.store().directory(&order.build_key);
+        let waited = task.directory.path().join(WAITED);
+        if self.store().is_claimed(&order.build_key) || !build_store::is_built(&directory) {
+            File::create(&waited)?;
+            self.report("Building.".to_owned()).await;
+            self.build_here(build, directory.clone()).await?;
+        }
+        if self.only_builds() {
+            return Ok(());
+        }
+        fs::remove_file(waited).missing_ok()?;
         let (user, outputs) = (order.identity.clone(), build.outputs.clone());
         let (from, to) = (directory.sandbox(), task.directory.sandbox());
         let link = move |output: &String| {
             let entry = Root::beneath(&to)?.entry_with_parents(Path::new(output))?;
             entry.create_symlink(&from.join(output))
         };
-        rt::unblock(move || as_user(&user, || outputs.iter().try_for_each(link))).await?;
-        Ok(None)
-    };
-    let failed = |error: io::Error| Some(Prepared::Failed(format!("Build failed: {error}")));
-    provided.await.unwrap_or_else(failed)
-}
-
-/// Returns the directory with the log of a task's build, if that belongs to the logs of `process` or of all processes.
-pub(crate) fn log_directory(
-    task: &TaskDirectory,
-    order: &Order,
-    process: Option<&str>,
-) -> Option<TaskDirectory> {
-    let is_wanted = process.map_or_else(
-        || task.path().join(WAITED).exists(),
-        |it| it == Build::PROCESS,
-    );
-    let work_dir = task.path().ancestors().nth(2)?;
-    (is_wanted && order::is_key(&order.build_key))
-        .then(|| BuildStore::new(work_dir).directory(&order.build_key))
-}
-
-/// Waits until the build is complete. One of the tasks that need it runs it; if that is killed, another starts over.
-async fn provide(
-    task: &LocalTask,
-    order: &Order,
-    secrets: &Secrets,
-    watcher: Watcher,
-    directory: &TaskDirectory,
-) -> io::Result<Option<Prepared>> {
-    let (store, key) = (&task.shared.builds, &order.build_key);
-    if !store.is_claimed(key) && build_store::is_built(directory) {
-        return Ok(None);
+        Ok(rt::unblock(move || as_user(&user, || outputs.iter().try_for_each(link))).await?)
     }
-    let waited = task.directory.path().join(WAITED);
-    let work = async {
-        let _claim = loop {
-            if let Some(claim) = store.claim(key) {
-                break claim;
-            }
-            if task.killed_at().is_some() {
-                return Ok(Some(Prepared::Killed));
-            }
-            File::create(&waited)?;
-            task.wait_or_woken(POLL_INTERVAL).await;
-        };
-        if build_store::is_built(directory) {
-            return Ok(None);
+
+    async fn build_here(&self, build: &Build, directory: TaskDirectory) -> Result<(), Unbuilt> {
+        let key = &self.order.build_key;
+        let _claim = self.claim(key).await?;
+        if build_store::is_built(&directory) {
+            return Ok(());
         }
         // The tasks that waited for a build share its failure.
-        let failure = directory
-            .read_verdict()?
-            .filter(|it| it.state == TaskStateRecord::Failed);
-        if let Some(failure) = failure.filter(|it| waited.exists() && it.at_ms >= order.taken_at_ms)
-        {
-            return Ok(failure.message.map(Prepared::Failed));
+        if let Some(message) = self.store().failure(key, self.age_ms()) {
+            return Err(Unbuilt(Prepared::Failed(message)));
         }
-        discard(&task.shared, directory, watcher).await?;
-        File::create(&waited)?;
-        run(task, order, secrets, watcher, directory).await
-    };
-    let progress = async {
-        let start = clock::now();
-        report(task, order, "Building.".to_owned()).await;
-        loop {
-            rt::sleep(REPORT_INTERVAL).await;
-            let time = format::duration(clock::now().since(start));
-            report(task, order, format!("Building for {time}.")).await;
+        let order = order::derive(self.order, build, key, &directory.sandbox());
+        let order = self.create(order, &directory).await?;
+        let cause = self.execute(&order, &directory).await?;
+        if let Some(cause) = cause.or_else(|| missing_output(build, &directory, |_| false)) {
+            return Err(fail(directory, format!("Build failed. {cause}")).await);
         }
-    };
-    work.or(progress).await
-}
-
-async fn run(
-    task: &LocalTask,
-    parent: &Order,
-    secrets: &Secrets,
-    watcher: Watcher,
-    directory: &TaskDirectory,
-) -> io::Result<Option<Prepared>> {
-    let order = order::derive(parent, &directory.sandbox());
-    let id = TaskId::new(&order.task);
-    let (shared, own) = (task.shared.clone(), directory.clone());
-    let order = rt::unblock(move || shared.builds.create(&own, &order).map(|()| order)).await?;
-    task.shared.limiter.begin(&id, &order, &directory.sandbox());
-    task.shared.exposed.add_build(&id, parent).await;
-    let watched = watch(&task.shared, &id, directory, secrets.clone(), watcher);
-    let killed = async {
-        task.wait_for_kill().await;
-        task.shared.kill(&id);
-        std::future::pending().await
-    };
-    let (state, message) = watched.or(killed).await;
-    let cause = match (state, missing_output(parent, directory)) {
-        (TaskState::Finished, None) => None,
-        _ if task.killed_at().is_some() => return Ok(Some(Prepared::Killed)),
-        (TaskState::Finished, Some(output)) => Some(format!(
-            "Its command did not create '{output}'. Set `output` to a path that it creates in its working directory."
-        )),
-        (TaskState::Failed, _) => Some(message),
-        _ => {
-            return Ok(Some(Prepared::Lost(format!(
-                "Build interrupted. {message}"
-            ))));
-        }
-    };
-    let directory = directory.clone();
-    rt::unblock(move || {
-        let Some(cause) = cause else {
+        let finished = rt::unblock(move || {
             // An image gets a read-only mount instead.
             if !order.container.has_image() {
                 as_user(&order.identity, || make_read_only(directory.sandbox()))?;
             }
-            // DURABILITY: the marker must not outlive any file of the result.
-            rustix::fs::syncfs(File::open(directory.path())?)?;
-            return durable::write(directory.path(), build_store::BUILT, &[]).map(|()| None);
-        };
-        let message = format!("Build failed. {cause}");
-        directory.store_verdict(None, TaskState::Failed, &message)?;
-        Ok(Some(Prepared::Failed(message)))
-    })
+            build_store::mark_built(directory.path())
+        });
+        Ok(finished.await?)
+    }
+
+    pub(super) fn age_ms(&self) -> u64 {
+        u64::try_from(clock::wall().as_ms() - self.order.taken_at_ms).unwrap_or(0)
+    }
+
+    /// Replaces a claimed directory with a new one for `order`.
+    pub(super) async fn create(
+        &self,
+        order: Order,
+        directory: &TaskDirectory,
+    ) -> io::Result<Order> {
+        discard(&self.task.shared, directory, self.watcher).await?;
+        let directory = directory.clone();
+        self.on_disk(move |store| store.create(&directory, &order).map(|()| order))
+            .await
+    }
+
+    pub(super) async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&BuildStore) -> T + Send + 'static,
+    ) -> T {
+        let shared = self.task.shared.clone();
+        rt::unblock(move || work(&shared.builds)).await
+    }
+}
+
+/// Records a failure for the other tasks that wait for the build.
+pub(super) async fn fail(directory: TaskDirectory, message: String) -> Unbuilt {
+    rt::unblock(
+        move || match directory.store_verdict(None, TaskState::Failed, &message) {
+            Ok(_) => Unbuilt(Prepared::Failed(message)),
+            Err(error) => error.into(),
+        },
+    )
     .await
 }
 
-fn missing_output<'o>(order: &'o Order, directory: &TaskDirectory) -> Option<&'o String> {
-    let open = |path: &String| open_as_owner(&directory.sandbox(), Path::new(path));
-    let mut outputs = order.runtime.build.iter().flat_map(|it| &it.outputs);
-    outputs.find(|it| open(it).is_err_and(|error| error.kind() == io::ErrorKind::NotFound))
+/// Describes an output that is neither in the sandbox nor `is_earlier`.
+pub(super) fn missing_output(
+    build: &Build,
+    directory: &TaskDirectory,
+    is_earlier: impl Fn(&Path) -> bool,
+) -> Option<String> {
+    let is_missing = |path: &&Path| {
+        let opened = open_as_owner(&directory.sandbox(), path);
+        opened.is_err_and(|error| error.kind() == io::ErrorKind::NotFound) && !is_earlier(path)
+    };
+    let output = build
+        .outputs
+        .iter()
+        .map(Path::new)
+        .find(is_missing)?
+        .display();
+    Some(format!(
+        "Its command did not create '{output}'. Set `output` to a path that it creates in its working directory."
+    ))
 }
 
 /// Otherwise `pip install` in one task would change every job that shares the build, and every later version.
@@ -245,7 +325,7 @@ fn watch(
 }
 
 /// Removes a claimed build. One that a previous agent started may still be running.
-async fn discard(
+pub(super) async fn discard(
     shared: &Arc<Shared>,
     directory: &TaskDirectory,
     watcher: Watcher,
@@ -257,7 +337,7 @@ async fn discard(
         watched.await;
     }
     let directory = directory.clone();
-    rt::unblock(move || directory.remove()).await
+    rt::unblock(move || build_store::remove(&directory)).await
 }
 
 /// Removes the builds that no job is likely to need again.

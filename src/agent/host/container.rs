@@ -7,7 +7,7 @@ use crate::containers::{DockerError, StartOptions, holds_socket, name_of};
 use aurora_base::backoff::Backoff;
 use aurora_base::sync::Mutex;
 use aurora_base::{clock, durable};
-use aurora_executor::confined::{Root, remove_tree};
+use aurora_executor::confined::remove_tree;
 use aurora_executor::engine::{self, EngineSpec};
 use aurora_executor::root::{ImageSpec, MountSpec, RootSpec};
 use aurora_executor::{paths, task_files};
@@ -16,7 +16,7 @@ use aurora_net::rt;
 use aurora_protocol::order::Order;
 use futures_lite::FutureExt;
 use std::fs;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -132,9 +132,7 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
     }
     let text = serde_json::to_vec(&root).expect("serializing to JSON cannot fail");
     // Private, because it contains the image's environment.
-    let written = Root::beneath(task.directory.path())
-        .and_then(|it| it.entry(Path::new(paths::ROOT))?.create_file(0o600))
-        .and_then(|mut file| file.write_all(&text));
+    let written = task.directory.write_file(paths::ROOT, &text);
     written.err().map(|error| Prepared::Lost(error.to_string()))
 }
 

@@ -260,8 +260,13 @@ impl TaskDirectory {
 
     /// Records that the sandbox is complete.
     pub(super) fn mark_fetched(&self, unpacked: &Unpacked) -> io::Result<()> {
-        let marker = Root::beneath(&self.path.join("."))?.entry(Path::new(paths::FETCHED))?;
-        marker.create_file(0o600)?.write_all(&unpacked.0)
+        self.write_file(paths::FETCHED, &unpacked.0)
+    }
+
+    /// Writes a private file that is not needed after a power failure.
+    pub(super) fn write_file(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        let entry = Root::beneath(&self.path.join("."))?.entry(Path::new(name))?;
+        entry.create_file(0o600)?.write_all(bytes)
     }
 
     /// Removes the uploaded files that a terminated task has not modified.
@@ -302,7 +307,7 @@ impl TaskDirectory {
     }
 
     /// Reads one of the executor's files; a missing one is empty.
-    fn read_file(&self, name: &str) -> io::Result<Vec<u8>> {
+    pub(super) fn read_file(&self, name: &str) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         if let Some(file) = self.open_file(name)? {
             file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;

@@ -68,6 +68,12 @@ impl TaskHost {
         Ok((host, reports))
     }
 
+    /// Answers the leader's call about a step of a build.
+    pub(crate) async fn serve_build(&self, call: aurora_protocol::builds::BuildCall) -> Vec<u8> {
+        let shared = Arc::clone(&self.shared);
+        rt::unblock(move || shared.builds.serve(&call)).await
+    }
+
     fn watch_limits(&self) {
         let config = &self.shared.config.limits;
         let weak = || Arc::downgrade(&self.shared);
@@ -179,7 +185,11 @@ impl TaskHost {
         let shared = &self.shared;
         shared.limiter.resume(task, order, &directory.sandbox());
         shared.lingering.add(task, order, directory.path());
-        shared.builds.add_user(task, order);
+        shared.builds.add_user(
+            task,
+            order,
+            super::build_store::Usage::read(directory, order),
+        );
         if shared.with(task, |entry| entry.report.has_data) == Some(true) {
             shared.data.add_reader(order);
         }

@@ -142,7 +142,7 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
         reserved_sequence: if order.container.is_plain()
             && order.runtime.files.is_empty()
             && order.runtime.data.is_empty()
-            && order.runtime.build.is_none()
+            && !order.runtime.has_build()
         {
             0
         } else {
@@ -161,6 +161,7 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
         is_on_trial: order.is_on_trial,
         data_claims: order.data_claims.clone(),
         build_key: String::new(),
+        is_build_step: false,
     }
 }
 

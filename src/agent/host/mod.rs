@@ -21,7 +21,8 @@
 //!                 /enter-*       sockets that pass streams to exec commands in a Docker container
 //!                 /executor/     a wrapper and its files, if the order has one
 //!                 /sandbox/      the task's working directory, with logs in .logs/<process>/<run>/
-//! builds/<key>/             the task directory of a Build, whose sandbox holds the result
+//! builds/<key>/             the task directory of a Build, whose sandbox holds the result; or that of a step;
+//!                           or a layer with the result of a step or with uploads; or the caches of a job
 //! slaves/...               symlinks to the tasks in Mesos' layout
 //! ```
 //!
@@ -32,6 +33,7 @@
 
 mod access_check;
 mod barrier;
+mod build_steps;
 mod build_store;
 mod builds;
 mod config;
@@ -69,12 +71,14 @@ mod support;
 mod temporary;
 #[cfg(test)]
 mod tests;
+mod uploads;
 mod usage;
 mod usage_report;
 mod watch;
 mod wrapper;
 
-pub(crate) use builds::log_directory as build_log_directory;
+pub(crate) use build_store::order::platform;
+pub(crate) use builds::log_directories as build_log_directories;
 pub use config::HostConfig;
 pub(crate) use directory::TaskDirectory;
 pub use disk_space::DiskSpaceMonitor;

@@ -1,22 +1,20 @@
 //! Prepares a task before its executor starts: files for the sandbox, and the wrapper if the cluster has one.
 
+use super::build_steps::Steps;
+use super::builds::Builder;
 use super::container;
 use super::data_access;
-use super::local_task::{Cancel, LocalTask, Prepared, Watcher, report};
-use super::{builds, ports, wrapper};
-use crate::fetch::{self, FetchJob, RETRY_DELAY, TaskFiles, Unpacked};
+use super::local_task::{LocalTask, Prepared, Watcher};
+use super::uploads::fetch_files;
+use super::{ports, wrapper};
 use aurora_base::clock;
 use aurora_executor::paths;
 use aurora_executor::secrets::Secrets;
 use aurora_net::rt;
 use aurora_protocol::order::Order;
-use futures_lite::FutureExt;
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
-/// A longer download is reported, because the scheduler times out a task that stays ASSIGNED.
-const SLOW_DOWNLOAD: Duration = Duration::from_secs(2);
 /// How long a task waits for a fixed port, and the interval between checks.
 const FIXED_PORT_TIMEOUT: Duration = Duration::from_secs(5);
 const FIXED_PORT_INTERVAL: Duration = Duration::from_millis(20);
@@ -38,19 +36,29 @@ pub(super) async fn prepare(
         task.directory.path(),
     )
     .await;
-    let fetched = task.directory.path().join(paths::FETCHED);
-    let has_files = !order.uris.is_empty() || !order.runtime.files.is_empty();
-    if has_files && !fetched.exists() {
-        match fetch_files(task, &order).await {
-            None => return Ok(Prepared::Killed),
-            Some(Err(message)) => return Ok(Prepared::Failed(message)),
-            Some(Ok(unpacked)) => task.directory.mark_fetched(&unpacked)?,
+    let mut own = order.clone();
+    if order.runtime.has_build_steps() {
+        // They become a layer that tasks share.
+        own.runtime.files.clear();
+    }
+    let has_files = !own.uris.is_empty() || !own.runtime.files.is_empty();
+    if has_files && !task.directory.path().join(paths::FETCHED).exists() {
+        match fetch_files(task, &own, task.directory.sandbox()).await {
+            Ok(unpacked) => task.directory.mark_fetched(&unpacked)?,
+            Err(end) => return Ok(end),
         }
     }
     if let Some(end) = container::prepare(task, &order).await {
         return Ok(end);
     }
-    if let Some(end) = builds::prepare(task, &order, secrets, watcher).await {
+    if let Some(end) = provide_build(Builder {
+        task,
+        order: &order,
+        secrets,
+        watcher,
+    })
+    .await
+    {
         return Ok(end);
     }
     // After the downloads, during which another program may take a port.
@@ -84,6 +92,19 @@ pub(super) async fn prepare(
         })
     });
     staged.await
+}
+
+/// Returns the task's outcome if its executor is not to start.
+async fn provide_build(builder: Builder<'_>) -> Option<Prepared> {
+    let order = builder.order;
+    if order.runtime.has_build_steps() && !order.is_build_step {
+        return builder
+            .supervise(Box::pin(Steps::new(&builder).provide()))
+            .await;
+    }
+    builder
+        .supervise(builder.link_outputs(order.runtime.build.as_ref()?))
+        .await
 }
 
 /// Reserves the task's ports. Returns the task's outcome if another program holds one.
@@ -125,60 +146,4 @@ async fn claim_fixed_ports(task: &LocalTask, order: &Order) -> Option<Prepared> 
         }
         task.wait_or_woken(FIXED_PORT_INTERVAL).await;
     }
-}
-
-/// Fetches the order's files. Returns `None` if the task is killed in the meantime.
-async fn fetch_files(task: &LocalTask, order: &Order) -> Option<Result<Unpacked, String>> {
-    let cancel = Cancel(Arc::default());
-    let owner = if task.shared.builds.contains(&task.directory) {
-        // The result is kept, so earlier inputs are not needed again.
-        Some(format!("builds of {}", order.role))
-    } else {
-        let job = format!("{}/{}/{}", order.role, order.environment, order.job);
-        order.runtime.temporary.is_none().then_some(job)
-    };
-    let job = FetchJob {
-        sandbox: task.directory.sandbox(),
-        identity: order.identity.clone(),
-        uris: order.uris.clone(),
-        files: TaskFiles {
-            role: order.role.clone(),
-            owner,
-            bundles: order.runtime.files.clone(),
-            source: task.shared.config.bundles.clone(),
-            scratch: task.directory.path().to_owned(),
-        },
-        disk_mb: if order.runtime.burst.disk {
-            0
-        } else {
-            order.disk_mb
-        },
-        retry_delay: RETRY_DELAY,
-        cache: task.shared.cache.clone(),
-        is_cancelled: cancel.0.clone(),
-    };
-    let work = async {
-        let permit = task.shared.fetch_permit(&order.role).await;
-        let fetched = rt::unblock(move || {
-            let done = fetch::fetch(&job);
-            // Release the permit only now, even after a cancellation, because the fetch has occupied a thread until
-            // here.
-            drop(permit);
-            done
-        });
-        let done = fetched.await;
-        Some(done.map_err(|error| error.to_string()))
-    };
-    let killed = async {
-        task.wait_for_kill().await;
-        None
-    };
-    let slow = async {
-        if !order.runtime.files.is_empty() {
-            rt::sleep(SLOW_DOWNLOAD).await;
-            report(task, order, "Downloading and unpacking Files.".to_owned()).await;
-        }
-        std::future::pending().await
-    };
-    work.or(killed).or(slow).await
 }

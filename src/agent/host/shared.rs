@@ -181,7 +181,7 @@ impl Shared {
             docker: Docker::new(&config.containers),
             images: ImageStore::new(&config.containers, &config.work_dir),
             data: DataStore::new(config.data_dir.clone()),
-            builds: BuildStore::new(&config.work_dir),
+            builds: BuildStore::new(&config.work_dir, &config.executor_path),
             config,
             agent_id,
             tasks_dir,

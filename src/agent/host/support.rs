@@ -86,6 +86,25 @@ impl SupportMonitor {
         new
     }
 
+    /// Adds whether tasks can get their own view of this host. Blocks.
+    pub(crate) fn probe_view(&mut self, executor: &Path, tasks_dir: &Path) {
+        let Err(error) = run_probe(executor, root::PROBE_VIEW, tasks_dir) else {
+            return;
+        };
+        let need = if Uid::effective().is_root() {
+            "The agent needs CAP_SYS_ADMIN"
+        } else {
+            "Check the sysctls user.max_user_namespaces and kernel.apparmor_restrict_unprivileged_userns"
+        };
+        let obstacle = format!(
+            "the builds of edition 2 need a mount namespace: {error}. {need}, or set build_once=False"
+        );
+        log::info!("{obstacle}");
+        self.fixed
+            .obstacles
+            .insert(Capability::HostView as u32, obstacle);
+    }
+
     pub(crate) fn current(&self) -> Support {
         let (mut support, capability) = (self.fixed.clone(), Capability::PrivateNetwork);
         match &*self.network.lock() {
@@ -131,4 +150,18 @@ impl SupportMonitor {
 fn installation() -> Installation {
     let libraries = fs::metadata("/etc/ld.so.cache").and_then(|it| it.modified());
     (network::missing_packages(), libraries.ok())
+}
+
+/// Runs a subcommand of the executor that tries something in `directory`. Blocks.
+pub(super) fn run_probe(executor: &Path, name: &str, directory: &Path) -> std::io::Result<()> {
+    let output = std::process::Command::new(executor)
+        .arg(name)
+        .arg(directory)
+        .output()?;
+    if output.status.success() {
+        return Ok(());
+    }
+    Err(std::io::Error::other(
+        String::from_utf8_lossy(&output.stderr).trim(),
+    ))
 }

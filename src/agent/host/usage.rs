@@ -113,6 +113,7 @@ impl UsageTracker {
             process_restarts: tracked.restarts,
             failure: tracked.failure.clone(),
             last_probe: tracked.last_probe.clone(),
+            build: None,
         })
     }
 }

@@ -6,7 +6,7 @@ use super::usage::ReportCause;
 use aurora_base::clock::{self};
 use aurora_net::rt;
 use aurora_net::tls::ServerTls;
-use aurora_protocol::usage::{DiskSpace, TASKS_PER_REPORT, UsageReport};
+use aurora_protocol::usage::{DiskSpace, TASKS_PER_REPORT, TaskSample, UsageReport};
 use nix::sys::statvfs::statvfs;
 use std::collections::BTreeSet;
 use std::fs;
@@ -40,7 +40,12 @@ fn report(shared: &Shared, cause: ReportCause) -> UsageReport {
     let samples =
         meters.filter_map(|(task, meter)| usage.sample(task, &shared.lingering, &meter, cause));
     UsageReport {
-        tasks: samples.collect(),
+        tasks: samples
+            .map(|it| TaskSample {
+                build: shared.builds.identity(&it.task),
+                ..it
+            })
+            .collect(),
         disks: disks([&shared.config.work_dir, &shared.config.data_dir]),
         certificate_expiry: usage.certificate.get().and_then(ServerTls::expiry),
         available_memory_bytes: crate::resources::available_memory(),

@@ -1,6 +1,6 @@
 //! Finds and kills the processes that a dead executor left behind.
 //!
-//! A process belongs to the task if its `HOME` is the task's sandbox, which the executor sets and children inherit; or
+//! A process belongs to the task if its environment names the sandbox, which the executor sets and children inherit; or
 //! if it is in a session that the executor recorded and whose ID has not been reused; or if it descends from such a
 //! process. A PID alone proves nothing, because PIDs are reused.
 
@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug)]
 pub(crate) struct OrphanProcesses {
     sandbox: PathBuf,
-    marker: Vec<u8>,
+    markers: [Vec<u8>; 2],
     /// Session leaders and when they started, in clock ticks since boot.
     sessions: BTreeMap<i32, u64>,
     /// Start time of the executor; no older process belongs to the task.
@@ -26,11 +26,17 @@ impl OrphanProcesses {
     /// Describes the processes of the task in `sandbox`, whose executor started at `since_ticks` and recorded these
     /// `sessions`.
     pub(crate) fn new(sandbox: &Path, sessions: BTreeMap<i32, u64>, since_ticks: u64) -> Self {
-        let mut marker = b"HOME=".to_vec();
-        marker.extend_from_slice(sandbox.as_os_str().as_encoded_bytes());
+        let marker = |name: &str| {
+            [
+                name.as_bytes(),
+                b"=",
+                sandbox.as_os_str().as_encoded_bytes(),
+            ]
+            .concat()
+        };
         Self {
             sandbox: sandbox.to_owned(),
-            marker,
+            markers: ["HOME", aurora_executor::paths::SANDBOX_VARIABLE].map(marker),
             sessions,
             since_ticks,
         }
@@ -68,7 +74,7 @@ impl OrphanProcesses {
         let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
         environment
             .split(|byte| *byte == 0)
-            .any(|pair| pair == self.marker)
+            .any(|pair| self.markers.iter().any(|it| it == pair))
     }
 
     fn is_in_session(&self, process: &ProcessStat, all: &[ProcessStat]) -> bool {

@@ -359,6 +359,8 @@ fn capabilities(offering: &OfferState) -> Capabilities {
         Capability::DataIdentity,
         Capability::SourceDeploy,
         Capability::HttpPorts,
+        Capability::BuildSteps,
+        Capability::HostView,
     ];
     all.into_iter()
         .chain(offering.has_engine.then_some(Capability::Docker))
@@ -398,6 +400,7 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
                 machine_id: aurora_net::machine::id(),
             }),
             cgroup_error: offering.support.cgroup_error.clone(),
+            platform: crate::host::platform(),
         },
         waits_for_leader: true,
         accepts_membership: true,

@@ -209,7 +209,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
         K::ProblemsOmitted => facts.leader.leading_for < 4 * WARM_UP,
         K::KeysNotRevoked | K::KeyNotSaved | K::KeysFromImage => false,
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,
-        K::FilesLost | K::FilesCopiesMissing | K::RuntimeMissing => is_new_leader,
+        K::FilesLost | K::FilesCopiesMissing | K::RuntimeMissing | K::BuildsDiffer => is_new_leader,
         K::SecretsUnreadable | K::SecurityFile => false,
         K::DataUnusable | K::DataCopies => is_new_leader,
         K::CronFailed | K::CronMissed | K::RunFailed | K::Rollback => false,

@@ -5,7 +5,7 @@ use super::{Facts, Finding};
 use crate::hosts::live_agent;
 use aurora_model::{Capabilities, ProblemKind, Subject};
 use aurora_storage::JobRecord;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Longer than the wait before an interrupted build is repeated.
@@ -48,6 +48,12 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         facts.tables.stored_records().filter_map(|it| {
             missing_runtime(facts, it, &offered).or_else(|| failed_build(facts, it))
         }),
+    );
+    found.extend(
+        facts
+            .tables
+            .stored_records()
+            .filter_map(|it| differing_builds(facts, it)),
     );
     found
 }
@@ -117,6 +123,53 @@ fn failed_build(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
     Some(finding.with_detail(Some(&failure)).after(grace))
 }
 
+/// Finds instances that kept running while their build was deleted, or repeated because no connected host had it.
+fn differing_builds(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
+    if !record.current().job.task.runtime.has_build_steps() {
+        return None;
+    }
+    let (job, mut deleted) = (record.key(), Vec::new());
+    let mut recipes = BTreeMap::<_, BTreeMap<_, Vec<_>>>::new();
+    for task in facts.tables.active_tasks_of_job(job) {
+        if let Some(build) = facts.usage.of_task(task).and_then(|it| it.build) {
+            let instance = task.instance.to_string();
+            deleted.extend(build.is_deleted.then(|| instance.clone()));
+            let results = recipes.entry(build.recipe).or_default();
+            results.entry(build.result).or_default().push(instance);
+        }
+    }
+    let names = |all: &Vec<String>| list(all.iter().map(String::as_str));
+    let (summary, detail) = if deleted.is_empty() {
+        let results = recipes.into_values().find(|it| it.len() > 1)?;
+        let groups = Vec::from_iter(results.values().map(names)).join("; ");
+        let detail = format!(
+            "it was repeated while no connected host had it; instances by result: {groups}"
+        );
+        (
+            format!("the instances of {job} run different results of its build"),
+            detail,
+        )
+    } else {
+        (
+            format!("the build of {job} was deleted from a host that runs it"),
+            format!("instances that have lost their files: {}", names(&deleted)),
+        )
+    };
+    let remedy = format!("Run 'aurora restart {job}'.");
+    let finding = Finding::new(
+        ProblemKind::BuildsDiffer,
+        Subject::Job(job.clone()),
+        &summary,
+        remedy,
+    );
+    Some(
+        finding
+            .with_detail(Some(&detail))
+            .critical_if(!deleted.is_empty())
+            .after(GRACE),
+    )
+}
+
 /// Finds a job whose hosts no longer support its container, or a cron job that no host could run.
 fn missing_runtime(
     facts: &Facts<'_>,
@@ -124,7 +177,7 @@ fn missing_runtime(
     offered: &[Capabilities],
 ) -> Option<Finding> {
     let (job, config, tables) = (record.key(), &record.current().job.task, facts.tables);
-    if config.container.is_plain() {
+    if config.container.is_plain() && !config.runtime.has_build_steps() {
         return None;
     }
     // If every host supports the container, the job's tasks need not be visited.

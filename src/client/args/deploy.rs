@@ -49,6 +49,9 @@ pub(crate) struct Deploy {
     /// return once the last service serves, and leave its watch to the scheduler
     #[argh(switch)]
     pub no_watch: bool,
+    /// run all builds again, with empty caches, and deploy the results as a new version
+    #[argh(switch)]
+    pub rebuild: bool,
     /// timeout for a task to be scheduled or to become ready (default: 5m)
     #[argh(option, arg_name = "duration")]
     pub timeout: Option<Span>,

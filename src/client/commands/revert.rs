@@ -171,8 +171,17 @@ fn build_version(
     let number = number.or(found.previous_good_version);
     let target = found.versions.iter().filter(|it| Some(it.number) == number);
     let remedy = "\nNothing was changed. If the host is at fault, repair it or run 'aurora host drain' for it.";
-    target
-        .flat_map(|it| &it.configuration)
-        .try_for_each(|it| job_build::provide(session, key, it, DEFAULT_TIMEOUT))
-        .map_err(|it| CommandError::new(it.exit, it.message + remedy))
+    for mut config in target.filter_map(|it| it.configuration.clone()) {
+        if let Some(runtime) = config
+            .task_config
+            .as_mut()
+            .and_then(|it| it.runtime.as_mut())
+        {
+            // Otherwise it would inherit that of the current version.
+            runtime.rebuild_id.get_or_insert(0);
+        }
+        job_build::provide(session, key, &config, DEFAULT_TIMEOUT)
+            .map_err(|it| CommandError::new(it.exit, it.message + remedy))?;
+    }
+    Ok(())
 }

@@ -92,7 +92,7 @@ fn wait_until_running(
             let reason = message.unwrap_or("It has terminated.");
             let mut text = format!("The temporary task did not start on {host}: {reason}");
             if config_of(&task)
-                .and_then(|it| it.runtime.as_ref()?.build.as_ref())
+                .and_then(|it| it.runtime.as_ref()?.builds().next())
                 .is_some()
             {
                 text = format!("{text}\nFor the output of its build, run: aurora task logs {key}");

@@ -28,6 +28,10 @@ impl IgnoreFile {
         Self::parse(".DS_Store\n._*", Path::new("")).expect("the patterns are valid")
     }
 
+    pub(super) fn dependencies() -> Self {
+        Self::parse("node_modules\n.venv", Path::new("")).expect("the patterns are valid")
+    }
+
     /// Reads the ignore file in `directory`. A missing file has no patterns.
     pub(super) fn load(directory: &Path, base: &Path) -> Result<Self, String> {
         let path = &directory.join(FILE_NAME);

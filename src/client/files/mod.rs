@@ -13,7 +13,7 @@ mod tests;
 pub(crate) use archive::Archive;
 
 use crate::exit::{CommandError, Exit};
-use crate::jobfile::{LoadedJob, LoadedKey, templates};
+use crate::jobfile::{LoadedJob, LoadedKey, build_steps, templates};
 use crate::session::Session;
 use crate::transport::scheduler::Upload;
 use archive::Usage;
@@ -53,8 +53,15 @@ pub(crate) fn pack(
     let base = job_file.parent().filter(|it| !it.as_os_str().is_empty());
     let (base, outputs) = (base.unwrap_or(Path::new(".")), build_outputs(job));
     let key = job.key.clone();
+    let has_steps = job
+        .config
+        .task_config
+        .iter()
+        .flat_map(|it| &it.runtime)
+        .any(|it| it.build_steps.is_some());
     let mut packed = |given: &str, to: Option<&str>| {
         let mut tree = Tree::new(base, given)?;
+        tree.omits_dependencies = has_steps;
         if let Some(to) = to {
             tree = tree.moved(to)?;
         }
@@ -77,12 +84,15 @@ pub(crate) fn pack(
         });
         job.archives.push(archive);
     }
-    for given in strings(&job.job["build"]["inputs"].clone()) {
-        let failed = |reason| invalid(&key, &format!("Build input '{given}': {reason}"));
-        let archive = packed(given, None).map_err(failed)?;
-        let build = runtime_mut(job).build.get_or_insert_default();
-        build.inputs.push(archive.bundle());
-        job.archives.push(archive);
+    for (at, step) in build_steps(&job.job).to_vec().iter().enumerate() {
+        for given in strings(&step["inputs"]) {
+            let failed = |reason| invalid(&key, &format!("Build input '{given}': {reason}"));
+            let archive = packed(given, None).map_err(failed)?;
+            if let Some(build) = runtime_mut(job).builds_mut().nth(at) {
+                build.inputs.push(archive.bundle());
+            }
+            job.archives.push(archive);
+        }
     }
     for (_, warning) in job.unused_ports.drain(..) {
         session.ctx.warn(&warning);
@@ -103,7 +113,10 @@ fn strings(list: &Value) -> impl Iterator<Item = &str> {
 }
 
 fn build_outputs(job: &LoadedJob) -> Vec<PathBuf> {
-    let outputs = strings(&job.job["build"]["output"]).map(tree::normalized);
+    let outputs = build_steps(&job.job)
+        .iter()
+        .flat_map(|it| strings(&it["output"]))
+        .map(tree::normalized);
     outputs.filter(|it| !it.as_os_str().is_empty()).collect()
 }
 

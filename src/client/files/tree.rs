@@ -26,6 +26,8 @@ pub(super) struct Tree {
     pub mount: Option<PathBuf>,
     /// Sandbox paths that are left out.
     excluded: Vec<PathBuf>,
+    /// Whether locally installed dependencies are left out, because they would mix with those of the build.
+    pub omits_dependencies: bool,
 }
 
 /// A file, directory, symbolic link or special file in a [`Tree`].
@@ -63,6 +65,7 @@ impl Tree {
             name,
             mount: None,
             excluded: Vec::new(),
+            omits_dependencies: false,
         })
     }
 
@@ -124,6 +127,10 @@ impl Tree {
         }
         // Not on Linux, where existing uploads would change.
         let mut ignores = Vec::from_iter(cfg!(target_os = "macos").then(IgnoreFile::finder));
+        // A path that the job names is meant with all its content.
+        if self.omits_dependencies && !self.name.iter().any(|it| it == "node_modules") {
+            ignores.push(IgnoreFile::dependencies());
+        }
         ignores.push(IgnoreFile::load(&self.base, Path::new(""))?);
         for name in parents(&self.name) {
             ignores.push(IgnoreFile::load(&self.base.join(name), name)?);

@@ -308,3 +308,12 @@ pub(crate) fn list(request: &LoadRequest) -> Result<Vec<LoadedKey>, LoadError> {
 
 #[cfg(test)]
 mod tests;
+
+/// Returns the `Build` of a rendered job, or each of its steps.
+pub(crate) fn build_steps(job: &Value) -> &[Value] {
+    match &job["build"] {
+        Value::Null => &[],
+        Value::Array(steps) => steps,
+        one => std::slice::from_ref(one),
+    }
+}

@@ -2,7 +2,7 @@
 
 In that file, each struct maps its attributes to "Type", "required Type" or ["Type", DEFAULT]. A type is either
 a primitive or defined earlier; "[Type]" is a list, "{Type}" a map with string keys, and "One | Other" a choice.
-A list in place of a struct is an Enum.
+"Type..." is one value or a list. A list in place of a struct is an Enum.
 
 The prefix "extension" marks an attribute that Apache Aurora does not have. Older files use the same names for their
 own bindings and attributes, so references never resolve to an extension. A struct that has only extensions takes
@@ -41,6 +41,8 @@ def _build_types(table):
             return List(kind(words[1:-1]))
         if words[0] == "{":
             return Map(String, kind(words[1:-1]))
+        if words.endswith("..."):
+            return Choice([kind(words[:-3]), ShortList(kind(words[:-3]))])
         if " | " in words:
             return Choice([kind(one) for one in words.split(" | ")])
         return types[words]

@@ -67,6 +67,9 @@ pub(crate) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Result<Loade
     check_environment(args, &jobs)?;
     check_ports(&jobs)?;
     let rerun = rerun(args, &jobs)?;
+    if args.rebuild {
+        request_rebuild(&mut jobs)?;
+    }
     if !args.no_pin {
         super::pin::pin_all(session, &mut jobs)?;
     }
@@ -78,6 +81,25 @@ pub(crate) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Result<Loade
         rerun,
         lacks_edition: file.lacks_edition,
     })
+}
+
+/// Gives all jobs the same new ID, so that those with the same build still share it.
+fn request_rebuild(jobs: &mut [(ClusterJob, LoadedJob)]) -> Result<(), CommandError> {
+    // The time, so that a new job inherits the latest.
+    let id = aurora_base::clock::wall().as_ms();
+    let runtimes = jobs
+        .iter_mut()
+        .filter_map(|(_, job)| job.config.task_config.as_mut()?.runtime.as_mut());
+    let mut built = runtimes
+        .filter(|it| it.builds().next().is_some())
+        .peekable();
+    if built.peek().is_none() {
+        return Err(CommandError::parameter(
+            "--rebuild needs a job with a build, and none is selected",
+        ));
+    }
+    built.for_each(|it| it.rebuild_id = Some(id));
+    Ok(())
 }
 
 /// Returns the parts of a key from `--environment`, or else from the first selector that has them.

@@ -492,6 +492,7 @@ impl Step {
         let result = session.call_ok(&self.key.cluster, &request, Retry::Always, heading);
         if let Some(ResponseResult::PopulateJobResult(found)) = result? {
             self.misfit = found.misfit.zip(found.misfit_reason);
+            self.hints.extend(found.build_note);
         }
         Ok(())
     }

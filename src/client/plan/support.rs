@@ -28,6 +28,12 @@ fn level_5_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
 }
 
 fn level_7_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
+    if runtime.build_steps.is_some() {
+        return Some("build_once=True, the default of edition 2");
+    }
+    if runtime.rebuild_id.is_some() {
+        return Some("a build to repeat with --rebuild");
+    }
     let has_http = runtime.expose.iter().any(|it| it.is_http.is_some());
     has_http.then_some("an HTTP port, the default of edition 2")
 }
@@ -86,6 +92,8 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<()
         image_process: runtime.and_then(|it| it.image_process.clone()),
         stop_timeout_secs: runtime.and_then(|it| it.stop_timeout_secs),
         network: runtime.and_then(|it| it.network.clone()),
+        // It also stands in for the steps, which may need uploads and secrets.
+        rebuild_id: runtime.and_then(|it| it.rebuild_id.or(it.build_steps.as_ref().map(|_| 1))),
         is_per_host: runtime.and_then(|it| it.is_per_host),
         has_no_new_privileges: runtime.and_then(indirect_feature).map(|_| true),
         expose: runtime

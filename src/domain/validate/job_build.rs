@@ -7,26 +7,40 @@ use aurora_model::{Build, RuntimeConfig};
 use std::path::Path;
 
 const COMMAND_BYTES_MAX: usize = 64 << 10;
+/// Each is a layer of the sandbox.
+const STEPS_MAX: usize = 32;
 
 /// `data` is that of the job's executor.
 pub(super) fn check(runtime: &RuntimeConfig, data: &str) -> Result<(), Invalid> {
-    let Some(Build {
-        command,
-        inputs,
-        outputs,
-        env,
-    }) = &runtime.build
-    else {
+    if !runtime.has_build() {
         return Ok(());
-    };
-    if command.trim().is_empty() || command.contains('\0') || outputs.is_empty() {
-        return reject("Build needs a command without NUL, and an output.");
     }
+    if runtime.build.is_some() && runtime.has_build_steps() {
+        return reject("A job cannot have both build and buildSteps.");
+    }
+    check_count("steps of the build", runtime.build_steps.len(), STEPS_MAX)?;
     if JobData::parse(data)
         .into_processes()
         .any(|it| it.name == Build::PROCESS)
     {
         return reject("The log of Build is named 'build'; rename the process of that name.");
+    }
+    runtime.builds().try_for_each(|it| check_build(it, runtime))
+}
+
+fn check_build(build: &Build, runtime: &RuntimeConfig) -> Result<(), Invalid> {
+    let Build {
+        command,
+        inputs,
+        outputs,
+        env,
+        ..
+    } = build;
+    if command.trim().is_empty() || command.contains('\0') {
+        return reject("The command of a Build must not be empty or contain NUL.");
+    }
+    if outputs.is_empty() && !runtime.has_build_steps() {
+        return reject("A Build that runs on each host needs an output.");
     }
     check_count(
         "bytes in the command of Build",

@@ -149,7 +149,7 @@ fn check_for_mesos(runtime: &RuntimeConfig) -> Result<(), Invalid> {
             "A job without processes",
             "its agents do not pass the image's configuration to the executor",
         )
-    } else if runtime.build.is_some() {
+    } else if runtime.has_build() {
         ("Build", "its agents do not keep the results")
     } else if runtime.burst != aurora_model::Burst::default() {
         return reject(

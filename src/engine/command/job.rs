@@ -61,6 +61,8 @@ pub struct TemporaryCommand {
 pub enum TemporaryKind {
     /// Run the build of a job that is about to be deployed, on each of its hosts.
     Build(JobConfiguration),
+    /// Keep the build of this job running, for which a client waits. The key is that of its tasks.
+    AwaitBuild(JobKey),
     /// Host one command.
     Run {
         /// The job whose current version the task gets.

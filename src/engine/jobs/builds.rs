@@ -44,23 +44,27 @@ pub(crate) struct Progress {
 
 impl Builds {
     pub(crate) fn of(tables: &Tables, config: &TaskConfig) -> Self {
-        let (job, mut builds) = (&config.job, Self::default());
-        let Some(first) = config.runtime.build.as_ref().and_then(|_| key(job, "")) else {
+        let mut builds = Self::default();
+        if !config.runtime.has_build() {
             return builds;
-        };
-        let keys = tables.jobs_from(Some(&first)).map(|it| it.0);
-        let keys = keys.take_while(|it| it.sort_key().starts_with(first.sort_key()));
-        let own = keys.filter(|it| *it != job && tables.owning_job(it) == job);
-        for task in own.flat_map(|it| tables.tasks_of_job(it)) {
+        }
+        for task in tables
+            .temporary_tasks_of(&config.job)
+            .filter(|it| is_build(it))
+        {
             let Some(agent) = (task.agent.clone()).filter(|_| has_same_build(&task.config, config))
             else {
                 continue;
             };
             let was_drained = task.events.iter().any(|it| it.cause == Some(Cause::Drain));
+            // A host that returns only has to receive the result.
+            let was_left =
+                config.runtime.has_build_steps() && cause(task) == Some(Cause::AgentLost);
             let known = builds.ended.get(&agent);
             if task.status.is_active() {
                 builds.active.insert(agent);
             } else if !was_drained
+                && !was_left
                 && known.is_none_or(|it| it.last_event_at() <= task.last_event_at())
             {
                 builds.ended.insert(agent, Arc::clone(task));
@@ -115,12 +119,15 @@ impl Builds {
         let Some(key) = key.filter(|it| step.tables.job(it).is_none()) else {
             return;
         };
-        let config = Arc::new(build_config(config, &key));
-        // A token may have been revoked since the deploy. Unreadable secrets are reported elsewhere.
-        let config = secrets::with_current_versions(step, &config).unwrap_or(config);
+        let mut config = Arc::new(build_config(config, &key));
+        // A token may have been revoked since the deploy. For steps, another version would be another build.
+        if !config.runtime.has_build_steps() {
+            // Unreadable secrets are reported elsewhere.
+            config = secrets::with_current_versions(step, &config).unwrap_or(config);
+        }
         for (instance, host) in (0..).zip(hosts) {
             // Only a shortage of ports fails a launch, and a build has none.
-            launch(step, &config, instance, host, Cause::CreateJob.into()).unwrap_or_default();
+            launch(step, &config, instance, host, Cause::Update.into()).unwrap_or_default();
         }
     }
 }
@@ -145,10 +152,15 @@ pub(crate) fn is_build(task: &ScheduledTask) -> bool {
 }
 
 /// Returns the configuration of a job with a build, if it can start a task without a command from its user.
-fn standing<'r>(tables: &Tables, record: &'r JobRecord) -> Option<&'r TaskConfig> {
+pub(super) fn standing<'r>(tables: &Tables, record: &'r JobRecord) -> Option<&'r TaskConfig> {
     let (job, config) = (record.key(), &*record.current().job.task);
-    config.runtime.build.as_ref()?;
-    let is_serving = config.is_service && tables.active_tasks_of_job(job).next().is_some();
+    if !config.runtime.has_build() {
+        return None;
+    }
+    let is_serving = config.is_service
+        && tables
+            .active_tasks_of_job(job)
+            .any(|it| it.status != ScheduleStatus::Killing);
     (is_serving || tables.cron_job(job).is_some()).then_some(config)
 }
 
@@ -168,7 +180,9 @@ pub(crate) fn drain_wait(
     task: &ScheduledTask,
 ) -> Option<Progress> {
     let (config, runtime) = (&task.config, &task.config.runtime);
-    runtime.build.as_ref()?;
+    if !runtime.has_build() {
+        return None;
+    }
     let request = tables.maintenance(task.host.as_ref()?)?;
     let is_moved = runtime.temporary.is_none() && !runtime.is_per_host && !tables.is_pinned(task);
     if !is_moved || task.status != ScheduleStatus::Running || request.timeout_secs <= 0 {
@@ -188,6 +202,29 @@ pub(crate) fn drain_wait(
 }
 
 impl View {
+    /// Names the groups of hosts that each need a build of their own, if there are several.
+    pub fn build_note(&self, tables: &Tables, config: &TaskConfig, count: u32) -> Option<String> {
+        if !config.runtime.has_build_steps() {
+            return None;
+        }
+        let (connections, mut platforms) = (self.connections(), BTreeMap::<_, Vec<_>>::new());
+        for host in build_hosts(tables, &connections, config, 0..count) {
+            let name = host.profile.platform.name(config.container.has_image());
+            platforms.entry(name).or_default().push(&*host.host);
+        }
+        let groups = Vec::from_iter(
+            platforms
+                .iter()
+                .map(|(name, hosts)| format!("{name} ({})", hosts.join(", "))),
+        );
+        (groups.len() > 1).then(|| {
+            format!(
+                "each kind of host gets a build of its own, and the results may differ: {}",
+                groups.join("; ")
+            )
+        })
+    }
+
     /// Describes a failure of the job's build on a host that may have to run it, and whether it was only interrupted.
     pub fn failed_build(&self, tables: &Tables, record: &JobRecord) -> Option<(String, bool)> {
         let (config, connections) = (standing(tables, record)?, self.connections());
@@ -195,8 +232,11 @@ impl View {
         let hosts = build_hosts(tables, &connections, config, instances);
         let builds = Builds::of(tables, config);
         let failures = hosts.iter().filter_map(|it| {
-            let is_interrupted = builds.ended.get(&it.agent)?.status == ScheduleStatus::Lost;
-            Some((builds.failure(&it.agent)?, is_interrupted))
+            match builds.ended.get(&it.agent)?.status {
+                // It ended with a stop of its job, which says nothing about the host.
+                ScheduleStatus::Killed => None,
+                status => Some((builds.failure(&it.agent)?, status == ScheduleStatus::Lost)),
+            }
         });
         failures.min_by_key(|it| it.1)
     }
@@ -217,8 +257,9 @@ impl Engine {
         }
     }
 
-    /// Starts the builds that hosts lack.
+    /// Starts the builds that hosts lack, and ends those that nothing needs.
     pub(crate) fn review_builds(&mut self, now: Now) {
+        self.end_abandoned_builds(now);
         let (tables, connections) = (self.head.clone(), self.connections(now));
         for record in tables.stored_records() {
             let Some(config) = standing(&tables, record) else {

@@ -1,5 +1,6 @@
 //! What a job has besides its tasks: schedules, builds, secrets, ports and quotas of storage.
 
+pub(crate) mod abandoned_builds;
 pub(crate) mod builds;
 pub(crate) mod cron;
 pub(crate) mod cron_runs;

@@ -166,7 +166,7 @@ impl<'e> PlacementContext<'e> {
         }
         let group = search.group;
         // A task starts sooner on a host that has its build, which may even fail on another.
-        let needs_build = Cell::new(demand.config.runtime.build.is_some());
+        let needs_build = Cell::new(demand.config.runtime.has_build());
         let query = Search {
             demand: *demand,
             limits,

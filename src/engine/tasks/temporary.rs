@@ -8,7 +8,7 @@ use crate::command::{Command, TemporaryCommand, TemporaryKind, UpdateCommand};
 use crate::data::{check_shared, pinned_among};
 use crate::hosts::strays::Strays;
 use crate::jobs::per_host::Connections;
-use crate::jobs::{builds, secrets};
+use crate::jobs::{abandoned_builds, builds, secrets};
 use crate::placement::attempts::free_ports;
 use crate::step::{Reason, Step};
 use aurora_base::clock::Now;
@@ -35,6 +35,10 @@ const HISTORY_PER_JOB: usize = 5;
 
 pub(crate) fn run(step: &mut Step<'_>, command: &TemporaryCommand) -> Result<Reply, Reply> {
     let key = &command.key;
+    if let TemporaryKind::AwaitBuild(job) = &command.kind {
+        abandoned_builds::renew(step, key, job);
+        return Ok(Reply::ok());
+    }
     if step.tables.job(key).is_some() || step.tables.job_record(key).is_some() {
         let message = format!("Job {key} already exists; run the command again.");
         return Err(Reply::invalid(message));
@@ -52,6 +56,7 @@ pub(crate) fn run(step: &mut Step<'_>, command: &TemporaryCommand) -> Result<Rep
                 launch(step, &config, instance, host, reason())?;
             }
         }
+        TemporaryKind::AwaitBuild(_) => {}
         TemporaryKind::Run { job, instance } => {
             let record = step.tables.job_record(job);
             let missing = || Reply::invalid(format!("Job {job} does not exist."));

@@ -193,3 +193,53 @@ fn restart() -> Command {
         user: "me".to_owned(),
     }
 }
+
+#[test]
+fn build_ends_with_the_update_that_needed_it() {
+    let mut world = grown();
+    world.skip(100);
+    end_build(&mut world, "b", TaskState::Finished);
+    let update = world.started(&start(service("j", "two"), 1, guarded(1)));
+    world.skip(1);
+    world.skip(100);
+    assert_eq!(building(&world, "b").len(), 1);
+    end_build(&mut world, "a", TaskState::Failed);
+    assert_eq!(world.conclude(&update).0, UpdateStatus::RolledBack);
+    world.skip(2);
+    assert!(building(&world, "b").is_empty());
+}
+
+#[test]
+fn build_ends_without_its_client() {
+    use crate::command::{TemporaryCommand, TemporaryKind};
+    let request = |name, kind| {
+        Command::Temporary(Box::new(TemporaryCommand {
+            key: key(name),
+            kind,
+            user: aurora_model::UNSECURE.to_owned(),
+        }))
+    };
+    let build = |command| {
+        TemporaryKind::Build(aurora_storage::JobVersion::configuration(
+            &Arc::new(service("j", command)),
+            1,
+        ))
+    };
+    let mut world = cluster(&["a"]);
+    world.submit(&request("j-build-old", build("one")));
+    world.skip(100);
+    assert_eq!(
+        hosts(&world, "j-build-old"),
+        ["a"],
+        "an old client sends no heartbeat"
+    );
+    world.submit(&request("j-build-new", build("two")));
+    for _ in 0..5 {
+        world.submit(&request("j-build-new", TemporaryKind::AwaitBuild(key("j"))));
+        world.skip(20);
+    }
+    assert!(hosts(&world, "j-build-old").is_empty());
+    assert_eq!(hosts(&world, "j-build-new"), ["a"]);
+    world.skip(11);
+    assert!(building(&world, "a").is_empty());
+}

@@ -351,7 +351,7 @@ fn host_that_stays_down_does_not_reach_a_short_deadline() {
         service.deploy(
             2,
             UpdateSettings {
-                progress_deadline_secs: deadline,
+                progress_deadline_secs: Some(deadline),
                 ..switch(3)
             },
         );

@@ -22,7 +22,7 @@ impl Engine {
             .filter_map(|it| it.host.as_ref());
         let mut must_move = || hosts.any(|it| self.head.maintenance(it).is_some());
         let desired = update.desired.as_ref().filter(|new| {
-            new.config.runtime.build.is_some()
+            new.config.runtime.has_build()
                 && status == UpdateStatus::RollingForward
                 && record.instance_events().is_empty()
                 && (update.initial.iter()).any(|old| {

@@ -28,7 +28,8 @@ pub(super) fn nearest_reasons<'a>(
     config: &TaskConfig,
 ) -> Vec<PendingReason> {
     let mut reasons = nearest.reasons();
-    let hosts = hosts.take_while(|_| !config.container.is_plain());
+    let hosts =
+        hosts.take_while(|_| !config.container.is_plain() || config.runtime.has_build_steps());
     let obstacles = hosts.filter(|it| it.connected).filter_map(|it| {
         let lacking = it.profile.capabilities.lacking(config)?;
         Some((

@@ -51,7 +51,7 @@ impl Entry {
     }
 
     /// Returns the target of a symlink.
-    pub(crate) fn read_link(&self) -> io::Result<PathBuf> {
+    pub fn read_link(&self) -> io::Result<PathBuf> {
         let target = fs::readlinkat(&self.parent, &self.name, Vec::new())?;
         Ok(OsStr::from_bytes(target.as_bytes()).into())
     }
@@ -138,9 +138,14 @@ impl Entry {
 
     /// Sets the access and modification times, in seconds since the epoch.
     pub fn set_times(&self, seconds: i64) -> io::Result<()> {
+        self.set_exact_times((seconds, 0))
+    }
+
+    /// Like [`Self::set_times`], with nanoseconds.
+    pub fn set_exact_times(&self, (seconds, nanoseconds): (i64, i64)) -> io::Result<()> {
         let time = Timespec {
             tv_sec: seconds,
-            tv_nsec: 0,
+            tv_nsec: nanoseconds,
         };
         let times = Timestamps {
             last_access: time,
@@ -170,6 +175,11 @@ impl Entry {
         loop {
             if let Some(name) = pending.pop() {
                 if !remove_leaf(&current, &name)? {
+                    if !rustix::process::geteuid().is_root() {
+                        // It may be closed even to its owner. If it belongs to another user, the removal fails.
+                        fs::chmodat(&current, &name, Mode::RWXU, AtFlags::empty())
+                            .unwrap_or_default();
+                    }
                     let child = open_directory(&current, &name)?;
                     ancestors.push((id(&current)?, name, pending));
                     pending = remove_leaves(&child)?;
@@ -219,10 +229,6 @@ fn remove_leaf(parent: &impl AsFd, name: &OsStr) -> io::Result<bool> {
 
 /// Removes all leaves of a directory, and returns the remaining names.
 fn remove_leaves(directory: &File) -> io::Result<Vec<OsString>> {
-    if !rustix::process::geteuid().is_root() {
-        // The directory may be read-only. If it belongs to another user, the removal reports the error.
-        fs::fchmod(directory, Mode::RWXU).unwrap_or_default();
-    }
     let mut remaining = Vec::new();
     for entry in Dir::read_from(directory)? {
         let entry = entry?;

@@ -31,5 +31,5 @@ pub use owner::transfer_ownership;
 pub use resolve::Root;
 #[cfg(any(test, feature = "testing"))]
 pub mod fixture;
-pub(crate) use user::{as_owner, exists_for};
-pub use user::{as_user, open_as_owner};
+pub(crate) use user::exists_for;
+pub use user::{as_owner, as_user, open_as_owner};

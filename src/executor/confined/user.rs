@@ -32,10 +32,7 @@ pub fn open_as_owner(sandbox: &Path, path: &Path) -> io::Result<File> {
 }
 
 /// Runs `work` beneath a sandbox, as its owner.
-pub(crate) fn as_owner<T>(
-    sandbox: &Path,
-    work: impl FnOnce(Root) -> io::Result<T>,
-) -> io::Result<T> {
+pub fn as_owner<T>(sandbox: &Path, work: impl FnOnce(Root) -> io::Result<T>) -> io::Result<T> {
     let root = Root::beneath(sandbox)?;
     let owner = rustix::fs::fstat(&root.directory)?;
     let is_foreign = process::geteuid().is_root() && owner.st_uid != 0;

@@ -36,7 +36,11 @@ impl Namespaces {
     /// Opens the namespaces of process `pid`.
     pub(crate) fn of(pid: &str) -> io::Result<Self> {
         let mut found = Vec::new();
-        for name in NAMES {
+        // An executor without root owns its mounts through a user namespace.
+        let user = (!nix::unistd::Uid::effective().is_root()
+            && Path::new("/proc/self/ns/user").exists())
+        .then_some("user");
+        for name in user.into_iter().chain(NAMES) {
             let path = Path::new("/proc").join(pid).join("ns").join(name);
             if fs::read_link(&path)? != fs::read_link(format!("/proc/self/ns/{name}"))? {
                 found.push((name, File::open(path)?));

@@ -6,7 +6,7 @@ use nix::libc;
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::waitpid;
-use nix::unistd::{ForkResult, Pid, getpid, getppid, pause};
+use nix::unistd::{ForkResult, Gid, Pid, Uid, getpid, getppid, pause};
 use rustix::process::{PidfdFlags, pidfd_open};
 use std::fs::{self, File};
 use std::io;
@@ -97,5 +97,25 @@ pub(crate) fn on_own_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send
         thread
             .join()
             .unwrap_or_else(|it| std::panic::resume_unwind(it))
+    })
+}
+
+/// Without root, moves this single-threaded process into a user namespace, which allows `chroot` and `mount`.
+pub fn acquire_capabilities() -> io::Result<()> {
+    let (uid, gid) = (Uid::effective(), Gid::effective());
+    if uid.is_root() {
+        return Ok(());
+    }
+    // SAFETY: this flag affects neither memory nor descriptors.
+    let unshared = Errno::result(unsafe { libc::unshare(libc::CLONE_NEWUSER) });
+    let entered = unshared.map_err(io::Error::from).and_then(|_| {
+        fs::write("/proc/self/setgroups", "deny")?;
+        fs::write("/proc/self/uid_map", format!("{uid} {uid} 1"))?;
+        fs::write("/proc/self/gid_map", format!("{gid} {gid} 1"))
+    });
+    entered.map_err(|error| {
+        io::Error::other(format!(
+            "cannot create a user namespace ({error}); allow unprivileged user namespaces, or run the agent as root"
+        ))
     })
 }

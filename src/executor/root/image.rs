@@ -1,5 +1,6 @@
 //! Mounts an image and makes it the root directory.
 
+use super::overlay::{Overlay, SandboxLayers, create_directory, map_ids, open_layers};
 use super::system::{self, Devices, mount_new};
 use super::volume::FileKind;
 use super::{ImageSpec, NONE, UNPRIVILEGED};
@@ -13,17 +14,14 @@ use aurora_protocol::order::Identity;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::unistd::{chdir, fchdir, pivot_root};
-use rustix::fs::{Mode, OFlags, open, openat};
-use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, File, Permissions};
-use std::io::{self, ErrorKind, Write};
-use std::os::fd::{AsRawFd, OwnedFd};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt, chown};
+use std::fs::{self, File, Permissions};
+use std::io::{self, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::Path;
 
 /// The host's configuration of name resolution.
 pub(crate) const NETWORK_FILES: [&str; 3] = ["/etc/resolv.conf", "/etc/hosts", "/etc/hostname"];
-const DIRECTORY: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
 
 /// The namespaces of an image that runs as built.
 pub(super) struct IdMapping {
@@ -83,25 +81,45 @@ impl ImageSpec {
         image_user: &str,
         volumes: &[(&Path, FileKind)],
         network_files: Vec<(&'static Path, String)>,
+        layers: &SandboxLayers,
     ) -> io::Result<Option<IdMapping>> {
         let task = std::env::current_dir()?;
         let sandbox = task.join(paths::SANDBOX);
-        let take_sandbox = || take(&sandbox)?.restrict(false);
-        let (task_tree, alias_tree) = (take(&task)?.restrict(false)?, take_sandbox()?);
+        let task_tree = take(&task)?.restrict(false)?;
         let network_files = NetworkFile::take_all(network_files, ids.is_some())?;
         let devices = Devices::take()?;
-        let as_built = match ids {
-            Some(ids) => Some((ids, ids.create_namespace()?, take_sandbox()?)),
-            None => None,
+        let file = ids.map(IdRange::create_namespace).transpose()?;
+        self.mount(&task.join(paths::LAYER), ids.zip(file.as_ref()), "")?;
+        let mut mapping = None;
+        if let Some((ids, file)) = ids.zip(file) {
+            // ORDER: before /proc is mounted, into which the image's /etc/passwd could be a symlink.
+            let user = ids.to_host(&image_user::resolve(
+                image_user,
+                &Root::chroot(Path::new("."))?,
+            )?)?;
+            let namespace = UserNamespace { file, ids, user };
+            let role_files = namespace.exchange_with(role)?;
+            layers.mount(&task, Some(&role_files))?;
+            mapping = Some(IdMapping {
+                namespace,
+                role_files,
+            });
+        }
+        let take_sandbox = || {
+            let tree = take(&sandbox)?.restrict(false)?;
+            // An overlay cannot be mapped, so its layers are.
+            if let Some(mapping) = &mapping
+                && layers.layers.is_empty()
+            {
+                map_ids(&tree, &mapping.role_files, &sandbox)?;
+            }
+            io::Result::Ok(tree)
         };
-        let layer_ids = as_built.as_ref().map(|(ids, file, _)| (*ids, file));
-        self.mount(&task.join(paths::LAYER), layer_ids, "")?;
+        let alias_tree = take_sandbox()?;
+        let shared_tree = ids.map(|_| take_sandbox()).transpose()?;
         pivot_root(".", ".")?;
         umount2(".", MntFlags::MNT_DETACH)?;
         chdir("/")?;
-        // ORDER: before /proc is mounted, into which the image's /etc/passwd could be a symlink.
-        let resolve = |ids: IdRange| ids.to_host(&image_user::resolve(image_user)?);
-        let user = ids.map(resolve).transpose()?;
         let alias = Path::new(paths::SANDBOX_ALIAS);
         let (task_target, alias_target) = create_as_root(ids, || {
             system::mount_all(devices, ids)?;
@@ -124,18 +142,8 @@ impl ImageSpec {
         })?;
         let task_mount = attach(task_tree, task_target).map_err(named(&task))?;
         fchdir(&task_mount)?;
-        let mut mapping = None;
-        if let Some(((ids, file, sandbox_tree), user)) = as_built.zip(user) {
-            let namespace = UserNamespace { file, ids, user };
-            let role_files = namespace.exchange_with(role)?;
-            for tree in [&sandbox_tree, &alias_tree] {
-                map_ids(tree, &role_files, &sandbox)?;
-            }
-            share_sandbox(sandbox_tree, role).map_err(named(&sandbox))?;
-            mapping = Some(IdMapping {
-                namespace,
-                role_files,
-            });
+        if let Some(tree) = shared_tree {
+            share_sandbox(tree, role).map_err(named(&sandbox))?;
         }
         attach(alias_tree, alias_target).map_err(named(alias))?;
         Ok(mapping)
@@ -170,28 +178,11 @@ impl ImageSpec {
         let work = create_directory(&own.join("work"), 0o700)?;
         let merged = own.join("all");
         create_directory(&merged, 0o755)?;
-        let mut store = open(&self.store, DIRECTORY, Mode::empty()).map_err(named(&self.store))?;
-        if let Some((ids, namespace)) = mapping {
+        if let Some(ids) = ids {
             chown(own.join("upper"), Some(ids.first), Some(ids.first))?;
-            let tree = Tree::take(&store)?;
-            map_ids(&tree, namespace, &self.store)?;
-            store = tree.put(&store)?;
         }
-        // The kernel rejects duplicate directories. The topmost occurrence shadows any lower one.
-        let mut seen = BTreeSet::new();
-        let mut layers = Vec::new();
-        for name in self.layers.iter().filter(|name| seen.insert(*name)) {
-            let layer = openat(&store, name.as_str(), DIRECTORY, Mode::empty());
-            layers.push(layer.map_err(named(&self.store.join(name)))?);
-        }
-        // The options must fit into one page, so they use descriptors instead of paths.
-        chdir("/proc/self/fd")?;
-        let name = |directory: &OwnedFd| directory.as_raw_fd().to_string();
-        let lower = layers.iter().map(name).collect::<Vec<_>>().join(":");
-        let (upper, work) = (name(&upper), name(&work));
-        let options = format!("lowerdir={lower},upperdir={upper},workdir={work}{more}");
-        let kind = Some("overlay");
-        mount(kind, &merged, kind, root_flags(ids), Some(options.as_str())).map_err(|error| {
+        let lower = open_layers(&self.store, &self.layers, mapping.map(|(_, it)| it), own)?;
+        Overlay { lower, upper, work }.mount(&merged, root_flags(ids), more).map_err(|error| {
             let hint = if ids.is_some() && error == Errno::EINVAL {
                 "An image that runs as built needs Linux 5.19: upgrade the kernel, give the job processes, or use a \
                  Docker engine"
@@ -207,24 +198,6 @@ impl ImageSpec {
     }
 }
 
-fn create_directory(path: &Path, mode: u32) -> io::Result<OwnedFd> {
-    match DirBuilder::new().mode(mode).create(path) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(named(path)(error)),
-        Ok(()) | Err(_) => fs::set_permissions(path, Permissions::from_mode(mode))?,
-    }
-    Ok(open(path, DIRECTORY, Mode::empty())?)
-}
-
-pub(super) fn map_ids(tree: &Tree, namespace: &File, path: &Path) -> io::Result<()> {
-    tree.map_ids(namespace).map_err(|error| {
-        io::Error::other(format!(
-            "cannot create an ID-mapped mount of {}: {error}. An image that runs as built needs Linux 5.19, and the \
-             agent's work directory and image store on a file system such as ext4, XFS or Btrfs",
-            path.display()
-        ))
-    })
-}
-
 /// Makes the sandbox accessible to all users of the image, because entrypoints drop privileges before they read
 /// `Files`.
 ///
@@ -234,10 +207,10 @@ fn share_sandbox(sandbox: Tree, role: &Identity) -> io::Result<()> {
     fs::set_permissions(".", Permissions::from_mode(0o700))?;
     // Without ACL support, only root reaches the sandbox on the host.
     acl::admit_only(Path::new("."), role.uid, Access::Search).unwrap_or_default();
-    fs::set_permissions(paths::SANDBOX, Permissions::from_mode(0o755))?;
     let task = std::env::current_dir()?;
     mount(NONE, ".", Some("tmpfs"), UNPRIVILEGED, Some("mode=755"))?;
     // No process of the task runs yet, and the resolved path has no symlinks.
     let target = create_directory(&task.join(paths::SANDBOX), 0o755)?;
-    sandbox.put(target).map(drop)
+    sandbox.put(target)?;
+    fs::set_permissions(task.join(paths::SANDBOX), Permissions::from_mode(0o755))
 }

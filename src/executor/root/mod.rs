@@ -1,4 +1,4 @@
-//! The file system of a task that has an image, volumes, or both.
+//! The file system of a task that has an image, volumes or build steps.
 //!
 //! The agent stores the layers of an image and writes a [`RootSpec`]. The executor builds the file system in its own
 //! mount namespace and moves into it with the task, so nothing has to be unmounted afterwards.
@@ -15,14 +15,18 @@
 //! | data directories, changes to the image | an ID of the role's [`IdRange`] | its offset in the range |
 
 mod accounts;
+mod host;
 mod image;
+mod overlay;
 mod support;
 mod system;
 mod volume;
 
 pub(crate) use accounts::add_user;
 pub(crate) use image::NETWORK_FILES;
-pub use support::probe;
+pub use overlay::SandboxLayers;
+pub use support::{PROBE_LAYERS, PROBE_VIEW, probe};
+pub(crate) use support::{probe_layers, probe_view};
 pub(crate) use system::replace_proc;
 
 use super::confined::Root;
@@ -32,7 +36,7 @@ use super::isolation::{IdRange, UserNamespace};
 use super::os::{Isolation, Tree};
 use super::paths;
 use aurora_base::missing::MissingOk;
-use aurora_protocol::order::Identity;
+use aurora_protocol::order::{Identity, Order};
 use nix::mount::{MsFlags, mount};
 use nix::sys::prctl::set_no_new_privs;
 use rustix::fs::{Mode, OFlags, open};
@@ -60,6 +64,9 @@ pub struct RootSpec {
     /// The cluster's exposed ports, if the task has a private network.
     #[serde(default)]
     pub exposed_ports: BTreeSet<u16>,
+    /// Present if the task has build steps. It has a file of its own, because a step gets it from another task.
+    #[serde(skip)]
+    pub sandbox: Option<SandboxLayers>,
 }
 
 /// An image whose layers are stored on disk.
@@ -108,18 +115,24 @@ impl RootSpec {
 
     pub(super) fn read_in(directory: &Path) -> io::Result<Option<Self>> {
         let bytes = fs::read(directory.join(paths::ROOT)).missing_ok()?;
-        Ok(bytes.map(|it| serde_json::from_slice(&it)).transpose()?)
+        let mut root: Option<Self> = bytes.map(|it| serde_json::from_slice(&it)).transpose()?;
+        if let Some(bytes) = fs::read(directory.join(paths::SANDBOX_LAYERS)).missing_ok()? {
+            root.get_or_insert_default().sandbox = Some(serde_json::from_slice(&bytes)?);
+        }
+        Ok(root)
     }
 
     pub(super) fn isolation(&self) -> Isolation {
         match self.image {
             Some(_) => Isolation::All,
+            // `enter` creates the namespace, in a way that needs neither root nor a recent kernel.
+            None if self.volumes.is_empty() => Isolation::None,
             None => Isolation::Mounts,
         }
     }
 
     /// Builds the file system and moves this process into it. The task directory keeps its path and remains the working
-    /// directory. Must be called in a new mount namespace. Returns the user namespace if the image runs as built.
+    /// directory. Needs the namespaces of [`Self::isolation`]. Returns the user namespace if the image runs as built.
     /// If there are `network_files`, the image gets them instead of the host's.
     pub(super) fn enter(
         &self,
@@ -127,7 +140,20 @@ impl RootSpec {
         process: Option<&ImageProcessSpec>,
         network_files: Vec<(&'static Path, String)>,
     ) -> io::Result<Option<UserNamespace>> {
-        mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?;
+        let is_plain = self.isolation() == Isolation::None;
+        if is_plain {
+            host::unshare()?;
+        } else {
+            mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?;
+        }
+        let (task, layers) = (
+            std::env::current_dir()?,
+            self.sandbox.clone().unwrap_or_default(),
+        );
+        // Otherwise the owner of the files is not known yet.
+        if self.ids.is_none() {
+            layers.mount(&task, None)?;
+        }
         let mut volumes = Vec::new();
         for volume in &self.volumes {
             let tree = volume.take(role)?;
@@ -137,7 +163,14 @@ impl RootSpec {
             Some(image) => {
                 let paths = volumes.iter().map(|(it, kind, _)| (&*it.inside, *kind));
                 let user = process.map_or("", |it| &it.user);
-                image.enter(self.ids, role, user, &Vec::from_iter(paths), network_files)?
+                image.enter(
+                    self.ids,
+                    role,
+                    user,
+                    &Vec::from_iter(paths),
+                    network_files,
+                    &layers,
+                )?
             }
             None => None,
         };
@@ -154,8 +187,14 @@ impl RootSpec {
         if let Some(path) = process.map(|it| &it.workdir) {
             points.create_working_directory(path).map_err(named(path))?;
         }
+        if self.image.is_none() && self.sandbox.is_some() {
+            let staging = task.join(paths::LAYER).join("root");
+            fs::create_dir_all(&staging)?;
+            host::enter(&task.join(paths::SANDBOX), &staging)?;
+        }
         match &mapping {
             Some(mapping) => mapping.namespace.save()?,
+            None if is_plain => {}
             // A setuid program would mistake the job's files for system configuration.
             None => set_no_new_privs()?,
         }
@@ -170,6 +209,16 @@ impl RootSpec {
         }
         Ok(())
     }
+}
+
+/// Returns the path of the sandbox that a task shares with the steps of its build, if it has any.
+pub(crate) fn fixed_sandbox(order: &Order) -> Option<&'static Path> {
+    let path = if order.container.has_image() {
+        paths::SANDBOX_ALIAS
+    } else {
+        paths::HOST_SANDBOX_ALIAS
+    };
+    order.runtime.has_build_steps().then_some(Path::new(path))
 }
 
 /// Whether a mount would hide `/proc`, `/dev`, the task directory or one of the executor's files in it.

@@ -1,7 +1,7 @@
 //! Finds out whether this host can build the file system of a task, by building a small one.
 
-use super::image::map_ids;
-use super::{ImageSpec, NONE, named};
+use super::overlay::map_ids;
+use super::{ImageSpec, NONE, SandboxLayers, host, named};
 use crate::confined::remove_tree;
 use crate::isolation::IdRange;
 use crate::os::{Tree, on_own_thread, unshare_mounts};
@@ -10,6 +10,11 @@ use nix::mount::{MsFlags, mount};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, absolute};
+
+/// The executor's subcommands that try a part of a sandbox with build steps in a directory. They need a process of
+/// their own, because one with threads cannot enter a user namespace.
+pub const PROBE_VIEW: &str = "probe-view";
+pub const PROBE_LAYERS: &str = "probe-layers";
 
 /// No process runs with these IDs, so they need not be free.
 const IDS: IdRange = IdRange { first: 0x7800_0000 };
@@ -70,4 +75,27 @@ fn try_all(scratch: &Path, store: &Path, capability: &mut Capability) -> io::Res
     }
     *capability = Capability::ImageUsers;
     mapped
+}
+
+/// Tries [`Capability::HostView`]. Writes nothing, so that a full disk does not matter.
+pub(crate) fn probe_view(directory: &Path) -> io::Result<()> {
+    std::env::set_current_dir("/")?;
+    host::unshare()?;
+    host::enter(Path::new("/dev"), directory)
+}
+
+/// Tries to mount layers. Some file systems allow that, but cannot record that a directory was replaced.
+pub(crate) fn probe_layers(directory: &Path) -> io::Result<()> {
+    let sandbox = directory.join(crate::paths::SANDBOX);
+    fs::create_dir_all(directory.join("lower/replaced"))?;
+    fs::create_dir(&sandbox)?;
+    std::env::set_current_dir(directory)?;
+    host::unshare()?;
+    let layers = SandboxLayers {
+        store: directory.to_owned(),
+        layers: vec!["lower".to_owned()],
+    };
+    layers.mount(directory, None)?;
+    fs::remove_dir(sandbox.join("replaced"))?;
+    fs::create_dir(sandbox.join("replaced"))
 }

@@ -179,7 +179,7 @@ impl Installer<'_> {
 }
 
 /// Lists `top` and everything below it, parents first and with the prefix `./`. Enters neither symlinks nor volumes.
-fn list(sandbox: &Root, top: &Path) -> io::Result<BTreeMap<PathBuf, FileType>> {
+pub fn list(sandbox: &Root, top: &Path) -> io::Result<BTreeMap<PathBuf, FileType>> {
     let here = Path::new(".");
     let (mut all, mut pending) = (BTreeMap::new(), vec![here.join(top)]);
     while let Some(path) = pending.pop() {

@@ -86,6 +86,10 @@ fn hello(hello: &mut Hello) -> Checked {
     name(&hello.host, "host name")?;
     name(&hello.location, "place")?;
     check(hello.profile.version.len() <= NAME_BYTES_MAX, "version")?;
+    check(
+        hello.profile.platform.name(false).len() <= NAME_BYTES_MAX,
+        "platform",
+    )?;
     let ranges = &hello.ports.0;
     check(ranges.len() <= ITEMS_MAX, "number of port ranges")?;
     let is_sorted = ranges.is_sorted_by(|a, b| a.last < b.first);

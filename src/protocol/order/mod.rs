@@ -115,6 +115,8 @@ pub struct Order {
     pub data_claims: std::collections::BTreeMap<String, aurora_model::DataClaim>,
     /// The name of the directory with the result of its build, if it has one.
     pub build_key: String,
+    /// Whether it runs one of the build steps, for another task.
+    pub is_build_step: bool,
 }
 
 tagged_struct! {
@@ -126,7 +128,7 @@ tagged_struct! {
         16 taken_at_ms, 17 flags, 18 wrapper, 19 wrapper_files, 20 uris, 21 container, 22 mounts,
         23 is_revocable, 24 reserved_sequence, 25 feature_level, 26 runtime,
         27 data_paths, 28 existing_data, 29 is_secondary, 30 data_claims since 6, 31 build_key since 6,
-        32 is_on_trial since 7,
+        32 is_on_trial since 7, 33 is_build_step since 7,
     }
 }
 

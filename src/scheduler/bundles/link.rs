@@ -46,7 +46,7 @@ impl Link {
         dialed.await.map(Self).map_err(io::Error::other)
     }
 
-    async fn send(&mut self, frame: &[u8]) -> io::Result<()> {
+    pub(super) async fn send(&mut self, frame: &[u8]) -> io::Result<()> {
         within(DRAIN_TIMEOUT, self.0.writer.send(frame)).await
     }
 

@@ -14,6 +14,7 @@
 //! the grace period. The sync first marks every referenced bundle as used, based on tables that a quorum has just
 //! confirmed. A submission marks its bundles on a quorum before it commits, so a concurrent sync cannot remove them.
 
+mod builds;
 mod error;
 mod inventory;
 mod link;
@@ -28,6 +29,7 @@ pub(crate) mod tests;
 
 pub use aurora_backup::FilesByJob;
 pub use aurora_protocol::bundles::BundleId;
+pub use builds::CallAgent;
 pub use error::BundleError;
 
 use crate::Handle;
@@ -81,6 +83,7 @@ struct Shared {
     missing_copies: Mutex<Option<BTreeMap<ReplicaId, u64>>>,
     /// The source of bundles that no scheduler has. A witness has none.
     backups: OnceLock<BackupDirectory>,
+    builds: OnceLock<builds::BuildRelay>,
     /// Wakes the background repair.
     repair: Notify,
     /// Wakes the sync of a cluster that had no bundles.
@@ -107,11 +110,19 @@ impl Bundles {
             lost: Mutex::default(),
             missing_copies: Mutex::default(),
             backups: OnceLock::new(),
+            builds: OnceLock::new(),
             repair: Notify::default(),
             used: Notify::default(),
             listing: smol::lock::Mutex::default(),
             admission: smol::lock::Mutex::default(),
         }))
+    }
+
+    /// Lets agents share the results of builds through this scheduler.
+    pub fn relay_builds(&self, scheduler: Handle, call: CallAgent) {
+        self.0
+            .builds
+            .get_or_init(|| builds::BuildRelay::new(scheduler, call));
     }
 
     /// Serves agents, with their key, and other schedulers until `shutdown`.

@@ -57,9 +57,15 @@ impl Bundles {
         link: &mut Link,
         scheduler: Option<&Handle>,
     ) -> Result<(), BundleError> {
-        let Request::Get(id) = link.request().await? else {
-            let rejection = Response::Failed("agents may only download".to_owned());
-            return Ok(link.respond(&rejection).await?);
+        let id = match (link.request().await?, self.0.builds.get()) {
+            (Request::Get(id), _) => id,
+            (Request::Build(request), Some(relay)) => {
+                return Ok(relay.serve(link, request).await?);
+            }
+            _ => {
+                let rejection = Response::Failed("agents may only download".to_owned());
+                return Ok(link.respond(&rejection).await?);
+            }
         };
         if !scheduler.is_some_and(|it| is_needed(&it.tables(), link.0.host().as_deref(), &id)) {
             let rejection = Response::Failed("no task of this host uses these files".to_owned());
@@ -100,6 +106,7 @@ impl Bundles {
                 }
                 Request::Retain(ids) => Response::Count(self.retain(ids).await),
                 Request::Collect(grace) => Response::Count(self.collect(connected, grace).await),
+                Request::Build(_) => Response::Failed("only agents share builds".to_owned()),
                 Request::Sync => self
                     .sync_now(scheduler)
                     .await

@@ -96,6 +96,7 @@ pub struct TaskUsage {
     pub is_shared_memory_at_risk: bool,
     /// Why the last probe failed, while the task was starting or not ready. The read policy applies.
     pub last_probe: Option<Box<str>>,
+    pub build: Option<Box<aurora_model::BuildIdentity>>,
 }
 
 /// The latest report of an agent.
@@ -306,6 +307,7 @@ fn resolve_tasks(
             failure: failure.map(Box::new),
             is_shared_memory_at_risk: sample.is_shared_memory_at_risk,
             last_probe: sample.last_probe.as_deref().map(Into::into),
+            build: sample.build.clone().map(Box::new),
         })
     });
     let mut tasks: Vec<TaskUsage> = resolved.collect();

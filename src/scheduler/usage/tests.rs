@@ -45,6 +45,7 @@ impl Fixture {
             process_restarts: *restarts,
             failure: None,
             last_probe: None,
+            build: None,
             is_shared_memory_at_risk: false,
         };
         let report = UsageReport {

@@ -19,6 +19,8 @@ thrift_struct! {
         // Set by a dry run if the instances would not all find a host. The reason continues the job's name.
         100 misfit "misfit": opt Misfit,
         101 misfit_reason "misfitReason": opt String,
+        // Set by a dry run if the job's hosts need different builds.
+        102 build_note "buildNote": opt String,
     }
 
     /// A role's quota and consumption.

@@ -21,6 +21,9 @@ thrift_struct! {
         14 build "build": opt Build,
         15 named_secrets "namedSecrets": opt NamedSecrets,
         16 temporary "temporary": opt Temporary,
+        17 build_steps "buildSteps": opt BuildSteps,
+        // If it is unset, a submitted job keeps that of its current version.
+        18 rebuild_id "rebuildId": opt i64,
     }
 
     /// The resources of which a task may use more than it reserves.
@@ -30,12 +33,18 @@ thrift_struct! {
         3 disk "disk": plain bool,
     }
 
-    /// The command that installs a job's dependencies on each host.
+    /// The command that installs a job's dependencies on each host, or one of its steps.
     Build {
         1 command "command": opt String,
         2 inputs "inputs": list Bundle,
         3 outputs "outputs": list String,
         4 env "env": map String,
+        5 sees_upload "seesUpload": opt bool,
+    }
+
+    /// A build that runs on one host, and whose result is the whole sandbox.
+    BuildSteps {
+        1 steps "steps": list Build,
     }
 
     /// The secrets in files and values. The entries of `secrets` have no variable.
@@ -102,5 +111,18 @@ thrift_struct! {
         6 drain_secs "drainSecs": plain i32,
         7 target "target": opt i32,
         8 is_http "isHttp": opt bool,
+    }
+}
+
+impl RuntimeConfig {
+    /// The job's build, or its steps.
+    pub fn builds(&self) -> impl Iterator<Item = &Build> {
+        let steps = self.build_steps.iter().flat_map(|it| &it.steps);
+        self.build.iter().chain(steps)
+    }
+
+    pub fn builds_mut(&mut self) -> impl Iterator<Item = &mut Build> {
+        let steps = self.build_steps.iter_mut().flat_map(|it| &mut it.steps);
+        self.build.iter_mut().chain(steps)
     }
 }

@@ -7,6 +7,8 @@ thrift_struct! {
     /// The arguments of `startBuild`.
     StartBuild {
         1 description "description": opt JobConfiguration,
+        // Starts nothing, but tells that the caller still waits for this build. It ends once such calls stop.
+        2 awaited "awaited": opt JobKey,
     }
 
     /// The arguments of `startRun`.
@@ -18,5 +20,7 @@ thrift_struct! {
     /// The generated job key under which the tasks run.
     TemporaryJobResult {
         1 job "job": opt JobKey,
+        // Whether the scheduler knows the argument `awaited` of `startBuild`.
+        2 is_awaitable "isAwaitable": opt bool,
     }
 }

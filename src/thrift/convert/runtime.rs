@@ -67,6 +67,13 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
         burst: model::Burst { cpu, ram, disk },
         has_no_new_privileges: wire.has_no_new_privileges == Some(true),
         build: wire.build.as_ref().map(build).transpose()?,
+        build_steps: wire
+            .build_steps
+            .iter()
+            .flat_map(|it| &it.steps)
+            .map(build)
+            .collect::<Converted<_>>()?,
+        rebuild_id: wire.rebuild_id.unwrap_or(0).cast_unsigned(),
         named_secrets: named_secrets.collect::<Converted<_>>()?,
         secret_files: secret_files.collect::<Converted<_>>()?,
         temporary: wire.temporary.as_ref().map(|it| model::Temporary {
@@ -108,6 +115,7 @@ fn build(wire: &api::Build) -> Converted<model::Build> {
         command: set(wire.command.clone(), "Build command")?,
         inputs: wire.inputs.iter().map(bundle).collect::<Converted<_>>()?,
         outputs: wire.outputs.clone(),
+        sees_upload: wire.sees_upload == Some(true),
         env: wire.env.clone(),
     })
 }
@@ -168,18 +176,27 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
         is_per_host: config.is_per_host.then_some(true),
         burst: (cpu || ram || disk).then_some(api::Burst { cpu, ram, disk }),
         has_no_new_privileges: config.has_no_new_privileges.then_some(true),
-        build: config.build.as_ref().map(|it| api::Build {
-            command: Some(it.command.clone()),
-            inputs: it.inputs.iter().map(bundle_to_wire).collect(),
-            outputs: it.outputs.clone(),
-            env: it.env.clone(),
+        build: config.build.as_ref().map(build_to_wire),
+        build_steps: config.has_build_steps().then(|| api::BuildSteps {
+            steps: config.build_steps.iter().map(build_to_wire).collect(),
         }),
+        rebuild_id: Some(config.rebuild_id.cast_signed()).filter(|it| *it != 0),
         named_secrets: named_secrets_to_wire(config),
         temporary: config.temporary.as_ref().map(|it| api::Temporary {
             of: Some(it.of.clone()),
             is_build: it.is_build,
         }),
     })
+}
+
+fn build_to_wire(build: &model::Build) -> api::Build {
+    api::Build {
+        command: Some(build.command.clone()),
+        inputs: build.inputs.iter().map(bundle_to_wire).collect(),
+        outputs: build.outputs.clone(),
+        env: build.env.clone(),
+        sees_upload: build.sees_upload.then_some(true),
+    }
 }
 
 fn secret_to_wire(variable: Option<&String>, secret: &model::SecretRef) -> api::SecretVariable {

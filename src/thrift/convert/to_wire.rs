@@ -69,7 +69,7 @@ pub fn scheduled_task_to_wire(task: &aurora_model::ScheduledTask) -> api::Schedu
         task_events: task.events.iter().map(task_event).collect(),
         ancestor_id: task.ancestor.as_ref().map(|id| id.as_str().to_owned()),
         is_secondary: task.is_secondary.then_some(true),
-        temporary_kind: temporary.map(|it| if it.is_build { "build" } else { "run" }.to_owned()),
+        temporary_kind: temporary.map(|it| aurora_model::Temporary::kind(it.is_build).to_owned()),
     }
 }
 

@@ -1,6 +1,8 @@
 //! Job files, `aurora deploy` and the commands that change jobs.
 
 pub(crate) mod application;
+pub(crate) mod build_steps;
+pub(crate) mod build_transfers;
 pub(crate) mod builds;
 pub(crate) mod command_line;
 pub(crate) mod cron;

@@ -147,6 +147,7 @@ fn files_guide_runs_an_uploaded_script_and_a_build() {
             .run("aurora logs --no-names words")
             .contains("apple\npear\n")
     );
+    assert!(reader.step("--rebuild").contains("rebuild"));
     reader.finish();
 }
 

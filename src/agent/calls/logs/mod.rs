@@ -7,7 +7,7 @@ mod files;
 mod tests;
 
 use super::CallHandler;
-use crate::host::{Masks, TaskDirectory, build_log_directory};
+use crate::host::{Masks, TaskDirectory, build_log_directories};
 use aurora_base::backoff::Backoff;
 use aurora_base::clock;
 use aurora_executor::checkpoint::{Record, Tail};
@@ -153,38 +153,34 @@ impl LogFilter {
             Err(error) => return TaskLogFiles::Rejected(error.to_string()),
         };
         let wanted = self.process.as_deref();
-        let build = build_log_directory(directory, &order, wanted);
+        let builds = build_log_directories(directory, &order, wanted);
         let mut directories = match log_dirs::directories(&order, wanted) {
             Ok(directories) => directories,
-            Err(_) if build.is_some() => Vec::new(),
+            Err(_) if !builds.is_empty() => Vec::new(),
             Err(reason) => return TaskLogFiles::Rejected(reason.to_string()),
         };
         // The temporary task of a build has a placeholder of that name.
-        directories.retain(|it| build.is_none() || it != Build::PROCESS);
-        let mask_of = |order| self.masks.as_ref().map_or(Ok(None), |it| it.of(order));
-        // Another task may have started the build, with other versions of the secrets.
-        let build_order = build.as_ref().and_then(|it| it.read_order().ok()?);
-        let (mask, build_mask) = match (
-            mask_of(&order),
-            mask_of(build_order.as_ref().unwrap_or(&order)),
-        ) {
-            (Ok(own), Ok(build)) => (own, build),
-            (Err(reason), _) | (_, Err(reason)) => return TaskLogFiles::Rejected(reason),
-        };
-        let build = build.map(|it| {
-            (
-                Build::PROCESS,
-                it.sandbox(),
-                ImageProcess::NAME,
-                &build_mask,
-            )
-        });
-        let own = directories
-            .iter()
-            .map(|it| (&**it, directory.sandbox(), &**it, &mask));
-        let logs = build
+        directories.retain(|it| builds.is_empty() || it != Build::PROCESS);
+        let mask_of = |order: &_| self.masks.as_ref().map_or(Ok(None), |it| it.of(order));
+        let mut sources = Vec::new();
+        for (name, build) in &builds {
+            // Another task may have started the build, with other versions of the secrets.
+            let build_order = build.read_order().ok().flatten();
+            match mask_of(build_order.as_ref().unwrap_or(&order)) {
+                Ok(mask) => sources.push((&**name, build.sandbox(), ImageProcess::NAME, mask)),
+                Err(reason) => return TaskLogFiles::Rejected(reason),
+            }
+        }
+        match mask_of(&order) {
+            Ok(mask) => sources.extend(
+                directories
+                    .iter()
+                    .map(|it| (&**it, directory.sandbox(), &**it, mask.clone())),
+            ),
+            Err(reason) => return TaskLogFiles::Rejected(reason),
+        }
+        let logs = sources
             .into_iter()
-            .chain(own)
             .flat_map(|(name, sandbox, process, mask)| {
                 let log = |output: &Output| Log {
                     process: name.to_owned(),

@@ -1,49 +1,110 @@
 //! The builds of a host, the tasks that use them, and their garbage collection.
 
+mod cache;
+pub(super) mod layers;
+mod manifest;
 pub(super) mod order;
 
 use super::directory::TaskDirectory;
 use super::layout::create_directory;
-use aurora_base::clock::Timestamp;
+use super::support::run_probe;
+use aurora_base::clock::{self, Timestamp};
+use aurora_base::durable;
+use aurora_base::missing::MissingOk;
 use aurora_base::sha256::Sha256;
 use aurora_base::sync::Mutex;
-use aurora_model::TaskId;
+use aurora_executor::confined::{Root, remove_tree};
+use aurora_executor::root::PROBE_LAYERS;
+use aurora_model::{BuildIdentity, TaskId};
 use aurora_protocol::order::Order;
+use aurora_protocol::usage::STABLE_RUN;
 use order::is_key;
+use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirEntry};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::sync::OnceLock;
+use std::time::{Duration, SystemTime};
 
 /// Marks a complete build.
 pub(super) const BUILT: &str = "built";
 /// Has a file for each job, whose modification time is the end of its last use of the build.
 const JOBS: &str = "jobs";
+/// The same for an upload or a cache, of which a job keeps only the last.
+const SCRATCH_JOBS: &str = "scratch-jobs";
+/// The [`Usage`] in the directory of a task with build steps.
+const USAGE: &str = "builds";
 /// As many as the good versions of a job that the scheduler always keeps.
 const KEPT_PER_JOB: usize = 3;
 /// An agent is not notified when a job is removed. A quarterly cron job keeps its build.
 const IDLE_MAX: Duration = Duration::from_secs(100 * 86_400);
 const IDLE_MAX_LOW_SPACE: Duration = Duration::from_secs(2 * 86_400);
+const IDLE_MAX_SCRATCH: Duration = Duration::from_secs(30 * 86_400);
 /// Time to read the log of a failed build; a minute while disk space is low.
 const IDLE_MIN: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug)]
 pub(super) struct BuildStore {
     pub(super) root: PathBuf,
-    /// The key and the file in [`JOBS`] of each active task with a build.
-    users: Mutex<BTreeMap<TaskId, (String, String)>>,
+    executor: PathBuf,
+    has_overlay: OnceLock<bool>,
+    /// The name of the job and the usage of each active task with a build.
+    users: Mutex<BTreeMap<TaskId, (String, Usage)>>,
     claimed: Mutex<BTreeSet<String>>,
+    /// The steps that this host runs for the cluster.
+    running: Mutex<BTreeSet<String>>,
 }
 
-/// The exclusive right to run or remove a build.
-pub(super) struct Claim<'a>(&'a BuildStore, &'a str);
+/// What a task uses in the store.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Usage {
+    /// Pairs of a key and its purpose. A job keeps the last few for each purpose.
+    pub(super) kept: Vec<(String, String)>,
+    /// The same for uploads and caches.
+    pub(super) scratch: Vec<(String, String)>,
+    /// The key of each step so far, and whether its log belongs to the task's own output.
+    pub(super) steps: Vec<(String, bool)>,
+    /// When an instance got its sandbox, in milliseconds since the epoch.
+    pub(super) since_ms: Option<i64>,
+    /// Its mounted layers, each with the time of its completion.
+    pub(super) mounted: Vec<(String, Option<SystemTime>)>,
+    /// The recipe and the result of its [`BuildIdentity`].
+    pub(super) identity: Option<(String, String)>,
+}
+
+impl Usage {
+    pub(super) fn read(task: &TaskDirectory, order: &Order) -> Self {
+        if !order.runtime.has_build_steps() {
+            let kept = vec![(order.build_key.clone(), String::new())];
+            return Self {
+                kept,
+                ..Self::default()
+            };
+        }
+        serde_json::from_slice(&task.read_file(USAGE).unwrap_or_default()).unwrap_or_default()
+    }
+
+    pub(super) fn write(&self, task: &TaskDirectory) -> io::Result<()> {
+        task.write_file(USAGE, &serde_json::to_vec(self)?)
+    }
+}
+
+/// Keeps a key in a set, such as that of the builds that are being run or removed.
+pub(super) struct Claim<'a>(&'a Mutex<BTreeSet<String>>, &'a str);
+
+impl<'a> Claim<'a> {
+    fn take(set: &'a Mutex<BTreeSet<String>>, key: &'a str) -> Option<Self> {
+        let is_free = set.lock().insert(key.to_owned());
+        is_free.then(|| Self(set, key))
+    }
+}
 
 impl Drop for Claim<'_> {
     fn drop(&mut self) {
-        self.0.claimed.lock().remove(self.1);
+        self.0.lock().remove(self.1);
     }
 }
 
@@ -51,6 +112,7 @@ impl Drop for Claim<'_> {
 pub(super) struct LastUse {
     key: String,
     job: Option<String>,
+    is_scratch: bool,
     at: Timestamp,
 }
 
@@ -59,13 +121,63 @@ pub(super) fn is_built(directory: &TaskDirectory) -> bool {
     directory.has_order() && directory.path().join(BUILT).exists()
 }
 
+pub(super) fn mark_built(directory: &Path) -> io::Result<()> {
+    // DURABILITY: the marker must not outlive any file of the result.
+    rustix::fs::syncfs(fs::File::open(directory)?)?;
+    durable::write(directory, BUILT, &[])
+}
+
+/// Removes a claimed directory that runs nothing. Blocks.
+pub(super) fn remove(directory: &TaskDirectory) -> io::Result<()> {
+    if fs::remove_file(directory.path().join(BUILT))
+        .missing_ok()?
+        .is_some()
+    {
+        durable::sync_directory(directory.path())?;
+    }
+    directory.remove()
+}
+
+pub(super) fn root_in(work_dir: &Path) -> PathBuf {
+    work_dir.join("builds")
+}
+
 impl BuildStore {
-    pub(super) fn new(work_dir: &Path) -> Self {
+    pub(super) fn new(work_dir: &Path, executor: &Path) -> Self {
         Self {
-            root: work_dir.join("builds"),
+            root: root_in(work_dir),
+            executor: executor.to_owned(),
+            has_overlay: OnceLock::new(),
             users: Mutex::default(),
             claimed: Mutex::default(),
+            running: Mutex::default(),
         }
+    }
+
+    /// Whether layers can be mounted here. The first call blocks.
+    pub(super) fn has_overlay(&self) -> bool {
+        *self.has_overlay.get_or_init(|| {
+            let probed = self.create_private("probe").and_then(|path| {
+                remove_tree(&path)?;
+                run_probe(&self.executor, PROBE_LAYERS, &path).and(remove_tree(&path))
+            });
+            if let Err(error) = &probed {
+                log::warn!("each task gets a copy of its build, because overlayfs of Linux 5.11 does not work here: {error}");
+            }
+            probed.is_ok()
+        })
+    }
+
+    /// Creates a directory that only the agent can enter, unless it exists.
+    pub(super) fn create_private(&self, key: &str) -> io::Result<PathBuf> {
+        let path = self.root.join(key);
+        create_directory(&self.root, 0o711).map_err(io::Error::other)?;
+        create_directory(&path, 0o700).map_err(io::Error::other)?;
+        Ok(path)
+    }
+
+    pub(super) fn is_complete(&self, key: &str) -> bool {
+        self.root.join(key).join(BUILT).exists()
     }
 
     pub(super) fn directory(&self, key: &str) -> TaskDirectory {
@@ -91,8 +203,12 @@ impl BuildStore {
     }
 
     pub(super) fn claim<'a>(&'a self, key: &'a str) -> Option<Claim<'a>> {
-        let is_free = self.claimed.lock().insert(key.to_owned());
-        is_free.then(|| Claim(self, key))
+        Claim::take(&self.claimed, key)
+    }
+
+    /// Tells other hosts to wait for a claimed step.
+    pub(super) fn announce<'a>(&'a self, key: &'a str) -> Option<Claim<'a>> {
+        Claim::take(&self.running, key)
     }
 
     pub(super) fn is_claimed(&self, key: &str) -> bool {
@@ -100,50 +216,94 @@ impl BuildStore {
     }
 
     /// Keeps the build of a task, if it has one, until [`Self::remove_user`].
-    pub(super) fn add_user(&self, task: &TaskId, order: &Order) {
-        if is_key(&order.build_key) {
-            let name = order
-                .runtime
-                .temporary
-                .as_ref()
-                .map_or(&order.job, |it| &it.of);
-            let job = Sha256::of(format!("{}/{}/{name}", order.role, order.environment)).hex();
-            self.users.lock().insert(
-                task.clone(),
-                (order.build_key.clone(), format!("{job:.16}")),
-            );
+    pub(super) fn add_user(&self, task: &TaskId, order: &Order, usage: Usage) {
+        if order.runtime.has_build() {
+            self.users
+                .lock()
+                .insert(task.clone(), (order::job_of(order), usage));
         }
     }
 
     /// Blocks.
     pub(super) fn remove_user(&self, task: &TaskId) {
-        let Some((key, job)) = self.users.lock().get(task).cloned() else {
+        let Some((job, mut usage)) = self.users.lock().get(task).cloned() else {
             return;
         };
-        let directory = self.directory(&key);
-        // Root in a Docker container could have left a symlink there.
-        let touch = || {
-            let root = aurora_executor::confined::Root::beneath(directory.path())?;
-            root.entry_with_parents(&Path::new(JOBS).join(job))?
-                .create_file(0o600)
-        };
-        if is_built(&directory)
-            && let Err(error) = touch()
+        // These are counted separately, so that failed deploys do not evict the result that a revert needs.
+        if usage
+            .since_ms
+            .is_some_and(|at| clock::wall().since(Timestamp(at)) >= STABLE_RUN)
         {
-            log::warn!("cannot record the use of build {key}: {error}");
+            let stable = usage
+                .kept
+                .iter()
+                .map(|(key, purpose)| (key.clone(), format!("{purpose}, stable")));
+            usage.kept.extend(Vec::from_iter(stable));
+        }
+        for (marks, all) in [(JOBS, usage.kept), (SCRATCH_JOBS, usage.scratch)] {
+            for (key, purpose) in all
+                .iter()
+                .filter(|(key, _)| is_key(key) && self.is_complete(key))
+            {
+                let name = format!(
+                    "{marks}/{:.16}",
+                    Sha256::of(format!("{job}{purpose}")).hex()
+                );
+                // Root in a Docker container could have left a symlink there.
+                let touch = || {
+                    Root::beneath(&self.root.join(key))?
+                        .entry_with_parents(Path::new(&name))?
+                        .create_file(0o600)
+                };
+                if let Err(error) = touch() {
+                    log::warn!("cannot record the use of build {key}: {error}");
+                }
+            }
         }
         self.users.lock().remove(task);
     }
 
     pub(super) fn is_used(&self, key: &str) -> bool {
-        self.users.lock().values().any(|(it, _)| it == key)
+        let users = self.users.lock();
+        let mut used = users
+            .values()
+            .flat_map(|(_, it)| it.kept.iter().chain(&it.scratch));
+        used.any(|(it, _)| it == key)
+    }
+
+    pub(super) fn identity(&self, task: &TaskId) -> Option<BuildIdentity> {
+        let usage = self.users.lock().get(task)?.1.clone();
+        let (recipe, result) = usage.identity?;
+        let is_deleted = usage
+            .mounted
+            .iter()
+            .any(|(layer, at)| self.completed_at(layer) != *at);
+        Some(BuildIdentity {
+            recipe,
+            result,
+            is_deleted,
+        })
+    }
+
+    pub(super) fn completed_at(&self, key: &str) -> Option<SystemTime> {
+        self.root
+            .join(key)
+            .join(BUILT)
+            .metadata()
+            .ok()?
+            .modified()
+            .ok()
     }
 
     /// Describes the builds that no active task uses.
     pub(super) fn idle(&self) -> Vec<LastUse> {
         let stamp = |it: DirEntry| {
             let meta = it.metadata().ok()?;
-            let at = Timestamp(meta.mtime().saturating_mul(1_000));
+            let at = Timestamp(
+                meta.mtime()
+                    .saturating_mul(1_000)
+                    .saturating_add(meta.mtime_nsec() / 1_000_000),
+            );
             Some((it.file_name().into_string().ok()?, at))
         };
         let list = |path: PathBuf| {
@@ -157,12 +317,27 @@ impl BuildStore {
         for (key, at) in
             list(self.root.clone()).filter(|(key, _)| is_key(key) && !self.is_used(key))
         {
-            let jobs = list(self.root.join(&key).join(JOBS)).map(|(job, at)| (Some(job), at));
-            all.extend(jobs.chain([(None, at)]).map(|(job, at)| LastUse {
-                key: key.clone(),
-                job,
-                at,
-            }));
+            let count = all.len();
+            for (marks, is_scratch) in [(JOBS, false), (SCRATCH_JOBS, true)] {
+                let jobs = list(self.root.join(&key).join(marks));
+                all.extend(jobs.map(|(job, at)| LastUse {
+                    key: key.clone(),
+                    job: Some(job),
+                    is_scratch,
+                    at,
+                }));
+            }
+            if all.len() == count {
+                // A previous agent started it for a task that has ended since.
+                let is_orphan = self.directory(&key).is_executor_alive().unwrap_or(false);
+                let at = if is_orphan { Timestamp(0) } else { at };
+                all.push(LastUse {
+                    key,
+                    job: None,
+                    is_scratch: false,
+                    at,
+                });
+            }
         }
         all
     }
@@ -178,10 +353,17 @@ pub(super) fn due(mut uses: Vec<LastUse>, now: Timestamp, is_space_low: bool) ->
     let mut due: BTreeSet<_> = uses.iter().map(|it| it.key.clone()).collect();
     let mut counts = BTreeMap::new();
     uses.sort_by_key(|it| Reverse(it.at));
-    for LastUse { key, job, at } in uses {
+    for LastUse {
+        key,
+        job,
+        is_scratch,
+        at,
+    } in uses
+    {
         let rank = job.map(|job| *counts.entry(job).and_modify(|it| *it += 1).or_insert(0));
         let idle_max = match rank {
-            Some(rank) if rank < kept_per_job => kept_for,
+            Some(0) if is_scratch && !is_space_low => IDLE_MAX_SCRATCH,
+            Some(rank) if rank < kept_per_job && !is_scratch => kept_for,
             Some(_) => Duration::ZERO,
             None if is_space_low => IDLE_MIN / 60,
             None => IDLE_MIN,
@@ -211,15 +393,21 @@ mod tests {
                 ("removed", Some("old"), 101),
                 ("failed", None, 1),
                 ("new", None, 0),
+                ("x", Some("cache"), 1),
+                ("y", Some("cache"), 2),
             ];
             let uses = uses.map(|(key, job, days)| LastUse {
                 key: key.to_owned(),
                 job: job.map(str::to_owned),
+                is_scratch: job == Some("cache"),
                 at: Timestamp(now.0 - days * 86_400_000),
             });
             Vec::from_iter(due(uses.into(), now, is_space_low))
         };
-        assert_eq!(due(false), ["d", "failed", "removed"]);
-        assert_eq!(due(true), ["b", "c", "d", "e", "failed", "removed"]);
+        assert_eq!(due(false), ["d", "failed", "removed", "y"]);
+        assert_eq!(
+            due(true),
+            ["b", "c", "d", "e", "failed", "removed", "x", "y"]
+        );
     }
 }

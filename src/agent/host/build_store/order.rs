@@ -4,9 +4,13 @@ use super::BuildStore;
 use aurora_base::clock;
 use aurora_base::sha256::Sha256;
 use aurora_base::tagged::Encoder;
-use aurora_model::{Burst, ImageProcess, RuntimeConfig, Volume, VolumeMode};
+use aurora_executor::paths;
+use aurora_executor::secrets::Secrets;
+use aurora_model::{
+    Build, Bundle, Burst, ImageProcess, Platform, RuntimeConfig, Volume, VolumeMode,
+};
 use aurora_protocol::order::Order;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::path::Path;
 
 /// 96 bits, so that no role can produce the key of another, and shebangs stay short.
@@ -14,6 +18,29 @@ const KEY_DIGITS: usize = 24;
 const TIMEOUT_SECS: u32 = 3_600;
 /// The result of an interrupted build is discarded, so it has nothing to save.
 const KILL_WAIT_MS: u64 = 2_000;
+
+/// A cache starts empty after this time, since package managers never shrink theirs.
+const CACHE_LIFETIME_MS: i64 = 60 * 86_400_000;
+/// The variables that move the cache of a package manager, each with a word that the command must contain: npm warns
+/// about the settings of others. `XDG_CACHE_HOME` is not among them, because tasks need the browsers and models there.
+const CACHE_VARIABLES: [(&str, &str); 11] = [
+    ("BUNDLE_USER_CACHE", ""),
+    ("COMPOSER_CACHE_DIR", ""),
+    ("GOCACHE", ""),
+    ("GOMODCACHE", ""),
+    ("PIP_CACHE_DIR", ""),
+    ("UV_CACHE_DIR", ""),
+    ("YARN_GLOBAL_FOLDER", ""),
+    ("npm_config_cache", ""),
+    ("npm_config_cache_folder", "yarn"),
+    ("npm_config_store_dir", "pnpm"),
+    ("pnpm_config_store_dir", "pnpm"),
+];
+/// Makes package managers use the cache, and copy from it: no result may refer to it.
+const CACHE_SETTINGS: [(&str, &str); 2] = [
+    ("BUNDLE_GLOBAL_GEM_CACHE", "true"),
+    ("UV_LINK_MODE", "copy"),
+];
 
 /// Records the key of a new order's build, and mounts the result if the task has an image.
 pub(in crate::host) fn assign(order: &mut Order, store: &BuildStore) {
@@ -38,6 +65,9 @@ pub(in crate::host) fn assign(order: &mut Order, store: &BuildStore) {
     let mut hash = Sha256::of(context.to_string());
     hash.update(Encoder::message(Vec::new()).finish(build));
     hash.update(Encoder::message(Vec::new()).finish(&order.container.without_published_ports()));
+    if order.runtime.rebuild_id != 0 {
+        hash.update(order.runtime.rebuild_id.to_le_bytes());
+    }
     order.build_key = format!("{:.KEY_DIGITS$}", hash.hex());
     if has_image {
         let path = store
@@ -61,14 +91,171 @@ fn major_release(os_release: &str) -> Option<&str> {
     version.trim_matches('"').split('.').next()
 }
 
+pub(crate) fn platform() -> Platform {
+    let text = std::fs::read_to_string("/etc/os-release").unwrap_or_default();
+    Platform {
+        architecture: std::env::consts::ARCH.to_owned(),
+        release: release_name(&text),
+    }
+}
+
+/// Point releases of Enterprise Linux are compatible, whereas Ubuntu 24.04 and 24.10 are not.
+fn release_name(os_release: &str) -> String {
+    let field = |prefix| {
+        let value = os_release.lines().find_map(|it| it.strip_prefix(prefix))?;
+        Some(value.trim_matches(['"', '\'']))
+    };
+    let parts = if field("PLATFORM_ID=").is_some() {
+        1
+    } else {
+        2
+    };
+    let version = field("VERSION_ID=")
+        .unwrap_or("rolling")
+        .split('.')
+        .take(parts);
+    format!(
+        "{:.40} {:.40}",
+        field("ID=").unwrap_or("linux"),
+        Vec::from_iter(version).join(".")
+    )
+}
+
+pub(in crate::host) fn key_of(context: &Value) -> String {
+    format!("{:.KEY_DIGITS$}", Sha256::of(context.to_string()).hex())
+}
+
+/// The job of a task, also for a temporary one.
+pub(super) fn job_of(order: &Order) -> String {
+    let name = order
+        .runtime
+        .temporary
+        .as_ref()
+        .map_or(&order.job, |it| &it.of);
+    format!("{}/{}/{name}", order.role, order.environment)
+}
+
+/// The uploads in the order in which they are unpacked. The times of `files` prevail.
+pub(in crate::host) fn all_uploads(order: &Order, files: Vec<Bundle>) -> Vec<Bundle> {
+    let inputs = order
+        .runtime
+        .builds()
+        .flat_map(|it| it.inputs.iter().cloned());
+    inputs.chain(files).collect()
+}
+
+pub(in crate::host) fn step_uploads(order: &Order, step: &Build) -> Vec<Bundle> {
+    if step.sees_upload {
+        return all_uploads(order, order.runtime.build_files());
+    }
+    step.inputs.clone()
+}
+
+/// Returns the key of a step, which is the same on all hosts of a platform. `earlier` identifies the steps before it.
+pub(in crate::host) fn step_key(order: &Order, step: &Build, earlier: &str) -> String {
+    let secrets = order
+        .runtime
+        .named_secrets
+        .iter()
+        .filter(|it| step.uses(it));
+    key_of(&json!([
+        "step",
+        order.role,
+        platform().name(order.container.has_image()),
+        Encoder::message(Vec::new()).finish(&order.container.without_published_ports()),
+        order.runtime.image_process.as_ref().map(|it| [&it.user]),
+        order.runtime.rebuild_id,
+        earlier,
+        step.command,
+        step.env,
+        step.outputs,
+        Vec::from_iter(secrets.map(|it| (&order.environment, &it.name, it.version))),
+        Vec::from_iter(step_uploads(order, step).iter().map(|it| &it.digest)),
+    ]))
+}
+
+/// Returns the key under which hosts store and share the outcome of a step. It covers the values of secrets, whose
+/// versions start again after a removal, and therefore appears in no command line. `None` if a value is missing.
+pub(in crate::host) fn shared_key(
+    order: &Order,
+    step: &Build,
+    step_key: &str,
+    secrets: &Secrets,
+) -> Option<String> {
+    let used = order
+        .runtime
+        .named_secrets
+        .iter()
+        .filter(|it| step.uses(it));
+    let values: Option<Vec<_>> = used.map(|it| Some(&secrets.named(&it.name)?.0)).collect();
+    Some(key_of(&json!(["shared", step_key, values?])))
+}
+
+/// An unpacked upload is not synced, so it is valid only until the next boot.
+pub(in crate::host) fn upload_key(order: &Order, uploads: &[Bundle]) -> String {
+    let content = Vec::from_iter(uploads.iter().map(|it| (&it.digest, it.modified_secs)));
+    key_of(&json!([
+        "upload",
+        order.role,
+        order.identity.uid,
+        aurora_executor::os::proc::boot_id(),
+        content
+    ]))
+}
+
+/// A cache may hold compiled packages, and files of the image's user.
+pub(in crate::host) fn cache_key(order: &Order) -> String {
+    let context = step_key(order, &Build::default(), "");
+    key_of(&json!([
+        "cache",
+        job_of(order),
+        order.identity.uid,
+        context,
+        clock::wall().as_ms() / CACHE_LIFETIME_MS
+    ]))
+}
+
+/// Like [`derive`], for a step whose sandbox is assembled from layers.
+pub(in crate::host) fn derive_step(parent: &Order, step: &Build, key: &str, cache: &Path) -> Order {
+    let mut order = derive(parent, step, key, Path::new(paths::SANDBOX_ALIAS));
+    order.is_build_step = true;
+    order.runtime.files.clear();
+    // The outputs of all steps are in `PATH`, as for the task.
+    order
+        .runtime
+        .build_steps
+        .clone_from(&parent.runtime.build_steps);
+    let cache = cache.display().to_string();
+    let variables = CACHE_VARIABLES
+        .into_iter()
+        .filter(|(_, word)| step.command.contains(word));
+    let directories = variables.map(|(name, _)| (name, format!("{cache}/{}", name.to_lowercase())));
+    for (name, value) in directories.chain(CACHE_SETTINGS.map(|(name, it)| (name, it.to_owned()))) {
+        order.runtime.env.entry(name.to_owned()).or_insert(value);
+    }
+    order
+        .runtime
+        .env
+        .insert("AURORA_BUILD_CACHE".to_owned(), cache.clone());
+    if order.container.has_image() {
+        order.mounts.push(Volume {
+            container_path: cache.clone(),
+            host_path: cache,
+            mode: VolumeMode::ReadWrite,
+        });
+    }
+    order
+}
+
 pub(in crate::host) fn is_key(text: &str) -> bool {
     text.len() == KEY_DIGITS && text.bytes().all(|it| it.is_ascii_hexdigit())
 }
 
 /// Lists what a build inherits, so that a new job field does not reach it by default.
-pub(in crate::host) fn derive(parent: &Order, sandbox: &Path) -> Order {
-    let (named_secrets, parent) = (parent.runtime.build_secrets(), parent.clone());
-    let build = parent.runtime.build.unwrap_or_default();
+pub(in crate::host) fn derive(parent: &Order, build: &Build, key: &str, sandbox: &Path) -> Order {
+    let (parent, build) = (parent.clone(), build.clone());
+    let mut named_secrets = parent.runtime.named_secrets;
+    named_secrets.retain(|it| build.uses(it));
     let (sandbox, now) = (sandbox.display().to_string(), clock::wall().as_ms());
     let process =
         json!({"name": ImageProcess::NAME, "cmdline": build.command, "logger": {"mode": "rotate"}});
@@ -81,7 +268,7 @@ pub(in crate::host) fn derive(parent: &Order, sandbox: &Path) -> Order {
     };
     Order {
         // Unique, because a restarted agent kills the cgroup of the previous attempt in the background.
-        task: format!("build-{}-{now}", parent.build_key),
+        task: format!("build-{key}-{now}"),
         role: parent.role,
         environment: parent.environment,
         job: parent.job,
@@ -123,13 +310,16 @@ pub(in crate::host) fn derive(parent: &Order, sandbox: &Path) -> Order {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use aurora_model::{Build, Bundle, SecretRef};
+    use aurora_model::SecretRef;
 
     fn key(change: impl FnOnce(&mut Order, &mut Build)) -> String {
         let (mut order, mut build) = (Order::default(), Build::default());
         change(&mut order, &mut build);
         order.runtime.build = Some(build);
-        assign(&mut order, &BuildStore::new(Path::new("/work")));
+        assign(
+            &mut order,
+            &BuildStore::new(Path::new("/work"), Path::new("executor")),
+        );
         assert!(is_key(&order.build_key));
         order.build_key
     }
@@ -160,5 +350,17 @@ mod tests {
     fn point_release_keeps_builds() {
         assert_eq!(major_release("ID=rhel\nVERSION_ID=\"9.4\"\n"), Some("9"));
         assert_eq!(major_release("ID=arch\n"), None);
+        assert_eq!(
+            release_name("ID=rhel\nVERSION_ID=\"9.4\"\nPLATFORM_ID=platform:el9\n"),
+            "rhel 9"
+        );
+        assert_eq!(
+            release_name("ID=ubuntu\nVERSION_ID=\"24.10\"\n"),
+            "ubuntu 24.10"
+        );
+        assert_eq!(
+            release_name("ID=alpine\nVERSION_ID=3.20.1\n"),
+            "alpine 3.20"
+        );
     }
 }

@@ -190,6 +190,7 @@ impl Cluster {
             failure: None,
             is_shared_memory_at_risk: false,
             last_probe: None,
+            build: None,
         };
         change(&mut sample);
         let report = UsageReport {

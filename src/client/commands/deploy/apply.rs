@@ -2,7 +2,7 @@
 
 use super::{converge, skipped, undo};
 use crate::args::Deploy;
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Exit};
 use crate::key::ClusterJob;
 use crate::plan::application::Leftover;
 use crate::plan::step::{Action, Kind, Step};
@@ -62,13 +62,21 @@ impl<'a> Rollout<'a> {
     }
 
     /// Applies all steps, and waits for their watches unless `--no-watch` is given.
-    pub(super) fn run(mut self, session: &mut Session<'_, '_>) -> Result<(), CommandError> {
+    pub(super) fn run(
+        mut self,
+        session: &mut Session<'_, '_>,
+        reused_builds: &[ClusterJob],
+    ) -> Result<(), CommandError> {
         let Err(Failure(failed, mut error)) = self.apply_all(session) else {
             return Ok(());
         };
         if let Some(failed) = failed {
             self.set_result(session, failed, "failed");
             error.message += &self.clean_up(session, failed);
+            let has_run = matches!(error.exit, Exit::CommandFailure | Exit::Timeout);
+            if has_run && !self.args.rebuild && reused_builds.contains(&self.steps[failed].key) {
+                error.message += "\nUnchanged build steps are reused. If their results no longer fit the hosts, deploy with --rebuild.";
+            }
         }
         Err(CommandError::new(
             error.exit,

@@ -71,12 +71,12 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         confirm(session, "Apply this plan?")?;
     }
     let notice = InterruptNotice::install();
-    build_all(session, &steps, timeout, &notice)?;
+    let reused = build_all(session, &steps, timeout, &notice)?;
     for step in &steps {
         application::record(session, step);
     }
     let removals = if args.prune { &*leftovers } else { &[] };
-    Rollout::new(args, &mut steps, removals, timeout, &notice).run(session)?;
+    Rollout::new(args, &mut steps, removals, timeout, &notice).run(session, &reused)?;
     // Last, so that a failed deploy does not remove the job that a new one was to replace.
     prune(session, &steps, removals, &notice)?;
     if let Some(ports) = render::ports(&steps) {
@@ -85,14 +85,18 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     Ok(Exit::Ok)
 }
 
-/// Runs the builds of all jobs, so that a failure stops the deploy before its first change.
+/// Runs the builds of all jobs, so that a failure stops the deploy before its first change. Returns the jobs that
+/// may use a result from before this deploy.
 fn build_all(
     session: &mut Session<'_, '_>,
     steps: &[Step],
     timeout: Duration,
     notice: &InterruptNotice,
-) -> Result<(), CommandError> {
-    notice.set("Interrupted. Nothing was changed. A build that has started continues.");
+) -> Result<Vec<ClusterJob>, CommandError> {
+    notice.set(
+        "Interrupted. Nothing was changed. A build that nothing else needs ends within 30 seconds.",
+    );
+    let mut reused = Vec::new();
     for step in steps
         .iter()
         .filter(|it| job_build::has_build(&it.job.config))
@@ -107,11 +111,19 @@ fn build_all(
             Err(error) if !is_change => session
                 .ctx
                 .print_error(&format!("Warning: {}", error.message)),
-            result => result
-                .map_err(|it| CommandError::new(it.exit, it.message + "\nNothing was changed."))?,
+            Err(error) => {
+                return Err(CommandError::new(
+                    error.exit,
+                    error.message + "\nNothing was changed.",
+                ));
+            }
+            Ok(true)
+                if step.action == Action::Create || job_build::step_count(&step.job.config) < 2 => {
+            }
+            Ok(_) => reused.push(step.key.clone()),
         }
     }
-    Ok(())
+    Ok(reused)
 }
 
 /// Removes the prunable leftovers, if all services of the deploy are healthy.

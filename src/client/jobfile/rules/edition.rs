@@ -11,6 +11,8 @@ pub(super) struct Edition {
     pub(super) has_http_ports: bool,
     /// `rollback_together` in `update_config`.
     pub(super) rolls_back_together: bool,
+    /// `build_once`, for a job with a build.
+    pub(super) builds_once: bool,
 }
 
 /// The editions from 1 on. A file without one has the first.
@@ -19,11 +21,13 @@ const EDITIONS: [Edition; 2] = [
         switches: false,
         has_http_ports: false,
         rolls_back_together: false,
+        builds_once: false,
     },
     Edition {
         switches: true,
         has_http_ports: true,
         rolls_back_together: true,
+        builds_once: true,
     },
 ];
 

@@ -83,6 +83,8 @@ impl Node {
                 Self::shape(value, *other)
             }
             Kind::StringOr(other @ Kind::List(_)) if value.is_array() => Self::shape(value, *other),
+            Kind::OneOrList(item) if value.is_array() => Self::shape(value, Kind::List(item)),
+            Kind::OneOrList(item) => Self::shape(value, *item),
             Kind::StringOr(_) => leaf(value, Kind::String),
             Kind::Choice(alternatives) => choose(value, alternatives),
         }
@@ -201,6 +203,7 @@ fn describe_kind(kind: Kind) -> String {
         Kind::Boolean => "True or False".to_owned(),
         Kind::Enum(words) => format!("one of {}", words.join(", ")),
         Kind::List(_) => "a list".to_owned(),
+        Kind::OneOrList(item) => describe_kind(*item),
         Kind::Map(_) | Kind::Choice(_) => "an object".to_owned(),
         Kind::Struct(schema) => format!("a {}", schema.name),
     }

@@ -295,6 +295,7 @@ fn typed(kind: Kind, raw: &Value) -> Option<Value> {
             .map(Value::from),
         Kind::String
         | Kind::StringOr(_)
+        | Kind::OneOrList(_)
         | Kind::List(_)
         | Kind::Map(_)
         | Kind::Struct(_)

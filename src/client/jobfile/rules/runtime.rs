@@ -5,7 +5,7 @@ use super::node::ValidationError;
 use super::ports::PortTarget;
 use super::render::UnboundRef;
 use super::secrets;
-use crate::jobfile::LoadedKey;
+use crate::jobfile::{LoadedKey, build_steps};
 use aurora_model::{Build, DataDirectory, ExposedPort, Network, RuntimeConfig};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -58,7 +58,7 @@ pub(super) fn check_references(job: &Value, open: &[UnboundRef]) -> Result<(), V
                 continue;
             }
             secrets::MISPLACED.to_owned()
-        } else if field.starts_with(".build.") && reference.is_runtime() {
+        } else if field.starts_with(".build") && reference.is_runtime() {
             "cannot be used in a build, whose output many tasks share; use it in the job's `env`"
                 .to_owned()
         } else if is_static && reference.is_runtime() {
@@ -107,11 +107,11 @@ pub(super) fn config(
     aliases: &BTreeMap<String, PortTarget>,
 ) -> Result<RuntimeConfig, ValidationError> {
     let mut config = RuntimeConfig {
-        build: job.get("build").map(build),
         burst: super::short::burst(job)?,
         has_no_new_privileges: job["setuid"] == false,
         ..RuntimeConfig::default()
     };
+    convert_build(job, &mut config)?;
     secrets::convert(job, open, &mut config)?;
     let data = items(&job["data"]).map(|it| DataDirectory {
         name: name(it),
@@ -147,6 +147,34 @@ pub(super) fn config(
     config.is_per_host = job["instances"] == RuntimeConfig::PER_HOST;
     config.image_process = super::image::process(job)?;
     Ok(config)
+}
+
+fn convert_build(job: &Value, config: &mut RuntimeConfig) -> Result<(), ValidationError> {
+    const REMEDY: &str = "unless the job has build_once=True, the default with edition = 2";
+    match build_steps(job) {
+        [] => {}
+        steps if job["build_once"] == true => {
+            let step = |given: &Value| Build {
+                sees_upload: given["inputs"].is_null(),
+                ..build(given)
+            };
+            config.build_steps = steps.iter().map(step).collect();
+        }
+        [one] if one["output"].is_null() => {
+            return Err(ValidationError::new(
+                ".build.output",
+                format!("is required, {REMEDY}"),
+            ));
+        }
+        [one] => config.build = Some(build(one)),
+        _ => {
+            return Err(ValidationError::new(
+                ".build",
+                format!("cannot have several steps, {REMEDY}"),
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Converts a `Build`, except for its `env` and its `inputs`.

@@ -21,6 +21,8 @@ pub(super) enum Kind {
     Map(&'static Kind),
     /// A string or the given struct or list.
     StringOr(&'static Kind),
+    /// One value of this kind, or a list of them.
+    OneOrList(&'static Kind),
     Struct(&'static Schema),
     /// The first of these structs that matches.
     Choice(&'static [&'static Schema]),
@@ -130,6 +132,9 @@ fn kind(words: &str, known: &KindsByName<'_>) -> Option<Kind> {
     }
     if let Some(name) = words.strip_prefix("String | ") {
         return Some(Kind::StringOr(leak(kind(name, known)?)));
+    }
+    if let Some(item) = words.strip_suffix("...") {
+        return Some(Kind::OneOrList(leak(kind(item, known)?)));
     }
     if words.contains(" | ") {
         let names = words.split(" | ");

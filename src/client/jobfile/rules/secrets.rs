@@ -9,14 +9,15 @@ use super::render::UnboundRef;
 use aurora_base::template;
 use aurora_model::{RuntimeConfig, SecretFile, SecretRef};
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 pub(super) const MISPLACED: &str = "is allowed only in the values of `env` and in Files(..., render=True), because \
     other users can read command lines and job settings; let the program read a variable or a file";
 
 /// Whether a field is a string in the `env` of a job or its build.
 pub(super) fn is_allowed_in(field: &str) -> bool {
-    let field = field.strip_prefix(".build").unwrap_or(field);
+    let in_build = field.strip_prefix(".build");
+    let field = in_build.map_or(field, |it| it.trim_start_matches(|it| it != '.'));
     // A key has the same path as its value.
     field.starts_with(".env[") && field.ends_with(']') && !field.contains("{{secret[")
 }
@@ -75,19 +76,19 @@ pub(super) fn convert(
     }
     named.extend(config.secret_files.iter().map(|it| it.name.clone()));
     reject_file(&job["notify"]["url"], ".notify.url")?;
-    let mut build_env = BTreeMap::new();
-    for (variable, value) in job["build"]["env"].as_object().into_iter().flatten() {
-        reject_file(value, &format!(".build.env[{variable}]"))?;
-        named.extend(text(&value["name"]));
-        let value = text(value).unwrap_or_else(|| reference(&name(value)));
-        build_env.insert(variable.clone(), value);
+    let mut builds = Vec::from_iter(config.build.iter_mut().chain(&mut config.build_steps));
+    for (build, given) in builds.iter_mut().zip(crate::jobfile::build_steps(job)) {
+        for (variable, value) in given["env"].as_object().into_iter().flatten() {
+            reject_file(value, &format!(".build.env[{variable}]"))?;
+            named.extend(text(&value["name"]));
+            let value = text(value).unwrap_or_else(|| reference(&name(value)));
+            build.env.insert(variable.clone(), value);
+        }
     }
+    let of_builds = builds.into_iter().flat_map(|it| it.env.values_mut());
     let kept: BTreeSet<_> = named.iter().map(|it| format!("&secret[{it}]")).collect();
-    for value in config.env.values_mut().chain(build_env.values_mut()) {
+    for value in config.env.values_mut().chain(of_builds) {
         *value = unescape_if(value, |it| is_escaped_secret(it) && !kept.contains(it));
-    }
-    if let Some(build) = &mut config.build {
-        build.env = build_env;
     }
     config.named_secrets = named.into_iter().map(current).collect();
     Ok(())

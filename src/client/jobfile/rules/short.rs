@@ -8,6 +8,7 @@ use super::image::runs_as_built;
 use super::node::ValidationError;
 use super::runtime::{SHORT_WATCH_SECS, normalize_signal};
 use super::schema::{self, Kind, Schema};
+use crate::jobfile::build_steps;
 use aurora_base::units::parse_size;
 use aurora_model::{Burst, ImageProcess, RuntimeConfig};
 use serde_json::{Value, json};
@@ -52,6 +53,9 @@ pub(super) fn apply_defaults(
     let given = lists(job);
     wrap_single_values(job, schema::job());
     expand_items(job, edition);
+    if edition.builds_once && !job["build"].is_null() {
+        set_default(job, "build_once", true);
+    }
     // An image job that needs nothing of the short form keeps its earlier, limited default.
     let is_short = has_command(job)
         || (omits_key || lists(job) != given) && runs_as_built(job)
@@ -74,6 +78,18 @@ fn wrap_single_values(parent: &mut Value, schema: &Schema) {
         .filter(|it| it.is_extension && it.name != "entrypoint")
     {
         match (field.kind, parent.get_mut(&field.name)) {
+            (Kind::OneOrList(Kind::Struct(inner)), Some(value)) => {
+                let all = match value {
+                    Value::Array(all) => all.as_mut_slice(),
+                    one => std::slice::from_mut(one),
+                };
+                for item in all {
+                    if is_scalar(item) {
+                        *item = json!({&inner.fields[0].name: item});
+                    }
+                    wrap_single_values(item, inner);
+                }
+            }
             (_, Some(Value::Null | Value::Array(_))) => {}
             (Kind::List(_), Some(value)) => *value = json!([value.take()]),
             (Kind::Struct(inner), Some(value)) => wrap_single_values(value, inner),
@@ -270,7 +286,7 @@ fn run_in_image(job: &mut Value, command: &str) -> Result<(), ValidationError> {
     let is_in_sandbox = |it: &Value| {
         it["path"].is_string() && text(&it["to"]).is_none_or(|to| !to.starts_with('/'))
     };
-    if job["build"].is_object() || items(&job["files"]).any(is_in_sandbox) {
+    if !build_steps(job).is_empty() || items(&job["files"]).any(is_in_sandbox) {
         set_default(job, "workdir", SANDBOX);
     }
     Ok(())

@@ -63,8 +63,11 @@ fn add_secret(runtime: &mut RuntimeConfig, name: &str) {
     named.insert(at, secret);
     // No variable uses this secret, so whatever looks like a reference to it was escaped.
     let literal = secrets::reference(name);
-    let of_build = runtime.build.iter_mut().flat_map(|it| it.env.values_mut());
-    for value in runtime.env.values_mut().chain(of_build) {
-        *value = value.replace(&literal, &literal.replace("{{", "{{&"));
-    }
+    let escape =
+        |value: &mut String| *value = value.replace(&literal, &literal.replace("{{", "{{&"));
+    runtime.env.values_mut().for_each(escape);
+    runtime
+        .builds_mut()
+        .flat_map(|it| it.env.values_mut())
+        .for_each(escape);
 }

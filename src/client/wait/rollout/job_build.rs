@@ -19,10 +19,19 @@ use std::time::Duration;
 
 pub(crate) fn has_build(config: &JobConfiguration) -> bool {
     let mut runtime = config.task_config.iter().flat_map(|it| &it.runtime);
-    runtime.any(|it| it.build.is_some())
+    runtime.any(|it| it.builds().next().is_some())
+}
+
+pub(crate) fn step_count(config: &JobConfiguration) -> usize {
+    let steps = config
+        .task_config
+        .as_ref()
+        .and_then(|it| it.runtime.as_ref()?.build_steps.as_ref());
+    steps.map_or(0, |it| it.steps.len())
 }
 
 /// Waits until every available host that may run the job has its build, if it has one. The inputs must be uploaded.
+/// Returns whether any host had to build or receive something.
 ///
 /// # Errors
 ///
@@ -32,28 +41,44 @@ pub(crate) fn provide(
     key: &ClusterJob,
     config: &JobConfiguration,
     timeout: Duration,
-) -> Result<(), CommandError> {
+) -> Result<bool, CommandError> {
     if !has_build(config) {
-        return Ok(());
+        return Ok(false);
     }
-    let builder = temporary::start_build(session, key, config)?;
+    let has_steps = step_count(config) > 0;
+    let (builder, mut heartbeat) = temporary::start_build(session, key, config)?;
     let mut watch = Watch::new(session, &builder, timeout.max(super::DEFAULT_TIMEOUT));
     let mut output = BuildOutput::default();
     loop {
         let tasks = watch.poll(session)?;
         // ORDER: after the poll, so that the output of a terminal task is complete.
         for task in &tasks {
+            heartbeat.send_if_due(session, &key.cluster);
             while output.print(session, key, task, tasks.len() > 1) && !is_active(task) {}
         }
         let (active, ended): (Vec<_>, Vec<_>) = tasks.iter().partition(|it| is_active(it));
-        let has_failed =
-            |it: &&ScheduledTask| it.status != Some(ScheduleStatus::Finished) && !was_skipped(it);
+        // Another host takes over from a lost one, which receives the result when it returns.
+        let is_replaced = has_steps
+            && (!active.is_empty()
+                || ended
+                    .iter()
+                    .any(|it| it.status == Some(ScheduleStatus::Finished)));
+        let has_failed = |task: &&ScheduledTask| match task.status {
+            Some(ScheduleStatus::Finished) => false,
+            Some(ScheduleStatus::Lost) if is_replaced => false,
+            _ => !was_skipped(task),
+        };
         let failed = ended.into_iter().filter(has_failed);
         let causes = failed.filter_map(|it| {
+            let kill = it
+                .task_events
+                .iter()
+                .find(|it| it.status == Some(ScheduleStatus::Killing));
+            let message = kill.and_then(|it| it.message.as_deref()).or(message_of(it));
             Some(format!(
                 "on {}: {}",
                 host_of(it)?,
-                message_of(it).unwrap_or("Build interrupted.")
+                message.unwrap_or("Build interrupted.")
             ))
         });
         let causes = Vec::from_iter(causes);
@@ -61,7 +86,7 @@ pub(crate) fn provide(
             return Err(Failure::new(causes.join("\n")).into_error(key, ""));
         }
         if active.is_empty() {
-            return Ok(());
+            return Ok(output.0.values().any(|(printed, _)| *printed > 0));
         }
         if let Some(obstacle) = watch.check_silently(session, &active) {
             return Err(Failure::of_obstacle(session, &builder, &obstacle).into_error(key, ""));
@@ -101,9 +126,10 @@ impl BuildOutput {
             .entry(id_of(task).to_owned())
             .or_insert_with_key(start);
         let messages = task.task_events.iter().filter_map(|it| match it.status? {
+            ScheduleStatus::Lost if !was_skipped(task) => it.message.as_deref(),
             ScheduleStatus::Starting => it.message.as_deref(),
             ScheduleStatus::Partitioned => {
-                Some("The host is unreachable. Repeat this command to skip it.")
+                Some("The host is unreachable. If this command keeps waiting, repeat it to skip the host.")
             }
             _ => None,
         });

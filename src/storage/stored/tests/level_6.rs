@@ -239,6 +239,7 @@ fn source_ops() -> Vec<Op> {
         add_task(|it| it.has_no_new_privileges = true),
         add_task(|it| {
             it.build = Some(Build {
+                sees_upload: false,
                 command: "make".into(),
                 inputs: bundle(|it| it.size = 1),
                 outputs: vec!["out".into()],

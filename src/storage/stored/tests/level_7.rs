@@ -3,8 +3,8 @@
 use super::*;
 use crate::{Application, DeployedChange, JobVersion, UpdateOp, VersionOp, VersionOutcome};
 use aurora_model::{
-    ExposedPort, Temporary, UpdateEvent, UpdateFailure, UpdateFailureCause, UpdateKey,
-    UpdateSettings, UpdateStatus,
+    Build, ExposedPort, ProblemKind, Subject, Temporary, UpdateEvent, UpdateFailure,
+    UpdateFailureCause, UpdateKey, UpdateSettings, UpdateStatus,
 };
 use std::collections::BTreeSet;
 
@@ -94,13 +94,39 @@ fn switch() -> Vec<Op> {
     ]
 }
 
+fn build_steps() -> Vec<Op> {
+    vec![
+        version(|it| Arc::make_mut(&mut it.job.task).runtime.rebuild_id = 5),
+        version(|it| {
+            let step = Build {
+                command: "make".to_owned(),
+                sees_upload: true,
+                ..Build::default()
+            };
+            Arc::make_mut(&mut it.job.task).runtime.build_steps = vec![step];
+        }),
+        Op::RemoveAlert {
+            kind: ProblemKind::BuildsDiffer,
+            subject: Subject::Cluster,
+        },
+    ]
+}
+
 pub(super) fn records() -> Vec<Record> {
-    vec![batch(vec![temporary_targets()]), batch(switch())]
+    vec![
+        batch(vec![temporary_targets()]),
+        batch(switch()),
+        batch(build_steps()),
+    ]
 }
 
 #[test]
 fn every_operation_requires_level_7() {
-    for op in switch().into_iter().chain([temporary_targets()]) {
+    for op in switch()
+        .into_iter()
+        .chain(build_steps())
+        .chain([temporary_targets()])
+    {
         assert_eq!(required_level(std::slice::from_ref(&op)), 7, "{op:?}");
     }
 }

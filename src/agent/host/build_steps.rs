@@ -1,0 +1,442 @@
+//! Assembles the sandbox of a task from its uploads and the results of its build steps.
+//!
+//! For each step the leader names a host that has the result or is creating it, or else lets this one run it.
+
+use super::build_store::layers::{self, Pointer, TREE};
+use super::build_store::{BUILT, BuildStore, Usage, order};
+use super::builds::{Builder, Unbuilt, discard, fail, missing_output};
+use super::local_task::Prepared;
+use super::uploads::fetch_files;
+use crate::fetch::{BuildLink, LeaderConnection};
+use aurora_base::clock;
+use aurora_base::rng::Rng;
+use aurora_executor::confined::remove_tree;
+use aurora_model::{Build, Bundle};
+use aurora_net::rt;
+use aurora_protocol::builds::{Location, StepResult};
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);
+/// A host that has a result does not wait longer to learn whether the others prefer another one.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
+/// A host that is connected, but answers no call for this long, no longer holds up a step.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+const TRANSFERS_MAX: u32 = 30;
+const TRANSFER_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The progress of one task through the steps of its build.
+pub(super) struct Steps<'a> {
+    builder: &'a Builder<'a>,
+    usage: Usage,
+    /// The results so far.
+    layers: Vec<String>,
+    /// Keeps a poll from repeating its report.
+    last_report: String,
+}
+
+impl<'a> Steps<'a> {
+    pub(super) fn new(builder: &'a Builder<'a>) -> Self {
+        Self {
+            builder,
+            usage: Usage::default(),
+            layers: Vec::new(),
+            last_report: String::new(),
+        }
+    }
+
+    pub(super) async fn provide(mut self) -> Result<(), Unbuilt> {
+        let Builder { task, order, .. } = *self.builder;
+        self.builder.on_disk(BuildStore::has_overlay).await;
+        let (mut recipe, mut earlier) = (String::new(), String::new());
+        for step in &order.runtime.build_steps {
+            let key = order::step_key(order, step, &earlier);
+            let pointer = self.obtain(step, &key).await?;
+            recipe = order::step_key(order, step, &recipe);
+            earlier = key + &pointer.result.digest;
+            self.layers.push(pointer.layer);
+        }
+        if self.builder.only_builds() {
+            return Ok(());
+        }
+        self.usage.since_ms = Some(clock::wall().as_ms());
+        self.usage.identity = Some((recipe, earlier));
+        self.usage
+            .steps
+            .iter_mut()
+            .for_each(|(_, is_own)| *is_own = false);
+        let layers = self
+            .over_uploads(order::all_uploads(order, order.runtime.files.clone()))
+            .await?;
+        let store = self.builder.store();
+        if store.mounts(order) {
+            self.usage.mounted =
+                Vec::from_iter(layers.iter().map(|it| (it.clone(), store.completed_at(it))));
+            self.save_usage()?;
+        }
+        let (directory, order) = (task.directory.clone(), order.clone());
+        Ok(self
+            .builder
+            .on_disk(move |store| store.assemble(&directory, &order, &layers))
+            .await?)
+    }
+
+    fn number(&self) -> usize {
+        self.layers.len() + 1
+    }
+
+    /// Names the current step in a message.
+    fn name(&self) -> String {
+        match self.builder.order.runtime.build_steps.len() {
+            1 => "the build".to_owned(),
+            count => format!("build step {} of {count}", self.number()),
+        }
+    }
+
+    async fn report(&mut self, message: String) {
+        if self.last_report != message {
+            self.last_report.clone_from(&message);
+            self.builder.report(message).await;
+        }
+    }
+
+    /// Protects the directories in `usage` from the garbage collector, also after a restart of the agent.
+    fn save_usage(&self) -> io::Result<()> {
+        let Builder { task, order, .. } = self.builder;
+        self.builder
+            .store()
+            .add_user(&task.id, order, self.usage.clone());
+        self.usage.write(&task.directory)
+    }
+
+    /// Returns the result of a step once this host has it. The step runs in the directory `step_key`.
+    async fn obtain(&mut self, step: &Build, step_key: &str) -> Result<Pointer, Unbuilt> {
+        let (builder, store) = (self.builder, self.builder.store());
+        let Some(key) = order::shared_key(builder.order, step, step_key, builder.secrets) else {
+            return Err(Unbuilt(Prepared::Lost(crate::secrets::LOST.to_owned())));
+        };
+        let is_missing = store.pointer(&key).is_none();
+        let is_started = is_missing && store.is_claimed(step_key);
+        self.usage.steps.push((step_key.to_owned(), is_started));
+        self.usage
+            .kept
+            .push((step_key.to_owned(), format!("/log {}", self.number())));
+        self.usage
+            .kept
+            .push((key.clone(), format!("/step {}", self.number())));
+        self.save_usage()?;
+        if is_started {
+            self.report(format!(
+                "Waiting for {}, which another task has started.",
+                self.name()
+            ))
+            .await;
+        } else if is_missing && !store.is_complete(&order::cache_key(builder.order)) {
+            // A host that has the job's cache builds faster, so it gets to ask first.
+            builder.pause(POLL_INTERVAL).await?;
+        }
+        let _claims = (builder.claim(step_key).await?, builder.claim(&key).await?);
+        if !store.is_complete(step_key)
+            && store
+                .directory(step_key)
+                .is_executor_alive()
+                .unwrap_or(false)
+        {
+            // A previous agent started it.
+            discard(
+                &builder.task.shared,
+                &store.directory(step_key),
+                builder.watcher,
+            )
+            .await?;
+        }
+        self.find_or_run(step, step_key, &key).await
+    }
+
+    async fn find_or_run(
+        &mut self,
+        step: &Build,
+        step_key: &str,
+        key: &str,
+    ) -> Result<Pointer, Unbuilt> {
+        let (builder, link, start) = (self.builder, self.link(key)?, clock::now());
+        let (mut excluded, mut transfers, mut answered_at) = (Vec::new(), 0, clock::now());
+        loop {
+            let (location, connection) = self.locate(&link, &excluded).await;
+            if !matches!(&location, Location::Unknown(silent) if !silent.is_empty()) {
+                answered_at = clock::now();
+            }
+            match location {
+                Location::Nowhere => {
+                    let _running = builder.store().announce(key);
+                    drop(connection);
+                    return self.run(step, step_key, key).await;
+                }
+                Location::Unknown(silent) if clock::now().since(answered_at) > SILENCE_MAX => {
+                    excluded.extend(silent)
+                }
+                Location::Unknown(_) => {}
+                Location::Running { host } => {
+                    self.report(format!("Waiting for {} on {host}.", self.name()))
+                        .await
+                }
+                Location::Failed { host, message } => {
+                    return Err(Unbuilt(Prepared::Failed(format!(
+                        "{message} It ran on {host}."
+                    ))));
+                }
+                Location::Stored {
+                    agent,
+                    host,
+                    result,
+                } => match self.adopt(&link, &agent, &host, result).await? {
+                    Ok(pointer) => return Ok(pointer),
+                    Err(error) if error.kind() == ErrorKind::InvalidData => {
+                        self.report(format!("The copy on {host} is damaged: {error}."))
+                            .await;
+                        excluded.push(agent);
+                    }
+                    Err(error)
+                        if error.kind() == ErrorKind::NotConnected && transfers < TRANSFERS_MAX =>
+                    {
+                        transfers += 1;
+                        builder.pause(TRANSFER_RETRY_DELAY).await?;
+                    }
+                    Err(error) => {
+                        return Err(io::Error::other(format!(
+                            "cannot receive it from {host}: {error}"
+                        ))
+                        .into());
+                    }
+                },
+            }
+            // Each poll reaches all hosts.
+            builder
+                .pause((clock::now().since(start) / 10).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX))
+                .await?;
+        }
+    }
+
+    fn link(&self, key: &str) -> io::Result<BuildLink> {
+        let (shared, id) = (
+            self.builder.task.shared.clone(),
+            self.builder.task.id.clone(),
+        );
+        let source = shared.config.bundles.clone();
+        Ok(BuildLink {
+            source: source.ok_or_else(|| io::Error::other("build steps need a scheduler"))?,
+            task: id.to_string(),
+            key: key.to_owned(),
+            is_killed: Arc::new(move || {
+                shared.with(&id, |it| it.killed_at.is_some()) != Some(false)
+            }),
+        })
+    }
+
+    /// Asks the leader, and falls back on this host's own result. The connection comes with [`Location::Nowhere`].
+    async fn locate(
+        &mut self,
+        link: &BuildLink,
+        excluded: &[String],
+    ) -> (Location, Option<LeaderConnection>) {
+        let Builder { task, order, .. } = self.builder;
+        let (agent, host) = (task.shared.agent_id.to_string(), order.hostname.clone());
+        let own = self.builder.store().pointer(&link.key);
+        let is_damaged = excluded.contains(&agent);
+        let (link, age_ms, excluded) = (link.clone(), self.builder.age_ms(), excluded.to_vec());
+        let asking = rt::unblock(move || link.locate(age_ms, excluded));
+        if let Some(Pointer { result, .. }) = own
+            && !is_damaged
+        {
+            return match rt::timeout(CONFIRM_TIMEOUT, asking).await {
+                Ok(Ok((stored @ Location::Stored { .. }, _))) => (stored, None),
+                _ => (
+                    Location::Stored {
+                        agent,
+                        host,
+                        result,
+                    },
+                    None,
+                ),
+            };
+        }
+        match asking.await {
+            Ok((Location::Nowhere, connection)) => (Location::Nowhere, Some(connection)),
+            Ok((location, _)) => (location, None),
+            Err(error) => {
+                self.report(format!("Waiting for the leading scheduler: {error}."))
+                    .await;
+                (Location::Unknown(Vec::new()), None)
+            }
+        }
+    }
+
+    fn reserve_layer(&mut self, key: &str, result: StepResult) -> io::Result<Pointer> {
+        let pointer = self
+            .builder
+            .store()
+            .point_to(self.builder.order, key, result);
+        self.usage
+            .kept
+            .push((pointer.layer.clone(), format!("/result {}", self.number())));
+        self.save_usage().map(|()| pointer)
+    }
+
+    /// Makes a result the one of this host. The inner error is that of the transfer.
+    async fn adopt(
+        &mut self,
+        link: &BuildLink,
+        agent: &str,
+        host: &str,
+        result: StepResult,
+    ) -> Result<io::Result<Pointer>, Unbuilt> {
+        let (builder, key) = (self.builder, link.key.clone());
+        let (store, pointer) = (builder.store(), self.reserve_layer(&key, result)?);
+        let _claim = builder.claim(&pointer.layer).await?;
+        if !store.is_complete(&pointer.layer) {
+            self.report(format!("Receiving {} from {host}.", self.name()))
+                .await;
+            let (link, agent, pointer) = (link.clone(), agent.to_owned(), pointer.clone());
+            let user = builder.order.identity.clone();
+            if let Err(error) = builder
+                .on_disk(move |it| it.receive(&link, &agent, &pointer, &user))
+                .await
+            {
+                return Ok(Err(error));
+            }
+        }
+        if store
+            .pointer(&key)
+            .is_none_or(|it| it.layer != pointer.layer)
+        {
+            let pointer = pointer.clone();
+            builder
+                .on_disk(move |it| it.set_pointer(&key, &pointer))
+                .await?;
+        }
+        Ok(Ok(pointer.clone()))
+    }
+
+    /// Runs a step, and keeps only its log and its result.
+    async fn run(&mut self, step: &Build, step_key: &str, key: &str) -> Result<Pointer, Unbuilt> {
+        let message = match self.builder.order.runtime.build_steps.len() {
+            1 => "Building.".to_owned(),
+            count => format!("Building step {} of {count}.", self.number()),
+        };
+        self.report(message).await;
+        let outcome = self.execute(step, step_key, key).await;
+        let sandbox = self.builder.store().directory(step_key).sandbox();
+        // Otherwise the files go with the step's directory.
+        rt::unblock(move || layers::clear(&sandbox))
+            .await
+            .unwrap_or_default();
+        outcome
+    }
+
+    async fn execute(
+        &mut self,
+        step: &Build,
+        step_key: &str,
+        key: &str,
+    ) -> Result<Pointer, Unbuilt> {
+        let (builder, parent) = (self.builder, self.builder.order);
+        let (store, key) = (builder.store(), key.to_owned());
+        let (directory, cache) = (store.directory(step_key), self.provide_cache().await?);
+        let order = order::derive_step(parent, step, step_key, &store.directory(&cache).sandbox());
+        let order = builder.create(order, &directory).await?;
+        self.usage.steps[self.layers.len()].1 = true;
+        let lower = self.over_uploads(order::step_uploads(parent, step)).await?;
+        let (own, own_order, own_lower) = (directory.clone(), order.clone(), lower.clone());
+        let assembling = builder.on_disk(move |store| {
+            store.assemble(&own, &own_order, &own_lower)?;
+            let is_copy = !store.mounts(&own_order);
+            is_copy.then(|| layers::scan(&own.sandbox())).transpose()
+        });
+        let before = assembling.await?;
+        let cause = builder.execute(&order, &directory).await?;
+        if let Some(cause) =
+            cause.or_else(|| missing_output(step, &directory, |it| store.has_path(&lower, it)))
+        {
+            let message = match parent.runtime.build_steps.len() {
+                1 => format!("Build failed. {cause}"),
+                _ => format!("Build failed in step {}. {cause}", self.number()),
+            };
+            store.create_private(&key)?;
+            return Err(fail(store.directory(&key), message).await);
+        }
+        let sandbox = directory.sandbox();
+        let listing = builder.on_disk(move |store| {
+            let manifest = store.changes(&sandbox, &lower, before.as_ref())?;
+            layers::result_of(&manifest, order.taken_at_ms).map(|result| (manifest, result))
+        });
+        let (manifest, result) = listing.await?;
+        if parent.container.has_image() && manifest.paths().next().is_none() {
+            self.report(format!("Warning: {} wrote nothing to the sandbox, and changes to the image are not kept. Install into the \
+                 working directory, as with a virtual environment.", self.name())).await;
+        }
+        let pointer = self.reserve_layer(&key, result)?;
+        let layer = pointer.layer.clone();
+        let _claim = builder.claim(&layer).await?;
+        let keeping = builder.on_disk(move |store| {
+            if !store.is_complete(&pointer.layer) {
+                store.keep(
+                    &directory.sandbox(),
+                    &pointer.layer,
+                    &order.identity,
+                    &manifest,
+                )?;
+            }
+            // Keeps the log for as long as the result.
+            directory.write_file(BUILT, &[])?;
+            store.release_cache(&cache)?;
+            store.set_pointer(&key, &pointer).map(|()| pointer)
+        });
+        Ok(keeping.await?)
+    }
+
+    /// Returns the key of the directory whose sandbox holds the caches of the job's package managers.
+    async fn provide_cache(&mut self) -> Result<String, Unbuilt> {
+        let (builder, key) = (self.builder, order::cache_key(self.builder.order));
+        self.usage.scratch.push((key.clone(), "/cache".to_owned()));
+        self.save_usage()?;
+        let _claim = builder.claim(&key).await?;
+        let (own_key, order) = (key.clone(), builder.order.clone());
+        builder
+            .on_disk(move |store| store.open_cache(&own_key, &order))
+            .await?;
+        Ok(key.clone())
+    }
+
+    /// Unpacks uploads once for all tasks of this host. Returns their layer, followed by the results so far.
+    async fn over_uploads(&mut self, uploads: Vec<Bundle>) -> Result<Vec<String>, Unbuilt> {
+        let (builder, key) = (
+            self.builder,
+            order::upload_key(self.builder.order, &uploads),
+        );
+        self.usage
+            .scratch
+            .push((key.clone(), format!("/upload {}", self.number())));
+        self.save_usage()?;
+        let _claim = builder.claim(&key).await?;
+        if !builder.store().is_complete(&key) {
+            let directory = builder.store().create_private(&key)?;
+            // The thread of a killed task may still be writing to its own.
+            let staging = directory.join(Rng::from_os().uuid());
+            let mut order = builder.order.clone();
+            (order.uris, order.runtime.files, order.disk_mb) = (Vec::new(), uploads, 0);
+            fetch_files(builder.task, &order, staging.clone())
+                .await
+                .map_err(Unbuilt)?;
+            let installing = rt::unblock(move || {
+                remove_tree(&directory.join(TREE))?;
+                fs::rename(staging, directory.join(TREE))?;
+                File::create(directory.join(BUILT))
+            });
+            installing.await?;
+        }
+        Ok([std::slice::from_ref(&key), &self.layers].concat())
+    }
+}

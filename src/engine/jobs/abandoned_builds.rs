@@ -1,0 +1,127 @@
+//! Ends the builds that nothing needs any more.
+
+use super::builds::{is_build, standing, started};
+use crate::Engine;
+use crate::step::{Reason, Step};
+use aurora_base::clock::Now;
+use aurora_domain::temporary::has_same_build;
+use aurora_model::{Cause, JobKey, ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_storage::Tables;
+use std::time::Duration;
+
+/// A client that has been silent for this long was interrupted. It covers a call to a host that does not respond.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Records that a client waits for the tasks under `key`.
+pub(crate) fn renew(step: &mut Step<'_>, key: &JobKey, job: &JobKey) {
+    if step.tables.owning_job(key) == job {
+        step.context
+            .build_heartbeats
+            .insert(key.clone(), step.now.mono);
+    }
+}
+
+/// Whether the job runs, schedules or is being updated to a configuration with this build.
+fn is_used(tables: &Tables, job: &JobKey, build: &TaskConfig) -> bool {
+    let current = tables
+        .stored_record(job)
+        .and_then(|it| standing(tables, it));
+    let update = tables.updates().active_of(job);
+    let desired = update.and_then(|it| Some(&*it.update().desired.as_ref()?.config));
+    let running = tables.active_tasks_of_job(job).map(|it| &*it.config);
+    let mut all = current.into_iter().chain(desired).chain(running);
+    all.any(|it| has_same_build(it, build))
+}
+
+impl Engine {
+    /// Ends such builds, and schedules the next review if any build is active.
+    pub(super) fn end_abandoned_builds(&mut self, now: Now) {
+        let tables = self.head.clone();
+        self.context
+            .build_heartbeats
+            .retain(|key, _| tables.active_tasks_of_job(key).next().is_some());
+        let active = tables
+            .temporary_jobs()
+            .flat_map(|it| tables.active_tasks_of_job(it));
+        for task in active.filter(|it| is_build(it)) {
+            self.review_builds_soon(now);
+            let (status, reason) = if self.is_left_behind(now, task) {
+                (
+                    ScheduleStatus::Lost,
+                    Reason::new(
+                        Cause::AgentLost,
+                        "The host is unreachable. It gets the build when it returns.",
+                    ),
+                )
+            } else if task.status != ScheduleStatus::Killing
+                && !self.has_client(now, task)
+                && !is_used(&tables, tables.owning_job(task.job()), &task.config)
+            {
+                (
+                    ScheduleStatus::Killing,
+                    Reason::new(Cause::Kill, "No deploy waits for this build any more."),
+                )
+            } else {
+                continue;
+            };
+            self.run_step(now, |step| {
+                step.transition(&task.id, status, reason);
+            });
+        }
+    }
+
+    /// Whether a task's host is disconnected, and another one has the result.
+    fn is_left_behind(&self, now: Now, task: &ScheduledTask) -> bool {
+        let host_of = |it: &ScheduledTask| self.leader.hosts.get(it.agent.as_ref()?);
+        if !task.config.runtime.has_build_steps() || host_of(task).is_some_and(|it| it.connected) {
+            return false;
+        }
+        let platform = |it| {
+            Some(
+                host_of(it)?
+                    .profile
+                    .platform
+                    .name(task.config.container.has_image()),
+            )
+        };
+        // No other host can replace one of another platform, so that gets time to return.
+        let is_overdue = !self.expects_agents(now);
+        let mut finished = self
+            .head
+            .tasks_of_job(task.job())
+            .filter(|it| it.status == ScheduleStatus::Finished);
+        finished.any(|it| is_overdue || platform(task).is_some() && platform(it) == platform(task))
+    }
+
+    fn has_client(&self, now: Now, task: &ScheduledTask) -> bool {
+        if let Some(at) = self.context.build_heartbeats.get(task.job()) {
+            return now.mono.since(*at) < CLIENT_TIMEOUT;
+        }
+        // The scheduler's own builds have another cause. An anonymous client leaves no actor.
+        let is_requested = |it: &ScheduledTask| {
+            it.events
+                .first()
+                .is_some_and(|it| it.cause == Some(Cause::CreateJob))
+        };
+        if !is_requested(task) {
+            return false;
+        }
+        let age = self.context.ages.of(now, started(task).unwrap_or_default());
+        if age.min(now.mono.since(self.leader.leading_since)) < CLIENT_TIMEOUT {
+            return true;
+        }
+        if task.config.runtime.has_build_steps() {
+            return false;
+        }
+        // A client of 0.6.0 does not say that it waits, so only a later request ends its build.
+        let mut all = self
+            .head
+            .temporary_tasks_of(self.head.owning_job(task.job()));
+        !all.any(|it| {
+            is_build(it)
+                && is_requested(it)
+                && started(it) > started(task)
+                && !has_same_build(&it.config, &task.config)
+        })
+    }
+}
