@@ -18,9 +18,9 @@ pub(crate) fn is_job_file(path: &str) -> bool {
     path.ends_with(SUFFIX) && is_file(path)
 }
 
-/// Returns the sorted names in the working directory, except hidden ones such as the lock files of editors.
-pub(crate) fn visible_entries() -> Vec<String> {
-    let entries = fs::read_dir(".").into_iter().flatten().flatten();
+/// Returns the sorted names in a directory, except hidden ones such as the lock files of editors.
+pub(crate) fn visible_entries(directory: &str) -> Vec<String> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let names = entries.filter_map(|it| it.file_name().into_string().ok());
     let mut names = Vec::from_iter(names.filter(|it| !it.starts_with('.')));
     names.sort();
@@ -29,7 +29,7 @@ pub(crate) fn visible_entries() -> Vec<String> {
 
 /// Returns the job files in the working directory.
 pub(crate) fn candidates() -> Vec<String> {
-    let names = visible_entries().into_iter();
+    let names = visible_entries(".").into_iter();
     names.filter(|it| is_job_file(it)).collect()
 }
 

@@ -61,7 +61,7 @@ pub(crate) enum Noun {
     Sla(Sla),
 }
 
-/// Write a starter job file from a Procfile, requirements.txt or package.json.
+/// Write a starter job file for a Python, Node.js, Ruby, PHP or Go project.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(
     subcommand,

@@ -55,7 +55,7 @@ impl From<KeyError> for CommandError {
 /// Fails if the command fails.
 pub(crate) fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
     match noun {
-        Noun::Init(_) => init::init(session.ctx),
+        Noun::Init(_) => init::init(session),
         Noun::Deploy(args) => deploy::deploy(session, args),
         Noun::Status(args) => overview::status(session, args),
         Noun::Doctor(args) => doctor::doctor(session, args),

@@ -186,7 +186,8 @@ fn init_writes_a_valid_file_and_overwrites_nothing() {
     assert_has(
         &file,
         &[
-            "'base.txt', 'package.json'",
+            "inputs=['requirements.txt', 'base.txt']),\n    Build('npm install'),",
+            "Cannot check whether the job names and ports are free",
             "Secret('TOKEN')",
             "[\n  app(name='release', command",
         ],
@@ -200,6 +201,96 @@ fn init_writes_a_valid_file_and_overwrites_nothing() {
     assert_has(
         &run(&world, "job inspect shop/test/web *.aurora", 0),
         &["app:make()"],
+    );
+}
+
+/// Runs `aurora init` in a new directory with these files. Returns its output and the job file.
+fn init(world: &World, directory: &str, files: &[(&str, &str)]) -> String {
+    let directory = world.path(directory);
+    for (name, text) in files {
+        fs::create_dir_all(directory.join(name).parent().unwrap()).unwrap();
+        fs::write(directory.join(name), text).unwrap();
+    }
+    let mut command = Command::new("sh");
+    command.args(["-c", "\"$0\" init && cat *.aurora", AURORA]);
+    command
+        .env("AURORA_CONFIG_ROOT", &world.dir)
+        .env("HOME", &world.dir);
+    text(&command.current_dir(directory).output().unwrap())
+}
+
+#[test]
+fn init_infers_the_build() {
+    let world = World::new("init-builds");
+    let package = ("package.json", r#"{"scripts": {"build": "tsc"}}"#);
+    let lock = ("package-lock.json", r#"{"packages": {"": {}, "a": {}}}"#);
+    let member = |text| ("a/package.json", text);
+    let cases: &[(&[(&str, &str)], &str)] = &[
+        (
+            &[package, lock, member("{}"), (".npmrc", "")],
+            "'package.json', 'a/package.json', '.npmrc']",
+        ),
+        (
+            &[package, lock, member(r#"{"scripts": {"prepare": "tsc"}}"#)],
+            "Build('npm ci'),",
+        ),
+        (
+            &[
+                package,
+                lock,
+                member(r#"{"dependencies": {"b": "file:b.tgz"}}"#),
+            ],
+            "Build('npm ci'),",
+        ),
+        (
+            &[package, ("pnpm-lock.yaml", "")],
+            "Build('pnpm run build')",
+        ),
+        (
+            &[package, ("yarn.lock", "")],
+            "yarn install --frozen-lockfile",
+        ),
+        (
+            &[package, ("yarn.lock", "__metadata:")],
+            "yarn install --immutable",
+        ),
+        (&[("requirements.txt", "-e .")], "-r requirements.txt'),"),
+        (
+            &[("uv.lock", ""), ("requirements.txt", "")],
+            "uv sync --locked",
+        ),
+        (&[("uv.lock", ""), ("manage.py", "")], "No STATIC_ROOT"),
+        (
+            &[("Gemfile", "gem 'puma'"), ("config.ru", "")],
+            "bundle exec puma",
+        ),
+        (&[("composer.json", "{}"), package], "composer install"),
+        (
+            &[
+                ("go.mod", "module a.test/shop/v2"),
+                ("main.go", "\nfunc main()"),
+            ],
+            "command='bin/shop'",
+        ),
+        (&[("pom.xml", "")], "does not use pom.xml"),
+    ];
+    for (index, (files, expected)) in cases.iter().enumerate() {
+        assert_has(&init(&world, &format!("case{index}"), files), &[expected]);
+    }
+}
+
+#[test]
+fn init_avoids_deployed_names() {
+    let world = scheduler("init-names");
+    let file =
+        "application = 'shop'\njobs = [Job(name='web', cron_schedule='0 3 1 1 *', command='true')]";
+    fs::write(world.path("first.aurora"), file).unwrap();
+    run(&world, "deploy", 0);
+    let files = [("Procfile", "web: true")];
+    assert_has(&init(&world, "blog", &files), &["name='blog-web'"]);
+    assert_has(
+        &init(&world, "shop", &files),
+        &["application = 'shop-2'", "name='shop-2-web'"],
     );
 }
 

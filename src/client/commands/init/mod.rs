@@ -1,13 +1,18 @@
 //! `aurora init`: writes a starter job file for the project in the working directory.
 
+mod deployed;
+mod node;
 mod project;
+mod python;
 
 use crate::args::default_file;
 use crate::context::Context;
 use crate::env_file;
 use crate::exit::{CommandError, Exit, Outcome};
+use crate::session::Session;
 use aurora_model::is_identifier;
-use project::Project;
+use deployed::{Deployed, Job};
+use project::{Project, Stage};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 
@@ -15,7 +20,7 @@ const IGNORE_FILE: &str = ".auroraignore";
 /// Credentials, and dependencies that were installed for this machine.
 const IGNORED: [&str; 6] = [".env", ".env.*", "*.env", ".venv", "/venv", "node_modules"];
 
-pub(crate) fn init(ctx: &mut Context<'_>) -> Outcome {
+pub(crate) fn init(session: &mut Session<'_, '_>) -> Outcome {
     let failed =
         |reason: String| CommandError::failure(format!("Cannot create a job file: {reason}"));
     if let Some(existing) = default_file::candidates().first() {
@@ -23,12 +28,24 @@ pub(crate) fn init(ctx: &mut Context<'_>) -> Outcome {
             "{existing} already exists. Edit it, or move it away first."
         )));
     }
-    let project = Project::detect().map_err(failed)?;
-    let (name, secrets) = (application_name(), secret_names(ctx));
+    let mut project = Project::detect().map_err(failed)?;
+    let name = application_name();
+    let deployed = Deployed::query(session, &name).unwrap_or_else(|error| {
+        session.ctx.warn(&format!(
+            "Cannot check whether the job names and ports are free: {}",
+            error.message
+        ));
+        Deployed::default()
+    });
+    let ctx = &mut *session.ctx;
+    let secrets = secret_names(ctx);
     let path = format!("{name}{}", default_file::SUFFIX);
     // ORDER: Without the patterns, the job file would upload credentials.
-    let ignored = ignore(&path).map_err(|error| failed(format!("{IGNORE_FILE}: {error}")))?;
-    let text = render(&name, &project, &secrets);
+    let ignored =
+        ignore(&path, &project).map_err(|error| failed(format!("{IGNORE_FILE}: {error}")))?;
+    let application = deployed.free_application(&name, &mut project);
+    let jobs = deployed.free_jobs(&application, &mut project);
+    let text = render(&application, &project, &jobs, &secrets);
     let written = File::create_new(&path).and_then(|mut it| it.write_all(text.as_bytes()));
     written.map_err(|error| failed(format!("{path}: {error}")))?;
     ctx.report("file", path.as_str());
@@ -77,15 +94,16 @@ fn secret_names(ctx: &mut Context<'_>) -> Vec<String> {
 }
 
 /// Adds the missing patterns to the ignore file and returns them.
-fn ignore(job_file: &str) -> io::Result<Vec<String>> {
+fn ignore(job_file: &str, project: &Project) -> io::Result<Vec<String>> {
     let text = match fs::read_to_string(IGNORE_FILE) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         text => text?,
     };
     // As part of the upload, an edit of one job would restart all of them.
     let patterns = IGNORED
-        .map(str::to_owned)
-        .into_iter()
+        .iter()
+        .chain(&project.ignored)
+        .map(|it| (*it).to_owned())
         .chain([format!("/{job_file}")]);
     let missing = Vec::from_iter(patterns.filter(|it| !text.lines().any(|line| line == it)));
     // The last matching pattern wins, so the user's exceptions must follow.
@@ -94,37 +112,46 @@ fn ignore(job_file: &str) -> io::Result<Vec<String>> {
     Ok(missing)
 }
 
-fn render(name: &str, project: &Project, secrets: &[String]) -> String {
-    let mut text = format!("edition = 2\napplication = '{name}'\n\napp = Job(\n  files='.',\n");
-    if !project.install.is_empty() {
-        let command = literal(&project.install.join(" && "));
-        let (inputs, output) = (list(&project.inputs), list(&project.outputs));
-        text += &format!(
-            "  build=Build({command},\n              inputs={inputs}, output={output}),\n"
-        );
+fn render(name: &str, project: &Project, jobs: &[Job], secrets: &[String]) -> String {
+    let mut text = format!("edition = 2\napplication = '{name}'\n\n");
+    let values = project
+        .env
+        .iter()
+        .map(|(name, value)| format!("  '{name}': '{value}',\n"));
+    // The build depends on the inferred values, and .env has those for development.
+    let secrets = secrets
+        .iter()
+        .filter(|it| !project.env.contains_key(it.as_str()));
+    let env =
+        String::from_iter(values.chain(secrets.map(|it| format!("  '{it}': Secret('{it}'),\n"))));
+    if env.is_empty() {
+        text += "app = Job(\n  files='.',\n";
+    } else {
+        text += &format!("env = {{\n{env}}}\n\napp = Job(\n  files='.',\n  env=env,\n");
     }
-    if !secrets.is_empty() {
-        text += "  env={\n";
-        text.extend(
-            secrets
-                .iter()
-                .map(|it| format!("    '{it}': Secret('{it}'),\n")),
-        );
-        text += "  },\n";
+    if !project.steps.is_empty() {
+        text += "  build=[\n";
+        for (stage, command) in &project.steps {
+            let fields = match stage {
+                Stage::InstallFrom(inputs) => format!(", inputs={}", list(inputs)),
+                Stage::Script if !env.is_empty() => ", env=env".to_owned(),
+                Stage::Install | Stage::Script | Stage::Compile => String::new(),
+            };
+            text += &format!("    Build({}{fields}),\n", literal(command));
+        }
+        text += "  ],\n";
     }
     text += ")\n\n";
     text.extend(project.notes.iter().map(|note| format!("# {note}\n")));
     text += "jobs = [\n";
-    for (name, command) in &project.processes {
-        let fields = match name.as_str() {
-            "release" => "",
-            "web" => " service=True, expose=8000,",
-            _ => " service=True,",
+    for job in jobs {
+        let fields = match job.port {
+            Some(port) => format!(" service=True, expose={port},"),
+            None if job.is_service => " service=True,".to_owned(),
+            None => String::new(),
         };
-        text += &format!(
-            "  app(name='{name}',{fields} command={}),\n",
-            literal(command)
-        );
+        let (name, command) = (&job.name, literal(&job.command));
+        text += &format!("  app(name='{name}',{fields} command={command}),\n");
     }
     text + "]\n"
 }

@@ -1,157 +1,223 @@
 //! Derives the build and the processes of the project in the working directory.
 
+use super::{node, python};
 use crate::args::default_file::{is_file, visible_entries};
 use aurora_base::config_file;
 use aurora_model::is_identifier;
-use serde_json::Value;
+use regex_lite::Regex;
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
-const REQUIREMENTS: &str = "requirements.txt";
-/// The lock files of Node.js package managers, and their install commands.
-const LOCK_FILES: [(&str, &str); 3] = [
-    ("package-lock.json", "npm ci"),
-    ("yarn.lock", "yarn install --frozen-lockfile"),
-    ("pnpm-lock.yaml", "pnpm install --frozen-lockfile"),
-];
+/// The files of build tools for which no step is written.
+const UNSUPPORTED: &str = "Cargo.toml Dockerfile Pipfile build.gradle build.gradle.kts bun.lock bun.lockb deno.json \
+                           mix.exs pdm.lock poetry.lock pom.xml";
+
+/// The kinds of build steps, in the order in which they run.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    /// Installs dependencies, and reads only these files.
+    InstallFrom(Vec<String>),
+    /// Installs dependencies, and may read any file.
+    Install,
+    /// Runs the project's own code, which needs its variables.
+    Script,
+    /// Compiles a program, which may embed the results of scripts.
+    Compile,
+}
 
 /// The content of a starter job file.
 #[derive(Default)]
 pub(super) struct Project {
-    /// The commands of the build.
-    pub install: Vec<&'static str>,
-    pub inputs: Vec<String>,
-    pub outputs: Vec<&'static str>,
+    pub steps: Vec<(Stage, String)>,
+    pub env: BTreeMap<&'static str, &'static str>,
+    /// The programs that hosts need.
+    pub tools: Vec<&'static str>,
+    /// Patterns for local copies of what the build creates.
+    pub ignored: Vec<&'static str>,
     /// Names and commands, in deploy order.
     pub processes: Vec<(String, String)>,
     /// What the user needs to check or complete.
-    pub notes: Vec<&'static str>,
+    pub notes: Vec<String>,
 }
 
 impl Project {
     pub(super) fn detect() -> Result<Self, String> {
-        let mut project = Self::default();
-        let guess = project.add_python()?.or(project.add_node()?);
-        project.processes = parse_procfile(&read("Procfile")?.unwrap_or_default())?;
+        let mut project = Self {
+            processes: parse_procfile(&read("Procfile")?.unwrap_or_default())?,
+            ..Self::default()
+        };
+        // Beside another language, Node.js usually builds assets: its script runs first, and its server counts last.
+        let node = node::add(&mut project)?;
+        let servers = [
+            python::add(&mut project)?,
+            project.add_ruby(),
+            project.add_php(),
+            project.add_go()?,
+            node,
+        ];
+        project.steps.sort_by(|a, b| a.0.cmp(&b.0));
+        for file in UNSUPPORTED.split(' ').filter(|it| is_file(it)) {
+            project.note(&format!(
+                "The build does not use {file}: add a step if the project needs it."
+            ));
+        }
+        if project.steps.is_empty() {
+            project.note("No build was inferred: set build='COMMAND' if the project needs one.");
+        }
+        if project
+            .steps
+            .iter()
+            .any(|it| matches!(it.0, Stage::InstallFrom(_)))
+        {
+            project.note(
+                "A step with inputs sees only those files: extend the list when it needs more.",
+            );
+        }
+        if !project.tools.is_empty() {
+            project.note(&format!("Hosts need: {}.", project.tools.join(", ")));
+        }
         if project.processes.is_empty() {
-            project.notes.push(match guess {
-                Some(_) => "Check the command of 'web': it must listen on $PORT.",
-                None => "Set the command of 'web' to a server that listens on $PORT.",
+            let guess = servers.into_iter().flatten().next();
+            project.note(match guess {
+                Some(_) => "Check the job's command: it must listen on $PORT.",
+                None => "Set the job's command to a server that listens on $PORT.",
             });
             let command = guess
                 .unwrap_or_else(|| "echo Set the command in the job file >&2; exit 1".to_owned());
             project.processes.push(("web".to_owned(), command));
         }
+        let has_release = project.processes.iter().any(|it| it.0 == "release");
+        if !has_release
+            && ["manage.py", "bin/rails", "artisan"]
+                .into_iter()
+                .any(is_file)
+        {
+            project.note(
+                "No job runs database migrations: add a batch job for them before the services.",
+            );
+        }
         Ok(project)
     }
 
-    /// Adds the build of a Python project, and returns the likely command of its server.
-    fn add_python(&mut self) -> Result<Option<String>, String> {
-        if !is_file(REQUIREMENTS) {
-            return Ok(None);
-        }
-        self.install
-            .push("python3 -m venv .venv && .venv/bin/pip install -r requirements.txt");
-        self.outputs.push(".venv");
-        let requirements = self
-            .add_requirements(Path::new(REQUIREMENTS))?
-            .to_lowercase();
-        let has = |package: &str| requirements.lines().any(|it| it.starts_with(package));
-        let is_site = |it: &String| is_identifier(it) && is_file(&format!("{it}/wsgi.py"));
-        let site = visible_entries().into_iter().find(is_site);
-        let module = ["app", "main", "server"]
-            .into_iter()
-            .find(|it| is_file(&format!("{it}.py")));
-        Ok(match (site, module) {
-            (Some(site), _) if has("gunicorn") => Some(format!("gunicorn {site}.wsgi")),
-            (_, Some(it)) if has("uvicorn") => {
-                Some(format!("uvicorn {it}:app --host 0.0.0.0 --port $PORT"))
-            }
-            (_, Some(it)) if has("gunicorn") => Some(format!("gunicorn {it}:app")),
-            (_, module) => module.map(|it| format!("python {it}.py")),
-        })
+    pub(super) fn step(&mut self, stage: Stage, command: &str) {
+        self.steps.push((stage, command.to_owned()));
     }
 
-    /// Adds a requirements file and the paths that it references to the inputs. Returns the text of all such files.
-    fn add_requirements(&mut self, path: &Path) -> Result<String, String> {
-        let Some(name) = self.add_input(path) else {
-            return Ok(String::new());
+    pub(super) fn note(&mut self, text: &str) {
+        self.notes.push(text.to_owned());
+    }
+
+    /// Adds the build of a Ruby project, and returns the likely command of its server.
+    fn add_ruby(&mut self) -> Option<String> {
+        if !is_file("Gemfile") {
+            return None;
+        }
+        self.tools.push("bundle");
+        self.ignored.push("/vendor/bundle");
+        self.env.insert("RACK_ENV", "production");
+        // Both settings install into the tree, where `bundle exec` finds them again.
+        let location = if is_file("Gemfile.lock") {
+            "deployment true"
+        } else {
+            "path vendor/bundle"
         };
-        let text = read(&name)?.unwrap_or_default();
-        let mut all = format!("{text}\n");
-        for line in text.lines() {
-            match Vec::from_iter(
-                line.split([' ', '\t', '=', '['])
-                    .filter(|it| !it.is_empty()),
-            )[..]
-            {
-                ["-r" | "-c" | "--requirement" | "--constraint", file, ..] => {
-                    all += &self.add_requirements(&path.with_file_name(file))?;
-                }
-                ["-e" | "-f" | "--editable" | "--find-links", local, ..]
-                    if !local.contains(':') =>
-                {
-                    self.add_input(Path::new(local));
-                }
-                [local, ..]
-                    if local.starts_with('.')
-                        || local.contains('/') && !local.contains([':', '#']) =>
-                {
-                    self.add_input(Path::new(local));
-                }
-                _ => {}
-            }
-        }
-        Ok(all)
-    }
-
-    /// Adds a path in the project to the inputs. Returns its normalized name if it is new.
-    fn add_input(&mut self, path: &Path) -> Option<String> {
-        let (root, path) = (std::env::current_dir().ok()?, path.canonicalize().ok()?);
-        let name = path.strip_prefix(root).ok()?.to_str()?;
-        let name = if name.is_empty() { "." } else { name }.to_owned();
-        (!self.inputs.contains(&name)).then(|| {
-            self.inputs.push(name.clone());
-            name
-        })
-    }
-
-    /// Adds the build of a Node.js project, and returns the likely command of its server.
-    fn add_node(&mut self) -> Result<Option<String>, String> {
-        let Some(text) = read("package.json")? else {
-            return Ok(None);
-        };
-        let package: Value =
-            serde_json::from_str(&text).map_err(|error| format!("package.json: {error}"))?;
-        let has = |field: &str| package[field].as_object().is_some_and(|it| !it.is_empty());
-        // Without dependencies, there would be no output.
-        if has("dependencies") || has("devDependencies") {
-            let lock = LOCK_FILES.into_iter().find(|(file, _)| is_file(file));
-            self.install
-                .push(lock.map_or("npm install", |(_, command)| command));
-            self.inputs.push("package.json".to_owned());
-            self.inputs.extend(lock.map(|(file, _)| file.to_owned()));
-            self.outputs.push("node_modules");
-        }
-        let has_script = |name: &str| package["scripts"][name].is_string();
-        if ["build", "postinstall", "prepare"]
-            .into_iter()
-            .any(has_script)
-            || !package["workspaces"].is_null()
+        let set = "bundle config set --local";
+        self.step(
+            Stage::Install,
+            &format!("{set} {location} && {set} without development:test && bundle install"),
+        );
+        if mentions("Gemfile.lock", " propshaft ") || mentions("Gemfile.lock", " sprockets-rails ")
         {
-            self.notes.push("package.json has build steps or workspaces: add their command, inputs and output to Build.");
+            self.step(
+                Stage::Script,
+                "SECRET_KEY_BASE_DUMMY=1 bundle exec rake assets:precompile",
+            );
         }
-        if has_script("start") {
-            return Ok(Some("npm start".to_owned()));
+        let server = if is_file("bin/rails") {
+            self.env.insert("RAILS_ENV", "production");
+            "rails server"
+        } else if mentions("Gemfile", "puma") {
+            "puma"
+        } else {
+            "rackup"
+        };
+        is_file("config.ru").then(|| format!("bundle exec {server} --port $PORT"))
+    }
+
+    /// Adds the build of a PHP project, and returns the likely command of its server.
+    fn add_php(&mut self) -> Option<String> {
+        if !is_file("composer.json") {
+            return None;
         }
-        let main = ["server.js", "index.js", "app.js"]
+        self.tools.push("composer");
+        self.ignored.push("/vendor");
+        self.step(
+            Stage::Install,
+            "composer install --no-dev --no-interaction --optimize-autoloader",
+        );
+        if mentions("Procfile", "heroku-php-") {
+            self.note("The Procfile's heroku-php command is specific to Heroku: replace it with your server.");
+        }
+        let root = ["public", "web"]
             .into_iter()
-            .find(|it| is_file(it));
-        Ok(main.map(|it| format!("node {it}")))
+            .find(|it| is_file(&format!("{it}/index.php")));
+        let target = match root {
+            Some(root) => format!("-t {root}"),
+            // As the document root, the project's directory would be public.
+            None if is_file("index.php") => "index.php".to_owned(),
+            None => return None,
+        };
+        if self.processes.is_empty() {
+            self.note("php -S is a development server: use PHP-FPM for a public site.");
+        }
+        Some(format!("php -S 0.0.0.0:$PORT {target}"))
+    }
+
+    /// Adds the build of a Go project, and returns the likely command of its server.
+    fn add_go(&mut self) -> Result<Option<String>, String> {
+        let Some(text) = read("go.mod")? else {
+            return Ok(None);
+        };
+        self.tools.push("go");
+        self.step(Stage::Compile, "go build -o bin/ ./...");
+        let mut programs = entries("cmd");
+        if entries(".")
+            .iter()
+            .any(|it| it.ends_with(".go") && mentions(it, "\nfunc main()"))
+        {
+            // Go names the program after the module, without its major version.
+            programs = Vec::from_iter(capture(r"(?m)^module\s+\S*?([\w.-]+)(/v\d+)?(\s|$)", &text));
+        }
+        for (_, command) in &mut self.processes {
+            if programs
+                .iter()
+                .any(|it| command.split(' ').next() == Some(it))
+            {
+                command.insert_str(0, "bin/");
+            }
+        }
+        Ok((programs.len() == 1).then(|| format!("bin/{}", programs[0])))
     }
 }
 
-fn read(name: &str) -> Result<Option<String>, String> {
+/// Returns the sorted names in a directory that are visible and need no quotes in a command.
+pub(super) fn entries(directory: &str) -> Vec<String> {
+    let names = visible_entries(directory).into_iter();
+    names.filter(|it| is_identifier(it)).collect()
+}
+
+/// Returns the first group of the first match.
+pub(super) fn capture(pattern: &str, text: &str) -> Option<String> {
+    let pattern = Regex::new(pattern).expect("the pattern is valid");
+    Some(pattern.captures(text)?[1].to_owned())
+}
+
+pub(super) fn mentions(file: &str, text: &str) -> bool {
+    std::fs::read_to_string(file).is_ok_and(|it| it.contains(text))
+}
+
+pub(super) fn read(name: &str) -> Result<Option<String>, String> {
     match config_file::read(Path::new(name)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         text => text.map(Some).map_err(|error| format!("{name}: {error}")),

@@ -1,0 +1,124 @@
+//! Picks names and ports that the deployed jobs do not use.
+
+use super::project::Project;
+use crate::defaults::DEFAULT_ENVIRONMENT;
+use crate::exit::CommandError;
+use crate::session::Session;
+use crate::transport::scheduler::details;
+use aurora_thrift::api::{GetApplication, GetApplicationResult, GetJobStatusesResult};
+use aurora_thrift::service::Request;
+use std::time::Duration;
+
+const FIRST_PORT: i32 = 8000;
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A job of the starter file.
+pub(super) struct Job {
+    pub name: String,
+    pub command: String,
+    pub is_service: bool,
+    pub port: Option<i32>,
+}
+
+/// The names and ports that are in use.
+#[derive(Default)]
+pub(super) struct Deployed {
+    /// Only the candidates for the new application's name.
+    applications: Vec<String>,
+    /// Includes those of other roles, which would make a short name ambiguous.
+    jobs: Vec<String>,
+    ports: Vec<i32>,
+}
+
+impl Deployed {
+    pub(super) fn query(
+        session: &mut Session<'_, '_>,
+        application: &str,
+    ) -> Result<Self, CommandError> {
+        let cluster = session.default_cluster()?;
+        let (scheduler, _) = session.connect(&cluster)?;
+        // No retries, because a project can be set up before its cluster runs.
+        let response =
+            scheduler.call_once(&Request::GetJobStatuses(Box::default()), RESPONSE_TIMEOUT);
+        let response = response.map_err(|error| CommandError::failure(error.to_string()))?;
+        let rejected = CommandError::failure(details(&response));
+        let found = response
+            .result
+            .and_then(|it| GetJobStatusesResult::try_from(it).ok());
+        let mut deployed = Self::default();
+        for status in found.ok_or(rejected)?.statuses {
+            deployed.jobs.extend(status.key.and_then(|it| it.name));
+            deployed.ports.extend(status.exposed_ports);
+        }
+        // Applications belong to a role. If there is no default, `deploy` reports that.
+        let Ok(role) = session.default_role(&cluster) else {
+            return Ok(deployed);
+        };
+        loop {
+            let name = free_name(application, &deployed.applications);
+            let request = Request::GetApplication(Box::new(GetApplication {
+                role: Some(role.clone()),
+                environment: Some(DEFAULT_ENVIRONMENT.to_owned()),
+                name: Some(name.clone()),
+            }));
+            let found = session.query::<GetApplicationResult>(&cluster, &request)?;
+            if found.is_none_or(|it| it.jobs.is_empty()) {
+                return Ok(deployed);
+            }
+            deployed.applications.push(name);
+        }
+    }
+
+    /// Unrelated projects often share a directory name, so a deployed application is never assumed to be this one.
+    pub(super) fn free_application(&self, name: &str, project: &mut Project) -> String {
+        let free = free_name(name, &self.applications);
+        if free != name {
+            project.note(&format!(
+                "The application '{name}' exists, so this is '{free}'. To update it instead, use its names and ports."
+            ));
+        }
+        free
+    }
+
+    pub(super) fn free_jobs(mut self, application: &str, project: &mut Project) -> Vec<Job> {
+        let has_conflict = project.processes.iter().any(|it| self.jobs.contains(&it.0));
+        let mut prefix = String::new();
+        if has_conflict {
+            prefix = format!("{application}-");
+            project.note(&format!(
+                "Job names start with '{prefix}' to differ from those in the cluster."
+            ));
+        }
+        let mut ports = (FIRST_PORT..).filter(|it| !self.ports.contains(it));
+        let mut jobs = Vec::new();
+        for (process, command) in project.processes.clone() {
+            let name = free_name(&format!("{prefix}{process}"), &self.jobs);
+            let is_service = process != "release";
+            let listens =
+                process == "web" || command.contains("$PORT") || command.contains("${PORT");
+            let port = if is_service && listens {
+                ports.next()
+            } else {
+                None
+            };
+            self.jobs.push(name.clone());
+            jobs.push(Job {
+                name,
+                command,
+                is_service,
+                port,
+            });
+        }
+        jobs
+    }
+}
+
+/// Returns the first of `NAME`, `NAME-2`, `NAME-3` and so on that is not taken.
+fn free_name(name: &str, taken: &[String]) -> String {
+    let (mut free, mut number) = (name.to_owned(), 1);
+    while taken.contains(&free) {
+        number += 1;
+        free = format!("{name}-{number}");
+    }
+    free
+}
