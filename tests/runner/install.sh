@@ -185,9 +185,9 @@ if for_any mesos web && lacks nginx && [ ! -x "$work/nginx/usr/sbin/nginx" ]; th
 if for_any e2e deployment; then check "container images" python3 -B tests/images/build.py; fi
 if for_any deployment; then check "host image" sh tests/deployment/prepare image; fi
 if for_any workloads; then
-    parts="venv django"
+    parts="venv django installers libraries"
     if [ "${AURORA_LONG:-0}" = 1 ]; then
-        parts="$parts servers wagtail node-red"
+        parts="$parts servers wagtail node-red workspaces nextjs"
         lacks micromamba || parts="$parts gitea"
     fi
     for part in $parts; do check "workloads: $part" python3 -B tests/deployment/workloads/download.py "$part"; done

@@ -257,7 +257,7 @@ def deployment() -> Iterator[Job]:
 
 
 def workloads() -> Iterator[Job]:
-    """The examples of third-party software on such hosts: Django, and in the long mode all others."""
+    """Third-party software on such hosts: Django and builds from `aurora init`, and in the long mode all others."""
     return scenarios("workloads")
 
 

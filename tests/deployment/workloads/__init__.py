@@ -1,4 +1,4 @@
-"""Third-party software, which an ordinary user deploys from the installed examples."""
+"""Third-party software, which an ordinary user deploys from the installed examples or with `aurora init`."""
 
 import os
 import shutil
@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import images
 
-from . import django, download, every_host, gitea, one_host, user, wagtail
+from . import builds, django, download, every_host, gitea, one_host, user, wagtail
 
 
 class Workload(NamedTuple):
@@ -20,6 +20,9 @@ class Workload(NamedTuple):
 
 WORKLOADS = {
     "django": Workload(django.STEPS, ["venv"], ["django"], has_images=True),
+    "builds": Workload(builds.STEPS, ["installers"], ["libraries"]),
+    "express": Workload(builds.WORKSPACES, ["servers"], ["workspaces"]),
+    "nextjs": Workload(builds.NEXTJS, ["servers"], ["nextjs"]),
     "wagtail": Workload(wagtail.STEPS, ["venv"], ["wagtail"], has_images=True),
     "node-red": Workload(one_host.NODE_RED, ["servers"], ["node-red"]),
     "tomcat": Workload(one_host.TOMCAT, ["servers"]),
@@ -40,7 +43,7 @@ def layers(name):
 
 def missing_requirement(name):
     workload = WORKLOADS[name]
-    if name != "django" and os.environ.get("AURORA_LONG") != "1":
+    if name not in ("django", "builds") and os.environ.get("AURORA_LONG") != "1":
         return "long mode only"
     if workload.has_images and not images.is_available():
         return "no docker-registry, or no images in $AURORA_TEST_IMAGES"

@@ -17,6 +17,7 @@ from pathlib import Path
 
 PROJECT = Path(__file__).resolve().parents[3]
 EXAMPLES = PROJECT / "packaging/examples"
+PROJECTS = Path(__file__).resolve().with_name("projects")
 IMAGE = PROJECT / "target/tests/deployment/image"
 DOWNLOADS = IMAGE.with_name("downloads")
 SERVERS = "npm tomcat10-user default-jre-headless docker-registry git prometheus-node-exporter dnsmasq-base bind9-host"
@@ -35,6 +36,23 @@ rm root/usr/sbin/policy-rc.d
 # The jobs run these servers, so systemd must not.
 for unit in docker-registry prometheus-node-exporter; do ln -s /dev/null root/etc/systemd/system/$unit.service; done
 """
+# Turns Debian's installed gems into a gem server's files. They include their compiled extensions.
+PACK_GEMS = """
+require 'fileutils'
+require 'rubygems/package'
+FileUtils.mkdir('/mnt/gems')
+%w[puma nio4r].each do |name|
+  spec = Gem::Specification.find_by_name(name).dup
+  FileUtils.cp_r(spec.gem_dir, "/tmp/#{name}")
+  Dir.chdir("/tmp/#{name}")
+  FileUtils.cp_r("#{spec.extension_dir}/.", 'lib')
+  spec.extensions = []
+  spec.files = Dir['{bin,lib}/**/*'].select { File.file?(_1) }
+  Gem::Package.build(spec, true, false, "/mnt/gems/#{spec.file_name}")
+end
+exec 'gem generate_index --silent --directory /mnt'
+"""
+RUBY_IN_IMAGE = 'mount --bind "$2" "$1/mnt"; mount -t tmpfs tmpfs "$1/tmp"; HOME=/tmp chroot "$1" ruby -e "$3"'
 
 
 def run(*command):
@@ -43,6 +61,12 @@ def run(*command):
 
 def debian_layer(out, packages):
     run("unshare", "--mount", "sh", "-ec", INSTALL, "sh", IMAGE, out, packages)
+
+
+def layer_with_uv(out, packages):
+    debian_layer(out, packages)
+    run("pip3", "install", "-q", "--only-binary=:all:", "--target=uv", "uv")
+    run("install", "-D", "uv/bin/uv", out / "usr/local/bin/uv")
 
 
 def conda_layer(out, program):
@@ -55,9 +79,23 @@ def wheels(out, requirements):
     run("pip3", "--python=/usr/bin/python3", "download", "-q", "--only-binary=:all:", "-d", out, *requirements.split())
 
 
-def npm_packages(out, manifest):
+def libraries(out, requirements):
+    """Wheels, and Debian's builds of Puma and of a PHP library."""
+    wheels(out, requirements)
+    run("unshare", "--mount", "sh", "-ec", RUBY_IN_IMAGE, "sh", IMAGE, out, PACK_GEMS)
+    # Composer depends on this library.
+    run("tar", "-cf", out / "psr-log.tar", "-C", DOWNLOADS / "installers/usr/share/php/Psr", "Log")
+
+
+def manifests(project):
+    return json.dumps({str(it.relative_to(project)): it.read_text() for it in sorted(project.rglob("package.json"))})
+
+
+def npm_packages(out, files):
     """`npm ci` requests only the archives in the lock file, so static files can act as its registry."""
-    Path("package.json").write_text(manifest)
+    for name, text in json.loads(files).items():
+        Path(name).parent.mkdir(parents=True, exist_ok=True)
+        Path(name).write_text(text)
     run("npm", "install", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error", "--cache=cache")
     lock = json.loads(Path("package-lock.json").read_text())
     for directory, package in lock["packages"].items():
@@ -78,7 +116,12 @@ PARTS = {
     "gitea": (conda_layer, "gitea"),
     "django": (wheels, (EXAMPLES / "django/requirements.txt").read_text()),
     "wagtail": (wheels, (EXAMPLES / "wagtail/requirements.txt").read_text()),
-    "node-red": (npm_packages, (EXAMPLES / "node-red/package.json").read_text()),
+    "node-red": (npm_packages, manifests(EXAMPLES / "node-red")),
+    "installers": (layer_with_uv, "python3-venv composer ruby-bundler"),
+    # Needs `installers`.
+    "libraries": (libraries, (PROJECTS / "django/requirements.txt").read_text() + "flit_core"),
+    "workspaces": (npm_packages, manifests(PROJECTS / "workspaces")),
+    "nextjs": (npm_packages, manifests(PROJECTS / "nextjs")),
 }
 
 

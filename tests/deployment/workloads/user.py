@@ -28,7 +28,7 @@ def add_agent(cluster, name):
 
 
 def install(cluster, example, image_names=(), agent_flags="", privileged_ports=()):
-    """Installs the first host, and gives the user a copy of the example."""
+    """Installs the first host, and gives the user a copy of the example, if any."""
     host = boot(cluster, "one")
     cluster.hosts.append(host)
     if image_names:
@@ -43,7 +43,7 @@ def install(cluster, example, image_names=(), agent_flags="", privileged_ports=(
     host.run("aurora-log initialize --path=/var/lib/aurora/scheduler/db")
     host.run("systemctl restart aurora-scheduler aurora-agent")
     cluster.wait_for_members()
-    host.run(f"cp -r {EXAMPLES}/{example} app", "shop")
+    host.run(f"cp -r {EXAMPLES}/{example} app" if example else "mkdir app", "shop")
     return host
 
 
@@ -54,14 +54,17 @@ def add_tag(registry, name, tag):
 
 
 def serve_packages(cluster, part):
-    """Makes a download the package index of pip and npm."""
-    address, [host] = cluster.network.outside, cluster.hosts
+    """Makes a download the package index of pip, uv and npm. Returns its URL."""
+    address = cluster.network.outside
     server = [sys.executable, "-m", "http.server", "-b", address, "-d", DOWNLOADS / part, str(INDEX_PORT)]
     cluster.network.start_server("index", server)
     url = f"http://{address}:{INDEX_PORT}/"
-    host.write("/etc/pip.conf", f"[global]\nno-index = true\nfind-links = {url}\ntrusted-host = {address}\n")
-    host.write("/etc/npmrc", f"registry={url}\nreplace-registry-host=always\naudit=false\nupdate-notifier=false\n")
-    host.run(f"curl -fsS -o /dev/null --retry 10 --retry-connrefused {url}")
+    for host in cluster.hosts:
+        host.write("/etc/pip.conf", f"[global]\nno-index = true\nfind-links = {url}\ntrusted-host = {address}\n")
+        host.write("/etc/uv/uv.toml", f'[[index]]\nurl = "{url}"\nformat = "flat"\ndefault = true\n')
+        host.write("/etc/npmrc", f"registry={url}\nreplace-registry-host=always\naudit=false\nupdate-notifier=false\n")
+        host.run(f"curl -fsS -o /dev/null --retry 10 --retry-connrefused {url}")
+    return url
 
 
 def index_log(cluster):

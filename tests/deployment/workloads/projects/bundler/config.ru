@@ -1,0 +1,1 @@
+run ->(_env) { [200, {}, [Gem.loaded_specs['puma'].full_gem_path]] }
