@@ -119,6 +119,21 @@ pub(crate) fn stop(session: &mut Session<'_, '_>, args: &JobStop) -> Outcome {
     let response = send(session, &key, &Request::StopJob(arguments(&key)))?;
     await_killed(session, &key)?;
     wait::await_temporary_kills(session, &key, KILL_TIMEOUT)?;
+    let users = status(session, &key)?.data_users;
+    let users = Vec::from_iter(
+        users
+            .iter()
+            .filter_map(convert::model_key)
+            .map(|it| it.to_string()),
+    );
+    if !users.is_empty() {
+        let names = users.join(", ");
+        session.ctx.report("data_used_by", users);
+        return Err(CommandError::failure(format!(
+            "The tasks of {key} have exited, but its data is still in use by {names}. Stop those before you copy or \
+             restore it."
+        )));
+    }
     // Only now is it safe to copy or restore the data.
     print_messages(session, &response);
     finish(session, &key)
@@ -250,13 +265,7 @@ pub(super) fn finish(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome
     let status = status(session, key)?;
     let (state, health) = (overview::state(&status), overview::health(&status));
     let (running, desired, version) = (status.running, status.desired, status.version);
-    let mut text = format!("{key}: {health}, version {version}, {running}/{desired} running");
-    let users = status.data_users.iter().filter_map(convert::model_key);
-    let users: Vec<_> = users.map(|it| it.to_string()).collect();
-    if status.active == 0 && !users.is_empty() {
-        text = format!("{text}; its data is still in use by {}", users.join(", "));
-        session.ctx.report("data_used_by", users);
-    }
+    let text = format!("{key}: {health}, version {version}, {running}/{desired} running");
     session.ctx.print(&text);
     session.ctx.report("state", state);
     session.ctx.report("health", health);

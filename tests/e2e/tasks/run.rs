@@ -216,7 +216,7 @@ fn run_is_shown_and_ended_with_its_job() {
 
     let reader = format!("{}/prod/reader", role());
     assert_has(
-        &run(&world, "stop db", 0),
+        &run(&world, "stop db", 4),
         &[&format!("but its data is still in use by {reader}.")],
     );
     assert_has(&run(&world, "job status db", 0), &["run: KILLED on"]);
