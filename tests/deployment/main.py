@@ -179,6 +179,7 @@ SCENARIOS = {
         switch.gunicorn_with_a_view_that_raises_is_rolled_back,
         switch.open_websocket_delays_neither_the_switch_nor_the_way_back,
         switch.requests_on_a_host_that_was_cut_off_still_count,
+        switch.host_that_dies_while_it_builds_is_replaced,
         switch.host_that_stays_down_does_not_roll_back_a_good_release,
     ],
     "logout": [

@@ -128,6 +128,26 @@ def requests_on_a_host_that_was_cut_off_still_count(cluster):
     wait_for("the old release", lambda: replies(cluster, PORT + 1, "/view") == {(200, "works")})
 
 
+def host_that_dies_while_it_builds_is_replaced(cluster):
+    client = cluster.follower()
+    others = [it for it in cluster.hosts if it is not client]
+    command = "touch /var/tmp/building; until test -e /var/tmp/go; do sleep 0.1; done; hostname > builder"
+    fields = f"name='built', command='sleep 600', constraints={{'host': '!{client.name}'}}, instances='per-host'"
+    client.write("/home/shop/built.aurora", f"edition = 2\njobs = [Service({fields}, build='{command}')]\n")
+    with ThreadPoolExecutor() as pool:
+        deploy = pool.submit(client.run, "aurora deploy", "shop")
+        [victim] = wait_for("the build", lambda: [it for it in others if it.path("/var/tmp/building").exists()])
+        victim.crash()
+        [survivor] = (it for it in others if it is not victim)
+        survivor.write("/var/tmp/go", "")
+        wait_for("the second build", survivor.path("/var/tmp/building").exists, timeout=60)
+        deploy.result()
+    victim.boot()
+    wait_for("both instances", lambda: len(cluster.tasks("built", "RUNNING")) == 2)
+    assert {client.run(f"aurora exec built/{it} -- cat builder", "shop") for it in (0, 1)} == {survivor.name}
+    cluster.wait_for_members()
+
+
 def host_that_stays_down_does_not_roll_back_a_good_release(cluster):
     result = deploy_and_cut_off_a_host(cluster, "'s/bad/good/; s,1 / 0,bytes(),'", "good", lambda host: host.crash())
     assert result.returncode == 0 and "stopped reporting" in result.stdout + result.stderr, result

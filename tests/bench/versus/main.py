@@ -12,6 +12,7 @@ Rows:
   broken   failed requests until the old version serves again, after a release that answers 500; aurora only
   scale    start time and memory at each of --sizes; aurora only, and not run by default
   uploads  an unchanged deploy, an edit and the agent's disk use with 20 MB and 200 MB of files; likewise
+  builds   an edit without a build, with 400 MB of dependencies, and with 20 MB of files too; likewise
 """
 
 import argparse
@@ -30,8 +31,8 @@ from systems import Aurora, Compose, Nomad, Supervisord, System
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 SYSTEMS: dict[str, type[System]] = {kind.name: kind for kind in (Aurora, Supervisord, Nomad, Compose)}
-ROWS = ["idle", "start", "edit", "broken", "crash", "scale", "uploads"]
-AURORA_ROWS = {"scale", "uploads"}
+ROWS = ["idle", "start", "edit", "broken", "crash", "scale", "uploads", "builds"]
+AURORA_ROWS = {"scale", "uploads", "builds"}
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -88,6 +89,8 @@ def measure(options: argparse.Namespace) -> None:
             rows.scale(report, lambda: Aurora(options.program, options.work_dir), sizes, options.runs)
         if "uploads" in options.rows:
             rows.uploads(report, lambda: Aurora(options.program, options.work_dir), options.instances, options.runs)
+        if "builds" in options.rows:
+            rows.builds(report, lambda: Aurora(options.program, options.work_dir), options.instances, options.runs)
     finally:
         processes.kill_all()
         options.json.parent.mkdir(parents=True, exist_ok=True)

@@ -11,7 +11,7 @@ from statistics import median
 
 import processes
 from load import Load
-from systems import Job, System, wait_until
+from systems import Aurora, Job, System, wait_until
 
 # A slow system gets only this many runs once they have taken so many seconds.
 SLOW_RUNS = 3
@@ -217,15 +217,19 @@ def agent_disk_mb(system: System) -> int:
     return int(outputs[-1].split()[0])
 
 
+def add_uploads(system: System, count: int) -> None:
+    for index in range(count):
+        path = system.directory / f"app/{index // 20}/{index}"
+        path.parent.mkdir(exist_ok=True)
+        path.write_bytes(os.urandom(10_000))
+
+
 def uploads(report: Report, create: Callable[[], System], instances: int, runs: int) -> None:
     """Deploys a web service with many files of 10 KB, each number of them in a new installation."""
     for count in UPLOADED_FILES:
         system = create()
         system.boot()
-        for index in range(count):
-            path = system.directory / f"app/{index // 20}/{index}"
-            path.parent.mkdir(exist_ok=True)
-            path.write_bytes(os.urandom(10_000))
+        add_uploads(system, count)
         job = system.new_job(instances, is_server=True)
         system.start(job)
         unchanged, edits = [], []
@@ -238,4 +242,24 @@ def uploads(report: Report, create: Callable[[], System], instances: int, runs: 
         report.add(f"uploads_{count}_unchanged_s", median(unchanged), "s")
         report.add(f"uploads_{count}_edit_s", median(edits), "s")
         report.add(f"uploads_{count}_agent_disk_mb", agent_disk_mb(system), "MB")
+        processes.kill_all()
+
+
+def builds(report: Report, create: Callable[[], Aurora], instances: int, runs: int) -> None:
+    """Edits a web service without a build, and with a step that the edit does not repeat."""
+    step = "Build('mkdir deps && head -c 400MB /dev/urandom | split -b 20kB -a 4 - deps/', inputs=[])"
+    for name, build, count in ("no_build", "", 0), ("build", step, 0), ("build_2000", step, 2000):
+        system = create()
+        system.build = build
+        system.boot()
+        add_uploads(system, count)
+        job = system.new_job(instances, is_server=True)
+        system.start(job)
+        edits, disk_before = [], agent_disk_mb(system)
+        for _ in range(runs):
+            job, seconds, _ = edit_once(system, job)
+            edits.append(seconds)
+        settle(system)
+        report.add(f"{name}_edit_s", median(edits), "s")
+        report.add(f"{name}_disk_growth_mb", agent_disk_mb(system) - disk_before, "MB")
         processes.kill_all()

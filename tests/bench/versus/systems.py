@@ -168,6 +168,8 @@ class Aurora(System):
     name = "aurora"
     PORT = 8000
     URL = "http://127.0.0.1:8081"
+    # The `build` of a web service.
+    build = ""
 
     def boot(self) -> None:
         self.write("clusters.json", json.dumps([{"name": "local", "scheduler_uri": self.URL}]))
@@ -199,6 +201,8 @@ class Aurora(System):
         fields = f"name={job.name!r}, role={USER!r}, command={' '.join(job.command())!r}, instances={job.instances}"
         if job.is_server:
             fields += f", files='app', expose={self.PORT}"
+        if self.build:
+            fields += f", build={self.build}"
         text = f"edition = 2\njobs = [Service({fields})]"
         return [str(self.program), "deploy", self.write(f"{job.name}.aurora", text)]
 
