@@ -215,7 +215,8 @@ fn init(world: &World, directory: &str, files: &[(&str, &str)]) -> String {
     command.args(["-c", "\"$0\" init && cat *.aurora", AURORA]);
     command
         .env("AURORA_CONFIG_ROOT", &world.dir)
-        .env("HOME", &world.dir);
+        .env("HOME", &world.dir)
+        .env("LOGNAME", role());
     text(&command.current_dir(directory).output().unwrap())
 }
 

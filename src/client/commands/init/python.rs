@@ -18,8 +18,6 @@ pub(super) fn add(project: &mut Project) -> Result<Option<String>, String> {
         project.tools.push("uv");
         let locked = if is_file("uv.lock") { " --locked" } else { "" };
         project.step(Stage::Install, &format!("uv sync{locked} --no-dev"));
-        // Otherwise `uv run` installs the development dependencies in every task.
-        project.env.insert("UV_NO_SYNC", "1");
     } else if is_file(REQUIREMENTS) {
         project.tools.push("python3 with venv");
         files.clear();
