@@ -45,11 +45,14 @@ impl Api {
             config.runtime.rebuild_id = record.current().job.task.runtime.rebuild_id;
             return;
         }
-        // A new job shares the results of the role's jobs with the same build.
-        let command = |it: &TaskConfig| it.runtime.builds().next().map(|it| it.command.clone());
+        // A new job shares the results of the role's jobs with the same steps, whose uploads may be changing.
+        let commands = |it: &TaskConfig| {
+            Vec::from_iter(it.runtime.build_steps.iter().map(|it| it.command.clone()))
+        };
         let others = tables.stored_records().map(|it| &it.current().job.task);
-        let alike = others
-            .filter(|it| it.job.role() == config.job.role() && command(it) == command(config));
+        let others =
+            others.filter(|it| it.job.role() == config.job.role() && it.runtime.has_build_steps());
+        let alike = others.filter(|it| commands(it) == commands(config));
         config.runtime.rebuild_id = alike.map(|it| it.runtime.rebuild_id).max().unwrap_or(0);
     }
 

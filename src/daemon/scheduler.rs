@@ -237,8 +237,7 @@ async fn serve(
     let (keyring, keys) = replica_key::open_keys(&mut plan)?.unzip();
     let network = keyring.clone().map(|it| log_network(it, &mut peers));
     let notifier = Notifier::from_env();
-    let path = plan.log.path.display();
-    let reading = format!("Reading and verifying the log at {path}");
+    let reading = reading_status(&plan);
     let opening = open_log(listeners(&http, local.as_ref(), &plan)?, &plan, network);
     let (log, log_events) = notifier.during(&reading, opening).await?;
     let forwarding = forwarding(&plan, replica_key.clone(), &mut peers, &log);
@@ -722,4 +721,9 @@ fn call_agent(calls: TaskCalls) -> aurora_scheduler::bundles::CallAgent {
                 .map_err(std::io::Error::other)
         })
     })
+}
+
+fn reading_status(plan: &SchedulerPlan) -> String {
+    let path = plan.log.path.display();
+    format!("Reading and verifying the log at {path}")
 }

@@ -130,7 +130,7 @@ impl<'a> Steps<'a> {
         self.save_usage()?;
         if is_started {
             self.report(format!(
-                "Waiting for {}, which another task has started.",
+                "Waiting for {}, which another task has started. If it hangs, deploy with --rebuild.",
                 self.name()
             ))
             .await;
@@ -374,8 +374,12 @@ impl<'a> Steps<'a> {
         });
         let (manifest, result) = listing.await?;
         if parent.container.has_image() && manifest.paths().next().is_none() {
-            self.report(format!("Warning: {} wrote nothing to the sandbox, and changes to the image are not kept. Install into the \
-                 working directory, as with a virtual environment.", self.name())).await;
+            self.report(format!(
+                "Warning: {} wrote nothing to the sandbox, and changes to the image are not kept. Install into the \
+                 working directory, as with a virtual environment.",
+                self.name()
+            ))
+            .await;
         }
         let pointer = self.reserve_layer(&key, result)?;
         let layer = pointer.layer.clone();

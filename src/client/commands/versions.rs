@@ -119,6 +119,8 @@ pub(crate) fn stop(session: &mut Session<'_, '_>, args: &JobStop) -> Outcome {
     let response = send(session, &key, &Request::StopJob(arguments(&key)))?;
     await_killed(session, &key)?;
     wait::await_temporary_kills(session, &key, KILL_TIMEOUT)?;
+    // They say that the job has stopped.
+    print_messages(session, &response);
     let users = status(session, &key)?.data_users;
     let users = Vec::from_iter(
         users
@@ -134,8 +136,6 @@ pub(crate) fn stop(session: &mut Session<'_, '_>, args: &JobStop) -> Outcome {
              restore it."
         )));
     }
-    // Only now is it safe to copy or restore the data.
-    print_messages(session, &response);
     finish(session, &key)
 }
 

@@ -128,7 +128,12 @@ impl Tree {
         // Not on Linux, where existing uploads would change.
         let mut ignores = Vec::from_iter(cfg!(target_os = "macos").then(IgnoreFile::finder));
         // A path that the job names is meant with all its content.
-        if self.omits_dependencies && !self.name.iter().any(|it| it == "node_modules") {
+        if self.omits_dependencies
+            && !self
+                .name
+                .iter()
+                .any(|it| it == "node_modules" || it == ".venv")
+        {
             ignores.push(IgnoreFile::dependencies());
         }
         ignores.push(IgnoreFile::load(&self.base, Path::new(""))?);

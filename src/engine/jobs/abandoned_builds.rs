@@ -54,7 +54,7 @@ impl Engine {
                     ),
                 )
             } else if task.status != ScheduleStatus::Killing
-                && !self.has_client(now, task)
+                && !self.is_awaited(now, task)
                 && !is_used(&tables, tables.owning_job(task.job()), &task.config)
             {
                 (
@@ -91,6 +91,16 @@ impl Engine {
             .tasks_of_job(task.job())
             .filter(|it| it.status == ScheduleStatus::Finished);
         finished.any(|it| is_overdue || platform(task).is_some() && platform(it) == platform(task))
+    }
+
+    /// A deploy that was interrupted and repeated waits for the build of its first attempt.
+    fn is_awaited(&self, now: Now, task: &ScheduledTask) -> bool {
+        let all = self
+            .head
+            .temporary_tasks_of(self.head.owning_job(task.job()));
+        let mut active = all.filter(|it| it.status.is_active() && is_build(it));
+        self.has_client(now, task)
+            || active.any(|it| has_same_build(&it.config, &task.config) && self.has_client(now, it))
     }
 
     fn has_client(&self, now: Now, task: &ScheduledTask) -> bool {

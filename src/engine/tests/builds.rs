@@ -240,6 +240,13 @@ fn build_ends_without_its_client() {
     }
     assert!(hosts(&world, "j-build-old").is_empty());
     assert_eq!(hosts(&world, "j-build-new"), ["a"]);
+    world.submit(&request("j-build-again", build("two")));
+    world.submit(&request(
+        "j-build-again",
+        TemporaryKind::AwaitBuild(key("j")),
+    ));
+    world.skip(20);
+    assert_eq!(hosts(&world, "j-build-new"), ["a"]);
     world.skip(11);
     assert!(building(&world, "a").is_empty());
 }

@@ -352,11 +352,13 @@ fn host_that_stays_down_does_not_reach_a_short_deadline() {
             2,
             UpdateSettings {
                 progress_deadline_secs: Some(deadline),
+                min_wait_in_running_ms: 10_000,
                 ..switch(3)
             },
         );
         service.make_ready(3);
-        service.world.skip(WATCH_SECS - 5);
+        service.world.skip(5);
+        assert_eq!(service.routed(), "222 (111)");
         if has_counts {
             service.serve(&[(1, 0), (2, 0)]);
         }

@@ -127,6 +127,25 @@ fn run_shares_the_data_of_the_chosen_instance() {
 }
 
 #[test]
+fn stop_names_an_unreachable_host_with_data() {
+    use crate::command::{JobAction, JobCommand};
+    for is_down in [false, true] {
+        let mut world = cluster(&["a"]);
+        world.submit(&create(db(), 1));
+        run_all(&mut world);
+        if is_down {
+            world.agent_down("a");
+        }
+        let (job, action, user) = (key("db"), JobAction::Stop, "me".to_owned());
+        let reply = format!(
+            "{:?}",
+            world.submit(&Command::Job(JobCommand { job, action, user }))
+        );
+        assert_eq!(reply.contains("Host a is unreachable"), is_down, "{reply}");
+    }
+}
+
+#[test]
 fn temporary_task_is_not_a_job_and_is_pruned_instead_of_replaced() {
     let mut world = cluster(&["a"]);
     start(&mut world, "t", build(1));

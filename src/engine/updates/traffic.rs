@@ -183,7 +183,9 @@ impl UpdatedJob<'_> {
         for (agent, _) in self.silent_hosts() {
             let host = self.engine.head.hosts().find(|it| it.agent == *agent);
             let name = host.map_or(agent.as_str(), |it| &it.host);
-            notices.push(format!("host {name} stopped reporting during the watch, so its later requests were not checked"));
+            notices.push(format!(
+                "host {name} stopped reporting during the watch, so its later requests were not checked"
+            ));
         }
         let config = &self.record.update().desired.as_ref()?.config;
         let mut ports = config.runtime.expose.iter();

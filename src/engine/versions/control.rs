@@ -434,6 +434,18 @@ fn finish_stop(
         let others = Vec::from_iter(others).join(", ");
         message = format!("{message}, but its data is still in use by {others}");
     }
+    let (tables, connections) = (&step.tables, &step.context.connections);
+    let find = |agent: &_| connections.get(agent);
+    let away = tables
+        .data()
+        .of_job(job)
+        .find(|pin| crate::data::pinned_among(pin, tables, find).is_none());
+    if let Some(pin) = away {
+        message = format!(
+            "{message}. Host {} is unreachable, so a task there may still use its data",
+            pin.host
+        );
+    }
     match kill_temporary_tasks(step, job, &stop_reason(user)) {
         0 => ok(format!("{message}.")),
         _ => ok(format!("{message}. Ended its builds and runs.")),

@@ -1,6 +1,6 @@
 //! The root directory of a task without an image: the host's files, and the sandbox at a fixed path.
 //!
-//! An agent without root cannot create that mount point on the host, so the task gets a root directory of its own.
+//! Where the mount point cannot be created on the host, as without root, the task gets a root directory of its own.
 
 use super::{NONE, named};
 use crate::os::{acquire_capabilities, unshare_mounts};
@@ -28,8 +28,32 @@ pub(super) fn unshare() -> io::Result<()> {
     )?)
 }
 
-/// Assembles the root directory on `staging`, and moves into it. The working directory keeps its path.
+/// Mounts the sandbox at its fixed path.
 pub(super) fn enter(sandbox: &Path, staging: &Path) -> io::Result<()> {
+    let alias = Path::new(paths::HOST_SANDBOX_ALIAS);
+    if !nix::unistd::Uid::effective().is_root() || create_mount_point(alias).is_err() {
+        fs::create_dir_all(staging)?;
+        return replace_root(sandbox, staging);
+    }
+    mount(Some(sandbox), alias, NONE, BIND, NONE).map_err(named(alias))
+}
+
+/// Removing a mount point would unmount it in all tasks, so it is not left empty.
+fn create_mount_point(path: &Path) -> io::Result<()> {
+    let note = path.join("README");
+    if note.exists() {
+        return Ok(());
+    }
+    fs::create_dir_all(path)?;
+    fs::write(
+        note,
+        "Each task of aurora sees its own files here. Do not remove this directory while tasks run.\n",
+    )
+}
+
+/// Assembles a root directory on `staging`, and moves into it. The working directory keeps its path. Unmounts of the
+/// host's top-level directories no longer reach this process.
+pub(super) fn replace_root(sandbox: &Path, staging: &Path) -> io::Result<()> {
     let current = std::env::current_dir()?;
     let alias = staging.join(paths::HOST_SANDBOX_ALIAS.trim_start_matches('/'));
     mount(

@@ -189,7 +189,6 @@ impl RootSpec {
         }
         if self.image.is_none() && self.sandbox.is_some() {
             let staging = task.join(paths::LAYER).join("root");
-            fs::create_dir_all(&staging)?;
             host::enter(&task.join(paths::SANDBOX), &staging)?;
         }
         match &mapping {

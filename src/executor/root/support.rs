@@ -81,7 +81,7 @@ fn try_all(scratch: &Path, store: &Path, capability: &mut Capability) -> io::Res
 pub(crate) fn probe_view(directory: &Path) -> io::Result<()> {
     std::env::set_current_dir("/")?;
     host::unshare()?;
-    host::enter(Path::new("/dev"), directory)
+    host::replace_root(Path::new("/dev"), directory)
 }
 
 /// Tries to mount layers. Some file systems allow that, but cannot record that a directory was replaced.

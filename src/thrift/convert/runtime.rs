@@ -67,12 +67,7 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
         burst: model::Burst { cpu, ram, disk },
         has_no_new_privileges: wire.has_no_new_privileges == Some(true),
         build: wire.build.as_ref().map(build).transpose()?,
-        build_steps: wire
-            .build_steps
-            .iter()
-            .flat_map(|it| &it.steps)
-            .map(build)
-            .collect::<Converted<_>>()?,
+        build_steps: build_steps(wire)?,
         rebuild_id: wire.rebuild_id.unwrap_or(0).cast_unsigned(),
         named_secrets: named_secrets.collect::<Converted<_>>()?,
         secret_files: secret_files.collect::<Converted<_>>()?,
@@ -108,6 +103,11 @@ fn bundle(wire: &api::Bundle) -> Converted<model::Bundle> {
         is_rendered: wire.is_rendered == Some(true),
         modified_secs: number(wire.modified_secs.unwrap_or(0), "Files time")?,
     })
+}
+
+fn build_steps(wire: &api::RuntimeConfig) -> Converted<Vec<model::Build>> {
+    let steps = wire.build_steps.iter().flat_map(|it| &it.steps);
+    steps.map(build).collect()
 }
 
 fn build(wire: &api::Build) -> Converted<model::Build> {

@@ -17,10 +17,11 @@ cat /proc/sys/kernel/random/uuid > .venv/id; ln .venv/id .venv/link; ln -s $PWD/
 printf '#!/bin/sh\ncat %s\n' $PWD/.venv/id > .venv/bin/tool; chmod 555 .venv/bin/tool .venv/bin"#;
 const COMPILE: &str =
     "echo compile >> $1/runs; tool; rm -r dist obsolete; mkdir dist; cp lib/code dist
-touch -d @1000.123456789 dist/code";
+touch -d @1000.123456789 dist/code; find lib/code -mtime -1 | grep -q .";
 const INSPECT: &str =
     "echo $(ls . dist .venv/lib/) $(stat -c %h .venv/link) $(stat -c %.9Y dist/code) $PWD";
-const TREE: &str = ".: compile deps dist install lib .venv/lib/: code generated dist: code 2 1000.123456789 /aurora-sandbox\n";
+const TREE: &str = ".: compile deps dist install lib .venv/lib/: code generated dist: code \
+                    2 1000.123456789 /aurora-sandbox\n";
 pub(super) const STEPS: &str =
     "build=[Build('sh -e install {{dir}}', inputs=['deps', 'install']), 'sh -e compile {{dir}}']";
 

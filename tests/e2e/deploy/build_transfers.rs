@@ -107,7 +107,8 @@ fn damaged_result_is_built_again_and_reported_until_a_restart() {
 fn build_outlasts_its_leader_and_ends_with_a_stop() {
     let mut world = started("steps-leader");
     project(&world);
-    let build = "build='echo run >> {{dir}}/runs; until test -e {{dir}}/go; do sleep 0.1; done; sleep 3; rm {{dir}}/go'";
+    let build = "build='echo run >> {{dir}}/runs; until test -e {{dir}}/go; do sleep 0.1; done; \
+                 sleep 3; rm {{dir}}/go'";
     let client = command(&world, build).spawn().unwrap();
     wait("the build", || runs(&world) == "run");
     world.kill_scheduler();

@@ -27,10 +27,12 @@ impl BuildStore {
     }
 
     pub(in crate::host) fn release_cache(&self, key: &str) -> io::Result<()> {
-        // A step that is opening the cache holds the claim, and is about to write to it.
+        // Another step may be writing to it, or opening it.
         match self.claim(key) {
-            Some(_claim) => super::mark_built(self.directory(key).path()),
-            None => Ok(()),
+            Some(_claim) if self.running.lock().len() <= 1 => {
+                super::mark_built(self.directory(key).path())
+            }
+            _ => Ok(()),
         }
     }
 }

@@ -162,7 +162,7 @@ impl BuildStore {
                 run_probe(&self.executor, PROBE_LAYERS, &path).and(remove_tree(&path))
             });
             if let Err(error) = &probed {
-                log::warn!("each task gets a copy of its build, because overlayfs of Linux 5.11 does not work here: {error}");
+                log::warn!("each task gets a copy of its build, because overlayfs does not work here: {error}");
             }
             probed.is_ok()
         })

@@ -84,6 +84,8 @@ pub(in crate::host) fn assign(order: &mut Order, store: &BuildStore) {
 }
 
 /// The next release of a distribution replaces the interpreters and libraries that a result depends on.
+///
+/// COMPAT: unlike [`release_name`], this is part of the keys of existing builds on each host.
 fn major_release(os_release: &str) -> Option<&str> {
     let version = os_release
         .lines()

@@ -75,7 +75,8 @@ impl<'a> Rollout<'a> {
             error.message += &self.clean_up(session, failed);
             let has_run = matches!(error.exit, Exit::CommandFailure | Exit::Timeout);
             if has_run && !self.args.rebuild && reused_builds.contains(&self.steps[failed].key) {
-                error.message += "\nUnchanged build steps are reused. If their results no longer fit the hosts, deploy with --rebuild.";
+                error.message += "\nUnchanged build steps are reused. If their results no longer fit the hosts, \
+                                  deploy with --rebuild.";
             }
         }
         Err(CommandError::new(

@@ -71,12 +71,20 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         confirm(session, "Apply this plan?")?;
     }
     let notice = InterruptNotice::install();
-    let reused = build_all(session, &steps, timeout, &notice)?;
+    let remind = |mut error: CommandError| {
+        if args.rebuild {
+            error.message += "\nRepeat --rebuild in the next deploy, which would otherwise use the earlier results.";
+        }
+        error
+    };
+    let reused = build_all(session, &steps, timeout, &notice).map_err(remind)?;
     for step in &steps {
         application::record(session, step);
     }
     let removals = if args.prune { &*leftovers } else { &[] };
-    Rollout::new(args, &mut steps, removals, timeout, &notice).run(session, &reused)?;
+    Rollout::new(args, &mut steps, removals, timeout, &notice)
+        .run(session, &reused)
+        .map_err(remind)?;
     // Last, so that a failed deploy does not remove the job that a new one was to replace.
     prune(session, &steps, removals, &notice)?;
     if let Some(ports) = render::ports(&steps) {
