@@ -10,6 +10,9 @@ use aurora_model::{
 /// The only executor that implements a [`RuntimeConfig`], and so can run a temporary task.
 pub const EXECUTOR: &str = "AuroraExecutor";
 
+/// For this long a disconnected host keeps its part in a build. Agents reconnect whenever their offer changes.
+pub const BUILD_HOST_GRACE: std::time::Duration = std::time::Duration::from_secs(5);
+
 /// Returns the job that a temporary task belongs to, or `None` for any other task.
 pub fn parent(config: &TaskConfig) -> Option<JobKey> {
     let (job, temporary) = (&config.job, config.runtime.temporary.as_ref()?);

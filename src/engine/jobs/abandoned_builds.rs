@@ -4,7 +4,7 @@ use super::builds::{is_build, standing, started};
 use crate::Engine;
 use crate::step::{Reason, Step};
 use aurora_base::clock::Now;
-use aurora_domain::temporary::has_same_build;
+use aurora_domain::temporary::{BUILD_HOST_GRACE, has_same_build};
 use aurora_model::{Cause, JobKey, ScheduleStatus, ScheduledTask, TaskConfig};
 use aurora_storage::Tables;
 use std::time::Duration;
@@ -74,6 +74,13 @@ impl Engine {
     fn is_left_behind(&self, now: Now, task: &ScheduledTask) -> bool {
         let host_of = |it: &ScheduledTask| self.leader.hosts.get(it.agent.as_ref()?);
         if !task.config.runtime.has_build_steps() || host_of(task).is_some_and(|it| it.connected) {
+            return false;
+        }
+        let left = task
+            .agent
+            .as_ref()
+            .and_then(|it| self.leader.disconnects.get(it));
+        if left.is_some_and(|at| now.mono.since(*at) < BUILD_HOST_GRACE) {
             return false;
         }
         let platform = |it| {

@@ -63,6 +63,7 @@ impl Engine {
         View {
             reconnect_deadline: self.leader.leading_since
                 + reconnect_timeout.unwrap_or(OFFER_INTERVAL * 2),
+            disconnects: self.leader.disconnects.clone(),
             pending: pending.collect(),
             agents: self.agent_views(),
             forecast: Some(self.forecast()),

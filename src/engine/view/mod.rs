@@ -132,6 +132,8 @@ pub struct View {
     pub agents: AgentViews,
     /// Until this time, an agent that is missing from `agents` may still be reconnecting after a failover.
     pub reconnect_deadline: Instant,
+    /// When each agent last disconnected from this leader.
+    pub disconnects: imbl::OrdMap<AgentId, Instant>,
     /// Exposed ports that agents cannot serve, as they last reported.
     pub blocked_ports: BTreeMap<AgentId, Vec<BlockedPort>>,
     /// Whether hosts are meant to close task ports.

@@ -5,6 +5,7 @@
 use super::link::Link;
 use crate::Handle;
 use aurora_base::clock;
+use aurora_domain::temporary::BUILD_HOST_GRACE;
 use aurora_model::{AgentId, Capability, TaskId};
 use aurora_net::rt;
 use aurora_protocol::builds::{
@@ -112,7 +113,11 @@ impl BuildRelay {
         for host in tables.hosts() {
             let is_asked = match agents.get(&host.agent) {
                 Some(agent) => {
-                    agent.connected && agent.profile.capabilities.has(Capability::BuildSteps)
+                    let left = view.disconnects.get(&host.agent);
+                    let may_return =
+                        left.is_some_and(|at| clock::now().since(*at) < BUILD_HOST_GRACE);
+                    (agent.connected || may_return)
+                        && agent.profile.capabilities.has(Capability::BuildSteps)
                 }
                 // It may be about to connect to this leader.
                 None => clock::now() < view.reconnect_deadline,
