@@ -357,13 +357,13 @@ fn host_that_stays_down_does_not_reach_a_short_deadline() {
             },
         );
         service.make_ready(3);
-        service.world.skip(5);
         assert_eq!(service.routed(), "222 (111)");
         if has_counts {
             service.serve(&[(1, 0), (2, 0)]);
         }
         service.world.agent_down("a");
-        for _ in 0..RECONNECT_GRACE.as_secs() + 2 {
+        // Each takes four seconds.
+        for _ in 0..10 {
             service.world.skip(1);
         }
         assert_eq!(service.state(), S::RolledForward, "{has_counts} {deadline}");
