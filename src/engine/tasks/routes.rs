@@ -327,6 +327,8 @@ fn routed_until(task: &ScheduledTask) -> Option<Timestamp> {
     }
     // A task that is stopped to make room becomes secondary as it is killed.
     let mut events = task.events.iter();
+    // A cancelled replacement that never ran had no route.
+    events.find(|it| it.status == ScheduleStatus::Running)?;
     let kill = events.find(|it| it.status == ScheduleStatus::Killing)?;
     Some(kill.at)
 }

@@ -147,7 +147,11 @@ fn switch_keeps_a_starting_task_on_an_unreachable_host() {
 
 #[test]
 fn lost_task_keeps_its_route_if_its_replacement_was_rescheduled_or_cancelled() {
-    for (seed, mode) in [(2874, Mode::Overlap), (2381, Mode::Switch)] {
+    for (seed, mode) in [
+        (2874, Mode::Overlap),
+        (2381, Mode::Switch),
+        (2813, Mode::Switch),
+    ] {
         assert_eq!(run(seed, mode).err(), None, "seed {seed}");
     }
 }
