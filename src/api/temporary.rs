@@ -8,6 +8,7 @@ use aurora_domain::temporary::name_prefix;
 use aurora_domain::validate::check_key_length;
 use aurora_engine::command::{Command, TemporaryCommand, TemporaryKind};
 use aurora_model::{JobKey, TaskConfig};
+use aurora_storage::{JobRecord, JobState};
 use aurora_thrift::api::{self, StartBuild, StartRun, TemporaryJobResult};
 use aurora_thrift::convert;
 
@@ -34,26 +35,41 @@ impl Api {
             .await
     }
 
-    /// Keeps the next deploy after `--rebuild` from returning to the result that was replaced.
+    /// Keeps the next deploy after `--rebuild` from returning to the result that was replaced, and the jobs of an
+    /// application on the same one.
     pub(super) fn inherit_rebuild(&self, given: Option<&api::TaskConfig>, config: &mut TaskConfig) {
         let given = given.and_then(|it| it.runtime.as_ref()?.rebuild_id);
         if given.is_some() || !config.runtime.has_build() {
             return;
         }
         let tables = self.scheduler.tables();
-        if let Some(record) = tables.stored_record(&config.job) {
-            config.runtime.rebuild_id = record.current().job.task.runtime.rebuild_id;
-            return;
-        }
-        // A new job shares the results of the role's jobs with the same steps, whose uploads may be changing.
         let commands = |it: &TaskConfig| {
             Vec::from_iter(it.runtime.build_steps.iter().map(|it| it.command.clone()))
         };
-        let others = tables.stored_records().map(|it| &it.current().job.task);
-        let others =
-            others.filter(|it| it.job.role() == config.job.role() && it.runtime.has_build_steps());
-        let alike = others.filter(|it| commands(it) == commands(config));
-        config.runtime.rebuild_id = alike.map(|it| it.runtime.rebuild_id).max().unwrap_or(0);
+        let application = |it: &JobRecord| {
+            Some((
+                it.key().environment().to_owned(),
+                it.application()?.name.clone(),
+            ))
+        };
+        let own = tables
+            .stored_record(&config.job)
+            .filter(|it| *it.state() != JobState::Killed);
+        for record in tables
+            .stored_records()
+            .filter(|it| it.key().role() == config.job.role())
+        {
+            let other = &record.current().job.task;
+            // The application of a new job is not known yet.
+            let is_sibling = own.is_none_or(|own| {
+                own.application().is_some() && application(own) == application(record)
+            });
+            let has_same_steps =
+                other.runtime.has_build_steps() && commands(other) == commands(config);
+            if other.job == config.job || is_sibling && has_same_steps {
+                config.runtime.rebuild_id = config.runtime.rebuild_id.max(other.runtime.rebuild_id);
+            }
+        }
     }
 
     pub(super) async fn start_run(&self, origin: Origin<'_>, args: StartRun) -> Handled {

@@ -196,6 +196,11 @@ fn rebuild_is_a_version_that_later_deploys_keep() {
     );
     run(&world, "revert web", 0);
     assert_eq!(inside(&world, 0, "tool"), first);
+    deploy(&world, STEPS, &[], 0);
+    assert_eq!(
+        run(&world, "exec added/0 -- tool", 0),
+        inside(&world, 0, "tool")
+    );
     assert_eq!(runs(&world), "install compile install compile");
 }
 
