@@ -35,8 +35,7 @@ impl Api {
             .await
     }
 
-    /// Keeps the next deploy after `--rebuild` from returning to the result that was replaced, and the jobs of an
-    /// application on the same one.
+    /// Keeps the next deploy after `--rebuild` from returning to the result that was replaced.
     pub(super) fn inherit_rebuild(&self, given: Option<&api::TaskConfig>, config: &mut TaskConfig) {
         let given = given.and_then(|it| it.runtime.as_ref()?.rebuild_id);
         if given.is_some() || !config.runtime.has_build() {
@@ -46,30 +45,27 @@ impl Api {
         let commands = |it: &TaskConfig| {
             Vec::from_iter(it.runtime.build_steps.iter().map(|it| it.command.clone()))
         };
-        let application = |it: &JobRecord| {
-            Some((
-                it.key().environment().to_owned(),
-                it.application()?.name.clone(),
-            ))
-        };
-        let own = tables
-            .stored_record(&config.job)
-            .filter(|it| *it.state() != JobState::Killed);
-        for record in tables
-            .stored_records()
-            .filter(|it| it.key().role() == config.job.role())
-        {
-            let other = &record.current().job.task;
-            // The application of a new job is not known yet.
-            let is_sibling = own.is_none_or(|own| {
-                own.application().is_some() && application(own) == application(record)
+        let own = tables.stored_record(&config.job);
+        let is_live = |record: &JobRecord| *record.state() != JobState::Killed;
+        let mut source = own.map(|it| &it.current().job.task);
+        // Only a new job follows others: an existing one may have gone back on purpose.
+        if config.runtime.has_build_steps() && own.is_none_or(|it| !is_live(it)) {
+            let others = tables
+                .stored_records()
+                .filter(|it| is_live(it))
+                .map(|it| &it.current().job.task);
+            let alike = others.filter(|it| {
+                it.job.role() == config.job.role() && commands(it) == commands(config)
             });
-            let has_same_steps =
-                other.runtime.has_build_steps() && commands(other) == commands(config);
-            if other.job == config.job || is_sibling && has_same_steps {
-                config.runtime.rebuild_id = config.runtime.rebuild_id.max(other.runtime.rebuild_id);
-            }
+            let nearest = alike.max_by_key(|it| {
+                (
+                    it.job.environment() == config.job.environment(),
+                    it.runtime.rebuild_id,
+                )
+            });
+            source = nearest.or(source);
         }
+        config.runtime.rebuild_id = source.map_or(0, |it| it.runtime.rebuild_id);
     }
 
     pub(super) async fn start_run(&self, origin: Origin<'_>, args: StartRun) -> Handled {

@@ -36,7 +36,7 @@ def app(environ, start_response):
 
 def project(cluster, name, files, port):
     """Deploys three instances, and returns a function that runs a command in the project's directory."""
-    client = cluster.follower()
+    client = cluster.project_host = cluster.follower()
     for path, text in files.items():
         client.write(f"/home/shop/{name}/{path}", text)
     client.run(f"chown -R shop: /home/shop/{name}")
@@ -108,7 +108,9 @@ def open_websocket_delays_neither_the_switch_nor_the_way_back(cluster):
 
 def deploy_and_cut_off_a_host(cluster, edit, home, meanwhile):
     """Cuts off the host that is neither the leader nor the client once it serves `home`."""
-    [victim] = (it for it in cluster.hosts if it not in (cluster.leader(), cluster.follower()))
+    victim = next(it for it in cluster.hosts if it not in (cluster.leader(), cluster.project_host))
+    # Leaves a slow machine time for the cut.
+    cluster.gunicorn("sed -i '/watch_secs/! s/instances=3,/& update_config=UpdateConfig(watch_secs=20),/' *.aurora")
     with ThreadPoolExecutor() as pool:
         deploy = pool.submit(cluster.gunicorn, f"sed -i {edit} app.py; aurora deploy --timeout 20s")
         wait_for("the switch", lambda: request(victim.address, PORT + 1, "/") == (200, home), interval=0.1)

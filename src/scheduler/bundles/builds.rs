@@ -1,6 +1,6 @@
 //! Lets one host run each step of a build, and relays the result to the others.
 //!
-//! The agents are the only record, so a failover loses nothing, and a host that disconnects no longer counts.
+//! The agents are the only record, so a failover loses nothing, and a host that stays away no longer counts.
 
 use super::link::Link;
 use crate::Handle;

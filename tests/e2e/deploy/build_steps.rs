@@ -196,6 +196,8 @@ fn rebuild_is_a_version_that_later_deploys_keep() {
     );
     run(&world, "revert web", 0);
     assert_eq!(inside(&world, 0, "tool"), first);
+    assert_has(&deploy(&world, STEPS, &[], 0), &["unchanged"]);
+    run(&world, "remove web --yes", 0);
     deploy(&world, STEPS, &[], 0);
     assert_eq!(
         run(&world, "exec added/0 -- tool", 0),

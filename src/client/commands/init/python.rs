@@ -42,11 +42,9 @@ pub(super) fn add(project: &mut Project) -> Result<Option<String>, String> {
         .find(|it| is_file(&format!("{it}/wsgi.py")));
     if is_file("manage.py") {
         if site.as_deref().is_some_and(has_static_root) {
-            // Without --clear, uploaded results of a local run would count as up to date.
-            project.step(
-                Stage::Script,
-                "python manage.py collectstatic --noinput --clear",
-            );
+            project.step(Stage::Script, "python manage.py collectstatic --noinput");
+            // With --clear, the step could delete live files from a storage outside the sandbox.
+            project.note("List a local STATIC_ROOT in .auroraignore, or collectstatic keeps its outdated files.");
         } else {
             project.note("No STATIC_ROOT was found in the settings, so the build does not run collectstatic.");
         }
