@@ -52,7 +52,7 @@ impl Api {
         if config.runtime.has_build_steps() && own.is_none_or(|it| !is_live(it)) {
             let others = tables
                 .stored_records()
-                .filter(|it| is_live(it))
+                .filter(|it| is_live(it) || *it.key() == config.job)
                 .map(|it| &it.current().job.task);
             let alike = others.filter(|it| {
                 it.job.role() == config.job.role() && commands(it) == commands(config)

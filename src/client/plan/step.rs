@@ -116,6 +116,8 @@ pub(crate) struct Step {
     pub misfit: Option<(Misfit, String)>,
     /// Other lines for the plan, such as a pointer to a safer setting.
     pub hints: Vec<String>,
+    /// The `--rebuild` whose results the job is going to use.
+    pub rebuild_id: Option<i64>,
     /// An update that must finish its rollback first.
     pub rollback: Option<JobUpdateKey>,
     /// The versions that the plan is based on.
@@ -158,6 +160,7 @@ impl Step {
             warnings: Vec::new(),
             misfit: None,
             hints: Vec::new(),
+            rebuild_id: wanted.runtime.as_ref().and_then(|it| it.rebuild_id),
             rollback: None,
             versions: None,
             is_rerun,

@@ -70,3 +70,29 @@ fn digests(job: Option<&JobConfiguration>) -> Vec<String> {
     let runtime = runtime_config(runtime).unwrap_or_default();
     runtime.bundles().map(|it| it.digest.clone()).collect()
 }
+
+/// Warns about jobs that would share their build steps, if a `--rebuild` had not reached only some of them.
+pub(crate) fn warn_about_split_builds(steps: &mut [Step]) {
+    let build_of = |step: &Step| {
+        step.job
+            .config
+            .task_config
+            .as_ref()?
+            .runtime
+            .as_ref()?
+            .build_steps
+            .clone()
+    };
+    let builds = Vec::from_iter(steps.iter().map(build_of));
+    for (at, build) in builds.iter().enumerate().filter(|(_, it)| it.is_some()) {
+        let first = &steps[builds.iter().position(|it| it == build).unwrap_or(at)];
+        if first.rebuild_id != steps[at].rebuild_id {
+            let warning = format!(
+                "it does not share the build of {}, because they differ in their last --rebuild. Deploy both with \
+                 --rebuild to give them one result.",
+                first.key.job.name()
+            );
+            steps[at].warnings.push(warning);
+        }
+    }
+}

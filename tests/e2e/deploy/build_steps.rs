@@ -197,6 +197,16 @@ fn rebuild_is_a_version_that_later_deploys_keep() {
     run(&world, "revert web", 0);
     assert_eq!(inside(&world, 0, "tool"), first);
     assert_has(&deploy(&world, STEPS, &[], 0), &["unchanged"]);
+    let mut both = command(&world, STEPS);
+    write(
+        &world,
+        "app.aurora",
+        &(read(&world, "app/app.aurora") + "\njobs += [jobs[0](name='added')]"),
+    );
+    assert_has(
+        &text(&both.arg("--dry-run").output().unwrap()),
+        &["does not share the build of web"],
+    );
     run(&world, "remove web --yes", 0);
     deploy(&world, STEPS, &[], 0);
     assert_eq!(

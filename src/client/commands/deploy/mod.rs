@@ -73,7 +73,8 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     let notice = InterruptNotice::install();
     let remind = |mut error: CommandError| {
         if args.rebuild {
-            error.message += "\nRepeat --rebuild in the next deploy, which would otherwise use the earlier results.";
+            error.message += "\nRepeat --rebuild in the next deploy: a job that was not updated \
+                              keeps its earlier results.";
         }
         error
     };
@@ -223,6 +224,7 @@ fn plan_all(
         return Err(CommandError::new(Exit::Api, message));
     }
     steps.iter_mut().for_each(Step::warn_unguarded);
+    uploads::warn_about_split_builds(&mut steps);
     if steps.iter().any(undo::is_together) {
         // A deploy that joins an update continues the one that was interrupted.
         let joined = steps
