@@ -61,6 +61,11 @@ impl Handler for StartupHandler {
         super::routes::is_probe(path)
     }
 
+    /// Otherwise a large upload would be rejected for its size, and not be retried.
+    fn is_upload(&self, path: &str) -> bool {
+        super::routes::body(path) == super::routes::Body::Upload
+    }
+
     fn record_response(&self, _: u16, _: Duration) {}
 }
 
@@ -84,14 +89,15 @@ mod tests {
                 opened,
             ),
         );
-        let request = |path: &str| {
+        let send = |head: &str| {
             let mut stream = TcpStream::connect(address).unwrap();
-            // The form of request that monit sends.
-            write!(stream, "GET {path} HTTP/1.0\r\n\r\n").unwrap();
+            write!(stream, "{head}\r\n\r\n").unwrap();
             let mut text = String::new();
             stream.read_to_string(&mut text).unwrap();
             text
         };
+        // The form of request that monit sends.
+        let request = |path: &str| send(&format!("GET {path} HTTP/1.0"));
         for path in ["/health", "/livez"] {
             let text = request(path);
             assert!(
@@ -102,6 +108,8 @@ mod tests {
         assert!(request("/readyz").contains(" 503 "));
         assert!(request("/leaderhealth").contains(" 502 "));
         assert!(request("/scheduler").contains("Storage is not READY"));
+        let upload = send("PUT /backup/a HTTP/1.0\r\nContent-Length: 100000000");
+        assert!(upload.contains(" 503 "), "{upload}");
         trigger.fire();
         rt::block_on(serving.join()).unwrap();
         // New connections wait until the listener is served again.
