@@ -36,6 +36,7 @@ pub fn has_same_build(a: &TaskConfig, b: &TaskConfig) -> bool {
     one.build == other.build
         && one.build_steps == other.build_steps
         && one.rebuild_id == other.rebuild_id
+        && one.isolation == other.isolation
         && one.build_files() == other.build_files()
         && user(a) == user(b)
         && a.container.without_published_ports() == b.container.without_published_ports()
@@ -113,6 +114,8 @@ fn base(job: &TaskConfig, key: &JobKey, is_build: bool) -> TaskConfig {
             named_secrets: job.runtime.build_secrets(),
             image_process: job.runtime.image_process.clone(),
             network: job.runtime.network,
+            isolation: job.runtime.isolation.clone(),
+            blocked: job.runtime.blocked,
             has_no_new_privileges: job.runtime.has_no_new_privileges,
             temporary: Some(Temporary {
                 of,

@@ -44,6 +44,10 @@ pub enum Capability {
     BuildSteps = 19,
     /// Gives a task without an image its own view of the host's file system.
     HostView = 20,
+    /// Implements [`Isolation`](crate::Isolation).
+    Isolation = 21,
+    /// Implements [`BlockedTraffic`](crate::BlockedTraffic).
+    BlockedTraffic = 22,
 }
 
 impl Capability {
@@ -83,6 +87,12 @@ impl Capability {
             }
             Self::HostView => {
                 "Agent cannot create the mount namespace that the builds of edition 2 need: see its log"
+            }
+            Self::Isolation => {
+                "Agent cannot isolate tasks, the default of edition 2: upgrade it or see its log"
+            }
+            Self::BlockedTraffic => {
+                "Agent cannot block an image's traffic, the default of edition 2: upgrade it"
             }
             Self::Init => "Agent does not support init: upgrade it",
             Self::ImageLayers => "Agent cannot mount images: see its log",
@@ -135,6 +145,11 @@ impl Capabilities {
             (
                 Capability::BuildSteps,
                 config.runtime.has_build_steps() || config.runtime.rebuild_id != 0,
+            ),
+            (Capability::Isolation, config.runtime.is_isolated()),
+            (
+                Capability::BlockedTraffic,
+                config.runtime.has_private_network() && !config.runtime.blocked.is_empty(),
             ),
             (
                 Capability::HostView,

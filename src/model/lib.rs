@@ -50,8 +50,8 @@ pub use quota::Quota;
 pub use read_policy::ReadPolicy;
 pub use resources::{MilliCpus, NamedPorts, PortRange, Ports, Resources};
 pub use runtime::{
-    Bundle, Burst, DataDirectory, ExposedPort, Network, RuntimeConfig, SecretFile, SecretRef,
-    SecretValue, Temporary,
+    BlockedTraffic, Bundle, Burst, DataDirectory, ExposedPort, Isolation, Network, RuntimeConfig,
+    SecretFile, SecretRef, SecretValue, Temporary,
 };
 pub use status::ScheduleStatus;
 pub use task::{

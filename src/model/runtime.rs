@@ -48,6 +48,34 @@ pub struct RuntimeConfig {
     pub build_steps: Vec<Build>,
     /// Set by `aurora deploy --rebuild`, and inherited by later versions. Only results with the same ID are reused.
     pub rebuild_id: u64,
+    /// Set if a task without an image sees only the system and its own files.
+    pub isolation: Option<Isolation>,
+    /// Applies only to a private network.
+    pub blocked: BlockedTraffic,
+}
+
+/// The exceptions of an isolated task.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Isolation {
+    /// Absolute paths of the host that the task sees too.
+    pub paths: Vec<String>,
+}
+
+/// The outbound traffic that a private network does not pass.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct BlockedTraffic {
+    /// To ports of the host that its firewall closes to other machines.
+    pub host: bool,
+    pub link_local: bool,
+}
+
+impl BlockedTraffic {
+    /// The values of `network_allow` in a job file, in the order of the fields.
+    pub const NAMES: [&str; 2] = ["host", "link-local"];
+
+    pub fn is_empty(self) -> bool {
+        self == Self::default()
+    }
 }
 
 /// The resources of which a task may use more than it reserves.
@@ -165,6 +193,15 @@ impl RuntimeConfig {
     /// Whether the sandbox consists of layers, and has the same path in all tasks and steps.
     pub fn has_build_steps(&self) -> bool {
         !self.build_steps.is_empty()
+    }
+
+    pub fn is_isolated(&self) -> bool {
+        self.isolation.is_some()
+    }
+
+    /// The job's `paths`.
+    pub fn host_paths(&self) -> &[String] {
+        self.isolation.as_ref().map_or(&[], |it| &it.paths)
     }
 
     /// The `files` that the result of the build depends on, which is independent of their times.
@@ -328,8 +365,27 @@ impl RuntimeConfig {
         if self.rebuild_id != 0 {
             all.push(("rebuild".to_owned(), format!("{:x}", self.rebuild_id)));
         }
-        let setuid = || ("setuid".to_owned(), "false".to_owned());
-        all.extend(self.has_no_new_privileges.then(setuid));
+        all.extend(self.describe_restrictions());
+        all
+    }
+
+    fn describe_restrictions(&self) -> Vec<(String, String)> {
+        let flags = [
+            (self.has_no_new_privileges, "setuid", "false"),
+            (self.is_isolated(), "isolate", "true"),
+            (self.blocked.host, "network_allow[host]", "false"),
+            (
+                self.blocked.link_local,
+                "network_allow[link-local]",
+                "false",
+            ),
+        ];
+        let flags = flags.into_iter().filter(|(is_set, ..)| *is_set);
+        let mut all =
+            Vec::from_iter(flags.map(|(_, name, value)| (name.to_owned(), value.to_owned())));
+        for path in self.host_paths() {
+            all.push((format!("paths[{path}]"), "visible".to_owned()));
+        }
         all
     }
 }
@@ -440,8 +496,11 @@ tagged_struct! {
         0 env, 1 secrets, 2 files, 3 data, 4 expose, 5 timeout_secs, 6 has_stop_signal, 7 image_process since 5,
         8 stop_timeout_secs since 6, 9 network since 6, 10 is_per_host since 6, 11 burst since 6,
         12 has_no_new_privileges since 6, 13 build since 6, 14 named_secrets since 6, 15 secret_files since 6,
-        16 temporary since 6, 17 build_steps since 7, 18 rebuild_id since 7,
+        16 temporary since 6, 17 build_steps since 7, 18 rebuild_id since 7, 19 isolation since 7,
+        20 blocked since 7,
     }
+    Isolation optional { 0 paths }
+    BlockedTraffic optional { 0 host, 1 link_local }
     Burst optional { 0 cpu, 1 ram, 2 disk }
     SecretFile { 0 name, 1 path, 2 variable }
     Temporary { 0 of, 1 is_build, 2 targets since 7 }

@@ -361,6 +361,8 @@ fn capabilities(offering: &OfferState) -> Capabilities {
         Capability::HttpPorts,
         Capability::BuildSteps,
         Capability::HostView,
+        Capability::Isolation,
+        Capability::BlockedTraffic,
     ];
     all.into_iter()
         .chain(offering.has_engine.then_some(Capability::Docker))

@@ -34,6 +34,12 @@ fn level_7_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
     if runtime.rebuild_id.is_some() {
         return Some("a build to repeat with --rebuild");
     }
+    if runtime.isolation.is_some() {
+        return Some("isolate=True, the default of edition 2");
+    }
+    if runtime.blocked.is_some() {
+        return Some("network_allow, a default of edition 2");
+    }
     let has_http = runtime.expose.iter().any(|it| it.is_http.is_some());
     has_http.then_some("an HTTP port, the default of edition 2")
 }
@@ -94,6 +100,8 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<()
         network: runtime.and_then(|it| it.network.clone()),
         // It also stands in for the steps, which may need uploads and secrets.
         rebuild_id: runtime.and_then(|it| it.rebuild_id.or(it.build_steps.as_ref().map(|_| 1))),
+        isolation: runtime.and_then(|it| it.isolation.clone()),
+        blocked: runtime.and_then(|it| it.blocked.clone()),
         is_per_host: runtime.and_then(|it| it.is_per_host),
         has_no_new_privileges: runtime.and_then(indirect_feature).map(|_| true),
         expose: runtime

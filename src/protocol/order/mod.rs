@@ -147,6 +147,11 @@ pub enum OrderError {
 }
 
 impl Order {
+    /// Whether the task sees only those files of the agent that are mounted for it.
+    pub fn has_own_root(&self) -> bool {
+        self.container.has_image() || self.runtime.is_isolated()
+    }
+
     /// Encodes the order file.
     pub fn encode(&self) -> Vec<u8> {
         let payload = if self.feature_level < 2 && self.runtime.is_empty() {

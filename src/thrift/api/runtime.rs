@@ -24,6 +24,19 @@ thrift_struct! {
         17 build_steps "buildSteps": opt BuildSteps,
         // If it is unset, a submitted job keeps that of its current version.
         18 rebuild_id "rebuildId": opt i64,
+        19 isolation "isolation": opt Isolation,
+        20 blocked "blocked": opt BlockedTraffic,
+    }
+
+    /// Makes a task without an image see only the system, its own files and `paths`.
+    Isolation {
+        1 paths "paths": list String,
+    }
+
+    /// The outbound traffic that a private network does not pass.
+    BlockedTraffic {
+        1 host "host": plain bool,
+        2 link_local "linkLocal": plain bool,
     }
 
     /// The resources of which a task may use more than it reserves.

@@ -21,6 +21,7 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
     let named = || wire.named_secrets.iter();
     let named_secrets = named().flat_map(|it| &it.secrets).map(secret);
     let secret_files = named().flat_map(|it| &it.files).map(secret_file);
+    let api::BlockedTraffic { host, link_local } = wire.blocked.clone().unwrap_or_default();
     let api::Burst { cpu, ram, disk } = wire.burst.clone().unwrap_or_default();
     let data = wire.data.iter().map(|it| {
         Ok(model::DataDirectory {
@@ -68,6 +69,10 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
         has_no_new_privileges: wire.has_no_new_privileges == Some(true),
         build: wire.build.as_ref().map(build).transpose()?,
         build_steps: build_steps(wire)?,
+        isolation: wire.isolation.as_ref().map(|it| model::Isolation {
+            paths: it.paths.clone(),
+        }),
+        blocked: model::BlockedTraffic { host, link_local },
         rebuild_id: wire.rebuild_id.unwrap_or(0).cast_unsigned(),
         named_secrets: named_secrets.collect::<Converted<_>>()?,
         secret_files: secret_files.collect::<Converted<_>>()?,
@@ -137,6 +142,7 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
     }
     let secrets = config.secrets.iter();
     let secrets = secrets.map(|(variable, it)| secret_to_wire(Some(variable), it));
+    let model::BlockedTraffic { host, link_local } = config.blocked;
     let model::Burst { cpu, ram, disk } = config.burst;
     let data = config.data.iter().map(|it| api::DataDirectory {
         of: it.of.clone(),
@@ -180,6 +186,10 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
         build_steps: config.has_build_steps().then(|| api::BuildSteps {
             steps: config.build_steps.iter().map(build_to_wire).collect(),
         }),
+        isolation: config.isolation.as_ref().map(|it| api::Isolation {
+            paths: it.paths.clone(),
+        }),
+        blocked: (host || link_local).then_some(api::BlockedTraffic { host, link_local }),
         rebuild_id: Some(config.rebuild_id.cast_signed()).filter(|it| *it != 0),
         named_secrets: named_secrets_to_wire(config),
         temporary: config.temporary.as_ref().map(|it| api::Temporary {

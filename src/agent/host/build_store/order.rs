@@ -42,7 +42,7 @@ const CACHE_SETTINGS: [(&str, &str); 2] = [
     ("UV_LINK_MODE", "copy"),
 ];
 
-/// Records the key of a new order's build, and mounts the result if the task has an image.
+/// Records the key of a new order's build, and mounts the result if the task has its own root directory.
 pub(in crate::host) fn assign(order: &mut Order, store: &BuildStore) {
     let Some(build) = &order.runtime.build else {
         return;
@@ -68,8 +68,11 @@ pub(in crate::host) fn assign(order: &mut Order, store: &BuildStore) {
     if order.runtime.rebuild_id != 0 {
         hash.update(order.runtime.rebuild_id.to_le_bytes());
     }
+    if let Some(isolation) = &order.runtime.isolation {
+        hash.update(json!(isolation.paths).to_string());
+    }
     order.build_key = format!("{:.KEY_DIGITS$}", hash.hex());
-    if has_image {
+    if order.has_own_root() {
         let path = store
             .directory(&order.build_key)
             .sandbox()
@@ -167,6 +170,7 @@ pub(in crate::host) fn step_key(order: &Order, step: &Build, earlier: &str) -> S
         Encoder::message(Vec::new()).finish(&order.container.without_published_ports()),
         order.runtime.image_process.as_ref().map(|it| [&it.user]),
         order.runtime.rebuild_id,
+        order.runtime.isolation.as_ref().map(|it| &it.paths),
         earlier,
         step.command,
         step.env,
@@ -239,7 +243,7 @@ pub(in crate::host) fn derive_step(parent: &Order, step: &Build, key: &str, cach
         .runtime
         .env
         .insert("AURORA_BUILD_CACHE".to_owned(), cache.clone());
-    if order.container.has_image() {
+    if order.has_own_root() {
         order.mounts.push(Volume {
             container_path: cache.clone(),
             host_path: cache,
@@ -297,6 +301,8 @@ pub(in crate::host) fn derive(parent: &Order, build: &Build, key: &str, sandbox:
                 ..ImageProcess::default()
             }),
             network: parent.runtime.network,
+            isolation: parent.runtime.isolation,
+            blocked: parent.runtime.blocked,
             burst: Burst {
                 cpu: true,
                 ram: true,

@@ -33,13 +33,13 @@ use std::time::Duration;
 
 /// How long other orders wait for a listing or a deletion.
 pub(super) const ORDER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Adds the paths of the data directories to an order, and their mounts if it has an image.
+/// Adds the paths of the data directories to an order, and their mounts if it has its own root directory.
 pub(super) fn add_paths(order: &mut Order, root: &Path) {
     for directory in &order.runtime.data {
         let instance = store::parent_of(root, order, directory);
         let outside = instance.join(store::escape(&directory.name));
         let mut path = outside.display().to_string();
-        if order.container.has_image() {
+        if order.has_own_root() {
             let host_path = path.clone();
             path = directory.path.clone().unwrap_or(path);
             order.mounts.push(Volume {

@@ -13,6 +13,10 @@ pub(super) struct Edition {
     pub(super) rolls_back_together: bool,
     /// `build_once`, for a job with a build.
     pub(super) builds_once: bool,
+    /// `isolate`, for a job without an image.
+    pub(super) isolates: bool,
+    /// Whether `network_allow` is empty, for a job with an image.
+    pub(super) blocks_traffic: bool,
 }
 
 /// The editions from 1 on. A file without one has the first.
@@ -22,12 +26,16 @@ const EDITIONS: [Edition; 2] = [
         has_http_ports: false,
         rolls_back_together: false,
         builds_once: false,
+        isolates: false,
+        blocks_traffic: false,
     },
     Edition {
         switches: true,
         has_http_ports: true,
         rolls_back_together: true,
         builds_once: true,
+        isolates: false,
+        blocks_traffic: true,
     },
 ];
 

@@ -20,11 +20,14 @@ const FIRST_PROCESS: &str = "{{processes[0].name}}";
 
 /// Returns whether a job, before or after rendering, has an image and no processes.
 pub(super) fn runs_as_built(job: &Value) -> bool {
+    let processes = &job["task"]["processes"];
+    has_image(job) && (processes.is_null() || processes.as_array().is_some_and(Vec::is_empty))
+}
+
+pub(super) fn has_image(job: &Value) -> bool {
     let container = &job["container"];
     let images = [&job["image"], &container["image"], &container["docker"]];
-    let processes = &job["task"]["processes"];
     images.iter().any(|it| !it.is_null())
-        && (processes.is_null() || processes.as_array().is_some_and(Vec::is_empty))
 }
 
 /// Completes a job without processes, which needs no `task` and gets no HTTP shutdown requests.

@@ -7,6 +7,7 @@ mod checks;
 mod convert;
 mod edition;
 mod image;
+mod isolation;
 mod node;
 mod ports;
 mod pyjson;

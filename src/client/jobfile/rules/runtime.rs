@@ -15,7 +15,8 @@ use std::path::Path;
 pub(super) const SHORT_WATCH_SECS: u32 = 2;
 
 /// Fields in which the executor resolves no references.
-const STATIC_FIELDS: [&str; 10] = [
+const STATIC_FIELDS: [&str; 11] = [
+    ".paths[",
     ".network",
     ".notify",
     ".files[",
@@ -109,6 +110,8 @@ pub(super) fn config(
     let mut config = RuntimeConfig {
         burst: super::short::burst(job)?,
         has_no_new_privileges: job["setuid"] == false,
+        isolation: super::isolation::convert(job)?,
+        blocked: super::isolation::blocked_traffic(job)?,
         ..RuntimeConfig::default()
     };
     convert_build(job, &mut config)?;

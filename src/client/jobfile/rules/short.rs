@@ -56,6 +56,12 @@ pub(super) fn apply_defaults(
     if edition.builds_once && !job["build"].is_null() {
         set_default(job, "build_once", true);
     }
+    if edition.isolates && !super::image::has_image(job) {
+        set_default(job, "isolate", true);
+    }
+    if edition.blocks_traffic && super::image::has_image(job) {
+        set_default(job, "network_allow", json!([]));
+    }
     // An image job that needs nothing of the short form keeps its earlier, limited default.
     let is_short = has_command(job)
         || (omits_key || lists(job) != given) && runs_as_built(job)
