@@ -131,6 +131,11 @@ groups:
         annotations:
           summary: "The instances of {{ $labels.subject }} run different results of its build"
           description: *doctor
+      - alert: AuroraNotIsolated
+        expr: max without (instance) (aurora_problem{kind="not_isolated"})
+        annotations:
+          summary: "{{ $labels.subject }} is not isolated as the cluster requires"
+          description: *doctor
       - alert: AuroraBackupStale
         expr: max without (instance) (aurora_problem{kind="backup_stale"})
         annotations:

@@ -31,8 +31,19 @@ impl Api {
             task_config: None,
             misfit,
             misfit_reason,
+            isolation_note: self.isolation_note(&tables, &task),
             build_note: self.scheduler.view().build_note(&tables, &task, count),
         }))
+    }
+
+    /// Tells a job, when it becomes isolated, that it can still use a scheduler without access control.
+    fn isolation_note(&self, tables: &aurora_storage::Tables, task: &TaskConfig) -> Option<String> {
+        const NOTE: &str = "this scheduler has no access control, so even an isolated task can deploy jobs; \
+                            -protected_mode=true, the default of the packages, prevents that";
+        let stored = tables.stored_record(&task.job);
+        let was_isolated = stored.is_some_and(|it| it.current().job.task.runtime.is_isolated());
+        (self.access.is_open() && task.runtime.is_isolated() && !was_isolated)
+            .then(|| NOTE.to_owned())
     }
 
     /// Returns what keeps `count` instances from being placed, with a description.

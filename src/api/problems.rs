@@ -99,13 +99,13 @@ impl Api {
                 let lacks_view = agent
                     .profile
                     .obstacles
-                    .contains_key(&(Capability::HostView as u32));
+                    .contains_key(&(Capability::Isolation as u32));
                 let summary = if lacks_view {
-                    "cannot run all images and builds"
+                    "cannot run all images and jobs of edition 2"
                 } else {
                     "cannot run all images"
                 };
-                let remedy = "Fix the cause, or run images on other hosts.";
+                let remedy = "Fix the cause, or run them on other hosts.";
                 notes.push(note("images_unavailable", summary, &cause, remedy));
             }
             if let Some(cause) = &agent.profile.cgroup_error {

@@ -78,6 +78,10 @@ impl Api {
         }
         let record = self.scheduler.read().await?.job_record(&key);
         if let Some(record) = record {
+            self.config
+                .rules
+                .isolation
+                .check(&record.current().job.task)?;
             self.require_files(&record.current().job.task).await?;
         }
         let job = key.clone();

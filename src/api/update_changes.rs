@@ -91,7 +91,7 @@ impl Api {
         let sets_switch = request.settings.iter().any(|it| it.switch.is_some());
         if strict && !sets_switch && self.drops_edition(&config) {
             return Err(respond::invalid(format!(
-                "Job {} uses switch, build_once or an HTTP port, as with edition = 2, and this update would drop that. \
+                "Job {} uses switch, isolate or another default of edition = 2, and this update would drop that. \
                  Use a client of version 0.7.0 or later. To drop it through the API, set switch to false.",
                 config.job
             )));
@@ -110,8 +110,12 @@ impl Api {
         let Some(record) = self.scheduler.tables().stored_record(&config.job).cloned() else {
             return false;
         };
-        let has_fields =
-            |it: &TaskConfig| it.runtime.has_http_port() || it.runtime.has_build_steps();
+        let has_fields = |it: &TaskConfig| {
+            it.runtime.has_http_port()
+                || it.runtime.has_build_steps()
+                || it.runtime.is_isolated()
+                || !it.runtime.blocked.is_empty()
+        };
         if has_fields(config) || *record.state() == JobState::Killed {
             return false;
         }

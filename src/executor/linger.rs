@@ -49,15 +49,17 @@ fn system_uid_max(login_defs: &str) -> u32 {
     login_defs.lines().find_map(value).unwrap_or(SYSTEM_UID_MAX)
 }
 
-/// Whether an agent's task uses the host's IPC namespace or `/dev/shm`. With an image, it does so only on request.
+/// Whether an agent's task uses the host's IPC namespace or `/dev/shm`. With its own root, only on request.
 pub fn shares_host_ipc(order: &Order) -> bool {
     let is_shm = |path: &str| path.starts_with("/dev/shm") || path.starts_with("/dev/mqueue");
     let is_requested = match &order.container {
         Container::Docker { parameters, .. } => parameters.iter().any(|it| {
             it.name == "ipc" && it.value == "host" || it.name == "volume" && is_shm(&it.value)
         }),
-        Container::Mesos { image, volumes } => {
-            image.is_none() || volumes.iter().any(|it| is_shm(&it.host_path))
+        Container::Mesos { volumes, .. } => {
+            !order.has_own_root()
+                || order.runtime.host_paths().iter().any(|it| is_shm(it))
+                || volumes.iter().any(|it| is_shm(&it.host_path))
         }
     };
     is_requested || order.mounts.iter().any(|it| is_shm(&it.host_path))

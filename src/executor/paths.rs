@@ -32,12 +32,16 @@ pub const ENGINE: &str = "engine";
 pub const SHARED_MEMORY_LIMIT: &str = "shared-memory-limit";
 /// The directory of an executor wrapper and its files.
 pub const WRAPPER: &str = "executor";
-/// Describes the file system that the executor builds for a task with an image or volumes.
+/// Describes the file system that the executor builds for a task with an image, volumes or isolation.
 pub const ROOT: &str = "root";
 /// Lists the layers of the sandbox of a task with build steps, written by the agent.
 pub const SANDBOX_LAYERS: &str = "sandbox-layers";
 /// The task's writable layer of that file system.
 pub const LAYER: &str = "layer";
+/// The `/tmp` of an isolated task, in [`LAYER`].
+pub const TMP: &str = "tmp";
+/// A symlink to the host's PID of an executor that has a PID namespace, written by the executor.
+pub(crate) const HOST_PID: &str = "host-pid";
 /// Describes the user namespace of an image that runs as built, written by the executor.
 pub(crate) const USER_NAMESPACE: &str = "user-namespace";
 /// Describes the task's private network, written by the executor.

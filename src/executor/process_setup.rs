@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub(super) struct ProcessSetup {
     /// Present if the job has no processes.
     pub(super) image: Option<ImageProcessSpec>,
-    /// Present in an image without an engine.
+    /// Present in an isolated task, and in an image without an engine.
     pub(super) restrictions: Option<Arc<Restrictions>>,
     /// Present if the task may bind privileged ports, unless an engine runs it.
     pub(super) binder: Option<PortBinder>,
@@ -55,7 +55,7 @@ impl ProcessSetup {
         if let Some(namespace) = &namespace {
             order.identity.clone_from(&namespace.user);
         }
-        if root.image.is_some() {
+        if root.has_own_root() {
             self.restrictions = Some(Arc::new(Restrictions::new(namespace)?));
         }
         if self

@@ -212,6 +212,9 @@ fn run_other_mode(arguments: &[String]) -> std::io::Result<Option<ExitCode>> {
         Some((first, [path])) if first == root::PROBE_LAYERS => {
             Some(report(root::probe_layers(Path::new(path))))
         }
+        Some((first, [path])) if first == root::PROBE_ISOLATION => {
+            Some(root::probe_isolation(Path::new(path)).unwrap_or_else(|it| report(Err(it))))
+        }
         Some(_) | None => None,
     })
 }

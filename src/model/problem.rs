@@ -96,6 +96,8 @@ pub enum ProblemKind {
     RuntimeMissing,
     /// Instances of one version run different results of its build.
     BuildsDiffer,
+    /// A job runs without the isolation that the cluster requires.
+    NotIsolated,
     /// A data directory is missing, outdated or replaced.
     DataUnusable,
     /// A data directory exists on several hosts.
@@ -138,7 +140,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 34] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -153,6 +155,7 @@ impl ProblemKind {
         Self::SecretsUnreadable,
         Self::RuntimeMissing,
         Self::BuildsDiffer,
+        Self::NotIsolated,
         Self::DataUnusable,
         Self::DataCopies,
         Self::CrashLoop,
@@ -191,6 +194,7 @@ impl ProblemKind {
             Self::SecretsUnreadable => "secrets_unreadable",
             Self::RuntimeMissing => "runtime_missing",
             Self::BuildsDiffer => "builds_differ",
+            Self::NotIsolated => "not_isolated",
             Self::DataUnusable => "data_unusable",
             Self::DataCopies => "data_copies",
             Self::CrashLoop => "crash_loop",
@@ -312,7 +316,7 @@ tagged_enum! {
         29 DuplicateHost since 6, 30 KeysNotRevoked since 6, 31 KeyNotSaved since 6,
         38 FilesLost since 6, 39 FilesCopiesMissing since 6, 40 SecretsUnreadable since 6, 41 RuntimeMissing since 6,
         32 DataUnusable since 6, 33 DataCopies since 6, 34 KeysFromImage since 6, 48 SecurityFile since 6,
-        49 BuildsDiffer since 7,
+        49 BuildsDiffer since 7, 50 NotIsolated since 7,
     }
     Severity { 0 Critical, 1 Warning }
     Subject { 0 Cluster, 1 Member(address), 2 Host(name), 3 Job(job) }

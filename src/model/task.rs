@@ -195,6 +195,11 @@ pub struct TaskConfig {
 }
 
 impl TaskConfig {
+    /// Whether the task needs more of its host than a plain process does.
+    pub fn needs_namespaces(&self) -> bool {
+        !self.container.is_plain() || self.runtime.has_build_steps() || self.runtime.is_isolated()
+    }
+
     /// The size of the executor's data in bytes.
     pub fn executor_data_len(&self) -> usize {
         let data = self.executor.as_ref().and_then(|it| it.data.as_ref());

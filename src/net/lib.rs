@@ -24,6 +24,7 @@ pub mod listener;
 pub mod machine;
 pub mod network;
 pub mod noise;
+pub mod os;
 mod preamble;
 pub mod rt;
 mod throttle;

@@ -51,7 +51,9 @@ def tutorial_is_deployed_through_ssh(cluster):
     host.run("echo 'export AURORA_CONFIG_ROOT=/nonexistent' >> .profile", "developer")
     setup.enable_ssh_access(host, "developer", host)
     copy, deploy = (documented(tutorial.PAGE, text) for text in ("cp -r", "aurora secret set"))
-    host.run(f"{copy}{tutorial.SHORTEN_WATCH}\n{deploy}", "developer")
+    # An isolated task has its own IPC objects.
+    share = "sed -i 's/^base = Job(/&isolate=False, /' shop.aurora"
+    host.run(f"{copy}{tutorial.SHORTEN_WATCH}\n{share}\n{deploy}", "developer")
     assert host.run("ssh shop@one 'echo $XDG_SESSION_ID'", "developer"), "sshd must open logind sessions"
     wait_for("the logout", lambda: not has_session(host, "shop"))
     cluster.logged_out_at = time.monotonic()

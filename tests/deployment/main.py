@@ -15,6 +15,7 @@ import grow
 import health
 import held_ports
 import images
+import isolation
 import logout
 import network
 import operations
@@ -180,6 +181,9 @@ SCENARIOS = {
         switch.open_websocket_delays_neither_the_switch_nor_the_way_back,
         switch.requests_on_a_host_that_was_cut_off_still_count,
         switch.host_that_dies_while_it_builds_is_replaced,
+        switch.rebuild_repeats_the_build_and_stop_ends_a_run,
+        isolation.isolated_task_cannot_do_what_a_plain_one_can,
+        isolation.isolated_task_outlives_its_agent,
         switch.host_that_stays_down_does_not_roll_back_a_good_release,
     ],
     "logout": [

@@ -135,6 +135,7 @@ def host_that_dies_while_it_builds_is_replaced(cluster):
     others = [it for it in cluster.hosts if it is not client]
     command = "touch /var/tmp/building; until test -e /var/tmp/go; do sleep 0.1; done; hostname > builder"
     fields = f"name='built', command='sleep 600', constraints={{'host': '!{client.name}'}}, instances='per-host'"
+    fields += ", paths='/var/tmp'"
     client.write("/home/shop/built.aurora", f"edition = 2\njobs = [Service({fields}, build='{command}')]\n")
     with ThreadPoolExecutor() as pool:
         deploy = pool.submit(client.run, "aurora deploy", "shop")
@@ -148,6 +149,24 @@ def host_that_dies_while_it_builds_is_replaced(cluster):
     wait_for("both instances", lambda: len(cluster.tasks("built", "RUNNING")) == 2)
     assert {client.run(f"aurora exec built/{it} -- cat builder", "shop") for it in (0, 1)} == {survivor.name}
     cluster.wait_for_members()
+
+
+def rebuild_repeats_the_build_and_stop_ends_a_run(cluster):
+    [client] = (it for it in cluster.hosts if it.path("/home/shop/built.aurora").exists())
+    for host in cluster.hosts:
+        host.write("/var/tmp/go", "")
+
+    def times():
+        return {client.run(f"aurora exec built/{it} -- stat -c %y builder", "shop") for it in (0, 1)}
+
+    before = times()
+    client.run("aurora deploy --rebuild", "shop")
+    assert len(times() - before) == 1
+    with ThreadPoolExecutor() as pool:
+        run = pool.submit(client.attempt, "aurora run built -- sh -c 'touch /var/tmp/running; sleep 600'", "shop")
+        wait_for("the command", lambda: any(it.path("/var/tmp/running").exists() for it in cluster.hosts))
+        client.run("aurora stop built", "shop")
+        assert run.result(timeout=60).returncode != 0
 
 
 def host_that_stays_down_does_not_roll_back_a_good_release(cluster):

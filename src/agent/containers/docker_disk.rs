@@ -68,8 +68,8 @@ fn upper_of_root(mountinfo: &str) -> Option<PathBuf> {
     Some(unescape(options.find_map(|it| it.strip_prefix("upperdir="))?).into())
 }
 
-/// Returns the number of bytes that a task has written to its image, with or without an engine. `usage` measures a
-/// directory. Blocks.
+/// Returns the number of bytes that a task has written to its image, with or without an engine, or to its own `/tmp`.
+/// `usage` measures a directory. Blocks.
 pub(crate) fn image_changes(
     directory: &Path,
     usage: fn(&Path) -> io::Result<u64>,
@@ -81,7 +81,7 @@ pub(crate) fn image_changes(
         let Ok(target) = entry.path().canonicalize() else {
             continue;
         };
-        if name == UPPER || name.to_string_lossy().starts_with(VOLUME) {
+        if name == UPPER || name == paths::TMP || name.to_string_lossy().starts_with(VOLUME) {
             bytes += usage(&target)?;
         } else if name == ENGINE {
             bytes += size_by_engine(directory, target).unwrap_or(0);

@@ -39,8 +39,8 @@ pub(super) fn enter(
             restrictions = Restrictions::of_task(directory.path(), &pid.to_string(), &mut user)?;
             enter_root_of(pid, start_ticks)?;
         }
-        // The image is gone, and its paths and symlinks must not lead to the host's files.
-        None if order.container.has_image() => enter_sandbox_only(directory.path(), &sandbox)?,
+        // Its root directory is gone, and its paths and symlinks must not lead to the host's files.
+        None if order.has_own_root() => enter_sandbox_only(directory.path(), &sandbox)?,
         None => {}
     }
     if let Some(restrictions) = restrictions {

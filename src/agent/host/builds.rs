@@ -155,7 +155,9 @@ impl Builder<'_> {
         match watched.or(killed).await {
             (TaskState::Finished, _) => Ok(None),
             _ if task.killed_at().is_some() => Err(Unbuilt(Prepared::Killed)),
-            (TaskState::Failed, message) => Ok(Some(message)),
+            (TaskState::Failed, message) => {
+                Ok(Some(super::isolation::explain(directory, message).await))
+            }
             (_, message) => Err(Unbuilt(Prepared::Lost(format!(
                 "Build interrupted. {message}"
             )))),

@@ -79,15 +79,22 @@ async fn wait_for_image(
 /// Provides the image and root file system of a task that needs them. Returns the outcome if the task cannot proceed.
 pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared> {
     let (image, volumes) = match &order.container {
-        plain if plain.is_plain() => return None,
+        plain if plain.is_plain() && !order.runtime.is_isolated() => return None,
         Container::Docker { image, .. } => return prepare_docker(task, order, image).await.err(),
         Container::Mesos { image, volumes } => (image, volumes),
     };
-    if !nix::unistd::Uid::effective().is_root() {
+    if !order.container.is_plain() && !nix::unistd::Uid::effective().is_root() {
         let reason = "Images and volumes need an agent that runs as root, but the agent on this host does not.";
         return Some(Prepared::Failed(reason.to_owned()));
     }
     let mut root = RootSpec::default();
+    if order.runtime.is_isolated() {
+        let (shared, order) = (task.shared.clone(), order.clone());
+        match rt::unblock(move || super::isolation::view(&shared.config, &order)).await {
+            Ok(view) => root.view = Some(view),
+            Err(reason) => return Some(Prepared::Failed(reason)),
+        }
+    }
     let data_dir = &task.shared.config.data_dir;
     if order.runtime.image_process.is_some() {
         let (data_dir, role) = (data_dir.clone(), order.role.clone());
@@ -130,7 +137,11 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
     if order.runtime.has_private_network() {
         root.exposed_ports = task.shared.ports.exposed();
     }
-    let text = serde_json::to_vec(&root).expect("serializing to JSON cannot fail");
+    let Ok(text) = serde_json::to_vec(&root) else {
+        return Some(Prepared::Failed(
+            "A path of the job leads to a name that is not UTF-8.".to_owned(),
+        ));
+    };
     // Private, because it contains the image's environment.
     let written = task.directory.write_file(paths::ROOT, &text);
     written.err().map(|error| Prepared::Lost(error.to_string()))

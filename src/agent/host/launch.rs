@@ -65,7 +65,11 @@ pub(super) fn store(
 fn permitted(shared: &Shared, order: &LaunchOrder) -> Result<Identity, String> {
     let identity = identity(shared, order)?;
     access_check::check_keys(&shared.config.protected_keys, &identity)?;
-    let identity = containers::user_of(&order.container, identity);
+    let mut identity = containers::user_of(&order.container, identity);
+    if order.runtime.is_isolated() && nix::unistd::Uid::effective().is_root() {
+        identity.groups.push(aurora_net::os::ISOLATED_GID);
+        identity.is_switched = true;
+    }
     match access_check::sandbox_access_error(&shared.tasks_dir, &identity) {
         Some(reason) => Err(reason),
         None => Ok(identity),

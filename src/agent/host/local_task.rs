@@ -110,6 +110,13 @@ impl LocalTask {
                 self.remove_cgroup_after_exit().await;
                 report.generations = close_data(self).await;
             }
+            // A build gets its advice with its final message.
+            if report.state == TaskState::Failed
+                && !self.shared.builds.contains(&self.directory)
+                && let Some(message) = report.message.take()
+            {
+                report.message = Some(super::isolation::explain(&self.directory, message).await);
+            }
             self.shared.publish(report).await;
         }
         if let Some(report) = self.directory.read_readiness(&self.id, &mut self.history)? {

@@ -53,6 +53,7 @@ mod exposed;
 )]
 mod host;
 mod identity;
+mod isolation;
 mod launch;
 mod layout;
 mod limits;

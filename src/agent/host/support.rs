@@ -88,21 +88,33 @@ impl SupportMonitor {
 
     /// Adds whether tasks can get their own view of this host. Blocks.
     pub(crate) fn probe_view(&mut self, executor: &Path, tasks_dir: &Path) {
-        let Err(error) = run_probe(executor, root::PROBE_VIEW, tasks_dir) else {
-            return;
-        };
         let need = if Uid::effective().is_root() {
             "The agent needs CAP_SYS_ADMIN"
         } else {
             "Check the sysctls user.max_user_namespaces and kernel.apparmor_restrict_unprivileged_userns"
         };
-        let obstacle = format!(
-            "the builds of edition 2 need a mount namespace: {error}. {need}, or set build_once=False"
+        let mut add = |capability: Capability, obstacle: String| {
+            log::info!("{obstacle}");
+            self.fixed.obstacles.insert(capability as u32, obstacle);
+        };
+        // A host that isolates tasks has everything that builds need.
+        let Err(error) = run_probe(executor, root::PROBE_ISOLATION, tasks_dir) else {
+            return;
+        };
+        add(
+            Capability::Isolation,
+            format!(
+                "cannot isolate tasks, which needs Linux 5.12: {error}. {need}, or set isolate=False"
+            ),
         );
-        log::info!("{obstacle}");
-        self.fixed
-            .obstacles
-            .insert(Capability::HostView as u32, obstacle);
+        if let Err(error) = run_probe(executor, root::PROBE_VIEW, tasks_dir) {
+            add(
+                Capability::HostView,
+                format!(
+                    "the builds of edition 2 need a mount namespace: {error}. {need}, or set build_once=False"
+                ),
+            );
+        }
     }
 
     pub(crate) fn current(&self) -> Support {

@@ -75,6 +75,7 @@ pub struct Leader {
     pub version: String,
     /// Whether tasks run on Mesos.
     pub uses_mesos: bool,
+    pub isolation: aurora_domain::validate::IsolationPolicy,
     /// Whether the replica key with which it started came in a disk image.
     pub had_image_key: bool,
     /// What is wrong with its security file.
@@ -212,7 +213,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
         K::FilesLost | K::FilesCopiesMissing | K::RuntimeMissing | K::BuildsDiffer => is_new_leader,
         K::SecretsUnreadable | K::SecurityFile => false,
         K::DataUnusable | K::DataCopies => is_new_leader,
-        K::CronFailed | K::CronMissed | K::RunFailed | K::Rollback => false,
+        K::CronFailed | K::CronMissed | K::RunFailed | K::Rollback | K::NotIsolated => false,
     }
 }
 

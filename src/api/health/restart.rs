@@ -49,12 +49,10 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             missing_runtime(facts, it, &offered).or_else(|| failed_build(facts, it))
         }),
     );
-    found.extend(
-        facts
-            .tables
-            .stored_records()
-            .filter_map(|it| differing_builds(facts, it)),
-    );
+    for record in facts.tables.stored_records() {
+        found.extend(differing_builds(facts, record));
+        found.extend(missing_isolation(facts, record));
+    }
     found
 }
 
@@ -123,6 +121,26 @@ fn failed_build(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
     Some(finding.with_detail(Some(&failure)).after(grace))
 }
 
+/// Finds a job from before `-require_isolation`. It keeps running, because a flag must not stop a service.
+fn missing_isolation(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
+    let (job, policy) = (record.key(), &facts.leader.isolation);
+    if !policy.is_required(job.role()) {
+        return None;
+    }
+    let running = facts.tables.active_tasks_of_job(job).map(|it| &it.config);
+    let mut configs = running.chain(facts.tables.cron_job(job).map(|it| &it.job.task));
+    let error = configs.find_map(|it| policy.check(it).err())?;
+    let summary = format!("{job} is not isolated as the cluster requires");
+    let remedy = "Correct its job file and run 'aurora deploy', or stop it.".to_owned();
+    let finding = Finding::new(
+        ProblemKind::NotIsolated,
+        Subject::Job(job.clone()),
+        &summary,
+        remedy,
+    );
+    Some(finding.with_detail(Some(&error.message)))
+}
+
 /// Finds instances that kept running while their build was deleted, or repeated because no connected host had it.
 fn differing_builds(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
     if !record.current().job.task.runtime.has_build_steps() {
@@ -177,7 +195,7 @@ fn missing_runtime(
     offered: &[Capabilities],
 ) -> Option<Finding> {
     let (job, config, tables) = (record.key(), &record.current().job.task, facts.tables);
-    if config.container.is_plain() && !config.runtime.has_build_steps() {
+    if !config.needs_namespaces() {
         return None;
     }
     // If every host supports the container, the job's tasks need not be visited.

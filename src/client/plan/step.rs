@@ -496,6 +496,7 @@ impl Step {
         if let Some(ResponseResult::PopulateJobResult(found)) = result? {
             self.misfit = found.misfit.zip(found.misfit_reason);
             self.hints.extend(found.build_note);
+            self.hints.extend(found.isolation_note);
         }
         Ok(())
     }

@@ -17,6 +17,8 @@ table! {
         "Allow jobs to pass parameters to Docker, which can give them full access to the host";
     allow_gpu_resource: Bool = "false", supported,
         "Allow jobs to request GPUs";
+    allow_paths: Text = "", supported,
+        "Paths that roles may use despite -require_isolation, as comma-separated ROLE:PATH pairs; * is any role";
     allow_privileged_ports: Text = "", supported,
         "Ports below 1024 that roles may expose, as comma-separated ROLE:PORT pairs: shop:80,shop:443";
     allowed_container_types: Text = "MESOS", supported,
@@ -281,6 +283,8 @@ table! {
         "File with the key that replicas authenticate with, created by aurora-log initialize; default: replica.key next to the log directory";
     require_docker_use_executor: Bool = "true", supported,
         "Reject Docker jobs without an executor";
+    require_isolation: Text = "", supported,
+        "Comma-separated roles whose jobs must have isolate=True or an image; * is all roles";
     require_login_to_read: Bool = "false", supported,
         "Require authentication for reads; task output then also requires a permission for the job";
     rotate_task_logs: Bool = "false", supported,

@@ -18,7 +18,7 @@ use aurora_domain::cron::Zone;
 use aurora_domain::flapping::Flapping;
 use aurora_domain::placement::OfferOrder;
 use aurora_domain::sla::{Metric, MetricSelection, SlaRules};
-use aurora_domain::validate::{ContainerType, EnvironmentRule, Rules};
+use aurora_domain::validate::{ContainerType, EnvironmentRule, IsolationPolicy, Rules};
 use aurora_driver::embedded::EmbeddedOptions;
 use aurora_driver::mesos::{MesosOptions, Transport, is_own_executor};
 use aurora_engine::EngineOptions;
@@ -536,14 +536,15 @@ fn api_config(flags: &Values, tiers: Tiers) -> Result<ApiConfig, Failure> {
             }
         });
     }
+    let default_docker_parameters =
+        containers::parameters(flags.text("default_docker_parameters").unwrap_or_default())?;
     let rules = Rules {
         environments,
         tiers,
         container_types,
         allow_docker_parameters: flags.is_on("allow_docker_parameters"),
-        default_docker_parameters: containers::parameters(
-            flags.text("default_docker_parameters").unwrap_or_default(),
-        )?,
+        isolation: isolation_policy(flags, &default_docker_parameters)?,
+        default_docker_parameters,
         require_docker_use_executor: flags.is_on("require_docker_use_executor"),
         allow_burst: flags.is_on("allow_burst"),
         allow_gpus: flags.is_on("allow_gpu_resource"),
@@ -586,6 +587,15 @@ fn metrics(flags: &Values, name: &str) -> Result<BTreeSet<Metric>, Failure> {
         })
     };
     flags.list(name).map(metric).collect()
+}
+
+fn isolation_policy(
+    flags: &Values,
+    parameters: &[aurora_model::DockerParameter],
+) -> Result<IsolationPolicy, Failure> {
+    let [roles, paths] =
+        ["require_isolation", "allow_paths"].map(|it| Vec::from_iter(flags.list(it)));
+    IsolationPolicy::new(&roles, &paths, parameters.to_vec()).map_err(Failure::new)
 }
 
 #[cfg(test)]

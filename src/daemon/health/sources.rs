@@ -34,6 +34,7 @@ pub(super) struct Sources {
     log_path: PathBuf,
     tls: Option<ServerTls>,
     uses_mesos: bool,
+    isolation: aurora_domain::validate::IsolationPolicy,
     had_image_key: bool,
 }
 
@@ -58,6 +59,7 @@ impl Sources {
             log_path: plan.log.path.clone(),
             tls: plan.tls.clone(),
             uses_mesos: plan.mesos.is_some(),
+            isolation: plan.api.rules.isolation.clone(),
             had_image_key: plan
                 .replica_key
                 .as_ref()
@@ -79,6 +81,7 @@ impl Sources {
             cluster: self.cluster.clone(),
             version: version::version().to_owned(),
             uses_mesos: self.uses_mesos,
+            isolation: self.isolation.clone(),
             had_image_key: self.had_image_key,
             security_file: self.access.file_defect(),
             quorum: self.members.quorum() as usize,

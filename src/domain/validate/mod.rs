@@ -6,6 +6,7 @@
 mod bounds;
 mod environment;
 mod image_process;
+mod isolation;
 mod job_build;
 mod runnable;
 mod runtime;
@@ -13,6 +14,7 @@ mod sla;
 mod task;
 
 pub use environment::{BadPattern, EnvironmentRule};
+pub use isolation::IsolationPolicy;
 pub use runnable::check_runnable;
 pub use task::{ContainerType, ResourceKind};
 
@@ -83,6 +85,8 @@ pub struct Rules {
     pub require_docker_use_executor: bool,
     /// `-allow_burst`
     pub allow_burst: bool,
+    /// `-require_isolation` and `-allow_paths`
+    pub isolation: IsolationPolicy,
     /// `-allow_gpu_resource`
     pub allow_gpus: bool,
     /// `-enable_mesos_fetcher`
@@ -112,6 +116,7 @@ impl Default for Rules {
             default_docker_parameters: Vec::new(),
             require_docker_use_executor: true,
             allow_burst: true,
+            isolation: IsolationPolicy::default(),
             allow_gpus: false,
             allow_fetcher: false,
             allow_volumes: false,

@@ -31,6 +31,11 @@ impl Rules {
             if config.runtime.is_empty() {
                 return Ok(());
             }
+            if config.runtime.is_isolated() {
+                return reject(format!(
+                    "isolate=True, the default of edition 2, requires {EXECUTOR}."
+                ));
+            }
             if config.runtime.is_per_host {
                 return reject(format!("instances='per-host' requires {EXECUTOR}."));
             }
@@ -68,6 +73,7 @@ impl Rules {
         check_files(&config.runtime.files)?;
         check_destinations(config)?;
         super::job_build::check(&config.runtime, data)?;
+        super::isolation::check(config)?;
         check_data(config)?;
         check_expose(config)
     }
@@ -155,6 +161,10 @@ fn check_for_mesos(runtime: &RuntimeConfig) -> Result<(), Invalid> {
         return reject(
             "A resource without a limit is not supported on Mesos: its agents enforce every reservation. \
              Set cpu, ram and disk on the job, and no burst.",
+        );
+    } else if runtime.is_isolated() {
+        return reject(
+            "isolate=True, the default of edition 2, is not supported on Mesos. Set isolate=False.",
         );
     } else {
         return Ok(());

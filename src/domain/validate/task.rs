@@ -89,6 +89,7 @@ impl Rules {
         populate_per_host(config)?;
         self.check_sla(config, instances)?;
         self.populate_runtime(config)?;
+        self.isolation.check(config)?;
         check_notify(config)?;
         populate_links(config);
         Ok(())

@@ -28,8 +28,7 @@ pub(super) fn nearest_reasons<'a>(
     config: &TaskConfig,
 ) -> Vec<PendingReason> {
     let mut reasons = nearest.reasons();
-    let hosts =
-        hosts.take_while(|_| !config.container.is_plain() || config.runtime.has_build_steps());
+    let hosts = hosts.take_while(|_| config.needs_namespaces());
     let obstacles = hosts.filter(|it| it.connected).filter_map(|it| {
         let lacking = it.profile.capabilities.lacking(config)?;
         Some((

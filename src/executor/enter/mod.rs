@@ -11,15 +11,18 @@
 
 mod reaper;
 
+use super::confined::as_user;
 use super::confinement;
 use super::definition::{Definition, command_words};
 use super::environment::Environment;
 use super::flags::ExecutorFlags;
 use super::isolation::Restrictions;
-use super::os::{Namespaces, fork_once, reset_sigchld, spawn_command, take_streams};
+use super::os::{
+    Namespaces, fork_once, reset_sigchld, scope_abstract_sockets, spawn_command, take_streams,
+};
 use super::paths;
 use super::process_setup::ProcessSetup;
-use super::root::{RootSpec, replace_proc};
+use super::root::{HostView, RootSpec, replace_proc};
 use super::secrets::Secrets;
 use super::startup::{close_inherited, enter_directory, shell};
 use aurora_protocol::order::{Identity, Order};
@@ -97,6 +100,8 @@ struct ExecTarget {
     is_outside: bool,
     /// Whether the executor's `/proc` shows another PID namespace than that.
     is_nested: bool,
+    /// Printed if the command fails.
+    advice: Option<String>,
 }
 
 impl ExecTarget {
@@ -112,7 +117,12 @@ impl ExecTarget {
         let order = std::fs::read(paths::ORDER)?;
         let mut order = Order::decode(&order).map_err(io::Error::other)?;
         let flags = ExecutorFlags::of_text(&order.flags).map_err(io::Error::other)?;
-        let image = RootSpec::read()?.and_then(|it| it.image);
+        let RootSpec { image, view, .. } = RootSpec::read()?.unwrap_or_default();
+        // ORDER: while the host's files are visible.
+        let explain = |view: &HostView| {
+            as_user(&order.identity, || Ok(view.explain(&words.join(" ")))).ok()?
+        };
+        let advice = view.as_ref().and_then(explain);
         // An older executor may be running a job that this one would reject.
         let env = if order.runtime.env.is_empty() {
             Vec::new()
@@ -134,6 +144,9 @@ impl ExecTarget {
         confinement::enter()?;
         let is_outside = namespaces.has_pid_namespace();
         namespaces.enter()?;
+        if view.is_some() {
+            scope_abstract_sockets()?;
+        }
         // For an image, the engine or the restrictions decide.
         let has_volumes = !order.container.is_plain() && !order.container.has_image();
         if has_volumes || order.runtime.has_no_new_privileges {
@@ -152,6 +165,7 @@ impl ExecTarget {
             restrictions,
             is_outside,
             is_nested,
+            advice,
         })
     }
 
@@ -178,17 +192,22 @@ impl ExecTarget {
         };
         let mut command = Command::new(&program);
         command.args(words).env_clear().envs(self.environment);
-        match spawn_command(command, self.identity, self.restrictions, self.directory) {
+        let status = match spawn_command(command, self.identity, self.restrictions, self.directory)
+        {
             Ok(child) => {
                 // Only the command keeps stdin open.
                 dup2_stdin(io::stderr())?;
-                reaper::supervise(child)
+                reaper::supervise(child)?
             }
             Err(error) => {
                 report(format_args!("cannot run '{}': {error}", program.display()));
                 let is_missing = error.kind() == io::ErrorKind::NotFound;
-                Ok(if is_missing { NOT_FOUND } else { NOT_RUNNABLE })
+                if is_missing { NOT_FOUND } else { NOT_RUNNABLE }
             }
+        };
+        if let Some(advice) = self.advice.filter(|_| status != 0) {
+            report(format_args!("{advice}"));
         }
+        Ok(status)
     }
 }

@@ -1,4 +1,4 @@
-//! Restricts the processes of a task that runs in an image without an engine, as Docker does by default.
+//! Restricts the processes of a task that is isolated or runs in an image without an engine, as Docker does by default.
 //!
 //! Every such process gets Docker's capability bounding set and a seccomp filter. A job with processes runs as its
 //! role, with `no_new_privs`. An image that runs as built gets a user namespace instead, which maps its users to the
@@ -56,7 +56,7 @@ impl Restrictions {
         })
     }
 
-    /// Returns the restrictions of a running task, or `None` if it does not run in an image that the agent provisioned.
+    /// Returns the restrictions of a running task, or `None` if the executor did not build its root directory.
     /// `executor` is a host PID. Replaces `user` with the image's user if the image runs as built.
     pub fn of_task(
         directory: &Path,
@@ -64,7 +64,7 @@ impl Restrictions {
         user: &mut Identity,
     ) -> io::Result<Option<Self>> {
         let root = crate::root::RootSpec::read_in(directory)?;
-        let Some(root) = root.filter(|it| it.image.is_some()) else {
+        let Some(root) = root.filter(crate::root::RootSpec::has_own_root) else {
             return Ok(None);
         };
         let open = |ids| UserNamespace::open(directory, executor, ids);
@@ -75,7 +75,7 @@ impl Restrictions {
         Self::new(namespace).map(Some)
     }
 
-    /// Permanently restricts this process, which must be root and single-threaded, and switches to `user`.
+    /// Permanently restricts this process, which must be privileged and single-threaded, and switches to `user`.
     pub fn apply(&self, user: &Identity) -> io::Result<()> {
         let user = match &self.namespace {
             Some(namespace) => namespace.enter(user)?,

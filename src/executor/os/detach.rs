@@ -89,8 +89,9 @@ pub(crate) fn detach(cgroup: Option<&Path>, isolation: Isolation) -> io::Result<
 fn split(cgroup: Option<&Path>, isolation: Isolation) -> io::Result<ForkResult> {
     if isolation != Isolation::None {
         let directory = cgroup.map(File::open).transpose()?;
+        super::acquire_capabilities()?;
         return clone(directory.as_ref(), isolation.flags()).map_err(|error| {
-            let reason = "failed to create namespaces, which requires root and Linux 5.12";
+            let reason = "failed to create namespaces, which requires CAP_SYS_ADMIN and Linux 5.12";
             io::Error::other(format!("{reason}: {}", io::Error::from(error)))
         });
     }

@@ -38,7 +38,18 @@ pub fn find(pid: i32, start_ticks: u64, task_dir: &Path) -> Option<ProcessStat> 
     // Root in a Docker container can write the checkpoint, and could therefore point at any host process.
     let is_trusted = !task_dir.join(crate::paths::CONTAINER).exists();
     let own = stat(pid).filter(|it| is_trusted && it.start_ticks == start_ticks);
-    own.or_else(|| find_inside(&all().ok()?, pid, start_ticks, task_dir))
+    // Saves a scan of all processes for each new task.
+    let recorded = || {
+        let link = fs::read_link(task_dir.join(crate::paths::HOST_PID)).ok()?;
+        find_inside(
+            &[stat(link.to_str()?.parse().ok()?)?],
+            pid,
+            start_ticks,
+            task_dir,
+        )
+    };
+    own.or_else(recorded)
+        .or_else(|| find_inside(&all().ok()?, pid, start_ticks, task_dir))
 }
 
 /// Like [`find`], but searches `all` for a process in a container.

@@ -64,7 +64,7 @@ pub(crate) struct Spawn<'a> {
     pub(crate) directory: &'a Path,
     pub(crate) environment: Vec<(String, String)>,
     pub(crate) identity: &'a Identity,
-    /// Set for an image that runs without an engine.
+    /// Set for an isolated task, and for an image that runs without an engine.
     pub(crate) restrictions: Option<Arc<Restrictions>>,
     /// The connection to the task's `PortBinder`, if it has one.
     pub(crate) binder: Option<Arc<UnixStream>>,

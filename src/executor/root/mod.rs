@@ -1,4 +1,4 @@
-//! The file system of a task that has an image, volumes or build steps.
+//! The file system of a task that has an image, volumes or build steps, or is isolated.
 //!
 //! The agent stores the layers of an image and writes a [`RootSpec`]. The executor builds the file system in its own
 //! mount namespace and moves into it with the task, so nothing has to be unmounted afterwards.
@@ -17,23 +17,26 @@
 mod accounts;
 mod host;
 mod image;
+mod isolated;
 mod overlay;
 mod support;
 mod system;
+mod view;
 mod volume;
 
 pub(crate) use accounts::add_user;
 pub(crate) use image::NETWORK_FILES;
 pub use overlay::SandboxLayers;
-pub use support::{PROBE_LAYERS, PROBE_VIEW, probe};
-pub(crate) use support::{probe_layers, probe_view};
+pub use support::{PROBE_ISOLATION, PROBE_LAYERS, PROBE_VIEW, probe};
+pub(crate) use support::{probe_isolation, probe_layers, probe_view};
 pub(crate) use system::replace_proc;
+pub use view::HostView;
 
 use super::confined::Root;
 use super::image::ImageConfig;
 use super::image_process::ImageProcessSpec;
 use super::isolation::{IdRange, UserNamespace};
-use super::os::{Isolation, Tree};
+use super::os::{Isolation, Tree, scope_abstract_sockets};
 use super::paths;
 use aurora_base::missing::MissingOk;
 use aurora_protocol::order::{Identity, Order};
@@ -56,6 +59,9 @@ const NONE: Option<&str> = None;
 pub struct RootSpec {
     /// The image; without one, the volumes are mounted into the host's file system.
     pub image: Option<ImageSpec>,
+    /// Instead of an image, for an isolated task.
+    #[serde(default)]
+    pub view: Option<HostView>,
     /// Directories and files of the host.
     pub volumes: Vec<MountSpec>,
     /// The role's IDs, if the image runs as built.
@@ -113,7 +119,8 @@ impl RootSpec {
         Self::read_in(Path::new("."))
     }
 
-    pub(super) fn read_in(directory: &Path) -> io::Result<Option<Self>> {
+    /// Like `read`, for any task directory.
+    pub fn read_in(directory: &Path) -> io::Result<Option<Self>> {
         let bytes = fs::read(directory.join(paths::ROOT)).missing_ok()?;
         let mut root: Option<Self> = bytes.map(|it| serde_json::from_slice(&it)).transpose()?;
         if let Some(bytes) = fs::read(directory.join(paths::SANDBOX_LAYERS)).missing_ok()? {
@@ -122,13 +129,37 @@ impl RootSpec {
         Ok(root)
     }
 
+    pub(super) fn has_own_root(&self) -> bool {
+        self.image.is_some() || self.view.is_some()
+    }
+
     pub(super) fn isolation(&self) -> Isolation {
-        match self.image {
-            Some(_) => Isolation::All,
+        if self.has_own_root() {
+            Isolation::All
+        } else if self.volumes.is_empty() {
             // `enter` creates the namespace, in a way that needs neither root nor a recent kernel.
-            None if self.volumes.is_empty() => Isolation::None,
-            None => Isolation::Mounts,
+            Isolation::None
+        } else {
+            Isolation::Mounts
         }
+    }
+
+    /// Keeps the mounts of this process from reaching the host.
+    fn separate(&self) -> io::Result<()> {
+        if self.isolation() == Isolation::None {
+            return host::unshare();
+        }
+        // The host's /proc is still mounted. The link only speeds up a search.
+        drop(
+            fs::read_link("/proc/self")
+                .and_then(|pid| std::os::unix::fs::symlink(pid, paths::HOST_PID)),
+        );
+        let propagation = if self.view.is_some() {
+            MsFlags::MS_SLAVE
+        } else {
+            MsFlags::MS_PRIVATE
+        };
+        Ok(mount(NONE, "/", NONE, MsFlags::MS_REC | propagation, NONE)?)
     }
 
     /// Builds the file system and moves this process into it. The task directory keeps its path and remains the working
@@ -140,12 +171,7 @@ impl RootSpec {
         process: Option<&ImageProcessSpec>,
         network_files: Vec<(&'static Path, String)>,
     ) -> io::Result<Option<UserNamespace>> {
-        let is_plain = self.isolation() == Isolation::None;
-        if is_plain {
-            host::unshare()?;
-        } else {
-            mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?;
-        }
+        self.separate()?;
         let (task, layers) = (
             std::env::current_dir()?,
             self.sandbox.clone().unwrap_or_default(),
@@ -174,9 +200,17 @@ impl RootSpec {
             }
             None => None,
         };
+        if let Some(view) = &self.view {
+            let own = self.volumes.iter().filter(|it| it.is_trusted);
+            let alias = self
+                .sandbox
+                .as_ref()
+                .map(|_| Path::new(paths::HOST_SANDBOX_ALIAS));
+            view.enter(role, alias, &Vec::from_iter(own.map(|it| &*it.inside)))?;
+        }
         let points = MountPoints {
             user: mapping.as_ref().map_or(role, |it| &it.namespace.user),
-            has_image: self.image.is_some(),
+            has_own_root: self.has_own_root(),
             ids: self.ids,
         };
         for (volume, kind, tree) in volumes {
@@ -187,24 +221,28 @@ impl RootSpec {
         if let Some(path) = process.map(|it| &it.workdir) {
             points.create_working_directory(path).map_err(named(path))?;
         }
-        if self.image.is_none() && self.sandbox.is_some() {
+        if !self.has_own_root() && self.sandbox.is_some() {
             let staging = task.join(paths::LAYER).join("root");
             host::enter(&task.join(paths::SANDBOX), &staging)?;
         }
         match &mapping {
             Some(mapping) => mapping.namespace.save()?,
-            None if is_plain => {}
+            None if self.isolation() == Isolation::None => {}
             // A setuid program would mistake the job's files for system configuration.
             None => set_no_new_privs()?,
         }
         Ok(mapping.map(|it| it.namespace))
     }
 
-    /// Makes the image read-only, if that is configured. Must be called after the last change to it.
+    /// Makes the root directory read-only, if that is configured. Must be called after the last change to it.
     pub(super) fn finish(&self) -> io::Result<()> {
-        if self.image.as_ref().is_some_and(|image| image.is_read_only) {
+        if self.view.is_some() || self.image.as_ref().is_some_and(|image| image.is_read_only) {
             let flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
             mount(NONE, "/", NONE, flags | image::root_flags(self.ids), NONE)?;
+        }
+        if self.view.is_some() {
+            // Here, so that the task's processes still reach each other's.
+            scope_abstract_sockets()?;
         }
         Ok(())
     }
@@ -230,9 +268,13 @@ fn is_reserved(path: &Path, task: &Path) -> bool {
         || is_in_task && !path.starts_with(task.join(paths::SANDBOX))
 }
 
+fn real_path(opened: impl AsFd) -> io::Result<PathBuf> {
+    fs::read_link(format!("/proc/self/fd/{}", opened.as_fd().as_raw_fd()))
+}
+
 /// Mounts a tree, unless the target is reserved.
 fn attach(tree: Tree, target: impl AsFd) -> io::Result<OwnedFd> {
-    let real = fs::read_link(format!("/proc/self/fd/{}", target.as_fd().as_raw_fd()))?;
+    let real = real_path(&target)?;
     if is_reserved(&real, &std::env::current_dir()?) {
         return Err(io::Error::other(format!(
             "cannot mount on {}: the executor needs /proc, /dev and the task directory; choose another path",

@@ -1,20 +1,23 @@
 //! Finds out whether this host can build the file system of a task, by building a small one.
 
 use super::overlay::map_ids;
-use super::{ImageSpec, NONE, SandboxLayers, host, named};
+use super::{HostView, ImageSpec, NONE, SandboxLayers, host, named};
 use crate::confined::remove_tree;
-use crate::isolation::IdRange;
-use crate::os::{Tree, on_own_thread, unshare_mounts};
+use crate::isolation::{IdRange, Restrictions};
+use crate::os::{Detached, Isolation, Tree, detach, on_own_thread, unshare_mounts};
 use aurora_model::Capability;
+use aurora_protocol::order::Identity;
 use nix::mount::{MsFlags, mount};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, absolute};
+use std::process::ExitCode;
 
-/// The executor's subcommands that try a part of a sandbox with build steps in a directory. They need a process of
+/// The executor's subcommands that try a part of a task's file system in a directory. They need a process of
 /// their own, because one with threads cannot enter a user namespace.
 pub const PROBE_VIEW: &str = "probe-view";
 pub const PROBE_LAYERS: &str = "probe-layers";
+pub const PROBE_ISOLATION: &str = "probe-isolation";
 
 /// No process runs with these IDs, so they need not be free.
 const IDS: IdRange = IdRange { first: 0x7800_0000 };
@@ -82,6 +85,19 @@ pub(crate) fn probe_view(directory: &Path) -> io::Result<()> {
     std::env::set_current_dir("/")?;
     host::unshare()?;
     host::replace_root(Path::new("/dev"), directory)
+}
+
+/// Tries [`Capability::Isolation`]. Writes nothing.
+pub(crate) fn probe_isolation(directory: &Path) -> io::Result<ExitCode> {
+    let ready = match detach(None, Isolation::All)? {
+        Detached::Parent(code) => return Ok(code),
+        Detached::Executor(ready) => ready,
+    };
+    let user = Identity::default();
+    let view = HostView::new(&[], &user);
+    view.replace_root(directory, view.take_all(&user)?)?;
+    Restrictions::new(None)?.apply(&user)?;
+    ready.notify().map(|()| ExitCode::SUCCESS)
 }
 
 /// Tries to mount layers. Some file systems allow that, but cannot record that a directory was replaced.

@@ -6,6 +6,8 @@ use crate::journal;
 use crate::os::{Tree, unshare_cgroup_namespace, unshare_mounts};
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
+use nix::unistd::Uid;
+use super::overlay::create_directory;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::symlink;
@@ -39,6 +41,7 @@ const READ_ONLY_PATHS: [&str; 5] = [
     "/proc/sys",
     "/proc/sysrq-trigger",
 ];
+const SHARED_MEMORY: &str = "/dev/shm";
 const CGROUPS: &str = "/sys/fs/cgroup";
 /// The cgroup v1 controllers from which language runtimes read limits. A JVM needs the first four.
 const CONTROLLERS: [&str; 6] = ["cpu", "cpuacct", "cpuset", "memory", "blkio", "pids"];
@@ -53,20 +56,22 @@ impl Devices {
         devices.map(Self)
     }
 
+    /// Fills a new `/dev`, except for `shm`.
     fn mount(self, ids: Option<IdRange>) -> io::Result<()> {
         let dev = Path::new("/dev");
-        // `nodev` disables any node that the task creates. The permitted ones are separate mounts.
-        mount_new("/dev", "tmpfs", INERT, Some("mode=755,size=65536k"))?;
         // The new file system is empty, so plain paths are safe in it.
         for (name, tree) in self.0 {
             let path = dev.join(name);
             tree.put(File::create(&path)?).map_err(named(&path))?;
         }
         let group = ids.map_or(0, |it| it.first) + TTY_GROUP;
-        let terminals = format!("newinstance,ptmxmode=0666,mode=0620,gid={group}");
+        let terminals = if Uid::effective().is_root() {
+            format!("newinstance,ptmxmode=0666,mode=0620,gid={group}")
+        } else {
+            "newinstance,ptmxmode=0666".to_owned()
+        };
         for (name, kind, flags, options) in [
             ("pts", "devpts", INERT - MsFlags::MS_NODEV, &*terminals),
-            ("shm", "tmpfs", INERT, "mode=1777"),
             ("mqueue", "mqueue", INERT, ""),
         ] {
             let path = dev.join(name);
@@ -108,9 +113,39 @@ pub(super) fn mount_new(
 /// Mounts all three in the image that is the root directory.
 pub(super) fn mount_all(devices: Devices, ids: Option<IdRange>) -> io::Result<()> {
     mount_new("/proc", "proc", INERT, None)?;
-    mount_new("/sys", "sysfs", READ_ONLY, None)?;
+    // `nodev` disables any node that the task creates. The permitted ones are separate mounts.
+    mount_new("/dev", "tmpfs", INERT, Some("mode=755,size=65536k"))?;
     devices.mount(ids)?;
-    mask("/")?;
+    fs::create_dir(SHARED_MEMORY)?;
+    mount(Some("tmpfs"), SHARED_MEMORY, Some("tmpfs"), INERT, Some("mode=1777"))?;
+    mount_sys()?;
+    mask("/")
+}
+
+/// Like [`mount_all`], in a root directory that is a tmpfs, and without masks. `sys` replaces a new `/sys`.
+pub(super) fn mount_in_tmpfs(devices: Devices, sys: Option<Tree>) -> io::Result<()> {
+    mount_new("/proc", "proc", INERT, None)?;
+    create_directory(Path::new("/dev"), 0o755)?;
+    devices.mount(None)?;
+    // As a mount of its own, it stays writable.
+    let shared_memory = create_directory(Path::new(SHARED_MEMORY), 0o1777)?;
+    Tree::take(&shared_memory)?.put(&shared_memory)?;
+    match sys {
+        Some(sys) => sys.put(create_directory(Path::new("/sys"), 0o755)?).map(drop),
+        None => mount_sys(),
+    }
+}
+
+/// Without root, a process in the host's network cannot mount a new `/sys`.
+pub(super) fn take_sys_without_root() -> io::Result<Option<Tree>> {
+    if Uid::effective().is_root() {
+        return Ok(None);
+    }
+    take(Path::new("/sys"))?.restrict(true).map(Some)
+}
+
+fn mount_sys() -> io::Result<()> {
+    mount_new("/sys", "sysfs", READ_ONLY, None)?;
     // The limits apply regardless.
     if let Err(error) = mount_cgroups() {
         journal::note(format_args!("cannot mount {CGROUPS}: {error}"));
@@ -126,7 +161,7 @@ pub(crate) fn replace_proc() -> io::Result<()> {
 }
 
 /// Hides and protects the paths below `top`. The job controls none of them.
-fn mask(top: &str) -> io::Result<()> {
+pub(super) fn mask(top: &str) -> io::Result<()> {
     let masked = MASKED_PATHS.map(Path::new).into_iter();
     for path in masked.filter(|it| it.starts_with(top)) {
         let masked = match path.metadata() {

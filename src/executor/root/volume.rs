@@ -59,7 +59,7 @@ impl FileKind {
 pub(super) struct MountPoints<'a> {
     /// The user of the task's processes.
     pub(super) user: &'a Identity,
-    pub(super) has_image: bool,
+    pub(super) has_own_root: bool,
     pub(super) ids: Option<IdRange>,
 }
 
@@ -70,7 +70,7 @@ impl MountPoints<'_> {
         if path.is_relative() {
             return create_as_user(&std::env::current_dir()?.join(paths::SANDBOX).join(path));
         }
-        if !self.has_image {
+        if !self.has_own_root {
             return as_user(self.user, || kind.open(&Root::system()?, path)).map_err(|error| {
                 let hint = "without an image, the path of a volume must exist on the host";
                 io::Error::other(format!("{hint}: {error}"))

@@ -50,7 +50,7 @@ impl MemoryDirectory {
         );
         let path = if order.container.is_docker() {
             IMAGE_MOUNT.into()
-        } else if order.container.has_image() {
+        } else if order.has_own_root() {
             mount_tmpfs(IMAGE_MOUNT.into())?
         } else if unshare_mounts().is_ok() && mount(NONE, "/", NONE, slave, NONE).is_ok() {
             mount_tmpfs(own)?

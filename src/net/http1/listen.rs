@@ -8,8 +8,6 @@ use super::socket::Socket;
 use crate::rt;
 use crate::tls::ServerTls;
 use futures_rustls::server::TlsStream;
-#[cfg(target_os = "linux")]
-use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use smol::Async;
 use std::io;
 use std::net::TcpListener;
@@ -83,12 +81,8 @@ impl Listener {
             }
             Self::Unix(listener) => {
                 let (stream, _) = listener.accept().await?;
-                #[cfg(target_os = "linux")]
-                let uid = getsockopt(&stream, PeerCredentials)?.uid();
-                #[cfg(not(target_os = "linux"))]
-                let uid = nix::unistd::getpeereid(&stream)?.0.as_raw();
                 let peer = Peer {
-                    uid: Some(uid),
+                    uid: crate::os::peer_user(stream.get_ref())?,
                     ..Peer::default()
                 };
                 Ok((Socket::unix(stream), peer))

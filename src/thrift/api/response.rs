@@ -21,6 +21,8 @@ thrift_struct! {
         101 misfit_reason "misfitReason": opt String,
         // Set by a dry run if the job's hosts need different builds.
         102 build_note "buildNote": opt String,
+        // Set by a dry run if the cluster weakens the job's isolation.
+        103 isolation_note "isolationNote": opt String,
     }
 
     /// A role's quota and consumption.

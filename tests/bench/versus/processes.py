@@ -29,6 +29,27 @@ def all_pids() -> set[int]:
     return set(filter(is_alive, pids - {1, os.getpid()}))
 
 
+def nested_pids() -> dict[int, int]:
+    """The processes in nested PID namespaces, by the PIDs that they have there."""
+    found = {}
+    for name in filter(str.isdigit, os.listdir("/proc")):
+        ids = read(f"/proc/{name}/status").partition("NSpid:")[2].partition("\n")[0].split()
+        if len(ids) > 1:
+            found[int(ids[-1])] = int(name)
+    return found
+
+
+def kernel_kb() -> float:
+    """The kernel's memory in use on the whole host, after it has dropped its caches of names and inodes."""
+    os.sync()
+    Path("/proc/sys/vm/drop_caches").write_text("2")
+    time.sleep(2)
+    slabs = (line.split() for line in read("/proc/slabinfo").splitlines()[2:])
+    others = (line.split() for line in read("/proc/meminfo").splitlines())
+    others_kb = sum(int(it[1]) for it in others if it[0] in ("Percpu:", "VmallocUsed:", "PageTables:"))
+    return others_kb + sum(int(it[1]) * int(it[3]) for it in slabs) / 1024
+
+
 def executable(pid: int) -> Path | None:
     try:
         return Path(f"/proc/{pid}/exe").readlink()

@@ -91,9 +91,9 @@ def crash(job: Job) -> float:
     """Kills the only process of a job. Returns the seconds until its replacement runs."""
     time.sleep(SECS_BEFORE_CRASH)
     (pid,) = job.live_pids()
-    started, began = len(job.pids()), time.monotonic()
+    started, began = job.started_count(), time.monotonic()
     os.kill(pid, signal.SIGKILL)
-    wait_until(lambda: len(job.pids()) > started, f"restart of {job.pid_dir}")
+    wait_until(lambda: job.started_count() > started, f"restart of {job.pid_dir}")
     return time.monotonic() - began
 
 
@@ -263,3 +263,25 @@ def builds(report: Report, create: Callable[[], Aurora], instances: int, runs: i
         report.add(f"{name}_edit_s", median(edits), "s")
         report.add(f"{name}_disk_growth_mb", agent_disk_mb(system) - disk_before, "MB")
         processes.kill_all()
+
+
+def isolation(report: Report, system: Aurora, tasks: int, runs: int) -> None:
+    """The cost of isolation, from alternating starts with and without it."""
+    system.boot()
+    samples: dict[tuple[str, str], list[float]] = defaultdict(list)
+    for _ in range(runs):
+        for name in "plain", "isolated":
+            system.isolates = name == "isolated"
+            single, many = system.new_job(1), system.new_job(tasks)
+            samples[f"{name}_start_1", "ms"].append(1000 * system.start(single))
+            kernel, pss = processes.kernel_kb(), processes.pss_mb(system.own_pids())
+            samples[f"{name}_start_per_task", "ms"].append(1000 * system.start(many) / tasks)
+            settle(system)
+            samples[f"{name}_kernel_per_task", "KB"].append((processes.kernel_kb() - kernel) / tasks)
+            samples[f"{name}_pss_per_task", "KB"].append(1024 * (processes.pss_mb(system.own_pids()) - pss) / tasks)
+            system.stop(single)
+            system.stop(many)
+            settle(system)
+    for (name, unit), values in samples.items():
+        report.add(f"{name}_{unit.lower()}", median(values), unit)
+    processes.kill_all()

@@ -47,15 +47,26 @@ class Job:
     instances: int
     pid_dir: Path
     is_server: bool
+    # If its tasks have PID namespaces: the host's PID for each of theirs, or 0 if the process had already exited.
+    host_pids: dict[int, int] | None
+
+    def started_count(self) -> int:
+        return len(os.listdir(self.pid_dir))
 
     def pids(self) -> list[int]:
-        return [int(name) for name in os.listdir(self.pid_dir)]
+        pids = [int(name) for name in os.listdir(self.pid_dir)]
+        if self.host_pids is None:
+            return pids
+        if unknown := set(pids).difference(self.host_pids):
+            found = processes.nested_pids()
+            self.host_pids.update({pid: found.get(pid, 0) for pid in unknown})
+        return [self.host_pids[pid] for pid in pids]
 
     def live_pids(self) -> list[int]:
         return [pid for pid in self.pids() if processes.is_alive(pid)]
 
     def is_running(self) -> bool:
-        return len(self.pids()) >= self.instances and len(self.live_pids()) >= self.instances
+        return self.started_count() >= self.instances and len(self.live_pids()) >= self.instances
 
     def is_stopped(self) -> bool:
         return not any(map(processes.is_alive, self.pids()))
@@ -73,6 +84,7 @@ class Job:
 
 class System(ABC):
     name: str
+    isolates = False
 
     def __init__(self, program: Path, work_dir: Path) -> None:
         self.program = program.resolve()
@@ -128,7 +140,7 @@ class System(ABC):
             source = Path(__file__).with_name("server.py").read_text()
             source = source.replace("WORK_STATUS = 200", f"WORK_STATUS = {status}")
             self.write("app/server.py", source.replace('Path("")', f'Path("{pid_dir}")'))
-        return Job(name or f"job{self.job_count}", instances, pid_dir, is_server)
+        return Job(name or f"job{self.job_count}", instances, pid_dir, is_server, {} if self.isolates else None)
 
     def start(self, job: Job) -> float:
         return self.run(self.start_command(job), job.is_running, timeout=120 + job.instances / 5)
@@ -166,6 +178,7 @@ class System(ABC):
 
 class Aurora(System):
     name = "aurora"
+    isolates = True
     PORT = 8000
     URL = "http://127.0.0.1:8081"
     # The `build` of a web service.
@@ -199,6 +212,7 @@ class Aurora(System):
 
     def start_command(self, job: Job) -> list[str]:
         fields = f"name={job.name!r}, role={USER!r}, command={' '.join(job.command())!r}, instances={job.instances}"
+        fields += f", paths='{self.directory}'" if self.isolates else ", isolate=False"
         if job.is_server:
             fields += f", files='app', expose={self.PORT}"
         if self.build:

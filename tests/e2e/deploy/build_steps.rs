@@ -25,7 +25,7 @@ const TREE: &str = ".: compile deps dist install lib .venv/lib/: code generated 
 pub(super) const STEPS: &str =
     "build=[Build('sh -e install {{dir}}', inputs=['deps', 'install']), 'sh -e compile {{dir}}']";
 
-pub(super) fn write(world: &World, path: &str, content: &str) {
+pub(crate) fn write(world: &World, path: &str, content: &str) {
     let path = world.path("app").join(path);
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(path, content).unwrap();
@@ -47,11 +47,11 @@ pub(super) fn project(world: &World) {
 }
 
 /// Returns the command that deploys two instances of `web` with these fields.
-pub(super) fn command(world: &World, fields: &str) -> Command {
+pub(crate) fn command(world: &World, fields: &str) -> Command {
     let (role, dir) = (role(), world.dir.display());
     let file = format!(
         "edition = 2\njobs = [Service(name='web', role='{role}', files='.', instances=2, command='exec sleep 600',
-                                     update_config=UpdateConfig(watch_secs=1, batch_size=2))({fields})]"
+                                     paths='{dir}', update_config=UpdateConfig(watch_secs=1, batch_size=2))({fields})]"
     );
     write(world, "app.aurora", &file);
     let mut command = Command::new(client_program());
@@ -69,14 +69,14 @@ pub(super) fn command(world: &World, fields: &str) -> Command {
 }
 
 #[track_caller]
-pub(super) fn deploy(world: &World, fields: &str, more: &[&str], status: i32) -> String {
+pub(crate) fn deploy(world: &World, fields: &str, more: &[&str], status: i32) -> String {
     let output = command(world, fields).args(more).output().unwrap();
     assert_eq!(output.status.code(), Some(status), "{}", text(&output));
     text(&output)
 }
 
 #[track_caller]
-pub(super) fn inside(world: &World, instance: u32, script: &str) -> String {
+pub(crate) fn inside(world: &World, instance: u32, script: &str) -> String {
     let output = world.client(&[
         "exec",
         &format!("web/{instance}"),
@@ -294,6 +294,16 @@ fn agent_without_root_needs_only_user_namespaces() {
         0,
     );
     assert_eq!(read(&world, "copied"), "1");
+    deploy(&world, &format!("{STEPS}, isolate=False"), &[], 0);
+    assert_same_tree(&world);
+    write(&world, "check", crate::security::isolation::CHECK);
+    deploy(
+        &world,
+        "paths=[], data='own', build='sh check {{dir}}'",
+        &[],
+        0,
+    );
+    inside(&world, 0, &format!("sh check {}", world.dir.display()));
 }
 
 #[test]

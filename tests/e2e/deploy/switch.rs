@@ -55,7 +55,7 @@ impl App {
         let (directory, [web, api]) = (self.world.dir.display(), self.ports);
         let source = format!(
             "edition = 2
-base = Job(cluster='local', role='{}', environment='prod')
+base = Job(cluster='local', role='{}', environment='prod', paths='{directory}')
 def service(name, port, version, watch=1, **more):
   return base(name=name, service=True, expose=port, command='python3 {directory}/server.py %s {directory}' % version,
               update_config=UpdateConfig(watch_secs=watch), **more)
@@ -305,6 +305,9 @@ fn only_a_client_that_knows_editions_may_drop_their_fields() {
     app.deploy("web('one')", "", 0);
     let file = app.write("web('two')");
     let old = releases::install("7180edc", &app.world.path("old"));
+    let source = fs::read_to_string(&file).unwrap();
+    let source = source.replace(&format!(", paths='{}'", app.world.dir.display()), "");
+    fs::write(&file, &source).unwrap();
     let mut command = Command::new(old);
     command
         .args(["deploy", &file])
@@ -316,7 +319,6 @@ fn only_a_client_that_knows_editions_may_drop_their_fields() {
         &["this update would drop that", "Nothing was changed"],
     );
 
-    let source = fs::read_to_string(&file).unwrap();
     fs::write(&file, source.replace("edition = 2", "")).unwrap();
     assert_has(
         &run(&app.world, &format!("deploy {file}"), 0),

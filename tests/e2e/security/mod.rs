@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod https;
+pub(crate) mod isolation;
 pub(crate) mod kerberos;
 pub(crate) mod limits;
 pub(crate) mod read_policy;

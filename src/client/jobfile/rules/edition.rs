@@ -34,7 +34,7 @@ const EDITIONS: [Edition; 2] = [
         has_http_ports: true,
         rolls_back_together: true,
         builds_once: true,
-        isolates: false,
+        isolates: true,
         blocks_traffic: true,
     },
 ];

@@ -112,11 +112,31 @@ fn build_steps() -> Vec<Op> {
     ]
 }
 
+fn isolation() -> Vec<Op> {
+    let isolate = |paths| {
+        version(|it| {
+            Arc::make_mut(&mut it.job.task).runtime.isolation =
+                Some(aurora_model::Isolation { paths })
+        })
+    };
+    vec![
+        isolate(Vec::new()),
+        isolate(vec!["/srv".to_owned()]),
+        version(|it| Arc::make_mut(&mut it.job.task).runtime.blocked.host = true),
+        version(|it| Arc::make_mut(&mut it.job.task).runtime.blocked.link_local = true),
+        Op::RemoveAlert {
+            kind: ProblemKind::NotIsolated,
+            subject: Subject::Cluster,
+        },
+    ]
+}
+
 pub(super) fn records() -> Vec<Record> {
     vec![
         batch(vec![temporary_targets()]),
         batch(switch()),
         batch(build_steps()),
+        batch(isolation()),
     ]
 }
 
@@ -125,6 +145,7 @@ fn every_operation_requires_level_7() {
     for op in switch()
         .into_iter()
         .chain(build_steps())
+        .chain(isolation())
         .chain([temporary_targets()])
     {
         assert_eq!(required_level(std::slice::from_ref(&op)), 7, "{op:?}");

@@ -1,0 +1,92 @@
+//! Chooses the view of an isolated task, and tells a failed one what it did not see.
+
+use super::config::HostConfig;
+use super::directory::TaskDirectory;
+use crate::containers::holds_socket;
+use aurora_executor::confined::{as_user, open_as_owner};
+use aurora_executor::root::{HostView, RootSpec};
+use aurora_executor::{log_dirs, paths};
+use aurora_net::rt;
+use aurora_protocol::order::Order;
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::path::Path;
+use std::time::Duration;
+
+/// The directories of the packages.
+const PACKAGED: [&str; 4] = [
+    "/etc/aurora",
+    "/run/aurora",
+    "/var/lib/aurora",
+    "/var/log/aurora",
+];
+const TAIL_BYTES: u64 = 8 << 10;
+/// The output may name a path on a dead network mount.
+const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The error is the task's failure message. Blocks.
+pub(super) fn view(config: &HostConfig, order: &Order) -> Result<HostView, String> {
+    let images = config.containers.image_store(&config.work_dir);
+    let mut private = vec![&*config.work_dir, &images];
+    private.extend(config.fetch_cache_dir.as_deref());
+    private.extend(PACKAGED.map(Path::new));
+    private.retain(|it| it.exists());
+    private.push(&config.data_dir);
+    let mut view = HostView::new(&private, &order.identity);
+    for path in order.runtime.host_paths() {
+        let cause = match as_user(&order.identity, || view.grant(Path::new(path))) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                "it does not exist. Create it, or exclude the host with a constraint".to_owned()
+            }
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                format!("user '{}' cannot reach it. Check the modes of its parents", order.identity.user)
+            }
+            Err(error) => error.to_string(),
+            Ok(()) if holds_socket(Path::new(path), &config.containers.docker_socket) => {
+                "it contains the Docker engine's socket. Name a smaller directory, or set isolate=False".to_owned()
+            }
+            Ok(()) => continue,
+        };
+        return Err(format!(
+            "Cannot use the path {path} on {}: {cause}.",
+            order.hostname
+        ));
+    }
+    // The first job with data may come later, and only an existing directory can be covered.
+    for path in view.covered() {
+        super::layout::create_directory(path, 0o755).map_err(|error| error.to_string())?;
+    }
+    Ok(view)
+}
+
+/// Adds advice to the message of a failed task, if its isolation may be the cause.
+pub(super) async fn explain(directory: &TaskDirectory, message: String) -> String {
+    let directory = directory.clone();
+    match rt::timeout(EXPLAIN_TIMEOUT, rt::unblock(move || advice(&directory))).await {
+        Ok(Some(advice)) => format!("{}. {advice}", message.trim_end_matches('.')),
+        Ok(None) | Err(_) => message,
+    }
+}
+
+fn advice(directory: &TaskDirectory) -> Option<String> {
+    let view = RootSpec::read_in(directory.path()).ok()??.view?;
+    let order = directory.read_order().ok()??;
+    let processes = aurora_model::job_data::JobData::parse(&order.data).into_processes();
+    let mut texts = Vec::from_iter(order.runtime.env.values().cloned());
+    texts.extend(processes.map(|it| it.cmdline));
+    for process in log_dirs::directories(&order, None).ok()? {
+        let first_run = Path::new(paths::LOGS).join(process).join("0");
+        for stream in ["stdout", "stderr"] {
+            texts.extend(tail(&directory.sandbox(), &first_run.join(stream)));
+        }
+    }
+    as_user(&order.identity, || Ok(view.explain(&texts.join("\n")))).ok()?
+}
+
+fn tail(sandbox: &Path, log: &Path) -> io::Result<String> {
+    let (mut file, mut bytes) = (open_as_owner(sandbox, log)?, Vec::new());
+    file.seek(SeekFrom::Start(
+        file.metadata()?.len().saturating_sub(TAIL_BYTES),
+    ))?;
+    file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}

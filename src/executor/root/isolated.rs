@@ -1,0 +1,156 @@
+//! Builds the root directory of an isolated task from its [`HostView`].
+//!
+//! It creates as few file systems as it can, because each takes memory in every memory cgroup of the host.
+
+use super::overlay::create_directory;
+use super::system::{self, Devices};
+use super::view::{HostView, TEMPORARY, Visibility};
+use super::volume::FileKind;
+use super::{NONE, UNPRIVILEGED, attach, named, real_path, take};
+use crate::confined::{Root, as_user};
+use crate::os::Tree;
+use crate::paths;
+use aurora_base::rng::Rng;
+use aurora_protocol::order::Identity;
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::unistd::{chdir, fchdir, pivot_root};
+use rustix::fs::OFlags;
+use std::fs;
+use std::io;
+use std::path::Path;
+
+/// What to mount at each path. Without a tree, the path is covered with an empty directory.
+pub(super) type Mounts<'a> = Vec<(&'a Path, Option<Tree>)>;
+
+impl HostView {
+    /// Moves this process into the view, with the sandbox also at `alias`. The task directory remains the working
+    /// directory. Creates the mount points `own`, which the agent has chosen.
+    pub(super) fn enter(
+        &self,
+        user: &Identity,
+        alias: Option<&Path>,
+        own: &[&Path],
+    ) -> io::Result<()> {
+        randomize_pids();
+        let task = std::env::current_dir()?;
+        let (layer, sandbox) = (task.join(paths::LAYER), task.join(paths::SANDBOX));
+        create_directory(&layer, 0o700)?;
+        // On disk, because builds unpack large archives there.
+        let temporary = create_directory(&layer.join(paths::TMP), 0o1777)?;
+        let mut mounts = Mounts::new();
+        for path in TEMPORARY {
+            mounts.push((
+                Path::new(path),
+                Some(Tree::take(&temporary)?.restrict(false)?),
+            ));
+        }
+        mounts.extend(self.take_all(user)?);
+        if let Some(alias) = alias {
+            mounts.push((alias, Some(take(&sandbox)?.restrict(false)?)));
+        }
+        let (task_tree, sandbox_tree) = (take(&task)?, take(&sandbox)?.restrict(false)?);
+        self.replace_root(&layer, mounts)?;
+        let root = Root::system()?;
+        for path in own {
+            root.create_directories(path).map_err(named(path))?;
+        }
+        // Other users have no access to the masked settings.
+        if user.uid == 0 {
+            system::mask("/")?;
+        }
+        root.create_directories(&sandbox).map_err(named(&sandbox))?;
+        // The executor reaches its files by relative paths, beneath a directory that has only the sandbox.
+        let target = root.open(&task, OFlags::PATH)?;
+        let cover = Tree::take(&target)?.restrict(true)?;
+        let own = attach(task_tree, target)?;
+        fchdir(&own)?;
+        cover.put(own)?;
+sandbox_tree.put(root.open(&sandbox, OFlags::PATH)?).map(drop)
+    }
+
+    /// Clones the host's trees. This process must still receive the host's mounts.
+    pub(super) fn take_all(&self, user: &Identity) -> io::Result<Mounts<'_>> {
+        let mut mounts = Mounts::new();
+        for (path, _) in self
+            .entries
+            .iter()
+            .filter(|it| *it.1 == Visibility::Granted)
+        {
+            mounts.push((path, Some(take_granted(path, user).map_err(named(path))?)));
+        }
+        // ORDER: `paths` get the host's later mounts, but in the system those would be writable.
+        mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?;
+        for (path, visibility) in &self.entries {
+            if *visibility == Visibility::ReadOnly {
+                mounts.push((path, Some(take(path)?.restrict(true)?)));
+            }
+        }
+        mounts.extend(self.covered().map(|it| (it, None)));
+        Ok(mounts)
+    }
+
+    /// Assembles the new root directory on `staging`, and detaches the host's.
+    pub(super) fn replace_root(&self, staging: &Path, mut mounts: Mounts<'_>) -> io::Result<()> {
+        let devices = Devices::take()?;
+        let sys = system::take_sys_without_root()?;
+        mount(Some("tmpfs"), staging, Some("tmpfs"), UNPRIVILEGED, Some("mode=755"))?;
+        chdir(staging)?;
+        pivot_root(".", ".").map_err(named(Path::new("pivot_root")))?;
+        // ORDER: without root, a new /proc is allowed only while the host's is in the namespace.
+        system::mount_in_tmpfs(devices, sys)?;
+        umount2(".", MntFlags::MNT_DETACH)?;
+        chdir("/")?;
+        mounts.sort_by_key(|(path, _)| *path);
+        for (number, (path, tree)) in mounts.into_iter().enumerate() {
+            let tree = tree.map_or_else(|| empty_directory(number), Ok)?;
+            let target = FileKind::of(&tree)?.create(&Root::system()?, path);
+            target.and_then(|it| attach(tree, it)).map_err(named(path))?;
+        }
+        // An earlier link may already lead there.
+        for (path, target) in self
+            .links
+            .iter()
+            .filter(|it| !self.shows(it.0) && !it.0.exists())
+        {
+            Root::system()?.entry_with_parents(path)?;
+            std::os::unix::fs::symlink(target, path).map_err(named(path))?;
+        }
+        Ok(())
+    }
+}
+
+/// Job queues name a worker by host and PID, and servers compare theirs with a stale PID file, so tasks must not all
+/// start at 2. The setting belongs to the task's PID namespace, and is optional in the kernel.
+fn randomize_pids() -> Option<()> {
+    const FIRST: u64 = 300;
+    let max: u64 = fs::read_to_string("/proc/sys/kernel/pid_max")
+        .ok()?
+        .trim()
+        .parse()
+        .ok()?;
+    let last = FIRST + Rng::from_os().next_u64() % (max / 2);
+    fs::write("/proc/sys/kernel/ns_last_pid", last.to_string()).ok()
+}
+
+fn take_granted(path: &Path, user: &Identity) -> io::Result<Tree> {
+    // The trailing dot triggers an automount.
+    let opened = as_user(user, || {
+        drop(fs::metadata(path.join(".")));
+        Root::system()?.open(path, OFlags::PATH)
+    })?;
+    if real_path(&opened)? != path {
+        return Err(io::Error::other("it was replaced with a symlink"));
+    }
+    let tree = Tree::take(opened)?;
+    if path.starts_with("/dev") {
+        Ok(tree)
+    } else {
+        tree.restrict(false)
+    }
+}
+
+/// Without root, the task's user owns the directory, and must not mistake it for storage.
+fn empty_directory(number: usize) -> io::Result<Tree> {
+    let path = format!("/dev/.empty{number}");
+    Tree::take(create_directory(Path::new(&path), 0o555)?)
+}

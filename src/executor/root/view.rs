@@ -1,0 +1,322 @@
+//! Selects the files of its host that an isolated task sees, and explains failures that the others cause.
+//!
+//! The view is a list of what is visible, because homes, data and sockets can be anywhere.
+
+use crate::paths;
+use aurora_protocol::order::Identity;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// What installed programs need. `/etc/resolv.conf` is last, because its target may be in one of the others.
+const SYSTEM: &[&str] = &[
+    "/usr",
+    "/etc",
+    "/opt",
+    "/bin",
+    "/sbin",
+    "/lib",
+    "/lib32",
+    "/lib64",
+    "/gnu/store",
+    "/nix/store",
+    "/var/cache/fontconfig",
+    "/var/lib/ca-certificates",
+    "/var/lib/gems",
+    "/var/lib/ghostscript",
+    "/var/lib/sss/mc",
+    "/var/lib/sss/pipes",
+    "/var/lib/texmf",
+    "/run/NetworkManager",
+    "/run/netconfig",
+    "/run/nslcd",
+    "/run/resolvconf",
+    "/run/systemd/resolve",
+    "/etc/resolv.conf",
+];
+/// The task has its own of these.
+const REPLACED: [&str; 4] = ["/dev", "/proc", "/sys", paths::HOST_SANDBOX_ALIAS];
+pub(super) const TEMPORARY: [&str; 2] = ["/tmp", "/var/tmp"];
+/// Bounds the work of an explanation.
+const WORDS_MAX: usize = 1_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Visibility {
+    ReadOnly,
+    /// One of the job's `paths`.
+    Granted,
+    /// The user's home.
+    Hidden,
+    /// A directory of aurora, which no job can ask for.
+    Private,
+}
+
+/// The host's files in an isolated task.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostView {
+    /// Paths without symlinks. The nearest entry applies; a path without any is hidden.
+    pub(super) entries: BTreeMap<PathBuf, Visibility>,
+    /// Other names of entries.
+    pub(super) links: BTreeMap<PathBuf, PathBuf>,
+}
+
+impl HostView {
+    /// The system, without aurora's `private` directories and the home of `user`.
+    pub fn new(private: &[&Path], user: &Identity) -> Self {
+        let mut view = Self::default();
+        view.links.insert("/var/run".into(), "/run".into());
+        for path in SYSTEM.iter().map(Path::new) {
+            let Ok(real) = resolve(path) else { continue };
+            if !view.shows(&real) {
+                view.entries.insert(real.clone(), Visibility::ReadOnly);
+            }
+            view.link(path, real);
+        }
+        // The home of a system user may be a directory such as /usr/sbin.
+        if let Ok(home) = Path::new(&user.home).canonicalize()
+            && home.metadata().is_ok_and(|it| it.uid() == user.uid)
+        {
+            view.entries.entry(home).or_insert(Visibility::Hidden);
+        }
+        for real in private.iter().filter_map(|it| canonicalize_existing(it)) {
+            view.entries.insert(real, Visibility::Private);
+        }
+        view
+    }
+
+    /// Adds one of the job's `paths`.
+    ///
+    /// # Errors
+    ///
+    /// The path does not exist, belongs to aurora, or contains a symlink that a task could have made.
+    pub fn grant(&mut self, path: &Path) -> io::Result<()> {
+        let real = resolve(path)?;
+        if self.is_private(&real) {
+            return Err(io::Error::other(
+                "it belongs to aurora. Share data with Data(of=...), or set isolate=False for a job that runs aurora",
+            ));
+        }
+        self.entries
+            .retain(|it, visibility| *visibility == Visibility::Private || !it.starts_with(&real));
+        if self.visibility(&real) != Visibility::Granted {
+            self.entries.insert(real.clone(), Visibility::Granted);
+        }
+        self.link(path, real);
+        Ok(())
+    }
+
+    fn link(&mut self, path: &Path, real: PathBuf) {
+        if path != real {
+            self.links.insert(path.to_owned(), real);
+        }
+    }
+
+    fn visibility(&self, real: &Path) -> Visibility {
+        let nearest = real.ancestors().find_map(|it| self.entries.get(it));
+        nearest.copied().unwrap_or(Visibility::Hidden)
+    }
+
+    fn is_private(&self, real: &Path) -> bool {
+        real.ancestors()
+            .any(|it| self.entries.get(it) == Some(&Visibility::Private))
+    }
+
+    pub(super) fn shows(&self, real: &Path) -> bool {
+        matches!(
+            self.visibility(real),
+            Visibility::ReadOnly | Visibility::Granted
+        )
+    }
+
+    /// The hidden directories within visible ones.
+    pub fn covered(&self) -> impl Iterator<Item = &Path> {
+        let all = self.entries.keys().map(PathBuf::as_path);
+        all.filter(|path| !self.shows(path) && path.parent().is_some_and(|it| self.shows(it)))
+    }
+
+    /// Returns advice if `text`, the command and the output of a failed task, points to the isolation. Must run on the
+    /// host, as the task's user.
+    pub fn explain(&self, text: &str) -> Option<String> {
+        let words = text.lines().rev().flat_map(|line| {
+            let is_missing = line.contains("not found") || line.contains("No such file");
+            let words =
+                line.split(|it: char| it.is_whitespace() || "\"'`‘’,:;=()[]<>|&\\".contains(it));
+            words.filter(move |it| it.starts_with('/') || is_missing && !it.is_empty())
+        });
+        if let Some(path) = words.take(WORDS_MAX).find_map(|it| self.find_hidden(it)) {
+            let (seen, needed) = (path.display(), self.directory_for(&path).display());
+            return Some(format!(
+                "The task is isolated and does not see {seen}. If it needs that, set paths=['{needed}'] on the job."
+            ));
+        }
+        let text = text.to_ascii_lowercase();
+        let advice = if text.contains("read-only file system") {
+            "The task is isolated: it can write only to its own directory, /tmp, its Data and its paths."
+        } else if text.contains("required file not found") {
+            "The task is isolated: if the script's interpreter is outside /usr and /opt, add it to the job's paths."
+        } else {
+            return None;
+        };
+        Some(advice.to_owned())
+    }
+
+    /// Returns the existing file or directory behind a path or the name of a program, if the task does not see it.
+    fn find_hidden(&self, word: &str) -> Option<PathBuf> {
+        let path = Path::new(word);
+        let real = if path.is_absolute() {
+            path.ancestors().find_map(|it| it.canonicalize().ok())?
+        } else {
+            let directories = std::env::var_os("PATH")?;
+            let program = std::env::split_paths(&directories)
+                .map(|it| it.join(path))
+                .find(|it| it.is_file())?;
+            if self.shows(&program.parent()?.canonicalize().ok()?) {
+                program.canonicalize().ok()?
+            } else {
+                program
+            }
+        };
+        let is_own = REPLACED.iter().any(|it| real.starts_with(it));
+        // Such as /var/lib, which is no advice for a missing file below it.
+        let is_parent = SYSTEM
+            .iter()
+            .chain(&TEMPORARY)
+            .any(|it| Path::new(it).starts_with(&real));
+        (!is_own && !is_parent && !self.shows(&real) && !self.is_private(&real)).then_some(real)
+    }
+
+    /// Returns the entry of `paths` for a hidden file. A program needs its installation, but never a whole home.
+    fn directory_for<'a>(&self, path: &'a Path) -> &'a Path {
+        let mut chosen = path;
+        while let Some(parent) = chosen.parent()
+            && (!chosen.is_dir() || chosen.ends_with("bin") || chosen.ends_with("shims"))
+            && parent.components().count() > 2
+            && !self.entries.contains_key(parent)
+        {
+            chosen = parent;
+        }
+        chosen
+    }
+}
+
+/// Like `canonicalize`, for a path whose end may not exist yet.
+fn canonicalize_existing(path: &Path) -> Option<PathBuf> {
+    let missing = || Some(canonicalize_existing(path.parent()?)?.join(path.file_name()?));
+    path.canonicalize().ok().or_else(missing)
+}
+
+/// Follows only root's symlinks. With any other, a task could choose what its successor sees.
+fn resolve(path: &Path) -> io::Result<PathBuf> {
+    const SYMLINKS_MAX: usize = 40;
+    let mut path = path.to_owned();
+    for _ in 0..SYMLINKS_MAX {
+        let Some(link) = path.ancestors().filter(|it| it.is_symlink()).last() else {
+            path.metadata()?;
+            return Ok(without_parent_references(&path));
+        };
+        let target = link.read_link()?;
+        // Root has another ID inside a user namespace.
+        if link.symlink_metadata()?.uid() != Path::new("/").metadata()?.uid() {
+            return Err(io::Error::other(format!(
+                "{} is a symlink to {}, and does not belong to root. Name its target instead",
+                link.display(),
+                target.display()
+            )));
+        }
+        let rest = path.strip_prefix(link).map_err(io::Error::other)?;
+        path = PathBuf::from_iter(link.with_file_name(target).iter().chain(rest));
+    }
+    Err(nix::errno::Errno::ELOOP.into())
+}
+
+/// Unlike `canonicalize`, this follows no symlink that has appeared meanwhile.
+fn without_parent_references(path: &Path) -> PathBuf {
+    let mut plain = PathBuf::new();
+    for name in path {
+        if name == ".." {
+            plain.pop();
+        } else {
+            plain.push(name);
+        }
+    }
+    plain
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use aurora_testkit::{require_root, temp_dir};
+    use std::fs;
+    use std::os::unix::fs::{lchown, symlink};
+
+    #[test]
+    fn advice_names_the_smallest_useful_directory() {
+        let temp = temp_dir("view-advice");
+        let home = temp.path().canonicalize().unwrap();
+        for file in [
+            "node/bin/node",
+            "bin/tool",
+            "media/a",
+            "token",
+            "agent/order",
+            "granted/a",
+        ] {
+            fs::create_dir_all(home.join(file).parent().unwrap()).unwrap();
+            fs::write(home.join(file), "").unwrap();
+        }
+        let top = home.display();
+        let user = Identity {
+            home: top.to_string(),
+            uid: home.metadata().unwrap().uid(),
+            ..Identity::default()
+        };
+        let mut view = HostView::new(&[&home.join("agent")], &user);
+        view.grant(&home.join("granted")).unwrap();
+        for (file, needed) in [
+            ("node/bin/node", "node"),
+            ("bin/tool", "bin"),
+            ("media/new/b", "media"),
+            ("token", "token"),
+        ] {
+            let advice = view
+                .explain(&format!("open '{top}/{file}': failed"))
+                .unwrap();
+            assert!(
+                advice.contains(&format!("paths=['{top}/{needed}']")),
+                "{advice}"
+            );
+        }
+        let others = format!(
+            "{top}/agent/order {top}/granted/a /bin/sh /dev/null / /tmp/none /var/lib/none: not found"
+        );
+        assert_eq!(view.explain(&others), None);
+        assert!(view.explain("EROFS: read-only file system").is_some());
+        assert!(view.grant(&home.join("agent/order")).is_err());
+        view.grant(&home).unwrap();
+        assert!(view.shows(&home.join("token")) && !view.shows(&home.join("agent/order")));
+    }
+
+    #[test]
+    fn only_symlinks_of_root_are_followed() {
+        if !require_root() {
+            return;
+        }
+        let temp = temp_dir("view-links");
+        let top = temp.path().canonicalize().unwrap();
+        fs::create_dir_all(top.join("real/inner")).unwrap();
+        symlink("real/../second", top.join("first")).unwrap();
+        symlink(top.join("real"), top.join("second")).unwrap();
+        assert_eq!(
+            resolve(&top.join("first/inner")).unwrap(),
+            top.join("real/inner")
+        );
+        lchown(top.join("second"), Some(1), None).unwrap();
+        let error = resolve(&top.join("first/inner")).unwrap_err();
+        assert!(
+            error.to_string().contains("does not belong to root"),
+            "{error}"
+        );
+    }
+}
