@@ -21,7 +21,6 @@ use aurora_protocol::order::Identity;
 use nix::sys::prctl::set_no_new_privs;
 use rustix::io::Errno;
 use rustix::thread::{self, CapabilitySet, CapabilitySets};
-use seccompiler::BpfProgram;
 use std::io;
 use std::path::Path;
 
@@ -44,16 +43,12 @@ const CAPABILITIES: CapabilitySet = CapabilitySet::AUDIT_WRITE
 /// The restrictions of one task's processes.
 #[derive(Debug)]
 pub struct Restrictions {
-    filter: BpfProgram,
     namespace: Option<UserNamespace>,
 }
 
 impl Restrictions {
-    pub(crate) fn new(namespace: Option<UserNamespace>) -> io::Result<Self> {
-        Ok(Self {
-            filter: seccomp::default_filter()?,
-            namespace,
-        })
+    pub(crate) fn new(namespace: Option<UserNamespace>) -> Self {
+        Self { namespace }
     }
 
     /// Returns the restrictions of a running task, or `None` if the executor did not build its root directory.
@@ -72,7 +67,7 @@ impl Restrictions {
         if let Some(namespace) = &namespace {
             user.clone_from(&namespace.user);
         }
-        Self::new(namespace).map(Some)
+        Ok(Some(Self::new(namespace)))
     }
 
     /// Permanently restricts this process, which must be privileged and single-threaded, and switches to `user`.
@@ -87,7 +82,7 @@ impl Restrictions {
         };
         limit_bounding_set()?;
         // ORDER: before the change of user, because a filter needs CAP_SYS_ADMIN or `no_new_privs`.
-        install_filter(&self.filter)?;
+        install_filter(&seccomp::default_filter())?;
         set_ids(&user)?;
         let kept = if user.uid == 0 {
             CAPABILITIES & thread::capabilities(None)?.permitted

@@ -2,12 +2,7 @@
 //!
 //! Docker lists the allowed calls. This filter lists the others, and rejects every call that is newer than the list.
 
-use nix::libc;
-use seccompiler::SeccompCmpOp::{Eq, Gt, MaskedEq, Ne};
-use seccompiler::{BackendError, BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp};
-use seccompiler::{SeccompCondition, SeccompFilter, SeccompRule, sock_filter};
-use std::collections::BTreeMap;
-use std::io;
+use nix::libc::{self, sock_filter};
 
 /// `removexattrat` of Linux 6.13. Review the new calls before raising it.
 const NEWEST_CALL: u32 = 466;
@@ -84,11 +79,11 @@ const DENIED_ON_ARCHITECTURE: &[libc::c_long] = &[
 const DENIED_ON_ARCHITECTURE: &[libc::c_long] = &[294];
 
 /// Socket families that are obsolete, or reach beyond the container like `AF_ALG` (38) and `AF_VSOCK` (40).
-const DENIED_FAMILIES: [u64; 9] = [12, 19, 20, 23, 25, 34, 37, 38, 40];
+const DENIED_FAMILIES: [u32; 9] = [12, 19, 20, 23, 25, 34, 37, 38, 40];
 /// `AF_MCTP`.
-const NEWEST_FAMILY: u64 = 45;
+const NEWEST_FAMILY: u32 = 45;
 /// Combinations of `PER_LINUX32` and `UNAME26`, and the query.
-const PERSONALITIES: [u64; 5] = [0, 8, 0x2_0000, 0x2_0008, 0xffff_ffff];
+const PERSONALITIES: [u32; 5] = [0, 8, 0x2_0000, 0x2_0008, 0xffff_ffff];
 const NAMESPACE_FLAGS: [libc::c_int; 7] = [
     libc::CLONE_NEWCGROUP,
     libc::CLONE_NEWIPC,
@@ -99,7 +94,14 @@ const NAMESPACE_FLAGS: [libc::c_int; 7] = [
     libc::CLONE_NEWUTS,
 ];
 
-/// `AUDIT_ARCH_I386`. seccompiler kills every architecture but one, so 32-bit x86 programs have their own section.
+/// The `AUDIT_ARCH` of this program.
+#[cfg(target_arch = "x86_64")]
+const NATIVE: u32 = 0xc000_003e;
+#[cfg(target_arch = "aarch64")]
+const NATIVE: u32 = 0xc000_00b7;
+#[cfg(target_arch = "riscv64")]
+const NATIVE: u32 = 0xc000_00f3;
+/// `AUDIT_ARCH_I386`. As in Docker, the filter cannot see the arguments of its `socketcall`.
 const I386: u32 = 0x4000_0003;
 /// The denied calls in the numbering of `asm/unistd_32.h`, with their variants for 32 bits.
 const I386_DENIED: &[u32] = &[
@@ -149,51 +151,78 @@ fn only_if(value: u32, section: Vec<sock_filter>) -> Vec<sock_filter> {
     [vec![sock_filter { jt: 1, ..test }, skip], section].concat()
 }
 
-/// The rules of [`compile_denials`] for 32-bit x86. As in Docker, they cannot see the arguments of `socketcall`.
-fn i386_denials() -> Vec<sock_filter> {
-    let deny = |value| return_if(libc::BPF_JEQ, value, DENY);
+/// Returns `action` if the loaded value is one of at most 255 `values`. They share one return, because every process
+/// that installs the filter compiles and stores it.
+fn return_if_any(values: &[u32], action: u32) -> Vec<sock_filter> {
+    let mut filter = Vec::new();
+    for (at, value) in values.iter().enumerate() {
+        let remaining = u8::try_from(values.len() - 1 - at).expect("the lists are short");
+        let test = statement(libc::BPF_JMP | libc::BPF_JEQ, *value);
+        filter.push(sock_filter {
+            jt: remaining,
+            jf: u8::from(remaining == 0),
+            ..test
+        });
+    }
+    filter.push(statement(libc::BPF_RET, action));
+    filter
+}
+
+/// The section of one architecture, given its numbers of the calls.
+fn denials(
+    denied: &[u32],
+    [clone_call, socket_call, personality_call]: [u32; 3],
+) -> Vec<sock_filter> {
     let mut filter = vec![LOAD_CALL_NUMBER];
-    filter.extend(I386_DENIED.iter().copied().flat_map(deny));
+    filter.extend(return_if_any(denied, DENY));
 
     let flags = NAMESPACE_FLAGS.iter().fold(0, |all, flag| all | flag);
     let mut clone = vec![LOAD_FIRST_ARGUMENT];
     clone.extend(return_if(libc::BPF_JSET, flags.unsigned_abs(), DENY));
     clone.push(ALLOW);
-    filter.extend(only_if(I386_CLONE, clone));
+    filter.extend(only_if(clone_call, clone));
 
     let mut socket = vec![LOAD_FIRST_ARGUMENT];
-    socket.extend(DENIED_FAMILIES.into_iter().flat_map(|it| deny(it as u32)));
-    socket.extend(return_if(libc::BPF_JGT, NEWEST_FAMILY as u32, DENY));
+    socket.extend(return_if_any(&DENIED_FAMILIES, DENY));
+    socket.extend(return_if(libc::BPF_JGT, NEWEST_FAMILY, DENY));
     socket.push(ALLOW);
-    filter.extend(only_if(I386_SOCKET, socket));
+    filter.extend(only_if(socket_call, socket));
 
-    let allow = |value: u64| return_if(libc::BPF_JEQ, value as u32, ALLOW.k);
     let mut personality = vec![LOAD_FIRST_ARGUMENT];
-    personality.extend(PERSONALITIES.into_iter().flat_map(allow));
+    personality.extend(return_if_any(&PERSONALITIES, ALLOW.k));
     personality.push(statement(libc::BPF_RET, DENY));
-    filter.extend(only_if(I386_PERSONALITY, personality));
+    filter.extend(only_if(personality_call, personality));
 
     filter.push(ALLOW);
     filter
 }
 
-pub(super) fn default_filter() -> io::Result<BpfProgram> {
-    let denials = compile_denials();
-    let denials = denials.map_err(|error| io::Error::other(format!("seccomp filter: {error}")))?;
-    // seccompiler supports one action per filter, but libc falls back to older calls only after ENOSYS. A filter
-    // cannot read the flags of `clone3`. The limit also covers the x32 ABI.
+pub(super) fn default_filter() -> Vec<sock_filter> {
+    // libc falls back to older calls only after ENOSYS. A filter cannot read the flags of `clone3`. The limit also
+    // covers the x32 ABI.
     let missing = libc::SECCOMP_RET_ERRNO | libc::ENOSYS.unsigned_abs();
     let mut filter = vec![LOAD_CALL_NUMBER];
     filter.extend(return_if(libc::BPF_JGT, NEWEST_CALL, missing));
     filter.extend(return_if(libc::BPF_JEQ, libc::SYS_clone3 as u32, missing));
     filter.push(LOAD_ARCHITECTURE);
-    filter.extend(only_if(I386, i386_denials()));
-    filter.extend(denials);
-    Ok(filter)
+    let denied = Vec::from_iter(
+        DENIED
+            .iter()
+            .chain(DENIED_ON_ARCHITECTURE)
+            .map(|it| *it as u32),
+    );
+    let inspected = [libc::SYS_clone, libc::SYS_socket, libc::SYS_personality].map(|it| it as u32);
+    filter.extend(only_if(NATIVE, denials(&denied, inspected)));
+    filter.extend(only_if(
+        I386,
+        denials(I386_DENIED, [I386_CLONE, I386_SOCKET, I386_PERSONALITY]),
+    ));
+    filter.push(statement(libc::BPF_RET, libc::SECCOMP_RET_KILL_PROCESS));
+    filter
 }
 
 /// Passes the native `bind` to a listener. The default filter rejects unknown architectures, and takes precedence.
-pub(super) fn bind_filter() -> BpfProgram {
+pub(super) fn bind_filter() -> Vec<sock_filter> {
     let mut filter = vec![LOAD_ARCHITECTURE];
     filter.extend(only_if(I386, vec![ALLOW]));
     filter.push(LOAD_CALL_NUMBER);
@@ -203,42 +232,13 @@ pub(super) fn bind_filter() -> BpfProgram {
     filter
 }
 
-fn compile_denials() -> Result<BpfProgram, BackendError> {
-    let first_argument = |op: SeccompCmpOp, value| {
-        // The kernel ignores the upper half of these arguments.
-        SeccompCondition::new(0, SeccompCmpArgLen::Dword, op, value)
-    };
-    let rule = |(op, value)| SeccompRule::new(vec![first_argument(op, value)?]);
-    let denied = DENIED.iter().chain(DENIED_ON_ARCHITECTURE);
-    let mut rules: BTreeMap<_, _> = denied.map(|call| (*call, Vec::new())).collect();
-
-    let flags = NAMESPACE_FLAGS.map(|flag| u64::from(flag.unsigned_abs()));
-    let flags = flags.into_iter().map(|flag| (MaskedEq(flag), flag));
-    rules.insert(libc::SYS_clone, flags.map(rule).collect::<Result<_, _>>()?);
-
-    let families = DENIED_FAMILIES.into_iter().map(|family| (Eq, family));
-    let families = families.chain([(Gt, NEWEST_FAMILY)]).map(rule);
-    rules.insert(libc::SYS_socket, families.collect::<Result<_, _>>()?);
-
-    let others = PERSONALITIES.into_iter().map(|it| first_argument(Ne, it));
-    let others = SeccompRule::new(others.collect::<Result<_, _>>()?)?;
-    rules.insert(libc::SYS_personality, vec![others]);
-
-    let denial = SeccompAction::Errno(libc::EPERM.unsigned_abs());
-    let architecture = std::env::consts::ARCH.try_into()?;
-    SeccompFilter::new(rules, SeccompAction::Allow, denial, architecture)?.try_into()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     /// Interprets the instructions that the filters use, for a call of this architecture.
     fn run(filter: &[sock_filter], call: libc::c_long, argument: u32) -> u32 {
-        // The comparison that follows the load of the architecture.
-        let native = compile_denials().unwrap();
-        let architecture = native.windows(2).find(|it| it[0].k == 4).unwrap()[1].k;
-        run_on(architecture, filter, call, argument)
+        run_on(NATIVE, filter, call, argument)
     }
 
     fn run_on(architecture: u32, filter: &[sock_filter], call: libc::c_long, argument: u32) -> u32 {
@@ -255,7 +255,6 @@ mod tests {
                 0x20 => value = data[k as usize / 4],
                 0x25 => next += jump(value > k),
                 0x45 => next += jump(value & k != 0),
-                0x54 => value &= k,
                 _ => panic!("unknown instruction {code:#x}"),
             }
         }
@@ -263,7 +262,7 @@ mod tests {
 
     #[test]
     fn default_filter_matches_dockers_profile() {
-        let filter = default_filter().unwrap();
+        let filter = default_filter();
         let allowed = libc::SECCOMP_RET_ALLOW;
         let [denied, missing] =
             [libc::EPERM, libc::ENOSYS].map(|it| libc::SECCOMP_RET_ERRNO | it as u32);
@@ -294,8 +293,26 @@ mod tests {
     }
 
     #[test]
+    fn exactly_the_listed_calls_are_denied() {
+        let filter = default_filter();
+        for call in 0..=NEWEST_CALL {
+            let is_listed = DENIED
+                .iter()
+                .chain(DENIED_ON_ARCHITECTURE)
+                .any(|it| *it == libc::c_long::from(call));
+            assert_eq!(run(&filter, call.into(), 0) == DENY, is_listed, "{call}");
+            assert_eq!(
+                run_on(I386, &filter, call.into(), 0) == DENY,
+                I386_DENIED.contains(&call),
+                "{call}"
+            );
+        }
+        assert_eq!(run_on(0, &filter, 0, 0), libc::SECCOMP_RET_KILL_PROCESS);
+    }
+
+    #[test]
     fn i386_programs_have_the_same_restrictions() {
-        let filter = default_filter().unwrap();
+        let filter = default_filter();
         let (getpid, mount, unshare, geteuid) = (20, 21, 310, 49);
         let [clone, personality, socket] =
             [I386_CLONE, I386_PERSONALITY, I386_SOCKET].map(Into::into);

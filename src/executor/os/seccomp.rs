@@ -1,14 +1,12 @@
 //! Installs seccomp filters, and handles the system calls that a filter passes to the executor.
 
 use nix::errno::Errno;
-use nix::libc;
+use nix::libc::{self, sock_filter};
 use nix::sys::socket::{AddressFamily, SockaddrLike, SockaddrStorage, getsockname};
-use seccompiler::sock_filter;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 
-/// Installs a filter. Unlike `seccompiler::apply_filter`, this does not set `no_new_privs`, which would disable setuid
-/// programs and file capabilities.
+/// Installs a filter without setting `no_new_privs`, which would disable setuid programs and file capabilities.
 pub(crate) fn install_filter(filter: &[sock_filter]) -> io::Result<()> {
     install(filter, 0)?;
     Ok(())
@@ -17,12 +15,12 @@ pub(crate) fn install_filter(filter: &[sock_filter]) -> io::Result<()> {
 fn install(filter: &[sock_filter], flags: libc::c_ulong) -> nix::Result<RawFd> {
     let program = libc::sock_fprog {
         len: u16::try_from(filter.len()).map_err(|_| Errno::E2BIG)?,
-        filter: filter.as_ptr().cast_mut().cast(),
+        filter: filter.as_ptr().cast_mut(),
     };
     // Before Linux 5.16, a filter without this flag also turns on slow speculation mitigations.
     let flags = flags | libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
     let mode = libc::SECCOMP_SET_MODE_FILTER;
-    // SAFETY: the kernel only reads the program, whose instructions have the layout of its own `sock_filter`.
+    // SAFETY: the kernel only reads the program.
     let result = unsafe { libc::syscall(libc::SYS_seccomp, mode, flags, &raw const program) };
     RawFd::try_from(Errno::result(result)?).map_err(|_| Errno::EOVERFLOW)
 }

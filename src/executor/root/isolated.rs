@@ -65,7 +65,9 @@ impl HostView {
         let own = attach(task_tree, target)?;
         fchdir(&own)?;
         cover.put(own)?;
-sandbox_tree.put(root.open(&sandbox, OFlags::PATH)?).map(drop)
+        sandbox_tree
+            .put(root.open(&sandbox, OFlags::PATH)?)
+            .map(drop)
     }
 
     /// Clones the host's trees. This process must still receive the host's mounts.
@@ -93,7 +95,13 @@ sandbox_tree.put(root.open(&sandbox, OFlags::PATH)?).map(drop)
     pub(super) fn replace_root(&self, staging: &Path, mut mounts: Mounts<'_>) -> io::Result<()> {
         let devices = Devices::take()?;
         let sys = system::take_sys_without_root()?;
-        mount(Some("tmpfs"), staging, Some("tmpfs"), UNPRIVILEGED, Some("mode=755"))?;
+        mount(
+            Some("tmpfs"),
+            staging,
+            Some("tmpfs"),
+            UNPRIVILEGED,
+            Some("mode=755"),
+        )?;
         chdir(staging)?;
         pivot_root(".", ".").map_err(named(Path::new("pivot_root")))?;
         // ORDER: without root, a new /proc is allowed only while the host's is in the namespace.
@@ -104,7 +112,9 @@ sandbox_tree.put(root.open(&sandbox, OFlags::PATH)?).map(drop)
         for (number, (path, tree)) in mounts.into_iter().enumerate() {
             let tree = tree.map_or_else(|| empty_directory(number), Ok)?;
             let target = FileKind::of(&tree)?.create(&Root::system()?, path);
-            target.and_then(|it| attach(tree, it)).map_err(named(path))?;
+            target
+                .and_then(|it| attach(tree, it))
+                .map_err(named(path))?;
         }
         // An earlier link may already lead there.
         for (path, target) in self

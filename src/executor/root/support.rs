@@ -96,7 +96,7 @@ pub(crate) fn probe_isolation(directory: &Path) -> io::Result<ExitCode> {
     let user = Identity::default();
     let view = HostView::new(&[], &user);
     view.replace_root(directory, view.take_all(&user)?)?;
-    Restrictions::new(None)?.apply(&user)?;
+    Restrictions::new(None).apply(&user)?;
     ready.notify().map(|()| ExitCode::SUCCESS)
 }
 

@@ -1,5 +1,6 @@
 //! `/proc`, `/sys` and `/dev` of a container.
 
+use super::overlay::create_directory;
 use super::{NONE, UNPRIVILEGED, image_root, named, take};
 use crate::isolation::IdRange;
 use crate::journal;
@@ -7,7 +8,6 @@ use crate::os::{Tree, unshare_cgroup_namespace, unshare_mounts};
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
 use nix::unistd::Uid;
-use super::overlay::create_directory;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::symlink;
@@ -117,7 +117,13 @@ pub(super) fn mount_all(devices: Devices, ids: Option<IdRange>) -> io::Result<()
     mount_new("/dev", "tmpfs", INERT, Some("mode=755,size=65536k"))?;
     devices.mount(ids)?;
     fs::create_dir(SHARED_MEMORY)?;
-    mount(Some("tmpfs"), SHARED_MEMORY, Some("tmpfs"), INERT, Some("mode=1777"))?;
+    mount(
+        Some("tmpfs"),
+        SHARED_MEMORY,
+        Some("tmpfs"),
+        INERT,
+        Some("mode=1777"),
+    )?;
     mount_sys()?;
     mask("/")
 }
@@ -131,7 +137,9 @@ pub(super) fn mount_in_tmpfs(devices: Devices, sys: Option<Tree>) -> io::Result<
     let shared_memory = create_directory(Path::new(SHARED_MEMORY), 0o1777)?;
     Tree::take(&shared_memory)?.put(&shared_memory)?;
     match sys {
-        Some(sys) => sys.put(create_directory(Path::new("/sys"), 0o755)?).map(drop),
+        Some(sys) => sys
+            .put(create_directory(Path::new("/sys"), 0o755)?)
+            .map(drop),
         None => mount_sys(),
     }
 }
