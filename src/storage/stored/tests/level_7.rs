@@ -113,15 +113,13 @@ fn build_steps() -> Vec<Op> {
 }
 
 fn isolation() -> Vec<Op> {
-    let isolate = |paths| {
-        version(|it| {
-            Arc::make_mut(&mut it.job.task).runtime.isolation =
-                Some(aurora_model::Isolation { paths })
-        })
-    };
     vec![
-        isolate(Vec::new()),
-        isolate(vec!["/srv".to_owned()]),
+        version(|it| Arc::make_mut(&mut it.job.task).runtime.isolation = Some(Default::default())),
+        version(|it| {
+            let paths = vec!["/srv".to_owned()];
+            Arc::make_mut(&mut it.job.task).runtime.isolation =
+                Some(aurora_model::Isolation { paths });
+        }),
         version(|it| Arc::make_mut(&mut it.job.task).runtime.blocked.host = true),
         version(|it| Arc::make_mut(&mut it.job.task).runtime.blocked.link_local = true),
         Op::RemoveAlert {
