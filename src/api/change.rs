@@ -25,6 +25,7 @@ impl Api {
         let description = respond::required(args.description.as_ref(), "description")?;
         let job = self.validate_job(description)?;
         self.check_exposed_ports(&job.task)?;
+        self.check_keeps_isolation(description, &job.task)?;
         if job.cron_schedule.is_some() {
             return Err(respond::invalid(
                 "Cron jobs may only be created/updated by calling scheduleCronJob.",
@@ -47,6 +48,7 @@ impl Api {
         let model = tables.active_instance(&job, instance);
         if let Some(task) = model {
             check_runnable(&task.config)?;
+            self.config.rules.isolation.check(&task.config)?;
         }
         drop(tables);
         let command = Command::AddInstances {

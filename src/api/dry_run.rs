@@ -36,16 +36,6 @@ impl Api {
         }))
     }
 
-    /// Tells a job, when it becomes isolated, that it can still use a scheduler without access control.
-    fn isolation_note(&self, tables: &aurora_storage::Tables, task: &TaskConfig) -> Option<String> {
-        const NOTE: &str = "this scheduler has no access control, so even an isolated task can deploy jobs; \
-                            -protected_mode=true, the default of the packages, prevents that";
-        let stored = tables.stored_record(&task.job);
-        let was_isolated = stored.is_some_and(|it| it.current().job.task.runtime.is_isolated());
-        (self.access.is_open() && task.runtime.is_isolated() && !was_isolated)
-            .then(|| NOTE.to_owned())
-    }
-
     /// Returns what keeps `count` instances from being placed, with a description.
     pub(super) fn misfit(
         &self,
@@ -77,6 +67,9 @@ impl Api {
         args: &PopulateJobConfig,
     ) -> Result<Command, respond::Rejection> {
         self.check_exposed_ports(&job.task)?;
+        if args.update_settings.is_none() || job.cron_schedule.is_some() {
+            self.check_keeps_isolation(&description, &job.task)?;
+        }
         let user = UNSECURE.to_owned();
         if let Some(schedule) = &job.cron_schedule {
             Schedule::parse_new(schedule).map_err(|error| respond::invalid(error.explained()))?;

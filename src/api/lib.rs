@@ -20,6 +20,7 @@ mod expose;
 pub mod health;
 mod hosts;
 mod invitations;
+mod isolation;
 mod media;
 mod overlap;
 mod problems;

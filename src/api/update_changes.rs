@@ -111,10 +111,7 @@ impl Api {
             return false;
         };
         let has_fields = |it: &TaskConfig| {
-            it.runtime.has_http_port()
-                || it.runtime.has_build_steps()
-                || it.runtime.is_isolated()
-                || !it.runtime.blocked.is_empty()
+            it.runtime.has_http_port() || it.runtime.has_build_steps() || it.runtime.is_restricted()
         };
         if has_fields(config) || *record.state() == JobState::Killed {
             return false;

@@ -56,7 +56,7 @@ impl ProcessSetup {
             order.identity.clone_from(&namespace.user);
         }
         if root.has_own_root() {
-            self.restrictions = Some(Arc::new(Restrictions::new(namespace)));
+            self.restrictions = Some(Arc::new(Restrictions::new(root, namespace)));
         }
         if self
             .image

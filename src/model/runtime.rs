@@ -199,6 +199,11 @@ impl RuntimeConfig {
         self.isolation.is_some()
     }
 
+    /// Whether the task would reach more if a program of 0.6.0 dropped its unknown fields.
+    pub fn is_restricted(&self) -> bool {
+        self.is_isolated() || self.has_private_network() && !self.blocked.is_empty()
+    }
+
     /// The job's `paths`.
     pub fn host_paths(&self) -> &[String] {
         self.isolation.as_ref().map_or(&[], |it| &it.paths)

@@ -67,6 +67,8 @@ def install_one_host(cluster):
 def application_runs_under_quickstart(cluster):
     [host] = cluster.hosts
     host.run("useradd --create-home visitor; systemctl stop aurora-agent aurora-scheduler")
+    # Isolation without root needs a complete /proc, which a real host has and this container lacks.
+    host.run("mkdir -p /run/complete-proc; mount -t proc proc /run/complete-proc")
     host.run("aurora quickstart > quickstart.log 2>&1 & echo $! > quickstart.pid", "visitor")
     wait_for("quickstart", lambda: host.run("grep RUNNING quickstart.log", "visitor"))
     deploy = documented(PAGE, "aurora secret set")

@@ -21,6 +21,8 @@ pub struct HostConfig {
     pub allow_root_tasks: bool,
     /// Key files that the user of a task must neither own nor be able to read. They need not exist.
     pub protected_keys: Vec<PathBuf>,
+    /// The directory of `aurora quickstart`, whose log and keys belong to the user of the tasks.
+    pub quickstart_dir: Option<PathBuf>,
     /// Grace period between SIGTERM and SIGKILL when a task is killed.
     pub kill_wait: Duration,
     /// Time after which a kill stops waiting for the executor and kills it.
@@ -56,6 +58,7 @@ impl HostConfig {
             hostname: hostname.to_owned(),
             allow_root_tasks: false,
             protected_keys: Vec::new(),
+            quickstart_dir: None,
             kill_wait: aurora_model::RuntimeConfig::DEFAULT_STOP_TIMEOUT,
             stop_timeout: Duration::from_secs(120),
             sandbox_age_max: Duration::from_secs(7 * 86_400),

@@ -28,6 +28,7 @@ pub(super) fn view(config: &HostConfig, order: &Order) -> Result<HostView, Strin
     let images = config.containers.image_store(&config.work_dir);
     let mut private = vec![&*config.work_dir, &images];
     private.extend(config.fetch_cache_dir.as_deref());
+    private.extend(config.quickstart_dir.as_deref());
     private.extend(PACKAGED.map(Path::new));
     private.retain(|it| it.exists());
     private.push(&config.data_dir);

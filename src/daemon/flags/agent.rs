@@ -157,6 +157,8 @@ fn options(flags: &Values) -> Result<AgentOptions, Failure> {
     let mut host = host_config(flags, HostConfig::new(work_dir, executor, &hostname))?;
     let key_file = flags.text("agent_key_file").unwrap_or(DEFAULT_KEY);
     let key = AgentKey::from_file(std::path::absolute(key_file)?);
+    let parent = host.work_dir.parent().map(Path::to_owned);
+    host.quickstart_dir = parent.filter(|it| it.join(crate::daemon::quickstart::MARKER).exists());
     if !flags.is_on("allow_key_access_tasks") {
         host.protected_keys = key_files(Path::new(key_file))?;
     }

@@ -224,6 +224,12 @@ fn order(job: &LoadedJob, options: &RunOptions) -> Result<LaunchOrder, String> {
             job.key
         ));
     }
+    if runtime.is_isolated() {
+        return Err(format!(
+            "{} is isolated, which requires an agent: deploy it as a job, or set isolate=False",
+            job.key
+        ));
+    }
     let executor = config.executor_config.unwrap_or_default();
     let mut resources = Resources::default();
     let mut missing = Vec::new();

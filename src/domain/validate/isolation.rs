@@ -77,10 +77,16 @@ impl IsolationPolicy {
                 "{required}. Set isolate=True, the default with edition = 2, and no setuid=True."
             ));
         }
-        let mut paths = Vec::from_iter(config.runtime.host_paths());
+        let mut paths = Vec::from_iter(config.runtime.host_paths().iter().map(String::as_str));
+        // The agent copies local files for the task.
+        let uris = config
+            .fetcher_uris
+            .iter()
+            .map(|it| it.value.trim_start_matches("file://"));
+        paths.extend(uris.filter(|it| it.starts_with('/')));
         match &config.container {
             Container::Mesos { volumes, .. } => {
-                paths.extend(volumes.iter().map(|it| &it.host_path))
+                paths.extend(volumes.iter().map(|it| it.host_path.as_str()))
             }
             Container::Docker { parameters, .. }
                 if parameters

@@ -17,6 +17,7 @@ pub(crate) use ports::{PortBinder, intercept_bind};
 pub use ports::{can_bind_for_tasks, first_unprivileged_port};
 
 use crate::os::{install_filter, set_ids};
+use crate::root::RootSpec;
 use aurora_protocol::order::Identity;
 use nix::sys::prctl::set_no_new_privs;
 use rustix::io::Errno;
@@ -40,15 +41,29 @@ const CAPABILITIES: CapabilitySet = CapabilitySet::AUDIT_WRITE
     .union(CapabilitySet::SETUID)
     .union(CapabilitySet::SYS_CHROOT);
 
+/// For an isolated task of root, which must neither drop the group that marks it nor capture the host's traffic.
+const ISOLATED_CAPABILITIES: CapabilitySet = CAPABILITIES
+    .difference(CapabilitySet::SETGID)
+    .difference(CapabilitySet::NET_RAW);
+
 /// The restrictions of one task's processes.
 #[derive(Debug)]
 pub struct Restrictions {
+    capabilities: CapabilitySet,
     namespace: Option<UserNamespace>,
 }
 
 impl Restrictions {
-    pub(crate) fn new(namespace: Option<UserNamespace>) -> Self {
-        Self { namespace }
+    pub(crate) fn new(root: &RootSpec, namespace: Option<UserNamespace>) -> Self {
+        let capabilities = if root.image.is_some() {
+            CAPABILITIES
+        } else {
+            ISOLATED_CAPABILITIES
+        };
+        Self {
+            capabilities,
+            namespace,
+        }
     }
 
     /// Returns the restrictions of a running task, or `None` if the executor did not build its root directory.
@@ -58,8 +73,8 @@ impl Restrictions {
         executor: &str,
         user: &mut Identity,
     ) -> io::Result<Option<Self>> {
-        let root = crate::root::RootSpec::read_in(directory)?;
-        let Some(root) = root.filter(crate::root::RootSpec::has_own_root) else {
+        let root = RootSpec::read_in(directory)?;
+        let Some(root) = root.filter(RootSpec::has_own_root) else {
             return Ok(None);
         };
         let open = |ids| UserNamespace::open(directory, executor, ids);
@@ -67,7 +82,7 @@ impl Restrictions {
         if let Some(namespace) = &namespace {
             user.clone_from(&namespace.user);
         }
-        Ok(Some(Self::new(namespace)))
+        Ok(Some(Self::new(&root, namespace)))
     }
 
     /// Permanently restricts this process, which must be privileged and single-threaded, and switches to `user`.
@@ -80,12 +95,12 @@ impl Restrictions {
                 user.clone()
             }
         };
-        limit_bounding_set()?;
+        limit_bounding_set(self.capabilities)?;
         // ORDER: before the change of user, because a filter needs CAP_SYS_ADMIN or `no_new_privs`.
         install_filter(&seccomp::default_filter())?;
         set_ids(&user)?;
         let kept = if user.uid == 0 {
-            CAPABILITIES & thread::capabilities(None)?.permitted
+            self.capabilities & thread::capabilities(None)?.permitted
         } else {
             CapabilitySet::empty()
         };
@@ -98,9 +113,9 @@ impl Restrictions {
     }
 }
 
-fn limit_bounding_set() -> io::Result<()> {
+fn limit_bounding_set(kept: CapabilitySet) -> io::Result<()> {
     let all = (0..u64::BITS).map(|bit| CapabilitySet::from_bits_retain(1 << bit));
-    for capability in all.filter(|it| !CAPABILITIES.contains(*it)) {
+    for capability in all.filter(|it| !kept.contains(*it)) {
         match thread::remove_capability_from_bounding_set(capability) {
             // Past the last capability of this kernel.
             Err(Errno::INVAL) => break,

@@ -61,8 +61,11 @@ impl Tree {
     }
 
     fn set_attributes(&self, flags: u64, namespace: u64) -> io::Result<()> {
+        // The host's later mounts would arrive writable.
+        let is_read_only = flags & libc::MOUNT_ATTR_RDONLY != 0;
+        let propagation = if is_read_only { libc::MS_PRIVATE } else { 0 };
         // The fields of `struct mount_attr`: attr_set, attr_clr, propagation, userns_fd.
-        let attributes = [flags, 0, 0, namespace];
+        let attributes = [flags, 0, propagation, namespace];
         // SAFETY: the path is a C string, and the kernel only reads `attributes`, whose size is passed.
         let result = unsafe {
             libc::syscall(

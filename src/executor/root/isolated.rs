@@ -4,15 +4,15 @@
 
 use super::overlay::create_directory;
 use super::system::{self, Devices};
-use super::view::{HostView, TEMPORARY, Visibility};
+use super::view::{HostView, Visibility};
 use super::volume::FileKind;
-use super::{NONE, UNPRIVILEGED, attach, named, real_path, take};
+use super::{UNPRIVILEGED, attach, named, real_path, take};
 use crate::confined::{Root, as_user};
 use crate::os::Tree;
 use crate::paths;
 use aurora_base::rng::Rng;
 use aurora_protocol::order::Identity;
-use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::mount::{MntFlags, mount, umount2};
 use nix::unistd::{chdir, fchdir, pivot_root};
 use rustix::fs::OFlags;
 use std::fs;
@@ -38,7 +38,7 @@ impl HostView {
         // On disk, because builds unpack large archives there.
         let temporary = create_directory(&layer.join(paths::TMP), 0o1777)?;
         let mut mounts = Mounts::new();
-        for path in TEMPORARY {
+        for path in ["/tmp", "/var/tmp"] {
             mounts.push((
                 Path::new(path),
                 Some(Tree::take(&temporary)?.restrict(false)?),
@@ -70,22 +70,16 @@ impl HostView {
             .map(drop)
     }
 
-    /// Clones the host's trees. This process must still receive the host's mounts.
+    /// Clones the host's trees.
     pub(super) fn take_all(&self, user: &Identity) -> io::Result<Mounts<'_>> {
         let mut mounts = Mounts::new();
-        for (path, _) in self
-            .entries
-            .iter()
-            .filter(|it| *it.1 == Visibility::Granted)
-        {
-            mounts.push((path, Some(take_granted(path, user).map_err(named(path))?)));
-        }
-        // ORDER: `paths` get the host's later mounts, but in the system those would be writable.
-        mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?;
         for (path, visibility) in &self.entries {
-            if *visibility == Visibility::ReadOnly {
-                mounts.push((path, Some(take(path)?.restrict(true)?)));
-            }
+            let tree = match visibility {
+                Visibility::ReadOnly => take(path)?.restrict(true)?,
+                Visibility::Granted => take_granted(path, user).map_err(named(path))?,
+                Visibility::Hidden | Visibility::Private => continue,
+            };
+            mounts.push((path, Some(tree)));
         }
         mounts.extend(self.covered().map(|it| (it, None)));
         Ok(mounts)

@@ -154,6 +154,7 @@ impl RootSpec {
             fs::read_link("/proc/self")
                 .and_then(|pid| std::os::unix::fs::symlink(pid, paths::HOST_PID)),
         );
+        // `paths` get the host's later mounts.
         let propagation = if self.view.is_some() {
             MsFlags::MS_SLAVE
         } else {

@@ -93,10 +93,11 @@ pub(crate) fn probe_isolation(directory: &Path) -> io::Result<ExitCode> {
         Detached::Parent(code) => return Ok(code),
         Detached::Executor(ready) => ready,
     };
+    mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?;
     let user = Identity::default();
     let view = HostView::new(&[], &user);
     view.replace_root(directory, view.take_all(&user)?)?;
-    Restrictions::new(None).apply(&user)?;
+    Restrictions::new(&super::RootSpec::default(), None).apply(&user)?;
     ready.notify().map(|()| ExitCode::SUCCESS)
 }
 

@@ -130,7 +130,11 @@ pub(super) fn mount_all(devices: Devices, ids: Option<IdRange>) -> io::Result<()
 
 /// Like [`mount_all`], in a root directory that is a tmpfs, and without masks. `sys` replaces a new `/sys`.
 pub(super) fn mount_in_tmpfs(devices: Devices, sys: Option<Tree>) -> io::Result<()> {
-    mount_new("/proc", "proc", INERT, None)?;
+    mount_new("/proc", "proc", INERT, None).map_err(|error| {
+        io::Error::other(format!(
+            "{error}, as in a container that hides parts of /proc"
+        ))
+    })?;
     create_directory(Path::new("/dev"), 0o755)?;
     devices.mount(None)?;
     // As a mount of its own, it stays writable.

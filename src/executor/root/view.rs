@@ -38,7 +38,10 @@ const SYSTEM: &[&str] = &[
 ];
 /// The task has its own of these.
 const REPLACED: [&str; 4] = ["/dev", "/proc", "/sys", paths::HOST_SANDBOX_ALIAS];
-pub(super) const TEMPORARY: [&str; 2] = ["/tmp", "/var/tmp"];
+/// Directories of any host. A missing path below one is probably a URL's.
+const GENERAL: [&str; 8] = [
+    "/home", "/media", "/mnt", "/run", "/srv", "/tmp", "/var/lib", "/var/tmp",
+];
 /// Bounds the work of an explanation.
 const WORDS_MAX: usize = 1_000;
 
@@ -146,9 +149,17 @@ impl HostView {
             words.filter(move |it| it.starts_with('/') || is_missing && !it.is_empty())
         });
         if let Some(path) = words.take(WORDS_MAX).find_map(|it| self.find_hidden(it)) {
-            let (seen, needed) = (path.display(), self.directory_for(&path).display());
+            let (seen, needed) = (path.display(), self.directory_for(&path));
+            let remedy = if self.is_too_broad(needed) {
+                "If it needs files there, move them to a directory of their own, and list that in the job's paths".to_owned()
+            } else {
+                format!(
+                    "If it needs that, set paths=['{}'] on the job",
+                    needed.display()
+                )
+            };
             return Some(format!(
-                "The task is isolated and does not see {seen}. If it needs that, set paths=['{needed}'] on the job."
+                "The task is isolated and does not see {seen}. {remedy}."
             ));
         }
         let text = text.to_ascii_lowercase();
@@ -179,12 +190,21 @@ impl HostView {
             }
         };
         let is_own = REPLACED.iter().any(|it| real.starts_with(it));
-        // Such as /var/lib, which is no advice for a missing file below it.
-        let is_parent = SYSTEM
-            .iter()
-            .chain(&TEMPORARY)
-            .any(|it| Path::new(it).starts_with(&real));
-        (!is_own && !is_parent && !self.shows(&real) && !self.is_private(&real)).then_some(real)
+        let is_general = GENERAL.iter().any(|it| Path::new(it).starts_with(&real));
+        (!is_own && !is_general && !self.shows(&real) && !self.is_private(&real)).then_some(real)
+    }
+
+    /// Whether advice to grant a path would undo the isolation.
+    fn is_too_broad(&self, path: &Path) -> bool {
+        let mut enclosed = self
+            .entries
+            .keys()
+            .map(PathBuf::as_path)
+            .chain(GENERAL.map(Path::new));
+        enclosed.any(|it| it.starts_with(path))
+            || path.parent() == Some(Path::new("/home"))
+            || path.starts_with("/run/user")
+            || path.iter().any(|it| it == ".ssh")
     }
 
     /// Returns the entry of `paths` for a hidden file. A program needs its installation, but never a whole home.
@@ -192,8 +212,7 @@ impl HostView {
         let mut chosen = path;
         while let Some(parent) = chosen.parent()
             && (!chosen.is_dir() || chosen.ends_with("bin") || chosen.ends_with("shims"))
-            && parent.components().count() > 2
-            && !self.entries.contains_key(parent)
+            && !self.is_too_broad(parent)
         {
             chosen = parent;
         }
@@ -292,6 +311,8 @@ mod tests {
             "{top}/agent/order {top}/granted/a /bin/sh /dev/null / /tmp/none /var/lib/none: not found"
         );
         assert_eq!(view.explain(&others), None);
+        let advice = view.explain(&format!("{top}/.missing")).unwrap();
+        assert!(advice.contains("a directory of their own"), "{advice}");
         assert!(view.explain("EROFS: read-only file system").is_some());
         assert!(view.grant(&home.join("agent/order")).is_err());
         view.grant(&home).unwrap();

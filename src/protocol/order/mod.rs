@@ -15,6 +15,8 @@ const ORDER_BYTES_MAX: usize = 16 << 20;
 
 /// The first byte of version 2.
 const V2: u8 = 2;
+/// The same encoding. A wrapper may start an older executor, which must not run the task without its restrictions.
+const V2_RESTRICTED: u8 = 3;
 
 /// The user that the processes run as.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -156,6 +158,8 @@ impl Order {
     pub fn encode(&self) -> Vec<u8> {
         let payload = if self.feature_level < 2 && self.runtime.is_empty() {
             v1::encode(self.clone())
+        } else if self.runtime.is_restricted() {
+            Encoder::message(vec![V2_RESTRICTED]).finish(self)
         } else {
             Encoder::message(vec![V2]).finish(self)
         };
@@ -176,7 +180,7 @@ impl Order {
             return Err(OrderError::Length(bytes.len()));
         }
         let order = match payload {
-            [V2, rest @ ..] => Decoder::message(rest).finish().ok(),
+            [V2 | V2_RESTRICTED, rest @ ..] => Decoder::message(rest).finish().ok(),
             _ => v1::decode(payload),
         };
         order.ok_or(OrderError::Malformed)

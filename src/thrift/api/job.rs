@@ -17,6 +17,8 @@ thrift_struct! {
         6 task_config "taskConfig": opt TaskConfig,
         8 instance_count "instanceCount": plain i32,
         100 cron_timezone "cronTimezone": opt String,
+        // Whether the job's file sets `isolate` or `network_allow`. Only then may it drop a stored job's isolation.
+        101 chooses_isolation "choosesIsolation": opt bool,
     }
 
     /// The number of a job's tasks by state.

@@ -33,6 +33,7 @@ pub fn job_configuration_to_wire(job: &aurora_model::JobConfiguration) -> api::J
         task_config: Some(task_config_to_wire(&job.task)),
         instance_count: i32::try_from(job.instance_count).unwrap_or(i32::MAX),
         cron_timezone: job.cron_timezone.clone(),
+        chooses_isolation: None,
     }
 }
 

@@ -274,7 +274,7 @@ fn agent_without_root_needs_only_user_namespaces() {
          exec setpriv --ambient-caps=-all \"$0\" \"$@\"'",
     );
     let plan = text(&command(&world, STEPS).arg("--dry-run").output().unwrap());
-    assert_has(&plan, &["user.max_user_namespaces"]);
+    assert_has(&plan, &["cannot isolate tasks", "user.max_user_namespaces"]);
     drop(limited);
     crate::hosts::commands::wait_for(&world, "127.0.0.1", "/agent/connected", &false.into());
     let _agent = start("");

@@ -3,8 +3,6 @@
 use super::plans::{assert_has, read, run, started};
 use aurora_harness::releases;
 use aurora_harness::world::{WAIT_TIMEOUT, World, free_port, role, text, wait};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -198,8 +196,14 @@ fn standby_serves_without_a_leader_and_is_the_way_back_for_later_deploys() {
     wait("the switch", || get(port, "/work").unwrap() == "three");
 
     app.world.kill_scheduler();
-    let new = get(port, "/pid").unwrap().parse().unwrap();
-    kill(Pid::from_raw(new), Signal::SIGKILL).unwrap();
+    let command = format!("{}/server.py three", app.world.dir.display());
+    assert!(
+        Command::new("pkill")
+            .args(["-KILL", "-f", &command])
+            .status()
+            .unwrap()
+            .success()
+    );
     wait("the standby", || {
         get(port, "/pid").is_ok_and(|it| it == standby)
     });

@@ -44,7 +44,7 @@ fn task_build_run_and_exec_see_only_their_own_files() {
     let check = format!("sh check {}", world.dir.display());
     for build in [
         "",
-        "build=Build('sh check {{dir}}', inputs='check', output='file'), build_once=False, command='cat file && sleep 600'",
+        "build=Build('sh check {{dir}}', inputs='check', output='check'), build_once=False",
         "build='sh check {{dir}}'",
     ] {
         deploy(&world, &format!("{fields})({build}"), 0);
@@ -57,7 +57,15 @@ fn task_build_run_and_exec_see_only_their_own_files() {
             };
             has_pid("web/0") && has_pid("web/1")
         });
-        inside(&world, 0, &format!("rm -f file; {check}"));
+        inside(&world, 0, &check);
+        for instance in 0..2 {
+            // Job queues name a worker by host and PID.
+            inside(
+                &world,
+                instance,
+                "test $(cat $DATA/pid) -gt 100; rm $DATA/pid",
+            );
+        }
     }
     run(&world, &format!("run web/0 -- {check}"), 0);
     assert_eq!(
@@ -69,8 +77,6 @@ fn task_build_run_and_exec_see_only_their_own_files() {
         "swordfish0\n"
     );
     inside(&world, 1, "test ! -e /tmp/mine; test ! -e /dev/shm/mine");
-    // Job queues name a worker by host and PID.
-    inside(&world, 0, "test $(cat $DATA/pid) -gt 100");
 }
 
 #[test]
@@ -232,4 +238,57 @@ fn headless_chromium_renders_a_page() {
                   --disable-component-update --no-first-run --dump-dom page.html | grep 'sum 42'";
     write(&world, "render", script);
     deploy(&world, "service=False, instances=1, command='sh render'", 0);
+}
+
+#[test]
+fn cron_and_batch_jobs_lose_their_isolation_only_on_purpose() {
+    if !require_root() {
+        return;
+    }
+    let world = started("isolated-kept");
+    let file = world.path("jobs.aurora").display().to_string();
+    for job in ["name='batch'", "name='cron', cron_schedule='0 3 1 1 *'"] {
+        // The second is what a client of 0.6.0 makes of the first.
+        for (edition, field, status) in [(2, "", 0), (1, "", 10), (1, "isolate=False", 0)] {
+            let source = format!(
+                "edition = {edition}\njobs = [Job(role='games', command='true', {job}, {field})]"
+            );
+            fs::write(&file, source).unwrap();
+            let output = run(&world, &format!("deploy {file}"), status);
+            assert_eq!(
+                output.contains("this would drop that"),
+                status != 0,
+                "{output}"
+            );
+        }
+    }
+}
+
+#[test]
+fn root_cannot_leave_its_isolation() {
+    if !require_root() {
+        return;
+    }
+    let mut world = World::new("isolated-root");
+    world.start_scheduler();
+    world.wait_for_leader();
+    world.start_agent_as(
+        [
+            world.agent_args(),
+            vec!["-allow_root_tasks=true".to_owned()],
+        ]
+        .concat(),
+    );
+    crate::hosts::commands::wait_for(&world, "127.0.0.1", "/agent/connected", &true.into());
+    let more = "id -G | grep -w 65531; no setpriv --clear-groups true; no test -w /proc/sys/kernel/core_pattern";
+    write(
+        &world,
+        "check",
+        &(CHECK.replace(" 'CapEff:.0*$'", "") + more),
+    );
+    deploy(
+        &world,
+        "role='root', service=False, instances=1, command='sh check {{dir}}'",
+        0,
+    );
 }

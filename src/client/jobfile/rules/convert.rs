@@ -111,6 +111,8 @@ pub(super) fn config(
             notify_format: notify_format(&job["notify"]["format"])?,
             ..TaskConfig::default()
         }),
+        chooses_isolation: (!job["isolate"].is_null() || !job["network_allow"].is_null())
+            .then_some(true),
         cron_timezone: text(&job["cron_timezone"]),
     })
 }

@@ -1,0 +1,52 @@
+//! Keeps a job from losing its isolation, or from having less of it than it seems, without notice.
+
+use super::Api;
+use aurora_domain::validate::{Invalid, reject};
+use aurora_model::TaskConfig;
+use aurora_storage::JobState;
+use aurora_storage::Tables;
+use aurora_thrift::api::JobConfiguration;
+
+impl Api {
+    /// A client of 0.6.0 ignores `edition = 2`. This is [`Api::drops_edition`] for the submissions that are no update.
+    pub(super) fn check_keeps_isolation(
+        &self,
+        given: &JobConfiguration,
+        config: &TaskConfig,
+    ) -> Result<(), Invalid> {
+        if given.chooses_isolation == Some(true) || config.runtime.is_restricted() {
+            return Ok(());
+        }
+        let tables = self.scheduler.tables();
+        let record = tables
+            .stored_record(&config.job)
+            .filter(|it| *it.state() != JobState::Killed);
+        if !record.is_some_and(|it| it.current().job.task.runtime.is_restricted()) {
+            return Ok(());
+        }
+        reject(format!(
+            "Job {} is isolated, as with edition = 2, and this would drop that. Use a client of version 0.7.0 or \
+             later. To drop it on purpose, set isolate=False, or network_allow for an image.",
+            config.job
+        ))
+    }
+
+    /// Tells a job, when it becomes isolated, what its tasks can still do.
+    pub(super) fn isolation_note(&self, tables: &Tables, task: &TaskConfig) -> Option<String> {
+        let stored = tables.stored_record(&task.job);
+        if !task.runtime.is_isolated()
+            || stored.is_some_and(|it| it.current().job.task.runtime.is_isolated())
+        {
+            return None;
+        }
+        let note = if self.access.is_open() {
+            "this scheduler has no access control, so even an isolated task can deploy jobs; -protected_mode=true, \
+             the default of the packages, prevents that"
+        } else if task.job.role() == "root" {
+            "even an isolated task of root can read the passwords and keys in /etc; use another role"
+        } else {
+            return None;
+        };
+        Some(note.to_owned())
+    }
+}
