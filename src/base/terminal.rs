@@ -19,6 +19,11 @@ pub fn escape(text: &str) -> Cow<'_, str> {
     })
 }
 
+/// Like [`escape`], and also replaces each newline with `\n`, so that the text cannot forge a line.
+pub fn escape_line(text: &str) -> String {
+    escape(text).replace('\n', "\\n")
+}
+
 /// Escapes the control characters that JSON encoders leave in strings, such as U+009B. The value stays the same.
 pub fn escape_json(json: &str) -> Cow<'_, str> {
     replace_controls(json, |code| format!("\\u{code:04x}"))
@@ -65,6 +70,7 @@ mod tests {
         let text = "\x1b[2J\r\x07\x7f\u{9b}\u{202e}";
         assert_eq!(escape(text), r"\x1b[2J\x0d\x07\x7f\x9b\u202e");
         assert_eq!(escape("caf\u{e9}\t\\\n"), "caf\u{e9}\t\\\n");
+        assert_eq!(escape_line("a\r\nb"), r"a\x0d\nb");
         let json = serde_json::to_string_pretty(&[text]).unwrap();
         let json = escape_json(&json);
         assert_eq!(escape(&json), json);

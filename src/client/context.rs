@@ -212,13 +212,26 @@ impl<'a> Context<'a> {
         self.time
     }
 
-    /// Writes `text` and a newline to stdout, escaping control characters.
-    pub(crate) fn print(&mut self, text: &str) {
-        if self.collects {
-            self.print_raw(text);
+    /// Writes one line to stdout. Control characters and newlines are escaped, so that text from a job cannot forge
+    /// another line.
+    pub(crate) fn print(&mut self, line: &str) {
+        self.print_lines([line]);
+    }
+
+    /// Like [`Self::print`] for several lines, which are one message in the JSON report.
+    pub(crate) fn print_lines(&mut self, lines: impl IntoIterator<Item = impl AsRef<str>>) {
+        let convert = if self.collects {
+            str::to_owned
         } else {
-            self.print_raw(&terminal::escape(text));
-        }
+            terminal::escape_line
+        };
+        let lines = Vec::from_iter(lines.into_iter().map(|it| convert(it.as_ref())));
+        self.print_raw(&lines.join("\n"));
+    }
+
+    /// Like [`Self::print`], but keeps newlines. Any part that comes from a job must already be escaped.
+    pub(crate) fn print_block(&mut self, text: &str) {
+        self.print_lines(text.split('\n'));
     }
 
     /// Like [`Self::print`] without escaping, for the output of a program or format that the user chose.
@@ -278,8 +291,13 @@ impl<'a> Context<'a> {
         written.and_then(|()| self.err.flush()).is_ok()
     }
 
-    /// Writes `text` and a newline to stderr, escaping control characters.
-    pub(crate) fn print_error(&mut self, text: &str) {
+    /// Like [`Self::print`], to stderr.
+    pub(crate) fn print_error(&mut self, line: &str) {
+        self.print_error_block(&terminal::escape_line(line));
+    }
+
+    /// Like [`Self::print_block`], to stderr.
+    pub(crate) fn print_error_block(&mut self, text: &str) {
         self.write_error(format!("{}\n", terminal::escape(text)).as_bytes());
     }
 
@@ -291,9 +309,14 @@ impl<'a> Context<'a> {
     }
 
     /// Logs a warning.
-    pub fn warn(&mut self, text: &str) {
+    pub fn warn(&mut self, line: &str) {
+        self.warn_block(&terminal::escape_line(line));
+    }
+
+    /// Logs a warning of several lines; see [`Self::print_block`].
+    pub(crate) fn warn_block(&mut self, text: &str) {
         if !self.quiet {
-            self.print_error(&format!(" WARN] {text}"));
+            self.print_error_block(&format!(" WARN] {text}"));
         }
     }
 

@@ -60,7 +60,8 @@ impl Exit {
 pub struct CommandError {
     /// The exit status.
     pub exit: Exit,
-    /// The message for stderr; empty if the error was already reported.
+    /// The message for stderr; empty if the error was already reported. Its newlines are kept, so text from a job
+    /// needs [`escape_line`](aurora_base::terminal::escape_line).
     pub message: String,
     /// The message without its heading, if the scheduler rejected the request.
     pub rejection: Option<String>,

@@ -69,7 +69,7 @@ pub fn run(args: &[String], context: &mut Context<'_>, connect: Connect<'_>) -> 
         }
         Err(error) => {
             if !error.message.is_empty() {
-                context.print_error(&error.message);
+                context.print_error_block(&error.message);
             }
             context.print_report(error.exit.code(), Some(&error.message));
             error.exit.code()
@@ -96,7 +96,7 @@ fn command(args: &[String], context: &mut Context<'_>, connect: Connect<'_>) -> 
     let hooks::Dispatched { args, options } = hooks.dispatch(context, args)?;
     match args::read(&args, &options)? {
         args::Invocation::Print(text) => {
-            context.print(&text);
+            context.print_block(&text);
             Ok(exit::Exit::Ok)
         }
         args::Invocation::Run {

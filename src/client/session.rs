@@ -366,7 +366,7 @@ impl<'w, 'a> Session<'w, 'a> {
         let mut file = self.read_file(&request)?;
         let response = self.load_unpacked(&mut file, request.select.as_ref(), &request.user)?;
         for warning in &response.warnings {
-            self.ctx.print_error(warning);
+            self.ctx.print_error_block(warning);
         }
         let job = response.jobs.into_iter().next().ok_or_else(|| {
             let file = source.file.display();

@@ -83,13 +83,13 @@ impl TemporaryTask {
 }
 
 /// Lists the builds and runs of one job, with the commands that show their output. Returns `None` if there are none.
-pub(crate) fn listing(tasks: &[TemporaryTask], now: Timestamp) -> Option<String> {
+pub(crate) fn listing(tasks: &[TemporaryTask], now: Timestamp) -> Option<Vec<String>> {
     let mut lines = vec![format!("Builds and runs ({}):", tasks.len())];
     for task in tasks {
         let (kind, summary, key) = (&task.kind, task.summary(now), &task.key);
         lines.push(format!("\t{kind}: {summary}; see 'aurora logs {key}'"));
     }
-    (!tasks.is_empty()).then(|| lines.join("\n"))
+    (!tasks.is_empty()).then_some(lines)
 }
 
 /// A third of the time after which the scheduler ends the build of a silent client.

@@ -62,7 +62,7 @@ pub(super) fn get_cluster_config(admin: &mut Admin<'_, '_>, given: &ParsedComman
         assignments("AURORA_CLUSTER", &properties, &mut lines);
         let prefix = if export { "export " } else { "" };
         for line in lines {
-            admin.print(&format!("{prefix}{line}"));
+            admin.session.ctx.print_block(&format!("{prefix}{line}"));
         }
         return Ok(());
     }

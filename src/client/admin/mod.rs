@@ -49,7 +49,7 @@ pub fn main(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
 pub fn run(args: &[String], ctx: &mut Context<'_>, connect: Connect<'_>) -> u8 {
     let result = match command::read(args) {
         Ok(Invocation::Print { text, exit }) => {
-            ctx.print(&text);
+            ctx.print_block(&text);
             return exit.code();
         }
         Ok(Invocation::Run(given)) => {
@@ -64,7 +64,7 @@ pub fn run(args: &[String], ctx: &mut Context<'_>, connect: Connect<'_>) -> u8 {
         Ok(()) => Exit::Ok.code(),
         Err(error) => {
             if !error.message.is_empty() {
-                ctx.print_error(&format!("FATAL] {}", error.message));
+                ctx.print_error_block(&format!("FATAL] {}", error.message));
             }
             Exit::Failure.code()
         }

@@ -166,7 +166,7 @@ fn show(format: &str, values: &BTreeMap<String, String>) -> Result<String, Strin
             ));
         };
         // Only values are escaped: the format may use control characters as separators.
-        line.push_str(&terminal::escape(value));
+        line.push_str(&terminal::escape_line(value));
         line.push_str(after);
     }
     Ok(line)

@@ -19,7 +19,7 @@ pub(crate) fn list(session: &mut Session<'_, '_>, args: &ConfigList) -> Outcome 
     if keys.is_empty() {
         let file = args.config_file.display();
         let text = format!("{file} defines no jobs; a job file must end with jobs = [...]");
-        session.ctx.warn(&text);
+        session.ctx.warn_block(&text);
     }
     let keys: Vec<String> = keys.iter().map(ToString::to_string).collect();
     if session.ctx.json {

@@ -93,7 +93,7 @@ pub(super) fn report_failure(
     if until != WaitUntil::Pending
         && let Some(failure) = describe_failure(session, key, instances)?
     {
-        session.ctx.warn(&failure);
+        session.ctx.warn_block(&failure);
         session.ctx.report("failure", failure);
     }
     Ok(())

@@ -86,6 +86,7 @@ fn table(cluster: &str, directories: &[DataStatus]) -> String {
     let rows: Vec<_> = [head]
         .into_iter()
         .chain(directories.iter().flat_map(row))
+        .map(|row| row.map(|cell| terminal::escape_line(&cell)))
         .collect();
     format::table(&rows).join("\n")
 }
@@ -139,7 +140,7 @@ pub(crate) fn list(session: &mut Session<'_, '_>, args: &DataList) -> Outcome {
     } else if found.is_empty() {
         session.ctx.print("No data directories.");
     } else {
-        session.ctx.print(&table(cluster, &found));
+        session.ctx.print_block(&table(cluster, &found));
     }
     Ok(Exit::Ok)
 }

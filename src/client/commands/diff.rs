@@ -145,12 +145,12 @@ fn show(
             "update instances: {}",
             ranges(&replaced.instances)
         ));
-        ctx.print("with diff:\n");
+        ctx.print_block("with diff:\n");
 
         match &viewer {
             // The viewer may add colors; its input is already escaped.
             Some(viewer) => ctx.print_raw(&compare(viewer, &dump(&replaced.config), &dump(local))?),
-            None => ctx.print(&(fields::text(&replaced.fields).join("\n") + "\n")),
+            None => ctx.print_lines([fields::text(&replaced.fields), vec![String::new()]].concat()),
         }
     }
     if !change.unchanged.is_empty() {

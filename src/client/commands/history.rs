@@ -28,7 +28,7 @@ fn decisions(session: &mut Session<'_, '_>, key: &ClusterJob) -> Vec<Decision> {
         Ok(status) => status.runs,
         Err(error) => {
             let text = format!("Skipped runs are not shown. {error}");
-            session.ctx.warn(&text);
+            session.ctx.warn_block(&text);
             Vec::new()
         }
     }

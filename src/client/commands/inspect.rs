@@ -13,15 +13,14 @@ pub(crate) fn inspect(session: &mut Session<'_, '_>, args: &Inspect) -> Outcome 
     // Inspecting a file does not require a scheduler.
     let mut job = session.read_job(&key, &source)?;
     job.apply_default_tiers();
-    let text = if args.raw {
-        format!("{:#?}", job.config)
+    if args.raw {
+        session.ctx.print_block(&format!("{:#?}", job.config));
     } else if session.ctx.json {
         session.ctx.print_json(&job.job.to_string());
-        return Ok(Exit::Ok);
     } else {
         let runtime = job.config.task_config.as_ref().map(runtime_fields);
-        render::text(&job.job, &runtime.unwrap_or_default())
-    };
-    session.ctx.print(&text);
+        let lines = render::text(&job.job, &runtime.unwrap_or_default());
+        session.ctx.print_lines(lines);
+    }
     Ok(Exit::Ok)
 }

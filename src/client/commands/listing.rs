@@ -67,9 +67,11 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Status) -> Outcome {
         status::NO_MESSAGE
     };
     for job in &found {
-        session.ctx.print(&status::text(job, &zone, no_message));
-        if let Some(text) = temporary::listing(&job.temporary, session.ctx.time().wall()) {
-            session.ctx.print(&text);
+        session
+            .ctx
+            .print_lines(status::text(job, &zone, no_message));
+        if let Some(lines) = temporary::listing(&job.temporary, session.ctx.time().wall()) {
+            session.ctx.print_lines(lines);
         }
     }
     Ok(Exit::Ok)

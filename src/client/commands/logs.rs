@@ -119,7 +119,7 @@ impl<'a> Reader<'a> {
             others.retain(TemporaryTask::is_active);
         }
         if let Some(hint) = temporary::listing(&others, session.ctx.time().wall()) {
-            session.ctx.print_error(&hint);
+            hint.iter().for_each(|line| session.ctx.print_error(line));
         }
         let since_ms = args.since.map(|since| instant_of(since, session.ctx));
         let names = if args.no_names {

@@ -53,9 +53,11 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Overview) -> Outcome 
         print_builds_and_runs(session, &jobs);
     }
     if !problems.is_empty() && !session.ctx.json {
-        let lines: Vec<_> = problems.iter().map(super::doctor::headline).collect();
-        let text = format!("\n{}\nRun 'aurora doctor' for remedies.", lines.join("\n"));
-        session.ctx.print(&text);
+        session.ctx.print("");
+        session
+            .ctx
+            .print_lines(problems.iter().map(super::doctor::headline));
+        session.ctx.print("Run 'aurora doctor' for remedies.");
     }
     Ok(Exit::Ok)
 }
@@ -73,7 +75,8 @@ fn print_builds_and_runs(session: &mut Session<'_, '_>, jobs: &[(ClusterJob, Job
         }
     }
     if !lines.is_empty() {
-        session.ctx.print(&format!("\n{}", lines.join("\n")));
+        session.ctx.print("");
+        session.ctx.print_lines(lines);
     }
 }
 

@@ -234,10 +234,10 @@ pub(crate) fn plan(session: &mut Session<'_, '_>, args: &JobPlan) -> Outcome {
             continue;
         }
         session.ctx.print(&format!("{}:", intent.spec.key));
-        session.ctx.print(&changes.text());
+        session.ctx.print_lines(changes.text());
         if let Some(command) = command {
             let text = format!("\nTo apply it: {command}\n");
-            session.ctx.print(&text);
+            session.ctx.print_block(&text);
         }
     }
     if session.ctx.json {
@@ -326,9 +326,9 @@ impl Rows {
         self.0.iter().any(|change| change.rule != "unchanged")
     }
 
-    fn text(&self) -> String {
+    fn text(&self) -> Vec<String> {
         if self.0.is_empty() {
-            return "  no instances".to_owned();
+            return vec!["  no instances".to_owned()];
         }
         let mut lines = Vec::new();
         for change in &self.0 {
@@ -338,7 +338,7 @@ impl Rows {
                 lines.extend(fields.iter().map(|line| format!("      {line}")));
             }
         }
-        lines.join("\n")
+        lines
     }
 
     fn json(&self) -> Value {

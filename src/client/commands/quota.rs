@@ -16,7 +16,7 @@ pub(crate) fn get(session: &mut Session<'_, '_>, args: &QuotaGet) -> Outcome {
     if session.ctx.json {
         session.ctx.print_json(&render::json(&quota));
     } else {
-        session.ctx.print(&render::text(&quota));
+        session.ctx.print_block(&render::text(&quota));
     }
     Ok(Exit::Ok)
 }

@@ -9,6 +9,7 @@ use crate::session::{Session, instance_of};
 use crate::task::{config_of, host_of, id_of, is_active, message_of};
 use crate::temporary::start_run;
 use aurora_base::backoff::Backoff;
+use aurora_base::terminal::escape_line;
 use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
 use nix::sys::signal::Signal;
 use std::time::Duration;
@@ -89,7 +90,7 @@ fn wait_until_running(
         }
         let (host, message) = (host_of(&task).unwrap_or("its host"), message_of(&task));
         if !is_active(&task) {
-            let reason = message.unwrap_or("It has terminated.");
+            let reason = escape_line(message.unwrap_or("It has terminated."));
             let mut text = format!("The temporary task did not start on {host}: {reason}");
             if config_of(&task)
                 .and_then(|it| it.runtime.as_ref()?.builds().next())

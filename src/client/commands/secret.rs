@@ -326,13 +326,13 @@ fn list(session: &mut Session<'_, '_>, args: &SecretList) -> Outcome {
     } else if secrets.is_empty() {
         session.ctx.print("No secrets.");
     } else {
-        let text = table(&cluster, &secrets, &session.ctx.settings.zone);
-        session.ctx.print(&text);
+        let lines = table(&cluster, &secrets, &session.ctx.settings.zone);
+        session.ctx.print_lines(lines);
     }
     Ok(Exit::Ok)
 }
 
-fn table(cluster: &str, secrets: &[SecretSummary], zone: &jiff::tz::TimeZone) -> String {
+fn table(cluster: &str, secrets: &[SecretSummary], zone: &jiff::tz::TimeZone) -> Vec<String> {
     let mut rows = vec![["SECRET", "VERSION", "UPDATED", "BY", "USED BY"].map(str::to_owned)];
     let mut unreadable = Vec::new();
     for secret in secrets {
@@ -357,13 +357,14 @@ fn table(cluster: &str, secrets: &[SecretSummary], zone: &jiff::tz::TimeZone) ->
     }
     let mut lines = format::table(&rows);
     if !unreadable.is_empty() {
+        lines.push(String::new());
         lines.push(
-            "\nThese were encrypted with another replica.key. Restore that key, or set them again:"
+            "These were encrypted with another replica.key. Restore that key, or set them again:"
                 .to_owned(),
         );
         lines.append(&mut unreadable);
     }
-    lines.join("\n")
+    lines
 }
 
 fn job_name(key: &JobKey) -> String {

@@ -322,9 +322,9 @@ pub(crate) fn info(session: &mut Session<'_, '_>, args: &UpdateInfo) -> Outcome 
         session.ctx.print_json(&json);
         return Ok(Exit::Ok);
     }
-    session.ctx.print(&render::info(cluster, &details));
+    session.ctx.print_lines(render::info(cluster, &details));
     if let Some(cause) = cause {
-        session.ctx.print(&format!("Cause: {cause}"));
+        session.ctx.print_block(&format!("Cause: {cause}"));
     }
     if render::is_active(&details) {
         let waiting = waiting(session, key).unwrap_or_default();

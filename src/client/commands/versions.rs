@@ -73,7 +73,7 @@ fn version_row(version: &JobVersion, is_current: bool, zone: &TimeZone) -> [Stri
             if is_current { " (current)" } else { "" }
         ),
         created.strftime("%Y-%m-%d %H:%M:%S").to_string(),
-        user.unwrap_or("-").replace('\n', " "),
+        user.unwrap_or("-").to_owned(),
         outcome(version).replace('_', " "),
         Vec::from_iter(notes).join(", "),
     ]

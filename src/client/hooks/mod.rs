@@ -132,7 +132,7 @@ fn plugin_error(error: &LoadError) -> CommandError {
 /// Aborts the command if a plug-in requested it.
 fn check_abort(ctx: &mut Context<'_>, around: &PluginResponse) -> Result<(), CommandError> {
     if let Some(text) = &around.printed {
-        ctx.print(text);
+        ctx.print_block(text);
     }
     match around.end {
         None => Ok(()),
@@ -227,7 +227,7 @@ impl Hooks {
         if self.has_plugins
             && let Err(error) = self.around(json!({"do": "finish", "result": status}))
         {
-            ctx.warn(&error.message);
+            ctx.warn_block(&error.message);
         }
     }
 
@@ -415,7 +415,7 @@ impl Session<'_, '_> {
         };
         if let Err(error) = self.hooks.run(hooked, event, more) {
             let text = format!("Failed to run the hooks after {method}: {error}");
-            self.ctx.warn(&text);
+            self.ctx.warn_block(&text);
         }
         result
     }

@@ -177,6 +177,6 @@ pub(crate) fn record(session: &mut Session<'_, '_>, step: &Step) {
         (Exit::Api, &heading),
     ) && wanted != step.recorded_application()
     {
-        session.ctx.print_error(&error.message);
+        session.ctx.print_error_block(&error.message);
     }
 }

@@ -2,6 +2,7 @@
 
 use super::step::{Action, Kind, Step};
 use crate::exit::CommandError;
+use aurora_base::terminal::escape_line;
 use aurora_model::RuntimeConfig;
 use aurora_model::job_data::{JobData, Task};
 use aurora_thrift::api::Misfit;
@@ -35,7 +36,11 @@ pub(crate) fn check(mut step: Step, earlier: &[Step]) -> Result<Step, CommandErr
         Misfit::Temporary => false,
     };
     if is_rejected {
-        return Err(CommandError::failure(format!("{} {reason}", step.key)));
+        return Err(CommandError::failure(format!(
+            "{} {}",
+            step.key,
+            escape_line(&reason)
+        )));
     }
     step.warnings.push(format!("the job currently {reason}"));
     Ok(step)

@@ -55,7 +55,7 @@ pub(crate) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Result<Loade
         let loaded = session.load_from(&mut file, select, &request.user)?;
         for warning in loaded.warnings {
             if warned.insert(warning.clone()) {
-                session.ctx.print_error(&warning);
+                session.ctx.print_error_block(&warning);
             }
         }
         for job in loaded.jobs {

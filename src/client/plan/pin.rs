@@ -63,7 +63,7 @@ pub(crate) fn pin_all(
                 let warning = format!(
                     "Warning: cannot resolve image {name} to a digest: {reason}.\n  {key} {outcome}."
                 );
-                session.ctx.print_error(&warning);
+                session.ctx.print_error_block(&warning);
             }
         }
     }

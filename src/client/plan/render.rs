@@ -10,7 +10,7 @@ use aurora_thrift::api::ExposedPort;
 use serde_json::{Value, json};
 
 /// Formats the plan: one line per job, followed by its changed fields and its warnings.
-pub(crate) fn plan(steps: &[Step], leftovers: &[Leftover], prune: bool) -> String {
+pub(crate) fn plan(steps: &[Step], leftovers: &[Leftover], prune: bool) -> Vec<String> {
     let row = |step: &Step| {
         [
             step.action.name().to_owned(),
@@ -38,7 +38,7 @@ pub(crate) fn plan(steps: &[Step], leftovers: &[Leftover], prune: bool) -> Strin
         lines.extend(step.hints.iter().map(|it| format!("      Note: {it}")));
     }
     lines.extend(table.map(|line| format!("  {line}")));
-    lines.join("\n")
+    lines
 }
 
 fn leftover_row(leftover: &Leftover, prune: bool) -> [String; 3] {

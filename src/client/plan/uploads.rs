@@ -43,11 +43,7 @@ pub(crate) fn list(session: &mut Session<'_, '_>, steps: &[Step]) -> Result<(), 
         let mut lines = vec![format!("Files of {}:", jobs.join(", "))];
         let mut group = json!({"jobs": jobs});
         for (kind, paths) in files::changes(session, &steps[0].job, old)? {
-            lines.extend(
-                paths
-                    .iter()
-                    .map(|it| format!("  {kind:7}  {}", it.replace('\n', "\\n"))),
-            );
+            lines.extend(paths.iter().map(|it| format!("  {kind:7}  {it}")));
             group[kind] = paths.into();
         }
         if lines.len() == 1 {
@@ -55,7 +51,7 @@ pub(crate) fn list(session: &mut Session<'_, '_>, steps: &[Step]) -> Result<(), 
                 "  no file differs, only directories or the division into uploads".to_owned(),
             );
         }
-        session.ctx.print(&lines.join("\n"));
+        session.ctx.print_lines(lines);
         report.push(group);
     }
     if report.is_empty() {

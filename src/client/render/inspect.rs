@@ -3,21 +3,20 @@
 use serde_json::Value;
 
 /// Formats a job, given its JSON and the description of its runtime configuration.
-pub(crate) fn text(job: &Value, runtime: &[(String, String)]) -> String {
+pub(crate) fn text(job: &Value, runtime: &[(String, String)]) -> Vec<String> {
     let mut out = Vec::new();
     job_level(&mut out, job);
-    out.extend(
-        runtime
-            .iter()
-            .filter(|(name, _)| name != "instances")
-            .map(|(name, text)| format!("  {name}: {}", text.replace('\n', "\n    "))),
-    );
+    for (name, text) in runtime.iter().filter(|(name, _)| name != "instances") {
+        let mut lines = text.split('\n');
+        out.push(format!("  {name}: {}", lines.next().unwrap_or_default()));
+        out.extend(lines.map(|it| format!("    {it}")));
+    }
     out.push(String::new());
     task_level(&mut out, &job["task"]);
     for process in list(&job["task"]["processes"]) {
         self::process(&mut out, process);
     }
-    out.join("\n")
+    out
 }
 
 fn job_level(out: &mut Vec<String>, job: &Value) {
@@ -179,6 +178,6 @@ Process 'b':
   cmdline:
     three
 ";
-        assert_eq!(text(&job, &[]), expected);
+        assert_eq!(text(&job, &[]).join("\n"), expected);
     }
 }

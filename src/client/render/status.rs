@@ -12,9 +12,6 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::fmt::Write;
-
-const INFALLIBLE: &str = "writing to a String cannot fail";
 
 /// A job with its active and inactive tasks, each sorted by instance.
 #[derive(Clone, Debug)]
@@ -74,15 +71,11 @@ fn created_at(task: &ScheduledTask) -> Option<i64> {
 /// Upstream's suffix for an event without a message. Scripts may expect it, but it is omitted on a terminal.
 pub(crate) const NO_MESSAGE: &str = ": None";
 
-/// Formats a job as text without a trailing newline, with times in `zone`. Events without a message end with
-/// `no_message`.
-pub(crate) fn text(job: &JobTasks, zone: &TimeZone, no_message: &str) -> String {
-    let mut out = String::new();
+/// Formats a job as lines, with times in `zone`. Events without a message end with `no_message`.
+pub(crate) fn text(job: &JobTasks, zone: &TimeZone, no_message: &str) -> Vec<String> {
+    let mut out = Vec::new();
     for (name, tasks) in [("Active", &job.active), ("Inactive", &job.inactive)] {
-        if !out.is_empty() {
-            out.push('\n');
-        }
-        write!(out, "{name} tasks ({}):", tasks.len()).expect(INFALLIBLE);
+        out.push(format!("{name} tasks ({}):", tasks.len()));
         for task in tasks {
             self::task(&mut out, task, zone, no_message);
         }
@@ -90,12 +83,12 @@ pub(crate) fn text(job: &JobTasks, zone: &TimeZone, no_message: &str) -> String 
     out
 }
 
-fn task(out: &mut String, task: &ScheduledTask, zone: &TimeZone, no_message: &str) {
+fn task(out: &mut Vec<String>, task: &ScheduledTask, zone: &TimeZone, no_message: &str) {
     let assigned = task.assigned_task.clone().unwrap_or_default();
     let config = assigned.task.clone().unwrap_or_default();
     let job = config.job.clone().unwrap_or_default();
     let or_none = |text: Option<&str>| text.unwrap_or("None").to_owned();
-    let mut line = |text: String| write!(out, "\n\t{text}").expect(INFALLIBLE);
+    let mut line = |text: String| out.push(format!("\t{text}"));
     let place = assigned
         .slave_host
         .as_deref()
@@ -295,7 +288,7 @@ mod tests {
 \t  metadata:
 \t\t  (key: 'k', value: 'v')
 Inactive tasks (0):";
-        assert_eq!(text(&job, &TimeZone::UTC, NO_MESSAGE), expected);
+        assert_eq!(text(&job, &TimeZone::UTC, NO_MESSAGE).join("\n"), expected);
     }
 
     #[test]

@@ -2,7 +2,6 @@
 
 use aurora_thrift::api::{ACTIVE_JOB_UPDATE_STATES, JobUpdateDetails, JobUpdateSummary, Metadata};
 use serde_json::{Map, Value, json};
-use std::fmt::Write;
 
 /// Formats a time as ISO 8601 in UTC, to the second.
 fn iso(ms: i64) -> String {
@@ -104,12 +103,12 @@ pub(crate) fn is_active(details: &JobUpdateDetails) -> bool {
 }
 
 /// Formats an update with all its events.
-pub(crate) fn info(cluster: &str, details: &JobUpdateDetails) -> String {
+pub(crate) fn info(cluster: &str, details: &JobUpdateDetails) -> Vec<String> {
     let summary = summary(details);
     let row = Row::new(cluster, &summary);
-    let mut out = format!("Job: {}, UpdateID: {}\n", row.job, row.id);
+    let mut out = vec![format!("Job: {}, UpdateID: {}", row.job, row.id)];
     let (started, modified) = (iso(row.started), iso(row.modified));
-    let mut line = |text: String| writeln!(out, "{text}").expect("writing to a String cannot fail");
+    let mut line = |text: String| out.push(text);
     line(format!("Started {started}, last activity: {modified}"));
     line(format!("Current status: {}", row.status));
     line("Update events:".to_owned());
@@ -136,7 +135,7 @@ pub(crate) fn info(cluster: &str, details: &JobUpdateDetails) -> String {
             line(format!("  {key}: {value}"));
         }
     }
-    out.trim_end().to_owned()
+    out
 }
 
 /// Formats an update with all its events as JSON.

@@ -566,7 +566,7 @@ fn without_backups(error: TransportError) -> TransportError {
     }
 }
 
-/// Joins the messages of a response.
+/// Joins the messages of a response. Their further lines are indented, because they may quote a job.
 pub(crate) fn details(response: &Response) -> String {
     // A rejection is followed by its remedy.
     let separator = match response.response_code {
@@ -574,7 +574,9 @@ pub(crate) fn details(response: &Response) -> String {
         _ => ", ",
     };
     let messages = response.details.iter().map(|it| it.message.as_deref());
-    let messages: Vec<_> = messages.map(|it| it.unwrap_or("Unknown error")).collect();
+    let messages: Vec<_> = messages
+        .map(|it| it.unwrap_or("Unknown error").replace('\n', "\n\t"))
+        .collect();
     messages.join(separator)
 }
 

@@ -13,6 +13,7 @@ use super::wait::pending::reasons;
 use super::wait::progress::Progress;
 use aurora_base::backoff::Backoff;
 use aurora_base::clock::Instant;
+use aurora_base::terminal::escape_line;
 use aurora_thrift::api::{LIVE_STATES, ScheduleStatus, ScheduledTask, TERMINAL_STATES};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -297,13 +298,13 @@ pub(crate) fn first_launch_failure(
             .values()
             .any(|status| matches!(status, ScheduleStatus::Pending | ScheduleStatus::Assigned));
         if failure.is_some() || !is_launching {
-            return Ok(Some(failure.map(str::to_owned)));
+            return Ok(Some(failure.map(escape_line)));
         }
         // Report this only after a timeout, because another host may have the user.
         let waited = waiter.elapsed(session);
         let is_late = waited >= LAUNCH_TIMEOUT
             || (waited >= PENDING_TIMEOUT && !reasons(session, key)?.is_empty());
-        Ok(is_late.then(|| missing_user(&tasks).map(str::to_owned)))
+        Ok(is_late.then(|| missing_user(&tasks).map(escape_line)))
     })
 }
 

@@ -4,6 +4,7 @@ use crate::exit::CommandError;
 use crate::plan::load::exposed_ports;
 use crate::plan::step::Step;
 use crate::session::Session;
+use aurora_base::terminal::escape_line;
 use aurora_thrift::api::{GetJobStatuses, GetJobStatusesResult, JobProblemKind};
 use aurora_thrift::service::Request;
 
@@ -21,7 +22,7 @@ pub(crate) fn check(session: &mut Session<'_, '_>, step: &Step) -> Result<(), Co
     }));
     let found: GetJobStatusesResult = session.query(&key.cluster, &request)?.unwrap_or_default();
     for problem in found.statuses.into_iter().flat_map(|it| it.problems) {
-        let message = problem.message.unwrap_or_default();
+        let message = escape_line(&problem.message.unwrap_or_default());
         match problem.kind {
             Some(JobProblemKind::PortUnavailable) => {
                 return Err(CommandError::failure(format!(

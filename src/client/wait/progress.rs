@@ -41,7 +41,7 @@ impl Progress {
         text.clone_into(&mut self.last);
         match &self.bar {
             Some(bar) => {
-                bar.set_message(terminal::escape(text).into_owned());
+                bar.set_message(terminal::escape_line(text));
                 if is_first {
                     // Ticking any earlier would briefly show an empty line.
                     bar.enable_steady_tick(TICK);

@@ -6,7 +6,7 @@ mod run;
 use super::exit::{FAILED, OK};
 use args::CommandLine;
 use aurora_agent::observe::report::{Tasks, records};
-use aurora_base::terminal::Escaping;
+use aurora_base::terminal::{Escaping, escape_line};
 use regex_lite::Regex;
 use std::io::Write;
 use std::os::unix::process::CommandExt;
@@ -100,7 +100,7 @@ fn execute(line: &CommandLine, out: &mut dyn Write, err: &mut dyn Write) -> Resu
         }
     };
     for line in lines {
-        writeln!(out, "{line}").map_err(|error| error.to_string())?;
+        writeln!(out, "{}", escape_line(&line)).map_err(|error| error.to_string())?;
     }
     Ok(())
 }

@@ -1,10 +1,10 @@
-//! Text from a job cannot send control sequences to the user's terminal.
+//! Text from a job cannot send control sequences to the user's terminal, or forge lines there.
 
 use aurora_harness::job::key;
 use aurora_harness::world::{World, text, wait};
 use serde_json::{Value, json};
 
-const ATTACK: &str = "\x1b[2J\u{9b}2J\rmarker";
+const ATTACK: &str = "\x1b[2J\u{9b}2J\rmarker\nforged";
 
 #[test]
 fn job_text_is_escaped_while_json_and_task_output_stay_intact() {
@@ -16,6 +16,7 @@ fn job_text_is_escaped_while_json_and_task_output_stay_intact() {
         let job = json!({
             "cluster": "local", "role": role, "environment": "devel", "name": "web", "service": true,
             "contact": note, "metadata": [{"key": "note", "value": note}],
+            "update_config": {"watch_secs": 600},
             "task": {
                 "name": "web", "processes": [{"name": "web", "cmdline": format!("echo '{note}'; sleep 600")}],
                 "resources": {"cpu": 0.1, "ram": 32 << 20, "disk": 32 << 20},
@@ -34,20 +35,22 @@ fn job_text_is_escaped_while_json_and_task_output_stay_intact() {
     ));
     assert!(started.status.success(), "{}", text(&started));
     wait("the raw output", || {
-        text(&run("task logs JOB")).contains(ATTACK)
+        text(&run("task logs --no-names JOB")).contains(ATTACK)
     });
     let status: Value = serde_json::from_slice(&run("job status --json JOB").stdout).unwrap();
     assert_eq!(
         status[0]["active"][0]["assignedTask"]["task"]["contactEmail"],
         ATTACK
     );
-    write_job(&format!("{ATTACK} changed"));
+    run(&format!("update abort --message={ATTACK} JOB"));
+    write_job(&format!("changed {ATTACK}"));
     for line in [
         "job status JOB",
         "job status --json JOB",
         "job inspect --read-json JOB FILE",
         "job diff --read-json JOB FILE",
         "job plan --read-json JOB FILE",
+        "deploy --dry-run --read-json FILE",
         "update info JOB",
         "task logs --json JOB",
         "admin query --force --states=STARTING,RUNNING --listformat=%contactEmail% local",
@@ -60,5 +63,16 @@ fn job_text_is_escaped_while_json_and_task_output_stay_intact() {
             output.contains("marker") && !output.contains(['\x1b', '\u{9b}', '\r']),
             "{line:?}: {output:?}"
         );
+        // An error may repeat the user's own argument.
+        assert!(
+            line.contains(ATTACK) || !output.contains("\nforged"),
+            "{line:?}: {output:?}"
+        );
+    }
+    run(&format!("job killall --no-batching --message={ATTACK} JOB"));
+    for line in ["update info JOB", "job status JOB", "job history JOB"] {
+        let output = text(&run(line));
+        let is_forged = output.lines().any(|it| it.trim().starts_with("forged"));
+        assert!(output.contains("forged") && !is_forged, "{line}: {output}");
     }
 }

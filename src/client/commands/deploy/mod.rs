@@ -50,9 +50,9 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     );
     let mut plan = render::plan(&steps, &leftovers, args.prune);
     if lacks_edition {
-        plan += &format!("\n  Note: {EDITION_HINT}");
+        plan.push(format!("  Note: {EDITION_HINT}"));
     }
-    session.ctx.print(&plan);
+    session.ctx.print_lines(&plan);
     if args.list_files {
         uploads::list(session, &steps)?;
     }
@@ -66,7 +66,7 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     }
     if has_changes && !args.yes {
         if is_interactive(session) && (!std::io::stdout().is_terminal() || session.ctx.json) {
-            session.ctx.print_error(&plan);
+            plan.iter().for_each(|line| session.ctx.print_error(line));
         }
         confirm(session, "Apply this plan?")?;
     }
@@ -89,7 +89,7 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     // Last, so that a failed deploy does not remove the job that a new one was to replace.
     prune(session, &steps, removals, &notice)?;
     if let Some(ports) = render::ports(&steps) {
-        session.ctx.print(&ports);
+        session.ctx.print_block(&ports);
     }
     Ok(Exit::Ok)
 }
@@ -119,7 +119,7 @@ fn build_all(
             // A host may have missed the build of an unchanged job, which keeps running elsewhere.
             Err(error) if !is_change => session
                 .ctx
-                .print_error(&format!("Warning: {}", error.message)),
+                .print_error_block(&format!("Warning: {}", error.message)),
             Err(error) => {
                 return Err(CommandError::new(
                     error.exit,

@@ -88,9 +88,9 @@ pub(crate) fn doctor(session: &mut Session<'_, '_>, args: &Doctor) -> Outcome {
         let (now, cluster) = (ctx.time().wall(), cluster.unwrap_or_default());
         let ok = problems
             .is_empty()
-            .then(|| format!("OK: cluster {cluster} has no problems."));
+            .then(|| vec![format!("OK: cluster {cluster} has no problems.")]);
         let texts = problems.iter().chain(&notes).map(|it| describe(it, now));
-        ctx.print(&Vec::from_iter(ok.into_iter().chain(texts)).join("\n\n"));
+        ctx.print_lines(Vec::from_iter(ok.into_iter().chain(texts)).join(&String::new()));
     }
     Ok(exit)
 }
@@ -205,21 +205,19 @@ pub(super) fn headline(problem: &Problem) -> String {
     )
 }
 
-fn describe(problem: &Problem, now: Timestamp) -> String {
+fn describe(problem: &Problem, now: Timestamp) -> Vec<String> {
     let age = format::duration(now.since(Timestamp(problem.since_ms)));
     let age = if problem.since_ms > 0 {
         format!(", for {age}")
     } else {
         String::new()
     };
-    let cause = problem.detail.as_ref().map(|it| format!("\n  Cause: {it}"));
-    format!(
-        "{} [{}{age}]{}\n  Remedy: {}",
-        headline(problem),
-        problem.kind.as_deref().unwrap_or_default(),
-        cause.unwrap_or_default(),
-        problem.remedy.as_deref().unwrap_or_default()
-    )
+    let kind = problem.kind.as_deref().unwrap_or_default();
+    let remedy = problem.remedy.as_deref().unwrap_or_default();
+    let mut lines = vec![format!("{} [{kind}{age}]", headline(problem))];
+    lines.extend(problem.detail.iter().map(|it| format!("  Cause: {it}")));
+    lines.push(format!("  Remedy: {remedy}"));
+    lines
 }
 
 fn to_json(problem: &Problem) -> Value {

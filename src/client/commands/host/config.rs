@@ -64,7 +64,7 @@ pub(super) fn config(ctx: &mut Context<'_>, args: &HostConfig) -> Outcome {
         let daemons = Value::from_iter(daemons.iter().map(to_json));
         ctx.print_json(&format!("{:#}", json!({"daemons": daemons})));
     } else {
-        ctx.print(&Vec::from_iter(daemons.iter().map(describe)).join("\n\n"));
+        ctx.print_block(&Vec::from_iter(daemons.iter().map(describe)).join("\n\n"));
     }
     Ok(if daemons.iter().any(|it| it.error.is_some()) {
         CRITICAL

@@ -8,6 +8,7 @@ use crate::session::Session;
 use crate::transport::scheduler::Retry;
 use crate::tty::InterruptNotice;
 use crate::wait::progress::Progress;
+use aurora_base::terminal::escape_line;
 use aurora_thrift::api::{
     DrainWait, DrainingInstance, MaintenanceMode, PercentageSlaPolicy, SlaPolicy,
 };
@@ -147,7 +148,7 @@ pub(super) fn drain(session: &mut Session<'_, '_>, args: &HostDrain) -> Outcome 
     let lines = describe(&state.instances, REPORT_MAX);
     if !state.is_drained {
         let lines = [format!("Timed out. {continues}")].into_iter().chain(lines);
-        let message = lines.collect::<Vec<_>>().join("\n  ");
+        let message = Vec::from_iter(lines.map(|it| escape_line(&it))).join("\n  ");
         return Err(CommandError::new(Exit::Timeout, message));
     }
     for line in lines {

@@ -118,7 +118,7 @@ pub(super) fn join(ctx: &mut Context<'_>, args: &HostJoin) -> Outcome {
     };
     let joined = join(&options, ctx);
     let summary = joined.map_err(|error| CommandError::failure(error.to_string()))?;
-    ctx.print(&summary);
+    ctx.print_block(&summary);
     Ok(Exit::Ok)
 }
 

@@ -95,13 +95,13 @@ fn row(host: &HostSummary) -> [String; 9] {
     ]
 }
 
-pub(super) fn table(hosts: &[HostSummary]) -> String {
+pub(super) fn table(hosts: &[HostSummary]) -> Vec<String> {
     let head = [
         "HOST", "ROLE", "VERSION", "HEALTH", "LAG", "CPU", "RAM", "DISK", "TASKS",
     ];
     let head = std::iter::once(head.map(str::to_owned));
     let rows: Vec<_> = head.chain(hosts.iter().map(row)).collect();
-    format::table(&rows).join("\n")
+    format::table(&rows)
 }
 
 fn to_json(host: &HostSummary) -> Value {
@@ -139,7 +139,7 @@ pub(super) fn list(session: &mut Session<'_, '_>, args: &HostList) -> Outcome {
         let hosts: Value = found.hosts.iter().map(to_json).collect();
         session.ctx.print_json(&format!("{hosts:#}"));
     } else {
-        session.ctx.print(&table(&found.hosts));
+        session.ctx.print_lines(table(&found.hosts));
     }
     if found.has_leader {
         return Ok(Exit::Ok);

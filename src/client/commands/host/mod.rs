@@ -230,7 +230,7 @@ fn print_outcome(session: &mut Session<'_, '_>, response: Response, heading: &st
         return Ok(Exit::Api);
     }
     for message in response.details.into_iter().filter_map(|it| it.message) {
-        session.ctx.print(&message);
+        session.ctx.print_block(&message);
     }
     Ok(Exit::Ok)
 }

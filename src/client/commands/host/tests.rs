@@ -57,7 +57,7 @@ fn table_merges_scheduler_and_agent() {
         member("e", Witness, true),
         with_agent(worker, None, Mode::None),
     ];
-    let table = list::table(&hosts);
+    let table = list::table(&hosts).join("\n");
     let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
     assert_eq!(
         table.lines().skip(1).map(words).collect::<Vec<_>>(),

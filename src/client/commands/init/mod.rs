@@ -31,7 +31,7 @@ pub(crate) fn init(session: &mut Session<'_, '_>) -> Outcome {
     let mut project = Project::detect().map_err(failed)?;
     let name = application_name();
     let deployed = Deployed::query(session, &name).unwrap_or_else(|error| {
-        session.ctx.warn(&format!(
+        session.ctx.warn_block(&format!(
             "Cannot check whether the job names and ports are free: {}",
             error.message
         ));

@@ -49,7 +49,7 @@ impl Format {
             return String::new();
         }
         let name = names.join(" ");
-        let name = terminal::escape(&name);
+        let name = terminal::escape_line(&name);
         if !self.is_colored {
             return format!("{name} | ");
         }

@@ -71,7 +71,7 @@ impl Printer {
     pub(crate) fn note(&mut self, ctx: &mut Context<'_>, text: &str) {
         self.close_line();
         self.flush(ctx);
-        let text = terminal::escape(text);
+        let text = terminal::escape_line(text);
         let line = if self.is_dim {
             format!("\x1b[{DIM}m-- {text}\x1b[0m\n")
         } else {

@@ -6,6 +6,7 @@ use crate::key::ClusterJob;
 use crate::session::{Session, instance_of};
 use crate::task::{host_of, id_of, label, message_of};
 use aurora_base::format;
+use aurora_base::terminal::escape_line;
 use aurora_protocol::log_details::LogOptions;
 use aurora_protocol::task_calls::{
     LOG_BYTES_MAX, LogQuery, LogStart, LogState, Output, TaskCall, TaskPosition, TaskResponse,
@@ -31,17 +32,17 @@ pub(super) struct Tail {
 /// The cause of a failed rollout.
 pub(super) struct Failure {
     exit: Exit,
-    /// One-sentence description.
+    /// One-sentence description, with escaped newlines.
     pub(super) cause: String,
     /// The tail of the task's output, with a newline before each line.
     output: String,
 }
 
 impl Failure {
-    pub(super) fn new(cause: String) -> Self {
+    pub(super) fn new(cause: impl AsRef<str>) -> Self {
         Self {
             exit: Exit::CommandFailure,
-            cause,
+            cause: escape_line(cause.as_ref()),
             output: String::new(),
         }
     }
@@ -87,7 +88,7 @@ impl Failure {
         let task = tasks
             .iter()
             .find(|it| Some(id_of(it)) == failure.task_id.as_deref());
-        let mut found = Self::new(event.message.clone()?);
+        let mut found = Self::new(event.message.as_ref()?);
         match (failure.cause, task) {
             (Some(TaskExited), Some(task)) => return Some(Self::of_task(session, key, task)),
             (Some(CrashLoop | FailedRequests), Some(task)) => {
@@ -122,10 +123,10 @@ impl Failure {
                 let (task_name, timeout) = (label(task), format::duration(*timeout));
                 Self {
                     exit: Exit::Timeout,
-                    cause: format!(
-                        "{task_name} is not ready after {timeout}; it is {status}{detail}"
-                    ),
                     output: output(session, key, task, None),
+                    ..Self::new(format!(
+                        "{task_name} is not ready after {timeout}; it is {status}{detail}"
+                    ))
                 }
             }
         }
@@ -156,10 +157,15 @@ pub(super) fn output(
                 Ok(tails) => tails,
                 // A process that logs to the console has no log of its own.
                 Err(_) if process.is_some() || !quotes.is_empty() => break,
-                Err(reason) => return format!("\nIts logs are not available: {reason}"),
+                Err(reason) => {
+                    return format!("\nIts logs are not available: {}", escape_line(&reason));
+                }
             };
             for (process, tail) in tails.into_iter().filter(|(_, it)| !it.bytes.is_empty()) {
-                let heading = format!("\nLast lines of {name} of process {process}:");
+                let heading = format!(
+                    "\nLast lines of {name} of process {}:",
+                    escape_line(&process)
+                );
                 quotes
                     .entry(process)
                     .or_insert(heading + &quoted(&tail.bytes));

@@ -9,6 +9,7 @@ use crate::key::ClusterJob;
 use crate::session::Session;
 use crate::task::{host_of, id_of, is_active, message_of, was_skipped};
 use crate::temporary;
+use aurora_base::terminal::escape_line;
 use aurora_protocol::log_details::LogOptions;
 use aurora_protocol::task_calls::{
     LOG_BYTES_MAX, LogQuery, LogStart, TaskCall, TaskPosition, TaskResponse,
@@ -78,12 +79,13 @@ pub(crate) fn provide(
             Some(format!(
                 "on {}: {}",
                 host_of(it)?,
-                message.unwrap_or("Build interrupted.")
+                escape_line(message.unwrap_or("Build interrupted."))
             ))
         });
         let causes = Vec::from_iter(causes);
         if !causes.is_empty() {
-            return Err(Failure::new(causes.join("\n")).into_error(key, ""));
+            let message = format!("{key}: {}", causes.join("\n"));
+            return Err(CommandError::failure(message));
         }
         if active.is_empty() {
             return Ok(output.0.values().any(|(printed, _)| *printed > 0));

@@ -11,6 +11,7 @@ use crate::render::diff::ranges;
 use crate::session::{Session, instance_of};
 use crate::task::{changed_at, has_exited, is_active, label, newest};
 use crate::transport::scheduler::{Retry, expect_ok};
+use aurora_base::terminal::escape_line;
 use aurora_thrift::api::{
     JobUpdateAction, JobUpdateDetails, JobUpdateEvent, JobUpdateFailure, JobUpdateFailureCause,
     JobUpdateKey, JobUpdateStatus, ResponseCode, ScheduleStatus, ScheduledTask,
@@ -389,7 +390,7 @@ fn final_state(
     let recorded = recorded.skip(1).find(|it| it.failure.is_some());
     let is_exit = |it: &JobUpdateFailure| it.cause == Some(JobUpdateFailureCause::TaskExited);
     let recorded = recorded.filter(|it| !it.failure.as_ref().is_some_and(is_exit));
-    let recorded = recorded.and_then(|it| it.message.clone());
+    let recorded = recorded.and_then(|it| it.message.as_deref().map(escape_line));
     let is_rolled_back = status_of(details) == Some(JobUpdateStatus::RolledBack);
     let is_pending = |it: &&ScheduledTask| it.status == Some(ScheduleStatus::Pending);
     let pending: BTreeSet<_> = tasks
