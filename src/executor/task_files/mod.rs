@@ -56,7 +56,7 @@ pub(crate) fn install(
         memory: MemoryDirectory::create(order, directory)?,
         sandbox: &sandbox,
         // Entrypoints that start as root drop privileges before the program reads its configuration.
-        template_mask: if users.is_root(user) { 0o755 } else { 0o700 },
+        secret_mask: if users.is_root(user) { 0o755 } else { 0o700 },
     };
     as_user(user, || installer.render_all(order, secrets))?;
     let links = as_user(user, || installer.create_secret_files(order, secrets))?;
@@ -113,8 +113,8 @@ struct Installer<'a> {
     sandbox: &'a Root,
     index: File,
     memory: MemoryDirectory,
-    /// The permissions that a template with a secret keeps.
-    template_mask: u32,
+    /// The permissions that a file with a secret keeps.
+    secret_mask: u32,
 }
 
 impl Installer<'_> {
@@ -138,7 +138,7 @@ impl Installer<'_> {
             Content::Unchanged => return Ok(()),
             Content::Public => self.sandbox.entry(path)?.create_file(mode)?,
             Content::Secret => {
-                let (file, target) = self.memory.create_file(path, mode & self.template_mask)?;
+                let (file, target) = self.memory.create_file(path, mode & self.secret_mask)?;
                 self.link(path, &target)?;
                 file
             }
@@ -158,7 +158,8 @@ impl Installer<'_> {
             let path = Path::new(&secret.path);
             let value = secrets.resolve(&secrets::reference(&secret.name));
             let value = value.ok_or_else(|| io::Error::other("a secret was not delivered"))?;
-            let (mut file, target) = self.memory.create_file(path, 0o600).map_err(named(path))?;
+            let mode = 0o644 & self.secret_mask;
+            let (mut file, target) = self.memory.create_file(path, mode).map_err(named(path))?;
             file.write_all(value.as_bytes()).map_err(named(path))?;
             if path.is_absolute() {
                 links.push((path.to_owned(), target));

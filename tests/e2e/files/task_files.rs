@@ -137,7 +137,7 @@ for kind, it in [('image', job(image='{name}:{tag}')), ('docker', job(container=
             let name = format!("{kind}-{user}");
             containers::sleeping(&world, &file, &name);
             let expected =
-                format!("key={VALUE}\n{{{{ .Go }}}} 0\n{VALUE}{VALUE}-rw-{others}\n-rw-------\n");
+                format!("key={VALUE}\n{{{{ .Go }}}} 0\n{VALUE}{VALUE}-rw-{others}\n-rw-{others}\n");
             assert_eq!(exec(&world, &name, script), expected, "{name}");
         }
     }
