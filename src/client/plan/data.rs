@@ -101,7 +101,7 @@ fn check_skipped_batches(application: &Application, steps: &mut [Step]) {
     }
 }
 
-fn directories_of(job: &JobConfiguration) -> impl Iterator<Item = &DataDirectory> {
+pub(super) fn directories_of(job: &JobConfiguration) -> impl Iterator<Item = &DataDirectory> {
     let runtime = job.task_config.iter().flat_map(|it| &it.runtime);
     runtime.flat_map(|it| &it.data)
 }

@@ -6,6 +6,7 @@ pub(crate) mod cron_job;
 pub(crate) mod current;
 pub(crate) mod data;
 pub(crate) mod fit;
+pub(crate) mod image_users;
 pub(crate) mod load;
 pub(crate) mod network;
 pub(crate) mod overlap;

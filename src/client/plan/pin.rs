@@ -70,7 +70,7 @@ pub(crate) fn pin_all(
     Ok(())
 }
 
-fn image_of(config: &JobConfiguration) -> Option<String> {
+pub(super) fn image_of(config: &JobConfiguration) -> Option<String> {
     match config.task_config.as_ref()?.container.as_ref()? {
         Container::Docker(docker) => docker.image.clone(),
         Container::Mesos(mesos) => match mesos.image.as_ref()? {

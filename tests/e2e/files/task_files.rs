@@ -145,3 +145,37 @@ for kind, it in [('image', job(image='{name}:{tag}')), ('docker', job(container=
         assert_eq!(files_with(directory, VALUE), [] as [PathBuf; 0]);
     }
 }
+
+#[test]
+fn plan_reports_files_that_may_not_suit_the_user_of_an_image() {
+    if !aurora_testkit::require_root() {
+        return;
+    }
+    let mut world = World::new("task-files-users");
+    world.start_all();
+    for (owner, sharer, warns) in [
+        ("", "", false),
+        ("", "image='localhost/b'", true),
+        ("user='7'", "user='8'", true),
+        ("user='app'", "image='localhost/b', user='app'", true),
+        ("user='7'", "image='localhost/b', user='7:7'", false),
+        ("user='7'", "user='root'", false),
+    ] {
+        let jobs = format!(
+            "job = job(image='localhost/a', network='host')
+jobs = [job(name='db', data=[Data('d', '/d')], files=[Secret('db', file='id')])({owner}),
+        job(name='copy', data=[Data('d', '/d', of='db')])({sharer})]"
+        );
+        let file = prepare(&world, &jobs);
+        let plan = succeed(
+            &world,
+            &["deploy", "--dry-run", "--no-pin", file.to_str().unwrap()],
+        );
+        assert_eq!(
+            plan.contains("belongs to the user of db"),
+            warns,
+            "{jobs}{plan}"
+        );
+        assert_eq!(plan.contains("chmod 600"), owner.is_empty(), "{jobs}{plan}");
+    }
+}

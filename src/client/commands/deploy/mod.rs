@@ -15,7 +15,7 @@ use crate::key::ClusterJob;
 use crate::plan::application::Leftover;
 use crate::plan::cron_job;
 use crate::plan::step::{Action, Kind, Step};
-use crate::plan::{application, data, fit, load, render, uploads};
+use crate::plan::{application, data, fit, image_users, load, render, uploads};
 use crate::session::Session;
 use crate::transport::scheduler::Retry;
 use crate::tty::InterruptNotice;
@@ -238,6 +238,7 @@ fn plan_all(
             .for_each(|it| it.deploy_id = Some(id.clone()));
     }
     data::plan(session, &file.application, leftovers.as_deref(), &mut steps);
+    image_users::plan(session, &mut steps);
     Ok((steps, leftovers.unwrap_or_default()))
 }
 
