@@ -8,18 +8,30 @@ use crate::plan::cron_job::CronStatus;
 use crate::render::history::{Decision, Run, table};
 use crate::session::Session;
 use crate::task::id_of;
+use crate::temporary;
 use aurora_thrift::api::ScheduledTask;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Shows the tasks of a job, newest first.
+/// Shows the tasks of a job, newest first, and then its builds and runs.
 pub(crate) fn job(session: &mut Session<'_, '_>, args: &JobHistory) -> Outcome {
     let spec = args.spec.resolve(session)?;
     let key = &spec.key;
-    let tasks = session.tasks(key, &[], spec.instances.as_ref(), Exit::Api)?;
-    let runs = tasks.into_iter().map(|task| Run::new(vec![task], None));
-    let runs = runs.collect();
-    show(session, key, runs, args.limit)
+    // COMPAT: scripts take each item of the JSON list for a task of the job itself.
+    let (tasks, mut temporary) = match spec.instances.as_ref() {
+        None if !session.ctx.json => session.tasks_and_temporary(key, &[], Exit::Api)?,
+        instances => (session.tasks(key, &[], instances, Exit::Api)?, Vec::new()),
+    };
+    // A job whose first build has failed has no tasks.
+    if !tasks.is_empty() || temporary.is_empty() {
+        let runs = tasks.into_iter().map(|task| Run::new(vec![task], None));
+        show(session, key, runs.collect(), args.limit)?;
+    }
+    temporary.truncate(args.limit);
+    if let Some(lines) = temporary::listing(&temporary, session.ctx.time().wall()) {
+        session.ctx.print_lines(lines);
+    }
+    Ok(Exit::Ok)
 }
 
 /// Returns the scheduler's decisions about recent runs. A failure is only a warning, since the tasks are still useful.

@@ -61,6 +61,7 @@ fn build_runs_once_per_input_and_before_any_change() {
     let status = || {
         run(&world, &format!("job history {}", key("web")), 0)
             .lines()
+            .take_while(|it| !it.starts_with("Builds and runs"))
             .count()
     };
     let before = status();
