@@ -16,6 +16,7 @@ use aurora_net::rt;
 use aurora_protocol::builds::{Location, StepResult};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -360,12 +361,7 @@ impl<'a> Steps<'a> {
         if let Some(cause) =
             cause.or_else(|| missing_output(step, &directory, |it| store.has_path(&lower, it)))
         {
-            let message = match parent.runtime.build_steps.len() {
-                1 => format!("Build failed. {cause}"),
-                _ => format!("Build failed in step {}. {cause}", self.number()),
-            };
-            store.create_private(&key)?;
-            return Err(fail(store.directory(&key), message).await);
+            return self.fail(&key, &cause).await;
         }
         let sandbox = directory.sandbox();
         let listing = builder.on_disk(move |store| {
@@ -373,6 +369,9 @@ impl<'a> Steps<'a> {
             layers::result_of(&manifest, order.taken_at_ms).map(|result| (manifest, result))
         });
         let (manifest, result) = listing.await?;
+        if let Some(link) = manifest.link_through(&cache) {
+            return self.fail(&key, &describe_cache_link(link)).await;
+        }
         if parent.container.has_image() && manifest.paths().next().is_none() {
             self.report(format!(
                 "Warning: {} wrote nothing to the sandbox, and changes to the image are not kept. Install into the \
@@ -399,6 +398,17 @@ impl<'a> Steps<'a> {
             store.set_pointer(&key, &pointer).map(|()| pointer)
         });
         Ok(keeping.await?)
+    }
+
+    /// Records the failure of the current step, for the hosts that wait for it.
+    async fn fail(&self, key: &str, cause: &str) -> Result<Pointer, Unbuilt> {
+        let message = match self.builder.order.runtime.build_steps.len() {
+            1 => format!("Build failed. {cause}"),
+            _ => format!("Build failed in step {}. {cause}", self.number()),
+        };
+        let store = self.builder.store();
+        store.create_private(key)?;
+        Err(fail(store.directory(key), message).await)
     }
 
     /// Returns the key of the directory whose sandbox holds the caches of the job's package managers.
@@ -443,4 +453,12 @@ impl<'a> Steps<'a> {
         }
         Ok([std::slice::from_ref(&key), &self.layers].concat())
     }
+}
+
+fn describe_cache_link(link: &Path) -> String {
+    format!(
+        "'{}' is a symlink into $AURORA_BUILD_CACHE, which is not part of the result. Copy the files instead, or \
+         remove the link at the end of the step.",
+        link.display()
+    )
 }

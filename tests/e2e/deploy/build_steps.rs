@@ -176,6 +176,24 @@ fn steps_are_reused_until_their_inputs_change() {
 }
 
 #[test]
+fn step_that_links_into_its_cache_fails() {
+    let world = started("steps-cache-link");
+    project(&world);
+    for option in ["-s", "-sr"] {
+        let build = format!("build='ln {option} $AURORA_BUILD_CACHE/x lib/x'");
+        assert_has(
+            &deploy(&world, &build, &[], 4),
+            &[
+                "'lib/x' is a symlink into $AURORA_BUILD_CACHE",
+                "Copy the files",
+            ],
+        );
+    }
+    let history = format!("job history local/{}/prod/web", role());
+    assert_has(&run(&world, &history, 0), &["build: FAILED on"]);
+}
+
+#[test]
 fn rebuild_is_a_version_that_later_deploys_keep() {
     let world = started("steps-rebuild");
     project(&world);

@@ -145,6 +145,16 @@ impl Manifest {
         self.0.keys().map(|it| path(it))
     }
 
+    /// Returns a symlink whose target, absolute or relative, passes through a directory with this name.
+    pub(in crate::host) fn link_through(&self, directory: &str) -> Option<&Path> {
+        self.0.iter().find_map(|(name, item)| match &item.kind {
+            Kind::Symlink(target) if path(target).iter().any(|it| it == directory) => {
+                Some(path(name))
+            }
+            _ => None,
+        })
+    }
+
     /// The paths and sizes of the files, in the order in which [`Self::write`] needs them.
     pub(super) fn files(&self) -> impl Iterator<Item = (&Path, u64)> {
         self.0.iter().filter_map(|(name, item)| match item.kind {
