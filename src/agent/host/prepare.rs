@@ -12,6 +12,7 @@ use aurora_executor::paths;
 use aurora_executor::secrets::Secrets;
 use aurora_net::rt;
 use aurora_protocol::order::Order;
+use std::borrow::Cow;
 use std::io;
 use std::time::Duration;
 
@@ -36,10 +37,10 @@ pub(super) async fn prepare(
         task.directory.path(),
     )
     .await;
-    let mut own = order.clone();
+    let mut own = Cow::Borrowed(&*order);
     if order.runtime.has_build_steps() {
         // They become a layer that tasks share.
-        own.runtime.files.clear();
+        own.to_mut().runtime.files.clear();
     }
     let has_files = !own.uris.is_empty() || !own.runtime.files.is_empty();
     if has_files && !task.directory.path().join(paths::FETCHED).exists() {

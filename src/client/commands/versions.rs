@@ -119,7 +119,7 @@ pub(crate) fn stop(session: &mut Session<'_, '_>, args: &JobStop) -> Outcome {
     let response = send(session, &key, &Request::StopJob(arguments(&key)))?;
     await_killed(session, &key)?;
     wait::await_temporary_kills(session, &key, KILL_TIMEOUT)?;
-    // They say that the job has stopped.
+    // The response reports the job as stopped, so it is printed only after all tasks have exited.
     print_messages(session, &response);
     let users = status(session, &key)?.data_users;
     let users = Vec::from_iter(

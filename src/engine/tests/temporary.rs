@@ -128,7 +128,6 @@ fn run_shares_the_data_of_the_chosen_instance() {
 
 #[test]
 fn stop_names_an_unreachable_host_with_data() {
-    use crate::command::{JobAction, JobCommand};
     for is_down in [false, true] {
         let mut world = cluster(&["a"]);
         world.submit(&create(db(), 1));
@@ -136,11 +135,7 @@ fn stop_names_an_unreachable_host_with_data() {
         if is_down {
             world.agent_down("a");
         }
-        let (job, action, user) = (key("db"), JobAction::Stop, "me".to_owned());
-        let reply = format!(
-            "{:?}",
-            world.submit(&Command::Job(JobCommand { job, action, user }))
-        );
+        let reply = format!("{:?}", world.submit(&control(JobAction::Stop)));
         assert_eq!(reply.contains("Host a is unreachable"), is_down, "{reply}");
     }
 }

@@ -105,7 +105,8 @@ pub struct MountSpec {
     pub is_data: bool,
 }
 
-pub(crate) fn named<E: Into<io::Error>>(what: &Path) -> impl FnOnce(E) -> io::Error {
+/// Returns a function that adds a path to an error.
+pub fn named<E: Into<io::Error>>(what: &Path) -> impl FnOnce(E) -> io::Error {
     move |error| {
         let error = error.into();
         io::Error::new(error.kind(), format!("{}: {error}", what.display()))

@@ -177,7 +177,7 @@ fn idle_host_is_not_taken_for_one_that_is_cut_off() {
     app.deploy("web('one')", "", 0);
     wait("a response", || get(app.ports[0], "/").is_ok());
     let output = app.deploy("web('two', watch=5)", "", 0);
-    // The notice about a silent host would replace this one.
+    assert!(!output.contains("stopped reporting"), "{output}");
     assert_has(&output, &["no request was answered during the watch"]);
 }
 

@@ -4,6 +4,7 @@
 
 use aurora_base::sha256::Sha256;
 use aurora_executor::confined::{Entry, Root};
+use aurora_executor::root::named;
 use aurora_executor::task_files;
 use rustix::fs::{FileType, Mode, OFlags, XattrFlags, fchmod, fgetxattr, fsetxattr};
 use serde::{Deserialize, Serialize};
@@ -63,10 +64,6 @@ pub(super) fn path(bytes: &[u8]) -> &Path {
     Path::new(OsStr::from_bytes(bytes))
 }
 
-fn at(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
-    move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
-}
-
 fn describe_file(mut file: impl Read) -> io::Result<Kind> {
     let mut hash = Sha256::default();
     let size = io::copy(&mut file, &mut hash)?;
@@ -86,7 +83,7 @@ impl Manifest {
         names.sort_unstable();
         let (mut manifest, mut inodes) = (Self::default(), BTreeMap::new());
         for name in names {
-            if let Some(item) = Item::read(root, &name, &mut inodes).map_err(at(path(&name)))? {
+            if let Some(item) = Item::read(root, &name, &mut inodes).map_err(named(path(&name)))? {
                 manifest.0.insert(name, item);
             }
         }
@@ -172,7 +169,7 @@ impl Manifest {
     ) -> io::Result<()> {
         for (name, item) in &self.0 {
             item.create(root, path(name), removals, content)
-                .map_err(at(path(name)))?;
+                .map_err(named(path(name)))?;
         }
         // ORDER: a new entry changes the time of its directory, and needs the permission to write to it.
         for (name, item) in self.0.iter().rev() {

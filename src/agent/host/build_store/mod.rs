@@ -60,6 +60,7 @@ pub(super) struct BuildStore {
 
 /// What a task uses in the store.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct Usage {
     /// Pairs of a key and its purpose. A job keeps the last few for each purpose.
     pub(super) kept: Vec<(String, String)>,
@@ -378,6 +379,56 @@ pub(super) fn due(mut uses: Vec<LastUse>, now: Timestamp, is_space_low: bool) ->
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn usage_with_missing_fields_stays_readable() {
+        let usage: Usage = serde_json::from_str(r#"{"kept": [["key", "/step 1"]]}"#).unwrap();
+        assert_eq!(usage.kept.len(), 1);
+    }
+
+    #[test]
+    fn unsynced_cache_of_another_boot_is_discarded() {
+        let scratch = aurora_testkit::temp_dir("build-cache");
+        let store = BuildStore::new(scratch.path(), Path::new("executor"));
+        let directory = store.directory("cache");
+        let file = directory.sandbox().join("package");
+        let open = || store.open_cache("cache", &Order::default()).unwrap();
+        open();
+        fs::write(&file, "").unwrap();
+        open();
+        assert!(file.exists());
+        fs::write(directory.path().join(BUILT), "another boot").unwrap();
+        open();
+        assert!(!file.exists());
+    }
+
+    #[test]
+    fn failed_deploys_do_not_evict_the_result_for_a_revert() {
+        let scratch = aurora_testkit::temp_dir("build-eviction");
+        let store = BuildStore::new(scratch.path(), Path::new("executor"));
+        let task = TaskId::new("task");
+        let key = |version: usize| format!("{version:024}");
+        for version in 0..KEPT_PER_JOB + 2 {
+            fs::write(store.create_private(&key(version)).unwrap().join(BUILT), "").unwrap();
+            let usage = Usage {
+                kept: vec![(key(version), "/result 1".to_owned())],
+                // Only the first version has run.
+                since_ms: (version == 0).then_some(0),
+                ..Usage::default()
+            };
+            store
+                .users
+                .lock()
+                .insert(task.clone(), ("web".to_owned(), usage));
+            store.remove_user(&task);
+        }
+        let mut uses = store.idle();
+        // The times of files are too coarse to order the versions.
+        for it in &mut uses {
+            it.at = Timestamp(it.key.parse().unwrap());
+        }
+        assert_eq!(due(uses, Timestamp(1_000), false), [key(1)].into());
+    }
 
     #[test]
     fn each_job_keeps_its_latest_builds() {
