@@ -15,6 +15,8 @@ pub struct RouteTable {
     pub routes: Vec<Route>,
     /// Whether hosts close the task ports behind the routes to other machines.
     pub closes_task_ports: bool,
+    /// The hosts to which those task ports stay open. An agent of 0.6.0 admits only [`Route::peers`].
+    pub hosts: Vec<Peer>,
 }
 
 /// One exposed port and its backends.
@@ -91,7 +93,7 @@ pub struct BlockedPort {
 
 tagged_struct! {
     BlockedPort { 0 port, 1 reason, 2 is_open }
-    RouteTable { 0 routes, 1 closes_task_ports }
+    RouteTable { 0 routes, 1 closes_task_ports, 2 hosts }
     Route { 0 job, 1 exposed, 2 backends, 3 linked, 4 peers, 5 is_host_local, 6 is_http, 7 is_watched }
     Peer { 0 agent, 1 host, 2 address }
     Backend {

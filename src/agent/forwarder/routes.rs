@@ -43,6 +43,7 @@ pub(super) fn hosts<'a>(table: &'a RouteTable, own: &AgentId) -> BTreeSet<&'a st
         .routes
         .iter()
         .flat_map(|it| &it.peers)
+        .chain(&table.hosts)
         .map(|it| (&it.agent, &it.host));
     let others = backends.chain(peers).filter(|(agent, _)| *agent != own);
     others.map(|(_, host)| host.as_str()).collect()
@@ -53,6 +54,7 @@ pub(super) fn peers(table: &RouteTable, port: u16, resolver: &Resolver) -> BTree
     let routes = table.routes.iter().filter(|it| it.exposed.port == port);
     let addresses = routes
         .flat_map(|it| &it.peers)
+        .chain(&table.hosts)
         .flat_map(|peer| [resolver.get(&peer.host), observed(&peer.address)]);
     addresses.flatten().filter(|it| !it.is_loopback()).collect()
 }

@@ -264,6 +264,7 @@ impl<R: TaskRunner> Dialer<R> {
             self.status.routing.set_table(RouteTable {
                 routes: Vec::new(),
                 closes_task_ports: true,
+                hosts: Vec::new(),
             });
             for report in self
                 .runner

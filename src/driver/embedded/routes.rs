@@ -29,10 +29,12 @@ impl Routing {
         }
         Arc::make_mut(&mut self.addresses).insert(agent.clone(), address);
         let mut routes = self.table.iter().flat_map(|table| &table.routes);
-        routes.any(|route| {
-            route.all_backends().any(|it| it.agent == *agent)
-                || route.peers.iter().any(|it| it.agent == *agent)
-        })
+        let mut hosts = self.table.iter().flat_map(|table| &table.hosts);
+        hosts.any(|it| it.agent == *agent)
+            || routes.any(|route| {
+                route.all_backends().any(|it| it.agent == *agent)
+                    || route.peers.iter().any(|it| it.agent == *agent)
+            })
     }
 
     /// Returns the table for an agent that reaches this host at `local`, which is also the address of this host's own
@@ -53,6 +55,9 @@ impl Routing {
             for peer in &mut route.peers {
                 peer.address = address_of(&peer.agent);
             }
+        }
+        for host in &mut table.hosts {
+            host.address = address_of(&host.agent);
         }
         Some(table)
     }
@@ -99,7 +104,7 @@ mod tests {
         let mut routing = Routing {
             table: Some(Arc::new(RouteTable {
                 routes,
-                closes_task_ports: false,
+                ..RouteTable::default()
             })),
             ..Routing::default()
         };

@@ -165,6 +165,7 @@ impl Engine {
 
     /// Stops placing tasks on the agents of a host that was just removed.
     pub(crate) fn retire_agents(&mut self, record: &RemovedHost) {
+        self.leader.routes.invalidate();
         for agent in &record.agents {
             self.leader.hosts.disconnect(agent);
             if let Some(index) = self.leader.preemption.index() {

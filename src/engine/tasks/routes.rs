@@ -93,7 +93,9 @@ impl Engine {
         add_update_routes(&mut by_port, &self.committed);
         self.add_links(&mut by_port);
         let closes_task_ports = self.context.options.closes_task_ports;
-        if closes_task_ports {
+        let mut hosts = Vec::new();
+        if closes_task_ports && !by_port.is_empty() {
+            hosts = self.cluster_hosts();
             self.add_peers(&mut by_port);
         }
         self.leader.routes.is_stale = false;
@@ -103,6 +105,7 @@ impl Engine {
         let table = Arc::new(RouteTable {
             routes,
             closes_task_ports,
+            hosts,
         });
         let previous = self.leader.routes.last.replace(Arc::clone(&table));
         (previous.as_ref() != Some(&table)).then_some(table)
@@ -132,15 +135,23 @@ impl Engine {
         }
     }
 
+    /// Includes the hosts of exposed tasks, whose agents may not have connected to this leader.
+    fn cluster_hosts(&self) -> Vec<Peer> {
+        let tasks = self.committed.exposed_tasks();
+        let placed = tasks.filter_map(|it| Some((it.agent.as_ref()?, &**it.host.as_ref()?)));
+        let known = self.leader.hosts.iter().map(|it| (&it.agent, &*it.host));
+        let mut hosts: BTreeMap<_, _> = placed.chain(known).collect();
+        hosts.retain(|agent, _| !self.is_retired(agent));
+        hosts
+            .into_iter()
+            .map(|(agent, host)| peer(agent, host))
+            .collect()
+    }
+
     /// Admits the hosts whose agent has no links. If a port is its own target, it also admits the hosts of the job's
     /// instances, because the members of a database address each other that way.
     fn add_peers(&self, by_port: &mut BTreeMap<u16, Route>) {
-        let peer = |agent: &AgentId, host: &str| Peer {
-            agent: agent.clone(),
-            host: host.to_owned(),
-            address: None,
-        };
-        let hosts = self.leader.hosts.iter().take_while(|_| !by_port.is_empty());
+        let hosts = self.leader.hosts.iter();
         let older =
             hosts.filter(|it| it.profile.link_port.is_none() && !self.is_retired(&it.agent));
         let older: Vec<_> = older.map(|it| peer(&it.agent, &it.host)).collect();
@@ -158,6 +169,14 @@ impl Engine {
         for route in by_port.values_mut() {
             route.peers.extend_from_slice(&older);
         }
+    }
+}
+
+fn peer(agent: &AgentId, host: &str) -> Peer {
+    Peer {
+        agent: agent.clone(),
+        host: host.to_owned(),
+        address: None,
     }
 }
 

@@ -209,6 +209,8 @@ fn closed_ports_admit_older_agents_and_the_members_of_a_job() {
     let peers =
         |at: usize| Vec::from_iter(table.routes[at].peers.iter().map(|it| it.agent.as_str()));
     assert!(table.closes_task_ports);
+    let hosts = Vec::from_iter(table.hosts.iter().map(|it| it.agent.as_str()));
+    assert_eq!(hosts, ["a", "old"]);
     assert_eq!((peers(0), peers(1)), (vec!["a", "old"], vec!["old"]));
 }
 

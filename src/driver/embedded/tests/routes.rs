@@ -27,7 +27,7 @@ fn table(port: u16) -> Arc<RouteTable> {
     }];
     Arc::new(RouteTable {
         routes,
-        closes_task_ports: false,
+        ..RouteTable::default()
     })
 }
 
