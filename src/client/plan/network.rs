@@ -11,12 +11,14 @@ use aurora_thrift::service::{NoArguments, Request};
 
 const SHARED: &str = "the image shares its host's network, where every local user and task is a loopback client, \
     whom many images trust. For a network of its own, set network='private'; network='host' removes this note";
+const UNBLOCKED: &str = "the image shares its host's network, so its connections to the host and to link-local \
+    addresses are not blocked. To block them, set network='private'; network='host' removes this note";
 const EDGE: &str = "in a private network, the instances see neither client addresses nor UDP. For those, set network='host'";
 const UNREACHABLE: &str = "Expose cannot reach a container with the Docker parameter network. Replace that with network='private'";
 const DIRECT: &str = "instances that connect to each other's host at this port bypass the forwarder, so that traffic \
     is not encrypted. Use the program's own TLS, unless the network between the hosts is private";
 const ANNOUNCED: &str = "the announced port is behind an Expose. If the cluster closes task ports, as a new one does, \
-    clients on other machines must use the exposed port, or the job must announce another";
+    clients outside the cluster must use the exposed port, or the job must announce another";
 
 /// Returns the last value of a Docker parameter.
 fn parameter<'a>(config: &'a TaskConfig, names: &[&str]) -> Option<&'a str> {
@@ -50,6 +52,9 @@ pub(crate) fn annotate(step: &mut Step, wanted: &TaskConfig) {
         step.warnings.push(UNREACHABLE.to_owned());
     }
     let is_private = has_private_network(wanted);
+    if runtime.blocked.is_some() && !is_private {
+        step.hints.push(UNBLOCKED.to_owned());
+    }
     let is_edge = runtime
         .expose
         .iter()

@@ -59,5 +59,9 @@ pub(super) fn blocked_traffic(job: &Value) -> Result<BlockedTraffic, ValidationE
         return Err(ValidationError::new(".network_allow", message));
     }
     let [host, link_local] = BlockedTraffic::NAMES.map(|name| names().all(|it| it != name));
+    if job["network"] == "host" && (host || link_local) {
+        let message = "needs network='private'; nothing is blocked in the host's network";
+        return Err(ValidationError::new(".network_allow", message));
+    }
     Ok(BlockedTraffic { host, link_local })
 }

@@ -59,7 +59,7 @@ pub(super) fn apply_defaults(
     if edition.isolates && !super::image::has_image(job) {
         set_default(job, "isolate", true);
     }
-    if edition.blocks_traffic && super::image::has_image(job) {
+    if edition.blocks_traffic && super::image::has_image(job) && job["network"] != "host" {
         set_default(job, "network_allow", json!([]));
     }
     // An image job that needs nothing of the short form keeps its earlier, limited default.
