@@ -46,8 +46,10 @@ pub(crate) const HOST_PID: &str = "host-pid";
 pub(crate) const USER_NAMESPACE: &str = "user-namespace";
 /// Describes the task's private network, written by the executor.
 pub(crate) const NETWORK: &str = "network";
-/// The exposed ports in that network, written by the executor. The agent removes it before it changes them.
-pub(crate) const NETWORK_PORTS: &str = "network-ports";
+/// The variable rules of that network, written by the executor. The agent removes it before it changes them.
+pub(crate) const NETWORK_RULES: &str = "network-ports";
+/// What the executor or the agent last wrote to the image's `/etc/resolv.conf`.
+pub(crate) const RESOLVER: &str = "resolver";
 /// The working directory of the task's processes.
 pub const SANDBOX: &str = "sandbox";
 /// The second path of the sandbox in an image, as in Mesos.

@@ -37,6 +37,8 @@ pub enum Message {
     DetectsRemoteClients,
     /// Exits immediately, closing all connections.
     Exit,
+    /// Carries the socket that keeps the host's task ports closed. The forwarder only holds it open.
+    Guard,
     /// The keys for links, the preferred one first.
     Keys(Vec<SecretValue>),
     /// The port whose listeners accept links. Also part of the greeting.
@@ -128,6 +130,7 @@ impl Tagged for Address {
 tagged_enum!(Message {
     0 Commit, 1 Listeners, 2 Route(route), 3 Warning(text), 4 Exit, 5 DetectsRemoteClients, 6 NoSource(backend),
     7 Keys(keys), 8 LinkPort(port), 9 Network(task), 10 Sockets { 0 is_ipv6 }, 11 Target(target), 12 Traffic(count),
+    13 Guard,
 });
 tagged_struct! {
     Route { 0 port, 1 is_http, 2 backends, 3 is_watched }

@@ -17,16 +17,20 @@ pub fn like(ip: IpAddr) -> IpAddr {
     if ip.is_ipv4() { V4 } else { V6 }
 }
 
+/// Encodes an attribute of a netlink message.
+pub fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
+    let length = 4 + value.len() as u16;
+    let mut bytes = [&length.to_ne_bytes(), &kind.to_ne_bytes(), value].concat();
+    bytes.resize(bytes.len().next_multiple_of(4), 0);
+    bytes
+}
+
 /// Adds an address to the interface `lo` of this thread's network.
 ///
 /// # Errors
 ///
 /// The caller lacks `CAP_NET_ADMIN`, or the address family is disabled.
 pub fn add(ip: IpAddr) -> io::Result<()> {
-    let attribute = |kind: u16, value: &[u8]| {
-        let length = 4 + value.len() as u16;
-        [&length.to_ne_bytes(), &kind.to_ne_bytes(), value].concat()
-    };
     let (family, attributes) = match ip {
         IpAddr::V4(ip) => (
             [libc::AF_INET as u8, 32],

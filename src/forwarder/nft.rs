@@ -6,6 +6,11 @@ use std::process::{Command, Stdio};
 /// A supervisor's `PATH` may lack the directories of system programs.
 pub const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
+/// Formats the elements of a set.
+pub fn list(elements: impl IntoIterator<Item = impl ToString>) -> String {
+    Vec::from_iter(elements.into_iter().map(|it| it.to_string())).join(", ")
+}
+
 /// Runs a script as one transaction in this thread's network, and returns its output. Blocks.
 ///
 /// # Errors

@@ -10,7 +10,7 @@ const INFO_BYTES: usize = 148;
 
 /// A part of `struct tcp_info`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct TcpInfo {
+pub struct TcpInfo {
     /// Whether a retransmission or a probe is unanswered.
     pub(crate) is_retrying: bool,
     /// Whether the peer has acknowledged all that was written.
@@ -19,10 +19,22 @@ pub(crate) struct TcpInfo {
     pub(crate) acknowledged: u64,
     /// The number of segments received.
     pub(crate) segments: u32,
+    /// The number of unanswered keepalive or window probes.
+    probes: u8,
 }
 
 impl TcpInfo {
-    pub(crate) fn of(stream: &TcpStream) -> Option<Self> {
+    /// The number of keepalive probes since the peer last responded.
+    pub fn unanswered_keepalives(self) -> u32 {
+        if self.is_delivered {
+            self.probes.into()
+        } else {
+            0
+        }
+    }
+
+    /// Returns `None` before Linux 4.6.
+    pub fn of(stream: &TcpStream) -> Option<Self> {
         let (mut info, mut length) = ([0_u8; INFO_BYTES], INFO_BYTES as libc::socklen_t);
         let (fd, pointer) = (stream.as_raw_fd(), info.as_mut_ptr().cast());
         // SAFETY: the kernel writes at most `length` bytes to `info`.
@@ -46,6 +58,7 @@ impl TcpInfo {
             acknowledged: u64::from_ne_bytes(*info[120..].first_chunk()?).saturating_sub(1),
             // tcpi_segs_in.
             segments: word(140)?,
+            probes: info[3],
         })
     }
 }

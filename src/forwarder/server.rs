@@ -73,6 +73,7 @@ struct Configuration {
     routes: BTreeMap<u16, Route>,
     targets: BTreeMap<(TaskId, u16), Backend>,
     namespaces: BTreeMap<TaskId, OwnedFd>,
+    guard: Option<OwnedFd>,
 }
 
 #[derive(Debug)]
@@ -94,6 +95,8 @@ pub struct Forwarder {
     epoll: OwnedFd,
     control: OwnedFd,
     agent: Option<Agent>,
+    /// See [`Message::Guard`].
+    guard: Option<OwnedFd>,
     /// False until the first agent has committed or disconnected.
     may_exit: bool,
     listeners: Vec<Listener>,
@@ -136,6 +139,7 @@ impl Forwarder {
             epoll: epoll::create(CreateFlags::CLOEXEC)?,
             control,
             agent: None,
+            guard: None,
             may_exit: false,
             listeners: Vec::new(),
             link_port: None,
@@ -163,7 +167,7 @@ impl Forwarder {
         Ok(forwarder)
     }
 
-    /// Forwards until there are neither listeners nor connections.
+    /// Forwards until there are no listeners, connections or closed ports.
     ///
     /// # Errors
     ///
@@ -171,7 +175,7 @@ impl Forwarder {
     pub fn run(mut self) -> io::Result<()> {
         let mut events = Vec::with_capacity(EVENTS_PER_WAIT);
         let mut acceptable = Vec::new();
-        while !(self.may_exit && self.listeners.is_empty() && self.connection_count() == 0) {
+        while !self.may_exit || self.is_needed() {
             match epoll::wait(
                 &self.epoll,
                 spare_capacity(&mut events),
@@ -212,6 +216,10 @@ impl Forwarder {
             }
         }
         Ok(())
+    }
+
+    fn is_needed(&self) -> bool {
+        !self.listeners.is_empty() || self.connection_count() > 0 || self.guard.is_some()
     }
 
     fn connection_count(&self) -> usize {
@@ -519,11 +527,13 @@ impl Forwarder {
                     let next = std::mem::take(next);
                     self.set_listeners(next.listeners)?;
                     self.link_port = next.link_port;
+                    self.guard = next.guard;
                     self.dialer.targets = next.targets;
                     self.dialer.networks.set(next.namespaces);
                     self.set_routes(next.routes);
                     self.may_exit = true;
                 }
+                Ok(Message::Guard) => next.guard = files.pop(),
                 Ok(Message::Keys(keys)) => self.dialer.set_keys(keys, self.now),
                 Ok(Message::LinkPort(port)) => next.link_port = Some(port),
                 Ok(Message::Listeners) => next

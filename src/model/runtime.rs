@@ -64,7 +64,7 @@ pub struct Isolation {
 /// The outbound traffic that a private network does not pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct BlockedTraffic {
-    /// To ports of the host that its firewall closes to other machines.
+    /// To the host's addresses, except for name servers and exposed ports.
     pub host: bool,
     pub link_local: bool,
 }

@@ -2,8 +2,10 @@
 //!
 //! A packet that one table rejects is rejected, whatever others accept, so the rules of ufw, firewalld and Docker stay
 //! as they are. The table exists only while a port is closed, and outlives the agent like the tasks.
+//! A [`Guard`] keeps the ports closed between a flush of the host's rules and the table's restoration.
 
 use super::foreign_sockets::Endpoint;
+use super::guard::Guard;
 use aurora_base::missing::MissingOk;
 use aurora_forwarder::nft;
 use aurora_model::AgentId;
@@ -19,6 +21,7 @@ use std::io::{self, Read};
 use std::net::IpAddr;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Holds the name of the table while it may exist. The packages' scripts delete both at a purge or a downgrade.
@@ -44,6 +47,8 @@ pub(super) struct Firewall {
     /// Announces every change of the host's rules, while the table exists.
     changes: Option<Async<File>>,
     is_suspect: bool,
+    pub(super) guard: Option<Arc<Guard>>,
+    has_guard_failed: bool,
 }
 
 impl Firewall {
@@ -61,6 +66,8 @@ impl Firewall {
             marker,
             changes: None,
             is_suspect: false,
+            guard: None,
+            has_guard_failed: false,
         }
     }
 
@@ -111,12 +118,37 @@ impl Firewall {
         if closed.is_empty() {
             // If nft does not work, it has never created the table.
             self.changes = None;
+            self.guard = None;
             fs::remove_file(&self.marker).missing_ok()?;
         } else {
             result?;
+            self.update_guard().await;
         }
         self.installed = Some(rules);
         Ok(())
+    }
+
+    async fn update_guard(&mut self) {
+        let (guard, table) = (self.guard.clone(), self.table.clone());
+        let copied = rt::unblock(move || {
+            let guard = guard.map_or_else(|| Guard::open().map(Arc::new), Ok)?;
+            guard.copy(&table).map(|()| guard)
+        });
+        match copied.await {
+            Ok(guard) => self.guard = Some(guard),
+            // A flush came in between, and causes another update.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => {
+                // An outdated copy would close the wrong ports.
+                self.guard = None;
+                if !std::mem::replace(&mut self.has_guard_failed, true) {
+                    log::warn!(
+                        "cannot create an nftables table with an owner, which needs Linux 5.12: {error}; after a \
+                         flush of the host's rules, task ports are open until the agent closes them again"
+                    );
+                }
+            }
+        }
     }
 
     /// Completes when the host's rules have changed. `nft flush ruleset` deletes this table too.
@@ -151,12 +183,8 @@ fn subscribe() -> io::Result<Async<File>> {
     Async::new(socket.into())
 }
 
-fn port_list(closed: &ClosedPorts) -> String {
-    Vec::from_iter(closed.keys().map(u16::to_string)).join(", ")
-}
-
 fn output_rules(closed: &ClosedPorts) -> String {
-    let ports = port_list(closed);
+    let ports = nft::list(closed.keys());
     let mut rules = "oif lo accept\n".to_owned();
     for family in ["ip", "ip6"] {
         rules += &format!(
@@ -181,21 +209,23 @@ fn input_rules(closed: &ClosedPorts, foreign: &BTreeSet<Endpoint>) -> String {
         };
         rules += &format!("{destination} {} dport {port} accept\n", protocol.name());
     }
+    let mut by_peers = BTreeMap::<_, Vec<_>>::new();
+    for (port, ips) in closed {
+        by_peers.entry(ips).or_default().push(port);
+    }
     for (family, is_ipv4) in [("ip", true), ("ip6", false)] {
         rules += &format!("{family} saddr . udp sport . udp dport @sent_{family} accept\n");
-        let pairs = closed
-            .iter()
-            .flat_map(|(port, ips)| ips.iter().map(move |ip| (ip, port)));
-        let pairs = pairs.filter(|(ip, _)| ip.is_ipv4() == is_ipv4);
-        let pairs: Vec<_> = pairs.map(|(ip, port)| format!("{ip} . {port}")).collect();
-        if !pairs.is_empty() {
-            rules += &format!(
-                "{family} saddr . th dport {{ {} }} accept\n",
-                pairs.join(", ")
+        for (ips, ports) in &by_peers {
+            let (ips, ports) = (
+                nft::list(ips.iter().filter(|it| it.is_ipv4() == is_ipv4)),
+                nft::list(ports),
             );
+            if !ips.is_empty() {
+                rules += &format!("{family} saddr {{ {ips} }} th dport {{ {ports} }} accept\n");
+            }
         }
     }
-    let ports = port_list(closed);
+    let ports = nft::list(closed.keys());
     format!(
         "{rules}udp dport {{ {ports} }} drop\ntcp dport {{ {ports} }} tcp flags & (syn | ack) == syn reject with tcp reset"
     )

@@ -5,11 +5,15 @@ use super::foreign_sockets::Owner;
 use crate::host::ExposedTask;
 use aurora_executor::network::PrivateNetwork;
 use aurora_forwarder::control::Backend;
+use aurora_forwarder::host_addresses;
 use aurora_model::TaskId;
 use aurora_net::rt;
 use aurora_protocol::routes::Route;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::time::Duration;
+
+const ADDRESS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) type Tasks = BTreeMap<TaskId, ExposedTask>;
 
@@ -84,27 +88,50 @@ pub(super) fn target_owners(tasks: &Tasks, closed: &ClosedPorts) -> BTreeMap<u16
 
 /// The private networks of running tasks.
 #[derive(Default)]
-pub(super) struct Networks(pub(super) BTreeMap<TaskId, PrivateNetwork>);
+pub(super) struct Networks {
+    pub(super) open: BTreeMap<TaskId, PrivateNetwork>,
+    /// The host's addresses at the last update.
+    addresses: Vec<IpAddr>,
+}
 
 impl Networks {
+    /// Completes when the host's addresses have changed, if a network blocks them.
+    pub(super) async fn address_change(&self) {
+        if !self.open.values().any(|it| it.blocked.host) {
+            return std::future::pending().await;
+        }
+        loop {
+            rt::tick(ADDRESS_POLL_INTERVAL).await;
+            if rt::unblock(host_addresses).await != self.addresses {
+                return;
+            }
+        }
+    }
+
     /// Opens the networks of new tasks, and makes these ports available in all. Returns whether that succeeded.
     pub(super) async fn update(&mut self, tasks: &Tasks, exposed: BTreeSet<u16>) -> bool {
         let running = tasks
             .iter()
-            .filter(|(_, it)| !it.is_terminal)
+            .filter(|(_, it)| it.is_private && !it.is_terminal)
             .filter_map(|(id, it)| Some((id.clone(), it.directory.clone(), it.executor?)));
-        let (running, mut previous): (Vec<_>, _) = (running.collect(), std::mem::take(&mut self.0));
+        let (running, mut previous): (Vec<_>, _) =
+            (running.collect(), std::mem::take(&mut self.open));
         if running.is_empty() {
             return true;
         }
         let updated = rt::unblock(move || {
             let (mut networks, mut is_complete) = (BTreeMap::new(), true);
+            let addresses = host_addresses();
             for (id, directory, executor) in running {
                 let opened = previous
                     .remove(&id)
                     .map_or_else(|| PrivateNetwork::open(&directory, executor, &exposed), Ok);
-                let result = opened
-                    .and_then(|it| networks.entry(id.clone()).or_insert(it).redirect(&exposed));
+                let result = opened.and_then(|it| {
+                    networks
+                        .entry(id.clone())
+                        .or_insert(it)
+                        .update(&exposed, &addresses)
+                });
                 // The executor of a short task may just have exited.
                 if let Err(error) = result
                     && aurora_executor::os::proc::stat(executor).is_some_and(|it| !it.is_zombie)
@@ -115,10 +142,10 @@ impl Networks {
                     is_complete = false;
                 }
             }
-            (networks, is_complete)
+            (networks, addresses, is_complete)
         });
-        let (networks, is_complete) = updated.await;
-        self.0 = networks;
+        let (networks, addresses, is_complete) = updated.await;
+        (self.open, self.addresses) = (networks, addresses);
         is_complete
     }
 }

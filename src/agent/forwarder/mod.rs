@@ -14,8 +14,10 @@
 
 mod firewall;
 mod foreign_sockets;
+mod guard;
 mod listeners;
 mod local;
+mod outbound;
 mod process;
 mod reachability;
 mod resolver;
@@ -130,6 +132,12 @@ impl Supervisor {
 
     /// Runs until it is dropped, which leaves the forwarder running.
     pub(crate) async fn run(&mut self, routing: &Routing) -> Infallible {
+        outbound::maintain(self.tasks.clone())
+            .or(self.follow(routing))
+            .await
+    }
+
+    async fn follow(&mut self, routing: &Routing) -> Infallible {
         let mut apply_at = Instant::ZERO;
         loop {
             let local = self.ports.fixed_change().or(self.tasks.next_change());
@@ -159,6 +167,7 @@ impl Supervisor {
                     .or(exit)
                     .or(self.firewall.next_change())
                     .or(self.foreign_sockets.change())
+                    .or(self.networks.address_change())
                     .await;
                 true
             };
@@ -283,7 +292,8 @@ impl Supervisor {
             let ports = json!(self.listeners.reserved()).to_string();
             write(&self.directory, RESERVED_FILE, ports.into()).await;
         }
-        let is_needed = !routes.is_empty() || !targets.is_empty();
+        let guard = self.firewall.guard.clone();
+        let is_needed = !routes.is_empty() || !targets.is_empty() || guard.is_some();
         let active = match self.active(is_needed).await {
             Ok(active) => active,
             Err(error) => {
@@ -308,6 +318,7 @@ impl Supervisor {
             routes,
             targets,
             keys,
+            guard,
         };
         is_complete &= self.configure(table, &current, active).await;
         let (unreachable, mut retry_at) = self.reachability.update(&current.routes);

@@ -1,5 +1,6 @@
 //! The agent's connection to one forwarder process.
 
+use super::guard::Guard;
 use super::listeners::Listeners;
 use super::local::{Networks, Targets};
 use crate::os;
@@ -20,6 +21,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -28,11 +30,12 @@ const STDERR_FILE: &str = "stderr";
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What a forwarder needs besides its sockets.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq)]
 pub(super) struct Configuration {
     pub(super) routes: Vec<Route>,
     pub(super) targets: Targets,
     pub(super) keys: Vec<SecretValue>,
+    pub(super) guard: Option<Arc<Guard>>,
 }
 
 /// A running forwarder. Dropping this leaves it running.
@@ -129,7 +132,7 @@ impl Process {
         let next = (
             configuration,
             addresses,
-            networks.0.keys().cloned().collect(),
+            networks.open.keys().cloned().collect(),
         );
         if Some(&next) == self.sent.as_ref() {
             return Ok(());
@@ -138,13 +141,17 @@ impl Process {
             routes,
             targets,
             keys,
+            guard,
         } = &next.0;
         self.send(&Message::Keys(keys.clone()), &[]).await?;
+        if let Some(guard) = listeners.and(guard.as_ref()) {
+            self.send(&Message::Guard, &[guard.socket.as_fd()]).await?;
+        }
         for ((_, port), backend) in targets {
             self.send(&Message::Target((*port, backend.clone())), &[])
                 .await?;
         }
-        for (task, network) in &networks.0 {
+        for (task, network) in &networks.open {
             let files = [network.namespace.as_fd(), network.listener.as_fd()];
             self.send(
                 &Message::Network(task.clone()),

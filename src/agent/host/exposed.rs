@@ -1,4 +1,4 @@
-//! The tasks of this host that have ports to forward or close, or a private network, for the forwarder's supervisor.
+//! The tasks of this host that have ports to forward or close, or an image, for the forwarder's supervisor.
 
 use super::directory::{History, TaskDirectory};
 use aurora_base::sync::Mutex;
@@ -32,8 +32,10 @@ pub(crate) struct ExposedTask {
     /// The task's ports whose readiness probe has succeeded on `::1`.
     pub(crate) ipv6_ports: Vec<u16>,
     pub(crate) is_private: bool,
+    /// Whether it runs in an image without an engine.
+    pub(crate) has_own_image: bool,
     pub(crate) directory: PathBuf,
-    /// The host PID of its executor, if it has a private network.
+    /// The host PID of its executor, if it has a private network or its own image.
     pub(crate) executor: Option<i32>,
 }
 
@@ -64,6 +66,7 @@ impl ExposedTasks {
             targets: order.runtime.job_targets(),
             uid: order.identity.uid,
             is_private: order.runtime.has_private_network(),
+            has_own_image: order.container.has_image() && !order.container.is_docker(),
             directory: directory.path().to_owned(),
             ..ExposedTask::default()
         };
@@ -74,7 +77,7 @@ impl ExposedTasks {
         self.0.0.lock().jobs.extend(job);
         let has_ports =
             !new.ports.is_empty() || !new.temporary_ports.is_empty() || !new.targets.is_empty();
-        if new.is_private || has_ports {
+        if new.is_private || new.has_own_image || has_ports {
             self.change(|tasks| tasks.insert(task.clone(), new).is_none());
         }
     }
@@ -130,7 +133,10 @@ impl ExposedTasks {
             let executor = executor.map(|(pid, _)| pid);
             let ipv6_ports = readiness::ipv6_ports(&directory.read_readiness_file());
             self.update(task, |it| {
-                (it.executor, it.ipv6_ports) = (executor.filter(|_| it.is_private), ipv6_ports)
+                (it.executor, it.ipv6_ports) = (
+                    executor.filter(|_| it.is_private || it.has_own_image),
+                    ipv6_ports,
+                )
             });
         }
     }

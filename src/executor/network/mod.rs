@@ -9,11 +9,13 @@
 //! The cluster's exposed ports are `localhost:PORT` inside too. An nftables rule diverts them to one transparent
 //! listener, from which the forwarder accepts. No socket is bound to those ports, so the task can still use them.
 
+mod keepalive;
 mod names;
 mod redirect;
 
+pub use keepalive::Keepalive;
 pub(crate) use names::configuration_files;
-pub use names::host_name;
+pub use names::{RESOLVER_FILE, host_name, update_resolver};
 pub use redirect::PrivateNetwork;
 
 use crate::os::{create_network_namespace, on_own_thread, set_ids, set_loopback_up};
@@ -73,10 +75,8 @@ impl TaskNetwork {
         let (owner, namespace) = create_network_namespace(HELPER_ID)?;
         let has_ipv6 = is_host_ipv6_only();
         let helper = StartingHelper::spawn(&owner, &namespace, cgroup, has_ipv6)?;
-        configure(&namespace)?;
-        let own_ports = order.ports.iter().map(|(_, port)| *port).collect();
-        let network = PrivateNetwork::create(namespace, own_ports, exposed, "")?;
-        network.save(Path::new("."))?;
+        let network = PrivateNetwork::create(namespace, order, exposed, "")?;
+        network.save(Path::new("."), has_ipv6)?;
         Ok(Self {
             _network: network,
             exit: helper.wait()?,
@@ -131,8 +131,7 @@ pub fn probe() -> io::Result<()> {
         |what| move |error| io::Error::other(format!("{error}; the kernel must provide {what}"));
     on_own_thread(|| {
         let (_, namespace) = create_network_namespace(HELPER_ID)?;
-        configure(&namespace)?;
-        let created = PrivateNetwork::create(namespace, BTreeSet::new(), &BTreeSet::new(), "");
+        let created = PrivateNetwork::create(namespace, &Order::default(), &BTreeSet::new(), "");
         created.map_err(needs("nft_tproxy and nft_socket"))?;
         let tun = unshare_mounts()
             .and_then(|()| provide_tun())

@@ -1,11 +1,19 @@
-//! The host name and name resolution in a private network.
+//! The host name and name resolution in an image.
 
 use super::NAME_SERVER;
+use super::redirect::NetworkRecord;
+use crate::paths;
+use aurora_base::missing::MissingOk;
 use aurora_protocol::order::Order;
-use std::fs;
+use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
+use std::fs::{self, File};
+use std::io::{self, Read};
 use std::net::IpAddr;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+/// Lists the name servers.
+pub const RESOLVER_FILE: &str = "/etc/resolv.conf";
 /// Maximum length of a DNS label.
 const LABEL_BYTES_MAX: usize = 63;
 
@@ -33,6 +41,37 @@ pub(crate) fn configuration_files(order: &Order, has_ipv6: bool) -> Vec<(&'stati
         (hosts_path, hosts(&read(hosts_path), &name, &real_names)),
         (name_path, format!("{name}\n")),
     ]
+}
+
+/// Derives a running task's [`RESOLVER_FILE`] from the host's again. Blocks.
+///
+/// # Errors
+///
+/// The task has edited its file, which is then kept. [`io::ErrorKind::NotFound`] if it has none to update.
+pub fn update_resolver(task_directory: &Path, of_host: &[u8]) -> io::Result<()> {
+    let record = task_directory.join(paths::RESOLVER);
+    let previous = fs::read(&record)?;
+    let wanted = match NetworkRecord::read(task_directory).missing_ok()? {
+        Some(network) => resolver(&String::from_utf8_lossy(of_host), network.has_ipv6).into(),
+        None => of_host.to_vec(),
+    };
+    if wanted == previous {
+        return Ok(());
+    }
+    // The task's mount may be read-only. An overlay caches names but no contents, so the file is changed in place.
+    let layer = File::open(task_directory.join(paths::LAYER))?;
+    let flags = OFlags::RDWR | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let (path, resolve) = (format!("upper{RESOLVER_FILE}"), ResolveFlags::NO_SYMLINKS);
+    let file = File::from(openat2(layer, path, flags, Mode::empty(), resolve)?);
+    let mut current = Vec::new();
+    let limit = previous.len().max(wanted.len()) as u64 + 1;
+    (&file).take(limit).read_to_end(&mut current)?;
+    if current != previous && current != wanted {
+        return Err(io::Error::other("the task has edited it"));
+    }
+    file.write_all_at(&wanted, 0)?;
+    file.set_len(wanted.len() as u64)?;
+    fs::write(record, wanted)
 }
 
 /// Replaces the name servers that the task cannot reach with the helper's relay.

@@ -1,9 +1,10 @@
-//! Diverts the cluster's exposed ports in a private network to the forwarder.
+//! Diverts the cluster's exposed ports in a private network to the forwarder, and blocks outbound traffic.
 
 use crate::os::on_own_thread;
 use crate::paths;
 use aurora_base::missing::MissingOk;
-use aurora_forwarder::nft;
+use aurora_forwarder::{host_addresses, nft};
+use aurora_model::BlockedTraffic;
 use aurora_protocol::order::Order;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrStorage};
 use nix::sys::socket::{bind, setsockopt, socket, sockopt};
@@ -24,6 +25,13 @@ const BACKLOG: i32 = 4_096;
 const CLOSE_BRIDGE: &str = "table inet aurora {
     chain inbound { type filter hook input priority filter; iif != lo ct state new drop; }
 }\n";
+/// Alibaba Cloud, and AWS and Google Cloud over IPv6, serve credentials outside the link-local ranges.
+const LINK_LOCAL: [&str; 2] = [
+    "ip daddr { 169.254.0.0/16, 100.100.100.200 }",
+    "ip6 daddr { fe80::/10, fd00:ec2::254, fd20:ce::254 }",
+];
+/// The host receives its own multicast datagrams.
+const MULTICAST: [&str; 2] = ["ip daddr 224.0.0.0/4", "ip6 daddr ff00::/8"];
 
 /// The network namespace of a running task.
 #[derive(Debug)]
@@ -33,72 +41,87 @@ pub struct PrivateNetwork {
     /// one that the task connected to.
     pub listener: TcpListener,
     own_ports: BTreeSet<u16>,
-    /// The diverted ports, if they are known.
-    diverted: Option<BTreeSet<u16>>,
-    /// The file with the ports that the executor has diverted. It is removed before they change.
-    initial_ports: PathBuf,
+    pub blocked: BlockedTraffic,
+    /// The [variable rules](Self::variable_rules), if they are known.
+    installed: Option<String>,
+    /// The file with those that the executor has installed. It is removed before they change.
+    initial_rules: PathBuf,
 }
 
 /// Lets the agent copy the executor's descriptors.
 #[derive(Serialize, Deserialize)]
-struct NetworkRecord {
-    namespace: RawFd,
+pub(super) struct NetworkRecord {
+    pub(super) namespace: RawFd,
     listener: RawFd,
     /// Identifies the listener, because PIDs are reused.
     inode: u64,
     own_ports: BTreeSet<u16>,
+    #[serde(default)]
+    pub(super) has_ipv6: bool,
+}
+
+impl NetworkRecord {
+    pub(super) fn read(task_directory: &Path) -> io::Result<Self> {
+        let bytes = fs::read(task_directory.join(paths::NETWORK))?;
+        Ok(serde_json::from_slice(&bytes)?)
+    }
 }
 
 impl PrivateNetwork {
-    /// Creates the listener and the rules. This thread must be in `namespace`.
+    /// Creates the listener and the rules. Moves this thread from the host's network into `namespace`.
     pub(super) fn create(
         namespace: File,
-        own_ports: BTreeSet<u16>,
+        order: &Order,
         exposed: &BTreeSet<u16>,
         more_rules: &str,
     ) -> io::Result<Self> {
+        let addresses = host_addresses();
+        super::configure(&namespace)?;
         let listener = listen(Ipv6Addr::UNSPECIFIED.into());
         let listener = listener.or_else(|_| listen(Ipv4Addr::UNSPECIFIED.into()))?;
-        let diverted = exposed - &own_ports;
         let rules = rules(listener.local_addr()?.is_ipv6());
-        nft::run(&(rules + more_rules + &replace_ports(&diverted)))?;
-        Ok(Self {
+        let mut new = Self {
             namespace,
             listener,
-            own_ports,
-            diverted: Some(diverted),
-            initial_ports: paths::NETWORK_PORTS.into(),
-        })
+            own_ports: order.ports.iter().map(|(_, port)| *port).collect(),
+            blocked: order.runtime.blocked,
+            installed: None,
+            initial_rules: paths::NETWORK_RULES.into(),
+        };
+        let variable = new.variable_rules(exposed, &addresses);
+        nft::run(&(rules + more_rules + &variable))?;
+        new.installed = Some(variable);
+        Ok(new)
     }
 
     /// Records the network in the task directory.
-    pub(super) fn save(&self, directory: &Path) -> io::Result<()> {
+    pub(super) fn save(&self, directory: &Path, has_ipv6: bool) -> io::Result<()> {
         let record = NetworkRecord {
             namespace: self.namespace.as_raw_fd(),
             listener: self.listener.as_raw_fd(),
             inode: rustix::fs::fstat(&self.listener)?.st_ino,
             own_ports: self.own_ports.clone(),
+            has_ipv6,
         };
-        let ports = serde_json::to_vec(&self.diverted)?;
-        fs::write(directory.join(paths::NETWORK_PORTS), ports)?;
+        let rules = self.installed.as_deref().unwrap_or_default();
+        fs::write(directory.join(paths::NETWORK_RULES), rules)?;
         fs::write(directory.join(paths::NETWORK), serde_json::to_vec(&record)?)
     }
 
     /// Sets up the network that an engine has created, for which the executor in its container lacks the privileges.
     /// Every agent repeats that, and its listener replaces the previous one.
-    fn of_engine(directory: &Path, pid: i32, exposed: &BTreeSet<u16>) -> io::Result<Self> {
-        let order = Order::decode(&fs::read(directory.join(paths::ORDER))?);
-        let ports = order.map_err(io::Error::other)?.ports;
-        let own_ports = ports.iter().map(|(_, port)| *port).collect();
+    fn of_engine(
+        directory: &Path,
+        order: &Order,
+        pid: i32,
+        exposed: &BTreeSet<u16>,
+    ) -> io::Result<Self> {
         let namespace = File::open(format!("/proc/{pid}/ns/net"))?;
         if namespace.metadata()?.ino() == fs::metadata("/proc/thread-self/ns/net")?.ino() {
             return Err(io::Error::other("its container has the host's network"));
         }
-        let mut network = on_own_thread(|| {
-            super::configure(&namespace)?;
-            Self::create(namespace, own_ports, exposed, CLOSE_BRIDGE)
-        })?;
-        network.initial_ports = directory.join(paths::NETWORK_PORTS);
+        let mut network = on_own_thread(|| Self::create(namespace, order, exposed, CLOSE_BRIDGE))?;
+        network.initial_rules = directory.join(paths::NETWORK_RULES);
         fs::write(directory.join(paths::NETWORK), "")?;
         Ok(network)
     }
@@ -113,11 +136,12 @@ impl PrivateNetwork {
         executor_host_pid: i32,
         exposed: &BTreeSet<u16>,
     ) -> io::Result<Self> {
+        let order = Order::decode(&fs::read(task_directory.join(paths::ORDER))?);
+        let order = order.map_err(io::Error::other)?;
         if task_directory.join(paths::ENGINE).exists() {
-            return Self::of_engine(task_directory, executor_host_pid, exposed);
+            return Self::of_engine(task_directory, &order, executor_host_pid, exposed);
         }
-        let record = fs::read(task_directory.join(paths::NETWORK))?;
-        let record: NetworkRecord = serde_json::from_slice(&record)?;
+        let record = NetworkRecord::read(task_directory)?;
         let executor = Pid::from_raw(executor_host_pid).ok_or(io::ErrorKind::InvalidInput)?;
         let executor = pidfd_open(executor, PidfdFlags::empty())?;
         let copy = |fd| pidfd_getfd(&executor, fd, PidfdGetfdFlags::empty());
@@ -125,34 +149,43 @@ impl PrivateNetwork {
         if rustix::fs::fstat(&listener)?.st_ino != record.inode {
             return Err(io::Error::other("the task's executor has exited"));
         }
-        let initial_ports = task_directory.join(paths::NETWORK_PORTS);
-        let diverted = fs::read(&initial_ports).unwrap_or_default();
+        let initial_rules = task_directory.join(paths::NETWORK_RULES);
         Ok(Self {
             namespace: copy(record.namespace)?.into(),
             listener: listener.into(),
             own_ports: record.own_ports,
-            diverted: serde_json::from_slice(&diverted).ok(),
-            initial_ports,
+            blocked: order.runtime.blocked,
+            installed: fs::read_to_string(&initial_rules).ok(),
+            initial_rules,
         })
     }
 
-    /// Diverts these ports to the listener, except the task's own. Blocks if they have changed.
+    /// Adapts the rules to the cluster's ports and the host's addresses. Blocks if that changes them.
     ///
     /// # Errors
     ///
     /// `nft` has failed. The next call runs it again.
-    pub fn redirect(&mut self, exposed: &BTreeSet<u16>) -> io::Result<()> {
-        let ports = exposed - &self.own_ports;
-        if self.diverted.as_ref() == Some(&ports) {
+    pub fn update(&mut self, exposed: &BTreeSet<u16>, addresses: &[IpAddr]) -> io::Result<()> {
+        let rules = self.variable_rules(exposed, addresses);
+        if self.installed.as_ref() == Some(&rules) {
             return Ok(());
         }
         // ORDER: first, so that the next agent does not rely on it.
-        fs::remove_file(&self.initial_ports).missing_ok()?;
-        self.diverted = None;
-        let run = || super::enter(&self.namespace).and_then(|()| nft::run(&replace_ports(&ports)));
+        fs::remove_file(&self.initial_rules).missing_ok()?;
+        self.installed = None;
+        let run = || super::enter(&self.namespace).and_then(|()| nft::run(&rules));
         on_own_thread(run)?;
-        self.diverted = Some(ports);
+        self.installed = Some(rules);
         Ok(())
+    }
+
+    /// Diverts the `exposed` ports to the listener, except the task's own, and blocks what the job does not allow.
+    fn variable_rules(&self, exposed: &BTreeSet<u16>, addresses: &[IpAddr]) -> String {
+        let mut rules = replace_ports(&(exposed - &self.own_ports));
+        if !self.blocked.is_empty() {
+            rules += &blocking_rules(self.blocked, exposed, addresses);
+        }
+        rules
     }
 }
 
@@ -208,6 +241,45 @@ fn rules(has_ipv6: bool) -> String {
     )
 }
 
+/// The host's firewall cannot tell the helper from a local program, so all of the host's `addresses` are blocked here.
+fn blocking_rules(
+    blocked: BlockedTraffic,
+    exposed: &BTreeSet<u16>,
+    addresses: &[IpAddr],
+) -> String {
+    let refuse = |destination: &str| format!("{destination} goto refuse\n");
+    let mut rules = String::new();
+    if blocked.link_local {
+        rules.extend(LINK_LOCAL.map(refuse));
+    }
+    if blocked.host {
+        if !exposed.is_empty() {
+            rules += &format!("tcp dport {{ {} }} accept\n", nft::list(exposed));
+        }
+        rules.extend(MULTICAST.map(refuse));
+        for (family, is_ipv4) in [("ip", true), ("ip6", false)] {
+            let own = BTreeSet::from_iter(addresses.iter().filter(|it| it.is_ipv4() == is_ipv4));
+            if !own.is_empty() {
+                rules += &refuse(&format!("{family} daddr {{ {} }}", nft::list(own)));
+            }
+        }
+    }
+    format!(
+        "table inet blocked
+        delete table inet blocked
+        table inet blocked {{
+            chain refuse {{ meta l4proto tcp reject with tcp reset; drop; }}
+            chain outbound {{
+                type filter hook output priority filter
+                oif lo accept
+                icmpv6 type {{ nd-router-solicit, nd-neighbor-solicit, nd-neighbor-advert }} accept
+                meta l4proto {{ tcp, udp }} th dport 53 accept
+                {rules}
+            }}
+        }}\n"
+    )
+}
+
 fn replace_ports(ports: &BTreeSet<u16>) -> String {
     let add = |port| format!("add element inet aurora exposed {{ {port} }}\n");
     let additions: String = ports.iter().map(add).collect();
@@ -226,15 +298,19 @@ mod tests {
             return;
         }
         let (_, namespace) = crate::os::create_network_namespace(1).unwrap();
-        super::super::configure(&namespace).unwrap();
-        let (own, exposed) = (BTreeSet::from([80]), BTreeSet::from([80, 5432]));
-        let created = PrivateNetwork::create(namespace, own, &exposed, "").unwrap();
+        let order = Order {
+            ports: vec![("http".to_owned(), 80)],
+            ..Order::default()
+        };
+        let exposed = BTreeSet::from([80, 5432]);
+        let created = PrivateNetwork::create(namespace, &order, &exposed, "").unwrap();
         let directory = temp_dir("network");
-        created.save(directory.path()).unwrap();
+        created.save(directory.path(), false).unwrap();
+        fs::write(directory.path().join(paths::ORDER), order.encode()).unwrap();
         let open =
             || PrivateNetwork::open(directory.path(), std::process::id().cast_signed(), &exposed);
         let mut network = open().unwrap();
-        assert_eq!(network.diverted, Some(BTreeSet::from([5432])));
+        assert_eq!(network.installed, created.installed);
         let connect = |port: u16| TcpStream::connect(("127.0.0.1", port));
         assert!(connect(80).is_err() && connect(6379).is_err());
 
@@ -246,8 +322,8 @@ mod tests {
         let _client = connect(5432).unwrap();
         drop((own_listener.accept().unwrap(), own_listener));
 
-        network.redirect(&BTreeSet::from([80, 6379])).unwrap();
+        network.update(&BTreeSet::from([80, 6379]), &[]).unwrap();
         assert!(connect(80).is_err() && connect(6379).is_ok());
-        assert_eq!(open().unwrap().diverted, None);
+        assert_eq!(open().unwrap().installed, None);
     }
 }

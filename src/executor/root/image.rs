@@ -8,6 +8,7 @@ use super::{add_user, attach, create_as_root, image_root, named, take};
 use crate::confined::Root;
 use crate::confined::acl::{self, Access};
 use crate::isolation::{IdRange, UserNamespace};
+use crate::network::RESOLVER_FILE;
 use crate::os::Tree;
 use crate::{image_user, paths};
 use aurora_protocol::order::Identity;
@@ -21,7 +22,7 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::Path;
 
 /// The host's configuration of name resolution.
-pub(crate) const NETWORK_FILES: [&str; 3] = ["/etc/resolv.conf", "/etc/hosts", "/etc/hostname"];
+pub(crate) const NETWORK_FILES: [&str; 3] = [RESOLVER_FILE, "/etc/hosts", "/etc/hostname"];
 
 /// The namespaces of an image that runs as built.
 pub(super) struct IdMapping {
@@ -38,6 +39,7 @@ pub(super) fn root_flags(ids: Option<IdRange>) -> MsFlags {
 /// A file of the host in the image.
 enum NetworkFile {
     /// For an image that runs as built, whose entrypoint may edit it as under Docker, and for a private network.
+    /// Also for the name servers, which the agent updates: a mount would keep a file that the host has replaced.
     Copy(Vec<u8>),
     Mount(Tree),
 }
@@ -53,7 +55,7 @@ impl NetworkFile {
         }
         let paths = NETWORK_FILES.into_iter().map(Path::new);
         let take = |path| {
-            let file = if is_copied {
+            let file = if is_copied || path == Path::new(RESOLVER_FILE) {
                 Self::Copy(fs::read(path).map_err(named(path))?)
             } else {
                 Self::Mount(take(path)?.restrict(true)?)
@@ -61,6 +63,14 @@ impl NetworkFile {
             Ok((path, file))
         };
         paths.filter(|it| it.is_file()).map(take).collect()
+    }
+
+    /// Lets the agent tell later whether the task has edited its name servers.
+    fn record_resolver(files: &[(&Path, Self)]) -> io::Result<()> {
+        match files.iter().find(|it| it.0 == Path::new(RESOLVER_FILE)) {
+            Some((_, Self::Copy(bytes))) => fs::write(paths::RESOLVER, bytes),
+            Some((_, Self::Mount(_))) | None => Ok(()),
+        }
     }
 
     fn put(self, path: &Path) -> io::Result<()> {
@@ -87,6 +97,7 @@ impl ImageSpec {
         let sandbox = task.join(paths::SANDBOX);
         let task_tree = take(&task)?.restrict(false)?;
         let network_files = NetworkFile::take_all(network_files, ids.is_some())?;
+        NetworkFile::record_resolver(&network_files)?;
         let devices = Devices::take()?;
         let file = ids.map(IdRange::create_namespace).transpose()?;
         self.mount(&task.join(paths::LAYER), ids.zip(file.as_ref()), "")?;
