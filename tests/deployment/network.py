@@ -93,6 +93,13 @@ def check_ports(cluster, expected):
         assert responding_ports(host) - {EDGE_PORT} == expected, (host.name, responding_ports(host))
 
 
+def check_discovered_target(cluster):
+    """Prometheus can scrape a task port from any host. check_ports shows that it is closed to other machines."""
+    for host in cluster.hosts:
+        [group] = json.loads(host.run("curl -fsSL localhost:8081/http_sd/shop/prod/everywhere"))
+        assert host.run(f"curl -fsS {group['targets'][0]}/name") == "everywhere"
+
+
 def check_encryption(cluster):
     one, two, _ = cluster.hosts
     with capture(two) as packets:
@@ -145,6 +152,7 @@ def check_update(cluster):
 def check_all(cluster, expected_ports):
     check_ports(cluster, expected_ports)
     check_encryption(cluster)
+    check_discovered_target(cluster)
     check_password(cluster)
     check_outbound(cluster)
     check_update(cluster)
@@ -172,7 +180,7 @@ def ports_are_closed_again_after_a_flush_of_the_rules(cluster):
 def traffic_continues_without_agents(cluster):
     with load(cluster, has_orders=False):
         for host in cluster.hosts:
-            host.run("systemctl stop aurora-agent")
+            host.run("systemctl stop aurora-agent; nft flush ruleset")
         check_ports(cluster, DAEMON_PORTS - {1338} | PUBLIC_PORTS)
         check_encryption(cluster)
         for host in cluster.hosts:

@@ -41,11 +41,11 @@ fn enter_new_network() -> Option<()> {
 }
 
 /// An agent in its own mount namespace.
-struct Agent(Child);
+pub(super) struct Agent(pub(super) Child);
 
 impl Agent {
     /// `script` prepares the mounts in the world's directory.
-    fn start(world: &World, script: &str) -> Self {
+    pub(super) fn start(world: &World, script: &str) -> Self {
         let script = format!("cd {} && {script} && exec \"$@\"", world.dir.display());
         let words = ["--mount", "sh", "-c", &script, "sh", AURORA].map(str::to_owned);
         let args = [words.to_vec(), world.agent_args()].concat();
@@ -60,15 +60,18 @@ impl Drop for Agent {
     }
 }
 
-fn start_scheduler(name: &str) -> World {
+pub(super) fn start_scheduler(name: &str) -> World {
     let mut world = World::new(name);
-    world.flags = vec!["-allow_privileged_ports=nobody:443".to_owned()];
+    world.flags = vec![
+        "-allow_privileged_ports=nobody:443".to_owned(),
+        "-allowed_container_types=DOCKER,MESOS".to_owned(),
+    ];
     world.start_scheduler();
     world.wait_for_leader();
     world
 }
 
-fn create(world: &World, name: &str, fields: &str) {
+pub(super) fn create(world: &World, name: &str, fields: &str) {
     let job = format!(
         "Job(cluster='local', role='nobody', environment='devel', name='{name}', {fields})"
     );
@@ -77,13 +80,13 @@ fn create(world: &World, name: &str, fields: &str) {
 }
 
 #[track_caller]
-fn wait_for_status(world: &World, name: &str, expected: &str) {
+pub(super) fn wait_for_status(world: &World, name: &str, expected: &str) {
     wait(expected, || {
         text(&world.client(&["job", "status", &key(name)])).contains(expected)
     });
 }
 
-fn wait_for_exec(world: &World, name: &str) {
+pub(super) fn wait_for_exec(world: &World, name: &str) {
     let instance = format!("{}/0", key(name));
     wait("the agent", || {
         let output = world.client(&["task", "exec", &instance, "--", "true"]);
@@ -109,17 +112,17 @@ fn serve_dns() {
 }
 
 /// Answers every connection to a port of the host with the client's address.
-fn serve_client_addresses(port: u16) {
-    let listener = TcpListener::bind(("0.0.0.0", port)).unwrap();
+pub(super) fn serve_client_addresses(port: u16) {
+    let listener = TcpListener::bind(("::", port)).unwrap();
     std::thread::spawn(move || {
         while let Ok((mut stream, client)) = listener.accept() {
-            writeln!(stream, "{}", client.ip()).unwrap();
+            writeln!(stream, "{}", client.ip().to_canonical()).unwrap();
         }
     });
 }
 
 /// The helper processes in this thread's network.
-fn helpers() -> Vec<Pid> {
+pub(super) fn helpers() -> Vec<Pid> {
     let own = fs::read_link("/proc/thread-self/ns/net").ok();
     let all = aurora_executor::os::proc::all().unwrap().into_iter();
     let is_helper = |pid: &i32| {

@@ -2,7 +2,7 @@
 
 use aurora_harness::releases;
 use aurora_harness::world::{
-    World, client_program, create_shared_dir, free_ports, processes_below, role, text, wait,
+    AURORA, World, client_program, create_shared_dir, free_ports, processes_below, role, text, wait,
 };
 use aurora_testkit::{require_program, require_root};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
@@ -10,11 +10,12 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::os::fd::{AsFd, AsRawFd};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-const HOST_V4: &str = "192.0.2.1";
-const HOST_V6: &str = "2001:db8::1";
+pub(crate) const HOST_V4: &str = "192.0.2.1";
+pub(crate) const HOST_V6: &str = "2001:db8::1";
 
 /// Listens on loopback only, and responds with the client's address. Closes the connection after `/close`.
 const SERVER: &str = r"
@@ -30,13 +31,13 @@ for port in sys.argv[1:]:
     threading.Thread(target=http.server.ThreadingHTTPServer(('127.0.0.1', int(port)), Handler).serve_forever).start()
 ";
 
-fn shell(script: &str) {
+pub(crate) fn shell(script: &str) {
     let output = Command::new("sh").args(["-ec", script]).output().unwrap();
     assert!(output.status.success(), "{script}: {}", text(&output));
 }
 
 /// The network namespace of one machine.
-struct Machine(File);
+pub(crate) struct Machine(File);
 
 impl Machine {
     fn new() -> Self {
@@ -56,7 +57,7 @@ impl Machine {
         move_into_link_name_space(self.0.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
     }
 
-    fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+    pub(crate) fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         let entered = || {
             self.enter();
             work()
@@ -65,7 +66,7 @@ impl Machine {
     }
 
     /// Moves the test's thread to a new host, and returns another machine on its network.
-    fn next_to_new_host() -> Option<Self> {
+    pub(crate) fn next_to_new_host() -> Option<Self> {
         if !require_root() {
             return None;
         }
@@ -279,6 +280,78 @@ fn accepts(other: &Machine, port: u16) -> [bool; 2] {
 fn succeed(world: &World, args: &[&str]) {
     let output = world.client(args);
     assert!(output.status.success(), "{}", text(&output));
+}
+
+/// Deploys a server whose task port is 7000.
+fn deploy_with_target(world: &World) {
+    let file = world.path("job.aurora");
+    let job = format!(
+        "jobs = [Service(role='{}', name='web', command='exec python3 -m http.server -b :: 7000',
+  update_config=UpdateConfig(watch_secs=0), expose=Expose('http', 8000, target=7000))]",
+        role()
+    );
+    fs::write(&file, job).unwrap();
+    succeed(world, &["deploy", "--yes", file.to_str().unwrap()]);
+}
+
+#[test]
+fn port_stays_closed_after_a_flush_without_an_agent() {
+    let Some((mut world, other)) = closing_cluster("flushed-rules") else {
+        return;
+    };
+    deploy_with_target(&world);
+    world.kill_agent();
+    // An administrator can still save and load the host's rules.
+    shell("saved=$(nft list ruleset); nft flush ruleset; echo \"$saved\" | nft -f -");
+    shell("nft flush ruleset");
+    assert_eq!(accepts(&other, 7000), [false; 2]);
+    connect(HOST_V4, 7000);
+
+    world.start_agent();
+    succeed(&world, &["stop", "web"]);
+    wait("the removal of all rules", || {
+        let tables = Command::new("nft").args(["list", "tables"]).output();
+        tables.unwrap().stdout.is_empty()
+    });
+}
+
+#[test]
+fn task_port_opens_to_a_machine_that_joins_the_cluster() {
+    let Some((mut world, other)) = closing_cluster("cluster-hosts") else {
+        return;
+    };
+    world.kill_scheduler();
+    let args = world.scheduler_args().into_iter();
+    world.start_scheduler_as(Vec::from_iter(
+        args.map(|it| it.replace("-ip=127.0.0.1", "-ip=0.0.0.0")),
+    ));
+    world.wait_for_leader();
+    deploy_with_target(&world);
+    assert_eq!(accepts(&other, 7000), [false; 2]);
+
+    let args = world
+        .agent_args()
+        .into_iter()
+        .map(|it| match it.split_once('=') {
+            Some(("-hostname", _)) => "-hostname=other.invalid".to_owned(),
+            Some(("-scheduler", _)) => it.replace("127.0.0.1", HOST_V4),
+            Some(("-work_dir", _)) => format!("{it}-other"),
+            _ => it,
+        });
+    let args = Vec::from_iter(args);
+    let host = Machine(File::open("/proc/thread-self/ns/net").unwrap());
+    other.enter();
+    let mut agent = world.spawn(Path::new(AURORA), "other-agent", &args);
+    host.enter();
+    // The cluster does not know its IPv6 address.
+    wait("the port to open", || {
+        accepts(&other, 7000) == [true, false]
+    });
+    agent.kill().unwrap();
+    agent.wait().unwrap();
+    world.kill_agent();
+    shell("nft flush ruleset");
+    assert_eq!(accepts(&other, 7000), [true, false]);
 }
 
 #[test]
