@@ -412,6 +412,19 @@ fi
 - A host that is lost during a guarded update no longer rolls it back
 - A job with a writable host volume no longer overlaps by default
 - A drain stops per-host jobs last
+- In edition 2, a build has steps and runs on one host. Every task gets the whole result, writable and at the same
+  path. aurora deploy has --rebuild
+- aurora init writes builds for pip, uv, npm, pnpm, Yarn, Bundler, Composer and Go
+- Builds and runs appear as tasks of their job, and end with it. aurora stop exits with 4 while another job still uses
+  the data
+- In edition 2, a task without an image sees only the system, its own files and its paths. -require_isolation enforces
+  that
+- In edition 2, an image reaches neither its host nor link-local addresses, unless network_allow lists them
+- TCP keepalive and a changed name server take effect in running images
+- Secret files of an image that starts as root are readable by all its users. A private key for ssh needs chmod 600
+- Closed task ports survive a flush of the rules, and are open to the cluster's hosts
+- Clients escape newlines in text from jobs
+- A large upload waits for a starting scheduler
 - Feature level 7
 
 * Sat Dec 26 2026 The Aurora developers <aurora@aurora.invalid> - 0.6.0-1
