@@ -40,8 +40,8 @@ impl Api {
             return None;
         }
         let note = if self.access.is_open() {
-            "this scheduler has no access control, so even an isolated task can deploy jobs; -protected_mode=true, \
-             the default of the packages, prevents that"
+            "this scheduler has no access control, so even an isolated task can deploy jobs; the packages prevent \
+             that with -protected_mode=true"
         } else if task.job.role() == "root" {
             "even an isolated task of root can read the passwords and keys in /etc; use another role"
         } else {

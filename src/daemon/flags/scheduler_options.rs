@@ -595,7 +595,7 @@ fn isolation_policy(
 ) -> Result<IsolationPolicy, Failure> {
     let [roles, paths] =
         ["require_isolation", "allow_paths"].map(|it| Vec::from_iter(flags.list(it)));
-    IsolationPolicy::new(&roles, &paths, parameters.to_vec()).map_err(Failure::new)
+    IsolationPolicy::new(&roles, &paths, parameters.to_vec()).map_err(|it| Failure::new(it.message))
 }
 
 #[cfg(test)]

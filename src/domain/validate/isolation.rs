@@ -27,7 +27,7 @@ impl IsolationPolicy {
         roles: &[&str],
         paths: &[&str],
         docker_parameters: Vec<DockerParameter>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Invalid> {
         let mut policy = Self {
             docker_parameters,
             ..Self::default()
@@ -36,7 +36,7 @@ impl IsolationPolicy {
         for role in roles {
             // As a role, `true` would silently require nothing.
             if !is_role(role) || ["true", "false"].contains(role) {
-                return Err(format!(
+                return reject(format!(
                     "-require_isolation: expected roles, or * for all, got {}",
                     quoted(role)
                 ));
@@ -49,7 +49,7 @@ impl IsolationPolicy {
                     policy.paths.push((role.to_owned(), path.to_owned()))
                 }
                 _ => {
-                    return Err(format!(
+                    return reject(format!(
                         "-allow_paths: expected ROLE:/PATH or *:/PATH, got {}",
                         quoted(item)
                     ));

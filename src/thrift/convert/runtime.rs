@@ -45,14 +45,6 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
                 .transpose()?,
         })
     });
-    let image_process = wire.image_process.as_ref().map(|it| model::ImageProcess {
-        entrypoint: (it.has_entrypoint || !it.entrypoint.is_empty()).then(|| it.entrypoint.clone()),
-        command: it.command.clone(),
-        user: it.user.clone(),
-        workdir: it.workdir.clone(),
-        stop_signal: it.stop_signal.clone(),
-        init: it.init,
-    });
     Ok(model::RuntimeConfig {
         env: wire.env.clone(),
         secrets: secrets.collect::<Converted<_>>()?,
@@ -61,7 +53,7 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
         expose: expose.collect::<Converted<_>>()?,
         timeout_secs: number(wire.timeout_secs, "timeout_secs")?,
         has_stop_signal: wire.has_stop_signal,
-        image_process,
+        image_process: wire.image_process.as_ref().map(image_process),
         stop_timeout_secs: number(wire.stop_timeout_secs.unwrap_or(0), "stop_timeout_secs")?,
         network: wire.network.as_deref().map(network).transpose()?,
         is_per_host: wire.is_per_host == Some(true),
@@ -82,6 +74,18 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
             targets: Vec::new(),
         }),
     })
+}
+
+fn image_process(wire: &api::ImageProcess) -> model::ImageProcess {
+    model::ImageProcess {
+        entrypoint: (wire.has_entrypoint || !wire.entrypoint.is_empty())
+            .then(|| wire.entrypoint.clone()),
+        command: wire.command.clone(),
+        user: wire.user.clone(),
+        workdir: wire.workdir.clone(),
+        stop_signal: wire.stop_signal.clone(),
+        init: wire.init,
+    }
 }
 
 fn secret(wire: &api::SecretVariable) -> Converted<model::SecretRef> {
