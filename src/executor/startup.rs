@@ -191,7 +191,7 @@ fn create_network(
     }
     let root = root.filter(|it| it.image.is_some());
     let root = root.ok_or("A private network needs an image.")?;
-    let network = TaskNetwork::create(order, &root.exposed_ports, cgroup);
+    let network = TaskNetwork::create(order, &root.exposed, cgroup);
     let network = network.map_err(|error| format!("Cannot set up the task's network: {error}"))?;
     Ok(Some(network))
 }

@@ -3,7 +3,7 @@
 use super::firewall::ClosedPorts;
 use super::foreign_sockets::Owner;
 use crate::host::ExposedTask;
-use aurora_executor::network::PrivateNetwork;
+use aurora_executor::network::{ExposedPorts, PrivateNetwork};
 use aurora_forwarder::control::Backend;
 use aurora_forwarder::host_addresses;
 use aurora_model::TaskId;
@@ -109,7 +109,7 @@ impl Networks {
     }
 
     /// Opens the networks of new tasks, and makes these ports available in all. Returns whether that succeeded.
-    pub(super) async fn update(&mut self, tasks: &Tasks, exposed: BTreeSet<u16>) -> bool {
+    pub(super) async fn update(&mut self, tasks: &Tasks, exposed: ExposedPorts) -> bool {
         let running = tasks
             .iter()
             .filter(|(_, it)| it.is_private && !it.is_terminal)

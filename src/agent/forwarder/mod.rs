@@ -264,13 +264,14 @@ impl Supervisor {
         let targets = local::targets(tasks);
         let (routes, mut is_complete) =
             routes::resolve(table, &self.agent, &targets, &self.resolver);
-        let exposed: BTreeSet<u16> = routes.iter().map(|it| it.port).collect();
+        let public = table.routes.iter().filter(|it| it.exposed.is_public);
         let jobs = table
             .routes
             .iter()
             .map(|it| (it.exposed.port, it.job.clone()));
-        self.ports.set_exposed(jobs.collect());
-        is_complete &= self.networks.update(tasks, exposed).await;
+        self.ports
+            .set_exposed(jobs.collect(), public.map(|it| it.exposed.port).collect());
+        is_complete &= self.networks.update(tasks, self.ports.exposed()).await;
         is_complete &= self.adopt().await;
         // A local task with the same fixed port serves this host itself.
         let fixed = self.ports.fixed();
@@ -318,7 +319,8 @@ impl Supervisor {
             routes,
             targets,
             keys,
-            guard,
+            // A forwarder of 0.6.0, which stays active if the new one cannot start, would reject the message.
+            guard: guard.filter(|_| active == process::socket_name(&self.executable).ok()),
         };
         is_complete &= self.configure(table, &current, active).await;
         let (unreachable, mut retry_at) = self.reachability.update(&current.routes);

@@ -2,7 +2,7 @@
 
 use crate::host::{ExposedTask, ExposedTasks};
 use aurora_base::missing::MissingOk;
-use aurora_executor::network::{Keepalive, RESOLVER_FILE, update_resolver};
+use aurora_executor::network::{Keepalive, NetworkMembers, RESOLVER_FILE, update_resolver};
 use aurora_model::TaskId;
 use aurora_net::rt;
 use std::collections::BTreeMap;
@@ -16,18 +16,31 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 struct Image {
     /// The host's file when the task's was last updated.
     resolver: Vec<u8>,
+    has_failed: bool,
     keepalive: Option<Keepalive>,
 }
 
 impl Image {
-    fn update(&mut self, id: &TaskId, task: &ExposedTask, resolver: &[u8]) {
+    fn update(
+        &mut self,
+        id: &TaskId,
+        task: &ExposedTask,
+        resolver: &[u8],
+        members: &NetworkMembers,
+    ) {
         // The host's file is empty or missing while a program rewrites it.
         if !resolver.is_empty() && self.resolver != resolver {
-            resolver.clone_into(&mut self.resolver);
-            if let Err(error) = update_resolver(&task.directory, resolver).missing_ok() {
+            let updated = update_resolver(&task.directory, resolver).missing_ok();
+            if let Err(error) = &updated
+                && !self.has_failed
+            {
                 log::warn!(
                     "task {id}: cannot update its {RESOLVER_FILE}: {error}; restart the task if it cannot resolve names"
                 );
+            }
+            self.has_failed = updated.is_err();
+            if !self.has_failed {
+                resolver.clone_into(&mut self.resolver);
             }
         }
         if task.is_private && self.keepalive.is_none() {
@@ -35,7 +48,7 @@ impl Image {
             self.keepalive = task.executor.and_then(open);
         }
         if let Some(keepalive) = &mut self.keepalive {
-            keepalive.update();
+            keepalive.update(members);
         }
     }
 }
@@ -53,9 +66,10 @@ pub(super) async fn maintain(tasks: ExposedTasks) -> Infallible {
         } else {
             let updated = rt::unblock(move || {
                 let resolver = fs::read(RESOLVER_FILE).unwrap_or_default();
+                let members = NetworkMembers::default();
                 for (id, task) in &running {
                     let image = images.entry(id.clone()).or_default();
-                    image.update(id, task, &resolver);
+                    image.update(id, task, &resolver, &members);
                 }
                 images
             });

@@ -135,7 +135,7 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
         });
     }
     if order.runtime.has_private_network() {
-        root.exposed_ports = task.shared.ports.exposed();
+        root.exposed = task.shared.ports.exposed();
     }
     let Ok(text) = serde_json::to_vec(&root) else {
         return Some(Prepared::Failed(

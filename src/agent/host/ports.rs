@@ -7,6 +7,7 @@
 //! never probed after their check, so a probe cannot race with a task's own bind.
 
 use aurora_base::sync::Mutex;
+use aurora_executor::network::ExposedPorts;
 use aurora_model::{JobKey, PortRange, Ports, TaskId};
 use aurora_net::rt::{self, Notified, Notify};
 use aurora_protocol::order::Order;
@@ -40,6 +41,7 @@ pub struct PortMonitor {
     fixed_changed: Arc<Notify>,
     /// The cluster's exposed ports.
     exposed: Arc<Mutex<BTreeMap<u16, Exposure>>>,
+    public: Arc<Mutex<BTreeSet<u16>>>,
 }
 
 #[derive(Debug)]
@@ -135,7 +137,8 @@ impl PortMonitor {
     }
 
     /// Sets the exposed ports that new private networks start with.
-    pub(crate) fn set_exposed(&self, ports: BTreeMap<u16, JobKey>) {
+    pub(crate) fn set_exposed(&self, ports: BTreeMap<u16, JobKey>, public: BTreeSet<u16>) {
+        *self.public.lock() = public;
         let mut exposed = self.exposed.lock();
         exposed.retain(|port, it| ports.get(port) == Some(&it.job));
         for (port, job) in ports {
@@ -144,8 +147,12 @@ impl PortMonitor {
         }
     }
 
-    pub(crate) fn exposed(&self) -> BTreeSet<u16> {
-        self.exposed.lock().keys().copied().collect()
+    pub(crate) fn exposed(&self) -> ExposedPorts {
+        let public = self.public.lock().clone();
+        ExposedPorts {
+            all: self.exposed.lock().keys().copied().collect(),
+            public,
+        }
     }
 
     /// Makes the forwarder close the ports that another version of a task's job exposes, if the task may listen there
@@ -345,8 +352,12 @@ mod tests {
             ..Order::default()
         };
         for (next_owner, is_kept) in [("other", false), ("own", true)] {
-            let expose =
-                |name| monitor.set_exposed([(80, JobKey::new("r", "prod", name).unwrap())].into());
+            let expose = |name| {
+                monitor.set_exposed(
+                    [(80, JobKey::new("r", "prod", name).unwrap())].into(),
+                    BTreeSet::new(),
+                )
+            };
             expose("own");
             assert_eq!(monitor.take_back(&task, &order), [80]);
             expose(next_owner);

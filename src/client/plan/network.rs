@@ -11,8 +11,9 @@ use aurora_thrift::service::{NoArguments, Request};
 
 const SHARED: &str = "the image shares its host's network, where every local user and task is a loopback client, \
     whom many images trust. For a network of its own, set network='private'; network='host' removes this note";
-const UNBLOCKED: &str = "the image shares its host's network, so its connections to the host and to link-local \
-    addresses are not blocked. To block them, set network='private'; network='host' removes this note";
+const UNBLOCKED: &str = "the image shares its host's network, where every local user and task is a loopback client. \
+    Its own connections to the host and to link-local addresses are allowed. To block them, set network='private'; \
+    network='host' removes this note";
 const EDGE: &str = "in a private network, the instances see neither client addresses nor UDP. For those, set network='host'";
 const UNREACHABLE: &str = "Expose cannot reach a container with the Docker parameter network. Replace that with network='private'";
 const DIRECT: &str = "instances that connect to each other's host at this port bypass the forwarder, so that traffic \
@@ -41,6 +42,7 @@ pub(crate) fn annotate(step: &mut Step, wanted: &TaskConfig) {
     if runtime.image_process.is_some()
         && runtime.network.is_none()
         && network.is_none()
+        && runtime.blocked.is_none()
         && is_exposed
     {
         step.hints.push(SHARED.to_owned());

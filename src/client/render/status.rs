@@ -156,6 +156,10 @@ fn event(event: &TaskEvent, zone: &TimeZone, no_message: &str) -> String {
         .to_string();
     let status = event.status.map_or("None", |s| s.name());
     match &event.message {
+        // The scheduler puts the reason for a kill on a second line.
+        Some(message) if event.status == Some(ScheduleStatus::Killing) => {
+            format!("{at} {status}: {}", message.replacen('\n', " ", 1))
+        }
         Some(message) => format!("{at} {status}: {message}"),
         None => format!("{at} {status}{no_message}"),
     }

@@ -38,7 +38,7 @@ table! {
     backup_interval: Time = "1hrs", supported,
         "Minimum interval between backups, which are written with snapshots (-dlog_snapshot_interval)";
     close_task_ports: Bool = "false", supported,
-        "Close the task ports behind exposed ports to other machines; new package installations enable it";
+        "Close the task ports behind exposed ports to all but the cluster's hosts; new package installations enable it";
     cluster_name: Text = "", supported,
         "Name of the cluster, as shown to clients and in the web UI; required";
     cron_catch_up_window: Time = "15mins", supported,

@@ -9,6 +9,7 @@ use super::redirect::NetworkRecord;
 use aurora_forwarder::TcpInfo;
 use rustix::net::{connect_unspec, sockopt};
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
@@ -53,8 +54,11 @@ impl Keepalive {
         // The helper has inherited this descriptor.
         let link = format!("fd/{}", NetworkRecord::read(task_directory)?.namespace);
         let namespace = fs::read_link(format!("/proc/{executor_host_pid}/{link}"))?;
+        let holders = processes_by_link(&link)
+            .remove(&namespace)
+            .unwrap_or_default();
         let is_helper = |it: &Process| fs::metadata(&it.path).is_ok_and(|it| it.uid() == HELPER_ID);
-        let helper = Process::with_link(&link, &namespace).find(is_helper);
+        let helper = holders.iter().filter_map(Process::open).find(is_helper);
         Ok(Self {
             helper: helper.ok_or(io::ErrorKind::NotFound)?,
             namespace,
@@ -63,7 +67,7 @@ impl Keepalive {
     }
 
     /// Configures new connections, and resets those whose peer has stopped responding. Blocks.
-    pub fn update(&mut self) {
+    pub fn update(&mut self, members: &NetworkMembers) {
         let (mut sockets, mut of_task) = (BTreeMap::new(), None);
         for (fd, inode) in self.helper.sockets() {
             let mut state = self.sockets.get(&inode).copied();
@@ -75,7 +79,10 @@ impl Keepalive {
                         connect_unspec(&stream).unwrap_or_default();
                     }
                 } else {
-                    state = match of_task.get_or_insert_with(|| self.settings()).get(&peer) {
+                    state = match of_task
+                        .get_or_insert_with(|| self.settings(members))
+                        .get(&peer)
+                    {
                         Some(it) => it.apply(&stream).ok().map(|()| State::Probing(it.probes)),
                         None => Some(State::WithoutKeepalive),
                     };
@@ -87,9 +94,15 @@ impl Keepalive {
     }
 
     /// Returns the task's settings for each peer: those that probe first, if they differ.
-    fn settings(&self) -> BTreeMap<Peer, Settings> {
+    fn settings(&self, members: &NetworkMembers) -> BTreeMap<Peer, Settings> {
         let mut all = BTreeMap::new();
-        for process in Process::with_link("ns/net", &self.namespace) {
+        let members = members.0.get_or_init(|| processes_by_link("ns/net"));
+        for process in members
+            .get(&self.namespace)
+            .into_iter()
+            .flatten()
+            .filter_map(Process::open)
+        {
             for (fd, inode) in process.sockets() {
                 if let Some((stream, peer)) = process.connection(fd, inode)
                     && sockopt::socket_keepalive(&stream) == Ok(true)
@@ -102,6 +115,23 @@ impl Keepalive {
         }
         all
     }
+}
+
+/// The processes of each network. They are listed on demand, and once for all tasks.
+#[derive(Debug, Default)]
+pub struct NetworkMembers(OnceCell<BTreeMap<PathBuf, Vec<i32>>>);
+
+/// Groups the host's processes by the target of a link in their directories.
+fn processes_by_link(link: &str) -> BTreeMap<PathBuf, Vec<i32>> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
+        if let Ok(pid) = entry.file_name().to_string_lossy().parse()
+            && let Ok(target) = fs::read_link(entry.path().join(link))
+        {
+            all.entry(target).or_default().push(pid);
+        }
+    }
+    all
 }
 
 type Peer = (IpAddr, u16);
@@ -145,17 +175,11 @@ struct Process {
 }
 
 impl Process {
-    /// Returns the processes in whose directory `link` points to `target`.
-    fn with_link(link: &str, target: &Path) -> impl Iterator<Item = Self> {
-        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-        entries.filter_map(move |entry| {
-            let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
-            let path = entry.path();
-            fs::read_link(path.join(link))
-                .ok()
-                .filter(|it| it == target)?;
-            let pidfd = pidfd_open(pid, PidfdFlags::empty()).ok()?;
-            Some(Self { path, pidfd })
+    fn open(pid: &i32) -> Option<Self> {
+        let pidfd = pidfd_open(Pid::from_raw(*pid)?, PidfdFlags::empty()).ok()?;
+        Some(Self {
+            path: format!("/proc/{pid}").into(),
+            pidfd,
         })
     }
 

@@ -13,10 +13,10 @@ mod keepalive;
 mod names;
 mod redirect;
 
-pub use keepalive::Keepalive;
+pub use keepalive::{Keepalive, NetworkMembers};
 pub(crate) use names::configuration_files;
 pub use names::{RESOLVER_FILE, host_name, update_resolver};
-pub use redirect::PrivateNetwork;
+pub use redirect::{ExposedPorts, PrivateNetwork};
 
 use crate::os::{create_network_namespace, on_own_thread, set_ids, set_loopback_up};
 use crate::os::{spawn_helper, unshare_mounts};
@@ -30,7 +30,6 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl::set_no_new_privs;
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
-use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io::{self, PipeReader, PipeWriter, Read};
 use std::net::{SocketAddr, UdpSocket};
@@ -69,7 +68,7 @@ impl TaskNetwork {
     /// The task directory must be the working directory.
     pub(crate) fn create(
         order: &Order,
-        exposed: &BTreeSet<u16>,
+        exposed: &ExposedPorts,
         cgroup: Option<&Path>,
     ) -> io::Result<Self> {
         let (owner, namespace) = create_network_namespace(HELPER_ID)?;
@@ -131,7 +130,8 @@ pub fn probe() -> io::Result<()> {
         |what| move |error| io::Error::other(format!("{error}; the kernel must provide {what}"));
     on_own_thread(|| {
         let (_, namespace) = create_network_namespace(HELPER_ID)?;
-        let created = PrivateNetwork::create(namespace, &Order::default(), &BTreeSet::new(), "");
+        let created =
+            PrivateNetwork::create(namespace, &Order::default(), &ExposedPorts::default(), "");
         created.map_err(needs("nft_tproxy and nft_socket"))?;
         let tun = unshare_mounts()
             .and_then(|()| provide_tun())

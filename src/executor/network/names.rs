@@ -2,6 +2,7 @@
 
 use super::NAME_SERVER;
 use super::redirect::NetworkRecord;
+use crate::confined::Root;
 use crate::paths;
 use aurora_base::missing::MissingOk;
 use aurora_protocol::order::Order;
@@ -49,8 +50,10 @@ pub(crate) fn configuration_files(order: &Order, has_ipv6: bool) -> Vec<(&'stati
 ///
 /// The task has edited its file, which is then kept. [`io::ErrorKind::NotFound`] if it has none to update.
 pub fn update_resolver(task_directory: &Path, of_host: &[u8]) -> io::Result<()> {
-    let record = task_directory.join(paths::RESOLVER);
-    let previous = fs::read(&record)?;
+    // A task of root can change its directory.
+    let (directory, record) = (Root::beneath(task_directory)?, Path::new(paths::RESOLVER));
+    let mut previous = Vec::new();
+    directory.open_file(record)?.read_to_end(&mut previous)?;
     let wanted = match NetworkRecord::read(task_directory).missing_ok()? {
         Some(network) => resolver(&String::from_utf8_lossy(of_host), network.has_ipv6).into(),
         None => of_host.to_vec(),
@@ -59,10 +62,13 @@ pub fn update_resolver(task_directory: &Path, of_host: &[u8]) -> io::Result<()> 
         return Ok(());
     }
     // The task's mount may be read-only. An overlay caches names but no contents, so the file is changed in place.
-    let layer = File::open(task_directory.join(paths::LAYER))?;
+    let layer = directory.open(Path::new(paths::LAYER), OFlags::PATH)?;
     let flags = OFlags::RDWR | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let (path, resolve) = (format!("upper{RESOLVER_FILE}"), ResolveFlags::NO_SYMLINKS);
     let file = File::from(openat2(layer, path, flags, Mode::empty(), resolve)?);
+    if !file.metadata()?.is_file() {
+        return Err(io::Error::other("the task has replaced it"));
+    }
     let mut current = Vec::new();
     let limit = previous.len().max(wanted.len()) as u64 + 1;
     (&file).take(limit).read_to_end(&mut current)?;
@@ -71,7 +77,13 @@ pub fn update_resolver(task_directory: &Path, of_host: &[u8]) -> io::Result<()> 
     }
     file.write_all_at(&wanted, 0)?;
     file.set_len(wanted.len() as u64)?;
-    fs::write(record, wanted)
+    // A full disk must not leave the record empty.
+    let next = record.with_extension("next");
+    directory
+        .entry(&next)?
+        .create_file(0o600)?
+        .write_all_at(&wanted, 0)?;
+    fs::rename(task_directory.join(next), task_directory.join(record))
 }
 
 /// Replaces the name servers that the task cannot reach with the helper's relay.

@@ -33,6 +33,14 @@ const LINK_LOCAL: [&str; 2] = [
 /// The host receives its own multicast datagrams.
 const MULTICAST: [&str; 2] = ["ip daddr 224.0.0.0/4", "ip6 daddr ff00::/8"];
 
+/// The cluster's exposed ports.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExposedPorts {
+    pub all: BTreeSet<u16>,
+    /// At the host's addresses, the others may belong to any program.
+    pub public: BTreeSet<u16>,
+}
+
 /// The network namespace of a running task.
 #[derive(Debug)]
 pub struct PrivateNetwork {
@@ -72,7 +80,7 @@ impl PrivateNetwork {
     pub(super) fn create(
         namespace: File,
         order: &Order,
-        exposed: &BTreeSet<u16>,
+        exposed: &ExposedPorts,
         more_rules: &str,
     ) -> io::Result<Self> {
         let addresses = host_addresses();
@@ -114,7 +122,7 @@ impl PrivateNetwork {
         directory: &Path,
         order: &Order,
         pid: i32,
-        exposed: &BTreeSet<u16>,
+        exposed: &ExposedPorts,
     ) -> io::Result<Self> {
         let namespace = File::open(format!("/proc/{pid}/ns/net"))?;
         if namespace.metadata()?.ino() == fs::metadata("/proc/thread-self/ns/net")?.ino() {
@@ -134,7 +142,7 @@ impl PrivateNetwork {
     pub fn open(
         task_directory: &Path,
         executor_host_pid: i32,
-        exposed: &BTreeSet<u16>,
+        exposed: &ExposedPorts,
     ) -> io::Result<Self> {
         let order = Order::decode(&fs::read(task_directory.join(paths::ORDER))?);
         let order = order.map_err(io::Error::other)?;
@@ -165,7 +173,7 @@ impl PrivateNetwork {
     /// # Errors
     ///
     /// `nft` has failed. The next call runs it again.
-    pub fn update(&mut self, exposed: &BTreeSet<u16>, addresses: &[IpAddr]) -> io::Result<()> {
+    pub fn update(&mut self, exposed: &ExposedPorts, addresses: &[IpAddr]) -> io::Result<()> {
         let rules = self.variable_rules(exposed, addresses);
         if self.installed.as_ref() == Some(&rules) {
             return Ok(());
@@ -180,8 +188,8 @@ impl PrivateNetwork {
     }
 
     /// Diverts the `exposed` ports to the listener, except the task's own, and blocks what the job does not allow.
-    fn variable_rules(&self, exposed: &BTreeSet<u16>, addresses: &[IpAddr]) -> String {
-        let mut rules = replace_ports(&(exposed - &self.own_ports));
+    fn variable_rules(&self, exposed: &ExposedPorts, addresses: &[IpAddr]) -> String {
+        let mut rules = replace_ports(&(&exposed.all - &self.own_ports));
         if !self.blocked.is_empty() {
             rules += &blocking_rules(self.blocked, exposed, addresses);
         }
@@ -242,19 +250,15 @@ fn rules(has_ipv6: bool) -> String {
 }
 
 /// The host's firewall cannot tell the helper from a local program, so all of the host's `addresses` are blocked here.
-fn blocking_rules(
-    blocked: BlockedTraffic,
-    exposed: &BTreeSet<u16>,
-    addresses: &[IpAddr],
-) -> String {
+fn blocking_rules(blocked: BlockedTraffic, exposed: &ExposedPorts, addresses: &[IpAddr]) -> String {
     let refuse = |destination: &str| format!("{destination} goto refuse\n");
     let mut rules = String::new();
     if blocked.link_local {
         rules.extend(LINK_LOCAL.map(refuse));
     }
     if blocked.host {
-        if !exposed.is_empty() {
-            rules += &format!("tcp dport {{ {} }} accept\n", nft::list(exposed));
+        if !exposed.public.is_empty() {
+            rules += &format!("tcp dport {{ {} }} accept\n", nft::list(&exposed.public));
         }
         rules.extend(MULTICAST.map(refuse));
         for (family, is_ipv4) in [("ip", true), ("ip6", false)] {
@@ -302,7 +306,11 @@ mod tests {
             ports: vec![("http".to_owned(), 80)],
             ..Order::default()
         };
-        let exposed = BTreeSet::from([80, 5432]);
+        let ports = |port| ExposedPorts {
+            all: [80, port].into(),
+            ..ExposedPorts::default()
+        };
+        let exposed = ports(5432);
         let created = PrivateNetwork::create(namespace, &order, &exposed, "").unwrap();
         let directory = temp_dir("network");
         created.save(directory.path(), false).unwrap();
@@ -322,7 +330,7 @@ mod tests {
         let _client = connect(5432).unwrap();
         drop((own_listener.accept().unwrap(), own_listener));
 
-        network.update(&BTreeSet::from([80, 6379]), &[]).unwrap();
+        network.update(&ports(6379), &[]).unwrap();
         assert!(connect(80).is_err() && connect(6379).is_ok());
         assert_eq!(open().unwrap().installed, None);
     }

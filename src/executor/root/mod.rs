@@ -36,6 +36,7 @@ use super::confined::Root;
 use super::image::ImageConfig;
 use super::image_process::ImageProcessSpec;
 use super::isolation::{IdRange, UserNamespace};
+use super::network::ExposedPorts;
 use super::os::{Isolation, Tree, scope_abstract_sockets};
 use super::paths;
 use aurora_base::missing::MissingOk;
@@ -44,7 +45,6 @@ use nix::mount::{MsFlags, mount};
 use nix::sys::prctl::set_no_new_privs;
 use rustix::fs::{Mode, OFlags, open};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -69,7 +69,7 @@ pub struct RootSpec {
     pub ids: Option<IdRange>,
     /// The cluster's exposed ports, if the task has a private network.
     #[serde(default)]
-    pub exposed_ports: BTreeSet<u16>,
+    pub exposed: ExposedPorts,
     /// Present if the task has build steps. It has a file of its own, because a step gets it from another task.
     #[serde(skip)]
     pub sandbox: Option<SandboxLayers>,

@@ -9,6 +9,7 @@ use aurora_harness::engine::{self, Engine};
 use aurora_harness::world::{World, text, wait};
 use aurora_testkit::require_program;
 use std::fs;
+use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
@@ -74,8 +75,10 @@ fn host_and_link_local_addresses_are_blocked_unless_allowed() {
     );
     wait_for_status(&world, "engine", "RUNNING");
 
-    let server = "command=['busybox', 'nc', '-ll', '-p', '80', '-e', 'echo', 'db']";
-    let expose = "expose=[Expose('tcp', 8080, target=80, public=True)]";
+    let server =
+        "command=['sh', '-c', 'for it in 80 81; do busybox nc -ll -p $it -e echo db & done; wait']";
+    let expose =
+        "expose=[Expose('tcp', 8080, target=80, public=True), Expose('same', 7000, target=81)]";
     create(
         &world,
         "db",
@@ -160,11 +163,14 @@ fn running_images_follow_the_hosts_name_servers() {
 }
 
 const CLIENT: &str = "
-import socket
+import socket, time
 client = socket.create_connection(('192.0.2.2', 7000), 60)
 client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-for option in socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL, socket.TCP_KEEPCNT:
-    client.setsockopt(socket.IPPROTO_TCP, option, 1)
+for option, value in (socket.TCP_KEEPIDLE, 1), (socket.TCP_KEEPINTVL, 1), (socket.TCP_KEEPCNT, 5):
+    client.setsockopt(socket.IPPROTO_TCP, option, value)
+time.sleep(12)
+client.send(b'x')
+client.recv(1)
 client.recv(1)";
 
 #[test]
@@ -191,7 +197,16 @@ fn keepalive_detects_a_dead_peer() {
         .args(["python3", "-c", CLIENT])
         .stderr(Stdio::piped());
     let client = client.spawn().unwrap();
-    let _connection = listener.accept().unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let mut accepted = None;
+    wait("the client", || {
+        accepted = listener.accept().ok();
+        accepted.is_some()
+    });
+    // An idle connection to a live peer survives. The reply acknowledges the byte, so the connection is idle again.
+    let mut connection = accepted.unwrap().0;
+    connection.read_exact(&mut [0]).unwrap();
+    connection.write_all(b"y").unwrap();
     other.run(|| shell("ip address flush dev eth0"));
     let output = text(&client.wait_with_output().unwrap());
     assert!(output.contains("ConnectionResetError"), "{output}");
