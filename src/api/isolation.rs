@@ -31,11 +31,12 @@ impl Api {
         ))
     }
 
-    /// Tells a job, when it becomes isolated, what its tasks can still do.
+    /// Tells a job, when its isolation changes, what its tasks can still do or now need.
     pub(super) fn isolation_note(&self, tables: &Tables, task: &TaskConfig) -> Option<String> {
         let stored = tables.stored_record(&task.job);
         if !task.runtime.is_isolated()
-            || stored.is_some_and(|it| it.current().job.task.runtime.is_isolated())
+            || stored
+                .is_some_and(|it| it.current().job.task.runtime.isolation == task.runtime.isolation)
         {
             return None;
         }
@@ -44,6 +45,9 @@ impl Api {
              that with -protected_mode=true"
         } else if task.job.role() == "root" {
             "even an isolated task of root can read the passwords and keys in /etc; use another role"
+        } else if !task.runtime.host_paths().is_empty() && self.scheduler.view().agents.len() > 1 {
+            "an instance keeps failing on a host that lacks one of its paths; create them on all hosts, or exclude \
+             the others with a constraint"
         } else {
             return None;
         };

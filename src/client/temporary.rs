@@ -58,8 +58,15 @@ impl TemporaryTask {
 
     /// Describes the task without its kind: `RUNNING on host1, started 5s ago by jane`.
     pub(crate) fn summary(&self, now: Timestamp) -> String {
+        // The task of a run is killed whenever its command has exited.
+        let has_ended = self.state == ScheduleStatus::Killed
+            && self.kind == aurora_model::Temporary::kind(false);
         let (state, host, age) = (
-            self.state,
+            if has_ended {
+                "ended"
+            } else {
+                self.state.name()
+            },
             &self.host,
             format::duration(now.since(self.began)),
         );

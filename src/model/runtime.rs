@@ -5,6 +5,7 @@ use super::job_build::Build;
 use aurora_base::{format, tagged_enum, tagged_newtype, tagged_struct};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::Path;
 use std::time::Duration;
 
 /// The job fields that Apache Aurora does not have. Empty for a job that uses none of them.
@@ -59,6 +60,41 @@ pub struct RuntimeConfig {
 pub struct Isolation {
     /// Absolute paths of the host that the task sees too.
     pub paths: Vec<String>,
+}
+
+impl Isolation {
+    /// What installed programs need. `/etc/resolv.conf` is last, because its target may be in one of the others.
+    pub const SYSTEM: &[&str] = &[
+        "/usr",
+        "/etc",
+        "/opt",
+        "/bin",
+        "/sbin",
+        "/lib",
+        "/lib32",
+        "/lib64",
+        "/gnu/store",
+        "/nix/store",
+        "/var/cache/fontconfig",
+        "/var/lib/ca-certificates",
+        "/var/lib/gems",
+        "/var/lib/ghostscript",
+        "/var/lib/sss/mc",
+        "/var/lib/sss/pipes",
+        "/var/lib/texmf",
+        "/run/NetworkManager",
+        "/run/netconfig",
+        "/run/nslcd",
+        "/run/resolvconf",
+        "/run/systemd/resolve",
+        "/etc/resolv.conf",
+    ];
+
+    /// Whether a path is a usual home, or has the keys or the session of a user.
+    pub fn is_personal(path: &Path) -> bool {
+        let is_home = path == "/root" || path.starts_with("/home") && path.iter().count() <= 3;
+        is_home || path.starts_with("/run/user") || path.iter().any(|it| it == ".ssh")
+    }
 }
 
 /// The outbound traffic that a private network does not pass.

@@ -33,6 +33,8 @@ VALUES = {
 }
 # These conflict with the container and the task of a full job.
 IMAGE_FIELDS = ("image", "entrypoint", "command", "user", "workdir", "stop_signal", "init", "cpu", "ram", "disk")
+# These depend on the container too; test_isolation.py covers them.
+OMITTED_FIELDS = (*IMAGE_FIELDS, "isolate", "paths", "network_allow")
 USUAL = {
     "Boolean": (False, True),
     "Float": (1.5, 2.5),
@@ -99,8 +101,8 @@ class Effects(LoaderTest):
         for turn in range(3):
             leaves = []
             job = sample(SCHEMA["Job"], "Job", (), turn, leaves)
-            job = {name: value for name, value in job.items() if name not in IMAGE_FIELDS}
-            leaves = [leaf for leaf in leaves if leaf[1][0] not in IMAGE_FIELDS]
+            job = {name: value for name, value in job.items() if name not in OMITTED_FIELDS}
+            leaves = [leaf for leaf in leaves if leaf[1][0] not in OMITTED_FIELDS]
             first = self.answer(job)
             self.assertNotIn("error", first, first.get("error"))
             said = " ".join(first["warnings"])

@@ -19,6 +19,8 @@ const PACKAGED: [&str; 4] = [
     "/var/lib/aurora",
     "/var/log/aurora",
 ];
+const BLOCKED: &str =
+    "To connect to its own host or to a link-local address, the job needs network_allow.";
 const TAIL_BYTES: u64 = 8 << 10;
 /// The output may name a path on a dead network mount.
 const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -61,16 +63,23 @@ pub(super) fn view(config: &HostConfig, order: &Order) -> Result<HostView, Strin
 
 /// Adds advice to the message of a failed task, if its isolation may be the cause.
 pub(super) async fn explain(directory: &TaskDirectory, message: String) -> String {
-    let directory = directory.clone();
-    match rt::timeout(EXPLAIN_TIMEOUT, rt::unblock(move || advice(&directory))).await {
+    let (directory, text) = (directory.clone(), message.clone());
+    match rt::timeout(
+        EXPLAIN_TIMEOUT,
+        rt::unblock(move || advice(&directory, text)),
+    )
+    .await
+    {
         Ok(Some(advice)) => format!("{}. {advice}", message.trim_end_matches('.')),
         Ok(None) | Err(_) => message,
     }
 }
 
-fn advice(directory: &TaskDirectory) -> Option<String> {
-    let view = RootSpec::read_in(directory.path()).ok()??.view?;
+fn advice(directory: &TaskDirectory, message: String) -> Option<String> {
     let order = directory.read_order().ok()??;
+    if !order.runtime.is_restricted() {
+        return None;
+    }
     let processes = aurora_model::job_data::JobData::parse(&order.data).into_processes();
     let mut texts = Vec::from_iter(order.runtime.env.values().cloned());
     texts.extend(processes.map(|it| it.cmdline));
@@ -80,7 +89,25 @@ fn advice(directory: &TaskDirectory) -> Option<String> {
             texts.extend(tail(&directory.sandbox(), &first_run.join(stream)));
         }
     }
-    as_user(&order.identity, || Ok(view.explain(&texts.join("\n")))).ok()?
+    // It quotes a failed health check.
+    texts.push(message);
+    let text = texts.join("\n");
+    if !order.runtime.is_isolated() {
+        return has_blocked_connection(&text).then(|| BLOCKED.to_owned());
+    }
+    let view = RootSpec::read_in(directory.path()).ok()??.view?;
+    as_user(&order.identity, || Ok(view.explain(&text))).ok()?
+}
+
+fn has_blocked_connection(text: &str) -> bool {
+    let is_loopback = |line: &str| {
+        ["localhost", "127.0.0.1", "::1"]
+            .iter()
+            .any(|it| line.contains(it))
+    };
+    text.to_ascii_lowercase()
+        .lines()
+        .any(|it| it.contains("refused") && !is_loopback(it))
 }
 
 fn tail(sandbox: &Path, log: &Path) -> io::Result<String> {

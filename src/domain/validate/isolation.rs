@@ -45,12 +45,12 @@ impl IsolationPolicy {
         }
         for item in paths {
             match item.trim_end_matches('/').split_once(':') {
-                Some((role, path)) if is_role(role) && is_absolute(path) => {
+                Some((role, path)) if is_role(role) && is_absolute(path) && !path.contains('*') => {
                     policy.paths.push((role.to_owned(), path.to_owned()))
                 }
                 _ => {
                     return reject(format!(
-                        "-allow_paths: expected ROLE:/PATH or *:/PATH, got {}",
+                        "-allow_paths: expected ROLE:/PATH or *:/PATH with an exact path, got {}",
                         quoted(item)
                     ));
                 }

@@ -3,6 +3,7 @@
 //! The view is a list of what is visible, because homes, data and sockets can be anywhere.
 
 use crate::paths;
+use aurora_model::Isolation;
 use aurora_protocol::order::Identity;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -10,32 +11,6 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// What installed programs need. `/etc/resolv.conf` is last, because its target may be in one of the others.
-const SYSTEM: &[&str] = &[
-    "/usr",
-    "/etc",
-    "/opt",
-    "/bin",
-    "/sbin",
-    "/lib",
-    "/lib32",
-    "/lib64",
-    "/gnu/store",
-    "/nix/store",
-    "/var/cache/fontconfig",
-    "/var/lib/ca-certificates",
-    "/var/lib/gems",
-    "/var/lib/ghostscript",
-    "/var/lib/sss/mc",
-    "/var/lib/sss/pipes",
-    "/var/lib/texmf",
-    "/run/NetworkManager",
-    "/run/netconfig",
-    "/run/nslcd",
-    "/run/resolvconf",
-    "/run/systemd/resolve",
-    "/etc/resolv.conf",
-];
 /// The task has its own of these.
 const REPLACED: [&str; 4] = ["/dev", "/proc", "/sys", paths::HOST_SANDBOX_ALIAS];
 /// Directories of any host. A missing path below one is probably a URL's.
@@ -70,7 +45,7 @@ impl HostView {
     pub fn new(private: &[&Path], user: &Identity) -> Self {
         let mut view = Self::default();
         view.links.insert("/var/run".into(), "/run".into());
-        for path in SYSTEM.iter().map(Path::new) {
+        for path in Isolation::SYSTEM.iter().map(Path::new) {
             let Ok(real) = resolve(path) else { continue };
             if !view.shows(&real) {
                 view.entries.insert(real.clone(), Visibility::ReadOnly);
@@ -154,7 +129,7 @@ impl HostView {
                 "If it needs files there, move them to a directory of their own, and list that in the job's paths".to_owned()
             } else {
                 format!(
-                    "If it needs that, set paths=['{}'] on the job",
+                    "If it cannot use /tmp or its Data instead, set paths=['{}'] on the job",
                     needed.display()
                 )
             };
@@ -165,6 +140,8 @@ impl HostView {
         let text = text.to_ascii_lowercase();
         let advice = if text.contains("read-only file system") {
             "The task is isolated: it can write only to its own directory, /tmp, its Data and its paths."
+        } else if text.contains("/etc/aurora/") {
+            "The task is isolated: a job that runs aurora needs isolate=False."
         } else if text.contains("required file not found") {
             "The task is isolated: if the script's interpreter is outside /usr and /opt, add it to the job's paths."
         } else {
@@ -176,18 +153,23 @@ impl HostView {
     /// Returns the existing file or directory behind a path or the name of a program, if the task does not see it.
     fn find_hidden(&self, word: &str) -> Option<PathBuf> {
         let path = Path::new(word);
-        let real = if path.is_absolute() {
-            path.ancestors().find_map(|it| it.canonicalize().ok())?
+        let path = if path.is_absolute() {
+            path.to_owned()
         } else {
             let directories = std::env::var_os("PATH")?;
-            let program = std::env::split_paths(&directories)
+            std::env::split_paths(&directories)
                 .map(|it| it.join(path))
-                .find(|it| it.is_file())?;
-            if self.shows(&program.parent()?.canonicalize().ok()?) {
-                program.canonicalize().ok()?
-            } else {
-                program
-            }
+                .find(|it| it.is_file())?
+        };
+        // Granting its target would not make a hidden symlink appear.
+        let links = path
+            .ancestors()
+            .filter(|it| it.is_symlink() && !self.links.contains_key(*it));
+        let links =
+            links.filter_map(|it| Some(it.parent()?.canonicalize().ok()?.join(it.file_name()?)));
+        let real = match links.filter(|it| !self.shows(it)).last() {
+            Some(link) => link,
+            None => path.ancestors().find_map(|it| it.canonicalize().ok())?,
         };
         let is_own = REPLACED.iter().any(|it| real.starts_with(it));
         let is_general = GENERAL.iter().any(|it| Path::new(it).starts_with(&real));
@@ -201,17 +183,17 @@ impl HostView {
             .keys()
             .map(PathBuf::as_path)
             .chain(GENERAL.map(Path::new));
-        enclosed.any(|it| it.starts_with(path))
-            || path.parent() == Some(Path::new("/home"))
-            || path.starts_with("/run/user")
-            || path.iter().any(|it| it == ".ssh")
+        enclosed.any(|it| it.starts_with(path)) || Isolation::is_personal(path)
     }
 
     /// Returns the entry of `paths` for a hidden file. A program needs its installation, but never a whole home.
     fn directory_for<'a>(&self, path: &'a Path) -> &'a Path {
         let mut chosen = path;
         while let Some(parent) = chosen.parent()
-            && (!chosen.is_dir() || chosen.ends_with("bin") || chosen.ends_with("shims"))
+            && (!chosen.is_dir()
+                || chosen.is_symlink()
+                || chosen.ends_with("bin")
+                || chosen.ends_with("shims"))
             && !self.is_too_broad(parent)
         {
             chosen = parent;
@@ -285,6 +267,7 @@ mod tests {
             fs::create_dir_all(home.join(file).parent().unwrap()).unwrap();
             fs::write(home.join(file), "").unwrap();
         }
+        symlink("../../media/a", home.join("node/bin/npm")).unwrap();
         let top = home.display();
         let user = Identity {
             home: top.to_string(),
@@ -296,6 +279,7 @@ mod tests {
         for (file, needed) in [
             ("node/bin/node", "node"),
             ("bin/tool", "bin"),
+            ("node/bin/npm", "node"),
             ("media/new/b", "media"),
             ("token", "token"),
         ] {

@@ -64,6 +64,12 @@ fn host_and_link_local_addresses_are_blocked_unless_allowed() {
         assert_eq!(found, [true, host, host, link_local], "{job}");
     }
     assert!(connects(&world, "none", MOCK, 53));
+    create(
+        &world,
+        "told",
+        &format!("{image}, command=['busybox', 'nc', '{MOCK}', '7000'], network_allow=[]"),
+    );
+    wait_for_status(&world, "told", "the job needs network_allow");
     let container = format!(
         "container=Docker(image='{}'), network='private'",
         engine.name()

@@ -20,6 +20,7 @@ no ls /proc/1/cwd/
 no grep -qa 'cluster[_]name' /proc/[0-9]*/cmdline
 no unshare -U true
 for it in NoNewPrivs:.1 Seccomp:.2 'CapEff:.0*$'; do grep -q "$it" /proc/self/status; done
+test ! -L out || cat out
 touch file /tmp/file /var/tmp/file /dev/shm/file
 id -un; getent hosts localhost; python3 -c 'import os; os.openpty()'
 "#;
@@ -44,7 +45,7 @@ fn task_build_run_and_exec_see_only_their_own_files() {
     let check = format!("sh check {}", world.dir.display());
     for build in [
         "",
-        "build=Build('sh check {{dir}}', inputs='check', output='check'), build_once=False",
+        "build=Build('sh check {{dir}} && touch out', inputs='check', output='out'), build_once=False",
         "build='sh check {{dir}}'",
     ] {
         deploy(&world, &format!("{fields})({build}"), 0);

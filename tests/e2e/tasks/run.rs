@@ -219,10 +219,10 @@ fn run_is_shown_and_ended_with_its_job() {
         &run(&world, "stop db", 4),
         &[&format!("but its data is still in use by {reader}.")],
     );
-    assert_has(&run(&world, "job status db", 0), &["run: KILLED on"]);
+    assert_has(&run(&world, "job status db", 0), &["run: ended on"]);
     assert_has(
         &run(&world, "job history db", 0),
-        &["BEGAN", "run: KILLED on"],
+        &["BEGAN", "run: ended on"],
     );
     assert!(!console.wait().unwrap().success());
     assert_eq!(json(&world, "stop db")["data_used_by"][0], reader);

@@ -117,6 +117,11 @@ pub(super) fn check_rules(job: &Value, warnings: &mut Vec<String>) -> Result<(),
             "{key}: `production` is deprecated; set `tier` instead, for example tier = 'preferred'"
         ));
     }
+    warnings.extend(
+        super::isolation::warnings(job)
+            .iter()
+            .map(|text| format!("{key}: {text}")),
+    );
     warnings.extend(super::runtime::overwrite_warnings(job).map(|text| format!("{key}: {text}")));
     warnings.extend(
         unused_field_warnings(job)

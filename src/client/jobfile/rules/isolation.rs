@@ -65,3 +65,36 @@ pub(super) fn blocked_traffic(job: &Value) -> Result<BlockedTraffic, ValidationE
     }
     Ok(BlockedTraffic { host, link_local })
 }
+
+/// Warns about paths that undo the isolation, and about a `PATH` that would silently select other programs.
+pub(super) fn warnings(job: &Value) -> Vec<String> {
+    let Ok(Some(Isolation { paths })) = convert(job) else {
+        return Vec::new();
+    };
+    let homes = paths
+        .iter()
+        .filter(|it| Isolation::is_personal(Path::new(it)));
+    let mut all = Vec::from_iter(homes.map(|it| format!("with the path {it}, a task can act as its user, as through ~/.ssh. List a smaller directory")));
+    let own = ["/aurora-sandbox", "/tmp"];
+    let visible = Vec::from_iter(
+        paths
+            .iter()
+            .map(String::as_str)
+            .chain(own)
+            .chain(Isolation::SYSTEM.iter().copied()),
+    );
+    let holders = crate::jobfile::build_steps(job).iter().chain([job]);
+    let directories = holders
+        .filter_map(|it| it["env"]["PATH"].as_str())
+        .flat_map(|it| it.split(':'));
+    for directory in BTreeSet::from_iter(directories) {
+        if directory.starts_with('/')
+            && !visible
+                .iter()
+                .any(|it| Path::new(directory).starts_with(it))
+        {
+            all.push(format!("PATH has {directory}, which an isolated task does not see. Add its installation to `paths`"));
+        }
+    }
+    all
+}
