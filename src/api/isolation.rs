@@ -2,7 +2,7 @@
 
 use super::Api;
 use aurora_domain::validate::{Invalid, reject};
-use aurora_model::TaskConfig;
+use aurora_model::{Network, TaskConfig};
 use aurora_storage::JobState;
 use aurora_storage::Tables;
 use aurora_thrift::api::JobConfiguration;
@@ -14,7 +14,12 @@ impl Api {
         given: &JobConfiguration,
         config: &TaskConfig,
     ) -> Result<(), Invalid> {
-        if given.chooses_isolation == Some(true) || config.runtime.is_restricted() {
+        let wants_host_network =
+            config.container.has_image() && config.runtime.network == Some(Network::Host);
+        if given.chooses_isolation == Some(true)
+            || wants_host_network
+            || config.runtime.is_restricted()
+        {
             return Ok(());
         }
         let tables = self.scheduler.tables();

@@ -92,7 +92,8 @@ impl Isolation {
 
     /// Whether a path is a usual home, or has the keys or the session of a user.
     pub fn is_personal(path: &Path) -> bool {
-        let is_home = path == "/root" || path.starts_with("/home") && path.iter().count() <= 3;
+        let is_home =
+            path == Path::new("/root") || path.starts_with("/home") && path.iter().count() <= 3;
         is_home || path.starts_with("/run/user") || path.iter().any(|it| it == ".ssh")
     }
 }

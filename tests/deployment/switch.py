@@ -161,7 +161,8 @@ def rebuild_repeats_the_build_and_stop_ends_a_run(cluster):
 
     before = times()
     client.run("aurora deploy --rebuild", "shop")
-    assert len(times() - before) == 1
+    [after] = times()
+    assert after not in before
     with ThreadPoolExecutor() as pool:
         run = pool.submit(client.attempt, "aurora run built -- sh -c 'touch /var/tmp/running; sleep 600'", "shop")
         wait_for("the command", lambda: any(it.path("/var/tmp/running").exists() for it in cluster.hosts))

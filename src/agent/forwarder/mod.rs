@@ -264,14 +264,11 @@ impl Supervisor {
         let targets = local::targets(tasks);
         let (routes, mut is_complete) =
             routes::resolve(table, &self.agent, &targets, &self.resolver);
-        let public = table.routes.iter().filter(|it| it.exposed.is_public);
         let jobs = table
             .routes
             .iter()
             .map(|it| (it.exposed.port, it.job.clone()));
-        self.ports
-            .set_exposed(jobs.collect(), public.map(|it| it.exposed.port).collect());
-        is_complete &= self.networks.update(tasks, self.ports.exposed()).await;
+        self.ports.set_exposed(jobs.collect());
         is_complete &= self.adopt().await;
         // A local task with the same fixed port serves this host itself.
         let fixed = self.ports.fixed();
@@ -293,6 +290,8 @@ impl Supervisor {
             let ports = json!(self.listeners.reserved()).to_string();
             write(&self.directory, RESERVED_FILE, ports.into()).await;
         }
+        self.ports.set_public(routes::public_ports(table, &blocked));
+        is_complete &= self.networks.update(tasks, self.ports.exposed()).await;
         let guard = self.firewall.guard.clone();
         let is_needed = !routes.is_empty() || !targets.is_empty() || guard.is_some();
         let active = match self.active(is_needed).await {

@@ -19,8 +19,6 @@ const PACKAGED: [&str; 4] = [
     "/var/lib/aurora",
     "/var/log/aurora",
 ];
-const BLOCKED: &str =
-    "To connect to its own host or to a link-local address, the job needs network_allow.";
 const TAIL_BYTES: u64 = 8 << 10;
 /// The output may name a path on a dead network mount.
 const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -93,21 +91,36 @@ fn advice(directory: &TaskDirectory, message: String) -> Option<String> {
     texts.push(message);
     let text = texts.join("\n");
     if !order.runtime.is_isolated() {
-        return has_blocked_connection(&text).then(|| BLOCKED.to_owned());
+        let value = missing_allowance(&order, &text)?;
+        return Some(format!(
+            "To allow that connection, add '{value}' to the job's network_allow."
+        ));
     }
     let view = RootSpec::read_in(directory.path()).ok()??.view?;
     as_user(&order.identity, || Ok(view.explain(&text))).ok()?
 }
 
-fn has_blocked_connection(text: &str) -> bool {
-    let is_loopback = |line: &str| {
-        ["localhost", "127.0.0.1", "::1"]
-            .iter()
-            .any(|it| line.contains(it))
-    };
-    text.to_ascii_lowercase()
-        .lines()
-        .any(|it| it.contains("refused") && !is_loopback(it))
+/// Returns the value of `network_allow` for a blocked destination that has refused a connection.
+fn missing_allowance(order: &Order, text: &str) -> Option<&'static str> {
+    let addresses = aurora_forwarder::host_addresses()
+        .into_iter()
+        .map(|it| it.to_string());
+    let mut own = Vec::from_iter(addresses.chain([order.hostname.to_ascii_lowercase()]));
+    own.retain(|it| !aurora_base::address::is_loopback(it));
+    let (text, blocked) = (text.to_ascii_lowercase(), order.runtime.blocked);
+    let [host, link_local] = aurora_model::BlockedTraffic::NAMES;
+    let lines = text.lines().filter(|it| it.contains("refused"));
+    for word in
+        lines.flat_map(|line| line.split(|it: char| !it.is_alphanumeric() && !".-".contains(it)))
+    {
+        if blocked.link_local && word.starts_with("169.254.") {
+            return Some(link_local);
+        }
+        if blocked.host && own.iter().any(|it| it == word) {
+            return Some(host);
+        }
+    }
+    None
 }
 
 fn tail(sandbox: &Path, log: &Path) -> io::Result<String> {
@@ -117,4 +130,30 @@ fn tail(sandbox: &Path, log: &Path) -> io::Result<String> {
     ))?;
     file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_blocked_destination_gets_advice() {
+        let mut order = Order {
+            hostname: "two".to_owned(),
+            ..Order::default()
+        };
+        order.runtime.blocked.host = true;
+        assert_eq!(
+            missing_allowance(&order, "two:80: Connection refused"),
+            Some("host")
+        );
+        for text in [
+            "one:80: refused",
+            "ECONNREFUSED 127.0.0.1",
+            "169.254.77.7: refused",
+            "two: failed",
+        ] {
+            assert_eq!(missing_allowance(&order, text), None, "{text}");
+        }
+    }
 }

@@ -137,14 +137,17 @@ impl PortMonitor {
     }
 
     /// Sets the exposed ports that new private networks start with.
-    pub(crate) fn set_exposed(&self, ports: BTreeMap<u16, JobKey>, public: BTreeSet<u16>) {
-        *self.public.lock() = public;
+    pub(crate) fn set_exposed(&self, ports: BTreeMap<u16, JobKey>) {
         let mut exposed = self.exposed.lock();
         exposed.retain(|port, it| ports.get(port) == Some(&it.job));
         for (port, job) in ports {
             let holders = BTreeSet::new();
             exposed.entry(port).or_insert(Exposure { job, holders });
         }
+    }
+
+    pub(crate) fn set_public(&self, ports: BTreeSet<u16>) {
+        *self.public.lock() = ports;
     }
 
     pub(crate) fn exposed(&self) -> ExposedPorts {
@@ -352,12 +355,8 @@ mod tests {
             ..Order::default()
         };
         for (next_owner, is_kept) in [("other", false), ("own", true)] {
-            let expose = |name| {
-                monitor.set_exposed(
-                    [(80, JobKey::new("r", "prod", name).unwrap())].into(),
-                    BTreeSet::new(),
-                )
-            };
+            let expose =
+                |name| monitor.set_exposed([(80, JobKey::new("r", "prod", name).unwrap())].into());
             expose("own");
             assert_eq!(monitor.take_back(&task, &order), [80]);
             expose(next_owner);

@@ -35,7 +35,9 @@ const MULTICAST: [&str; 2] = ["ip daddr 224.0.0.0/4", "ip6 daddr ff00::/8"];
 
 /// The cluster's exposed ports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct ExposedPorts {
+    #[serde(rename = "exposed_ports")]
     pub all: BTreeSet<u16>,
     /// At the host's addresses, the others may belong to any program.
     pub public: BTreeSet<u16>,

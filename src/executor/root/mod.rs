@@ -68,7 +68,7 @@ pub struct RootSpec {
     #[serde(default)]
     pub ids: Option<IdRange>,
     /// The cluster's exposed ports, if the task has a private network.
-    #[serde(default)]
+    #[serde(flatten)]
     pub exposed: ExposedPorts,
     /// Present if the task has build steps. It has a file of its own, because a step gets it from another task.
     #[serde(skip)]

@@ -161,10 +161,12 @@ impl HostView {
                 .map(|it| it.join(path))
                 .find(|it| it.is_file())?
         };
-        // Granting its target would not make a hidden symlink appear.
-        let links = path
-            .ancestors()
-            .filter(|it| it.is_symlink() && !self.links.contains_key(*it));
+        // Granting its target would not make a hidden symlink appear. `grant` follows root's links to directories.
+        let links = path.ancestors().filter(|it| {
+            it.is_symlink()
+                && !self.links.contains_key(*it)
+                && !(it.is_dir() && belongs_to_root(it))
+        });
         let links =
             links.filter_map(|it| Some(it.parent()?.canonicalize().ok()?.join(it.file_name()?)));
         let real = match links.filter(|it| !self.shows(it)).last() {
@@ -208,6 +210,12 @@ fn canonicalize_existing(path: &Path) -> Option<PathBuf> {
     path.canonicalize().ok().or_else(missing)
 }
 
+/// Compares with `/`, because root has another ID inside a user namespace.
+fn belongs_to_root(link: &Path) -> bool {
+    let owner = |path: &Path| path.symlink_metadata().ok().map(|it| it.uid());
+    owner(link) == owner(Path::new("/"))
+}
+
 /// Follows only root's symlinks. With any other, a task could choose what its successor sees.
 fn resolve(path: &Path) -> io::Result<PathBuf> {
     const SYMLINKS_MAX: usize = 40;
@@ -218,8 +226,7 @@ fn resolve(path: &Path) -> io::Result<PathBuf> {
             return Ok(without_parent_references(&path));
         };
         let target = link.read_link()?;
-        // Root has another ID inside a user namespace.
-        if link.symlink_metadata()?.uid() != Path::new("/").metadata()?.uid() {
+        if !belongs_to_root(link) {
             return Err(io::Error::other(format!(
                 "{} is a symlink to {}, and does not belong to root. Name its target instead",
                 link.display(),
@@ -316,6 +323,12 @@ mod tests {
         assert_eq!(
             resolve(&top.join("first/inner")).unwrap(),
             top.join("real/inner")
+        );
+        let mut view = HostView::default();
+        view.grant(&top.join("first/inner")).unwrap();
+        assert_eq!(
+            view.explain(&format!("{}/first/inner/file", top.display())),
+            None
         );
         lchown(top.join("second"), Some(1), None).unwrap();
         let error = resolve(&top.join("first/inner")).unwrap_err();

@@ -29,13 +29,13 @@ def all_pids() -> set[int]:
     return set(filter(is_alive, pids - {1, os.getpid()}))
 
 
-def nested_pids() -> dict[int, int]:
+def nested_pids() -> dict[int, list[int]]:
     """The processes in nested PID namespaces, by the PIDs that they have there."""
-    found = {}
+    found: dict[int, list[int]] = {}
     for name in filter(str.isdigit, os.listdir("/proc")):
         ids = read(f"/proc/{name}/status").partition("NSpid:")[2].partition("\n")[0].split()
         if len(ids) > 1:
-            found[int(ids[-1])] = int(name)
+            found.setdefault(int(ids[-1]), []).append(int(name))
     return found
 
 

@@ -47,20 +47,20 @@ class Job:
     instances: int
     pid_dir: Path
     is_server: bool
-    # If its tasks have PID namespaces: the host's PID for each of theirs, or 0 if the process had already exited.
-    host_pids: dict[int, int] | None
+    # If its tasks have PID namespaces: the host's PID for each file, or 0 if the process had already exited.
+    host_pids: dict[str, int] | None
 
     def started_count(self) -> int:
         return len(os.listdir(self.pid_dir))
 
     def pids(self) -> list[int]:
-        pids = [int(name) for name in os.listdir(self.pid_dir)]
+        pids = {name: int(name.partition(".")[0]) for name in os.listdir(self.pid_dir)}
         if self.host_pids is None:
-            return pids
+            return list(pids.values())
         if unknown := set(pids).difference(self.host_pids):
             found = processes.nested_pids()
-            self.host_pids.update({pid: found.get(pid, 0) for pid in unknown})
-        return [self.host_pids[pid] for pid in pids]
+            self.host_pids.update({name: (found.get(pids[name]) or [0]).pop() for name in unknown})
+        return list(self.host_pids.values())
 
     def live_pids(self) -> list[int]:
         return [pid for pid in self.pids() if processes.is_alive(pid)]
@@ -92,7 +92,8 @@ class System(ABC):
         self.directory = Path(tempfile.mkdtemp(prefix=self.name, dir=work_dir))
         self.directory.chmod(0o755)
         self.job_count = 0
-        self.write("sleep.sh", ': > "$1/$$"\nexec sleep 100000\n')
+        # Tasks with PID namespaces can have equal PIDs, but differ in their directories.
+        self.write("sleep.sh", 'task=${PWD%/*}; : > "$1/$$.${task##*/}"\nexec sleep 100000\n')
         (self.directory / "app").mkdir()
         self.environment = {
             "PATH": "/usr/bin:/bin:/usr/sbin:/sbin",

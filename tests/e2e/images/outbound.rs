@@ -69,7 +69,11 @@ fn host_and_link_local_addresses_are_blocked_unless_allowed() {
         "told",
         &format!("{image}, command=['busybox', 'nc', '{MOCK}', '7000'], network_allow=[]"),
     );
-    wait_for_status(&world, "told", "the job needs network_allow");
+    wait_for_status(
+        &world,
+        "told",
+        "add 'link-local' to the job's network_allow",
+    );
     let container = format!(
         "container=Docker(image='{}'), network='private'",
         engine.name()
@@ -83,8 +87,7 @@ fn host_and_link_local_addresses_are_blocked_unless_allowed() {
 
     let server =
         "command=['sh', '-c', 'for it in 80 81; do busybox nc -ll -p $it -e echo db & done; wait']";
-    let expose =
-        "expose=[Expose('tcp', 8080, target=80, public=True), Expose('same', 7000, target=81)]";
+    let expose = "expose=[Expose('tcp', 8080, target=80, public=True), Expose('same', 7000, target=81, public=True)]";
     create(
         &world,
         "db",

@@ -20,7 +20,6 @@ no ls /proc/1/cwd/
 no grep -qa 'cluster[_]name' /proc/[0-9]*/cmdline
 no unshare -U true
 for it in NoNewPrivs:.1 Seccomp:.2 'CapEff:.0*$'; do grep -q "$it" /proc/self/status; done
-test ! -L out || cat out
 touch file /tmp/file /var/tmp/file /dev/shm/file
 id -un; getent hosts localhost; python3 -c 'import os; os.openpty()'
 "#;
@@ -59,6 +58,9 @@ fn task_build_run_and_exec_see_only_their_own_files() {
             has_pid("web/0") && has_pid("web/1")
         });
         inside(&world, 0, &check);
+        if build.contains("output") {
+            inside(&world, 0, "cat out");
+        }
         for instance in 0..2 {
             // Job queues name a worker by host and PID.
             inside(
@@ -206,6 +208,7 @@ fn required_isolation_rejects_new_jobs_and_reports_old_ones() {
     ];
     world.start_scheduler();
     world.wait_for_leader();
+    crate::hosts::commands::wait_for(&world, "127.0.0.1", "/agent/connected", &true.into());
     let is_reported = || text(&world.client(&["doctor"])).contains("is not isolated");
     wait("the problem", is_reported);
     let required = ["requires isolation"];
@@ -255,6 +258,10 @@ fn cron_and_batch_jobs_lose_their_isolation_only_on_purpose() {
                 "edition = {edition}\njobs = [Job(role='games', command='true', {job}, {field})]"
             );
             fs::write(&file, source).unwrap();
+            if status != 0 && job.contains("cron") {
+                let direct = world.client(&["cron", "schedule", "local/games/prod/cron", &file]);
+                assert_has(&text(&direct), &["this would drop that"]);
+            }
             let output = run(&world, &format!("deploy {file}"), status);
             assert_eq!(
                 output.contains("this would drop that"),
