@@ -199,7 +199,7 @@ class Aurora(System):
             f"-work_dir={self.directory}/agent",
             f"-agent_key_file={self.directory}/agent.key",
             f"-cgroup_root={self.cgroup}",
-            f"-docker_socket={self.directory}/none",
+            f"-docker_socket={self.directory.parent}/none",
             "-resources=cpus:256;mem:262144;disk:262144;ports:[31000-32000]",
         ]
         self.spawn([program, "agent", *agent, *address])
