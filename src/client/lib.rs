@@ -14,7 +14,6 @@ pub mod context;
 mod convert;
 mod defaults;
 mod duration;
-mod env_file;
 mod exec;
 mod exit;
 mod files;

@@ -103,6 +103,17 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
     char::decode_utf16(units).map(Result::ok).collect()
 }
 
+/// Reads a `.env` file, or stdin for `-`.
+pub(crate) fn read_env_file(path: &str) -> Result<aurora_env_file::EnvFile, String> {
+    disable_core_dumps();
+    let text = match path {
+        "-" => aurora_base::config_file::read_from(io::stdin()),
+        path => aurora_base::config_file::read(path.as_ref()),
+    };
+    aurora_env_file::parse(&text.map_err(|error| error.to_string())?)
+        .map_err(|error| error.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,7 +6,7 @@ use crate::defaults::DEFAULT_ENVIRONMENT;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::session::Session;
 use crate::transport::scheduler::Retry;
-use crate::{convert, env_file, secret_input};
+use crate::{convert, secret_input};
 use aurora_base::address::resolves_to_local_host;
 use aurora_base::format;
 use aurora_model::is_identifier;
@@ -126,7 +126,7 @@ fn set(session: &mut Session<'_, '_>, args: &SecretSet) -> Outcome {
     {
         let scope = &args.key;
         if value.0.contains('\n')
-            && env_file::parse(&value.0).is_ok_and(|it| !it.variables.is_empty())
+            && aurora_env_file::parse(&value.0).is_ok_and(|it| !it.variables.is_empty())
         {
             return Err(CommandError::usage(format!(
                 "The input is a .env file, and '{first}' is a cluster. Store its variables with \"aurora secret \
@@ -176,7 +176,7 @@ fn import(session: &mut Session<'_, '_>, args: &SecretImport) -> Outcome {
             "Cannot import {place}: {reason}\nNothing was changed."
         ))
     };
-    let file = env_file::read(path).map_err(|reason| invalid(&reason))?;
+    let file = secret_input::read_env_file(path).map_err(|reason| invalid(&reason))?;
     if file.variables.is_empty() {
         return Err(invalid("it has no line of the form NAME=VALUE"));
     }

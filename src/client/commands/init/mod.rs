@@ -7,8 +7,8 @@ mod python;
 
 use crate::args::default_file;
 use crate::context::Context;
-use crate::env_file;
 use crate::exit::{CommandError, Exit, Outcome};
+use crate::secret_input;
 use crate::session::Session;
 use aurora_model::is_identifier;
 use deployed::{Deployed, Job};
@@ -77,7 +77,7 @@ fn secret_names(ctx: &mut Context<'_>) -> Vec<String> {
     if !default_file::is_file(".env") {
         return Vec::new();
     }
-    let file = env_file::read(".env");
+    let file = secret_input::read_env_file(".env");
     let file = file.inspect_err(|reason| {
         ctx.warn(&format!(
             "The job file omits the variables of .env: {reason}"

@@ -2,8 +2,7 @@
 //!
 //! Messages contain line numbers and never text from the file: even what looks like a name may be part of a value.
 
-use super::secret_input::disable_core_dumps;
-use aurora_base::config_file;
+use aurora_base::config_file::ParseError;
 use aurora_model::is_identifier;
 use aurora_thrift::api::{InvalidSecret, SecretText};
 
@@ -12,7 +11,7 @@ const UNKNOWN_REFERENCE: &str = "only ${NAME} of an earlier line can be expanded
      quotes to keep it as it is";
 
 /// An assignment.
-pub(crate) struct Variable {
+pub struct Variable {
     pub name: String,
     pub value: SecretText,
     pub line: usize,
@@ -20,22 +19,15 @@ pub(crate) struct Variable {
 
 /// The variables of a file that have a value, in file order.
 #[derive(Default)]
-pub(crate) struct EnvFile {
+pub struct EnvFile {
     pub variables: Vec<Variable>,
     pub warnings: Vec<String>,
 }
 
-/// Reads a file, or stdin for `-`.
-pub(crate) fn read(path: &str) -> Result<EnvFile, String> {
-    disable_core_dumps();
-    let text = match path {
-        "-" => config_file::read_from(std::io::stdin()),
-        path => config_file::read(path.as_ref()),
-    };
-    parse(&text.map_err(|error| error.to_string())?)
-}
-
-pub(crate) fn parse(text: &str) -> Result<EnvFile, String> {
+/// # Errors
+///
+/// A line is not a valid assignment.
+pub fn parse(text: &str) -> Result<EnvFile, ParseError> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut file = EnvFile::default();
     let mut lines = text.lines().zip(1..);
@@ -43,7 +35,7 @@ pub(crate) fn parse(text: &str) -> Result<EnvFile, String> {
         let text = text.trim_start();
         if !is_blank(text) {
             let added = file.add(text, line, &mut lines.by_ref().map(|(text, _)| text));
-            added.map_err(|reason| format!("line {line}: {reason}"))?;
+            added.map_err(|reason| ParseError::new(line, reason))?;
         }
     }
     for Variable { line, .. } in file.variables.iter().filter(|it| it.value.0.is_empty()) {
@@ -229,7 +221,10 @@ mod tests {
             "B=“hush”",
             "B=hush\0",
         ] {
-            let error = parse(&format!("A=hush\n{line}\n")).err().expect(line);
+            let error = parse(&format!("A=hush\n{line}\n"))
+                .err()
+                .expect(line)
+                .to_string();
             assert!(
                 error.starts_with("line 2: ") && !error.contains("hush"),
                 "{error}"
