@@ -19,7 +19,7 @@ const GROUPS: [Group; 4] = [
         methods: "abortJobUpdate addInstances createJob descheduleCronJob killTasks moveData pauseJobUpdate \
             pulseJobUpdate removeData removeJob replaceCronTemplate restartShards resumeJobUpdate revertJob \
             rollbackJobUpdate scaleJob scheduleCronJob setJobApplication startCronJob startJob \
-            startJobUpdate startRun stopJob taskCopy taskExec taskOutput uploadFiles",
+            startJobUpdate startRestore startRun stopJob taskCopy taskExec taskOutput uploadFiles",
         part_count: 5,
         is_name: aurora_model::is_identifier,
     },

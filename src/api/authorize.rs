@@ -38,7 +38,15 @@ impl Api {
                     return Err(Outcome::Response(respond::invalid(text).0));
                 };
                 let (method, job) = match request {
-                    Request::StartBuild(args) => (temporary::deploy_method(args), job),
+                    Request::StartBuild(args) => (temporary::deploy_method(&args.description), job),
+                    Request::StartRestore(args) if args.description.is_some() => {
+                        let need = Requirement::Job { method, job: &job };
+                        self.access
+                            .allow(caller, need)
+                            .await
+                            .map_err(|it| rejected(&it))?;
+                        (temporary::deploy_method(&args.description), job)
+                    }
                     Request::KillTasks(_) => {
                         (method, self.scheduler.tables().owning_job(&job).clone())
                     }
@@ -148,6 +156,7 @@ pub(super) fn job_key(request: &Request) -> Option<&JobKey> {
         Request::MoveData(args) => args.job.as_ref(),
         Request::RestartShards(args) => args.job.as_ref(),
         Request::StartBuild(args) => described(&args.description),
+        Request::StartRestore(args) => args.job.as_ref(),
         Request::StartRun(args) => args.job.as_ref(),
         Request::RevertJob(args) => args.job.as_ref(),
         Request::ScaleJob(args) => args.job.as_ref(),
@@ -190,7 +199,7 @@ mod tests {
             "descheduleCronJob" | "startCronJob" | "killTasks" | "restartShards" => {
                 format!(r#"{{"job":{key}}}"#)
             }
-            "revertJob" | "scaleJob" | "stopJob" | "startJob" | "startRun" => {
+            "revertJob" | "scaleJob" | "stopJob" | "startJob" | "startRun" | "startRestore" => {
                 format!(r#"{{"job":{key}}}"#)
             }
             "setSecret" | "removeSecret" => format!(r#"{{"key":{key}}}"#),

@@ -64,7 +64,7 @@ fn to_wire((host, copy): (&str, &aurora_protocol::data::DataCopy)) -> DataCopy {
 }
 
 /// Rejects a negative number: dropping it could leave an empty set, which selects all instances.
-fn instance_id(number: i32) -> Result<InstanceId, Rejection> {
+pub(super) fn instance_id(number: i32) -> Result<InstanceId, Rejection> {
     InstanceId::try_from(number)
         .map_err(|_| respond::invalid(format!("Invalid instance {number}.")))
 }

@@ -309,6 +309,7 @@ impl Api {
             R::SetJobApplication(args) => self.set_job_application(by, *args).await?,
             R::GetApplication(args) => self.get_application(by.caller, &args).await?.into(),
             R::StartBuild(args) => self.start_build(by, *args).await?,
+            R::StartRestore(args) => self.start_restore(by, *args).await?,
             R::StartRun(args) => self.start_run(by, *args).await?,
             R::SetSecret(args) => self.set_secret(by, *args).await?,
             R::RemoveSecret(args) => self.remove_secret(by, &args).await?,

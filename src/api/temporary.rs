@@ -6,10 +6,12 @@ use aurora_base::frame;
 use aurora_base::rng::Rng;
 use aurora_domain::temporary::name_prefix;
 use aurora_domain::validate::check_key_length;
-use aurora_engine::command::{Command, TemporaryCommand, TemporaryKind};
-use aurora_model::{JobKey, TaskConfig};
+use aurora_engine::command::{Command, IncomingTask, TemporaryCommand, TemporaryKind};
+use aurora_model::{Incoming, IncomingStep, JobKey, TaskConfig};
 use aurora_storage::{JobRecord, JobState};
-use aurora_thrift::api::{self, StartBuild, StartRun, TemporaryJobResult};
+use aurora_thrift::api::{
+    self, RestoreStep, StartBuild, StartRestore, StartRun, TemporaryJobResult,
+};
 use aurora_thrift::convert;
 
 impl Api {
@@ -89,6 +91,43 @@ impl Api {
             .await
     }
 
+    pub(super) async fn start_restore(&self, origin: Origin<'_>, args: StartRestore) -> Handled {
+        let key = respond::asserted_key(args.job.as_ref())?;
+        let job = match (
+            &args.description,
+            self.scheduler.read().await?.job_record(&key),
+        ) {
+            (Some(description), _) => self.validate_job(description)?,
+            (None, Some(record)) => aurora_model::JobConfiguration::clone(&record.current().job),
+            (None, None) => return Err(respond::invalid(format!("Job {key} does not exist."))),
+        };
+        if job.key != key {
+            return Err(respond::invalid("The description is that of another job."));
+        }
+        self.config.rules.isolation.check(&job.task)?;
+        let step = match respond::required(args.step, "step")? {
+            RestoreStep::Run => IncomingStep::Run,
+            RestoreStep::Serve => IncomingStep::Serve,
+            RestoreStep::Install => IncomingStep::Install,
+        };
+        if step != IncomingStep::Install {
+            self.require_files(&job.task).await?;
+        }
+        let task = IncomingTask {
+            config: job.task,
+            instance: super::data::instance_id(args.instance)?,
+            host: args.host,
+            names: args.names.into_iter().collect(),
+            incoming: Incoming {
+                id: args.id.cast_unsigned(),
+                step,
+                filled: args.filled.into_iter().collect(),
+            },
+        };
+        self.start_temporary(origin, &key, TemporaryKind::Incoming(task))
+            .await
+    }
+
     async fn start_temporary(
         &self,
         origin: Origin<'_>,
@@ -121,8 +160,8 @@ impl Api {
 }
 
 /// Returns the method that deploys the job. A build needs the same permission.
-pub(super) fn deploy_method(args: &StartBuild) -> &'static str {
-    match &args.description {
+pub(super) fn deploy_method(description: &Option<api::JobConfiguration>) -> &'static str {
+    match description {
         Some(job) if job.cron_schedule.is_some() => "scheduleCronJob",
         Some(job) if job.task_config.iter().any(|it| it.is_service) => "startJobUpdate",
         _ => "createJob",

@@ -4,7 +4,8 @@
 //! takes any from a deploy.
 
 use aurora_model::{
-    Build, Burst, ExecutorConfig, JobKey, Resources, RuntimeConfig, TaskConfig, Temporary,
+    Build, Burst, ExecutorConfig, Incoming, IncomingStep, JobKey, Resources, RuntimeConfig,
+    TaskConfig, Temporary,
 };
 
 /// The only executor that implements a [`RuntimeConfig`], and so can run a temporary task.
@@ -98,6 +99,38 @@ pub fn run_config(job: &TaskConfig, key: &JobKey) -> TaskConfig {
     }
 }
 
+/// Returns the configuration of a task that works on new data directories.
+pub fn incoming_config(job: &TaskConfig, key: &JobKey, incoming: &Incoming) -> TaskConfig {
+    let mut config = run_config(job, key);
+    if let Some(temporary) = &mut config.runtime.temporary {
+        temporary.incoming = Some(Box::new(incoming.clone()));
+    }
+    match incoming.step {
+        IncomingStep::Run => {}
+        IncomingStep::Serve => {
+            // The ports tell when it is ready. A temporary task never has a route.
+            config.runtime.expose.clone_from(&job.runtime.expose);
+            config.runtime.stop_timeout_secs = job.runtime.stop_timeout_secs;
+        }
+        // It starts no process, so it must not depend on secrets or uploads.
+        IncomingStep::Install => {
+            let RuntimeConfig {
+                data,
+                temporary,
+                image_process,
+                ..
+            } = config.runtime;
+            config.runtime = RuntimeConfig {
+                data,
+                temporary,
+                image_process,
+                ..RuntimeConfig::default()
+            };
+        }
+    }
+    config
+}
+
 fn base(job: &TaskConfig, key: &JobKey, is_build: bool) -> TaskConfig {
     let of = job.job.name().to_owned();
     TaskConfig {
@@ -121,6 +154,7 @@ fn base(job: &TaskConfig, key: &JobKey, is_build: bool) -> TaskConfig {
                 of,
                 is_build,
                 targets: job.runtime.job_targets(),
+                incoming: None,
             }),
             ..RuntimeConfig::default()
         },

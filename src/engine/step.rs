@@ -335,7 +335,12 @@ impl<'a> Step<'a> {
             match effect {
                 // Part of what SaveState stores.
                 Effect::IncrementFailures => {}
-                Effect::SaveState => self.save(&before, to, reason.clone(), failed),
+                Effect::SaveState => {
+                    self.save(&before, to, reason.clone(), failed);
+                    if to == ScheduleStatus::Finished {
+                        data::incoming::follow_finished(self, &before);
+                    }
+                }
                 Effect::Reschedule if before.config.runtime.temporary.is_some() => {}
                 Effect::Reschedule => self.reschedule(&before),
                 Effect::TransitionToLost => {

@@ -120,7 +120,8 @@ impl Definition {
     pub(super) fn parse(order: &Order, logger: Logger) -> Result<Self, OrderDataError> {
         let mut job = job_json(order)?;
         let (ports, values) = fill_references(order, &mut job)?;
-        let (job, errors) = JobData::from_value(&job);
+        let (mut job, errors) = JobData::from_value(&job);
+        job.announce.take_if(|_| order.runtime.temporary.is_some());
         let health = job.health_check_config;
         let policy = health_policy(&health);
         let probe = health_probe(health.health_checker.clone(), &ports).filter(|_| !is_run(order));
@@ -242,7 +243,11 @@ fn fill_references(
 
 /// Whether the task only hosts the command of `aurora run`.
 pub(super) fn is_run(order: &Order) -> bool {
-    order.runtime.temporary.iter().any(|it| !it.is_build)
+    let serves = order
+        .runtime
+        .incoming()
+        .is_some_and(|it| it.step == aurora_model::IncomingStep::Serve);
+    !serves && order.runtime.temporary.iter().any(|it| !it.is_build)
 }
 
 /// Replaces the references in the command of `aurora run`. That of `task exec` is literal.

@@ -101,7 +101,12 @@ impl EngineSpec {
         if self.user.is_none() {
             return Ok(());
         }
-        let is_own = |name: &String| order.runtime.own_data().any(|it| it == name);
+        let own = order
+            .runtime
+            .data
+            .iter()
+            .filter(|it| it.of.is_none() || order.runtime.is_incoming(it));
+        let is_own = |name: &String| own.clone().any(|it| it.name == *name);
         let data = order.data_paths.iter().filter(|(name, _)| is_own(name));
         let data = data.map(|(_, path)| path.as_str());
         for path in data.chain([paths::SANDBOX]) {

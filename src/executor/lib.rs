@@ -13,6 +13,7 @@
 //! first process starts. A task is therefore never started twice, however often the launch is retried.
 
 mod announcer;
+pub mod backup;
 mod capture;
 pub mod checkpoint;
 pub mod confined;

@@ -51,12 +51,19 @@ impl ProcessSetup {
             network_files = network::configuration_files(order, own.has_ipv6);
             nix::unistd::sethostname(network::host_name(order))?;
         }
+        if order.runtime.backup.is_some() && root.has_own_root() {
+            nix::unistd::sethostname(super::backup::host_name(order))?;
+        }
         let namespace = root.enter(&order.identity, self.image.as_ref(), network_files)?;
         if let Some(namespace) = &namespace {
             order.identity.clone_from(&namespace.user);
         }
         if root.has_own_root() {
-            self.restrictions = Some(Arc::new(Restrictions::new(root, namespace)));
+            self.restrictions = Some(Arc::new(Restrictions::new(
+                root,
+                namespace,
+                &order.identity,
+            )));
         }
         if self
             .image

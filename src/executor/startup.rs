@@ -201,6 +201,9 @@ fn run_other_mode(arguments: &[String]) -> std::io::Result<Option<ExitCode>> {
     Ok(match arguments.split_first() {
         Some((first, rest)) if first == ENTER => Some(enter(rest)),
         Some((first, rest)) if first == ENTER_CONTAINER => Some(enter_container(rest)),
+        Some((first, rest)) if first == aurora_model::Backup::MODE => {
+            Some(super::backup::main(rest))
+        }
         Some((first, [])) if first == aurora_forwarder::MODE => Some(forward()?),
         Some((first, [])) if first == aurora_forwarder::HELPER_MODE => {
             aurora_forwarder::serve_sockets()?;

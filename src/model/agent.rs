@@ -48,6 +48,8 @@ pub enum Capability {
     Isolation = 21,
     /// Implements [`BlockedTraffic`](crate::BlockedTraffic).
     BlockedTraffic = 22,
+    /// Implements [`Backup`](crate::Backup) and [`Incoming`](crate::Incoming).
+    Recovery = 23,
 }
 
 impl Capability {
@@ -94,6 +96,7 @@ impl Capability {
             Self::BlockedTraffic => {
                 "Agent cannot block an image's traffic, the default of edition 2: upgrade it"
             }
+            Self::Recovery => "Agent cannot back up, restore or copy data: upgrade it",
             Self::Init => "Agent does not support init: upgrade it",
             Self::ImageLayers => "Agent cannot mount images: see its log",
             Self::ImageUsers => "Agent cannot run an image without processes: see its log",
@@ -154,6 +157,10 @@ impl Capabilities {
             (
                 Capability::HostView,
                 config.runtime.has_build_steps() && !container.has_image(),
+            ),
+            (
+                Capability::Recovery,
+                config.runtime.backup.is_some() || config.runtime.incoming().is_some(),
             ),
             (Capability::ImageProcess, process.is_some()),
             (

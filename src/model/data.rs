@@ -15,6 +15,7 @@ pub struct DataClaim {
     pub issued: u64,
     /// Whether an operator has accepted the copy on the pinned host, regardless of its age.
     pub is_accepted: bool,
+    pub backup: crate::BackupRecord,
 }
 
 impl DataClaim {
@@ -42,4 +43,4 @@ impl DataClaim {
     }
 }
 
-tagged_struct!(DataClaim { 0 id, 1 confirmed, 2 issued, 3 is_accepted });
+tagged_struct!(DataClaim { 0 id, 1 confirmed, 2 issued, 3 is_accepted, 4 backup since 7 });

@@ -21,6 +21,11 @@ struct Parts {
 }
 
 impl JobKey {
+    /// Returns the key of another job in the same role and environment, if the name is valid.
+    pub fn sibling(&self, name: &str) -> Option<Self> {
+        Self::new(self.role(), self.environment(), name).ok()
+    }
+
     /// Creates a key from its components.
     ///
     /// # Errors

@@ -115,6 +115,8 @@ pub struct TaskReport {
     pub has_port_conflict: bool,
     /// In a terminal report, the final generation of each data directory, by its identity.
     pub generations: BTreeMap<u64, u64>,
+    /// In the terminal report of a backup, its result, by the identity of the directory.
+    pub backups: BTreeMap<u64, crate::BackupRecord>,
 }
 
 tagged_struct! {
@@ -126,7 +128,7 @@ tagged_struct! {
     ExecutorSetup { 0 flags, 1 path, 2 resources, 3 mounts }
     TaskReport {
         0 task, 1 sequence, 2 state, 3 message, 4 at, 5 exit, 6 is_unready, 7 has_data,
-        8 has_port_conflict, 9 generations, 10 failed_process,
+        8 has_port_conflict, 9 generations, 10 failed_process, 11 backups,
     }
 }
 tagged_enum!(TaskState { 0 Failed, 1 Finished, 2 Killed, 3 Lost, 4 Running, 5 Starting });

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod agent;
+mod backup;
 mod constraint;
 mod container;
 mod cron;
@@ -31,6 +32,7 @@ mod update;
 pub mod v1;
 
 pub use agent::{AgentProfile, AgentState, Capabilities, Capability, CloneOrigin, ObserverPort};
+pub use backup::{Backup, BackupFault, BackupRecord, Incoming, IncomingStep, Retention};
 pub use constraint::{Constraint, ConstraintKind};
 pub use container::{Container, DockerParameter, Image, Volume, VolumeMode};
 pub use cron::{CronJob, CronOutcome, CronRun, CronTrigger, MISSED_COUNT_MAX};

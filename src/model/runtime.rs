@@ -1,5 +1,6 @@
 //! The runtime settings of a task: environment, secrets, files, data directories and exposed ports.
 
+use super::backup::{Backup, Incoming};
 use super::image_process::ImageProcess;
 use super::job_build::Build;
 use aurora_base::{format, tagged_enum, tagged_newtype, tagged_struct};
@@ -53,6 +54,9 @@ pub struct RuntimeConfig {
     pub isolation: Option<Isolation>,
     /// Applies only to a private network.
     pub blocked: BlockedTraffic,
+    pub backup: Option<Box<Backup>>,
+    /// The names of the directories with `backup=False`.
+    pub expendable_data: Vec<String>,
 }
 
 /// The exceptions of an isolated task.
@@ -143,6 +147,7 @@ pub struct Temporary {
     pub is_build: bool,
     /// That job's fixed ports. The task does not reserve them, but its command may listen there.
     pub targets: Vec<u16>,
+    pub incoming: Option<Box<Incoming>>,
 }
 
 impl Temporary {
@@ -295,6 +300,32 @@ impl RuntimeConfig {
             .filter_map(|it| Some((it.of.as_ref()?, &it.name)))
     }
 
+    /// The directory that the job backs up, as the owner's name and the directory's name.
+    pub fn backed_up(&self) -> Option<(&String, &String)> {
+        self.backup.as_ref().and(self.shared_data().next())
+    }
+
+    /// The name of the secret with the repository of a backup job.
+    pub fn repository_secret(&self) -> Option<&String> {
+        self.backup.as_ref()?;
+        Some(&self.secrets.get(Backup::VARIABLE)?.name)
+    }
+
+    pub fn incoming(&self) -> Option<&Incoming> {
+        self.temporary.as_ref()?.incoming.as_deref()
+    }
+
+    /// The name of the job whose directories the task gets new ones for.
+    pub fn incoming_owner(&self) -> Option<&String> {
+        let temporary = self.temporary.as_ref().filter(|it| it.incoming.is_some())?;
+        Some(self.backed_up().map_or(&temporary.of, |(owner, _)| owner))
+    }
+
+    /// Whether the task gets a new directory in place of this one.
+    pub fn is_incoming(&self, directory: &DataDirectory) -> bool {
+        directory.of.is_some() && directory.of.as_ref() == self.incoming_owner()
+    }
+
     /// The job's `stop_timeout_secs`, or zero. Every timeout that includes the stop of a task is extended by it.
     pub fn stop_timeout(&self) -> Duration {
         Duration::from_secs(self.stop_timeout_secs.into())
@@ -407,11 +438,11 @@ impl RuntimeConfig {
         if self.rebuild_id != 0 {
             all.push(("rebuild".to_owned(), format!("{:x}", self.rebuild_id)));
         }
-        all.extend(self.describe_restrictions());
+        all.extend(self.describe_protection());
         all
     }
 
-    fn describe_restrictions(&self) -> Vec<(String, String)> {
+    fn describe_protection(&self) -> Vec<(String, String)> {
         let flags = [
             (self.has_no_new_privileges, "setuid", "false"),
             (self.is_isolated(), "isolate", "true"),
@@ -427,6 +458,10 @@ impl RuntimeConfig {
             Vec::from_iter(flags.map(|(_, name, value)| (name.to_owned(), value.to_owned())));
         for path in self.host_paths() {
             all.push((format!("paths[{path}]"), "visible".to_owned()));
+        }
+        all.extend(self.backup.iter().flat_map(|it| it.describe()));
+        for name in &self.expendable_data {
+            all.push((format!("backup[{name}]"), "false".to_owned()));
         }
         all
     }
@@ -539,13 +574,13 @@ tagged_struct! {
         8 stop_timeout_secs since 6, 9 network since 6, 10 is_per_host since 6, 11 burst since 6,
         12 has_no_new_privileges since 6, 13 build since 6, 14 named_secrets since 6, 15 secret_files since 6,
         16 temporary since 6, 17 build_steps since 7, 18 rebuild_id since 7, 19 isolation since 7,
-        20 blocked since 7,
+        20 blocked since 7, 21 backup since 7, 22 expendable_data since 7,
     }
     Isolation optional { 0 paths }
     BlockedTraffic optional { 0 host, 1 link_local }
     Burst optional { 0 cpu, 1 ram, 2 disk }
     SecretFile { 0 name, 1 path, 2 variable }
-    Temporary { 0 of, 1 is_build, 2 targets since 7 }
+    Temporary { 0 of, 1 is_build, 2 targets since 7, 3 incoming since 7 }
     SecretRef { 0 name, 1 version }
     Bundle { 0 path, 1 digest, 2 size, 3 to since 6, 4 is_rendered since 6, 5 modified_secs since 6 }
     DataDirectory { 0 name, 1 path, 2 of since 6 }

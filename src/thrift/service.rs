@@ -384,6 +384,7 @@ service! {
     GetApplication(GetApplication) "getApplication" Open,
     StartBuild(StartBuild) "startBuild" Job,
     StartRun(StartRun) "startRun" Job,
+    StartRestore(StartRestore) "startRestore" Job,
     SetSecret(SetSecret) "setSecret" Job,
     RemoveSecret(RemoveSecret) "removeSecret" Job,
     ListSecrets(ListSecrets) "listSecrets" Job,

@@ -51,6 +51,7 @@ pub fn report(task: TaskId, sequence: u64, state: TaskState, at: Timestamp) -> T
         has_data: false,
         has_port_conflict: false,
         generations: Default::default(),
+        backups: Default::default(),
     }
 }
 

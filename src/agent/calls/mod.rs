@@ -20,8 +20,10 @@ use crate::observe::Relay;
 use aurora_protocol::task_calls::{TaskCall, TaskResponse};
 use commands::Commands;
 pub(super) use link::run;
+pub(crate) use process::CommandProcess;
 use smol::lock::{Semaphore, SemaphoreGuardArc};
 use std::sync::Arc;
+pub(crate) use streams::Streams;
 
 /// Maximum number of responses being read, encoded or sent at a time. Bounds the memory that calls use.
 const RESPONSES_MAX: usize = 8;

@@ -21,20 +21,20 @@ const EXEC_GRACE: Duration = Duration::from_secs(4);
 const COPY_GRACE: Duration = Duration::from_secs(300);
 const UNKNOWN_STATUS: i32 = 255;
 
-pub(super) struct CommandProcess {
+pub(crate) struct CommandProcess {
     /// `None` if the process exited before its status could be read.
     pub(super) stat: Option<ProcessStat>,
     kind: CommandKind,
 }
 
 /// The source of the exit status.
-pub(super) enum ProcessExit {
+pub(crate) enum ProcessExit {
     Child(Child, Option<CommandCgroup>),
     Container(ContainerCommand),
 }
 
 impl CommandProcess {
-    pub(super) async fn start(
+    pub(crate) async fn start(
         launch: CommandLaunch,
         terminal: Option<&str>,
         streams: [OwnedFd; 3],
@@ -85,7 +85,7 @@ impl CommandProcess {
     }
 
     /// Returns the exit status once all its processes have exited. Terminates the command when `termination` completes.
-    pub(super) async fn wait(
+    pub(crate) async fn wait(
         &self,
         exit: ProcessExit,
         termination: impl Future<Output = ()>,

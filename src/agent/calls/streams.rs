@@ -10,10 +10,10 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::fchown;
 
 /// The agent's ends of the streams.
-pub(super) struct Streams {
-    pub(super) terminal: Option<Terminal>,
-    pub(super) input: File,
-    pub(super) outputs: Vec<(Output, File)>,
+pub(crate) struct Streams {
+    pub(crate) terminal: Option<Terminal>,
+    pub(crate) input: File,
+    pub(crate) outputs: Vec<(Output, File)>,
 }
 
 impl Streams {
@@ -22,7 +22,7 @@ impl Streams {
     /// # Errors
     ///
     /// There are too many open files.
-    pub(super) fn open(
+    pub(crate) fn open(
         requested: Option<&task_calls::Terminal>,
         user: &Identity,
     ) -> io::Result<(Self, [OwnedFd; 3])> {

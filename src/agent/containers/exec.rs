@@ -15,10 +15,10 @@ use nix::unistd::{Pid, Uid};
 use smol::Async;
 use std::fs::{self, File, Permissions};
 use std::io::{self, IoSlice};
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Timeout for a command to start.
@@ -56,9 +56,9 @@ impl ContainerCommand {
     }
 }
 
-/// The socket that the command's supervisor connects to.
-struct ExecSocket {
-    listener: Async<UnixListener>,
+/// The socket over which a task receives the streams of a command.
+pub(crate) struct ExecSocket {
+    pub(crate) listener: Async<UnixListener>,
     path: PathBuf,
     name: String,
 }
@@ -70,12 +70,13 @@ impl Drop for ExecSocket {
     }
 }
 
-impl ContainerExec {
-    fn open_socket(&self) -> io::Result<ExecSocket> {
-        let name = format!("enter-{:016x}", Rng::from_os().next_u64());
-        let path = self.directory.join(&name);
+impl ExecSocket {
+    pub(crate) fn bind(directory: &Path, name: &str) -> io::Result<Self> {
+        let (path, name) = (directory.join(name), name.to_owned());
+        // A previous agent may have left it.
+        fs::remove_file(&path).unwrap_or_default();
         // Socket addresses are limited in length, and the directory's path may be long.
-        let anchor = File::open(&self.directory)?;
+        let anchor = File::open(directory)?;
         let address = format!("/proc/self/fd/{}/{name}", anchor.as_raw_fd());
         let listener = Async::<UnixListener>::bind(address)?;
         fs::set_permissions(&path, Permissions::from_mode(0o600))?;
@@ -85,7 +86,16 @@ impl ContainerExec {
             name,
         })
     }
+}
 
+pub(crate) fn send_streams(stream: &Async<UnixStream>, numbers: [RawFd; 3]) -> io::Result<()> {
+    let files = [ControlMessage::ScmRights(&numbers)];
+    let (byte, flags) = ([IoSlice::new(b"s")], MsgFlags::MSG_NOSIGNAL);
+    sendmsg::<()>(stream.as_raw_fd(), &byte, &files, flags, None)?;
+    Ok(())
+}
+
+impl ContainerExec {
     /// Runs `words`, or a shell if it is empty, with `streams` as stdin, stdout and stderr.
     ///
     /// # Errors
@@ -97,7 +107,10 @@ impl ContainerExec {
         terminal: Option<&str>,
         streams: [OwnedFd; 3],
     ) -> io::Result<ContainerCommand> {
-        let socket = self.open_socket()?;
+        let socket = ExecSocket::bind(
+            &self.directory,
+            &format!("enter-{:016x}", Rng::from_os().next_u64()),
+        )?;
         // The command shares the container's memory limit. Without the file, an OOM kill may be blamed on the task.
         fs::write(self.directory.join(paths::SHARED_MEMORY_LIMIT), "").unwrap_or_default();
         let directory = self.directory.display().to_string();
@@ -134,10 +147,7 @@ impl ContainerExec {
         };
         let accepted = rt::timeout(START_TIMEOUT, accepting.or(exited)).await;
         let (stream, pid) = accepted.map_err(io::Error::other)??;
-        let numbers = streams.each_ref().map(AsRawFd::as_raw_fd);
-        let files = [ControlMessage::ScmRights(&numbers)];
-        let (byte, flags) = ([IoSlice::new(b"s")], MsgFlags::MSG_NOSIGNAL);
-        sendmsg::<()>(stream.as_raw_fd(), &byte, &files, flags, None)?;
+        send_streams(&stream, streams.each_ref().map(AsRawFd::as_raw_fd))?;
         Ok(ContainerCommand { pid, stream })
     }
 }

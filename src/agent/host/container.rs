@@ -87,22 +87,12 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
         let reason = "Images and volumes need an agent that runs as root, but the agent on this host does not.";
         return Some(Prepared::Failed(reason.to_owned()));
     }
-    let mut root = RootSpec::default();
-    if order.runtime.is_isolated() {
-        let (shared, order) = (task.shared.clone(), order.clone());
-        match rt::unblock(move || super::isolation::view(&shared.config, &order)).await {
-            Ok(view) => root.view = Some(view),
-            Err(reason) => return Some(Prepared::Failed(reason)),
-        }
-    }
+    let (shared, own) = (task.shared.clone(), order.clone());
+    let mut root = match rt::unblock(move || view_and_users(&shared, &own)).await {
+        Ok(root) => root,
+        Err(reason) => return Some(Prepared::Failed(reason)),
+    };
     let data_dir = &task.shared.config.data_dir;
-    if order.runtime.image_process.is_some() {
-        let (data_dir, role) = (data_dir.clone(), order.role.clone());
-        match rt::unblock(move || id_ranges::assign(&data_dir, &role)).await {
-            Ok(ids) => root.ids = Some(ids),
-            Err(reason) => return Some(Prepared::Failed(reason)),
-        }
-    }
     if let Some(
         Image::Docker { name, tag }
         | Image::Appc {
@@ -145,6 +135,21 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
     // Private, because it contains the image's environment.
     let written = task.directory.write_file(paths::ROOT, &text);
     written.err().map(|error| Prepared::Lost(error.to_string()))
+}
+
+/// The error is the task's failure message. Blocks.
+fn view_and_users(shared: &Shared, order: &Order) -> Result<RootSpec, String> {
+    let (mut root, data_dir) = (RootSpec::default(), &shared.config.data_dir);
+    if order.runtime.is_isolated() {
+        root.view = Some(super::isolation::view(&shared.config, order)?);
+    }
+    if order.runtime.image_process.is_some() {
+        root.ids = Some(id_ranges::assign(data_dir, &order.role)?);
+    }
+    if order.runtime.backup.is_some() {
+        root.backup = super::backups::access(data_dir, order);
+    }
+    Ok(root)
 }
 
 /// Builds an image reference from a name and a tag, which may be a digest.

@@ -5,7 +5,7 @@ use super::local_task::{LocalTask, Prepared, report};
 use super::shared::Shared;
 use aurora_base::backoff::Backoff;
 use aurora_base::{clock, durable};
-use aurora_model::TaskId;
+use aurora_model::{IncomingStep, TaskId};
 use aurora_net::rt;
 use aurora_protocol::order::Order;
 use std::path::Path;
@@ -28,6 +28,14 @@ pub(super) fn restore_flag(shared: &Shared, task: &TaskId, directory: &Path) {
     }
 }
 
+/// Whether the task only replaces directories.
+pub(super) fn installs(order: &Order) -> bool {
+    order
+        .runtime
+        .incoming()
+        .is_some_and(|it| it.step == IncomingStep::Install)
+}
+
 /// Waits until the task is the only user of its directories. Returns the outcome if it cannot start.
 pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared> {
     if order.runtime.data.is_empty() {
@@ -39,9 +47,12 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
         let (shared, id, own) = (task.shared.clone(), task.id.clone(), order.clone());
         let directory = task.directory.path().to_owned();
         let opened = rt::unblock(move || {
-            shared
-                .data
-                .open(&own, &directory, &|it| shared.is_alive(it))?;
+            let is_alive = |it: &TaskId| shared.is_alive(it);
+            if installs(&own) {
+                return shared.data.install(&own, &directory, &is_alive);
+            }
+            shared.data.make_room(&own, &is_alive);
+            shared.data.open(&own, &directory, &is_alive)?;
             // ORDER: before the executor starts. Without it, the scheduler may release the pin.
             durable::write(&directory, OPENED, b"").map_err(store::failed(&directory))?;
             restore_flag(&shared, &id, &directory);
@@ -50,6 +61,9 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
         let opened = opened.await;
         let waited = clock::now().since(started);
         let message = match opened {
+            Ok(()) if installs(&order) => {
+                return Some(Prepared::Finished("The data is in place.".to_owned()));
+            }
             Ok(()) => return None,
             Err(OpenError::InUse(_)) if waited < QUIET_WAIT => String::new(),
             Err(error @ OpenError::InUse(_)) => error.to_string(),

@@ -58,7 +58,8 @@ impl TaskHost {
         let (shared, (done, measured)) = (self.shared.clone(), async_channel::bounded(1));
         let measure = rt::unblock(move || {
             shared.data.sizes.refresh(paths.into_iter());
-            done.try_send(()).is_ok()
+            done.try_send(()).unwrap_or_default();
+            shared.data.discard_abandoned(&|it| shared.is_alive(it));
         });
         rt::spawn("data-sizes", measure).detach();
         rt::timeout(SIZE_TIMEOUT, measured.recv())

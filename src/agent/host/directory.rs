@@ -129,6 +129,7 @@ pub(super) fn to_report(task: &TaskId, record: &TaskRecord) -> TaskReport {
         has_data: false,
         has_port_conflict: false,
         generations: Default::default(),
+        backups: Default::default(),
     }
 }
 

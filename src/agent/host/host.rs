@@ -193,6 +193,9 @@ impl TaskHost {
         if shared.with(task, |entry| entry.report.has_data) == Some(true) {
             shared.data.add_reader(order);
         }
+        if order.runtime.backup.is_some() {
+            self.serve_backup(task, directory);
+        }
         shared.ports.adopt(task, host_ports(order));
         let fixed = order.runtime.fixed_ports().collect();
         shared.ports.reserve_fixed(task, fixed);
@@ -207,7 +210,9 @@ impl TaskHost {
         let woken = self.shared.register(task, directory, clock::wall())?;
         data_access::restore_flag(&self.shared, task, directory.path());
         if let Some(last) = last {
-            self.shared.record_report(&to_report(task, last));
+            let mut report = to_report(task, last);
+            self.shared.add_data(&mut report);
+            self.shared.record_report(&report);
         }
         Some(woken)
     }
@@ -331,10 +336,14 @@ impl TaskHost {
         let task = order.task.clone();
         self.watch_run(&task, &order.runtime);
         let stop_timeout = launch::stop_timeout(&order.setup.flags);
+        let is_backup = order.runtime.backup.is_some();
         let secrets = Secrets::take(&mut order);
         let (shared, task_dir) = (self.shared.clone(), directory.clone());
         match rt::unblock(move || launch::store(&shared, &task_dir, &order)).await {
             Ok(None) => {
+                if is_backup {
+                    self.serve_backup(&task, &directory);
+                }
                 self.watch(
                     task,
                     directory,

@@ -75,7 +75,7 @@ pub(super) async fn explain(directory: &TaskDirectory, message: String) -> Strin
 
 fn advice(directory: &TaskDirectory, message: String) -> Option<String> {
     let order = directory.read_order().ok()??;
-    if !order.runtime.is_restricted() {
+    if !order.runtime.is_restricted() || order.runtime.backup.is_some() {
         return None;
     }
     let processes = aurora_model::job_data::JobData::parse(&order.data).into_processes();

@@ -191,6 +191,7 @@ pub(super) async fn report(task: &LocalTask, order: &Order, message: String) {
             has_data: false,
             has_port_conflict: false,
             generations: Default::default(),
+            backups: Default::default(),
         };
         task.shared.publish(report).await;
     }

@@ -30,6 +30,9 @@ pub(super) async fn prepare(
     let order = rt::unblock(move || directory.read_order()).await?;
     let corrupt = || io::Error::other("the task's order file is corrupt");
     let order = Box::new(order.ok_or_else(corrupt)?);
+    if data_access::installs(&order) {
+        return data_access::prepare(task, &order).await.ok_or_else(corrupt);
+    }
     super::lingering::prepare(
         &task.shared.lingering,
         &task.id,

@@ -226,6 +226,7 @@ impl Shared {
             has_data: false,
             has_port_conflict: false,
             generations: Default::default(),
+            backups: Default::default(),
         };
         let entry = Entry {
             directory: directory.clone(),
@@ -291,6 +292,15 @@ impl Shared {
         self.with(&report.task, update).unwrap_or(false)
     }
 
+    /// Adds what the checkpoint does not record about a task's data.
+    pub(super) fn add_data(&self, report: &mut TaskReport) {
+        report.has_data = self.with(&report.task, |entry| entry.report.has_data) == Some(true);
+        if report.has_data && report.state.is_terminal() {
+            report.backups =
+                super::backups::results(&TaskDirectory::of(&self.tasks_dir, &report.task));
+        }
+    }
+
     /// Records a report in the table and sends it to the session.
     pub(super) async fn publish(&self, mut report: TaskReport) {
         if report.state == TaskState::Killed
@@ -298,7 +308,7 @@ impl Shared {
         {
             report.message = Some(reason.to_owned());
         }
-        report.has_data = self.with(&report.task, |entry| entry.report.has_data) == Some(true);
+        self.add_data(&mut report);
         report.has_port_conflict = report.state == TaskState::Lost
             && self.with(&report.task, |entry| entry.has_port_conflict) == Some(true);
         let is_build = self.with(&report.task, |entry| self.builds.contains(&entry.directory));

@@ -363,6 +363,7 @@ fn capabilities(offering: &OfferState) -> Capabilities {
         Capability::HostView,
         Capability::Isolation,
         Capability::BlockedTraffic,
+        Capability::Recovery,
     ];
     all.into_iter()
         .chain(offering.has_engine.then_some(Capability::Docker))

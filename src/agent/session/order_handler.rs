@@ -212,6 +212,7 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
             has_data: false,
             has_port_conflict: false,
             generations: Default::default(),
+            backups: Default::default(),
         })
         .await
     }

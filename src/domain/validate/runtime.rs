@@ -36,6 +36,11 @@ impl Rules {
                     "isolate=True, the default of edition 2, requires {EXECUTOR}."
                 ));
             }
+            if !config.runtime.blocked.is_empty() {
+                return reject(format!(
+                    "network_allow=[], the default of edition 2, requires {EXECUTOR}."
+                ));
+            }
             if config.runtime.is_per_host {
                 return reject(format!("instances='per-host' requires {EXECUTOR}."));
             }
@@ -75,8 +80,22 @@ impl Rules {
         super::job_build::check(&config.runtime, data)?;
         super::isolation::check(config)?;
         check_data(config)?;
+        check_backup(config)?;
         check_expose(config)
     }
+}
+
+fn check_backup(config: &TaskConfig) -> Result<(), Invalid> {
+    let runtime = &config.runtime;
+    let has_one_directory = runtime.backed_up().is_some() && runtime.data.len() == 1;
+    if runtime.backup.is_some()
+        && !(has_one_directory && runtime.is_isolated() && config.container.is_plain())
+    {
+        return reject(
+            "A backup job must be isolated, and have one shared directory and no volumes.",
+        );
+    }
+    Ok(())
 }
 
 /// Gives a per-host job the limit and the partition policy that keep one instance on each host.

@@ -613,6 +613,7 @@ impl Registration<'_> {
             has_data: false,
             has_port_conflict: false,
             generations: Default::default(),
+            backups: Default::default(),
         };
         self.emit(Some(DriverEvent::Status {
             agent: self.agent.clone(),

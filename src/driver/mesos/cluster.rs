@@ -317,6 +317,7 @@ impl Cluster {
             has_data: false,
             has_port_conflict: false,
             generations: Default::default(),
+            backups: Default::default(),
         };
         let agent = agent.clone();
         self.outbox

@@ -1,7 +1,8 @@
 //! Data directory commands.
 
-use aurora_model::{InstanceId, JobKey};
+use aurora_model::{Incoming, InstanceId, JobKey, TaskConfig};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// A change to the data directories of a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,4 +26,17 @@ pub enum DataCommand {
         /// Whether to drop the records immediately and leave the files on their hosts.
         forget: bool,
     },
+}
+
+/// A temporary task that works on new directories for an instance.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IncomingTask {
+    /// That of the directories' owner, or of its backup job.
+    pub config: Arc<TaskConfig>,
+    pub instance: InstanceId,
+    /// By default, the pinned host if it is connected, or else any suitable one.
+    pub host: Option<String>,
+    /// The directories that will be installed in the end.
+    pub names: Vec<String>,
+    pub incoming: Incoming,
 }

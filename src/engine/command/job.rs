@@ -63,6 +63,8 @@ pub enum TemporaryKind {
     Build(JobConfiguration),
     /// Keep the build of this job running, for which a client waits. The key is that of its tasks.
     AwaitBuild(JobKey),
+    /// Fill or install new data directories.
+    Incoming(super::IncomingTask),
     /// Host one command.
     Run {
         /// The job whose current version the task gets.

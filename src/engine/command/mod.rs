@@ -9,7 +9,7 @@ pub use admin::{
     AdminCommand, AlertChanges, HostRemoval, KeyCommand, Restored, SlaDecision, SlaReply,
     SlaRequest,
 };
-pub use data::DataCommand;
+pub use data::{DataCommand, IncomingTask};
 pub use job::{DeployCommand, JobAction, JobCommand, TemporaryCommand, TemporaryKind};
 pub use update::{UpdateChange, UpdateCommand, UpdateRequest};
 

@@ -8,7 +8,7 @@ use crate::step::{Outgoing, Step};
 use aurora_domain::placement::AgentHost;
 use aurora_domain::update::InjectedBug;
 use aurora_model::{AgentId, DataClaim, InstanceId, JobKey, ScheduleStatus};
-use aurora_storage::{DataPin, DataState, Reply};
+use aurora_storage::{DataPin, DataState, Reply, Tables};
 use std::collections::BTreeSet;
 
 /// Generations that a move skips. A lost task may still advance the old copy, which must not overtake the new one.
@@ -39,7 +39,7 @@ fn not_found(job: &JobKey) -> Reply {
 
 /// Rejects a directory that an active task declares, even a pending one: it expects the content. That does not apply to
 /// the instance's own task if it `is_restarted`.
-fn check_unused(
+pub(super) fn check_unused(
     step: &Step<'_>,
     pin: &DataPin,
     name: &str,
@@ -164,6 +164,28 @@ pub(crate) fn move_pins(step: &mut Step<'_>, from: &AgentId, to: &AgentHost) {
     }
 }
 
+pub(super) fn check_one_per_host(
+    tables: &Tables,
+    job: &JobKey,
+    instance: InstanceId,
+    agent: &AgentId,
+    host: &str,
+) -> Result<(), Reply> {
+    let other = tables
+        .data()
+        .of_job(job)
+        .find(|it| it.instance != instance && (it.agent == *agent || it.host == host));
+    if let Some(other) = other.filter(|_| is_per_host(tables, job)) {
+        return Err(Reply::invalid(format!(
+            "Job {job} has one instance per host, and {host} already has the data of instance {0}, so one of the two \
+             would stay unused. To replace it, stop the job, copy what you need, and delete it with \
+             'aurora data remove {job}/{0}'.",
+            other.instance
+        )));
+    }
+    Ok(())
+}
+
 fn move_to(
     step: &mut Step<'_>,
     job: &JobKey,
@@ -195,19 +217,7 @@ fn move_to(
             )));
         }
     };
-    let other = step
-        .tables
-        .data()
-        .of_job(job)
-        .find(|it| it.instance != instance && (it.agent == agent || it.host == host));
-    if let Some(other) = other.filter(|_| is_per_host(&step.tables, job)) {
-        return Err(Reply::invalid(format!(
-            "Job {job} has one instance per host, and {host} already has the data of instance {0}, so one of the two \
-             would stay unused. To replace it, stop the job, copy what you need, and delete it with \
-             'aurora data remove {job}/{0}'.",
-            other.instance
-        )));
-    }
+    check_one_per_host(&step.tables, job, instance, &agent, host)?;
     let is_waiting = accept && is_waiting(step, old, &agent);
     let mut pin = moved(old, &agent, host);
     for (name, state) in &mut pin.directories {
@@ -222,9 +232,11 @@ fn move_to(
         // Below that level, no copy is checked.
         if accept && step.context.level >= DataClaim::LEVEL {
             // It gets a new identity, so that no other copy can pass for it.
-            let issued = pin.claims.get(name).map_or(0, |it| it.issued);
+            let DataClaim { issued, backup, .. } =
+                pin.claims.get(name).copied().unwrap_or_default();
             let claim = DataClaim {
                 issued,
+                backup,
                 is_accepted: true,
                 ..DataClaim::default()
             };

@@ -10,7 +10,9 @@
 //! The scheduler cannot know when a lost task has actually exited. The agent therefore makes each task wait for the
 //! previous user of its directories.
 
+pub(crate) mod backups;
 mod commands;
+pub(crate) mod incoming;
 mod placement;
 mod reports;
 pub(crate) mod survey;

@@ -246,6 +246,12 @@ impl Engine {
         if !pin.claims.is_empty() && !checks_identity(agent_host) {
             return Err(Capability::DataIdentity.missing_reason().to_owned());
         }
+        if super::incoming::is_installing(&self.head, pin) {
+            return Err("it is being restored or moved".to_owned());
+        }
+        if let Some(other) = super::backups::awaited_backup(&self.head, &task.config) {
+            return Err(format!("{other} is still using the repository"));
+        }
         let agent = &agent_host.agent;
         if self.leader.strays.blocks(agent, task.job()) {
             return Err("the host is still stopping a lost task".to_owned());

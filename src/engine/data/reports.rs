@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// An agent discards a task only after its last report is in the log, so a report that the task is unknown also proves
 /// that it created nothing.
 pub(crate) fn handle_report(step: &mut Step<'_>, agent: &AgentId, report: &TaskReport) {
+    super::backups::handle_report(step, report);
     let pins = step.tables.data();
     let has_run = matches!(report.state, TaskState::Running | TaskState::Finished);
     let has_data = report.has_data || has_run;

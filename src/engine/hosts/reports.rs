@@ -244,10 +244,17 @@ impl Engine {
         }
         data::handle_report(&mut step, agent, report);
         let done = step.done();
+        let is_installer = before
+            .as_ref()
+            .is_some_and(|it| data::incoming::installation(it).is_some());
         if let Some(before) = before.filter(|task| task.agent.as_ref() == Some(agent)) {
             self.update_host_health(now, &before, report);
         }
         self.apply_step(now, done);
+        if is_installer && report.state.is_terminal() {
+            // Finds the directories that it has replaced.
+            self.sync_data(agent);
+        }
         if report.state.is_terminal() {
             self.release_stray(now, agent, &report.task);
         } else if report.state == TaskState::Running {

@@ -177,10 +177,14 @@ fn record_run(step: &mut Step<'_>, cron: &CronJob, run: CronRun, cursor: Timesta
 }
 
 fn start(step: &mut Step<'_>, job: &JobConfiguration) -> CronOutcome {
-    step.add_tasks(&job.task, 0..job.instance_count, Cause::CronRun.into());
+    let instances = crate::cron_instances(&step.tables, job);
+    if instances.is_empty() {
+        return CronOutcome::Cancelled;
+    }
+    step.add_tasks(&job.task, instances.iter().copied(), Cause::CronRun.into());
     CronOutcome::Started {
         at: step.now.wall,
-        instances: job.instance_count,
+        instances: u32::try_from(instances.len()).unwrap_or(u32::MAX),
     }
 }
 
@@ -327,6 +331,15 @@ pub(crate) fn start_now(step: &mut Step<'_>, job: &JobKey, user: &str) -> Result
     if step.tables.stopped_cron_job(job).is_some() {
         return Err(Reply::invalid(format!(
             "Cron job {job} is stopped. Resume its schedule with 'aurora job start' first."
+        )));
+    }
+    if step
+        .tables
+        .cron_job(job)
+        .is_some_and(|it| crate::cron_instances(&step.tables, &it.job).is_empty())
+    {
+        return Err(Reply::invalid(format!(
+            "Job {job} has nothing to back up: its directory does not exist yet."
         )));
     }
     let by = CronTrigger::User(user.to_owned());

@@ -5,7 +5,7 @@
 
 use crate::Engine;
 use crate::command::{Command, TemporaryCommand, TemporaryKind, UpdateCommand};
-use crate::data::{check_shared, pinned_among};
+use crate::data::{check_shared, incoming, pinned_among};
 use crate::hosts::strays::Strays;
 use crate::jobs::per_host::Connections;
 use crate::jobs::{abandoned_builds, builds, secrets};
@@ -15,7 +15,7 @@ use aurora_base::clock::Now;
 use aurora_domain::placement::{
     AgentHost, Demand, PendingReason, Rejection, mismatch, missing_user_reason,
 };
-use aurora_domain::temporary::{EXECUTOR, build_config, run_config};
+use aurora_domain::temporary::{EXECUTOR, build_config, incoming_config, run_config};
 use aurora_model::{
     AgentState, Cause, InstanceId, JobConfiguration, Resources, ScheduledTask, TaskConfig,
     Temporary,
@@ -57,17 +57,23 @@ pub(crate) fn run(step: &mut Step<'_>, command: &TemporaryCommand) -> Result<Rep
             }
         }
         TemporaryKind::AwaitBuild(_) => {}
+        TemporaryKind::Incoming(task) => {
+            let config = Arc::new(incoming_config(&task.config, key, &task.incoming));
+            let config = if config.runtime.backup.is_some() {
+                // The user may just have corrected the repository's password.
+                secrets::with_current_versions(step, &config)?
+            } else {
+                with_available_secrets(step, config)?
+            };
+            let host = incoming::place(step, &connections, task, &config)?;
+            launch(step, &config, task.instance, host, reason())?;
+        }
         TemporaryKind::Run { job, instance } => {
             let record = step.tables.job_record(job);
             let missing = || Reply::invalid(format!("Job {job} does not exist."));
             let record = record.ok_or_else(missing)?;
             let current = &record.current().job;
-            let mut config = Arc::new(run_config(&current.task, key));
-            let reader = secrets::reader(&step.tables, &step.context.options);
-            // The versions that a finished batch job used are removed once they are superseded.
-            if reader.values(&config).is_err() {
-                config = secrets::with_current_versions(step, &config)?;
-            }
+            let config = with_available_secrets(step, Arc::new(run_config(&current.task, key)))?;
             let failed = |it| Reply::invalid(format!("Cannot run a command in job {job}: {it}."));
             let tables = &step.tables;
             let instance = choose_instance(tables, current, *instance).map_err(failed)?;
@@ -78,13 +84,32 @@ pub(crate) fn run(step: &mut Step<'_>, command: &TemporaryCommand) -> Result<Rep
     Ok(Reply::ok())
 }
 
+/// The versions that a finished batch job used are removed once they are superseded.
+fn with_available_secrets(
+    step: &mut Step<'_>,
+    config: Arc<TaskConfig>,
+) -> Result<Arc<TaskConfig>, Reply> {
+    if secrets::reader(&step.tables, &step.context.options)
+        .values(&config)
+        .is_ok()
+    {
+        return Ok(config);
+    }
+    secrets::with_current_versions(step, &config)
+}
+
 /// Whether the client must retry. Agents reconnect after a failover or a change of their offer, which must neither fail
 /// a run nor make a build skip their host.
 pub(crate) fn must_wait(step: &Step<'_>, command: &Command, reply: &Reply) -> bool {
     let Command::Temporary(command) = command else {
         return false;
     };
-    (matches!(command.kind, TemporaryKind::Build(_)) || reply.code != ReplyCode::Ok)
+    let chooses_hosts = match &command.kind {
+        TemporaryKind::Build(_) => true,
+        TemporaryKind::Incoming(task) => task.host.is_none(),
+        _ => false,
+    };
+    (chooses_hosts || reply.code != ReplyCode::Ok)
         && step.context.connections.is_incomplete(&step.tables)
 }
 
@@ -162,7 +187,7 @@ fn veto(config: &TaskConfig, host: &AgentHost) -> Option<String> {
     )
 }
 
-fn connected(connections: &Connections) -> impl Iterator<Item = &AgentHost> {
+pub(crate) fn connected(connections: &Connections) -> impl Iterator<Item = &AgentHost> {
     let hosts = connections.hosts.values().map(Arc::as_ref);
     hosts.filter(|it| it.connected)
 }
@@ -235,8 +260,17 @@ fn run_host<'c>(
     let own = tables.active_instance(&job.key, instance).into_iter();
     let preferred = (own.chain(tables.tasks_of_job(&job.key))).find_map(|it| it.agent.as_ref());
     hosts.sort_by_key(|it| Some(&it.agent) != preferred);
+    first_suitable(hosts, &job.task, config)
+}
+
+/// Returns the first host that can run a temporary task of `job`.
+pub(crate) fn first_suitable<'c>(
+    hosts: Vec<&'c AgentHost>,
+    job: &TaskConfig,
+    config: &TaskConfig,
+) -> Result<&'c AgentHost, String> {
     let constrained = TaskConfig {
-        constraints: job.task.constraints.clone(),
+        constraints: job.constraints.clone(),
         ..config.clone()
     };
     let mut first_veto = None;

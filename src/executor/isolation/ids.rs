@@ -4,7 +4,7 @@ use crate::os::create_user_namespace;
 use crate::paths;
 use aurora_protocol::order::Identity;
 use nix::sys::prctl::set_dumpable;
-use nix::unistd::{Gid, Uid, setfsgid, setfsuid};
+use nix::unistd::{Gid, Uid, setfsgid, setfsuid, setgroups, setresgid, setresuid};
 use rustix::thread::{self, LinkNameSpaceType, move_into_link_name_space};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
@@ -89,6 +89,33 @@ fn exchange_map(one: u32, other: u32) -> String {
     let used = extents.into_iter().filter(|(_, _, count)| *count > 0);
     used.map(|(inside, outside, count)| format!("{inside} {outside} {count}\n"))
         .collect()
+}
+
+/// A user namespace whose root is the role, and which has the users of its images too. A repository therefore gets
+/// owners that mean the same on every host: 0 for the role, 65536 for an image's root, and otherwise the image's ID.
+#[derive(Debug)]
+pub(super) struct BackupNamespace(File);
+
+impl BackupNamespace {
+    pub(super) fn create(ids: IdRange, role: &Identity) -> io::Result<Self> {
+        let (first, size) = (ids.first, IdRange::SIZE);
+        let map = |own| format!("0 {own} 1\n1 {} {}\n{size} {first} 1", first + 1, size - 1);
+        create_user_namespace(&map(role.uid), &map(role.gid)).map(Self)
+    }
+
+    /// Makes this process the namespace's root, and returns that user.
+    pub(super) fn enter(&self, role: &Identity) -> io::Result<Identity> {
+        // ORDER: the groups have no IDs inside.
+        setgroups(&Vec::from_iter(
+            role.groups.iter().copied().map(Gid::from_raw),
+        ))?;
+        set_dumpable(false)?;
+        move_into_link_name_space(self.0.as_fd(), Some(LinkNameSpaceType::User))?;
+        let (uid, gid) = (Uid::from_raw(0), Gid::from_raw(0));
+        setresgid(gid, gid, gid)?;
+        setresuid(uid, uid, uid)?;
+        Ok(Identity::default())
+    }
 }
 
 /// The user namespace of an image that runs as built.

@@ -51,10 +51,11 @@ const ISOLATED_CAPABILITIES: CapabilitySet = CAPABILITIES
 pub struct Restrictions {
     capabilities: CapabilitySet,
     namespace: Option<UserNamespace>,
+    backup: Option<ids::BackupNamespace>,
 }
 
 impl Restrictions {
-    pub(crate) fn new(root: &RootSpec, namespace: Option<UserNamespace>) -> Self {
+    pub(crate) fn new(root: &RootSpec, namespace: Option<UserNamespace>, user: &Identity) -> Self {
         let capabilities = if root.image.is_some() {
             CAPABILITIES
         } else {
@@ -63,6 +64,11 @@ impl Restrictions {
         Self {
             capabilities,
             namespace,
+            // A host without user namespaces has no data of images either.
+            backup: root
+                .backup
+                .as_ref()
+                .and_then(|it| ids::BackupNamespace::create(it.ids, user).ok()),
         }
     }
 
@@ -82,7 +88,7 @@ impl Restrictions {
         if let Some(namespace) = &namespace {
             user.clone_from(&namespace.user);
         }
-        Ok(Some(Self::new(&root, namespace)))
+        Ok(Some(Self::new(&root, namespace, user)))
     }
 
     /// Permanently restricts this process, which must be privileged and single-threaded, and switches to `user`.
@@ -92,7 +98,10 @@ impl Restrictions {
             None => {
                 // A setuid program would trust the job's image, and become the host's root.
                 set_no_new_privs()?;
-                user.clone()
+                match &self.backup {
+                    Some(namespace) => namespace.enter(user)?,
+                    None => user.clone(),
+                }
             }
         };
         limit_bounding_set(self.capabilities)?;

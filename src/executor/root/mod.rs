@@ -67,12 +67,23 @@ pub struct RootSpec {
     /// The role's IDs, if the image runs as built.
     #[serde(default)]
     pub ids: Option<IdRange>,
+    /// Present if the task backs up or restores data, and the role has IDs.
+    #[serde(default)]
+    pub backup: Option<BackupAccess>,
     /// The cluster's exposed ports, if the task has a private network.
     #[serde(flatten)]
     pub exposed: ExposedPorts,
     /// Present if the task has build steps. It has a file of its own, because a step gets it from another task.
     #[serde(skip)]
     pub sandbox: Option<SandboxLayers>,
+}
+
+/// Lets a backup act as every user of the role's images.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupAccess {
+    pub ids: IdRange,
+    /// A volume from a Docker engine, whose owners must first be moved into `ids`.
+    pub unmapped: Option<PathBuf>,
 }
 
 /// An image whose layers are stored on disk.
@@ -185,6 +196,14 @@ impl RootSpec {
         let mut volumes = Vec::new();
         for volume in &self.volumes {
             let tree = volume.take(role)?;
+            if let Some(backup) = self
+                .backup
+                .as_ref()
+                .filter(|it| it.unmapped.as_ref() == Some(&volume.outside))
+            {
+                tree.map_ids(backup.ids.create_namespace()?)
+                    .map_err(named(&volume.outside))?;
+            }
             volumes.push((volume, FileKind::of(&tree)?, tree));
         }
         let mapping = match &self.image {

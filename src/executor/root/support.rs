@@ -97,7 +97,7 @@ pub(crate) fn probe_isolation(directory: &Path) -> io::Result<ExitCode> {
     let user = Identity::default();
     let view = HostView::new(&[], &user);
     view.replace_root(directory, view.take_all(&user)?)?;
-    Restrictions::new(&super::RootSpec::default(), None).apply(&user)?;
+    Restrictions::new(&super::RootSpec::default(), None, &user).apply(&user)?;
     ready.notify().map(|()| ExitCode::SUCCESS)
 }
 

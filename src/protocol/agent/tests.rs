@@ -30,6 +30,7 @@ fn report() -> TaskReport {
         has_data: false,
         has_port_conflict: false,
         generations: Default::default(),
+        backups: Default::default(),
     }
 }
 

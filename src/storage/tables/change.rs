@@ -320,7 +320,8 @@ impl Tables {
         if task.status.is_terminal() {
             let at = task.last_event_at().unwrap_or_default();
             self.ended.insert((at, task.id.clone()));
-        } else if !task.config.runtime.expose.is_empty() {
+        } else if !task.config.runtime.expose.is_empty() && task.config.runtime.temporary.is_none()
+        {
             self.exposed.insert(task.id.clone());
         }
         let find = |other: &TaskId| self.tasks.get(other.as_str()).map(|other| &**other);

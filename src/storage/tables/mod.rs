@@ -675,10 +675,7 @@ impl Tables {
         instance: InstanceId,
         owner: &str,
     ) -> Option<&Arc<DataPin>> {
-        self.data.get(
-            &JobKey::new(job.role(), job.environment(), owner).ok()?,
-            instance,
-        )
+        self.data.get(&job.sibling(owner)?, instance)
     }
 
     /// Whether a task and its replacements can run only on the host of their data.

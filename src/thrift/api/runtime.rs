@@ -26,6 +26,18 @@ thrift_struct! {
         18 rebuild_id "rebuildId": opt i64,
         19 isolation "isolation": opt Isolation,
         20 blocked "blocked": opt BlockedTraffic,
+        21 backup "backup": opt Backup,
+    }
+
+    /// Makes a cron job back up the one directory that it shares.
+    Backup {
+        1 dump "dump": opt String,
+        2 restore "restore": opt String,
+        3 is_offline "isOffline": plain bool,
+        4 allows_changes "allowsChanges": plain bool,
+        5 keep_daily "keepDaily": plain i32,
+        6 keep_weekly "keepWeekly": plain i32,
+        7 keep_monthly "keepMonthly": plain i32,
     }
 
     /// Makes a task without an image see only the system, its own files and `paths`.
@@ -112,6 +124,7 @@ thrift_struct! {
         1 name "name": opt String,
         2 path "path": opt String,
         3 of "of": opt String,
+        4 is_expendable "isExpendable": opt bool,
     }
 
     /// A port that every host forwards to ready instances.

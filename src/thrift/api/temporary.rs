@@ -1,7 +1,16 @@
 //! Temporary tasks: those of a build, and that of `aurora run`.
 
 use super::{JobConfiguration, JobKey};
-use crate::describe::thrift_struct;
+use crate::describe::{thrift_enum, thrift_struct};
+
+thrift_enum! {
+    /// What a task does with the new directories of a restore.
+    RestoreStep {
+        Run "RUN" = 1,
+        Serve "SERVE" = 2,
+        Install "INSTALL" = 3,
+    }
+}
 
 thrift_struct! {
     /// The arguments of `startBuild`.
@@ -15,6 +24,21 @@ thrift_struct! {
     StartRun {
         1 job "job": opt JobKey,
         2 instance "instance": opt i32,
+    }
+
+    /// The arguments of `startRestore`, which starts one task of a restore.
+    StartRestore {
+        // The owner of the data, or its backup job.
+        1 job "job": opt JobKey,
+        2 instance "instance": plain i32,
+        // Instead of the job's current version.
+        3 description "description": opt JobConfiguration,
+        4 host "host": opt String,
+        5 id "id": plain i64,
+        6 step "step": opt RestoreStep,
+        // All directories of the restore, and those that are complete.
+        7 names "names": set String,
+        8 filled "filled": set String,
     }
 
     /// The generated job key under which the tasks run.

@@ -30,21 +30,8 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
             path: it.path.clone(),
         })
     });
-    let expose = wire.expose.iter().map(|it| {
-        Ok(model::ExposedPort {
-            name: set(it.name.clone(), "Expose name")?,
-            port: number(it.port, "Expose port")?,
-            is_public: it.is_public,
-            is_http: it.is_http == Some(true),
-            check: it.check.clone(),
-            uses_proxy_protocol: it.uses_proxy_protocol,
-            drain_secs: number(it.drain_secs, "Expose drain_secs")?,
-            target: it
-                .target
-                .map(|port| number(port, "Expose target"))
-                .transpose()?,
-        })
-    });
+    let expose = wire.expose.iter().map(exposed_port);
+    let expendable = wire.data.iter().filter(|it| it.is_expendable == Some(true));
     Ok(model::RuntimeConfig {
         env: wire.env.clone(),
         secrets: secrets.collect::<Converted<_>>()?,
@@ -72,8 +59,41 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
             of: it.of.clone().unwrap_or_default(),
             is_build: it.is_build,
             targets: Vec::new(),
+            incoming: None,
         }),
+        backup: wire.backup.as_ref().map(backup).transpose()?,
+        expendable_data: expendable.filter_map(|it| it.name.clone()).collect(),
     })
+}
+
+fn exposed_port(wire: &api::ExposedPort) -> Converted<model::ExposedPort> {
+    Ok(model::ExposedPort {
+        name: set(wire.name.clone(), "Expose name")?,
+        port: number(wire.port, "Expose port")?,
+        is_public: wire.is_public,
+        is_http: wire.is_http == Some(true),
+        check: wire.check.clone(),
+        uses_proxy_protocol: wire.uses_proxy_protocol,
+        drain_secs: number(wire.drain_secs, "Expose drain_secs")?,
+        target: wire
+            .target
+            .map(|port| number(port, "Expose target"))
+            .transpose()?,
+    })
+}
+
+fn backup(wire: &api::Backup) -> Converted<Box<model::Backup>> {
+    Ok(Box::new(model::Backup {
+        dump: wire.dump.clone(),
+        restore: wire.restore.clone(),
+        is_offline: wire.is_offline,
+        allows_changes: wire.allows_changes,
+        keep: model::Retention {
+            daily: number(wire.keep_daily, "keep_daily")?,
+            weekly: number(wire.keep_weekly, "keep_weekly")?,
+            monthly: number(wire.keep_monthly, "keep_monthly")?,
+        },
+    }))
 }
 
 fn image_process(wire: &api::ImageProcess) -> model::ImageProcess {
@@ -149,6 +169,7 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
     let model::BlockedTraffic { host, link_local } = config.blocked;
     let model::Burst { cpu, ram, disk } = config.burst;
     let data = config.data.iter().map(|it| api::DataDirectory {
+        is_expendable: config.expendable_data.contains(&it.name).then_some(true),
         of: it.of.clone(),
         name: Some(it.name.clone()),
         path: it.path.clone(),
@@ -195,12 +216,25 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
         }),
         blocked: (host || link_local).then_some(api::BlockedTraffic { host, link_local }),
         rebuild_id: Some(config.rebuild_id.cast_signed()).filter(|it| *it != 0),
+        backup: config.backup.as_deref().map(backup_to_wire),
         named_secrets: named_secrets_to_wire(config),
         temporary: config.temporary.as_ref().map(|it| api::Temporary {
             of: Some(it.of.clone()),
             is_build: it.is_build,
         }),
     })
+}
+
+fn backup_to_wire(backup: &model::Backup) -> api::Backup {
+    api::Backup {
+        dump: backup.dump.clone(),
+        restore: backup.restore.clone(),
+        is_offline: backup.is_offline,
+        allows_changes: backup.allows_changes,
+        keep_daily: backup.keep.daily.cast_signed(),
+        keep_weekly: backup.keep.weekly.cast_signed(),
+        keep_monthly: backup.keep.monthly.cast_signed(),
+    }
 }
 
 fn build_to_wire(build: &model::Build) -> api::Build {

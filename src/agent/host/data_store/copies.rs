@@ -143,7 +143,8 @@ impl DataStore {
             subdirectories(&instance).filter_map(move |path| {
                 let key = key_of(&path)?;
                 let record = last.as_ref().and_then(|it| it.records.get(&key.name));
-                let is_declared = last.as_ref().is_some_and(|it| it.names.contains(&key.name));
+                let is_declared = last.as_ref().is_some_and(|it| it.names.contains(&key.name))
+                    || record.is_some_and(|it| it.is_replaced);
                 let found = stamp::read(&path, record);
                 let (id, generation) =
                     found.or((is_declared || record.is_some()).then_some((0, 0)))?;

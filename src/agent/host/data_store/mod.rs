@@ -5,6 +5,7 @@
 //! ROLE/ENVIRONMENT/JOB/INSTANCE/NAME/         the directory, owned by the task's user
 //!                              /.user         the last task that opened the instance's directories
 //!                              /.removed-*/   a directory that is being deleted
+//!                              /.incoming-*/  new directories, until they are complete
 //! ```
 //!
 //! Only the agent can write to the parents of a directory, so root may use their paths. `INSTANCE` keeps other
@@ -12,6 +13,7 @@
 
 mod copies;
 pub(super) mod id_ranges;
+mod incoming;
 mod parents;
 mod readers;
 mod sizes;
@@ -36,16 +38,26 @@ pub(super) const ORDER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Adds the paths of the data directories to an order, and their mounts if it has its own root directory.
 pub(super) fn add_paths(order: &mut Order, root: &Path) {
     for directory in &order.runtime.data {
-        let instance = store::parent_of(root, order, directory);
-        let outside = instance.join(store::escape(&directory.name));
-        let mut path = outside.display().to_string();
+        let mut path = store::path_of(root, order, directory).display().to_string();
         if order.has_own_root() {
-            let host_path = path.clone();
-            path = directory.path.clone().unwrap_or(path);
+            let host_path = path;
+            // A new directory appears where it will be, because programs record their paths.
+            let usual =
+                store::parent_of(root, order, directory).join(store::escape(&directory.name));
+            path = directory
+                .path
+                .clone()
+                .unwrap_or(usual.display().to_string());
+            let is_read_only =
+                order.runtime.backup.is_some() && !order.runtime.is_incoming(directory);
             order.mounts.push(Volume {
                 container_path: path.clone(),
                 host_path,
-                mode: VolumeMode::ReadWrite,
+                mode: if is_read_only {
+                    VolumeMode::ReadOnly
+                } else {
+                    VolumeMode::ReadWrite
+                },
             });
         }
         order.data_paths.push((directory.name.clone(), path));
@@ -60,9 +72,20 @@ pub(super) fn is_own(order: &Order, root: &Path, path: &Path, ids: Option<IdRang
     };
     let mut directories = order.runtime.data.iter();
     directories.any(|it| {
-        path.parent() == Some(&store::parent_of(root, order, it))
-            && (it.of.is_none() || is_mapped())
+        path == store::path_of(root, order, it)
+            && (it.of.is_none() || order.runtime.is_incoming(it) || is_mapped())
     })
+}
+
+/// Whether the files of a directory have the owners that an image gave them under a Docker engine.
+pub(super) fn has_engine_owners(path: &Path, ids: IdRange) -> bool {
+    let is_sealed = path
+        .parent()
+        .is_some_and(|it| parents::is_sealed(it).unwrap_or(false));
+    is_sealed
+        && path
+            .metadata()
+            .is_ok_and(|it| !ids.ids().contains(&it.uid()))
 }
 
 /// Advances the generations of the directories that `task` has used, and returns them. Blocks.
@@ -74,6 +97,9 @@ pub(super) fn close(
     is_alive: users::IsAlive<'_>,
 ) -> Option<BTreeMap<u64, u64>> {
     data.readers.remove(task);
+    if order.runtime.incoming().is_some() {
+        return None;
+    }
     let instance = store::instance_of(root, order);
     for directory in order.runtime.data.iter().filter(|it| it.of.is_some()) {
         let owner = store::parent_of(root, order, directory);

@@ -1,6 +1,6 @@
 //! Tracks the tasks that have opened each data directory, as its owner or by sharing it.
 
-use super::store::{escape, parent_of};
+use super::store::path_of;
 use super::users::IsAlive;
 use aurora_base::sync::Mutex;
 use aurora_model::TaskId;
@@ -14,7 +14,7 @@ pub(super) struct Readers(Mutex<BTreeMap<TaskId, Vec<PathBuf>>>);
 impl Readers {
     pub(super) fn add(&self, root: &Path, order: &Order) {
         let directories = order.runtime.data.iter();
-        let paths = directories.map(|it| parent_of(root, order, it).join(escape(&it.name)));
+        let paths = directories.map(|it| path_of(root, order, it));
         self.0
             .lock()
             .insert(TaskId::new(&order.task), paths.collect());
@@ -24,11 +24,11 @@ impl Readers {
         self.0.lock().remove(task);
     }
 
-    /// Whether a task may be reading the directory. Forgets its tasks that ended without being removed.
+    /// Whether a task may be using the directory, or one in it. Forgets its tasks that ended without being removed.
     pub(super) fn is_in_use(&self, path: &Path, is_alive: IsAlive<'_>) -> bool {
         let mut is_in_use = false;
         self.0.lock().retain(|task, paths| {
-            if !paths.iter().any(|it| it == path) {
+            if !paths.iter().any(|it| it.starts_with(path)) {
                 return true;
             }
             let is_alive = is_alive(task);

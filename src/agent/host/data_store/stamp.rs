@@ -27,6 +27,9 @@ pub(super) struct Record {
     /// Whether the scheduler has reported that another host has the current copy.
     #[serde(default)]
     pub(super) is_superseded: bool,
+    /// Whether it is the previous content of a directory, which users can list and remove.
+    #[serde(default)]
+    pub(super) is_replaced: bool,
     /// Whether the directory got an attribute in the format of release 0.6.0.
     has_attribute: bool,
     /// The attribute that it got in the current format.
@@ -146,6 +149,7 @@ impl Record {
             id,
             generation,
             is_superseded: false,
+            is_replaced: false,
             has_attribute: false,
             anchor: marked.map(|generation| Anchor {
                 generation,

@@ -24,7 +24,7 @@ use thiserror::Error;
 /// A directory that is being created.
 const NEW: &str = ".new";
 /// The prefix of directories that are being deleted.
-const REMOVED: &str = ".removed-";
+pub(super) const REMOVED: &str = ".removed-";
 /// Levels from the root to the directory of an instance.
 const DEPTH: usize = 4;
 
@@ -57,7 +57,7 @@ pub(in crate::host) enum OpenError {
     Unusable { path: PathBuf, reason: String },
 }
 
-fn unusable(path: &Path, reason: impl ToString) -> OpenError {
+pub(super) fn unusable(path: &Path, reason: impl ToString) -> OpenError {
     OpenError::Unusable {
         path: path.to_owned(),
         reason: reason.to_string(),
@@ -96,6 +96,19 @@ pub(in crate::host) fn instance_of(root: &Path, order: &Order) -> PathBuf {
 pub(in crate::host) fn parent_of(root: &Path, order: &Order, directory: &DataDirectory) -> PathBuf {
     let job = directory.of.as_ref().unwrap_or(&order.job);
     instance_path(root, [&order.role, &order.environment, job], order.instance)
+}
+
+/// The path on the host of one of an order's directories.
+pub(in crate::host) fn path_of(root: &Path, order: &Order, directory: &DataDirectory) -> PathBuf {
+    let mut parent = parent_of(root, order, directory);
+    if let Some(incoming) = order
+        .runtime
+        .incoming()
+        .filter(|_| order.runtime.is_incoming(directory))
+    {
+        parent.push(super::incoming::directory_name(incoming));
+    }
+    parent.join(escape(&directory.name))
 }
 
 /// Rejects a directory that must exist and is missing, or that is not the current copy.
@@ -174,12 +187,12 @@ fn take_file_system(path: &Path, user: &Identity) -> io::Result<()> {
     directory.sync_all()
 }
 
-fn directory_path(instance: &Path, name: &str) -> Result<PathBuf, OpenError> {
+pub(super) fn directory_path(instance: &Path, name: &str) -> Result<PathBuf, OpenError> {
     let path = is_identifier(name).then(|| instance.join(escape(name)));
     path.ok_or_else(|| unusable(instance, format!("{name:?} is not a valid name")))
 }
 
-fn metadata(path: &Path) -> Result<Option<Metadata>, OpenError> {
+pub(super) fn metadata(path: &Path) -> Result<Option<Metadata>, OpenError> {
     path.symlink_metadata().missing_ok().map_err(failed(path))
 }
 
@@ -190,7 +203,7 @@ pub(in crate::host) fn subdirectories(path: &Path) -> impl Iterator<Item = PathB
 }
 
 /// Creates a directory with exactly this mode, and makes it durable.
-fn create(path: &Path, mode: u32, owner: Option<&Identity>) -> io::Result<()> {
+pub(super) fn create(path: &Path, mode: u32, owner: Option<&Identity>) -> io::Result<()> {
     DirBuilder::new().mode(mode).create(path)?;
     let directory = File::open(path)?;
     directory.set_permissions(Permissions::from_mode(mode))?;
@@ -285,7 +298,11 @@ impl DataStore {
         // An image chooses the owner of its data.
         let has_image_user = EngineSpec::has_image_user(task_dir);
         for directory in order.runtime.data.iter().filter(|it| it.of.is_some()) {
-            self.check_shared(order, directory, has_image_user)?;
+            if order.runtime.is_incoming(directory) {
+                self.open_incoming(order, directory, has_image_user)?;
+            } else {
+                self.check_shared(order, directory, has_image_user)?;
+            }
         }
         if order.runtime.own_data().next().is_none() {
             return Ok(());
@@ -371,6 +388,10 @@ impl DataStore {
         let owner = found
             .ok_or_else(|| unusable(&path, "not a directory"))?
             .uid();
+        // It reads the files of all the role's users, through a mount.
+        if order.runtime.backup.is_some() {
+            return Ok(());
+        }
         if !order.container.has_image() && user.is_switched && ![0, owner].contains(&user.uid) {
             let reason = format!(
                 "it belongs to user ID {owner}. If its job runs an image, run this job in one too."

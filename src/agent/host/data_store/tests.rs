@@ -239,6 +239,7 @@ fn only_the_role_reaches_data_of_any_mode() {
 fn claiming(confirmed: u64) -> Order {
     let mut order = order(&format!("task-{confirmed}"));
     let claim = aurora_model::DataClaim {
+        backup: Default::default(),
         id: 7,
         confirmed,
         issued: confirmed + 1,

@@ -165,6 +165,7 @@ impl From<v1::Report> for TaskReport {
             has_data: false,
             has_port_conflict: false,
             generations: Default::default(),
+            backups: Default::default(),
         }
     }
 }

@@ -200,6 +200,7 @@ fn key_ops() -> Vec<Op> {
 
 fn data_ops() -> Vec<Op> {
     let claim = aurora_model::DataClaim {
+        backup: Default::default(),
         id: 7,
         confirmed: 1,
         issued: 2,
@@ -261,6 +262,7 @@ fn source_ops() -> Vec<Op> {
         }),
         add_task(|it| {
             it.temporary = Some(Temporary {
+                incoming: None,
                 of: "web".into(),
                 is_build: true,
                 targets: Vec::new(),

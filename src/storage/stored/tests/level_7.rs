@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 fn temporary_targets() -> Op {
     let mut config = TaskConfig::empty(JobKey::new("role", "prod", "job").unwrap());
     config.runtime.temporary = Some(Temporary {
+        incoming: None,
         of: "web".into(),
         is_build: false,
         targets: vec![8000],

@@ -1,0 +1,72 @@
+//! The rules for the tasks of backup jobs.
+
+use super::store;
+use crate::step::Step;
+use aurora_model::{
+    BackupRecord, InstanceId, JobConfiguration, JobKey, ScheduledTask, TaskConfig, TaskReport,
+};
+use aurora_storage::{DataPin, DataState, Tables};
+
+/// Returns the instances of a cron job's next run. A backup follows the directories, since their job may be scaled.
+pub fn cron_instances(tables: &Tables, job: &JobConfiguration) -> Vec<InstanceId> {
+    let Some((owner, name)) = job.task.runtime.backed_up() else {
+        return (0..job.instance_count).collect();
+    };
+    let Some(owner) = job.key.sibling(owner) else {
+        return Vec::new();
+    };
+    let needs_task = job.task.runtime.backup.iter().any(|it| it.dump.is_some());
+    let running = tables.active_instances(&owner);
+    let mut instances = Vec::new();
+    for pin in tables.data().of_job(&owner) {
+        // Its last dump stays. A job that does not run at all still fails its backup, so that somebody notices.
+        let is_scaled_away = needs_task && !running.is_empty() && !running.contains(&pin.instance);
+        if !is_scaled_away
+            && pin
+                .directories
+                .get(name)
+                .is_some_and(|it| *it != DataState::Removing)
+        {
+            instances.push(pin.instance);
+        }
+    }
+    instances
+}
+
+/// Returns the job whose backup a task must wait for. Two at once could both create the repository, which corrupts
+/// it, and would lock each other out while they expire copies.
+pub fn awaited_backup<'t>(tables: &'t Tables, config: &TaskConfig) -> Option<&'t JobKey> {
+    let secret = config.runtime.repository_secret()?;
+    let is_rival = |task: &ScheduledTask| {
+        task.status.is_assigned() && task.config.runtime.repository_secret() == Some(secret)
+    };
+    let mut jobs = tables
+        .cron_jobs()
+        .map(|it| &it.job.key)
+        .filter(|it| it.role() == config.job.role());
+    jobs.find(|job| tables.active_tasks_of_job(job).any(|it| is_rival(it)))
+}
+
+/// Records the result of a backup.
+pub(super) fn handle_report(step: &mut Step<'_>, report: &TaskReport) {
+    for (id, result) in &report.backups {
+        let Some(task) = step.tables.task(&report.task) else {
+            return;
+        };
+        let (Some((_, name)), Some(pin)) =
+            (task.config.runtime.backed_up(), step.tables.pin_of(task))
+        else {
+            return;
+        };
+        let mut pin = DataPin::clone(pin);
+        if let Some(claim) = pin.claims.get_mut(name).filter(|it| it.id == *id) {
+            let old = claim.backup;
+            claim.backup = BackupRecord {
+                saved_at: result.saved_at.or(old.saved_at),
+                checked_at: result.checked_at.or(old.checked_at),
+                fault: result.fault,
+            };
+            store(step, pin);
+        }
+    }
+}

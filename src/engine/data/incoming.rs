@@ -1,0 +1,156 @@
+//! Places the tasks that work on new directories, and pins those once they are installed.
+//!
+//! Until then the pin and the old directories do not change, so the work can be abandoned at any time.
+
+use super::commands::{check_one_per_host, check_unused};
+use super::{pinned_among, store};
+use crate::command::IncomingTask;
+use crate::commands::check_not_updating;
+use crate::jobs::per_host::Connections;
+use crate::step::Step;
+use crate::tasks::temporary::{connected, first_suitable};
+use aurora_domain::placement::AgentHost;
+use aurora_model::{DataClaim, Incoming, IncomingStep, JobKey, ScheduledTask, TaskConfig};
+use aurora_storage::{DataPin, DataState, Reply, Tables};
+use std::collections::BTreeMap;
+
+fn owner_of(config: &TaskConfig) -> Option<JobKey> {
+    config.job.sibling(config.runtime.incoming_owner()?)
+}
+
+/// Checks a request, and returns the host for its task, which has `config`.
+pub(crate) fn place<'c>(
+    step: &Step<'_>,
+    connections: &'c Connections,
+    task: &IncomingTask,
+    config: &TaskConfig,
+) -> Result<&'c AgentHost, Reply> {
+    let (tables, instance) = (&step.tables, task.instance);
+    let owner = owner_of(config).filter(|_| !config.runtime.data.is_empty());
+    let owner =
+        owner.ok_or_else(|| Reply::invalid(format!("Job {} has no data.", task.config.job)))?;
+    let failed = |reason: String| {
+        Reply::invalid(format!(
+            "Cannot place the data of {owner}/{instance}: {reason}."
+        ))
+    };
+    let pin = tables.data().get(&owner, instance);
+    let pinned = pin.and_then(|pin| pinned_among(pin, tables, |it| connections.get(it)));
+    let mut hosts = Vec::from_iter(connected(connections));
+    if let Some(name) = &task.host {
+        hosts.retain(|it| *it.host == **name);
+        if hosts.len() != 1 {
+            return Err(failed(format!(
+                "{} connected hosts are named {name:?}; see 'aurora host list'",
+                hosts.len()
+            )));
+        }
+    } else if let Some(pinned) = pinned {
+        hosts = vec![pinned];
+    }
+    hosts.sort_by_key(|host| {
+        (
+            tables
+                .data()
+                .of_job(&owner)
+                .filter(|it| it.agent == host.agent)
+                .count(),
+            &host.host,
+        )
+    });
+    let host = first_suitable(hosts, &task.config, config).map_err(failed)?;
+    check_one_per_host(tables, &owner, instance, &host.agent, &host.host)?;
+    let Some(pin) = pin else {
+        return Ok(host);
+    };
+    let is_moved = pin.agent != host.agent && *host.host != pin.host;
+    let installs = task.incoming.step == IncomingStep::Install;
+    let names = if installs {
+        &task.incoming.filled
+    } else {
+        &task.names
+    };
+    for (name, state) in &pin.directories {
+        let forget = format!("'aurora data remove --forget {owner}/{instance} {name}'");
+        if is_moved && !names.contains(name) && is_needed(tables, pin, name) {
+            return Err(failed(format!(
+                "'{name}' would stay behind on {}. To give it up, run {forget}",
+                pin.host
+            )));
+        }
+        if *state == DataState::Removing && names.contains(name) {
+            return Err(failed(format!(
+                "'{name}' is being removed. Wait for its host, or run {forget}"
+            )));
+        }
+        if installs {
+            check_not_updating(step, &owner)?;
+            check_unused(step, pin, name, false)?;
+        }
+    }
+    Ok(host)
+}
+
+/// Whether the job declares a directory, and does not say that it can be lost.
+fn is_needed(tables: &Tables, pin: &DataPin, name: &String) -> bool {
+    tables.job_record(&pin.job).is_none_or(|record| {
+        let runtime = &record.current().job.task.runtime;
+        runtime.own_data().any(|it| it == name) && !runtime.expendable_data.contains(name)
+    })
+}
+
+/// Whether a task is about to replace the directories of a pin.
+pub(super) fn is_installing(tables: &Tables, pin: &DataPin) -> bool {
+    let mut tasks = tables.temporary_tasks_of(&pin.job);
+    tasks.any(|it| {
+        it.instance == pin.instance && it.status.is_active() && installation(it).is_some()
+    })
+}
+
+pub(crate) fn installation(task: &ScheduledTask) -> Option<&Incoming> {
+    task.config
+        .runtime
+        .incoming()
+        .filter(|it| it.step == IncomingStep::Install)
+}
+
+/// Pins the directories that a finished task has installed.
+pub(crate) fn follow_finished(step: &mut Step<'_>, task: &ScheduledTask) {
+    let (Some(incoming), Some(job), Some(agent), Some(host)) = (
+        installation(task),
+        owner_of(&task.config),
+        &task.agent,
+        &task.host,
+    ) else {
+        return;
+    };
+    let mut pin = DataPin {
+        job,
+        instance: task.instance,
+        agent: agent.clone(),
+        host: host.to_string(),
+        directories: BTreeMap::new(),
+        claims: BTreeMap::new(),
+        opener: None,
+    };
+    if let Some(old) = step.tables.data().get(&pin.job, pin.instance) {
+        pin.claims.clone_from(&old.claims);
+        pin.directories.clone_from(&old.directories);
+        if old.agent != pin.agent {
+            pin.directories
+                .retain(|name, _| is_needed(&step.tables, old, name));
+        }
+    }
+    for (name, id) in incoming.identities() {
+        pin.directories.insert(name.clone(), DataState::Exists);
+        let claim = pin.claims.entry(name.clone()).or_default();
+        *claim = DataClaim {
+            id,
+            confirmed: Incoming::GENERATION,
+            issued: Incoming::GENERATION,
+            is_accepted: false,
+            backup: claim.backup,
+        };
+    }
+    store(step, pin);
+}

@@ -1,0 +1,33 @@
+//! The tags of a directory's snapshots.
+//!
+//! They are set when a snapshot is created and never changed, so no crash can make a bad copy look good. Files are
+//! copied at least twice, and each later pass names the tree of the one before. It is consistent if its own tree is the
+//! same. A first pass never counts.
+
+use super::Subject;
+use aurora_restic::{DATA_TAG, SavedCopy, Snapshot};
+
+pub(super) const DUMP_TAG: &str = "dump";
+pub(super) const PREVIOUS_TREE: &str = "after";
+
+impl Subject {
+    /// Only copies with the same identity expire each other. So neither a job of the same name in another cluster
+    /// nor a directory that has started empty can displace them.
+    pub(super) fn identity_tag(&self) -> String {
+        format!("identity={:016x}", self.claim.id)
+    }
+
+    pub(super) fn describe(&self, snapshot: &Snapshot) -> Option<SavedCopy> {
+        if snapshot.hostname != self.key || !snapshot.has_tag(DATA_TAG) {
+            return None;
+        }
+        let is_dump = snapshot.has_tag(DUMP_TAG);
+        Some(SavedCopy {
+            id: snapshot.id.clone(),
+            time_ms: snapshot.time().as_ms(),
+            is_dump,
+            is_consistent: is_dump || snapshot.value(PREVIOUS_TREE)? == snapshot.tree,
+            is_of_pinned: snapshot.has_tag(&self.identity_tag()),
+        })
+    }
+}

@@ -1,0 +1,132 @@
+//! The program of a backup job, which runs restic as the job's role.
+//!
+//! Without arguments it makes a backup. `list` prints the copies of its directory; `files ID` and `dump ID` restore one.
+
+mod command;
+mod copies;
+mod save;
+
+pub use command::words;
+
+use aurora_base::sha256::Sha256;
+use aurora_model::{Backup, BackupFault, DataClaim};
+use aurora_protocol::order::Order;
+use aurora_restic::{Error, Repository, Restic};
+use std::io::{self, Write};
+use std::path::{Component, Path};
+use std::process::ExitCode;
+use std::{env, fs};
+
+/// The directory that the task shares with its agent, and the files in it.
+pub const EXCHANGE: &str = "/.aurora/agent";
+pub const ORDER: &str = "order";
+pub const RESULT: &str = "result";
+/// A connection starts the dump or restore command. The agent sends its three streams, and then its exit status.
+pub const SOCKET: &str = "command";
+
+/// The name of a dump in its snapshot.
+const DUMP: &str = "/dump";
+
+/// Restic removes a lock with its own host name if it cannot see the process, which is true of every other task. Only
+/// the tasks that the scheduler runs in turn therefore share a name.
+pub(crate) fn host_name(order: &Order) -> String {
+    let group = order
+        .runtime
+        .repository_secret()
+        .filter(|_| order.runtime.temporary.is_none());
+    let hash = Sha256::of(format!(
+        "{} {} {}",
+        order.hostname,
+        order.role,
+        group.unwrap_or(&order.task)
+    ));
+    format!("{:.50}-{:.8}", order.hostname, hash.hex())
+}
+
+/// The directory of this task.
+struct Subject {
+    /// `ROLE/ENVIRONMENT/JOB/INSTANCE/NAME`, which is the host of its snapshots.
+    key: String,
+    path: String,
+    claim: DataClaim,
+    backup: Backup,
+    host_paths: Vec<String>,
+}
+
+impl Subject {
+    fn read() -> Option<Self> {
+        let order = Order::decode(&fs::read(Path::new(EXCHANGE).join(ORDER)).ok()?).ok()?;
+        let (owner, name) = order.runtime.backed_up()?;
+        Some(Self {
+            key: format!(
+                "{}/{}/{owner}/{}/{name}",
+                order.role, order.environment, order.instance
+            ),
+            path: order.data_paths.first()?.1.clone(),
+            claim: order.data_claims.get(name).copied().unwrap_or_default(),
+            host_paths: order.runtime.host_paths().to_vec(),
+            backup: *order.runtime.backup?,
+        })
+    }
+
+    fn restic(&self) -> Result<Restic, Error> {
+        let repository = Repository::parse(&env::var(Backup::VARIABLE).unwrap_or_default())?;
+        // One in the sandbox or in /tmp would work, and vanish with the task.
+        if let Some(path) = repository.local_path()
+            && (!self.host_paths.iter().any(|it| path.starts_with(it))
+                || path.components().any(|it| it == Component::ParentDir))
+        {
+            return Err(Error::new(BackupFault::NotVisible, ""));
+        }
+        Ok(Restic::new(
+            repository,
+            Path::new("/tmp"),
+            Path::new("/dev/shm"),
+        )?)
+    }
+
+    fn list(&self) -> Result<(), Error> {
+        let restic = self.restic()?;
+        restic.open()?;
+        let all = restic.snapshots()?;
+        let own = Vec::from_iter(all.iter().filter_map(|it| self.describe(it)));
+        Ok(writeln!(io::stdout(), "{}", serde_json::json!(own))?)
+    }
+
+    /// Takes no lock, so that it works with read-only credentials, and after a backup was cut off.
+    fn restore_files(&self, id: &str) -> Result<(), Error> {
+        self.restic()?
+            .read(&["restore", id, "--no-lock", "--target=/"], &mut io::sink())
+    }
+
+    fn restore_dump(&self, id: &str) -> Result<(), Error> {
+        let restic = self.restic()?;
+        command::feed(|input| restic.read(&["dump", "--no-lock", id, DUMP], input))
+    }
+}
+
+fn say(text: &str) {
+    writeln!(io::stderr(), "{}", text.trim_end()).unwrap_or_default();
+}
+
+pub(super) fn main(arguments: &[String]) -> ExitCode {
+    let Some(subject) = Subject::read() else {
+        say("This is not the task of a backup. Deploy its job file with a current client.");
+        return ExitCode::FAILURE;
+    };
+    let outcome = match Vec::from_iter(arguments.iter().map(String::as_str))[..] {
+        [] => save::run(&subject),
+        ["list"] => subject.list(),
+        ["files", id] => subject.restore_files(id),
+        ["dump", id] => subject.restore_dump(id),
+        _ => Err(Error::new(
+            BackupFault::Other,
+            "expected list, files ID or dump ID",
+        )),
+    };
+    let Err(Error { fault, detail }) = outcome else {
+        return ExitCode::SUCCESS;
+    };
+    say(format!("{detail}\nFailed: {}. {}", fault.cause(), fault.remedy()).trim_start());
+    ExitCode::FAILURE
+}

@@ -1,0 +1,157 @@
+//! One run of a backup job: the copy, then the care of the repository.
+
+use super::copies::{DUMP_TAG, PREVIOUS_TREE};
+use super::{DUMP, EXCHANGE, RESULT, Subject, command, say};
+use aurora_base::clock;
+use aurora_base::tagged::Encoder;
+use aurora_model::{BackupFault, BackupRecord, Retention};
+use aurora_restic::{CLUSTER_TAG, DATA_TAG, Error, Restic, Snapshot};
+use std::path::Path;
+use std::{fs, io};
+
+/// Passes after the first. Each reads only the files that have changed.
+const RETRIES: u32 = 4;
+
+pub(super) fn run(subject: &Subject) -> Result<(), Error> {
+    let mut record = BackupRecord::default();
+    let outcome = Run::open(subject).and_then(|it| it.complete(&mut record));
+    if let Err(error) = &outcome {
+        record.fault = Some(error.fault);
+    }
+    let reported = report(&record);
+    outcome.and(reported)
+}
+
+fn report(record: &BackupRecord) -> Result<(), Error> {
+    Ok(fs::write(
+        Path::new(EXCHANGE).join(RESULT),
+        Encoder::message(Vec::new()).finish(record),
+    )?)
+}
+
+struct Run<'a> {
+    subject: &'a Subject,
+    restic: Restic,
+    /// The snapshots of this directory, as last listed.
+    own: Vec<Snapshot>,
+    /// The IDs of this run's passes, except the last.
+    superseded: Vec<String>,
+}
+
+impl<'a> Run<'a> {
+    fn open(subject: &'a Subject) -> Result<Self, Error> {
+        let restic = subject.restic()?;
+        restic.open_or_create()?;
+        let mut run = Self {
+            subject,
+            restic,
+            own: Vec::new(),
+            superseded: Vec::new(),
+        };
+        run.refresh()?;
+        Ok(run)
+    }
+
+    /// Lists the snapshots again, and returns one that is new.
+    fn refresh(&mut self) -> Result<Option<Snapshot>, Error> {
+        let mut all = self.restic.snapshots()?;
+        if all.iter().any(|it| it.has_tag(CLUSTER_TAG)) {
+            return Err(Error::new(BackupFault::Shared, ""));
+        }
+        all.retain(|it| {
+            it.hostname == self.subject.key && it.has_tag(&self.subject.identity_tag())
+        });
+        let new = all.iter().rfind(|it| !self.own.contains(it)).cloned();
+        self.own = all;
+        Ok(new)
+    }
+
+    fn complete(mut self, record: &mut BackupRecord) -> Result<(), Error> {
+        let (
+            Subject {
+                backup, claim, key, ..
+            },
+            began,
+        ) = (self.subject, clock::wall());
+        let tags = format!("{DATA_TAG},{}", self.subject.identity_tag());
+        let options = ["--host", key, "--tag", &tags];
+        if backup.dump.is_some() {
+            self.restic.store_stream(
+                DUMP,
+                &[&options[..], &["--tag", DUMP_TAG]].concat(),
+                command::drain,
+            )?;
+        } else if !self.copy_files(&options)? {
+            record.fault = Some(BackupFault::Changed);
+        }
+        match record.fault {
+            Some(fault) => say(&format!(
+                "Saved {key}, but {}. {}",
+                fault.cause(),
+                fault.remedy()
+            )),
+            None => {
+                record.saved_at = Some(began);
+                say(&format!("Saved {key}."));
+            }
+        }
+        // The copy counts even if the task is killed from here on.
+        report(record)?;
+        let may_delete = backup.keep != Retention::default();
+        // An accepted directory has no identity until its job starts.
+        if may_delete && claim.id != 0 {
+            self.forget_passes()?;
+            self.restic.expire(&tags, backup.keep)?;
+        }
+        if claim.backup.is_check_due(began) {
+            if may_delete {
+                self.restic.prune()?;
+            }
+            self.restic.check()?;
+            record.checked_at = Some(began);
+            say("Checked the repository.");
+        }
+        Ok(())
+    }
+
+    /// Returns whether the copy is good.
+    fn copy_files(&mut self, options: &[&str]) -> Result<bool, Error> {
+        let mut previous = self.pass(options)?;
+        for _ in 0..RETRIES {
+            let tag = format!("{PREVIOUS_TREE}={}", previous.tree);
+            let next =
+                self.pass(&[options, &["--tag", &tag, "--parent", &previous.id]].concat())?;
+            self.superseded.push(previous.id);
+            if next.tree == previous.tree || self.subject.backup.allows_changes {
+                return Ok(true);
+            }
+            say("Files changed during the copy.");
+            previous = next;
+        }
+        Ok(false)
+    }
+
+    fn pass(&mut self, options: &[&str]) -> Result<Snapshot, Error> {
+        let path = &self.subject.path;
+        let unreadable = format!("--exclude={path}/lost+found");
+        self.restic.run(
+            &[&["backup", "--quiet", path, &unreadable], options].concat(),
+            &mut io::sink(),
+        )?;
+        self.refresh()?
+            .ok_or_else(|| Error::new(BackupFault::Other, "the new snapshot is not listed"))
+    }
+
+    /// Includes the first passes of interrupted runs, which would otherwise be kept in place of good copies.
+    fn forget_passes(&self) -> Result<(), Error> {
+        let is_unneeded = |it: &&Snapshot| {
+            self.superseded.contains(&it.id) || self.subject.describe(it).is_none()
+        };
+        let ids = Vec::from_iter(self.own.iter().filter(is_unneeded).map(|it| it.id.as_str()));
+        if ids.is_empty() {
+            return Ok(());
+        }
+        self.restic
+            .run(&[&["forget"], &ids[..]].concat(), &mut io::sink())
+    }
+}

@@ -1,0 +1,214 @@
+//! Backups of data directories, and the new content that replaces a directory.
+
+use aurora_base::clock::Timestamp;
+use aurora_base::{tagged_enum, tagged_struct};
+use std::time::Duration;
+
+/// Makes a cron job back up the one directory that it shares.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Backup {
+    /// Runs in the owner's task. Its output is stored instead of the files.
+    pub dump: Option<String>,
+    /// Reads a dump from its input, in a temporary task of the owner.
+    pub restore: Option<String>,
+    /// Whether that task runs without the owner's processes.
+    pub is_offline: bool,
+    /// Whether a copy counts even if files changed meanwhile.
+    pub allows_changes: bool,
+    pub keep: Retention,
+}
+
+impl Backup {
+    /// The feature level that introduced it.
+    pub const LEVEL: u32 = 7;
+    /// The path of the executor in a backup's task.
+    pub const PROGRAM: &str = "/.aurora/executor";
+    /// The executor's subcommand.
+    pub const MODE: &str = "backup";
+    /// The variable with the repository's settings.
+    pub const VARIABLE: &str = "AURORA_REPOSITORY";
+    /// How often a repository is pruned and checked. A nightly run does it on every seventh night.
+    pub const CHECK_INTERVAL: Duration = Duration::from_secs(156 * 3_600);
+
+    pub(crate) fn describe(&self) -> Vec<(String, String)> {
+        let Retention {
+            daily,
+            weekly,
+            monthly,
+        } = self.keep;
+        let fields = [
+            (
+                "keep",
+                Some(format!("{daily} daily, {weekly} weekly, {monthly} monthly")),
+            ),
+            ("dump", self.dump.clone()),
+            ("restore", self.restore.clone()),
+            ("offline", self.is_offline.then(|| "true".to_owned())),
+            (
+                "allow_changes",
+                self.allows_changes.then(|| "true".to_owned()),
+            ),
+        ];
+        fields
+            .into_iter()
+            .filter_map(|(name, value)| Some((format!("backup[{name}]"), value?)))
+            .collect()
+    }
+}
+
+/// The number of copies to keep. If all are zero, nothing is ever deleted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Retention {
+    pub daily: u32,
+    pub weekly: u32,
+    pub monthly: u32,
+}
+
+impl Retention {
+    pub const USUAL: Self = Self {
+        daily: 7,
+        weekly: 4,
+        monthly: 12,
+    };
+}
+
+/// The results of a series of backups.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BackupRecord {
+    /// When the last good copy began.
+    pub saved_at: Option<Timestamp>,
+    /// When the repository was last pruned and checked.
+    pub checked_at: Option<Timestamp>,
+    /// What went wrong in the last run, before or after its copy.
+    pub fault: Option<BackupFault>,
+}
+
+impl BackupRecord {
+    pub fn is_check_due(&self, now: Timestamp) -> bool {
+        self.checked_at
+            .is_none_or(|at| now.since(at) >= Backup::CHECK_INTERVAL)
+    }
+}
+
+/// Why a backup or a restore failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BackupFault {
+    Other,
+    NotInstalled,
+    Settings,
+    Missing,
+    Unreachable,
+    Denied,
+    WrongPassword,
+    Full,
+    Locked,
+    Damaged,
+    Unreadable,
+    Shared,
+    NotVisible,
+    NotRunning,
+    Command,
+    Changed,
+}
+
+impl BackupFault {
+    /// A clause that reveals nothing about the repository.
+    pub fn cause(self) -> &'static str {
+        match self {
+            Self::Other => "restic failed",
+            Self::NotInstalled => "restic is not installed",
+            Self::Settings => "the repository's settings are invalid",
+            Self::Missing => "there is no repository at that address",
+            Self::Unreachable => "the repository is unreachable",
+            Self::Denied => "access to the repository was denied",
+            Self::WrongPassword => "the password does not open the repository",
+            Self::Full => "the repository or the local disk is full",
+            Self::Locked => "the repository is locked",
+            Self::Damaged => "the repository is damaged",
+            Self::Unreadable => "some files are unreadable",
+            Self::Shared => "the cluster and a job share the repository",
+            Self::NotVisible => "the repository is a directory outside the backup's paths",
+            Self::NotRunning => "the instance that runs the command is not ready",
+            Self::Command => "the dump or restore command failed",
+            Self::Changed => "files kept changing during the copy, so it may be inconsistent",
+        }
+    }
+
+    pub fn remedy(self) -> &'static str {
+        match self {
+            Self::Other => "Its output has the reason.",
+            Self::NotInstalled => "Install the package restic on that host.",
+            Self::Settings => {
+                "They need the lines RESTIC_REPOSITORY=ADDRESS and RESTIC_PASSWORD=PASSWORD."
+            }
+            Self::Missing => "Check RESTIC_REPOSITORY.",
+            Self::Unreachable => "Check its address, its server and the network.",
+            Self::Denied => {
+                "Check its credentials and permissions; SFTP needs SSH_KEY and SSH_KNOWN_HOSTS."
+            }
+            Self::WrongPassword => "Correct RESTIC_PASSWORD.",
+            Self::Full => "Free some space, or keep fewer copies.",
+            Self::Locked => {
+                "A stale lock expires after 30 minutes. If nothing else uses the repository, run \
+                 'restic unlock --remove-all'."
+            }
+            Self::Damaged => "Run 'restic check', and back up to another one meanwhile.",
+            Self::Unreadable => "The output names them; correct their owners.",
+            Self::Shared => "Any password opens all of it, so give each its own.",
+            Self::NotVisible => {
+                "Use an absolute path, and list it: Backup(paths=['/mnt/backups'])."
+            }
+            Self::NotRunning => "Start its job, or see its logs.",
+            Self::Command => "Its output has the reason.",
+            Self::Changed => "Use dump= for a database, or set allow_changes=True.",
+        }
+    }
+}
+
+/// Makes a temporary task work on new directories beside those of an instance.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Incoming {
+    /// A random number that the tasks of one restore share.
+    pub id: u64,
+    pub step: IncomingStep,
+    /// The directories that earlier tasks have completed. Any other starts empty.
+    pub filled: Vec<String>,
+}
+
+impl Incoming {
+    /// The generation of an installed directory.
+    pub const GENERATION: u64 = 1;
+
+    /// Each installed directory gets a new identity, so that no other copy can pass for it.
+    pub fn identities(&self) -> impl Iterator<Item = (&String, u64)> {
+        self.filled
+            .iter()
+            .zip((0..).map(|at| self.id.wrapping_add(2 * at) | 1))
+    }
+}
+
+/// What a task does with the new directories.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum IncomingStep {
+    /// Hosts a command.
+    Run,
+    /// Hosts a command beside the job's processes, which get no traffic.
+    Serve,
+    /// Replaces the instance's directories with the `filled` ones, and finishes. The pin then follows.
+    Install,
+}
+
+tagged_struct! {
+    Backup optional { 0 dump, 1 restore, 2 is_offline, 3 allows_changes, 4 keep }
+    Retention optional { 0 daily, 1 weekly, 2 monthly }
+    BackupRecord optional { 0 saved_at, 1 checked_at, 2 fault }
+    Incoming { 0 id, 1 step, 2 filled }
+}
+tagged_enum! {
+    IncomingStep { 0 Run, 1 Serve, 2 Install }
+    BackupFault {
+        0 Other, 1 NotInstalled, 2 Settings, 3 Missing, 4 Unreachable, 5 Denied,
+        6 WrongPassword, 7 Full, 8 Locked, 9 Damaged, 10 Unreadable, 11 Shared,
+        12 NotVisible, 13 NotRunning, 14 Command, 15 Changed,
+    }
+}

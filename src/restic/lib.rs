@@ -1,0 +1,11 @@
+//! Runs restic 0.14 or later, for the backups of data and of the cluster. Every function blocks.
+
+mod error;
+mod program;
+mod repository;
+mod snapshot;
+
+pub use error::Error;
+pub use program::Restic;
+pub use repository::Repository;
+pub use snapshot::{CLUSTER_TAG, DATA_TAG, SavedCopy, Snapshot};

@@ -1,0 +1,264 @@
+//! Runs the commands of restic.
+
+use crate::{Error, Repository, Snapshot};
+use aurora_model::{BackupFault, Retention};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use std::collections::VecDeque;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::Shutdown;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+/// Restic 0.17 and later would retry an unreachable server for 15 minutes.
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(45);
+const LOCK_RETRIES: u32 = 6;
+const LOCK_RETRY_DELAY: Duration = Duration::from_secs(5);
+const STDERR_LINES_MAX: usize = 12;
+/// The exit status of a backup that lacks some files.
+const INCOMPLETE: i32 = 3;
+
+/// Runs restic on one repository.
+#[derive(Debug)]
+pub struct Restic {
+    repository: Repository,
+    ssh_option: Option<String>,
+    scratch: PathBuf,
+}
+
+/// A process, and the thread that keeps the end of its stderr.
+struct Running {
+    child: Child,
+    stderr: JoinHandle<Stderr>,
+}
+
+#[derive(Default)]
+struct Stderr {
+    last_lines: VecDeque<String>,
+    /// Whether a file was skipped for another reason than its deletion.
+    has_unreadable_file: bool,
+}
+
+impl Stderr {
+    fn read(stream: impl Read) -> Self {
+        let mut found = Self::default();
+        for line in BufReader::new(stream).split(b'\n').map_while(Result::ok) {
+            let line = String::from_utf8_lossy(&line).into_owned();
+            found.has_unreadable_file |=
+                line.starts_with("error:") && !line.contains("no such file or directory");
+            // The frames of a stack trace would displace the error.
+            if line.starts_with('\t') || !line.contains(' ') {
+                continue;
+            }
+            if found.last_lines.len() == STDERR_LINES_MAX {
+                found.last_lines.pop_front();
+            }
+            found.last_lines.push_back(line);
+        }
+        found
+    }
+}
+
+impl Running {
+    fn pid(&self) -> Pid {
+        Pid::from_raw(self.child.id().cast_signed())
+    }
+
+    fn finish(mut self, default: BackupFault) -> Result<(), Error> {
+        let status = self.child.wait()?;
+        let stderr = self.stderr.join().unwrap_or_default();
+        let text = Vec::from(stderr.last_lines).join("\n");
+        match status.code() {
+            Some(0) => Ok(()),
+            Some(INCOMPLETE) if stderr.has_unreadable_file => {
+                Err(Error::new(BackupFault::Unreadable, text))
+            }
+            Some(INCOMPLETE) if text.contains("no such file or directory") => Ok(()),
+            _ => Err(Error::from_output(text, default)),
+        }
+    }
+}
+
+/// Each method fails with the cause that restic has reported.
+impl Restic {
+    /// `scratch` is a private directory for the cache, and `keys` one for the files of ssh.
+    pub fn new(repository: Repository, scratch: &Path, keys: &Path) -> io::Result<Self> {
+        let ssh_option = repository.ssh_option(keys)?;
+        Ok(Self {
+            repository,
+            ssh_option,
+            scratch: scratch.to_owned(),
+        })
+    }
+
+    fn start(&self, arguments: &[&str], stdin: Stdio, stdout: Stdio) -> Result<Running, Error> {
+        let mut command = Command::new("restic");
+        command.args(&self.ssh_option).args(arguments);
+        command
+            .env("RESTIC_CACHE_DIR", self.scratch.join("cache"))
+            .env("TMPDIR", &self.scratch);
+        command.envs(self.repository.variables());
+        let spawned = command
+            .stdin(stdin)
+            .stdout(stdout)
+            .stderr(Stdio::piped())
+            .spawn();
+        let mut child = spawned
+            .map_err(|error| Error::new(BackupFault::NotInstalled, format!("restic: {error}")))?;
+        let stream = child.stderr.take().expect("stderr is a pipe");
+        let stderr = thread::Builder::new().spawn(move || Stderr::read(stream))?;
+        Ok(Running { child, stderr })
+    }
+
+    /// Runs a command once, and copies its output to `output`.
+    pub fn read(&self, arguments: &[&str], output: &mut dyn Write) -> Result<(), Error> {
+        let mut running = self.start(arguments, Stdio::null(), Stdio::piped())?;
+        let copied = io::copy(
+            &mut running.child.stdout.take().expect("stdout is a pipe"),
+            output,
+        );
+        let finished = running.finish(BackupFault::Other);
+        copied?;
+        finished
+    }
+
+    /// Runs a command that locks the repository.
+    pub fn run(&self, arguments: &[&str], output: &mut dyn Write) -> Result<(), Error> {
+        self.with_lock_retries(|| self.read(arguments, output))
+    }
+
+    /// Repeats `attempt` for a while if the repository is locked. Removes the locks that restic considers stale: those
+    /// without a refresh for 30 minutes, and those of this host name whose process is gone.
+    fn with_lock_retries(
+        &self,
+        mut attempt: impl FnMut() -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        for retry in 0..LOCK_RETRIES {
+            match attempt() {
+                Err(error) if error.fault == BackupFault::Locked => {}
+                other => return other,
+            }
+            if retry > 0 {
+                thread::sleep(LOCK_RETRY_DELAY);
+            }
+            self.read(&["unlock"], &mut io::sink())?;
+        }
+        attempt()
+    }
+
+    /// Runs a command that should end within seconds.
+    fn contact(&self, arguments: &[&str], default: BackupFault) -> Result<(), Error> {
+        let running = self.start(arguments, Stdio::null(), Stdio::null())?;
+        let (pid, (done, waiting)) = (running.pid(), mpsc::sync_channel::<()>(0));
+        let timer = thread::Builder::new().spawn(move || {
+            waiting.recv_timeout(CONTACT_TIMEOUT) == Err(RecvTimeoutError::Timeout)
+                && kill(pid, Signal::SIGKILL).is_ok()
+        })?;
+        let finished = running.finish(default);
+        drop(done);
+        let has_timed_out = timer.join().unwrap_or_default();
+        match finished {
+            Err(error) if has_timed_out => {
+                Err(Error::from_output(error.detail, BackupFault::Unreachable))
+            }
+            other => other,
+        }
+    }
+
+    /// Checks that the repository exists and that the password opens it. Writes nothing.
+    pub fn open(&self) -> Result<(), Error> {
+        self.contact(&["cat", "config", "--no-lock"], BackupFault::Missing)
+    }
+
+    /// Creates the repository unless it exists.
+    pub fn open_or_create(&self) -> Result<(), Error> {
+        match self.open() {
+            Err(error) if error.fault == BackupFault::Missing => {
+                self.contact(&["init"], BackupFault::Other)
+            }
+            other => other,
+        }
+    }
+
+    /// Lists all snapshots, oldest first. Writes nothing.
+    pub fn snapshots(&self) -> Result<Vec<Snapshot>, Error> {
+        let mut output = Vec::new();
+        self.read(&["snapshots", "--json", "--no-lock"], &mut output)?;
+        let all: Option<Vec<Snapshot>> =
+            serde_json::from_slice(&output).map_err(io::Error::from)?;
+        let mut all = all.unwrap_or_default();
+        all.sort_by_cached_key(Snapshot::time);
+        Ok(all)
+    }
+
+    /// Stores what `produce` writes as the file `name`. If that fails, no snapshot is created.
+    pub fn store_stream(
+        &self,
+        name: &str,
+        options: &[&str],
+        mut produce: impl FnMut(&mut dyn Write) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let arguments = [
+            &["backup", "--quiet", "--stdin", "--stdin-filename", name],
+            options,
+        ]
+        .concat();
+        self.with_lock_retries(|| {
+            // Restic takes the end of its input for success, even if this process was killed. A socket that is closed
+            // with an unread byte gives it an error instead.
+            let (mut input, mut theirs) = UnixStream::pair()?;
+            theirs.write_all(b".")?;
+            let running = self.start(&arguments, OwnedFd::from(theirs).into(), Stdio::null())?;
+            let Err(error) = produce(&mut input) else {
+                input.shutdown(Shutdown::Write)?;
+                return running.finish(BackupFault::Other);
+            };
+            let has_failed_first = input.write(&[]).is_err();
+            drop(input);
+            let finished = running.finish(BackupFault::Other);
+            if has_failed_first {
+                finished?;
+            }
+            Err(error)
+        })
+    }
+
+    /// Forgets the snapshots with all of the comma-separated `tags` that are no longer to be kept.
+    pub fn expire(&self, tags: &str, keep: Retention) -> Result<(), Error> {
+        let [daily, weekly, monthly] =
+            [keep.daily, keep.weekly, keep.monthly].map(|it| it.to_string());
+        // A backup right after a mistake must not replace the good one of that day.
+        let selection = ["forget", "--group-by=", "--tag", tags, "--keep-within=24h"];
+        let policy = [
+            "--keep-daily",
+            &daily,
+            "--keep-weekly",
+            &weekly,
+            "--keep-monthly",
+            &monthly,
+        ];
+        self.run(&[&selection[..], &policy].concat(), &mut io::sink())
+    }
+
+    /// Deletes the data that no snapshot uses.
+    pub fn prune(&self) -> Result<(), Error> {
+        self.run(&["prune"], &mut io::sink())
+    }
+
+    /// Checks the repository's structure, and a random part of its data.
+    pub fn check(&self) -> Result<(), Error> {
+        self.with_lock_retries(|| {
+            self.start(
+                &["check", "--read-data-subset=5%"],
+                Stdio::null(),
+                Stdio::null(),
+            )?
+            .finish(BackupFault::Damaged)
+        })
+    }
+}

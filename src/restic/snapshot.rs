@@ -1,0 +1,51 @@
+//! The entries of `restic snapshots --json`.
+
+use aurora_base::clock::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// The tag of the cluster's own backups.
+pub const CLUSTER_TAG: &str = "aurora-cluster";
+/// The tag of the backups of data directories.
+pub const DATA_TAG: &str = "aurora-data";
+
+/// One copy in a repository.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+pub struct Snapshot {
+    pub id: String,
+    /// The hash of all names, attributes and contents.
+    pub tree: String,
+    #[serde(default)]
+    pub tags: Vec<String>,
+    #[serde(default)]
+    pub hostname: String,
+    time: String,
+}
+
+impl Snapshot {
+    /// When the copy began.
+    pub fn time(&self) -> Timestamp {
+        Timestamp(self.time.parse().map_or(0, jiff::Timestamp::as_millisecond))
+    }
+
+    pub fn has_tag(&self, tag: &str) -> bool {
+        self.tags.iter().any(|it| it == tag)
+    }
+
+    /// Returns the value of the tag `NAME=VALUE`.
+    pub fn value(&self, name: &str) -> Option<&str> {
+        self.tags
+            .iter()
+            .find_map(|it| it.strip_prefix(name)?.strip_prefix('='))
+    }
+}
+
+/// A snapshot from which a data directory can be restored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedCopy {
+    pub id: String,
+    pub time_ms: i64,
+    pub is_dump: bool,
+    pub is_consistent: bool,
+    /// Whether it was made of the pinned directory, and not of an earlier one or in another cluster.
+    pub is_of_pinned: bool,
+}
