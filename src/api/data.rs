@@ -1,5 +1,6 @@
 //! Methods that list, remove and move data directories.
 
+use super::health::data_backups::{BackupJobs, needs_backup, record_of};
 use super::respond::{self, Handled, ReadResult, Rejection};
 use super::{Api, Origin};
 use aurora_engine::command::{Command, DataCommand};
@@ -86,6 +87,7 @@ impl Api {
         let connected = view.agents.iter().filter(|agent| agent.connected);
         let connected: BTreeSet<&String> = connected.map(|agent| &agent.host).collect();
         let mut sharers = sharers(&tables, &pins);
+        let backups = BackupJobs::of(&tables);
         let mut directories = Vec::new();
         for pin in pins {
             if !hosts.is_empty() && !hosts.contains(&pin.host) {
@@ -96,7 +98,12 @@ impl Api {
                 .iter()
                 .map(|it| (it, view.data_copies(pin, it.0)));
             directories.extend(found.map(|((name, state), copies)| {
+                let record = record_of(pin, name);
                 DataStatus {
+                    needs_backup: Some(needs_backup(&tables, pin, name)),
+                    backup_job: backups.get(pin, name).map(|it| it.name().to_owned()),
+                    backup_timestamp_ms: record.saved_at.map(|it| it.as_ms()),
+                    backup_fault: record.fault.map(|it| it.cause().to_owned()),
                     has_current_copy: Some(copies.has_current()),
                     fault: copies.fault,
                     copy: copies.pinned.map(|it| to_wire((&pin.host, it))),

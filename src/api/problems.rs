@@ -58,6 +58,7 @@ impl Api {
         let mut notes = Vec::new();
         let problems = if let Ok(tables) = self.scheduler.read().await {
             notes = health::ports::open_ports(&tables, &self.scheduler.view());
+            notes.extend(health::data_backups::notes(&tables));
             // The caller may be verifying a fix, which the regular reports would show only after a minute.
             self.scheduler.usage().refresh();
             self.health.problems_at(&tables)

@@ -164,7 +164,7 @@ pub(crate) fn start_run(
     start(session, key, &request, "Failed to start a temporary task:").map(|(job, _)| job)
 }
 
-fn start(
+pub(crate) fn start(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     request: &Request,

@@ -102,6 +102,8 @@ pub enum ProblemKind {
     DataUnusable,
     /// A data directory exists on several hosts.
     DataCopies,
+    /// The backup of a data directory has failed or is overdue.
+    DataBackup,
     /// Tasks of a job, or processes within them, keep failing.
     CrashLoop,
     /// A job runs fewer instances than it should.
@@ -140,7 +142,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 34] = [
+    pub const ALL: [Self; 35] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -158,6 +160,7 @@ impl ProblemKind {
         Self::NotIsolated,
         Self::DataUnusable,
         Self::DataCopies,
+        Self::DataBackup,
         Self::CrashLoop,
         Self::InstancesMissing,
         Self::PortBlocked,
@@ -197,6 +200,7 @@ impl ProblemKind {
             Self::NotIsolated => "not_isolated",
             Self::DataUnusable => "data_unusable",
             Self::DataCopies => "data_copies",
+            Self::DataBackup => "data_backup",
             Self::CrashLoop => "crash_loop",
             Self::InstancesMissing => "instances_missing",
             Self::PortBlocked => "port_blocked",
@@ -316,7 +320,7 @@ tagged_enum! {
         29 DuplicateHost since 6, 30 KeysNotRevoked since 6, 31 KeyNotSaved since 6,
         38 FilesLost since 6, 39 FilesCopiesMissing since 6, 40 SecretsUnreadable since 6, 41 RuntimeMissing since 6,
         32 DataUnusable since 6, 33 DataCopies since 6, 34 KeysFromImage since 6, 48 SecurityFile since 6,
-        49 BuildsDiffer since 7, 50 NotIsolated since 7,
+        49 BuildsDiffer since 7, 50 NotIsolated since 7, 55 DataBackup since 7,
     }
     Severity { 0 Critical, 1 Warning }
     Subject { 0 Cluster, 1 Member(address), 2 Host(name), 3 Job(job) }

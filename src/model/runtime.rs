@@ -293,6 +293,11 @@ impl RuntimeConfig {
             .map(|it| &it.name)
     }
 
+    /// Whether the job owns a directory, and does not say that it can be lost.
+    pub fn needs_data(&self, name: &String) -> bool {
+        self.own_data().any(|it| it == name) && !self.expendable_data.contains(name)
+    }
+
     /// The directories of other jobs, as the owner's name and the directory's name.
     pub fn shared_data(&self) -> impl Iterator<Item = (&String, &String)> {
         self.data

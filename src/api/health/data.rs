@@ -6,7 +6,11 @@ use aurora_model::{ProblemKind, Subject};
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     // Other jobs show this as a pending task, but a cron job has none until its next run.
-    for cron in facts.tables.cron_jobs() {
+    for cron in facts
+        .tables
+        .cron_jobs()
+        .filter(|it| it.job.task.runtime.backup.is_none())
+    {
         let config = &cron.job.task;
         let mut instances = (0..cron.job.instance_count)
             .take_while(|_| !config.runtime.data.is_empty())

@@ -86,8 +86,9 @@ impl Job<'_> {
     }
 
     fn instances_missing(&self) -> Option<Finding> {
-        // Batch jobs are meant to queue.
-        if self.record.current().kind() == JobKind::Batch {
+        // Batch jobs are meant to queue. So are backups, until they are overdue.
+        let current = self.record.current();
+        if current.kind() == JobKind::Batch || current.job.task.runtime.backup.is_some() {
             return None;
         }
         let (kind, health) = (ProblemKind::InstancesMissing, self.health);

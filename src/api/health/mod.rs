@@ -6,6 +6,7 @@
 
 mod cluster;
 mod data;
+pub(crate) mod data_backups;
 mod instances;
 mod jobs;
 pub(crate) mod keys;
@@ -182,6 +183,14 @@ pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
     findings.extend(restart::findings(facts));
     findings.extend(jobs::findings(facts));
     findings.extend(data::findings(facts));
+    for backup in data_backups::findings(facts) {
+        // It says more than that the run has failed.
+        findings.retain(|it| {
+            it.problem.kind != ProblemKind::CronFailed
+                || it.problem.subject != backup.problem.subject
+        });
+        findings.push(backup);
+    }
     findings.extend(keys::findings(facts));
     // Otherwise the operator has left them open, which is worth only a note.
     if facts.view.closes_task_ports {
@@ -211,7 +220,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
         K::KeysNotRevoked | K::KeyNotSaved | K::KeysFromImage => false,
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,
         K::FilesLost | K::FilesCopiesMissing | K::RuntimeMissing | K::BuildsDiffer => is_new_leader,
-        K::SecretsUnreadable | K::SecurityFile => false,
+        K::SecretsUnreadable | K::SecurityFile | K::DataBackup => false,
         K::DataUnusable | K::DataCopies => is_new_leader,
         K::CronFailed | K::CronMissed | K::RunFailed | K::Rollback | K::NotIsolated => false,
     }

@@ -3,7 +3,7 @@
 use crate::names::InstanceName;
 use argh::{ArgsInfo, FromArgs};
 
-/// List, move and remove persistent data directories.
+/// List, restore, move and remove persistent data directories.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "data", example = "aurora data list shop")]
 pub(crate) struct Data {
@@ -19,6 +19,7 @@ pub(crate) enum DataVerb {
     List(DataList),
     Move(DataMove),
     Remove(DataRemove),
+    Restore(DataRestore),
 }
 
 /// List data directories and their hosts.
@@ -68,4 +69,41 @@ pub(crate) struct DataRemove {
     /// unpin the instance without deleting files, for a permanently lost host
     #[argh(switch)]
     pub forget: bool,
+}
+
+/// Restore data directories from their backups, and keep the ones that they replace.
+#[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
+#[argh(
+    subcommand,
+    name = "restore",
+    example = "aurora data restore db --at=2d"
+)]
+pub(crate) struct DataRestore {
+    /// the job, as NAME or [CLUSTER/]ROLE/ENV/NAME, with an optional /INSTANCE
+    #[argh(positional, arg_name = "job")]
+    pub target: Option<InstanceName>,
+    /// restore only the directory with this name
+    #[argh(option, arg_name = "name")]
+    pub name: Option<String>,
+    /// instead of a job, restore all directories that are missing or whose host is not connected
+    #[argh(switch)]
+    pub all: bool,
+    /// use the last backup up to this time, such as 2d or 2030-01-31T12:00
+    #[argh(option, arg_name = "time")]
+    pub at: Option<super::Since>,
+    /// restore on this host, and give up the data on the pinned one
+    #[argh(option, arg_name = "host")]
+    pub host: Option<String>,
+    /// only list the backups
+    #[argh(switch)]
+    pub list: bool,
+    /// read the job from this file; the default for a job that is not deployed is the only one in this directory
+    #[argh(option, arg_name = "file")]
+    pub file: Option<String>,
+    /// bind a variable of that file; may be repeated
+    #[argh(option, arg_name = "name=value")]
+    pub bind: Vec<super::Binding>,
+    /// do not prompt for confirmation
+    #[argh(switch)]
+    pub yes: bool,
 }

@@ -22,7 +22,7 @@ mod versions;
 
 pub(crate) use backup::{BackupRestore, BackupSave, BackupVerb};
 pub(crate) use cron::{CronDeschedule, CronHistory, CronSchedule, CronShow, CronStart, CronVerb};
-pub(crate) use data::{DataList, DataMove, DataRemove, DataVerb};
+pub(crate) use data::{DataList, DataMove, DataRemove, DataRestore, DataVerb};
 pub(crate) use deploy::Deploy;
 pub(crate) use doctor::Doctor;
 pub(crate) use help::{needs_server, reject_server_program};

@@ -9,7 +9,7 @@ use crate::names::default_cluster;
 use crate::plan::current::{data_directories, job_of};
 use crate::session::Session;
 use crate::transport::scheduler::Retry;
-use aurora_base::{format, terminal};
+use aurora_base::{clock, format, terminal};
 use aurora_model::JobKey;
 use aurora_thrift::api::{DataCopy, DataStatus, DataUsage, ListData, MoveData, RemoveData};
 use aurora_thrift::service::Request;
@@ -29,6 +29,21 @@ fn text(value: &Option<String>) -> &str {
 fn full_key(cluster: &str, directory: &DataStatus) -> String {
     let job = job_of(directory).map(|job| format!("{cluster}/{job}"));
     job.unwrap_or_default()
+}
+
+fn backup_cell(directory: &DataStatus) -> String {
+    let age = |at| format::duration(clock::wall().since(clock::Timestamp(at)));
+    let last = match directory.backup_timestamp_ms {
+        Some(at) => format!("{} ago", age(at)),
+        None if directory.needs_backup == Some(true) => "none".to_owned(),
+        None => "-".to_owned(),
+    };
+    let has_problem = directory.backup_job.is_some() && directory.backup_fault.is_some();
+    if has_problem {
+        format!("{last}, see doctor")
+    } else {
+        last
+    }
 }
 
 fn table(cluster: &str, directories: &[DataStatus]) -> String {
@@ -70,6 +85,11 @@ fn table(cluster: &str, directories: &[DataStatus]) -> String {
                 state,
                 size,
                 path,
+                if *host == it.host {
+                    backup_cell(it)
+                } else {
+                    "-".to_owned()
+                },
             ]
         };
         let mut lines = vec![line(&it.host, state, it.copy.as_ref())];
@@ -82,7 +102,10 @@ fn table(cluster: &str, directories: &[DataStatus]) -> String {
         }
         lines
     };
-    let head = ["INSTANCE", "NAME", "HOST", "STATE", "SIZE", "PATH"].map(str::to_owned);
+    let head = [
+        "INSTANCE", "NAME", "HOST", "STATE", "SIZE", "PATH", "BACKUP",
+    ]
+    .map(str::to_owned);
     let rows: Vec<_> = [head]
         .into_iter()
         .chain(directories.iter().flat_map(row))
@@ -104,6 +127,10 @@ fn to_json(cluster: &str, directories: &[DataStatus]) -> Value {
             "shared_by": it.shared_by,
             "removal_error": it.removal_error,
             "fault": it.fault,
+            "needs_backup": it.needs_backup,
+            "backup_job": it.backup_job,
+            "backup_time_ms": it.backup_timestamp_ms,
+            "backup_fault": it.backup_fault,
             "copy": it.copy.as_ref().map(copy),
             "other_copies": Vec::from_iter(it.other_copies.iter().map(copy)),
         })
@@ -201,11 +228,15 @@ fn not_found(job: &impl std::fmt::Display) -> CommandError {
     ))
 }
 
-fn confirm(session: &mut Session<'_, '_>, prompt: &str) -> Result<(), CommandError> {
+pub(super) fn confirm(
+    session: &mut Session<'_, '_>,
+    prompt: &str,
+    done: &str,
+) -> Result<(), CommandError> {
     if session.ctx.json || !std::io::stdin().is_terminal() {
-        return Err(CommandError::usage(
-            "Nothing was removed: confirm with --yes",
-        ));
+        return Err(CommandError::usage(format!(
+            "Nothing was {done}: confirm with --yes"
+        )));
     }
     // On stderr, so that the prompt is visible if stdout is redirected.
     let prompt = format!("{} [y/N] ", terminal::escape(prompt));
@@ -214,7 +245,7 @@ fn confirm(session: &mut Session<'_, '_>, prompt: &str) -> Result<(), CommandErr
     if ["y", "yes"].contains(&response.to_lowercase().as_str()) {
         return Ok(());
     }
-    Err(CommandError::failure("Nothing was removed"))
+    Err(CommandError::failure(format!("Nothing was {done}")))
 }
 
 /// Removes data directories, and waits until their hosts have deleted them.
@@ -240,7 +271,11 @@ pub(crate) fn remove(session: &mut Session<'_, '_>, args: &DataRemove) -> Outcom
         } else {
             "Delete these directories and all their contents?"
         };
-        confirm(session, &format!("{}\n{prompt}", table(cluster, &found)))?;
+        confirm(
+            session,
+            &format!("{}\n{prompt}", table(cluster, &found)),
+            "removed",
+        )?;
     }
     // List the instances explicitly, so that one that appeared during the prompt is not included.
     let instances: BTreeSet<i32> = found.iter().map(|it| it.instance).collect();

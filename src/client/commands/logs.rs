@@ -516,7 +516,7 @@ fn processes(task: &ScheduledTask) -> Vec<String> {
 }
 
 /// Converts `--since` to milliseconds since the epoch.
-fn instant_of(since: Since, ctx: &Context<'_>) -> Result<i64, CommandError> {
+pub(super) fn instant_of(since: Since, ctx: &Context<'_>) -> Result<i64, CommandError> {
     match since {
         Since::Ago(span) => {
             let span = i64::try_from(span.as_millis()).unwrap_or(i64::MAX);

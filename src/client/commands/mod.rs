@@ -7,6 +7,7 @@ mod copy;
 mod create;
 mod cron;
 mod data;
+mod data_restore;
 mod deploy;
 mod diff;
 pub(crate) mod doctor;
@@ -76,6 +77,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
         Noun::Data(data) => match &data.verb {
             DataVerb::List(args) => data::list(session, args),
             DataVerb::Move(args) => data::move_to(session, args),
+            DataVerb::Restore(args) => data_restore::restore(session, args),
             DataVerb::Remove(args) => data::remove(session, args),
         },
         Noun::Host(noun) => host::run(session, &noun.verb),

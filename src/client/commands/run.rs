@@ -74,7 +74,7 @@ fn interruption(session: &mut Session<'_, '_>, key: &ClusterJob) -> Option<Strin
     None
 }
 
-fn wait_until_running(
+pub(super) fn wait_until_running(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
 ) -> Result<ScheduledTask, CommandError> {

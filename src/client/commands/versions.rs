@@ -117,8 +117,7 @@ pub(crate) fn scale(session: &mut Session<'_, '_>, args: &JobScale) -> Outcome {
 pub(crate) fn stop(session: &mut Session<'_, '_>, args: &JobStop) -> Outcome {
     let key = resolve(session, &args.job)?;
     let response = send(session, &key, &Request::StopJob(arguments(&key)))?;
-    await_killed(session, &key)?;
-    wait::await_temporary_kills(session, &key, KILL_TIMEOUT)?;
+    await_stop(session, &key)?;
     // The response reports the job as stopped, so it is printed only after all tasks have exited.
     print_messages(session, &response);
     let users = status(session, &key)?.data_users;
@@ -166,6 +165,14 @@ pub(super) fn remove_job(
         }),
     }));
     submit(session, key, &request)?;
+    await_stop(session, key)
+}
+
+/// Waits until the tasks, builds and runs of a stopped job have exited.
+pub(super) fn await_stop(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+) -> Result<(), CommandError> {
     await_killed(session, key)?;
     wait::await_temporary_kills(session, key, KILL_TIMEOUT)
 }
@@ -195,7 +202,7 @@ pub(super) fn submit(
     Ok(response.result)
 }
 
-fn send(
+pub(super) fn send(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     request: &Request,

@@ -15,7 +15,7 @@ use super::tty::{self, RawMode};
 use aurora_base::rng::Rng;
 use aurora_base::sync::Mutex;
 use aurora_protocol::task_calls::{
-    CommandCall, CommandOutput, TaskCall, TaskResponse, Terminal, Work,
+    CommandCall, CommandOutput, Output, TaskCall, TaskResponse, Terminal, WAIT_MS_MAX, Work,
 };
 use connection::{Connection, RETRY_INTERVAL, progress_of};
 use std::io::Read;
@@ -29,6 +29,8 @@ pub(crate) use target::{Selection, TargetTask};
 
 /// Time for an agent to reconnect, as it does whenever its offer changes.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
+const STDERR_BYTES_MAX: usize = 8 << 10;
 
 /// An event of a running command.
 pub(crate) enum Event {
@@ -129,8 +131,13 @@ impl RemoteCommand {
             ..shared.step.clone()
         });
         let instance_name = target.to_string();
-        progress_of(call_first(session, cluster, &first)?)
-            .map_err(|reason| failed(&instance_name, &reason))?;
+        progress_of(call_when_reachable(
+            session,
+            cluster,
+            &first,
+            START_TIMEOUT,
+        )?)
+        .map_err(|reason| failed(&instance_name, &reason))?;
         shared.is_connected.store(true, Ordering::Relaxed);
         // ORDER: after the start, so that its errors are printed on a normal terminal.
         *shared.raw_mode.lock() = has_terminal.then(RawMode::enable);
@@ -165,14 +172,70 @@ impl Drop for RemoteCommand {
     }
 }
 
-/// Sends the call that starts a command. The agent recognizes a retry by the command's ID.
-fn call_first(
+/// Runs a command without input, and returns its stdout. Its stderr is the error if it fails. Unlike
+/// [`RemoteCommand`], this leaves signals alone.
+pub(crate) fn capture(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+    task: &str,
+    words: &[&str],
+) -> Result<Vec<u8>, CommandError> {
+    let mut step = CommandCall {
+        task: task.to_owned(),
+        command: Rng::from_os().uuid(),
+        work: Work::Run(words.iter().map(|it| (*it).to_owned()).collect()),
+        terminal: None,
+        input: None,
+        output_from: Some(0),
+        signal: None,
+        wait_ms: WAIT_MS_MAX,
+    };
+    let (mut stdout, mut stderr, mut offset) = (Vec::new(), Vec::new(), 0);
+    loop {
+        let response = call_when_reachable(
+            session,
+            cluster,
+            &TaskCall::Command(step.clone()),
+            FAILOVER_TIMEOUT,
+        )?;
+        let progress =
+            progress_of(response).map_err(|reason| failed("its temporary task", &reason))?;
+        for CommandOutput { output, bytes } in progress.output {
+            offset += bytes.len() as u64;
+            match output {
+                Output::Stdout => stdout.extend(bytes),
+                Output::Stderr => stderr.extend(bytes),
+            }
+        }
+        stderr.drain(..stderr.len().saturating_sub(STDERR_BYTES_MAX));
+        (step.work, step.output_from) = (Work::Continue, Some(offset));
+        let Some(status) = progress.exit else {
+            continue;
+        };
+        let text = String::from_utf8_lossy(&stderr).trim_end().to_owned();
+        return match (status, text.is_empty()) {
+            (0, true) => Ok(stdout),
+            (0, false) => {
+                session.ctx.print_error_block(&text);
+                Ok(stdout)
+            }
+            (_, true) => Err(CommandError::failure(format!(
+                "The command was ended with status {status}."
+            ))),
+            (_, false) => Err(CommandError::failure(text)),
+        };
+    }
+}
+
+/// Sends a call. The agent recognizes a retry by the command's ID.
+fn call_when_reachable(
     session: &mut Session<'_, '_>,
     cluster: &str,
     call: &TaskCall,
+    timeout: Duration,
 ) -> Result<TaskResponse, CommandError> {
     let time = session.ctx.time();
-    let deadline = time.now() + START_TIMEOUT;
+    let deadline = time.now() + timeout;
     loop {
         match session.call_tasks(cluster, call)? {
             TaskResponse::Unreachable(_) if time.now() < deadline => time.sleep(RETRY_INTERVAL),

@@ -71,7 +71,7 @@ fn reload(
 ) -> Result<LoadedJob, CommandError> {
     let file = changed.into_file(&file.to_string_lossy());
     let mut file = file.map_err(|error| invalid(&error.to_string()))?;
-    if file.keys() != [original.key.clone()] {
+    if file.keys().first() != Some(&original.key) {
         return Err(invalid(&format!("its key must remain {}", original.key)));
     }
     let owner = original

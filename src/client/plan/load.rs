@@ -5,7 +5,7 @@ use super::step::Kind;
 use crate::args::Deploy;
 use crate::defaults::KeyDefaults;
 use crate::exit::{CommandError, Exit};
-use crate::jobfile::LoadedJob;
+use crate::jobfile::{LoadedJob, LoadedKey, backup_job_names};
 use crate::key::ClusterJob;
 use crate::names::{JobName, JobSelector};
 use crate::session::{JobSource, Session};
@@ -45,13 +45,13 @@ pub(crate) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Result<Loade
             application.name
         ));
     }
-    let selected = keys
-        .iter()
-        .filter(|key| wanted.is_empty() || wanted.contains(&key.to_string()));
     // Loading by key reports duplicates with their lines; loading without one reports an empty file.
-    let selections = selected.map(Some).chain(keys.is_empty().then_some(None));
+    let selections = keys.iter().map(Some).chain(keys.is_empty().then_some(None));
     let (mut jobs, mut warned) = (Vec::new(), BTreeSet::new());
     for select in selections {
+        if !wanted.is_empty() && select.is_some_and(|it| !wanted.contains(&it.to_string())) {
+            continue;
+        }
         let loaded = session.load_from(&mut file, select, &request.user)?;
         for warning in loaded.warnings {
             if warned.insert(warning.clone()) {
@@ -61,6 +61,17 @@ pub(crate) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Result<Loade
         for job in loaded.jobs {
             let key: ClusterJob = job.key.to_string().parse()?;
             session.cluster(&key.cluster)?;
+            // They come later in the file.
+            if !wanted.is_empty() {
+                let backups = backup_job_names(&job).into_iter();
+                wanted.extend(backups.map(|name| {
+                    LoadedKey {
+                        name,
+                        ..job.key.clone()
+                    }
+                    .to_string()
+                }));
+            }
             jobs.push((key, job));
         }
     }

@@ -28,6 +28,9 @@ fn level_5_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
 }
 
 fn level_7_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
+    if runtime.backup.is_some() {
+        return Some("a Backup");
+    }
     if runtime.build_steps.is_some() {
         return Some("build_once=True, the default of edition 2");
     }

@@ -35,7 +35,7 @@ pub fn cron_instances(tables: &Tables, job: &JobConfiguration) -> Vec<InstanceId
 
 /// Returns the job whose backup a task must wait for. Two at once could both create the repository, which corrupts
 /// it, and would lock each other out while they expire copies.
-pub fn awaited_backup<'t>(tables: &'t Tables, config: &TaskConfig) -> Option<&'t JobKey> {
+pub(super) fn awaited_backup<'t>(tables: &'t Tables, config: &TaskConfig) -> Option<&'t JobKey> {
     let secret = config.runtime.repository_secret()?;
     let is_rival = |task: &ScheduledTask| {
         task.status.is_assigned() && task.config.runtime.repository_secret() == Some(secret)

@@ -28,6 +28,11 @@ thrift_struct! {
         10 other_copies "otherCopies": list DataCopy,
         11 shared_by "sharedBy": set String,
         12 has_current_copy "hasCurrentCopy": opt bool,
+        13 needs_backup "needsBackup": opt bool,
+        14 backup_job "backupJob": opt String,
+        // When the last good backup began, and what went wrong in the last run.
+        15 backup_timestamp_ms "backupTimestampMs": opt i64,
+        16 backup_fault "backupFault": opt String,
     }
 
     /// A copy of a data directory on a connected host.

@@ -3,6 +3,7 @@
 //! A job is first matched against the schema (`node`). Its references are then resolved and its values coerced to their
 //! types (`render`). Finally, it is validated and converted.
 
+mod backup;
 mod checks;
 mod convert;
 mod edition;
@@ -24,6 +25,7 @@ mod update;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use backup::backup_job_names;
 pub(crate) use edition::HINT as EDITION_HINT;
 pub(super) use node::ValidationError;
 pub(super) use render::Binding;
@@ -108,41 +110,57 @@ impl JobFile {
             lacks_edition: false,
             empty_message: "`jobs` is empty",
         };
-        for (at, mut given) in given.into_iter().enumerate() {
-            let omits_key = given.omits_key || KEY_PARTS.iter().any(|it| given.value[it].is_null());
-            file.omits_keys |= omits_key;
-            file.lacks_edition |= given.edition.is_null() && given.value["command"].is_string();
-            if at == 0 && edition::is_other_variable(&given.edition) {
-                file.warnings
-                    .push(format!("Warning: {name}: {}", edition::IGNORED));
-            }
-            let edition = Edition::of(&given.edition)
-                .map_err(|message| LoadError::in_file(FileErrorKind::Type, message, name, None))?;
-            let expanded = short::apply_defaults(&mut given.value, omits_key, edition);
-            runtime::apply_exposed_defaults(&mut given.value);
-            let is_per_host = given.value["instances"] == RuntimeConfig::PER_HOST;
-            if is_per_host {
-                given.value["instances"] = 1.into();
-            }
-            let mut job = Job {
-                is_per_host,
-                at,
-                root: given.root,
-                node: Node::List(Vec::new()),
-                source_map: given.source_map,
-                problem: given.problem,
-            };
-            job.node = expanded
-                .and_then(|()| image::apply_defaults(&mut given.value))
-                .and_then(|()| Node::shape(&given.value, schema::Kind::Struct(schema::job())))
-                .map_err(|error| file.load_error(FileErrorKind::Type, &job, error))?;
-            file.jobs.push(job);
+        let mut backups = Vec::new();
+        for job in given {
+            backups.extend(file.add(job)?);
+        }
+        // ORDER: last, because the loader knows the other jobs by their positions.
+        for job in backups {
+            file.add(job)?;
         }
         for job in &file.jobs {
             checks::check_basics(&job.node)
                 .map_err(|error| file.load_error(FileErrorKind::Type, job, error))?;
         }
         Ok(file)
+    }
+
+    /// Adds a job, and returns its backup jobs.
+    fn add(&mut self, mut given: RawJob) -> Result<Vec<RawJob>, LoadError> {
+        let (at, name) = (self.jobs.len(), &self.name);
+        let omits_key = given.omits_key || KEY_PARTS.iter().any(|it| given.value[it].is_null());
+        self.omits_keys |= omits_key;
+        self.lacks_edition |= given.edition.is_null() && given.value["command"].is_string();
+        if at == 0 && edition::is_other_variable(&given.edition) {
+            self.warnings
+                .push(format!("Warning: {name}: {}", edition::IGNORED));
+        }
+        let edition = Edition::of(&given.edition)
+            .map_err(|message| LoadError::in_file(FileErrorKind::Type, message, name, None))?;
+        let expanded = short::apply_defaults(&mut given.value, omits_key, edition);
+        runtime::apply_exposed_defaults(&mut given.value);
+        let is_per_host = given.value["instances"] == RuntimeConfig::PER_HOST;
+        if is_per_host {
+            given.value["instances"] = 1.into();
+        }
+        let mut job = Job {
+            is_per_host,
+            at,
+            root: given.root,
+            node: Node::List(Vec::new()),
+            source_map: given.source_map,
+            problem: given.problem,
+        };
+        job.node = expanded
+            .and_then(|()| image::apply_defaults(&mut given.value))
+            .and_then(|()| Node::shape(&given.value, schema::Kind::Struct(schema::job())))
+            .map_err(|error| self.load_error(FileErrorKind::Type, &job, error))?;
+        let backups = match given.value.get("data") {
+            Some(_) => backup::derive(&given.value, &self.key_of(&job), &job.source_map),
+            None => Vec::new(),
+        };
+        self.jobs.push(job);
+        Ok(backups)
     }
 
     /// Returns the path that the file was read from.
@@ -286,6 +304,9 @@ impl JobFile {
         let mut whole = renderer
             .render(&job.node, &Vec::new(), "")
             .map_err(invalid)?;
+        if backup::is_backup_job(&whole) {
+            renderer.open.retain(|it| !backup::is_command(&it.field));
+        }
         runtime::check_references(&whole, &renderer.open)
             .map_err(|error| self.load_error(FileErrorKind::Unbound, job, error))?;
         self.reject_unbound(job, &renderer.open)?;

@@ -79,13 +79,15 @@ impl Node {
                 _ => Err(unexpected(kind, value)),
             },
             Kind::Struct(schema) => Self::shape_struct(value, schema),
-            Kind::StringOr(other @ Kind::Struct(_)) if value.is_object() => {
+            Kind::ScalarOr(_, other @ Kind::Struct(_)) if value.is_object() => {
                 Self::shape(value, *other)
             }
-            Kind::StringOr(other @ Kind::List(_)) if value.is_array() => Self::shape(value, *other),
+            Kind::ScalarOr(_, other @ Kind::List(_)) if value.is_array() => {
+                Self::shape(value, *other)
+            }
             Kind::OneOrList(item) if value.is_array() => Self::shape(value, Kind::List(item)),
             Kind::OneOrList(item) => Self::shape(value, *item),
-            Kind::StringOr(_) => leaf(value, Kind::String),
+            Kind::ScalarOr(scalar, _) => leaf(value, *scalar),
             Kind::Choice(alternatives) => choose(value, alternatives),
         }
     }
@@ -197,13 +199,13 @@ fn choose(value: &Value, alternatives: &[&'static Schema]) -> Result<Node, Valid
 /// Describes a kind for error messages.
 fn describe_kind(kind: Kind) -> String {
     match kind {
-        Kind::String | Kind::StringOr(_) => "text".to_owned(),
+        Kind::String => "text".to_owned(),
         Kind::Integer => "a whole number".to_owned(),
         Kind::Number => "a number".to_owned(),
         Kind::Boolean => "True or False".to_owned(),
         Kind::Enum(words) => format!("one of {}", words.join(", ")),
         Kind::List(_) => "a list".to_owned(),
-        Kind::OneOrList(item) => describe_kind(*item),
+        Kind::OneOrList(item) | Kind::ScalarOr(item, _) => describe_kind(*item),
         Kind::Map(_) | Kind::Choice(_) => "an object".to_owned(),
         Kind::Struct(schema) => format!("a {}", schema.name),
     }

@@ -294,7 +294,7 @@ fn typed(kind: Kind, raw: &Value) -> Option<Value> {
             .filter(|text| words.iter().any(|word| word == text))
             .map(Value::from),
         Kind::String
-        | Kind::StringOr(_)
+        | Kind::ScalarOr(..)
         | Kind::OneOrList(_)
         | Kind::List(_)
         | Kind::Map(_)

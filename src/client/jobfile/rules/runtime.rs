@@ -50,7 +50,8 @@ pub(super) fn check_references(job: &Value, open: &[UnboundRef]) -> Result<(), V
         reference, field, ..
     } in open
     {
-        let is_static = STATIC_FIELDS.iter().any(|it| field.starts_with(it));
+        let is_static = STATIC_FIELDS.iter().any(|it| field.starts_with(it))
+            && !super::backup::is_command(field);
         let is_declared = |name: &&str| items(&job["data"]).any(|it| it["name"] == *name);
         let problem = if let Some(name) = reference.data().filter(|name| !is_declared(name)) {
             format!("has no value; add Data('{name}') to the job's `data`, or bind it")
@@ -149,6 +150,7 @@ pub(super) fn config(
     }
     config.is_per_host = job["instances"] == RuntimeConfig::PER_HOST;
     config.image_process = super::image::process(job)?;
+    super::backup::convert(job, &mut config)?;
     Ok(config)
 }
 
@@ -271,7 +273,7 @@ fn name(value: &Value) -> String {
     text(&value["name"]).unwrap_or_default()
 }
 
-fn number<T>(parent: &Value, field: &str, min: T, max: T) -> Result<T, ValidationError>
+pub(super) fn number<T>(parent: &Value, field: &str, min: T, max: T) -> Result<T, ValidationError>
 where
     T: TryFrom<i64> + PartialOrd + std::fmt::Display,
 {

@@ -19,8 +19,8 @@ pub(super) enum Kind {
     List(&'static Kind),
     /// A map from strings to values of one kind.
     Map(&'static Kind),
-    /// A string or the given struct or list.
-    StringOr(&'static Kind),
+    /// The given scalar, or the given struct or list.
+    ScalarOr(&'static Kind, &'static Kind),
     /// One value of this kind, or a list of them.
     OneOrList(&'static Kind),
     Struct(&'static Schema),
@@ -130,8 +130,11 @@ fn kind(words: &str, known: &KindsByName<'_>) -> Option<Kind> {
     if let Some(item) = words.strip_prefix('{') {
         return Some(Kind::Map(leak(kind(item.strip_suffix('}')?, known)?)));
     }
-    if let Some(name) = words.strip_prefix("String | ") {
-        return Some(Kind::StringOr(leak(kind(name, known)?)));
+    if let Some((scalar @ ("String" | "Boolean"), name)) = words.split_once(" | ") {
+        return Some(Kind::ScalarOr(
+            leak(kind(scalar, known)?),
+            leak(kind(name, known)?),
+        ));
     }
     if let Some(item) = words.strip_suffix("...") {
         return Some(Kind::OneOrList(leak(kind(item, known)?)));

@@ -113,6 +113,16 @@ fn scalars<'j>(job: &'j mut Value, list: &str) -> impl Iterator<Item = &'j mut V
 fn expand_items(job: &mut Value, edition: Edition) {
     scalars(job, "files").for_each(|it| *it = json!({"path": it}));
     scalars(job, "data").for_each(|it| *it = json!({"name": it}));
+    for data in job
+        .get_mut("data")
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten()
+    {
+        if let Some(path) = data.pointer_mut("/backup/paths").filter(|it| is_scalar(it)) {
+            *path = json!([path]);
+        }
+    }
     // Nothing passes an assigned port to the image's own command.
     let is_fixed = runs_as_built(job) && !has_command(job);
     let speaks_http = edition.has_http_ports && has_command(job) && !runs_as_built(job);

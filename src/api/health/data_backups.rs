@@ -1,0 +1,163 @@
+//! Finds the data directories that lack a recent backup.
+
+use super::{Facts, Finding};
+use aurora_base::clock::Timestamp;
+use aurora_domain::cron::{Schedule, Zone};
+use aurora_model::{BackupRecord, CronJob, CronOutcome, JobKey, ProblemKind, Subject};
+use aurora_storage::{DataPin, JobState, Tables};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A backup is overdue this long after its time, or at the time of the next one if that is sooner.
+const GRACE_MAX: Duration = Duration::from_secs(6 * 3_600);
+
+/// The backup jobs, including stopped ones, by the owner and the name of their directory.
+pub(crate) struct BackupJobs<'t>(BTreeMap<(JobKey, &'t str), &'t CronJob>);
+
+impl<'t> BackupJobs<'t> {
+    pub(crate) fn of(tables: &'t Tables) -> Self {
+        let mut found = BTreeMap::new();
+        for record in tables.stored_records() {
+            let key = record.key();
+            if let Some((owner, name)) = record.current().job.task.runtime.backed_up()
+                && let Some(owner) = key.sibling(owner)
+                && let Some(cron) = tables
+                    .cron_job(key)
+                    .or_else(|| tables.stopped_cron_job(key))
+            {
+                found.insert((owner, name.as_str()), &**cron);
+            }
+        }
+        Self(found)
+    }
+
+    pub(crate) fn get(&self, pin: &DataPin, name: &'t str) -> Option<&'t JobKey> {
+        Some(&self.0.get(&(pin.job.clone(), name))?.job.key)
+    }
+}
+
+pub(crate) fn record_of(pin: &DataPin, name: &str) -> BackupRecord {
+    pin.claims.get(name).map(|it| it.backup).unwrap_or_default()
+}
+
+/// Whether a job that exists declares the directory, and not with `backup=False`.
+pub(crate) fn needs_backup(tables: &Tables, pin: &DataPin, name: &String) -> bool {
+    let record = tables
+        .job_record(&pin.job)
+        .filter(|it| *it.state() != JobState::Killed);
+    record.is_some_and(|it| it.current().job.task.runtime.needs_data(name))
+}
+
+/// Returns when the backup that follows one at `last` is overdue.
+fn deadline(schedule: &str, zone: &str, last: Timestamp) -> Option<Timestamp> {
+    let (schedule, zone) = (Schedule::parse(schedule).ok()?, Zone::named(zone).ok()?);
+    let due = schedule.next_after(&zone, last)?;
+    Some(schedule.next_after(&zone, due)?.min(due + GRACE_MAX))
+}
+
+fn is_overdue(facts: &Facts<'_>, cron: &CronJob, record: &BackupRecord) -> Option<bool> {
+    // A directory without any backup did not exist yet at the last complete run.
+    let complete = cron
+        .runs
+        .iter()
+        .rfind(|it| matches!(it.outcome, CronOutcome::Ended { failed: 0, .. }));
+    let deployed = facts.tables.stored_record(&cron.job.key)?.current().created;
+    let last = record
+        .saved_at
+        .or(complete.map(|it| it.at))
+        .unwrap_or(deployed);
+    Some(facts.now > deadline(cron.job.cron_schedule.as_ref()?, &cron.zone, last)?)
+}
+
+/// Returns at most one finding for each backup job.
+pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for ((owner, name), cron) in BackupJobs::of(facts.tables).0 {
+        let instances = aurora_engine::cron_instances(facts.tables, &cron.job).into_iter();
+        let mut pins = instances.filter_map(|it| facts.tables.data().get(&owner, it));
+        findings.extend(pins.find_map(|pin| finding(facts, cron, pin, name)));
+    }
+    findings
+}
+
+fn finding(facts: &Facts<'_>, cron: &CronJob, pin: &DataPin, name: &str) -> Option<Finding> {
+    let (key, record) = (&cron.job.key, record_of(pin, name));
+    let is_overdue = is_overdue(facts, cron, &record) == Some(true);
+    let mut summary = format!(
+        "the backup of '{name}' of {}/{} on {}",
+        pin.job, pin.instance, pin.host
+    );
+    summary.push_str(if is_overdue {
+        " is overdue"
+    } else {
+        " has a problem"
+    });
+    let remedy = match record.fault {
+        None if !is_overdue => return None,
+        _ if facts.tables.cron_job(key).is_none() => {
+            format!("Its job is stopped. Run 'aurora start {key}'.")
+        }
+        None => format!("See 'aurora status {key}', or run it now with 'aurora cron start {key}'."),
+        Some(fault) => {
+            summary = format!("{summary}: {}", fault.cause());
+            format!(
+                "{} See 'aurora logs {key}'. Deploy any change, and retry with 'aurora cron start {key}'.",
+                fault.remedy()
+            )
+        }
+    };
+    Some(Finding::new(
+        ProblemKind::DataBackup,
+        Subject::Job(key.clone()),
+        &summary,
+        remedy,
+    ))
+}
+
+/// Returns a note for each directory that has never been backed up, once for all instances.
+pub(crate) fn notes(tables: &Tables) -> Vec<Finding> {
+    let (jobs, mut notes) = (BackupJobs::of(tables), BTreeMap::new());
+    for pin in tables.data().iter() {
+        for name in pin
+            .directories
+            .keys()
+            .filter(|it| needs_backup(tables, pin, it))
+        {
+            let (subject, remedy) = match jobs.get(pin, name) {
+                Some(_) if record_of(pin, name).saved_at.is_some() => continue,
+                Some(key) => (
+                    key,
+                    format!("Make the first one now with 'aurora cron start {key}'."),
+                ),
+                None => (
+                    &pin.job,
+                    "Give its Data backup=Backup(to=Secret('backups')), or backup=False."
+                        .to_owned(),
+                ),
+            };
+            let summary = format!("data '{name}' of {} has no backup", pin.job);
+            notes.insert(
+                (&pin.job, name),
+                Finding::new(
+                    ProblemKind::DataBackup,
+                    Subject::Job(subject.clone()),
+                    &summary,
+                    remedy,
+                ),
+            );
+        }
+    }
+    notes.into_values().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn grace_is_one_period_up_to_six_hours() {
+        let hour = |count: i64| Timestamp(count * 3_600_000);
+        assert_eq!(deadline("0 3 * * *", "UTC", hour(4)), Some(hour(33)));
+        assert_eq!(deadline("0 * * * *", "UTC", hour(4)), Some(hour(6)));
+    }
+}

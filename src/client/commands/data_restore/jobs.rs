@@ -1,0 +1,140 @@
+//! The jobs that a restore concerns, as deployed or from a file.
+
+use crate::args::{DataRestore, default_file};
+use crate::commands::versions::{arguments, await_stop, send};
+use crate::exit::CommandError;
+use crate::jobfile::LoadedJob;
+use crate::key::ClusterJob;
+use crate::names::{JobName, statuses};
+use crate::plan::current::{current_version, versions};
+use crate::session::{JobSource, Session};
+use crate::wait::rollout::{DEFAULT_TIMEOUT, service};
+use aurora_model::RuntimeConfig;
+use aurora_thrift::api::{GetJobStatuses, JobConfiguration, JobState};
+use aurora_thrift::convert::runtime_config;
+use aurora_thrift::service::Request;
+use std::path::Path;
+
+pub(super) struct Job {
+    pub(super) key: ClusterJob,
+    pub(super) runtime: RuntimeConfig,
+    pub(super) instance_count: i32,
+    pub(super) is_service: bool,
+    /// Set if it is the deployed version.
+    pub(super) state: Option<JobState>,
+    /// Set if it is from a file.
+    pub(super) loaded: Option<LoadedJob>,
+}
+
+impl Job {
+    fn new(key: ClusterJob, config: &JobConfiguration, state: Option<JobState>) -> Self {
+        let task = config.task_config.as_ref();
+        Self {
+            key,
+            runtime: runtime_config(task.and_then(|it| it.runtime.as_ref())).unwrap_or_default(),
+            instance_count: config.instance_count,
+            is_service: task.is_some_and(|it| it.is_service),
+            state,
+            loaded: None,
+        }
+    }
+
+    pub(super) fn uses_data_of(&self, owner: &ClusterJob) -> bool {
+        let mut shared = self.runtime.shared_data();
+        self.key == *owner
+            || shared.any(|(name, _)| self.key.job.sibling(name).as_ref() == Some(&owner.job))
+    }
+
+    /// The directory of `owner` that this job backs up.
+    pub(super) fn directory_of(&self, owner: &ClusterJob) -> Option<&String> {
+        let (_, name) = self.runtime.backed_up()?;
+        (self.key != *owner && self.uses_data_of(owner)).then_some(name)
+    }
+}
+
+/// Returns the jobs in the role and environment of `beside`, or all.
+pub(super) fn deployed(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+    beside: Option<&ClusterJob>,
+) -> Result<Vec<Job>, CommandError> {
+    let query = GetJobStatuses {
+        role: beside.map(|it| it.job.role().to_owned()),
+        environment: beside.map(|it| it.job.environment().to_owned()),
+        name: None,
+    };
+    let mut jobs = Vec::new();
+    for (key, status) in statuses(session, cluster, query)? {
+        if let Some(config) = versions(session, &key)?.as_ref().and_then(current_version) {
+            jobs.push(Job::new(key, config, status.state));
+        }
+    }
+    Ok(jobs)
+}
+
+/// Returns the key of a job in a file, and that job with its backup jobs.
+pub(super) fn from_file(
+    session: &mut Session<'_, '_>,
+    name: &JobName,
+    args: &DataRestore,
+) -> Result<(ClusterJob, Vec<Job>), CommandError> {
+    let remedy =
+        format!("No job '{name}' is deployed with a Backup, so name its job file with --file.");
+    let path = args
+        .file
+        .clone()
+        .map_or_else(|| default_file::find(&remedy), Ok)?;
+    let source = JobSource::new(Path::new(&path), &args.bind, path.ends_with(".json"));
+    let key = name.resolve_in(session, &source)?;
+    let mut loaded = vec![(key.clone(), session.load_job(&key, &source)?)];
+    for name in crate::jobfile::backup_job_names(&loaded[0].1) {
+        let backup: ClusterJob = format!(
+            "{}/{}/{}/{name}",
+            key.cluster,
+            key.job.role(),
+            key.job.environment()
+        )
+        .parse()?;
+        loaded.push((backup.clone(), session.load_job(&backup, &source)?));
+    }
+    let to_job = |(key, loaded): (ClusterJob, LoadedJob)| {
+        let job = Job::new(key, &loaded.config, None);
+        Job {
+            loaded: Some(loaded),
+            ..job
+        }
+    };
+    Ok((key, loaded.into_iter().map(to_job).collect()))
+}
+
+pub(super) fn stop(session: &mut Session<'_, '_>, jobs: &[&Job]) -> Result<(), CommandError> {
+    for Job { key, .. } in jobs {
+        session.ctx.print(&format!("Stopping {key}."));
+        send(session, key, &Request::StopJob(arguments(key)))?;
+    }
+    jobs.iter().try_for_each(|it| await_stop(session, &it.key))
+}
+
+/// Starts all jobs before it waits for one, since they may need each other. Returns the failures.
+pub(super) fn start(session: &mut Session<'_, '_>, jobs: &[&Job], waits: bool) -> Vec<String> {
+    let mut failures = Vec::new();
+    for Job { key, .. } in jobs {
+        session.ctx.print(&format!("Starting {key}."));
+        let started = send(session, key, &Request::StartJob(arguments(key)));
+        failures.extend(
+            started
+                .err()
+                .map(|it| format!("{key} is still stopped: {}", it.message)),
+        );
+    }
+    if waits && failures.is_empty() {
+        for job in jobs.iter().filter(|it| it.is_service) {
+            failures.extend(
+                service::await_running(session, &job.key, DEFAULT_TIMEOUT)
+                    .err()
+                    .map(|it| it.message),
+            );
+        }
+    }
+    failures
+}

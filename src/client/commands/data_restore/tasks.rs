@@ -1,0 +1,155 @@
+//! The temporary tasks that restore one instance. Only the last one changes anything that a job uses.
+
+use super::jobs::Job;
+use crate::commands::run::wait_until_running;
+use crate::exit::{CommandError, Exit};
+use crate::key::ClusterJob;
+use crate::session::Session;
+use crate::task::{host_of, id_of, is_active, message_of};
+use crate::{convert, exec, files, temporary};
+use aurora_model::Backup;
+use aurora_restic::SavedCopy;
+use aurora_thrift::api::{RestoreStep, ScheduleStatus, StartRestore};
+use aurora_thrift::service::Request;
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A directory, and the backup that was chosen for it.
+pub(super) struct Part<'a> {
+    pub(super) name: &'a String,
+    pub(super) job: &'a Job,
+    pub(super) copy: SavedCopy,
+}
+
+pub(super) struct Restore<'a> {
+    pub(super) owner: &'a Job,
+    /// What all its requests have in common. The first task decides the host if the user has not.
+    pub(super) request: StartRestore,
+}
+
+impl Restore<'_> {
+    fn start(
+        &self,
+        session: &mut Session<'_, '_>,
+        job: &Job,
+        step: RestoreStep,
+    ) -> Result<ClusterJob, CommandError> {
+        let request = Request::StartRestore(Box::new(StartRestore {
+            job: Some(convert::job_key(&job.key.job)),
+            description: job.loaded.as_ref().map(|it| it.config.clone()),
+            step: Some(step),
+            ..self.request.clone()
+        }));
+        Ok(temporary::start(
+            session,
+            &job.key,
+            &request,
+            "Failed to start a temporary task:",
+        )?
+        .0)
+    }
+
+    /// Runs the program of a backup job, and returns its output.
+    fn run(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        job: &Job,
+        arguments: &[&str],
+    ) -> Result<Vec<u8>, CommandError> {
+        let key = self.start(session, job, RestoreStep::Run)?;
+        let task = wait_until_running(session, &key)?;
+        self.request.host = host_of(&task).map(str::to_owned);
+        let words = [&[Backup::PROGRAM, Backup::MODE], arguments].concat();
+        let output = exec::capture(session, &key.cluster, id_of(&task), &words)?;
+        await_end(session, &key, ScheduleStatus::Killed)?;
+        Ok(output)
+    }
+
+    /// Returns the copies of a backup job's directory, oldest first.
+    pub(super) fn list(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        job: &Job,
+    ) -> Result<Vec<SavedCopy>, CommandError> {
+        let output = self.run(session, job, &["list"])?;
+        serde_json::from_slice(&output).map_err(|error| {
+            CommandError::failure(format!("Cannot read the list of backups: {error}"))
+        })
+    }
+
+    pub(super) fn complete(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        parts: &mut [Part<'_>],
+    ) -> Result<(), CommandError> {
+        // The server that loads a dump may need the files.
+        parts.sort_by_key(|it| it.copy.is_dump);
+        for part in parts {
+            session.ctx.print(&format!(
+                "Restoring '{}' of {}/{}.",
+                part.name, self.owner.key, self.request.instance
+            ));
+            if part.copy.is_dump {
+                self.load_dump(session, part)?;
+            } else {
+                self.run(session, part.job, &["files", &part.copy.id])?;
+            }
+            self.request.filled.push(part.name.clone());
+        }
+        let key = self.start(session, self.owner, RestoreStep::Install)?;
+        await_end(session, &key, ScheduleStatus::Finished)
+    }
+
+    fn load_dump(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        part: &Part<'_>,
+    ) -> Result<(), CommandError> {
+        if let Some(loaded) = &self.owner.loaded {
+            files::upload(session, loaded)?;
+        }
+        let is_offline = part.job.runtime.backup.iter().any(|it| it.is_offline);
+        let key = self.start(
+            session,
+            self.owner,
+            if is_offline {
+                RestoreStep::Run
+            } else {
+                RestoreStep::Serve
+            },
+        )?;
+        let with_logs = |error: CommandError| {
+            CommandError::failure(format!(
+                "{}\nFor its output, run: aurora logs {key}",
+                error.message
+            ))
+        };
+        wait_until_running(session, &key).map_err(with_logs)?;
+        self.run(session, part.job, &["dump", &part.copy.id])?;
+        // The agent stops it after the command, with its stop signal.
+        await_end(session, &key, ScheduleStatus::Killed).map_err(with_logs)
+    }
+}
+
+fn await_end(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    expected: ScheduleStatus,
+) -> Result<(), CommandError> {
+    loop {
+        let task = session
+            .tasks(key, &[], None, Exit::Api)?
+            .pop()
+            .unwrap_or_default();
+        if task.status == Some(expected) {
+            return Ok(());
+        }
+        if !is_active(&task) {
+            return Err(CommandError::failure(
+                message_of(&task).unwrap_or("The temporary task was lost."),
+            ));
+        }
+        session.ctx.time().sleep(POLL_INTERVAL);
+    }
+}
