@@ -413,6 +413,22 @@ impl Session<'_> {
             self.plan.http_port
         )?;
         writeln!(out, "  files    {}\n", self.plan.dir.display())?;
+        let path = std::env::var("PATH").unwrap_or_default();
+        // These would have come first, as with nvm or pyenv.
+        let first = path
+            .split(':')
+            .take_while(|it| *it != "/usr/bin")
+            .map(Path::new);
+        let hidden =
+            first.filter(|it| it.is_dir() && !aurora_model::Isolation::default().shows(it));
+        let hidden = Vec::from_iter(hidden.map(|it| it.display().to_string())).join(", ");
+        if !hidden.is_empty() {
+            writeln!(
+                out,
+                "Jobs of edition 2 use the system's programs. They see these parts of your PATH"
+            )?;
+            writeln!(out, "only if their `paths` have them: {hidden}\n")?;
+        }
         writeln!(out, "Try next, in another terminal:\n")?;
         writeln!(
             out,

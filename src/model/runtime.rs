@@ -80,6 +80,7 @@ impl Isolation {
         "/gnu/store",
         "/nix/store",
         "/var/cache/fontconfig",
+        "/var/cache/postgresql/dicts",
         "/var/lib/ca-certificates",
         "/var/lib/gems",
         "/var/lib/ghostscript",
@@ -94,11 +95,32 @@ impl Isolation {
         "/etc/resolv.conf",
     ];
 
-    /// Whether a path is a usual home, or has the keys or the session of a user.
+    /// Whether a task with these `paths` sees a path, symlinks aside.
+    pub fn shows(&self, path: &Path) -> bool {
+        let listed = self.paths.iter().map(String::as_str);
+        listed
+            .chain(Self::SYSTEM.iter().copied())
+            .any(|it| path.starts_with(it))
+    }
+
+    /// Whether a path is a usual home, or has the keys or the session of a user, or programs that its login runs.
     pub fn is_personal(path: &Path) -> bool {
-        let is_home =
-            path == Path::new("/root") || path.starts_with("/home") && path.iter().count() <= 3;
-        is_home || path.starts_with("/run/user") || path.iter().any(|it| it == ".ssh")
+        let is_home = |it: &Path| {
+            it == Path::new("/root") || it.starts_with("/home") && it.iter().count() <= 3
+        };
+        let in_home = path
+            .ancestors()
+            .find(|it| is_home(it))
+            .and_then(|it| path.strip_prefix(it).ok());
+        let sessions = ["/run/user", "/var/run/user"].map(Path::new);
+        in_home.is_some_and(|it| {
+            ["", "bin", ".config", ".local", ".local/bin"]
+                .map(Path::new)
+                .contains(&it)
+        }) || sessions
+            .iter()
+            .any(|it| path.starts_with(it) || it.starts_with(path))
+            || path.iter().any(|it| it == ".ssh")
     }
 }
 

@@ -10,6 +10,7 @@ ACTIONS = {
     "ssh": "mkdir -p /home/shop/.ssh; touch /home/shop/.ssh/planted",
     "root": "aurora deploy root.aurora; aurora logs root | grep uid=0",
     "processes": "pkill -0 -f '^sleep 6001'",
+    "socket": "test -S /run/aurora/scheduler.sock",
     "session": "test -S /run/user/$(id -u)/systemd/private",
 }
 JOBS = {

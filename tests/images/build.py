@@ -1,4 +1,4 @@
-"""Builds nginx, PostgreSQL, Redis and scratch images from Debian's packages, laid out like the official ones.
+"""Builds nginx, PostgreSQL, Redis, Mosquitto and scratch images from Debian's packages, laid out like the official ones.
 
 Usage, as root: python3 tests/images/build.py [DIRECTORY]
 
@@ -49,6 +49,7 @@ CONFIGS = {
         "Volumes": {"/data": {}},
         "WorkingDir": "/data",
     },
+    "mosquitto": {"Env": [PATH], "Cmd": ["mosquitto", "-c", "/etc/mosquitto/mosquitto.conf"]},
     "scratch": {
         "Env": [PATH, "PORT=8080"],
         "Entrypoint": ["/counter"],

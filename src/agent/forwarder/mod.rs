@@ -290,7 +290,8 @@ impl Supervisor {
             let ports = json!(self.listeners.reserved()).to_string();
             write(&self.directory, RESERVED_FILE, ports.into()).await;
         }
-        self.ports.set_public(routes::public_ports(table, &blocked));
+        let is_held = |it: &u16| fixed.contains(it) || self.listeners.is_public(*it) == Some(true);
+        self.ports.set_public(routes::public_ports(table, is_held));
         is_complete &= self.networks.update(tasks, self.ports.exposed()).await;
         let guard = self.firewall.guard.clone();
         let is_needed = !routes.is_empty() || !targets.is_empty() || guard.is_some();

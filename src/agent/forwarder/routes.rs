@@ -5,7 +5,7 @@ use super::local::Targets;
 use super::resolver::Resolver;
 use aurora_forwarder::control;
 use aurora_model::AgentId;
-use aurora_protocol::routes::{Backend, BlockedPort, RouteTable};
+use aurora_protocol::routes::{Backend, RouteTable};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -59,13 +59,11 @@ pub(super) fn peers(table: &RouteTable, port: u16, resolver: &Resolver) -> BTree
     addresses.flatten().filter(|it| !it.is_loopback()).collect()
 }
 
-/// Returns the public ports, without those that another program of this host holds.
-pub(super) fn public_ports(table: &RouteTable, blocked: &[BlockedPort]) -> BTreeSet<u16> {
+/// Returns the public ports, without those that another program of this host may hold.
+pub(super) fn public_ports(table: &RouteTable, is_held: impl Fn(&u16) -> bool) -> BTreeSet<u16> {
     let public = table.routes.iter().filter(|it| it.exposed.is_public);
     let ports = public.map(|it| it.exposed.port);
-    ports
-        .filter(|port| blocked.iter().all(|it| it.port != *port))
-        .collect()
+    ports.filter(is_held).collect()
 }
 
 fn observed(address: &Option<String>) -> Option<IpAddr> {

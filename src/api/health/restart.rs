@@ -4,7 +4,7 @@ use super::cluster::{list, voters};
 use super::{Facts, Finding};
 use crate::hosts::live_agent;
 use aurora_model::{Capabilities, ProblemKind, Subject};
-use aurora_storage::JobRecord;
+use aurora_storage::{JobRecord, JobState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -128,10 +128,13 @@ fn missing_isolation(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
         return None;
     }
     let running = facts.tables.active_tasks_of_job(job).map(|it| &it.config);
-    let mut configs = running.chain(facts.tables.cron_job(job).map(|it| &it.job.task));
+    // A stopped job could not be started again.
+    let may_start =
+        facts.tables.cron_job(job).is_some() || matches!(record.state(), JobState::Stopped { .. });
+    let mut configs = running.chain(may_start.then(|| &record.current().job.task));
     let error = configs.find_map(|it| policy.check(it).err())?;
     let summary = format!("{job} is not isolated as the cluster requires");
-    let remedy = "Correct its job file and run 'aurora deploy', or stop it.".to_owned();
+    let remedy = "Correct its job file and run 'aurora deploy', or remove it.".to_owned();
     let finding = Finding::new(
         ProblemKind::NotIsolated,
         Subject::Job(job.clone()),

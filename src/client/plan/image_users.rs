@@ -74,7 +74,7 @@ fn sharing_warning(
     (!is_comparable || user != Some(other_user)).then(|| {
         format!(
             "data '{name}' belongs to the user of {owner}, and this job may run as another user, without access to \
-             it. Give both jobs the same numeric user, or this one user='root'"
+             it. Give both jobs the same numeric user, or this one user='root' if it only reads"
         )
     })
 }

@@ -67,7 +67,7 @@ fn digests(job: Option<&JobConfiguration>) -> Vec<String> {
     runtime.bundles().map(|it| it.digest.clone()).collect()
 }
 
-/// Warns about jobs that would share their build steps, if a `--rebuild` had not reached only some of them.
+/// Warns about jobs that would share their build steps, but for their isolation or a `--rebuild` of only some.
 pub(crate) fn warn_about_split_builds(steps: &mut [Step]) {
     let build_of = |step: &Step| {
         step.job
@@ -77,6 +77,16 @@ pub(crate) fn warn_about_split_builds(steps: &mut [Step]) {
             .runtime
             .as_ref()?
             .build_steps
+            .clone()
+    };
+    let isolation_of = |step: &Step| {
+        step.job
+            .config
+            .task_config
+            .as_ref()?
+            .runtime
+            .as_ref()?
+            .isolation
             .clone()
     };
     let builds = Vec::from_iter(steps.iter().map(build_of));
@@ -89,6 +99,12 @@ pub(crate) fn warn_about_split_builds(steps: &mut [Step]) {
                 first.key.job.name()
             );
             steps[at].warnings.push(warning);
+        } else if isolation_of(first) != isolation_of(&steps[at]) {
+            let hint = format!(
+                "it has a build of its own, because `isolate` or `paths` differ from those of {}",
+                first.key.job.name()
+            );
+            steps[at].hints.push(hint);
         }
     }
 }

@@ -19,6 +19,9 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+/// The defaults of Debian and Fedora.
+const PHP_SESSIONS: [&str; 2] = ["/var/lib/php/sessions", "/var/lib/php/session"];
+
 /// What to mount at each path. Without a tree, the path is covered with an empty directory.
 pub(super) type Mounts<'a> = Vec<(&'a Path, Option<Tree>)>;
 
@@ -38,7 +41,11 @@ impl HostView {
         // On disk, because builds unpack large archives there.
         let temporary = create_directory(&layer.join(paths::TMP), 0o1777)?;
         let mut mounts = Mounts::new();
-        for path in ["/tmp", "/var/tmp"] {
+        // Without their directory, PHP only warns, and nobody can log in.
+        let sessions = PHP_SESSIONS
+            .into_iter()
+            .filter(|it| Path::new(it).is_dir() && !self.shows(Path::new(it)));
+        for path in ["/tmp", "/var/tmp"].into_iter().chain(sessions) {
             mounts.push((
                 Path::new(path),
                 Some(Tree::take(&temporary)?.restrict(false)?),

@@ -16,7 +16,7 @@ use std::path::Path;
 const INERT: MsFlags = UNPRIVILEGED.union(MsFlags::MS_NOEXEC);
 const READ_ONLY: MsFlags = INERT.union(MsFlags::MS_RDONLY);
 /// Devices that every program may use.
-const DEVICES: [&str; 6] = ["full", "null", "random", "tty", "urandom", "zero"];
+pub(super) const DEVICES: [&str; 6] = ["full", "null", "random", "tty", "urandom", "zero"];
 /// The ID of the group `tty` in all common distributions.
 const TTY_GROUP: u32 = 5;
 /// Paths that Docker hides, because they reveal the state of the host.

@@ -12,10 +12,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The task has its own of these.
-const REPLACED: [&str; 4] = ["/dev", "/proc", "/sys", paths::HOST_SANDBOX_ALIAS];
+const REPLACED: [&str; 3] = ["/proc", "/sys", paths::HOST_SANDBOX_ALIAS];
+/// It also has these in `/dev`, besides its devices.
+const IN_DEV: [&str; 8] = [
+    "fd", "mqueue", "ptmx", "pts", "shm", "stderr", "stdin", "stdout",
+];
 /// Directories of any host. A missing path below one is probably a URL's.
-const GENERAL: [&str; 8] = [
-    "/home", "/media", "/mnt", "/run", "/srv", "/tmp", "/var/lib", "/var/tmp",
+const GENERAL: [&str; 9] = [
+    "/dev", "/home", "/media", "/mnt", "/run", "/srv", "/tmp", "/var/lib", "/var/tmp",
 ];
 /// Bounds the work of an explanation.
 const WORDS_MAX: usize = 1_000;
@@ -76,8 +80,13 @@ impl HostView {
                 "it belongs to aurora. Share data with Data(of=...), or set isolate=False for a job that runs aurora",
             ));
         }
-        self.entries
-            .retain(|it, visibility| *visibility == Visibility::Private || !it.starts_with(&real));
+        self.entries.retain(|it, visibility| match visibility {
+            _ if !it.starts_with(&real) => true,
+            Visibility::Private => true,
+            // The plan cannot know that /srv has the home, and so cannot warn about it.
+            Visibility::Hidden => *it != real && !Isolation::is_personal(&real),
+            Visibility::ReadOnly | Visibility::Granted => false,
+        });
         if self.visibility(&real) != Visibility::Granted {
             self.entries.insert(real.clone(), Visibility::Granted);
         }
@@ -125,7 +134,9 @@ impl HostView {
         });
         if let Some(path) = words.take(WORDS_MAX).find_map(|it| self.find_hidden(it)) {
             let (seen, needed) = (path.display(), self.directory_for(&path));
-            let remedy = if self.is_too_broad(needed) {
+            let remedy = if path.ends_with("docker.sock") {
+                "A job that uses a container engine needs isolate=False".to_owned()
+            } else if self.is_too_broad(needed) {
                 "If it needs files there, move them to a directory of their own, and list that in the job's paths".to_owned()
             } else {
                 format!(
@@ -161,6 +172,10 @@ impl HostView {
                 .map(|it| it.join(path))
                 .find(|it| it.is_file())?
         };
+        let mut devices = IN_DEV.iter().chain(&super::system::DEVICES);
+        if devices.any(|it| path.starts_with(Path::new("/dev").join(it))) {
+            return None;
+        }
         // Granting its target would not make a hidden symlink appear. `grant` follows root's links to directories.
         let links = path.ancestors().filter(|it| {
             it.is_symlink()
@@ -306,6 +321,13 @@ mod tests {
         assert!(advice.contains("a directory of their own"), "{advice}");
         assert!(view.explain("EROFS: read-only file system").is_some());
         assert!(view.grant(&home.join("agent/order")).is_err());
+        view.grant(home.parent().unwrap()).unwrap();
+        assert!(!view.shows(&home.join("token")));
+        assert!(
+            ["/run", "/home/a/.local/bin"]
+                .iter()
+                .all(|it| view.is_too_broad(Path::new(it)))
+        );
         view.grant(&home).unwrap();
         assert!(view.shows(&home.join("token")) && !view.shows(&home.join("agent/order")));
     }

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import images
 
-from . import builds, django, download, every_host, gitea, one_host, user, wagtail
+from . import builds, django, download, every_host, gitea, isolated, one_host, user, wagtail
 
 
 class Workload(NamedTuple):
@@ -29,6 +29,7 @@ WORKLOADS = {
     "registry": Workload(one_host.REGISTRY, ["servers"]),
     "nginx": Workload(one_host.NGINX, has_images=True),
     "gitea": Workload(gitea.STEPS, ["gitea", "servers"]),
+    "mqtt": Workload(isolated.STEPS, has_images=True),
     "etcd3": Workload(every_host.ETCD),
     "exporter": Workload(every_host.EXPORTER, ["servers"]),
     "dnsmasq": Workload(every_host.DNSMASQ, ["servers"]),

@@ -75,24 +75,16 @@ pub(super) fn warnings(job: &Value) -> Vec<String> {
         .iter()
         .filter(|it| Isolation::is_personal(Path::new(it)));
     let mut all = Vec::from_iter(homes.map(|it| format!("with the path {it}, a task can act as its user, as through ~/.ssh. List a smaller directory")));
-    let own = ["/aurora-sandbox", "/tmp"];
-    let visible = Vec::from_iter(
-        paths
-            .iter()
-            .map(String::as_str)
-            .chain(own)
-            .chain(Isolation::SYSTEM.iter().copied()),
-    );
+    let own = ["/aurora-sandbox", "/tmp"].map(str::to_owned);
+    let view = Isolation {
+        paths: [&paths[..], &own].concat(),
+    };
     let holders = crate::jobfile::build_steps(job).iter().chain([job]);
     let directories = holders
         .filter_map(|it| it["env"]["PATH"].as_str())
         .flat_map(|it| it.split(':'));
     for directory in BTreeSet::from_iter(directories) {
-        if directory.starts_with('/')
-            && !visible
-                .iter()
-                .any(|it| Path::new(directory).starts_with(it))
-        {
+        if directory.starts_with('/') && !view.shows(Path::new(directory)) {
             all.push(format!("PATH has {directory}, which an isolated task does not see. Add its installation to `paths`"));
         }
     }
