@@ -102,7 +102,7 @@ pub(crate) struct DataRestore {
     pub file: Option<String>,
     /// bind a variable of that file; may be repeated
     #[argh(option, arg_name = "name=value")]
-    pub bind: Vec<super::Binding>,
+    pub bind: Vec<crate::key::Binding>,
     /// do not prompt for confirmation
     #[argh(switch)]
     pub yes: bool,
