@@ -35,6 +35,9 @@ use std::time::Duration;
 
 /// How long other orders wait for a listing or a deletion.
 pub(super) const ORDER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The path of a directory in its snapshots, which must be the same on every host.
+const BACKUP_PATH: &str = "/aurora-data";
+
 /// Adds the paths of the data directories to an order, and their mounts if it has its own root directory.
 pub(super) fn add_paths(order: &mut Order, root: &Path) {
     for directory in &order.runtime.data {
@@ -48,6 +51,9 @@ pub(super) fn add_paths(order: &mut Order, root: &Path) {
                 .path
                 .clone()
                 .unwrap_or(usual.display().to_string());
+            if order.runtime.backup.is_some() {
+                path = BACKUP_PATH.to_owned();
+            }
             let is_read_only =
                 order.runtime.backup.is_some() && !order.runtime.is_incoming(directory);
             order.mounts.push(Volume {

@@ -12,8 +12,6 @@ use crate::jobfile::{LoadedJob, LoadedKey};
 use aurora_model::{Backup, Retention, RuntimeConfig};
 use serde_json::{Value, json};
 
-/// The path of the directory in its snapshots, on any host.
-const MOUNT_POINT: &str = "/aurora-data";
 /// A hung run must not prevent that of the next night.
 const TIMEOUT_SECS: u32 = 20 * 3_600;
 const KEEP_MAX: u32 = 10_000;
@@ -87,7 +85,7 @@ fn cron_job(owner: &Value, key: &LoadedKey, data: &Value) -> Value {
         "timeout_secs": TIMEOUT_SECS,
         "isolate": true,
         "env": {Backup::VARIABLE: {"name": backup["to"]["name"]}},
-        "data": [{"name": name, "of": key.name, "path": MOUNT_POINT, "backup": backup}],
+        "data": [{"name": name, "of": key.name, "backup": backup}],
         "constraints": constraints,
         "notify": owner["notify"],
     });
