@@ -222,7 +222,10 @@ impl RootSpec {
             None => None,
         };
         if let Some(view) = &self.view {
-            let own = self.volumes.iter().filter(|it| it.is_trusted);
+            let own = self
+                .volumes
+                .iter()
+                .filter(|it| it.is_trusted && it.outside.is_dir());
             let alias = self
                 .sandbox
                 .as_ref()
