@@ -71,6 +71,11 @@ groups:
         annotations:
           summary: "A data directory of {{ $labels.subject }} exists on several hosts"
           description: *doctor
+      - alert: AuroraDataBackup
+        expr: max without (instance) (aurora_problem{kind="data_backup"})
+        annotations:
+          summary: "The backup {{ $labels.subject }} has failed or is overdue"
+          description: *doctor
       - alert: AuroraPortBlocked
         expr: max without (instance) (aurora_problem{kind="port_blocked"})
         annotations:

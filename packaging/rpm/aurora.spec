@@ -54,6 +54,7 @@ Requires:       gawk
 Recommends:     python3
 Suggests:       krb5-libs
 Suggests:       openssh-clients
+Suggests:       restic
 
 %description tools
 The client, the admin client, the replicated log tool, and the binaries used by

@@ -19,6 +19,7 @@ import isolation
 import logout
 import network
 import operations
+import recovery
 import restore
 import setup
 import shared_data
@@ -79,6 +80,19 @@ SCENARIOS = {
         restore.certificate_of_another_host_is_reported,
         restore.job_continues_with_its_data,
         restore.joined_host_moves_to_a_cluster_with_other_keys,
+    ],
+    "rescue": [
+        *INSTALL,
+        setup.enable_tls_and_authentication,
+        recovery.storage_is_prepared,
+        recovery.files_are_backed_up_to_sftp,
+        recovery.full_repository_is_a_problem,
+        recovery.power_cut_during_a_backup_loses_nothing,
+        recovery.power_cuts_during_and_after_a_restore_lose_nothing,
+        recovery.power_cuts_during_and_after_a_move_lose_nothing,
+        tutorial.application_is_deployed,
+        recovery.shop_and_cluster_are_backed_up_to_s3_under_writes,
+        recovery.every_host_is_lost_and_a_new_one_takes_over,
     ],
     "upgrade3": [
         upgrade_cluster.old_release_runs_the_tutorial,
@@ -216,6 +230,7 @@ def missing_requirement(name):
             "no packages in $AURORA_RELEASES/7180edc, no docker-registry, or no images in $AURORA_TEST_IMAGES",
         ),
         "zookeeper": (zookeeper.JAR.exists(), "ZooKeeper is not installed"),
+        "rescue": (recovery.is_available(), "no restic, or no SeaweedFS from conda-forge"),
         "health": (shutil.which("prometheus"), "prometheus is not installed"),
         "images": (images.is_available(), "no docker-registry, or no images in $AURORA_TEST_IMAGES"),
         "network": (network.is_available(), "no dockerd, iptables, docker-registry, or images in $AURORA_TEST_IMAGES"),

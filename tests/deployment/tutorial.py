@@ -100,7 +100,7 @@ def application_is_deployed(cluster):
     assert "ordered" in shop(cluster, documented(PAGE, "curl -d"))
     check_greeting(cluster, "Welcome to the shop")
     wait_for("the worker", lambda: "shipped" in get(cluster.hosts[0], "/orders"))
-    assert len(shop(cluster, "aurora status").splitlines()) == 6
+    assert len(shop(cluster, "aurora status shop").splitlines()) == 6
     assert host_of(cluster, "db").run("ps -o user= -C postgres | sort -u") == "shop"
 
 

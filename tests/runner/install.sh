@@ -122,7 +122,7 @@ fi
 if for_any fuzz; then need c++:g++; fi
 if for_any e2e mesos deployment; then
     need java:default-jre-headless /usr/share/java/zookeeper.jar:zookeeper prometheus:prometheus mmdebstrap:mmdebstrap
-    need slirp4netns:slirp4netns nft:nftables
+    need slirp4netns:slirp4netns nft:nftables restic:restic
     # For the unpacked Docker engine, and for Mesos.
     for library in libdevmapper1.02.1 libsasl2-2; do dpkg -s $library >/dev/null 2>&1 || need ":$library"; done
 fi
@@ -163,6 +163,7 @@ if for_any fuzz && lacks cargo-fuzz && [ ! -x "$work/cargo-fuzz/bin/cargo-fuzz" 
 fi
 # Debian 12 has no ntfy package.
 if for_any e2e && lacks ntfy && ! lacks micromamba; then check "ntfy" conda ntfy ntfy; fi
+if for_any deployment && ! lacks micromamba; then check "SeaweedFS and restic" conda recovery seaweedfs restic; fi
 if for_any audit && lacks cargo-deny && ! lacks micromamba; then check "cargo-deny" conda cargo-deny cargo-deny; fi
 if for_any vm && ! lacks apt-get; then check "kernel" sh tests/vm/kernel; fi
 if lacks micromamba; then
@@ -186,7 +187,8 @@ if for_any mesos web && lacks nginx && [ ! -x "$work/nginx/usr/sbin/nginx" ]; th
 if for_any e2e deployment; then check "container images" python3 -B tests/images/build.py; fi
 if for_any deployment; then check "host image" sh tests/deployment/prepare image; fi
 if for_any workloads; then
-    parts="venv django installers libraries"
+    parts="venv django installers libraries databases"
+    lacks micromamba || parts="$parts valkey"
     if [ "${AURORA_LONG:-0}" = 1 ]; then
         parts="$parts servers wagtail node-red workspaces nextjs"
         lacks micromamba || parts="$parts gitea"

@@ -247,6 +247,7 @@ pruneTasks = 1 query:TaskQuery
 # Methods that Apache Aurora does not have.
 OWN_METHODS = """
 startBuild = 1 description:JobConfiguration
+startRestore = 1 job:JobKey; 2 instance:i32
 startRun = 1 job:JobKey; 2 instance:i32
 """
 

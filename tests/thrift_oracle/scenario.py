@@ -439,6 +439,7 @@ def recovery(ask, folder):
 def temporary_tasks(ask):
     """Only rejections, because the result is not part of Apache Aurora's interface."""
     ask.step("startBuild", "no build", description=job())
+    ask.step("startRestore", "unknown job", job=key("unknown"))
     ask.step("startRun", "unknown job", job=key("unknown"))
     ask.step("startRun", "negative instance", job=key("web"), instance=-1)
 

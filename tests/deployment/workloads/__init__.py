@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import images
 
-from . import builds, django, download, every_host, gitea, isolated, one_host, user, wagtail
+from . import builds, databases, django, download, every_host, gitea, isolated, one_host, user, wagtail
 
 
 class Workload(NamedTuple):
@@ -21,6 +21,7 @@ class Workload(NamedTuple):
 WORKLOADS = {
     "django": Workload(django.STEPS, ["venv"], ["django"], has_images=True),
     "builds": Workload(builds.STEPS, ["installers"], ["libraries"]),
+    "dumps": Workload(databases.STEPS, ["databases", "valkey"], has_images=True),
     "express": Workload(builds.WORKSPACES, ["servers"], ["workspaces"]),
     "nextjs": Workload(builds.NEXTJS, ["servers"], ["nextjs"]),
     "wagtail": Workload(wagtail.STEPS, ["venv"], ["wagtail"], has_images=True),
@@ -44,11 +45,11 @@ def layers(name):
 
 def missing_requirement(name):
     workload = WORKLOADS[name]
-    if name not in ("django", "builds") and os.environ.get("AURORA_LONG") != "1":
+    if name not in ("django", "builds", "dumps") and os.environ.get("AURORA_LONG") != "1":
         return "long mode only"
     if workload.has_images and not images.is_available():
         return "no docker-registry, or no images in $AURORA_TEST_IMAGES"
     missing = [part for part in (*workload.layers, *workload.packages) if not download.is_current(part)]
-    if "gitea" in missing and not shutil.which("micromamba"):
-        return "micromamba is not installed; it downloads Gitea from conda-forge"
+    if {"gitea", "valkey"} & set(missing) and not shutil.which("micromamba"):
+        return "micromamba is not installed; it downloads Gitea and Valkey from conda-forge"
     return f"needs --install to download {', '.join(missing)}" if missing else None

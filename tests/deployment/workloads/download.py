@@ -34,7 +34,9 @@ chroot root apt-get -q update
 chroot root apt-get -q -y --no-install-recommends install $3
 rm root/usr/sbin/policy-rc.d
 # The jobs run these servers, so systemd must not.
-for unit in docker-registry prometheus-node-exporter; do ln -s /dev/null root/etc/systemd/system/$unit.service; done
+for unit in docker-registry prometheus-node-exporter mariadb; do
+    ln -s /dev/null root/etc/systemd/system/$unit.service
+done
 """
 # Turns Debian's installed gems into a gem server's files. They include their compiled extensions.
 PACK_GEMS = """
@@ -72,6 +74,11 @@ def layer_with_uv(out, packages):
 def conda_layer(out, program):
     run("micromamba", "create", "--yes", "--quiet", "--no-deps", "--prefix=./env", "--channel=conda-forge", program)
     run("install", "-D", f"env/bin/{program}", out / "usr/local/bin" / program)
+
+
+def conda_environment(out, package):
+    """For a program that needs libraries, which it finds relative to itself."""
+    run("micromamba", "create", "--yes", "--quiet", f"--prefix={out}/opt/conda", "--channel=conda-forge", package)
 
 
 def wheels(out, requirements):
@@ -114,6 +121,8 @@ PARTS = {
     "venv": (debian_layer, "python3-venv"),
     "servers": (debian_layer, SERVERS),
     "gitea": (conda_layer, "gitea"),
+    "databases": (debian_layer, "restic sqlite3 mariadb-server"),
+    "valkey": (conda_environment, "valkey-server"),
     "django": (wheels, (EXAMPLES / "django/requirements.txt").read_text()),
     "wagtail": (wheels, (EXAMPLES / "wagtail/requirements.txt").read_text()),
     "node-red": (npm_packages, manifests(EXAMPLES / "node-red")),

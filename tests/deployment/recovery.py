@@ -1,0 +1,188 @@
+"""Backups of the tutorial's shop to S3 and SFTP, power cuts, and the loss of every host."""
+
+import json
+import shutil
+from concurrent.futures import ThreadPoolExecutor
+
+import tutorial
+from cluster import request
+from hosts import PROJECT, documented, shell, wait_for
+from load import load
+
+PAGE = "packaging/manual/data-backups.md"
+CONDA = PROJECT / "target/tests/recovery/bin"
+DATA = "/var/lib/aurora/data"
+S3_KEYS = "AWS_ACCESS_KEY_ID=tester\nAWS_SECRET_ACCESS_KEY=tester-secret\n"
+INSTANCE = f"{DATA}/dba/prod/media/0"
+CHECKSUM = f"cd {INSTANCE}/uploads; cksum *"
+
+
+def is_available():
+    return shutil.which("restic") and (CONDA / "weed").exists()
+
+
+def serve_sftp(host, name):
+    """Returns the settings of a repository on that host."""
+    host.run("useradd --create-home storage; systemctl unmask ssh; systemctl start ssh")
+    host.run("mkdir .ssh; ssh-keygen -q -t ed25519 -N '' -f key; cp key.pub .ssh/authorized_keys", "storage")
+    return (
+        f"RESTIC_REPOSITORY=sftp:storage@{host.name}:{name}\nRESTIC_PASSWORD=sftp-password\n"
+        f"SSH_KNOWN_HOSTS='{host.run(f'ssh-keyscan {host.name}')}'\nSSH_KEY='{host.run('cat key', 'storage')}'\n"
+    )
+
+
+def s3(cluster, bucket):
+    return f"s3:http://{cluster.network.outside}:8333/{bucket}"
+
+
+def back_up(cluster, job, user="shop", start=None, outcome="FINISHED"):
+    def ended():
+        return {task: it for it in ("FINISHED", "FAILED") for task in cluster.tasks(job, it)}.items()
+
+    before = ended()
+    (start or (lambda: cluster.client(f"aurora cron start {job}", user)))()
+    [(_, status)] = wait_for("the backup", lambda: ended() - before)
+    assert status == outcome, cluster.client(f"aurora logs {job} 2>&1", user)
+
+
+def mount_data(host):
+    host.path(DATA).mkdir(exist_ok=True)
+    shell(f"mount -o loop,commit=600 data.disk '{host.path(DATA)}'", cwd=host.root.parent)
+
+
+def cut_power(cluster, host):
+    """Loses what was not synced to the disk of the data directories."""
+    host.crash()
+    shell(f"cp --sparse=always data.disk copy; umount '{host.path(DATA)}'; mv copy data.disk", cwd=host.root.parent)
+    mount_data(host)
+    host.boot()
+    cluster.wait_for_members()
+
+
+def storage_is_prepared(cluster):
+    network = cluster.network
+    directory = network.directory / "s3"
+    directory.mkdir()
+    keys = [{"accessKey": "tester", "secretKey": "tester-secret"}]
+    users = directory / "users.json"
+    users.write_text(json.dumps({"identities": [{"name": "tester", "credentials": keys, "actions": ["Admin"]}]}))
+    options = f"-dir={directory} -ip={network.outside} -volume.max=50 -s3 -s3.config={users}"
+    network.start_server("s3", [CONDA / "weed", "server", *options.split()])
+    cluster.storage = network.add_host("laptop", is_member=False)
+    cluster.storage.boot()
+    cluster.sftp = serve_sftp(cluster.storage, "disk/uploads")
+    cluster.storage.run("mkdir /home/storage/disk; mount -t tmpfs -o size=1g tmpfs /home/storage/disk")
+    for host in cluster.hosts:
+        shutil.copy(shutil.which("restic"), host.path("/usr/bin"))
+        host.shut_down()
+        shell("truncate -s 1G data.disk; mkfs.ext4 -q data.disk", cwd=host.root.parent)
+        mount_data(host)
+        host.boot()
+    cluster.wait_for_members()
+    wait_for("S3", lambda: request(network.outside, 8333, "/")[0] == 403)
+
+
+def files_are_backed_up_to_sftp(cluster):
+    host = cluster.follower()
+    source = documented(PAGE, "edition = 2")
+    host.write("/home/dba/app/app.aurora", source.replace("'web'", "'media'"))
+    host.write("/home/dba/app/serve", "exec sleep infinity\n")
+    host.write("/home/dba/app/backups.env", cluster.sftp)
+    host.write("/home/dba/app/.auroraignore", "backups.env\n")
+    host.run("chown -R dba: /home/dba/app; chmod +x /home/dba/app/serve")
+    commands = documented(PAGE, "aurora secret set").replace("web", "media")
+    back_up(cluster, "media-backup-uploads", "dba", lambda: host.run(f"cd app; {commands}", "dba"))
+    fill = f"cd {INSTANCE}/uploads; head -c 100M /dev/urandom | split -b 1M; sync -f ."
+    cluster.files = tutorial.host_of(cluster, "media").run(f"{fill}; {CHECKSUM}", "dba")
+
+
+def full_repository_is_a_problem(cluster):
+    cluster.storage.run("mount -o remount,size=1m /home/storage/disk")
+    back_up(cluster, "media-backup-uploads", "dba", outcome="FAILED")
+    wait_for("the problem", lambda: "is full" in cluster.follower().attempt("aurora doctor", "dba").stdout)
+    cluster.storage.run("mount -o remount,size=1g /home/storage/disk")
+
+
+def check_files(cluster):
+    cluster.follower().attempt("aurora start media; aurora start media-backup-uploads", "dba")
+    found = wait_for("the service", lambda: cluster.client(f"aurora exec media -- sh -c '{CHECKSUM}'", "dba"))
+    assert found == cluster.files
+
+
+def interrupt(cluster, command, host):
+    """Cuts the power of a host as soon as the command has begun to write its new directory."""
+    client = next(it for it in cluster.hosts if it is not host)
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(client.attempt, command, "dba")
+        wait_for("the first file", lambda: list(host.path(INSTANCE).glob(".incoming*/uploads/*")), interval=0.01)
+        cut_power(cluster, host)
+        running.result()
+
+
+def power_cut_during_a_backup_loses_nothing(cluster):
+    host = tutorial.host_of(cluster, "media")
+
+    def start():
+        cluster.client("aurora cron start media-backup-uploads", "dba")
+        wait_for("the lock", lambda: cluster.storage.run("ls disk/uploads/locks", "storage"), interval=0.05)
+        cut_power(cluster, host)
+
+    # The run continues after the boot, past its own stale lock.
+    back_up(cluster, "media-backup-uploads", "dba", start)
+    check_files(cluster)
+
+
+def power_cuts_during_and_after_a_restore_lose_nothing(cluster):
+    host = tutorial.host_of(cluster, "media")
+    restore = documented(PAGE, "aurora data restore").replace("web\n", "media --yes")
+    interrupt(cluster, restore, host)
+    check_files(cluster)
+    cluster.client(restore, "dba")
+    cut_power(cluster, host)
+    check_files(cluster)
+    assert host.run(f"cd $(ls -d {INSTANCE}/uploads.before-* | head -1); cksum *") == cluster.files
+
+
+def power_cuts_during_and_after_a_move_lose_nothing(cluster):
+    source = tutorial.host_of(cluster, "media")
+    target = next(it for it in cluster.hosts if it is not source)
+    move = f"aurora stop media; aurora data move media {target.name}"
+    interrupt(cluster, move, target)
+    check_files(cluster)
+    cluster.client(move, "dba")
+    cut_power(cluster, target)
+    check_files(cluster)
+    assert tutorial.host_of(cluster, "media") is target
+
+
+def shop_and_cluster_are_backed_up_to_s3_under_writes(cluster):
+    tutorial.edit(cluster, f"echo 'RESTIC_REPOSITORY={s3(cluster, 'shop')}\nRESTIC_PASSWORD=x\n{S3_KEYS}' >backups.env")
+    commands, database = documented(tutorial.PAGE, "offsite"), set(cluster.tasks("db", "RUNNING"))
+    with load(cluster):
+        saved = set(cluster.orders)
+        back_up(cluster, "db-backup-pg", start=lambda: tutorial.shop(cluster, commands))
+        cluster.follower().run(with_password(f"aurora backup setup {s3(cluster, 'cluster')}"))
+    assert set(cluster.tasks("db", "RUNNING")) == database
+    assert " ago" in tutorial.shop(cluster, "aurora data list db")
+    cluster.orders = saved
+
+
+def with_password(command, password="cluster-password"):
+    return f"RESTIC_PASSWORD={password} {' '.join(S3_KEYS.split())} {command}"
+
+
+def every_host_is_lost_and_a_new_one_takes_over(cluster):
+    for host in cluster.hosts:
+        host.crash()
+    cluster.hosts.clear()
+    host = cluster.network.add_host("four")
+    # A newer restic, and other user IDs.
+    shutil.copy(CONDA / "restic", host.path("/usr/bin"))
+    host.boot()
+    host.run("apt install /srv/packages/current/*.deb; useradd -m -u 2001 shop; useradd -m -u 2002 dba")
+    restore = f"aurora backup restore --yes --from {s3(cluster, 'cluster')}"
+    assert "password does not open" in host.attempt(with_password(restore, "wrong")).stderr
+    host.run(with_password(restore))
+    stored = wait_for("the orders", lambda: tutorial.get(host, "/orders"))
+    assert cluster.orders and not cluster.orders - set(stored.split()), "orders from before the backup are missing"
+    assert host.run(f"aurora exec media -- sh -c '{CHECKSUM}'", "dba") == cluster.files

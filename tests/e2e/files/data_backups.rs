@@ -1,0 +1,369 @@
+//! Backups and restores of data directories, with real restic.
+
+use crate::deploy::plans::{assert_has, run, started};
+use crate::images::containers;
+use crate::images::image_jobs::set_secret;
+use aurora_harness::engine;
+use aurora_harness::job::{job_of, status_of, tasks_with_retries};
+use aurora_harness::world::{World, create_shared_dir, free_port, text, wait};
+use aurora_testkit::{require_program, require_root};
+use aurora_thrift::api::ScheduleStatus;
+use serde_json::Value;
+use std::fs;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+
+const NOBODY: u32 = 65_534;
+const PLAIN: &str = "command='exec sleep 600', env={'DATA': '{{data[d]}}'}";
+
+fn is_possible() -> bool {
+    require_root() && require_program("restic").is_some()
+}
+
+fn set_repository(world: &World, password: &str) {
+    let path = world.path("store/repository");
+    set_secret(
+        world,
+        "backups",
+        &format!(
+            "RESTIC_REPOSITORY={}\r\nRESTIC_PASSWORD={password}",
+            path.display()
+        ),
+    );
+}
+
+fn with_repository(world: World) -> World {
+    create_shared_dir(&world.path("store"));
+    set_repository(&world, "right");
+    world
+}
+
+/// Returns the path of the job file.
+fn deploy(world: &World, job: &str, backup: &str) -> String {
+    let (file, store) = (
+        world.path("app.aurora").display().to_string(),
+        world.path("store"),
+    );
+    let path = if job.contains("image") { "'/d', " } else { "" };
+    let source = format!(
+        "edition = 2\nbackup = Backup(to=Secret('backups'), paths={store:?}, schedule='0 3 29 2 *')({backup})\n\
+         jobs = [Service(name='app', role='nobody', environment='devel', data=Data('d', {path}backup=backup),
+                         update_config=UpdateConfig(watch_secs=1), {job})]"
+    );
+    fs::write(&file, source).unwrap();
+    run(world, &format!("deploy {file} app"), 0);
+    file
+}
+
+fn inside(world: &World, instance: u32, script: &str) -> String {
+    let output = world.client(&[
+        "exec",
+        &format!("app/{instance}"),
+        "--",
+        "sh",
+        "-ec",
+        &format!("cd $DATA; {script}"),
+    ]);
+    assert!(output.status.success(), "{}", text(&output));
+    text(&output).trim().to_owned()
+}
+
+fn await_run(world: &World) -> String {
+    wait("the backup", || {
+        let tasks = tasks_with_retries(world);
+        let mut own = tasks.iter().filter(|it| job_of(it) == "app-backup-d");
+        own.all(|it| {
+            matches!(
+                status_of(it),
+                ScheduleStatus::Finished | ScheduleStatus::Failed
+            )
+        })
+    });
+    text(&world.client(&["logs", "app-backup-d"]))
+        + &text(&world.client(&["status", "app-backup-d"]))
+}
+
+/// Returns the output of the run.
+fn back_up(world: &World) -> String {
+    run(world, "cron start app-backup-d", 0);
+    await_run(world)
+}
+
+fn restic(world: &World, arguments: &str) -> Command {
+    let mut command = Command::new("restic");
+    command
+        .arg("--no-cache")
+        .args(arguments.split(' '))
+        .uid(NOBODY)
+        .current_dir("/");
+    command
+        .env("RESTIC_REPOSITORY", world.path("store/repository"))
+        .env("RESTIC_PASSWORD", "right");
+    command
+}
+
+fn snapshots(world: &World) -> Vec<Value> {
+    serde_json::from_slice(
+        &restic(world, "snapshots --json --no-lock")
+            .output()
+            .unwrap()
+            .stdout,
+    )
+    .unwrap()
+}
+
+fn await_doctor(world: &World, expected: &str) {
+    wait(expected, || {
+        text(&world.client(&["doctor"])).contains(expected)
+    });
+}
+
+#[test]
+fn each_instance_is_restored_and_keeps_what_it_replaces() {
+    if !is_possible() {
+        return;
+    }
+    let world = with_repository(started("backup-files"));
+    let file = deploy(&world, PLAIN, "");
+    await_doctor(&world, "has no backup");
+    run(&world, "scale app 2", 0);
+    for instance in 0..2 {
+        inside(
+            &world,
+            instance,
+            &format!("echo {instance} > row; ln -s row link; test -z \"$AURORA_REPOSITORY\""),
+        );
+    }
+    assert_has(
+        &back_up(&world),
+        &["Saved nobody/devel/app/1/d.", "Checked"],
+    );
+    assert_eq!(run(&world, "data list", 0).matches(" ago").count(), 2);
+    assert_eq!(snapshots(&world).len(), 2);
+    inside(&world, 1, "echo later > row");
+    assert_has(
+        &run(&world, "data restore app/1 --at=1d --yes", 4),
+        &["The oldest is"],
+    );
+    assert_has(
+        &text(&world.client(&["data", "restore", "app/1"])),
+        &["old (snapshot", "--yes"],
+    );
+    run(&world, "data restore app/1 --yes", 0);
+    assert_eq!(inside(&world, 1, "touch row new; cat link"), "1");
+    let listed: Value = serde_json::from_str(&run(&world, "data list --json", 0)).unwrap();
+    let (name, path) = (&listed[2]["name"], &listed[2]["copy"]["path"]);
+    assert_eq!(
+        fs::read_to_string(format!("{}/row", path.as_str().unwrap())).unwrap(),
+        "later\n"
+    );
+    run(
+        &world,
+        &format!("data remove app {} --yes", name.as_str().unwrap()),
+        0,
+    );
+
+    // A cluster that has never seen the job.
+    let other = started("backup-files-other");
+    set_secret(
+        &other,
+        "backups",
+        &format!(
+            "RESTIC_REPOSITORY={:?}\nRESTIC_PASSWORD=right",
+            world.path("store/repository")
+        ),
+    );
+    run(&other, &format!("data restore app --yes --file={file}"), 0);
+    run(&other, &format!("deploy {file}"), 0);
+    assert_eq!(inside(&other, 0, "cat row"), "0");
+}
+
+#[test]
+fn changing_files_are_reported_and_only_own_copies_expire() {
+    if !is_possible() {
+        return;
+    }
+    let world = with_repository(started("backup-changes"));
+    let job = "command='while sleep 0.1; do date >> {{data[d]}}/log; done'";
+    deploy(&world, job, "");
+    assert_has(&back_up(&world), &["may be inconsistent"]);
+    await_doctor(&world, "files kept changing");
+    assert!(!run(&world, "data list", 0).contains(" ago"));
+    let own = snapshots(&world)[0]["tags"][1].as_str().unwrap().to_owned();
+    for identity in [&own, "identity=other"] {
+        let mut old = restic(
+            &world,
+            &format!(
+                "backup /etc/passwd --host=nobody/devel/app/0/d --tag=aurora-data,{identity},dump"
+            ),
+        );
+        assert!(
+            old.arg("--time=2020-01-01 00:00:00")
+                .output()
+                .unwrap()
+                .status
+                .success()
+        );
+    }
+    deploy(
+        &world,
+        job,
+        "allow_changes=True, keep_daily=1, keep_weekly=0, keep_monthly=0",
+    );
+    assert!(!back_up(&world).contains("Checked"));
+    await_doctor(&world, "no problems");
+    let left = Vec::from_iter(snapshots(&world).iter().map(|it| it["tags"][1].clone()));
+    assert_eq!(left, ["identity=other", &own, &own]);
+}
+
+#[test]
+fn only_a_complete_dump_counts_and_only_a_complete_restore_switches() {
+    if !is_possible() {
+        return;
+    }
+    let (world, port) = (with_repository(started("backup-dump")), free_port());
+    let job = format!(
+        "command='exec python3 -m http.server $PORT', expose={port}, env={{'DATA': '{{{{data[d]}}}}'}}"
+    );
+    let commands = |restore: &str| {
+        format!("dump='sh /tmp/dump | cat', restore='cat > {{{{data[d]}}}}/row; {restore}'")
+    };
+    deploy(&world, &job, &commands("false"));
+    for (script, expected) in [("seq 500000; exit 3", "status 3"), ("true", "is empty")] {
+        inside(&world, 0, &format!("echo '{script}' > /tmp/dump"));
+        assert_has(&back_up(&world), &[expected]);
+    }
+    // As if it ran out of memory.
+    inside(
+        &world,
+        0,
+        "echo 'seq 500000; touch /tmp/begun; sleep 600' > /tmp/dump",
+    );
+    run(&world, "cron start app-backup-d", 0);
+    inside(
+        &world,
+        0,
+        "timeout 60 sh -c 'until [ -e /tmp/begun ]; do sleep 0.1; done'",
+    );
+    world.client(&[
+        "exec",
+        "app-backup-d",
+        "--",
+        "pkill",
+        "-KILL",
+        "-x",
+        "executor",
+    ]);
+    await_run(&world);
+    assert_eq!(snapshots(&world).len(), 0);
+    inside(
+        &world,
+        0,
+        "echo 'echo saved' > /tmp/dump; echo current > row",
+    );
+    assert_has(&back_up(&world), &["Saved"]);
+    assert_has(&run(&world, "data restore app --yes", 4), &["status 1"]);
+    let reaches_only_itself = format!("curl -fs localhost:$PORT; ! curl -sm 1 localhost:{port}");
+    deploy(&world, &job, &commands(&reaches_only_itself));
+    assert_eq!(inside(&world, 0, "cat row"), "current");
+    run(&world, "data restore app --yes", 0);
+    assert_eq!(inside(&world, 0, "cat row"), "saved");
+}
+
+#[test]
+fn faults_of_the_repository_are_named() {
+    if !is_possible() {
+        return;
+    }
+    let world = with_repository(started("backup-faults"));
+    let expect = |backup: &str, cause: &str| {
+        deploy(&world, PLAIN, backup);
+        assert_has(&back_up(&world), &[cause]);
+        await_doctor(&world, cause);
+    };
+    expect("paths=[]", "outside the backup's paths");
+    assert!(restic(&world, "init").output().unwrap().status.success());
+    let mut holder = restic(&world, "backup -q --stdin")
+        .stdin(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let is_lock = |it: fs::DirEntry| it.file_name().len() == 64;
+    wait("the lock", || {
+        fs::read_dir(world.path("store/repository/locks"))
+            .unwrap()
+            .flatten()
+            .any(is_lock)
+    });
+    holder.kill().unwrap();
+    holder.wait().unwrap();
+    expect("", "is locked");
+    assert_has(&run(&world, "data list", 0), &[" ago"]);
+    restic(&world, "backup /etc/passwd --tag=aurora-cluster")
+        .output()
+        .unwrap();
+    expect("", "the cluster and a job share");
+    set_repository(&world, "wrong");
+    expect("", "password does not open");
+    set_secret(
+        &world,
+        "backups",
+        &format!(
+            "RESTIC_REPOSITORY=sftp://127.0.0.1:{}/a\nRESTIC_PASSWORD=x",
+            free_port()
+        ),
+    );
+    expect("", "is unreachable");
+}
+
+#[test]
+fn stopped_backup_becomes_overdue() {
+    if !is_possible() {
+        return;
+    }
+    let world = with_repository(started("backup-overdue"));
+    deploy(&world, PLAIN, "schedule='* * * * *'");
+    run(&world, "stop app-backup-d", 0);
+    std::thread::sleep(std::time::Duration::from_secs(90));
+    await_doctor(&world, "is overdue");
+}
+
+#[test]
+fn files_of_images_are_restored() {
+    let Some(engine) = is_possible().then(|| engine::start("backup")).flatten() else {
+        return;
+    };
+    for (name, container) in [
+        ("backup-image", "image='NAME'"),
+        ("backup-docker", "container=Docker(image='NAME')"),
+    ] {
+        let world = with_repository(containers::world(
+            name,
+            &engine,
+            &[],
+            &["-docker_image_user=always"],
+        ));
+        let container = container.replace("NAME", &engine.name());
+        deploy(
+            &world,
+            &format!(
+                "{container}, user='root', network='host', command='exec sleep 600', env={{'DATA': '/d'}}"
+            ),
+            "",
+        );
+        inside(
+            &world,
+            0,
+            "umask 077; echo a > a; echo b > b; busybox chown 777:29 b .",
+        );
+        assert_has(&back_up(&world), &["Saved"]);
+        inside(&world, 0, "rm a b");
+        run(&world, "data restore app --yes", 0);
+        assert_eq!(inside(&world, 0, "cat a b"), "a\nb");
+        if name == "backup-image" {
+            assert_eq!(
+                inside(&world, 0, "busybox stat -c %u:%g a b ."),
+                "0:0\n777:29\n777:29"
+            );
+        }
+    }
+}
