@@ -22,6 +22,8 @@ const LOCK_RETRY_DELAY: Duration = Duration::from_secs(5);
 const STDERR_LINES_MAX: usize = 12;
 /// The exit status of a backup that lacks some files.
 const INCOMPLETE: i32 = 3;
+/// Restic 0.18 stores a snapshot with this tree if its input fails.
+const EMPTY_TREE: &str = "ac08ce34ba4f8123618661bef2425f7028ffb9ac740578a3ee88684d2523fee8";
 
 /// Runs restic on one repository.
 #[derive(Debug)]
@@ -187,8 +189,17 @@ impl Restic {
 
     /// Lists all snapshots, oldest first. Writes nothing.
     pub fn snapshots(&self) -> Result<Vec<Snapshot>, Error> {
+        let mut all = self.list(&[])?;
+        all.retain(|it| it.tree != EMPTY_TREE);
+        Ok(all)
+    }
+
+    fn list(&self, filter: &[&str]) -> Result<Vec<Snapshot>, Error> {
         let mut output = Vec::new();
-        self.read(&["snapshots", "--json", "--no-lock"], &mut output)?;
+        self.read(
+            &[&["snapshots", "--json", "--no-lock"], filter].concat(),
+            &mut output,
+        )?;
         let all: Option<Vec<Snapshot>> =
             serde_json::from_slice(&output).map_err(io::Error::from)?;
         let mut all = all.unwrap_or_default();
@@ -196,7 +207,7 @@ impl Restic {
         Ok(all)
     }
 
-    /// Stores what `produce` writes as the file `name`. If that fails, no snapshot is created.
+    /// Stores what `produce` writes as the file `name`. If that fails, no snapshot is listed.
     pub fn store_stream(
         &self,
         name: &str,
@@ -228,8 +239,22 @@ impl Restic {
         })
     }
 
+    pub fn forget<'a>(&self, snapshots: impl Iterator<Item = &'a Snapshot>) -> Result<(), Error> {
+        let ids = Vec::from_iter(snapshots.map(|it| it.id.as_str()));
+        if ids.is_empty() {
+            return Ok(());
+        }
+        self.run(&[&["forget"], &ids[..]].concat(), &mut io::sink())
+    }
+
     /// Forgets the snapshots with all of the comma-separated `tags` that are no longer to be kept.
     pub fn expire(&self, tags: &str, keep: Retention) -> Result<(), Error> {
+        // They would be kept in place of good copies.
+        self.forget(
+            self.list(&["--tag", tags])?
+                .iter()
+                .filter(|it| it.tree == EMPTY_TREE),
+        )?;
         let [daily, weekly, monthly] =
             [keep.daily, keep.weekly, keep.monthly].map(|it| it.to_string());
         // A backup right after a mistake must not replace the good one of that day.

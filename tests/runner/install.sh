@@ -163,7 +163,7 @@ if for_any fuzz && lacks cargo-fuzz && [ ! -x "$work/cargo-fuzz/bin/cargo-fuzz" 
 fi
 # Debian 12 has no ntfy package.
 if for_any e2e && lacks ntfy && ! lacks micromamba; then check "ntfy" conda ntfy ntfy; fi
-if for_any deployment && ! lacks micromamba; then check "SeaweedFS and restic" conda recovery seaweedfs restic; fi
+if for_any e2e deployment && ! lacks micromamba; then check "SeaweedFS, restic" conda recovery seaweedfs restic; fi
 if for_any audit && lacks cargo-deny && ! lacks micromamba; then check "cargo-deny" conda cargo-deny cargo-deny; fi
 if for_any vm && ! lacks apt-get; then check "kernel" sh tests/vm/kernel; fi
 if lacks micromamba; then

@@ -147,11 +147,6 @@ impl<'a> Run<'a> {
         let is_unneeded = |it: &&Snapshot| {
             self.superseded.contains(&it.id) || self.subject.describe(it).is_none()
         };
-        let ids = Vec::from_iter(self.own.iter().filter(is_unneeded).map(|it| it.id.as_str()));
-        if ids.is_empty() {
-            return Ok(());
-        }
-        self.restic
-            .run(&[&["forget"], &ids[..]].concat(), &mut io::sink())
+        self.restic.forget(self.own.iter().filter(is_unneeded))
     }
 }

@@ -221,7 +221,31 @@ fn only_a_complete_dump_counts_and_only_a_complete_restore_switches() {
     if !is_possible() {
         return;
     }
-    let (world, port) = (with_repository(started("backup-dump")), free_port());
+    check_dumps(with_repository(started("backup-dump")));
+}
+
+#[test]
+fn current_restic_treats_dumps_alike() {
+    let program = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/target/tests/recovery/bin/restic"
+    );
+    if !is_possible() {
+        return;
+    }
+    let world = with_repository(started("backup-current"));
+    if fs::copy(program, world.path("store/restic")).is_err() {
+        return aurora_testkit::skip("no restic from conda-forge");
+    }
+    set_repository(
+        &world,
+        &format!("right\nPATH={}", world.path("store").display()),
+    );
+    check_dumps(world);
+}
+
+fn check_dumps(world: World) {
+    let port = free_port();
     let job = format!(
         "command='exec python3 -m http.server $PORT', expose={port}, env={{'DATA': '{{{{data[d]}}}}'}}"
     );
@@ -255,13 +279,17 @@ fn only_a_complete_dump_counts_and_only_a_complete_restore_switches() {
         "executor",
     ]);
     await_run(&world);
-    assert_eq!(snapshots(&world).len(), 0);
+    assert_has(
+        &run(&world, "data restore app --list", 4),
+        &["has no backup"],
+    );
     inside(
         &world,
         0,
         "echo 'echo saved' > /tmp/dump; echo current > row",
     );
     assert_has(&back_up(&world), &["Saved"]);
+    assert_eq!(snapshots(&world).len(), 1);
     assert_has(&run(&world, "data restore app --yes", 4), &["status 1"]);
     let reaches_only_itself = format!("curl -fs localhost:$PORT; ! curl -sm 1 localhost:{port}");
     deploy(&world, &job, &commands(&reaches_only_itself));
