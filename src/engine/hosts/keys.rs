@@ -181,7 +181,14 @@ pub(crate) fn remove_host(step: &mut Step<'_>, host: &str, agents: &BTreeSet<Age
 
 /// Returns the changes to a backup that keep the current keys, so that a restore undoes no revocation.
 pub(crate) fn restore(backup: &Tables, head: &Tables) -> Vec<Op> {
-    let rotation = head.keys().rotation().cloned();
+    // A copy of a cluster, such as a rehearsal, may get a backup from after the original's next rotation.
+    let mut retired = backup
+        .keys()
+        .rotation()
+        .into_iter()
+        .flat_map(|it| &it.retired_agent_keys);
+    let is_behind = retired.any(|it| Some(it.as_str()) == head.agent_key());
+    let rotation = head.keys().rotation().filter(|_| !is_behind).cloned();
     let outdated = backup.keys().all().filter(|_| rotation.is_some());
     let mut ops = Vec::from_iter(outdated.map(|it| Op::RemoveHostKey(it.owner.clone())));
     ops.extend(head.keys().all().cloned().map(Op::SetHostKey));
