@@ -70,7 +70,10 @@ fn subject(request: &Request) -> Option<String> {
             let status = args.status.map_or("nothing", |status| status.name());
             Some(format!("{} to {status}", args.task_id.as_ref()?))
         }
-        Request::StageRecovery(args) => args.backup_id.clone(),
+        Request::StageRecovery(args) => args
+            .rehearsal_backup_id
+            .clone()
+            .or_else(|| args.backup_id.clone()),
         Request::StartMaintenance(args) => args.hosts.as_ref().map(hosts),
         Request::DrainHosts(args) => args.hosts.as_ref().map(hosts),
         Request::MaintenanceStatus(args) => args.hosts.as_ref().map(hosts),

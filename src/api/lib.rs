@@ -17,6 +17,7 @@ mod decode;
 mod dry_run;
 mod entry;
 mod expose;
+mod former_cluster;
 pub mod health;
 mod hosts;
 mod invitations;
@@ -56,6 +57,7 @@ use aurora_base::clock;
 use aurora_domain::validate::Rules;
 use aurora_engine::command::request_of;
 use aurora_engine::command::{JobAction, UpdateChange};
+use aurora_engine::view::STOOD_DOWN;
 use aurora_scheduler::{Backups, Handle};
 use aurora_storage::secrets::SecretCipher;
 use aurora_thrift::api::ResponseResult;
@@ -240,8 +242,10 @@ impl Api {
         match outcome {
             Outcome::Response(mut response) => {
                 let is_transient = response.response_code == Some(ResponseCode::ErrorTransient);
-                if is_transient && self.scheduler.view().replica == EMPTY {
-                    *response = respond::never_initialized();
+                match is_transient.then(|| self.scheduler.view().replica) {
+                    Some(EMPTY) => *response = respond::never_initialized(),
+                    Some(STOOD_DOWN) => *response = respond::stood_down(),
+                    Some(_) | None => {}
                 }
                 response.server_info = Some(self.server_info());
                 Outcome::Response(response)

@@ -46,6 +46,20 @@ fn sorted(mut problems: Vec<Problem>) -> Arc<[Problem]> {
     problems.into()
 }
 
+fn rehearsal_note() -> api::Problem {
+    let summary =
+        "this cluster is a rehearsal: it sends no notifications and writes to no repository";
+    let remedy = "To replace the original cluster, restore again without --rehearse.";
+    api::Problem {
+        kind: Some("rehearsal".to_owned()),
+        subject_type: Some("cluster".to_owned()),
+        subject: Some(String::new()),
+        summary: Some(summary.to_owned()),
+        remedy: Some(remedy.to_owned()),
+        ..api::Problem::default()
+    }
+}
+
 impl Api {
     /// Sets the source of problems.
     #[must_use]
@@ -72,6 +86,7 @@ impl Api {
         let notes = notes.iter().map(|it| &it.problem).collect();
         let mut notes = self.visible_problems(caller, notes).await?;
         notes.extend(self.host_notes(caller));
+        notes.extend(self.scheduler.tables().is_rehearsal().then(rehearsal_note));
         Ok(respond::found(GetProblemsResult { problems, notes }))
     }
 

@@ -117,7 +117,10 @@ impl Api {
     /// Stages a backup for a restore. Only the leader does this, because only the leader can commit it.
     pub(super) async fn stage_recovery(&self, args: &StageRecovery) -> ReadResult {
         let backups = self.backups()?;
-        let id = args.backup_id.as_deref().filter(|id| !id.is_empty());
+        let rehearsed = args.rehearsal_backup_id.as_deref();
+        let id = rehearsed
+            .or(args.backup_id.as_deref())
+            .filter(|id| !id.is_empty());
         let id = respond::required(id, "backupId")?;
         let tables = self.scheduler.read().await?;
         let staged = match backups.stage(id).await {
@@ -130,14 +133,20 @@ impl Api {
             }
             staged => staged?,
         };
+        let review = self
+            .review_restore(&tables, &staged, rehearsed.is_some())
+            .await;
+        let review = review.inspect_err(|_| drop(backups.unload()))?;
+        backups.set_staged_record(review.record)?;
         let mut notes = unknown(&tables, &self.scheduler.view(), &staged);
-        let mut missing = self.unreadable_secrets(&staged);
-        missing.extend(backups.missing_files(&staged).await);
-        if notes.is_empty() && !missing.is_empty() {
+        let mut warnings = self.unreadable_secrets(&staged);
+        warnings.extend(backups.missing_files(&staged).await);
+        warnings.extend(review.notes);
+        if notes.is_empty() && !warnings.is_empty() {
             // The client prints this only for a response without messages.
             notes.push("No running task will be killed.".to_owned());
         }
-        notes.append(&mut missing);
+        notes.append(&mut warnings);
         Ok(respond::with(ResponseCode::Ok, notes))
     }
 
@@ -195,6 +204,9 @@ impl Api {
             }
         };
         self.backups()?.replicate_staged().await?;
+        // The former cluster may have returned since the backup was staged.
+        self.review_restore(&self.scheduler.tables(), &tables, tables.is_rehearsal())
+            .await?;
         log::warn!(
             "committing a recovery: replacing all state with a backup of {} tasks",
             tables.task_count()

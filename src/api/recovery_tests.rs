@@ -42,7 +42,10 @@ fn plain(name: &str) -> Request {
 
 fn stage(id: &str) -> Request {
     let backup_id = Some(id.to_owned());
-    Request::StageRecovery(Box::new(StageRecovery { backup_id }))
+    Request::StageRecovery(Box::new(StageRecovery {
+        backup_id,
+        rehearsal_backup_id: None,
+    }))
 }
 
 fn active() -> TaskQuery {

@@ -80,6 +80,13 @@ pub(super) fn never_initialized() -> Response {
     with(ResponseCode::ErrorTransient, [message.to_owned()])
 }
 
+/// The response of a scheduler that will never have a leader again.
+pub(super) fn stood_down() -> Response {
+    let message = "This scheduler has stood down, because its cluster was restored on another host. 'aurora doctor' \
+                   shows where.";
+    with(ResponseCode::Error, [message.to_owned()])
+}
+
 /// Converts a job key that is a top-level argument.
 ///
 /// COMPAT: as in upstream, an invalid key is an ERROR here, and an INVALID_REQUEST only inside a job configuration

@@ -9,8 +9,9 @@ use aurora_replog::{LogHandle, MemberInfo, RemoveError};
 use aurora_scheduler::Handle;
 use aurora_scheduler::bundles::Bundles;
 use aurora_scheduler::keys::KeyKeeper;
+use aurora_scheduler::succession::FormerState;
 use aurora_thrift::api::{MemberRole, MemberSummary};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 #[derive(Debug)]
@@ -52,6 +53,8 @@ impl ClusterSource for LogCluster {
             sender: sender.map(|it| it.address.clone()),
             addresses: members.into_iter().map(|it| it.address).collect(),
             is_blank: self.scheduler.tables().is_blank(),
+            is_replaced: self.log.successor().is_some(),
+            is_rehearsal: self.scheduler.tables().is_rehearsal(),
             ..Membership::default()
         }
     }
@@ -72,6 +75,14 @@ impl ClusterSource for LogCluster {
 
     fn permits(&self, agent: &AgentId, proven: Option<&str>) -> bool {
         self.scheduler.tables().keys().permits(agent, proven)
+    }
+
+    fn is_foreign(&self, agent: &AgentId) -> bool {
+        self.scheduler
+            .tables()
+            .restore()
+            .foreign_agents
+            .contains(agent)
     }
 
     fn is_sole_clone_on(&self, machine_id: &str) -> bool {
@@ -131,6 +142,13 @@ impl LogMembers for LogCluster {
 
     fn revoked_address(&self) -> Option<String> {
         self.log.revoked_address()
+    }
+
+    fn lost_schedulers(&self) -> BTreeMap<String, FormerState> {
+        self.keys
+            .iter()
+            .flat_map(|it| it.succession.states())
+            .collect()
     }
 
     fn is_cut_off(&self) -> bool {

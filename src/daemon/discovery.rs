@@ -75,6 +75,7 @@ fn publish(
     live: &EndpointRegistry,
     webhook: Option<&Webhook>,
 ) {
+    let webhook = webhook.filter(|_| !tables.is_rehearsal());
     for change in batch {
         if let (Some(webhook), Some(task)) = (webhook, &change.after) {
             webhook.publish(change.before.as_ref().map(|task| task.status), task);

@@ -36,7 +36,7 @@ pub(super) fn open_keys(plan: &mut SchedulerPlan) -> Result<Option<OpenKeys>, Fa
     Ok(Some((keyring, keys)))
 }
 
-/// Serves renewals, and records and rotates keys while this scheduler leads, until `shutdown`.
+/// Serves renewals and restored clusters, and records and rotates keys while this scheduler leads, until `shutdown`.
 pub(super) fn keep(
     (keyring, keys): OpenKeys,
     peers: &mut PeerListener,
@@ -53,8 +53,10 @@ pub(super) fn keep(
     let renewing = keyring.serve(peers.route(Protocol::Renew), move |host| {
         keys.renew(&handle.tables(), host)
     });
+    let successions = peers.route(Protocol::Succession);
     rt::spawn("keys", async move {
-        own.run().or(renewing).or(shutdown.wait()).await
+        let serving = renewing.or(own.succession.run(successions));
+        own.run().or(serving).or(shutdown.wait()).await
     })
     .detach();
     keeper

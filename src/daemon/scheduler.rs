@@ -272,12 +272,12 @@ async fn serve(
     // ORDER: agents trust a scheduler that reports no cluster ID.
     own.0
         .follow_cluster(Arc::clone(&cluster) as _, shutdown.clone());
-    rt::spawn("peer listener", peers.run(shutdown.clone())).detach();
     if let Some((mesos, _)) = &mesos {
         mesos.set_confirm(confirm(&handle));
     }
     bundles.relay_builds(handle.clone(), call_agent(calls.clone()));
     bundles.start(handle.clone(), downloads, copies, shutdown.clone());
+    rt::spawn("peer listener", peers.run(shutdown.clone())).detach();
     watch(&plan, &handle, &log, notifier, &shutdown);
     let join = join_server(&plan, &advertised, &handle, &log, &access);
     rt::spawn("join", join.run(joiners)).detach();

@@ -394,7 +394,7 @@ impl Engine {
             return;
         }
         if let Command::Admin(AdminCommand::Restore(restored)) = command {
-            self.restore(now.wall, token, request, Arc::clone(&restored.0));
+            self.restore(now, token, request, Arc::clone(&restored.0));
             return;
         }
         if let Command::Admin(command) = command

@@ -138,11 +138,13 @@ pub enum ProblemKind {
     NotificationFailed,
     /// Some problems of jobs exceed the share of their role, and are not tracked.
     ProblemsOmitted,
+    /// A scheduler that a restore has replaced is running again.
+    FormerScheduler,
 }
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 35] = [
+    pub const ALL: [Self; 36] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -178,6 +180,7 @@ impl ProblemKind {
         Self::CertificateExpiring,
         Self::NotificationFailed,
         Self::ProblemsOmitted,
+        Self::FormerScheduler,
     ];
 
     /// Returns the name used in JSON and metric labels.
@@ -218,6 +221,7 @@ impl ProblemKind {
             Self::CertificateExpiring => "certificate_expiring",
             Self::NotificationFailed => "notification_failed",
             Self::ProblemsOmitted => "problems_omitted",
+            Self::FormerScheduler => "former_scheduler",
         }
     }
 }
@@ -321,6 +325,7 @@ tagged_enum! {
         38 FilesLost since 6, 39 FilesCopiesMissing since 6, 40 SecretsUnreadable since 6, 41 RuntimeMissing since 6,
         32 DataUnusable since 6, 33 DataCopies since 6, 34 KeysFromImage since 6, 48 SecurityFile since 6,
         49 BuildsDiffer since 7, 50 NotIsolated since 7, 55 DataBackup since 7,
+        60 FormerScheduler since 7,
     }
     Severity { 0 Critical, 1 Warning }
     Subject { 0 Cluster, 1 Member(address), 2 Host(name), 3 Job(job) }

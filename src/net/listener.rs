@@ -237,7 +237,12 @@ impl Incoming {
         self.handshake_any(std::slice::from_ref(key), limit).await
     }
 
-    pub(super) async fn handshake_any(
+    /// Like [`Self::handshake`], but accepts any of several keys.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::handshake`].
+    pub async fn handshake_any(
         self,
         keys: &[SecretKey],
         limit: usize,

@@ -30,10 +30,12 @@ pub enum Protocol {
     Replica,
     /// Replication of the content of `Files` between schedulers. Uses the replica key.
     ReplicaFiles,
+    /// A restored cluster's connection to a scheduler of the former one. Uses a current or earlier replica key.
+    Succession,
 }
 
 impl Protocol {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Agent,
         Self::AgentFiles,
         Self::Calls,
@@ -43,6 +45,7 @@ impl Protocol {
         Self::Renew,
         Self::Replica,
         Self::ReplicaFiles,
+        Self::Succession,
     ];
 
     /// Returns the bytes that a dialer sends first. They are also the Noise prologue.
@@ -57,6 +60,7 @@ impl Protocol {
             Self::Renew => b"AURORA1 renew  \n",
             Self::Replica => b"AURORA1 replica\n",
             Self::ReplicaFiles => b"AURORA1 rfiles \n",
+            Self::Succession => b"AURORA1 restore\n",
         }
     }
 
@@ -71,7 +75,11 @@ impl Protocol {
     pub const fn key_kind(self) -> KeyKind {
         match self {
             Self::Agent | Self::AgentFiles | Self::Calls => KeyKind::Agent,
-            Self::Control | Self::Forward | Self::Replica | Self::ReplicaFiles => KeyKind::Replica,
+            Self::Control
+            | Self::Forward
+            | Self::Replica
+            | Self::ReplicaFiles
+            | Self::Succession => KeyKind::Replica,
             Self::Join | Self::Renew => KeyKind::Token,
         }
     }

@@ -22,6 +22,11 @@ pub trait Owner: Debug + Send + Sync {
     /// Whether the cluster has any jobs. `None` unless the owner is the leader.
     fn has_jobs(&self) -> Option<bool>;
 
+    /// Whether a restore has declared the scheduler at this peer address lost.
+    fn has_replaced(&self, _address: &str) -> bool {
+        false
+    }
+
     /// Starts copying the data that is stored outside the log to the replica at `address`, which
     /// may be this one. Fails with the reason until the copy is complete.
     fn copy_to(&self, address: &str) -> Boxed<std::io::Result<()>>;

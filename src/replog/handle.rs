@@ -4,6 +4,7 @@ use super::ENTRY_BYTES_MAX;
 use super::cluster::Owner;
 use super::error::AppendError;
 use super::peers::{Network, PeerInfo};
+use super::successor::Successor;
 use super::wire::{Change, Response};
 use async_channel::{Receiver, Sender};
 use aurora_base::clock;
@@ -178,6 +179,7 @@ pub(super) struct PublishedState {
     pub(super) stats: LogStats,
     pub(super) ensemble: Ensemble,
     pub(super) owner: Option<Arc<dyn Owner>>,
+    pub(super) successor: Option<Successor>,
 }
 
 impl PublishedState {
@@ -238,6 +240,7 @@ impl Shared {
             stats: LogStats::default(),
             ensemble: Ensemble::default(),
             owner: None,
+            successor: None,
         });
         let activity = Notify::default();
         Self { state, activity }

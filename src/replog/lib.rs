@@ -31,6 +31,7 @@ mod removals;
 mod report;
 mod reserve;
 mod run;
+mod successor;
 pub mod tool;
 mod torn;
 mod wire;
@@ -43,6 +44,7 @@ pub use handle::{EnsembleStatus, LogEvent, LogHandle, LogStats, ReplicaStatus};
 pub use layout::{FILES_DIRECTORY, initialize};
 pub use open::{LogOptions, NetworkSetup, is_initialized, is_unused, open};
 pub use peer_list::Peers;
+pub use successor::Successor;
 pub use wire::{MemberStatus, Role, SchedulerSettings};
 
 /// Maximum size of an entry.

@@ -10,6 +10,7 @@ use super::reinstate::reinstate;
 use super::removals::Removals;
 use super::reserve;
 use super::run::{Empty, Members, Receivers, Runner, Transport};
+use super::successor::Successor;
 use super::torn::Torn;
 use super::wire::Hello;
 use async_channel::{Receiver, Sender};
@@ -393,6 +394,7 @@ impl OpenContext {
         let shared = Arc::new(Shared::new(status));
         shared.lock().ensemble.me = hello.member;
         shared.lock().ensemble.address = Arc::clone(&hello.address);
+        shared.lock().successor = Successor::load(&self.path);
         let mut transport = None;
         let mut network = None;
         if let Some(setup) = self.setup.take() {
@@ -403,6 +405,9 @@ impl OpenContext {
                 rng: Rng::from_seed(self.boot_rng.next_u64()),
                 worker: self.worker.clone(),
             });
+            if shared.lock().successor.is_some() {
+                connected.isolate();
+            }
             let control = Control {
                 key: setup.keyring.key.clone(),
                 commands: self.commands.downgrade(),

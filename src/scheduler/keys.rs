@@ -5,6 +5,7 @@
 //! [renew](aurora_net::keyring) their keys when the old ones are rejected.
 
 use crate::Handle;
+use crate::succession::Succession;
 use aurora_base::clock;
 use aurora_base::sync::Mutex;
 use aurora_base::tagged::{Decoder, Encoder};
@@ -280,6 +281,8 @@ impl Keys {
 pub struct KeyKeeper {
     /// This scheduler's keys.
     pub keys: Arc<Keys>,
+    /// The contact with other clusters that have these keys.
+    pub succession: Succession,
     scheduler: Handle,
     log: LogHandle,
     /// The host names and public keys of agents that have connected, until they are recorded.
@@ -297,6 +300,7 @@ impl KeyKeeper {
     pub fn new(keys: Arc<Keys>, scheduler: Handle, log: LogHandle) -> Self {
         let (presented, resealed, departing, change, turn) = Default::default();
         Self {
+            succession: Succession::new(Arc::clone(&keys.keyring), scheduler.clone(), log.clone()),
             keys,
             scheduler,
             log,

@@ -13,6 +13,7 @@ pub mod keys;
 mod metrics;
 mod port;
 mod run;
+pub mod succession;
 pub mod usage;
 
 pub use backups::Backups;

@@ -1,6 +1,6 @@
 //! The scheduler's interface to the log, which tests can replace.
 
-use aurora_replog::{AppendError, Ballot, LogHandle, Position};
+use aurora_replog::{AppendError, Ballot, LogHandle, Position, Successor};
 use std::future::Future;
 
 /// The operations that the scheduler needs from the replicated log. The outcome of each entry is delivered as a
@@ -52,6 +52,11 @@ pub(crate) trait LogPort: Send + Sync + 'static {
         false
     }
 
+    /// Returns the cluster that has replaced this log.
+    fn successor(&self) -> Option<Successor> {
+        None
+    }
+
     /// Returns the term of the leader that is presumed alive.
     fn leader(&self) -> Option<u64>;
 
@@ -91,6 +96,10 @@ impl LogPort for LogHandle {
 
     fn is_disk_full(&self) -> bool {
         Self::is_disk_full(self)
+    }
+
+    fn successor(&self) -> Option<Successor> {
+        Self::successor(self)
     }
 
     fn leader(&self) -> Option<u64> {

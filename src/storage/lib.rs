@@ -15,6 +15,7 @@ mod query;
 mod removed_hosts;
 mod replay;
 mod reply;
+mod restore;
 pub mod secrets;
 pub mod stored;
 mod tables;
@@ -30,6 +31,7 @@ pub use query::TaskQuery;
 pub use removed_hosts::{RemovedHost, RemovedHosts};
 pub use replay::{Replay, ReplayError};
 pub use reply::{CachedReply, Reply, ReplyCode, ReplyResult};
+pub use restore::RestoreRecord;
 pub use tables::{AgentLoad, JobTasks, Snapshot, Tables};
 pub use updates::{UpdateOp, UpdateRecord, Updates};
 pub use versions::{

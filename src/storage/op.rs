@@ -6,6 +6,7 @@ use super::invitation::Invitation;
 use super::keys::{HostKeyRecord, KeyOwner, Rotation};
 use super::removed_hosts::RemovedHost;
 use super::reply::CachedReply;
+use super::restore::RestoreRecord;
 use super::secrets::{SecretId, StoredSecret};
 use super::updates::UpdateOp;
 use super::versions::VersionOp;
@@ -170,6 +171,8 @@ pub enum Op {
         id: SecretId,
         version: u64,
     },
+    /// Stores the lasting effects of restores.
+    SetRestore(Arc<RestoreRecord>),
 }
 
 impl Op {
@@ -248,6 +251,7 @@ tagged_enum! {
         68 SetHostKey(record) since 6,
         69 RemoveHostKey(owner) since 6,
         70 SetRotation(rotation) since 6,
+        88 SetRestore(record) since 7,
     }
 }
 tagged_struct!(Leader { 0 term, 1 http, 2 agents });

@@ -271,6 +271,8 @@ thrift_struct! {
     /// The arguments of `stageRecovery`.
     StageRecovery {
         1 backup_id "backupId": opt String,
+        // In place of `backupId`. It is not a flag, which an older scheduler would ignore.
+        100 rehearsal_backup_id "rehearsalBackupId": opt String,
     }
 
     /// The arguments of `queryRecovery`.

@@ -71,6 +71,23 @@ pub(super) enum DialEvent {
     Welcomed(Box<LeaderConnection>),
 }
 
+/// Stops the tasks of a host that was removed or replaced, which run elsewhere by now, and closes its exposed ports.
+/// Does nothing while a leader serves the host.
+pub(super) async fn end_tasks(runner: &impl TaskRunner, status: &SessionStatus) {
+    if status.scheduler().is_some() {
+        return;
+    }
+    status.routing.set_table(RouteTable {
+        routes: Vec::new(),
+        closes_task_ports: true,
+        hosts: Vec::new(),
+    });
+    for report in runner.reports().iter().filter(|it| !it.state.is_terminal()) {
+        // An unknown task has already ended.
+        drop(runner.kill(&report.task).await);
+    }
+}
+
 /// Dials one scheduler.
 pub(super) struct Dialer<R> {
     pub(super) scheduler: String,
@@ -249,34 +266,16 @@ impl<R: TaskRunner> Dialer<R> {
             }
             match self.config.key.renew(&self.scheduler).await {
                 Renewal::Agent { .. } => {}
-                Renewal::Removed => return Err(self.leave().await),
+                Renewal::Removed => {
+                    end_tasks(&self.runner, &self.status).await;
+                    return Err(LinkError::Removed);
+                }
                 Renewal::Unknown | Renewal::Replica(_) => {
                     let wrong_key = ConnectionError::from(WrongKey(KeyKind::Agent));
                     return Err(file_error.map_or(wrong_key.into(), LinkError::Key));
                 }
             }
         }
-    }
-
-    /// Stops the tasks of a removed host, which run elsewhere by now, and closes its exposed ports.
-    async fn leave(&self) -> LinkError {
-        if self.status.scheduler().is_none() {
-            self.status.routing.set_table(RouteTable {
-                routes: Vec::new(),
-                closes_task_ports: true,
-                hosts: Vec::new(),
-            });
-            for report in self
-                .runner
-                .reports()
-                .iter()
-                .filter(|it| !it.state.is_terminal())
-            {
-                // An unknown task has already ended.
-                drop(self.runner.kill(&report.task).await);
-            }
-        }
-        LinkError::Removed
     }
 
     async fn connect_with(&self, key: &SecretKey) -> Result<Connection, ConnectionError> {

@@ -93,6 +93,11 @@ impl KnownMembers {
         membership.is_some_and(|it| !own.is_empty() && !it.cluster.is_empty() && it.cluster != *own)
     }
 
+    /// Whether a scheduler reports that a restore has replaced this agent's own cluster.
+    pub(super) fn is_replaced(&self, membership: Option<&Membership>) -> bool {
+        membership.is_some_and(|it| it.is_replaced && it.cluster == self.state.cluster)
+    }
+
     /// Replaces the list with that of the leader at `scheduler`.
     pub(super) fn replace(&mut self, scheduler: &str, membership: &Membership) {
         if membership.cluster.is_empty() {

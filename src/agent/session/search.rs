@@ -8,8 +8,11 @@
 //!
 //! A blank log may be waiting for a restore. The agent is its *guest*: it keeps its member list, fence and routes, and
 //! returns as soon as its own cluster has a leader.
+//!
+//! A rehearsal is never accepted in place of the agent's own cluster. If that cluster has stood down after a restore,
+//! and the restored one has not adopted the agent, the agent ends its tasks.
 
-use super::dial::{DialEvent, Dialer, LeaderConnection};
+use super::dial::{DialEvent, Dialer, LeaderConnection, end_tasks};
 use super::link::Change;
 use super::members::{self, KnownMembers};
 use super::{SessionConfig, SessionStatus};
@@ -29,6 +32,9 @@ const EVENTS_MAX: usize = 64;
 const QUIET: Duration = Duration::from_secs(5);
 /// Interval between log lines about one search.
 const LOG_INTERVAL: Duration = Duration::from_secs(300);
+
+const STOOD_DOWN: &str = "the cluster was restored on another host, so this host ends its tasks and keeps its data; \
+                          'aurora host join' adds it again";
 
 /// A scheduler that is dialed until this is dropped.
 struct Contact {
@@ -63,6 +69,8 @@ pub(super) struct Search<R> {
     serving: Option<Serving>,
     /// The cluster in which the agent has been a guest since its own cluster last served it.
     visited: Option<String>,
+    /// Whether the tasks were ended because the agent's cluster has stood down.
+    has_stood_down: bool,
     /// Other addresses of the serving leader.
     aliases: BTreeSet<String>,
     events: (Sender<DialEvent>, Receiver<DialEvent>),
@@ -81,6 +89,7 @@ impl<R: TaskRunner> Search<R> {
             hint: None,
             serving: None,
             visited: None,
+            has_stood_down: false,
             aliases: BTreeSet::new(),
             events: async_channel::bounded(EVENTS_MAX),
             updates: async_channel::bounded(1),
@@ -102,11 +111,13 @@ impl<R: TaskRunner> Search<R> {
             if let Ok(Change::Leader(found)) = rt::timeout(timeout, self.next()).await {
                 return *found;
             }
-            log::warn!(
-                "disconnected from all schedulers for {}s; tasks keep running. {}",
-                clock::now().since(since).as_secs(),
-                self.reasons()
-            );
+            if !self.has_stood_down {
+                log::warn!(
+                    "disconnected from all schedulers for {}s; tasks keep running. {}",
+                    clock::now().since(since).as_secs(),
+                    self.reasons()
+                );
+            }
             timeout = LOG_INTERVAL;
         }
     }
@@ -142,10 +153,29 @@ impl<R: TaskRunner> Search<R> {
                 DialEvent::Updated(membership) => self.handle_updated(membership),
                 DialEvent::Welcomed(found) => self.handle_welcomed(found),
             };
+            self.follow_stand_down();
             self.sync();
             if let Some(change) = change {
                 return change;
             }
+        }
+    }
+
+    fn follow_stand_down(&mut self) {
+        if self.serving.is_some() {
+            self.has_stood_down = false;
+            return;
+        }
+        let is_replaced = |it: &Contact| self.members.is_replaced(it.membership.as_ref());
+        if !self.has_stood_down && self.contacts.values().any(is_replaced) {
+            log::warn!("{STOOD_DOWN}");
+            self.has_stood_down = true;
+            let (runner, status) = (self.runner.clone(), self.status.clone());
+            rt::spawn(
+                "stand down",
+                async move { end_tasks(&runner, &status).await },
+            )
+            .detach();
         }
     }
 
@@ -252,11 +282,15 @@ impl<R: TaskRunner> Search<R> {
 
     /// Whether the leader of another cluster may serve this agent: see the module's documentation.
     fn may_switch_to(&self, other: &Membership) -> bool {
-        if self.serving.as_ref().is_some_and(|it| !it.is_guest) {
+        if other.is_rehearsal || self.serving.as_ref().is_some_and(|it| !it.is_guest) {
             return false;
         }
-        let is_absent =
-            |it: &Contact| it.is_unreachable || self.members.is_foreign(it.membership.as_ref());
+        let is_absent = |it: &Contact| {
+            let membership = it.membership.as_ref();
+            it.is_unreachable
+                || self.members.is_foreign(membership)
+                || self.members.is_replaced(membership)
+        };
         let is_own_absent = self.contacts.values().all(is_absent);
         // The restored backup may be older than this agent.
         let was_guest = self.visited.as_ref() == Some(&other.cluster);
@@ -326,6 +360,9 @@ impl<R: TaskRunner> Search<R> {
     }
 
     fn summary(&self) -> String {
+        if self.has_stood_down {
+            return format!("Not connected: {STOOD_DOWN}");
+        }
         let Some(serving) = &self.serving else {
             return format!("Not connected; tasks keep running. {}", self.reasons());
         };

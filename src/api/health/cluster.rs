@@ -6,7 +6,7 @@ use crate::hosts::merge::{Host, merge};
 use aurora_access::FileDefect;
 use aurora_base::clock::Timestamp;
 use aurora_base::format;
-use aurora_engine::view::View;
+use aurora_engine::view::{STOOD_DOWN, View};
 use aurora_model::{AgentState, HostAttributes, JobKey, MaintenanceMode, ProblemKind, Subject};
 use aurora_thrift::api::{MemberRole, MemberSummary};
 use std::collections::BTreeMap;
@@ -127,6 +127,9 @@ pub(super) fn list<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String 
 
 /// Explains why a scheduler with these members and this view has no known leader.
 pub fn no_leader(members: &[MemberSummary], quorum: usize, view: &View) -> Finding {
+    if view.replica == STOOD_DOWN {
+        return super::restore::stood_down(view);
+    }
     let (up, down) = voters(members);
     let (summary, remedy) = if view.replica == crate::EMPTY {
         (

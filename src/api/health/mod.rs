@@ -14,6 +14,7 @@ mod message;
 mod outcomes;
 pub(crate) mod ports;
 mod restart;
+mod restore;
 mod settling;
 mod state;
 #[cfg(test)]
@@ -32,6 +33,7 @@ use aurora_engine::view::View;
 use aurora_model::{JobKey, Problem, ProblemKey, ProblemKind, Severity, Subject};
 use aurora_scheduler::backups::BackupStatus;
 use aurora_scheduler::bundles::FilesByJob;
+use aurora_scheduler::succession::FormerState;
 use aurora_scheduler::usage::Usage;
 use aurora_storage::Tables;
 use aurora_storage::secrets::SecretCipher;
@@ -83,6 +85,8 @@ pub struct Leader {
     pub security_file: Option<aurora_access::FileDefect>,
     /// The security and policy flags of each scheduler that has reported them, by peer address.
     pub member_flags: BTreeMap<String, BTreeMap<String, String>>,
+    /// The schedulers that a restore has replaced, by peer address.
+    pub lost_schedulers: BTreeMap<String, FormerState>,
     /// The quorum size.
     pub quorum: usize,
     /// Time since it became the leader.
@@ -181,6 +185,7 @@ pub struct Evaluation {
 pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
     let mut findings = cluster::findings(facts);
     findings.extend(restart::findings(facts));
+    findings.extend(restore::findings(facts));
     findings.extend(jobs::findings(facts));
     findings.extend(data::findings(facts));
     for backup in data_backups::findings(facts) {
@@ -214,7 +219,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
         }
         K::CrashLoop | K::InstancesMissing | K::PortBlocked | K::VersionSkew => is_new_leader,
         K::NotificationFailed | K::PortOpen | K::SharedMemoryAtRisk => is_new_leader,
-        K::DuplicateHost | K::FlagsDiffer => is_new_leader,
+        K::DuplicateHost | K::FlagsDiffer | K::FormerScheduler => is_new_leader,
         // The grace periods of untracked findings restart with the leader.
         K::ProblemsOmitted => facts.leader.leading_for < 4 * WARM_UP,
         K::KeysNotRevoked | K::KeyNotSaved | K::KeysFromImage => false,

@@ -11,6 +11,7 @@ use aurora_base::{clock, version};
 use aurora_engine::command::{AdminCommand, Command, HostRemoval, KeyCommand};
 use aurora_engine::view::{AgentView, Lifecycle, View};
 use aurora_model::{AgentState, HostAttributes, Resources};
+use aurora_scheduler::succession::FormerState;
 use aurora_storage::keys::KeyState;
 use aurora_storage::{AgentLoad, RemovedHost, Tables};
 use aurora_thrift::api::{
@@ -19,6 +20,7 @@ use aurora_thrift::api::{
 };
 use aurora_thrift::service::Request;
 use merge::Host;
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -57,6 +59,11 @@ pub trait LogMembers: Debug + Send + Sync {
     /// Returns this scheduler's peer address if the cluster has revoked its keys.
     fn revoked_address(&self) -> Option<String> {
         None
+    }
+
+    /// The state of the schedulers that a restore has replaced, by peer address.
+    fn lost_schedulers(&self) -> BTreeMap<String, FormerState> {
+        BTreeMap::new()
     }
 
     /// Removes a member, unless that breaks the quorum.

@@ -45,6 +45,7 @@ pub(super) fn list_backups(admin: &mut Admin<'_, '_>) -> AdminResult {
 pub(super) fn stage(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
     let request = Request::StageRecovery(Box::new(StageRecovery {
         backup_id: Some(given.word(1).to_owned()),
+        rehearsal_backup_id: None,
     }));
     plain(admin, &request)
 }
@@ -54,6 +55,7 @@ pub(super) fn restore(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Admin
     let backup_id = given.word(1).to_owned();
     let stage = Request::StageRecovery(Box::new(StageRecovery {
         backup_id: Some(backup_id.clone()),
+        rehearsal_backup_id: None,
     }));
     let staged = admin.call_for_response(&stage, Retry::ById)?;
     let tasks = staged_tasks(admin)?.len();

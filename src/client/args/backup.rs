@@ -85,7 +85,10 @@ pub(crate) struct BackupRestore {
     /// the cluster, if several are configured
     #[argh(option, arg_name = "cluster")]
     pub cluster: Option<String>,
-    /// do not prompt for confirmation
+    /// restore a trial copy, which has its jobs stopped and leaves the original cluster alone
+    #[argh(switch)]
+    pub rehearse: bool,
+    /// do not prompt for confirmation; this confirms that unreachable former schedulers are lost
     #[argh(switch, short = 'y')]
     pub yes: bool,
 }

@@ -222,10 +222,6 @@ fn save(session: &mut Session<'_, '_>, args: &BackupSave) -> Result<(), CommandE
     Ok(())
 }
 
-/// Neither cluster can detect the other, because they share no connection.
-const LOST_SCHEDULER: &str = "If this cluster replaces a lost scheduler, move that one's db directory away before it starts \
-    again. Otherwise it leads a second cluster, and runs its jobs a second time.";
-
 fn restore(session: &mut Session<'_, '_>, args: &BackupRestore) -> Result<(), CommandError> {
     let cluster = host::cluster(session, args.cluster.as_ref())?;
     let verified = verify(&args.file)?;
@@ -245,8 +241,7 @@ fn restore(session: &mut Session<'_, '_>, args: &BackupRestore) -> Result<(), Co
     };
     scheduler.upload_backup(ctx, &name, &upload)?;
     drop(upload);
-    let mut effects = stage(session, &cluster, &name)?;
-    effects.push(LOST_SCHEDULER.to_owned());
+    let mut effects = stage(session, &cluster, &name, args.rehearse)?;
     effects.push(format!(
         "This replaces all jobs, secrets, quotas and host drains of cluster {cluster}: changes since the backup are \
          lost. Data directories are neither restored nor deleted."
@@ -261,7 +256,7 @@ fn restore(session: &mut Session<'_, '_>, args: &BackupRestore) -> Result<(), Co
             &Request::UnloadRecovery(Box::new(NoArguments)),
         )?;
         confirm(session.ctx, &effects)?;
-        stage(session, &cluster, &name)?;
+        stage(session, &cluster, &name, args.rehearse)?;
     }
     let committed = call(
         session,
@@ -308,14 +303,17 @@ fn call(
         .map(drop)
 }
 
-/// Stages an upload. Returns the tasks that a commit would stop, and the secrets and files that it would lack.
+/// Stages an upload. Returns what a commit would stop, lack and declare lost.
 fn stage(
     session: &mut Session<'_, '_>,
     cluster: &str,
     name: &str,
+    is_rehearsal: bool,
 ) -> Result<Vec<String>, CommandError> {
-    let backup_id = Some(name.to_owned());
-    let request = Request::StageRecovery(Box::new(StageRecovery { backup_id }));
+    let request = Request::StageRecovery(Box::new(StageRecovery {
+        backup_id: (!is_rehearsal).then(|| name.to_owned()),
+        rehearsal_backup_id: is_rehearsal.then(|| name.to_owned()),
+    }));
     let mut response = session.call(cluster, &request, Retry::ById)?;
     let mut notes = Vec::new();
     if response.response_code == Some(ResponseCode::Ok) {

@@ -96,12 +96,16 @@ impl Delivery {
         rt::spawn("notification", request).detach();
     }
 
-    /// Returns the destination URL, or `None` if the job's URL equals the cluster's, which receives the message anyway.
+    /// Returns the destination URL, or `None` in a rehearsal and if the job's URL equals the cluster's, which receives
+    /// the message anyway.
     fn destination(
         &self,
         notification: &Notification,
         tables: &Tables,
     ) -> Result<Option<(UrlSource, String)>, String> {
+        if tables.is_rehearsal() {
+            return Ok(None);
+        }
         let (Receiver::Job(job), Some(url)) = (&notification.receiver, &notification.job_url)
         else {
             return Ok(self

@@ -86,6 +86,7 @@ impl Sources {
             security_file: self.access.file_defect(),
             quorum: self.members.quorum() as usize,
             leading_for,
+            lost_schedulers: self.members.lost_schedulers(),
             backups: self.backups.status(),
             backup_interval: self.backup_interval,
             lost_files: self.bundles.lost_files(tables),

@@ -9,6 +9,7 @@ use crate::daemon::flags::{certificate_name_warning, system_hostname};
 use aurora_base::address::{HostPort, UrlParts, resolves_to_local_host};
 use aurora_base::version;
 use aurora_client::context::Context;
+use aurora_replog::Successor;
 use std::net::TcpListener;
 
 /// The remedy for a host of another cluster. It deletes nothing, because a restored cluster has a new log and possibly
@@ -84,6 +85,12 @@ pub(super) fn is_known_agent(local: &Installation, cluster: &Cluster) -> bool {
     cluster.agents.iter().any(|it| Some(&it.id) == id.as_ref())
 }
 
+/// Whether this host's scheduler has stood down for `cluster`.
+fn is_replaced_by(local: &Installation, cluster: &Cluster) -> bool {
+    let successor = local.log_path().and_then(|it| Successor::load(&it));
+    successor.is_some_and(|it| it.cluster == cluster.id)
+}
+
 /// Rejects a host whose agent belongs to another cluster.
 pub(super) fn other_cluster(
     local: &Installation,
@@ -91,7 +98,9 @@ pub(super) fn other_cluster(
     cluster: &Cluster,
 ) -> Result<(), String> {
     let fingerprint = local.agent_key().map(|key| key.fingerprint());
-    if fingerprint.as_ref() == Some(&cluster.agent_key_fingerprint) {
+    if fingerprint.as_ref() == Some(&cluster.agent_key_fingerprint)
+        || is_replaced_by(local, cluster)
+    {
         return Ok(());
     }
     let other = match previous {
@@ -116,11 +125,14 @@ pub(super) enum LogAction {
     Nothing,
     /// The log became a member in an earlier join and still is one.
     Keep,
-    /// The log belongs to another cluster and has no jobs, or is the stale copy of a removed member.
+    /// The log belongs to another cluster and has no jobs, has stood down, or is the stale copy of a removed member.
     SetAside,
 }
 
 pub(super) fn log(local: &Installation, cluster: &Cluster) -> Result<LogAction, String> {
+    if is_replaced_by(local, cluster) {
+        return Ok(LogAction::SetAside);
+    }
     let has_joined = generated(SCHEDULER_FLAGS_FILE).exists();
     log_action(local.log()?.as_ref(), cluster, has_joined, || {
         how_to_leave(local)

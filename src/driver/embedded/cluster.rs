@@ -29,6 +29,11 @@ pub trait ClusterSource: fmt::Debug + Send + Sync + 'static {
         true
     }
 
+    /// Whether this cluster is a rehearsal, and the agent belongs to the original.
+    fn is_foreign(&self, _agent: &AgentId) -> bool {
+        false
+    }
+
     /// Whether this is the cluster's only scheduler, and was copied to the machine with this ID.
     fn is_sole_clone_on(&self, _machine_id: &str) -> bool {
         false

@@ -155,13 +155,10 @@ async fn greet(
         // ORDER: subscribe before the admission check, so that no change is missed.
         let changes = shared.registry.changes();
         let proven = membership.proven.as_deref();
-        let is_genuine = shared
-            .cluster
-            .get()
-            .is_none_or(|it| it.permits(&hello.agent, proven));
+        let identified = check_identity(shared, &hello, proven);
+        let is_genuine = identified.is_ok();
         let admitted = shared.registry.admit(&hello, shared.options.agent_timeout);
-        let admitted =
-            admitted.and_then(|term| is_genuine.then_some(term).ok_or_else(|| impostor(&hello)));
+        let admitted = admitted.and_then(|term| identified.map(|()| term));
         // A copy of an agent must not take over the address of the original.
         if is_genuine
             && !admitted
@@ -204,17 +201,23 @@ async fn greet(
     }
 }
 
-fn impostor(hello: &Hello) -> Rejection {
-    Rejection {
-        reason: format!(
-            "agent {} on {} does not have the host key that the cluster has recorded for it; run release 0.6.0 or \
-             later with the original file 'host.key' in its work directory, or remove the file 'agent_id' there to \
-             make it a new host",
-            hello.agent, hello.host
-        ),
+/// Checks that the peer is the agent that it claims to be, and that this cluster may have that agent.
+fn check_identity(shared: &Shared, hello: &Hello, proven: Option<&str>) -> Result<(), Rejection> {
+    let cause = match shared.cluster.get() {
+        Some(cluster) if cluster.is_foreign(&hello.agent) => {
+            "belongs to the cluster of which this one is a rehearsal; use a new host"
+        }
+        Some(cluster) if !cluster.permits(&hello.agent, proven) => {
+            "does not have the host key that the cluster has recorded for it; run release 0.6.0 or later with the \
+             original file 'host.key' in its work directory, or remove the file 'agent_id' there to make it a new host"
+        }
+        Some(_) | None => return Ok(()),
+    };
+    Err(Rejection {
+        reason: format!("agent {} on {} {cause}", hello.agent, hello.host),
         leader: None,
         needs_attention: true,
-    }
+    })
 }
 
 async fn receive_hello(

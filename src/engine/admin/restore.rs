@@ -10,10 +10,11 @@
 
 use super::alerts;
 use crate::command::Command;
-use crate::step::Outgoing;
-use crate::{Engine, Snapshot, data};
-use aurora_base::clock::Timestamp;
+use crate::step::{Outgoing, Step};
+use crate::{Engine, Snapshot, data, versions};
+use aurora_base::clock::Now;
 use aurora_model::CronJob;
+use aurora_storage::keys::KeyOwner;
 use aurora_storage::stored::Record;
 use aurora_storage::{CachedReply, Op, Tables};
 use aurora_storage::{Reply, ReplyCode};
@@ -32,7 +33,7 @@ pub(crate) struct Restoring {
     /// The request id. It is stored in the new tables so that a retry gets the same reply.
     request: Option<String>,
     /// The time of the command.
-    at: Timestamp,
+    at: Now,
 }
 
 impl Restoring {
@@ -46,7 +47,7 @@ impl Engine {
     /// Starts replacing all state with `tables`. The reply is sent once the log has learned them.
     pub(crate) fn restore(
         &mut self,
-        at: Timestamp,
+        at: Now,
         token: u64,
         request: Option<&str>,
         tables: Arc<Tables>,
@@ -99,7 +100,13 @@ impl Engine {
             if is_open {
                 return;
             }
-            let tables = restored(restoring, &self.head, &self.context.options.cron_zone);
+            let mut tables = restored(restoring, &self.head, &self.context.options.cron_zone);
+            if tables.is_rehearsal() {
+                // Only the tables of this step are used. Its orders would go to the original cluster's hosts.
+                let mut step = Step::new(restoring.at, &mut self.context, &tables);
+                detach_rehearsal(&mut step, &self.head);
+                tables = step.tables;
+            }
             restoring.position = self.position;
             restoring.tables = Arc::new(tables);
             let attempt = self.context.rng.next_u64();
@@ -127,6 +134,37 @@ impl Engine {
     }
 }
 
+/// Stops the jobs of a rehearsal, and drops its ties to the original cluster. Data pins stay, so that no job starts
+/// with empty directories.
+fn detach_rehearsal(step: &mut Step<'_>, head: &Tables) {
+    versions::stop_all(step, "rehearsal");
+    let tables = step.tables.clone();
+    for task in tables.tasks().filter(|it| it.status.is_active()) {
+        step.remove(task);
+    }
+    for host in tables.maintenance_requests().map(|it| it.host.clone()) {
+        step.apply(Op::RemoveMaintenance { host });
+    }
+    for host in tables.hosts().map(|it| it.host.clone()) {
+        step.apply(Op::RemoveHost { host });
+    }
+    // Otherwise the original's hosts could fetch the keys of a rotation here, and lose their own.
+    for owner in tables.keys().all().map(|it| &it.owner) {
+        let is_foreign =
+            matches!(owner, KeyOwner::Agent(it) if tables.restore().foreign_agents.contains(it));
+        if is_foreign || head.keys().get(owner).is_none() {
+            step.apply(Op::RemoveHostKey(owner.clone()));
+        }
+    }
+    // With the original's framework ID, this scheduler would take over its tasks on Mesos.
+    if tables.framework_id().is_some() {
+        step.apply(match head.framework_id() {
+            Some(own) => Op::SetFrameworkId(own.to_owned()),
+            None => Op::SetAgentKey(head.agent_key().unwrap_or_default().to_owned()),
+        });
+    }
+}
+
 /// Returns the backup's tables as the next version after `head`.
 fn restored(restoring: &Restoring, head: &Tables, zone: &Arc<str>) -> Tables {
     let mut tables = Tables::clone(&restoring.tables);
@@ -143,7 +181,14 @@ fn restored(restoring: &Restoring, head: &Tables, zone: &Arc<str>) -> Tables {
             ..CronJob::clone(cron)
         })));
     }
-    data::restore(&restoring.tables, head).for_each(&mut apply);
+    // What the jobs of a rehearsal have written must not become the real data.
+    let ends_rehearsal = head.is_rehearsal() && !restoring.tables.is_rehearsal();
+    let current = if ends_rehearsal {
+        &Tables::default()
+    } else {
+        head
+    };
+    data::restore(&restoring.tables, current).for_each(&mut apply);
     crate::hosts::keys::restore(&restoring.tables, head)
         .into_iter()
         .for_each(&mut apply);
@@ -155,7 +200,7 @@ fn restored(restoring: &Restoring, head: &Tables, zone: &Arc<str>) -> Tables {
     if let Some(request) = restoring.request.clone() {
         let reply = Reply::ok();
         let response = CachedReply {
-            at: restoring.at,
+            at: restoring.at.wall,
             reply,
         };
         apply(Op::SetReply { request, response });

@@ -1,5 +1,6 @@
 //! Detects that the cluster has continued without this log, as after a restore on another host.
 //!
+//! This covers a scheduler that the restored cluster cannot tell to stand down, as when it has taken its address.
 //! Such a scheduler still has a quorum, so it leads and would accept changes that never take effect. Only the agents
 //! know better. One agent with a wrong term must not stop a working cluster, so it counts only while none is connected.
 

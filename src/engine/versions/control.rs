@@ -414,6 +414,33 @@ fn stop(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Re
     finish_stop(step, key, user, message)
 }
 
+/// Stops every job that runs, or that could start by itself.
+pub(crate) fn stop_all(step: &mut Step<'_>, user: &str) {
+    let tables = step.tables.clone();
+    let mut jobs = BTreeSet::from_iter(tables.jobs().map(|it| tables.owning_job(it)));
+    jobs.extend(tables.cron_jobs().map(|it| &it.job.key));
+    jobs.extend(tables.stored_records().map(|it| it.key()));
+    for job in jobs {
+        let Some(record) = adopt(step, job) else {
+            continue;
+        };
+        // The caller has checked the feature level, and an active update can always be aborted.
+        drop(stop(step, &record, user));
+        // A job that waits for its first host counts as not running.
+        if per_host::is_per_host(&tables, job) && *record.state() == JobState::Active {
+            let instances = InstanceRange::of(tables.active_instances(job));
+            set_state(
+                step,
+                job,
+                JobState::Stopped {
+                    instances,
+                    cron: None,
+                },
+            );
+        }
+    }
+}
+
 fn stop_reason(user: &str) -> Reason {
     Reason::new(Cause::Kill, format!("Stopped by {user}")).by(user)
 }

@@ -9,7 +9,7 @@ mod failures;
 mod prune;
 
 pub(super) use application::{deploy, follow_data_removal};
-pub(super) use control::run;
+pub(super) use control::{run, stop_all};
 
 use super::step::Step;
 use crate::command::{Command, UpdateCommand};

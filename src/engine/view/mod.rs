@@ -115,6 +115,9 @@ pub const OUTDATED: &str = "OUTDATED";
 /// The state of a replica whose scheduler the agents would reject. It accepts and applies entries, but does not lead.
 pub const WRONG_KEY: &str = "VOTING, but this scheduler must not lead: its agent.key does not match the agents' key; see its log";
 
+/// The state of a replica whose cluster a restore has replaced. It neither votes nor leads.
+pub const STOOD_DOWN: &str = "STOOD_DOWN";
+
 /// The scheduler's state for the web UI and metrics. Published at most a few times per second.
 #[derive(Clone, Debug, Default)]
 pub struct View {

@@ -8,6 +8,7 @@ use aurora_access::{Claim, Forwarded};
 use aurora_base::clock::{self, Instant};
 use aurora_base::share::{Permit, Pool, ROOT};
 use aurora_base::sync::Mutex;
+use aurora_engine::view::STOOD_DOWN;
 use aurora_net::frames::{self, Connection, ConnectionError, FrameWriter};
 use aurora_net::http1::{Body, HandlerOutcome, Method, Request, Response};
 use aurora_net::noise::HandshakeError;
@@ -183,7 +184,7 @@ impl Follower {
     }
 
     fn expects_leader(&self) -> bool {
-        self.app.config.source.view().replica != "EMPTY"
+        !["EMPTY", STOOD_DOWN].contains(&self.app.config.source.view().replica)
     }
 
     /// Returns `None` if this scheduler must respond itself.

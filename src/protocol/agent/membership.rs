@@ -24,6 +24,10 @@ pub struct Membership {
     pub is_agent_duplicate: bool,
     /// The URLs for clients by peer address, as far as the sender knows them.
     pub urls: BTreeMap<String, String>,
+    /// Whether a restore has replaced this cluster, whose tasks therefore run elsewhere.
+    pub is_replaced: bool,
+    /// Whether this cluster is a trial copy, which takes no agent from another.
+    pub is_rehearsal: bool,
 }
 
 impl Membership {
@@ -34,6 +38,6 @@ impl Membership {
 tagged_struct! {
     Membership {
         0 cluster, 1 addresses, 2 sender, 3 is_blank, 4 knows_agent, 5 is_agent_removed, 6 ticket, 7 is_agent_duplicate,
-        8 urls,
+        8 urls, 9 is_replaced, 10 is_rehearsal,
     }
 }

@@ -281,6 +281,16 @@ impl Network {
         known
     }
 
+    /// Disconnects from all peers for good, while the replica keeps running.
+    pub(crate) fn isolate(&self) {
+        let mut state = self.0.lock();
+        state.is_closed = true;
+        state.links.values().for_each(|link| link.hangup.hang_up());
+        let dialers = std::mem::take(&mut state.dialers);
+        drop(state);
+        drop(dialers);
+    }
+
     /// Closes all connections and stops dialing and accepting.
     pub(crate) fn close(&self) {
         let mut state = self.0.lock();

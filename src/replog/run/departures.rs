@@ -99,7 +99,18 @@ impl Runner {
             let capacity = MEMBERS_MAX.saturating_sub(self.members.join.len());
             self.members.join.extend(voters.take(capacity));
         }
-        if has_peer || !peers::must_yield(&me, them) {
+        let owner = self.shared.lock().owner.clone();
+        // A former ensemble may claim this address, but it is about to stand down. The owner of a lone replica knows
+        // that only once it leads, and the other side dials again.
+        let may_be_replaced = owner.is_some_and(|owner| {
+            let is_starting = self.core.is_alone() && me.has_jobs.is_none();
+            is_starting
+                || them
+                    .hello
+                    .voters()
+                    .any(|it| owner.has_replaced(&it.address))
+        });
+        if has_peer || may_be_replaced || !peers::must_yield(&me, them) {
             return;
         }
         self.members.rejected = Some(format!(

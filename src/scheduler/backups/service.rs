@@ -10,7 +10,7 @@ use aurora_base::sync::Mutex;
 use aurora_model::{ScheduledTask, TaskId};
 use aurora_net::rt;
 use aurora_storage::backup::Header;
-use aurora_storage::{Op, Tables, TaskQuery};
+use aurora_storage::{Op, RestoreRecord, Tables, TaskQuery};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -312,6 +312,19 @@ impl Backups {
             let removed = tables.apply(&Op::RemoveTask { task });
             removed.expect("the task was just found in these tables");
         }
+        Ok(())
+    }
+
+    /// Replaces the staged backup's record of restores.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no backup is staged.
+    pub fn set_staged_record(&self, record: RestoreRecord) -> Result<(), RecoveryError> {
+        let mut shared = self.shared.lock();
+        let staged = shared.staged.as_mut().ok_or(RecoveryError::NotStaged)?;
+        let set = Arc::make_mut(&mut staged.tables).apply(&Op::SetRestore(Arc::new(record)));
+        set.expect("this op has no preconditions");
         Ok(())
     }
 

@@ -18,6 +18,10 @@ impl Owner for LogOwner {
         is_leading.then(|| !self.scheduler.tables().is_blank())
     }
 
+    fn has_replaced(&self, address: &str) -> bool {
+        self.scheduler.tables().restore().lost.contains_key(address)
+    }
+
     fn copy_to(&self, address: &str) -> Boxed<io::Result<()>> {
         let (owner, address) = (self.clone(), address.to_owned());
         Box::pin(async move {

@@ -23,7 +23,7 @@ use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_engine::command::Command;
 use aurora_engine::command::{AdminCommand, Restored};
-use aurora_engine::view::{Lifecycle, WRONG_KEY};
+use aurora_engine::view::{Lifecycle, STOOD_DOWN, WRONG_KEY};
 use aurora_net::rt;
 use aurora_replog::Ballot;
 use aurora_storage::{Op, Tables};
@@ -290,6 +290,9 @@ impl<L: LogPort> Loop<L> {
 
     /// Returns the replica's state and the reason why this scheduler must not lead, if any.
     pub(super) fn replica_state(&self) -> (&'static str, Option<Arc<str>>) {
+        if self.stood_down.is_some() {
+            return (STOOD_DOWN, self.stood_down.clone());
+        }
         let obstacle = self.key.as_ref().and_then(|check| check.obstacle.clone());
         match obstacle {
             Some(obstacle) if self.outdated.is_none() => (WRONG_KEY, Some(obstacle)),

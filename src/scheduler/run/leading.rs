@@ -53,6 +53,9 @@ fn warn_of_cron_zones(tables: &Tables, zone: &str) {
 
 impl<L: LogPort> Loop<L> {
     pub(super) fn lead(&mut self, ballot: Ballot) -> Result<(), RunError> {
+        if self.stood_down.is_some() {
+            return Ok(());
+        }
         // ORDER: before the engine writes anything.
         self.check_level();
         if let Some(level) = self.outdated {
@@ -97,6 +100,20 @@ impl<L: LogPort> Loop<L> {
         self.handle.set_ready(true);
         self.handle.subscribers().wake();
         Ok(())
+    }
+
+    /// Stops leading for good once a restore has replaced the log.
+    pub(super) fn check_successor(&mut self) {
+        let Some(successor) = self.log.successor().filter(|_| self.stood_down.is_none()) else {
+            return;
+        };
+        let cause = format!("the cluster was restored at {}", successor.leader);
+        log::error!("this scheduler stands down: {cause}; 'aurora host join' adds this host to it");
+        self.stood_down = Some(cause.into());
+        if self.term.is_some() {
+            self.step_down();
+        }
+        (self.stale, self.urgent) = (true, true);
     }
 
     pub(super) fn step_down(&mut self) {
@@ -204,7 +221,7 @@ impl<L: LogPort> Loop<L> {
 
     /// Returns the leader recorded in the tables, if the log presumes it alive.
     fn find_leader(&self) -> Option<Arc<Leader>> {
-        let round = self.log.leader()?;
+        let round = self.log.leader().filter(|_| self.stood_down.is_none())?;
         let leader = self.engine.followed()?.leader()?;
         (leader.term == round).then(|| Arc::clone(leader))
     }

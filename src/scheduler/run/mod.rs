@@ -227,6 +227,7 @@ fn start_on<L: LogPort>(
         lifecycle: Lifecycle::PreparingStorage,
         replica: "STARTING",
         outdated: None,
+        stood_down: None,
         replies: BTreeMap::new(),
         latency: Latency::default(),
         metrics: LoopMetrics::default(),
@@ -275,6 +276,8 @@ struct Loop<L> {
     replica: &'static str,
     /// The feature level required to read the log, if this release does not support it.
     outdated: Option<u32>,
+    /// Names the cluster that has replaced this one. This scheduler never leads again.
+    stood_down: Option<Arc<str>>,
     replies: BTreeMap<u64, Sender<Result<Reply, SubmitError>>>,
     latency: Latency,
     metrics: LoopMetrics,
@@ -356,6 +359,7 @@ impl<L: LogPort> Loop<L> {
             }
             let began = clock::now();
             self.check_disk(began);
+            self.check_successor();
             let is_agent_event = matches!(input, Input::Driver(_));
             self.take(input)?;
             if end == Instant::NEVER {

@@ -100,6 +100,7 @@ impl Tables {
             Op::SetHostKey(record) => self.keys.set(record),
             Op::RemoveHostKey(owner) => self.keys.remove(owner),
             Op::SetRotation(it) => self.keys.rotation = Some(Arc::clone(it)),
+            Op::SetRestore(record) => self.restore = Arc::clone(record),
             Op::SetInvitation(it) => drop(self.invitations.insert(it.id, it.clone())),
             Op::RemoveInvitation { id } => drop(self.invitations.remove(id)),
             Op::SetAlert(it) => drop(self.alerts.insert(it.problem.key(), Arc::clone(it))),

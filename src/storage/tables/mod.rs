@@ -26,6 +26,7 @@ use super::keys::HostKeys;
 use super::op::Leader;
 use super::removed_hosts::RemovedHosts;
 use super::reply::CachedReply;
+use super::restore::RestoreRecord;
 use super::secrets::Secrets;
 use super::updates::Updates;
 use super::versions::JobRecord;
@@ -80,6 +81,7 @@ pub struct Tables {
     data: DataPins,
     removed_hosts: RemovedHosts,
     keys: HostKeys,
+    restore: Arc<RestoreRecord>,
     invitations: OrdMap<u64, Invitation>,
     alerts: OrdMap<ProblemKey, Arc<Alert>>,
 }
@@ -570,6 +572,16 @@ impl Tables {
     /// Returns the hosts that operators have removed.
     pub fn removed_hosts(&self) -> &RemovedHosts {
         &self.removed_hosts
+    }
+
+    /// Returns the lasting effects of restores.
+    pub fn restore(&self) -> &RestoreRecord {
+        &self.restore
+    }
+
+    /// Whether this cluster is a trial copy, which must have no effect outside its own hosts.
+    pub fn is_rehearsal(&self) -> bool {
+        self.restore.is_rehearsal
     }
 
     /// Returns the maintenance request of a host, which exists exactly while the host is DRAINING.

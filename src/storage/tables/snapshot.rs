@@ -120,6 +120,7 @@ impl Snapshot {
             data,
             removed_hosts,
             keys,
+            restore,
             invitations,
             alerts,
             // In the header of every record.
@@ -142,6 +143,7 @@ impl Snapshot {
                 ops.extend(framework.map(|id| Op::SetFrameworkId(id.to_string())));
                 ops.extend(agent_key.iter().map(|key| Op::SetAgentKey(key.to_string())));
                 ops.extend(leader.iter().map(|it| Op::SetLeader((**it).clone())));
+                ops.extend((!restore.is_empty()).then(|| Op::SetRestore(Arc::clone(restore))));
                 Next::Hosts(None)
             }
             Next::Hosts(after) => take_hosts(hosts, after, ops),

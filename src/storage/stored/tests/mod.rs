@@ -5,6 +5,7 @@ mod level_4;
 mod level_5;
 mod level_6;
 mod level_7;
+mod restore_record;
 
 use super::*;
 use crate::{CachedReply, Leader, Reply, ReplyCode, ReplyResult, UpdateOp};

@@ -1,0 +1,52 @@
+//! Explains on both sides that a restore has replaced a scheduler.
+
+use super::{Facts, Finding};
+use aurora_engine::view::View;
+use aurora_model::{ProblemKind, Subject};
+use aurora_scheduler::succession::FormerState;
+use std::time::Duration;
+
+/// A scheduler stands down only once it has replayed its log.
+const REPLAY_GRACE: Duration = Duration::from_secs(8);
+
+/// The problem of a scheduler that has stood down.
+pub(super) fn stood_down(view: &View) -> Finding {
+    let summary = "this scheduler has stood down, because its cluster was restored on another host";
+    let remedy = "Its hosts end their tasks and keep their data. Run 'aurora host invite' in the restored cluster, and \
+                  the command that it prints on each of these hosts.";
+    Finding::new(
+        ProblemKind::NoLeader,
+        Subject::Cluster,
+        summary,
+        remedy.to_owned(),
+    )
+    .with_detail(view.obstacle.as_deref())
+    .critical_if(true)
+}
+
+/// Finds the lost schedulers that have returned.
+pub(super) fn findings(facts: &Facts<'_>) -> impl Iterator<Item = Finding> {
+    facts.leader.lost_schedulers.iter().filter_map(|(address, state)| {
+        let finding = |what: &str, remedy: &str| {
+            let summary = format!("the scheduler {address}, which a restore has replaced, {what}");
+            let subject = Subject::Member(address.clone());
+            Finding::new(ProblemKind::FormerScheduler, subject, &summary, remedy.to_owned())
+        };
+        match state {
+            FormerState::Unreachable | FormerState::Unrelated => None,
+            FormerState::StoodDown => Some(finding(
+                "has returned and stood down",
+                "Its hosts end their tasks and keep their data, which may be newer than the backup. Join them again \
+                 with 'aurora host invite', or shut them down.",
+            )),
+            FormerState::Live | FormerState::WithoutQuorum | FormerState::Unidentified => {
+                let finding = finding(
+                    "responds but does not stand down, so jobs may run twice",
+                    "It has other keys or an older release. Stop aurora-scheduler there, move its db directory away, \
+                     and join the host again with 'aurora host invite'.",
+                );
+                Some(finding.critical_if(*state == FormerState::Live).after(REPLAY_GRACE))
+            }
+        }
+    })
+}
