@@ -37,7 +37,7 @@ def lost_scheduler_is_restored_on_another_host(cluster):
     old.crash()
     new.run(f"chown aurora:aurora {STATE}/*.key")
     initialize(new)
-    assert "leads a second cluster" in new.run("aurora backup restore /srv/saved --yes")
+    assert "you confirm that they are lost" in new.run("aurora backup restore /srv/saved --yes")
     wait_for("the job", lambda: "journal" in new.run("aurora status"))
 
 
@@ -45,9 +45,7 @@ def returned_host_is_told_to_keep_its_data(cluster):
     old, new = cluster.network.hosts
     old.boot()
     cluster.join_command = new.run("aurora host invite --scheduler")
-    error = old.attempt(cluster.join_command).stderr
-    assert f"move {STATE}/db away" in error and "Data directories stay" in error, error
-    old.run(f"systemctl stop aurora-scheduler; mv {STATE}/db /srv/old-db")
+    wait_for("the stand-down", lambda: "keep their data" in old.attempt("aurora doctor").stdout)
 
 
 def certificate_of_another_host_is_reported(cluster):

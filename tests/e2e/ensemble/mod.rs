@@ -9,3 +9,4 @@ pub(crate) mod growth;
 pub(crate) mod membership;
 pub(crate) mod off_host_backups;
 pub(crate) mod partitions;
+pub(crate) mod stand_down;
