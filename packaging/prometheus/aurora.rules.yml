@@ -56,6 +56,11 @@ groups:
         annotations:
           summary: "No copy of the rotated replica key was verified"
           description: *doctor
+      - alert: AuroraFormerScheduler
+        expr: max without (instance) (aurora_problem{kind="former_scheduler"})
+        annotations:
+          summary: "The scheduler {{ $labels.subject }} has returned after a restore"
+          description: *doctor
       - alert: AuroraKeysFromImage
         expr: max without (instance) (aurora_problem{kind="keys_from_image"})
         annotations:
