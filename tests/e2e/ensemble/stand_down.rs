@@ -40,10 +40,10 @@ fn deploy_and_save(old: &World) {
     );
     fs::write(old.path("jobs.aurora"), jobs).unwrap();
     wait("the agent", || old.path("agent/fence").exists());
-    succeed(old, &format!("deploy --yes {dir}/jobs.aurora"));
-    wait("the task", || copies(old).len() == 1);
     // This also waits until the keys of all members are recorded.
     succeed(old, "host rotate-keys");
+    succeed(old, &format!("deploy --yes {dir}/jobs.aurora"));
+    wait("the task", || copies(old).len() == 1);
     succeed(old, &format!("backup save {dir}/saved"));
 }
 
@@ -146,7 +146,7 @@ fn returning_member_gives_a_survivor_no_quorum() {
             old.address(1)
         ),
     );
-    assert_eq!(old.leader(), None);
+    wait_for_doctor(&old.world, "1 of 3 voting members are reachable");
 }
 
 #[test]
@@ -211,6 +211,13 @@ fn later_restore_on_the_former_host_wins() {
     old.start_scheduler();
     old.wait_for_leader();
     restore(&mut old, " --yes");
+    // At another address, the earlier restore gives its order without getting one.
+    let port = std::mem::replace(&mut new.peer_port, new.observer_port);
+    new.start_scheduler();
+    new.wait_for_leader();
+    succeed(&new, "admin scheduler_snapshot local");
+    new.kill_scheduler();
+    new.peer_port = port;
     new.start_scheduler();
     wait_for_doctor(&old, "has returned and stood down");
     assert_eq!(copies(&old).len(), 1);
