@@ -57,6 +57,20 @@ impl Repository {
         )
     }
 
+    /// Reads the output of [`Self::to_json`].
+    ///
+    /// # Errors
+    ///
+    /// It is invalid or incomplete.
+    pub fn from_json(json: &[u8]) -> Result<Self, Error> {
+        let invalid = |_| Error::new(BackupFault::Settings, "expected a JSON object of strings");
+        Self::new(serde_json::from_slice(json).map_err(invalid)?)
+    }
+
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(&self.0).expect("strings serialize")
+    }
+
     pub fn variables(&self) -> &BTreeMap<String, String> {
         &self.0
     }
