@@ -151,6 +151,11 @@ groups:
         annotations:
           summary: "The last backup failed or is too old"
           description: *doctor
+      - alert: AuroraClusterBackup
+        expr: max without (instance) (aurora_problem{kind="cluster_backup"})
+        annotations:
+          summary: "The cluster's backup to its repository failed, is overdue or is incomplete"
+          description: *doctor
       - alert: AuroraClockSkew
         expr: max without (instance) (aurora_problem{kind="clock_skew"})
         annotations:

@@ -11,6 +11,7 @@ mod authorize;
 mod bundles;
 mod call_metrics;
 mod change;
+mod cluster_backup;
 mod cron;
 mod data;
 mod decode;
@@ -340,6 +341,9 @@ impl Api {
             R::RemoveHost(args) => self.remove_host(by, *args).await?,
             R::RotateKeys(_) => self.rotate_keys(by).await?,
             R::VerifyKey(args) => self.verify_key(by, *args).await?,
+            R::StartClusterBackup(args) => self.start_cluster_backup(by, *args).await?,
+            R::GetClusterBackup(_) => self.get_cluster_backup(by).await?,
+            R::DisableClusterBackup(_) => self.disable_cluster_backup(by).await?,
             R::InviteHost(args) => self.invite_host(by, &args).await?,
             R::ListData(args) => self.list_data(&args).await?.into(),
             R::RemoveData(args) => self.remove_data(by, *args).await?,

@@ -29,6 +29,7 @@ pub(super) fn redacted(request: &Request) -> Cow<'_, Request> {
             key: args.key.clone(),
             value: None,
         }))),
+        Request::StartClusterBackup(_) => Cow::Owned(Request::StartClusterBackup(Box::default())),
         _ => Cow::Borrowed(request),
     }
 }

@@ -155,6 +155,8 @@ pub struct Context<'a> {
     pub join_host: Option<crate::JoinHost>,
     /// The check behind `aurora host config`.
     pub inspect_host: Option<crate::InspectHost>,
+    /// The host's part of `aurora backup restore --from`.
+    pub prepare_host: Option<crate::PrepareHost>,
 }
 
 impl<'a> Context<'a> {
@@ -179,6 +181,7 @@ impl<'a> Context<'a> {
             skip_hooks: None,
             join_host: None,
             inspect_host: None,
+            prepare_host: None,
         }
     }
 

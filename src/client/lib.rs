@@ -34,6 +34,7 @@ mod tty;
 mod uptime;
 mod wait;
 
+pub use commands::cluster_backup::restore::{PrepareHost, PreparedHost, RestoreOptions};
 pub use commands::host::config::{DaemonConfig, EffectiveFlag, InspectHost};
 pub use commands::host::join::{JoinError, JoinHost, JoinOptions};
 
@@ -50,10 +51,14 @@ pub fn main(
     args: &[String],
     out: &mut dyn Write,
     err: &mut dyn Write,
-    host: Option<(JoinHost, InspectHost)>,
+    host: Option<(JoinHost, InspectHost, PrepareHost)>,
 ) -> u8 {
     let mut context = Context::new(out, err, &RealTime, Settings::from_env());
-    (context.join_host, context.inspect_host) = host.unzip();
+    if let Some((join, inspect, prepare)) = host {
+        context.join_host = Some(join);
+        context.inspect_host = Some(inspect);
+        context.prepare_host = Some(prepare);
+    }
     let status = run(args, &mut context, &transport::zookeeper::transport);
     transport::tunnel::close_all();
     status

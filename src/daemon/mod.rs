@@ -8,6 +8,7 @@ mod agent;
 mod agents_key;
 mod awaited_members;
 mod backups;
+mod cluster_backup;
 mod cluster_source;
 mod configuration;
 mod discovery;
@@ -168,7 +169,12 @@ fn run(program: Program, args: &[String], out: &mut dyn Write, err: &mut dyn Wri
         Program::Client => {
             let join: aurora_client::JoinHost =
                 |options, ctx| join::run(options, ctx).map_err(aurora_client::JoinError);
-            return aurora_client::main(args, out, err, Some((join, configuration::inspect)));
+            return aurora_client::main(
+                args,
+                out,
+                err,
+                Some((join, configuration::inspect, join::restore::prepare)),
+            );
         }
         // Only their version is printed here.
         Program::CopyHelper | Program::Executor => Ok(()),

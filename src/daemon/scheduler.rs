@@ -278,7 +278,7 @@ async fn serve(
     bundles.relay_builds(handle.clone(), call_agent(calls.clone()));
     bundles.start(handle.clone(), downloads, copies, shutdown.clone());
     rt::spawn("peer listener", peers.run(shutdown.clone())).detach();
-    watch(&plan, &handle, &log, notifier, &shutdown);
+    watch(&plan, &handle, &log, &backups, notifier, &shutdown);
     let join = join_server(&plan, &advertised, &handle, &log, &access);
     rt::spawn("join", join.run(joiners)).detach();
     let address = http.local_addr()?;
@@ -499,15 +499,17 @@ fn loop_options(
     }
 }
 
-/// Starts the background tasks that monitor the agent key and the log's members, and that report to the service
-/// manager.
+/// Starts the background tasks that monitor the agent key and the log's members, that back up the cluster, and that
+/// report to the service manager.
 fn watch(
     plan: &SchedulerPlan,
     handle: &Handle,
     log: &LogHandle,
+    backups: &Backups,
     notifier: Notifier,
     shutdown: &Shutdown,
 ) {
+    super::cluster_backup::start(plan, handle, log, backups, shutdown);
     let (key, agents_key) = plan.agents_key.clone();
     stats::global().text("agent_key_fingerprint", &key.fingerprint());
     let comparing = agents_key::compare(
@@ -592,7 +594,7 @@ fn join_server(
         replica_key: plan.replica_key.as_ref().map(|(key, _)| key.clone()),
         cluster: plan.cluster.clone(),
         url,
-        flags: plan.shared_flags.clone(),
+        flags: join::shared_flags(&plan.flags),
     }
 }
 

@@ -140,11 +140,13 @@ pub enum ProblemKind {
     ProblemsOmitted,
     /// A scheduler that a restore has replaced is running again.
     FormerScheduler,
+    /// The cluster's backup to a repository failed, is overdue or is incomplete.
+    ClusterBackup,
 }
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 36] = [
+    pub const ALL: [Self; 37] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -181,6 +183,7 @@ impl ProblemKind {
         Self::NotificationFailed,
         Self::ProblemsOmitted,
         Self::FormerScheduler,
+        Self::ClusterBackup,
     ];
 
     /// Returns the name used in JSON and metric labels.
@@ -222,6 +225,7 @@ impl ProblemKind {
             Self::NotificationFailed => "notification_failed",
             Self::ProblemsOmitted => "problems_omitted",
             Self::FormerScheduler => "former_scheduler",
+            Self::ClusterBackup => "cluster_backup",
         }
     }
 }
@@ -326,6 +330,7 @@ tagged_enum! {
         32 DataUnusable since 6, 33 DataCopies since 6, 34 KeysFromImage since 6, 48 SecurityFile since 6,
         49 BuildsDiffer since 7, 50 NotIsolated since 7, 55 DataBackup since 7,
         60 FormerScheduler since 7,
+        64 ClusterBackup since 7,
     }
     Severity { 0 Critical, 1 Warning }
     Subject { 0 Cluster, 1 Member(address), 2 Host(name), 3 Job(job) }

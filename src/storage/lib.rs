@@ -7,6 +7,7 @@
 
 mod alert;
 pub mod backup;
+mod cluster_backup;
 mod data;
 mod invitation;
 pub mod keys;
@@ -24,6 +25,7 @@ mod usage;
 mod versions;
 
 pub use alert::{Alert, AlertStatus};
+pub use cluster_backup::ClusterBackup;
 pub use data::{DataPin, DataPins, DataState};
 pub use invitation::{Invitation, InvitationClaim};
 pub use op::{ApplyError, Leader, Op};

@@ -1,6 +1,7 @@
 //! Operations: every change to the tables, represented as data.
 
 use super::alert::Alert;
+use super::cluster_backup::ClusterBackup;
 use super::data::DataPin;
 use super::invitation::Invitation;
 use super::keys::{HostKeyRecord, KeyOwner, Rotation};
@@ -173,6 +174,8 @@ pub enum Op {
     },
     /// Stores the lasting effects of restores.
     SetRestore(Arc<RestoreRecord>),
+    /// Replaces the state of the cluster's backups.
+    SetClusterBackup(Arc<ClusterBackup>),
 }
 
 impl Op {
@@ -252,6 +255,7 @@ tagged_enum! {
         69 RemoveHostKey(owner) since 6,
         70 SetRotation(rotation) since 6,
         88 SetRestore(record) since 7,
+        92 SetClusterBackup(state) since 7,
     }
 }
 tagged_struct!(Leader { 0 term, 1 http, 2 agents });

@@ -398,4 +398,7 @@ service! {
     RemoveHost(RemoveHost) "removeHost" Admin,
     RotateKeys(NoArguments) "rotateKeys" Admin,
     VerifyKey(VerifyKey) "verifyKey" Admin,
+    StartClusterBackup(StartClusterBackup) "startClusterBackup" Admin,
+    GetClusterBackup(NoArguments) "getClusterBackup" Admin,
+    DisableClusterBackup(NoArguments) "disableClusterBackup" Admin,
 }

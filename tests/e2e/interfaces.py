@@ -141,6 +141,8 @@ host rotate-keys
 NOT_RUN = "backup restore, host join, host remove, job open, run, task exec, task run, task scp, task ssh, ui"
 # It needs the packages, so the scenario upgrade-app compares its fields.
 NOT_RUN += ", host config"
+# These need restic.
+NOT_RUN += ", backup now, backup off, backup setup, backup status"
 # These are short for verbs of `job` and `task`.
 NOT_RUN += ", exec, logs, remove, restart, revert, scale, start, stop"
 PROGRAMS = ["admin", "agent", "log", "observer", "quickstart", "scheduler", "thermos"]

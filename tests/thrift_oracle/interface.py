@@ -246,6 +246,9 @@ pruneTasks = 1 query:TaskQuery
 
 # Methods that Apache Aurora does not have.
 OWN_METHODS = """
+disableClusterBackup =
+getClusterBackup =
+startClusterBackup = 1 settings:string
 startBuild = 1 description:JobConfiguration
 startRestore = 1 job:JobKey; 2 instance:i32
 startRun = 1 job:JobKey; 2 instance:i32

@@ -444,6 +444,11 @@ def temporary_tasks(ask):
     ask.step("startRun", "negative instance", job=key("web"), instance=-1)
 
 
+def cluster_backups(ask):
+    for method in "startClusterBackup", "getClusterBackup", "disableClusterBackup":
+        ask.step(method, "not root")
+
+
 def everything(ask, folder):
     jobs(ask)
     crons(ask)
@@ -453,6 +458,7 @@ def everything(ask, folder):
     machines(ask)
     tasks(ask)
     temporary_tasks(ask)
+    cluster_backups(ask)
     recovery(ask, folder)
 
 

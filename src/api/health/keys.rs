@@ -4,11 +4,14 @@ use super::cluster::list;
 use super::{Facts, Finding};
 use aurora_model::{ProblemKind, Subject};
 use aurora_scheduler::keys::Revocation;
+use aurora_storage::Tables;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Longer than a rotation.
 const GRACE: Duration = Duration::from_secs(3);
+/// Time for the cluster's backup to save a new key.
+const BACKUP_GRACE: Duration = Duration::from_secs(60);
 
 pub(crate) const SAVE_KEY: &str = "Copy replica.key from a scheduler, store it apart from the backups, and run 'aurora \
                                    backup verify-key FILE'. Keep the previous copy for older backups.";
@@ -20,6 +23,21 @@ pub(crate) fn locked_out(keyless: &[String]) -> String {
          run 'aurora host remove' for hosts that are gone.",
         list(keyless.iter().map(String::as_str))
     )
+}
+
+fn unsaved_key(tables: &Tables) -> Option<Finding> {
+    tables.keys().rotation()?.unsaved_since?;
+    tables.secrets().all().next()?;
+    let summary =
+        "replica.key was rotated, so an earlier copy does not decrypt the secrets in new backups";
+    let finding = Finding::new(
+        ProblemKind::KeyNotSaved,
+        Subject::Cluster,
+        summary,
+        SAVE_KEY.to_owned(),
+    );
+    let repository = tables.cluster_backup().settings.as_ref();
+    Some(finding.after(repository.map_or(Duration::ZERO, |_| BACKUP_GRACE)))
 }
 
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
@@ -36,19 +54,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             Finding::new(ProblemKind::KeysNotRevoked, subject, &summary, remedy).after(GRACE),
         );
     }
-    let is_unsaved = tables
-        .keys()
-        .rotation()
-        .is_some_and(|it| it.unsaved_since.is_some());
-    if is_unsaved && tables.secrets().all().next().is_some() {
-        let summary = "replica.key was rotated, so an earlier copy does not decrypt the secrets in new backups";
-        found.push(Finding::new(
-            ProblemKind::KeyNotSaved,
-            Subject::Cluster,
-            summary,
-            SAVE_KEY.to_owned(),
-        ));
-    }
+    found.extend(unsaved_key(tables));
     let was_replaced = tables
         .keys()
         .rotation()

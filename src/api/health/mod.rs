@@ -5,6 +5,7 @@
 //! None performs I/O or reads a clock; the daemon's monitor drives them.
 
 mod cluster;
+mod cluster_backup;
 mod data;
 pub(crate) mod data_backups;
 mod instances;
@@ -197,6 +198,7 @@ pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
         findings.push(backup);
     }
     findings.extend(keys::findings(facts));
+    findings.extend(cluster_backup::finding(facts));
     // Otherwise the operator has left them open, which is worth only a note.
     if facts.view.closes_task_ports {
         findings.extend(ports::open_ports(facts.tables, facts.view));
@@ -225,7 +227,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
         K::KeysNotRevoked | K::KeyNotSaved | K::KeysFromImage => false,
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,
         K::FilesLost | K::FilesCopiesMissing | K::RuntimeMissing | K::BuildsDiffer => is_new_leader,
-        K::SecretsUnreadable | K::SecurityFile | K::DataBackup => false,
+        K::SecretsUnreadable | K::SecurityFile | K::ClusterBackup | K::DataBackup => false,
         K::DataUnusable | K::DataCopies => is_new_leader,
         K::CronFailed | K::CronMissed | K::RunFailed | K::Rollback | K::NotIsolated => false,
     }

@@ -9,6 +9,9 @@ use aurora_storage::keys::{HostKeyRecord, KeyOwner, KeyState};
 use aurora_thrift::api::{ResponseCode, VerifyKey};
 use std::sync::Arc;
 
+const REPOSITORY_GETS_KEYS: &str = "The new keys go to the backup repository, whose password every scheduler has had. \
+    If one was compromised, run 'aurora backup setup' with a new repository and password, and rotate the keys again.";
+
 impl Api {
     /// Enables the rotation of keys.
     #[must_use]
@@ -41,11 +44,13 @@ impl Api {
         let mut notes = vec![format!(
             "{done} The other hosts have a new agent.key; a join that is in progress needs a new token."
         )];
-        if tables
+        let is_unsaved = tables
             .keys()
             .rotation()
-            .is_some_and(|it| it.unsaved_since.is_some())
-        {
+            .is_some_and(|it| it.unsaved_since.is_some());
+        if is_unsaved && tables.cluster_backup().settings.is_some() {
+            notes.push(REPOSITORY_GETS_KEYS.to_owned());
+        } else if is_unsaved {
             notes.push(format!(
                 "Your copy of replica.key does not decrypt the secrets in new backups. {SAVE_KEY}"
             ));

@@ -20,7 +20,7 @@ mod ui;
 mod update;
 mod versions;
 
-pub(crate) use backup::{BackupRestore, BackupSave, BackupVerb};
+pub(crate) use backup::{BackupRestore, BackupSave, BackupSetup, BackupVerb};
 pub(crate) use cron::{CronDeschedule, CronHistory, CronSchedule, CronShow, CronStart, CronVerb};
 pub(crate) use data::{DataList, DataMove, DataRemove, DataRestore, DataVerb};
 pub(crate) use deploy::Deploy;

@@ -1,6 +1,6 @@
 //! `aurora backup`: off-host backups. A restore uploads the file, and continues as a staged recovery.
 
-use super::host;
+use super::{cluster_backup, host};
 use crate::args::{BackupRestore, BackupSave, BackupVerb};
 use crate::context::Context;
 use crate::exit::{CommandError, Exit, Outcome};
@@ -50,7 +50,12 @@ pub(crate) fn run(session: &mut Session<'_, '_>, verb: &BackupVerb) -> Outcome {
         BackupVerb::VerifyKey(args) => {
             return host::verify_key(session, &args.file, args.cluster.as_ref());
         }
-        BackupVerb::Restore(args) => restore(session, args)?,
+        BackupVerb::Restore(args) if args.is_from_file() => restore(session, args)?,
+        BackupVerb::Restore(args) => return cluster_backup::restore::run(session.ctx, args),
+        BackupVerb::Setup(args) => cluster_backup::setup(session, args)?,
+        BackupVerb::Now(args) => cluster_backup::back_up(session, args.cluster.as_ref(), None)?,
+        BackupVerb::Status(args) => cluster_backup::status(session, args.cluster.as_ref())?,
+        BackupVerb::Off(args) => cluster_backup::disable(session, args.cluster.as_ref())?,
     }
     Ok(Exit::Ok)
 }

@@ -2,6 +2,7 @@
 
 mod add;
 mod backup;
+pub(crate) mod cluster_backup;
 mod config;
 mod copy;
 mod create;

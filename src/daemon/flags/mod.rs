@@ -454,6 +454,13 @@ impl Values {
         self.table.iter().filter_map(shown).collect()
     }
 
+    /// The flags that are set, including secrets.
+    pub(crate) fn given(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        self.given
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()))
+    }
+
     /// The values to hide from process listings: secrets, and URLs with credentials.
     pub(crate) fn secrets(&self) -> Vec<&str> {
         let is_secret = |name: &str, value: &str| !matches!(redacted(name, value), Cow::Borrowed(it) if it == value);

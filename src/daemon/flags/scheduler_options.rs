@@ -86,8 +86,8 @@ pub(crate) struct SchedulerPlan {
     pub log_level: LevelFilter,
     /// Whether the scheduler exits when its parent process exits.
     pub exits_with_parent: bool,
-    /// The flags that a joining scheduler receives.
-    pub shared_flags: Vec<(String, String)>,
+    /// All flags, for joining schedulers and for the cluster's backups.
+    pub flags: Values,
     /// The flags that the leader compares between schedulers.
     pub policy_flags: std::collections::BTreeMap<String, String>,
     /// Warnings about settings without effect.
@@ -177,7 +177,7 @@ impl SchedulerPlan {
             advertisement: zookeeper::advertisement(flags)?,
             log_level: log_level(flags, "log_level")?,
             exits_with_parent: flags.is_on("exit_with_parent"),
-            shared_flags: crate::daemon::join::shared_flags(flags),
+            flags: flags.clone(),
             policy_flags: super::policy::canonical(flags),
             warnings,
         })

@@ -34,7 +34,7 @@ fn how_to_leave(local: &Installation) -> String {
 }
 
 /// Returns a scheduler on another host that the operator has configured for the agent.
-fn configured_scheduler(local: &Installation) -> Option<&str> {
+pub(super) fn configured_scheduler(local: &Installation) -> Option<&str> {
     let is_local = |it: HostPort<'_>| resolves_to_local_host(it.host);
     let mut schedulers = local.agent.list("scheduler");
     schedulers.find(|it| !HostPort::parse_with_port(it).is_some_and(is_local))

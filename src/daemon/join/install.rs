@@ -17,7 +17,7 @@ use std::os::unix::fs::lchown;
 use std::path::{Path, PathBuf};
 
 /// The user of the scheduler service.
-const SCHEDULER_USER: &str = "aurora";
+pub(super) const SCHEDULER_USER: &str = "aurora";
 
 pub(super) fn keys(local: &Installation, keys: &Keys, ctx: &mut Context<'_>) -> Result<(), String> {
     if let Some(replica) = &keys.replica {

@@ -13,6 +13,7 @@ mod contact;
 mod install;
 mod installation;
 mod names;
+pub(super) mod restore;
 mod server;
 mod services;
 mod settings;
@@ -269,7 +270,9 @@ fn lock() -> Result<File, String> {
     let directory = File::open(path).map_err(io_error("open", path))?;
     match directory.try_lock() {
         Ok(()) => Ok(directory),
-        Err(TryLockError::WouldBlock) => Err("another join is running on this host".to_owned()),
+        Err(TryLockError::WouldBlock) => {
+            Err("another join is running on this host, or a restore".to_owned())
+        }
         Err(TryLockError::Error(error)) => Err(io_error("lock", path)(error)),
     }
 }

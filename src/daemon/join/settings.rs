@@ -3,7 +3,7 @@
 use crate::daemon::flags::{SCHEDULER_FLAGS, Values};
 
 /// Host-specific flags. Any flag that is not in one of these lists is inherited.
-const PER_HOST: &[&str] = &[
+pub(super) const PER_HOST: &[&str] = &[
     "agent_key_file",
     "agent_key_replaces",
     "audit_log",

@@ -1,6 +1,7 @@
 //! Operator commands.
 
 pub(crate) mod alerts;
+mod cluster_backup;
 pub(crate) mod restore;
 
 use super::hosts::{invitations, maintenance, removal};
@@ -39,6 +40,7 @@ pub(super) fn run(step: &mut Step<'_>, command: &AdminCommand) -> Result<Reply, 
         AdminCommand::Keys(command) => crate::hosts::keys::run(step, command)?,
         AdminCommand::PruneTasks { query } => prune(step, query)?,
         AdminCommand::RemoveHost(removal) => return removal::remove(step, removal),
+        AdminCommand::ReplaceClusterBackup { old, new } => cluster_backup::replace(step, old, new)?,
         AdminCommand::SetQuota { role, quota } => set_quota(step, role, *quota)?,
         AdminCommand::StartMaintenance { hosts } => maintenance::start(step, hosts),
         AdminCommand::StoreAlerts(changes) => alerts::store(step, changes)?,
@@ -107,6 +109,7 @@ impl Engine {
             | AdminCommand::ClaimInvitation { .. }
             | AdminCommand::Invite(_)
             | AdminCommand::Keys(_)
+            | AdminCommand::ReplaceClusterBackup { .. }
             | AdminCommand::StoreAlerts(_)
             | AdminCommand::StartMaintenance { .. } => return false,
         }

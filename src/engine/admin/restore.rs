@@ -191,6 +191,7 @@ fn restored(restoring: &Restoring, head: &Tables, zone: &Arc<str>) -> Tables {
     data::restore(&restoring.tables, current).for_each(&mut apply);
     crate::hosts::keys::restore(&restoring.tables, head)
         .into_iter()
+        .chain(super::cluster_backup::restore(head.cluster_backup()))
         .for_each(&mut apply);
     alerts::restore(&restoring.tables, head).for_each(&mut apply);
     // The leader's address in the backup is outdated.

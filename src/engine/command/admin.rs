@@ -2,7 +2,7 @@
 
 use aurora_model::{AgentId, ProblemKey, Quota, ScheduleStatus, ScheduledTask, SlaPolicy, TaskId};
 use aurora_storage::keys::{HostKeyRecord, KeyOwner, Rotation};
-use aurora_storage::{Alert, Invitation, InvitationClaim, Tables, TaskQuery};
+use aurora_storage::{Alert, ClusterBackup, Invitation, InvitationClaim, Tables, TaskQuery};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
@@ -71,6 +71,11 @@ pub enum AdminCommand {
     },
     /// Stores the state of the health monitor.
     StoreAlerts(AlertChanges),
+    /// Replaces the state of the cluster's backups, unless it is no longer `old`.
+    ReplaceClusterBackup {
+        old: Arc<ClusterBackup>,
+        new: Arc<ClusterBackup>,
+    },
 }
 
 /// Changes to the stored alerts.

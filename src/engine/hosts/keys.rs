@@ -8,7 +8,7 @@ use crate::step::Step;
 use aurora_model::AgentId;
 use aurora_storage::keys::{HostKeyRecord, KeyOwner, KeyState, Rotation};
 use aurora_storage::secrets::StoredSecret;
-use aurora_storage::{Invitation, Op, RemovedHost, Reply, ReplyCode, Tables};
+use aurora_storage::{ClusterBackup, Invitation, Op, RemovedHost, Reply, ReplyCode, Tables};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -130,7 +130,18 @@ fn revoke(step: &mut Step<'_>, owners: &[KeyOwner]) {
     }
     // A claimed token would yield the new keys, and its host may have been renamed since.
     remove_invitations(step, |it| it.claim.is_some());
+    store_cluster_backup(step, ClusterBackup::clone(step.tables.cluster_backup()));
     reseal_batch(step);
+}
+
+/// Stores the state of the cluster's backups, with its settings under the key of the last rotation.
+pub(crate) fn store_cluster_backup(step: &mut Step<'_>, mut state: ClusterBackup) {
+    for settings in state.settings.iter_mut().chain(&mut state.requested) {
+        *settings = reseal(step, settings);
+    }
+    if state != **step.tables.cluster_backup() {
+        step.apply(Op::SetClusterBackup(Arc::new(state)));
+    }
 }
 
 /// Moves as many secrets to the key of the last rotation as fit in one entry.

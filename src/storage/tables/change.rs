@@ -103,6 +103,7 @@ impl Tables {
             Op::SetRestore(record) => self.restore = Arc::clone(record),
             Op::SetInvitation(it) => drop(self.invitations.insert(it.id, it.clone())),
             Op::RemoveInvitation { id } => drop(self.invitations.remove(id)),
+            Op::SetClusterBackup(state) => self.cluster_backup = Arc::clone(state),
             Op::SetAlert(it) => drop(self.alerts.insert(it.problem.key(), Arc::clone(it))),
             Op::RemoveAlert { kind, subject } => {
                 drop(self.alerts.remove(&(*kind, subject.clone())))

@@ -20,6 +20,7 @@ pub(super) use load::Loader;
 pub use snapshot::Snapshot;
 
 use super::alert::Alert;
+use super::cluster_backup::ClusterBackup;
 use super::data::{DataPin, DataPins};
 use super::invitation::Invitation;
 use super::keys::HostKeys;
@@ -84,6 +85,7 @@ pub struct Tables {
     restore: Arc<RestoreRecord>,
     invitations: OrdMap<u64, Invitation>,
     alerts: OrdMap<ProblemKey, Arc<Alert>>,
+    cluster_backup: Arc<ClusterBackup>,
 }
 
 impl Keyed for ScheduledTask {
@@ -647,6 +649,10 @@ impl Tables {
     /// Returns the job updates.
     pub fn updates(&self) -> &Updates {
         &self.updates
+    }
+
+    pub fn cluster_backup(&self) -> &Arc<ClusterBackup> {
+        &self.cluster_backup
     }
 
     pub fn data(&self) -> &DataPins {

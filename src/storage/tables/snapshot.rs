@@ -123,6 +123,7 @@ impl Snapshot {
             restore,
             invitations,
             alerts,
+            cluster_backup,
             // In the header of every record.
             version: _,
             level: _,
@@ -144,6 +145,7 @@ impl Snapshot {
                 ops.extend(agent_key.iter().map(|key| Op::SetAgentKey(key.to_string())));
                 ops.extend(leader.iter().map(|it| Op::SetLeader((**it).clone())));
                 ops.extend((!restore.is_empty()).then(|| Op::SetRestore(Arc::clone(restore))));
+                ops.extend(cluster_backup.to_op());
                 Next::Hosts(None)
             }
             Next::Hosts(after) => take_hosts(hosts, after, ops),

@@ -3,6 +3,7 @@
 //! Rust names follow Rust conventions; an enum's `name()` and plain JSON use the IDL names.
 
 mod application;
+mod cluster_backup;
 mod data;
 mod enums;
 mod hosts;
@@ -18,6 +19,7 @@ mod update;
 mod versions;
 
 pub use application::*;
+pub use cluster_backup::*;
 pub use data::*;
 pub use enums::*;
 pub use hosts::*;

@@ -172,6 +172,7 @@ thrift_union! {
         135 ListHostsResult "listHostsResult": ListHostsResult,
         148 GetProblemsResult "getProblemsResult": GetProblemsResult,
         150 TemporaryJobResult "temporaryJobResult": TemporaryJobResult,
+        164 GetClusterBackupResult "getClusterBackupResult": GetClusterBackupResult,
     }
 }
 

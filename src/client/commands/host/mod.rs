@@ -64,7 +64,7 @@ pub(super) fn cluster(
 }
 
 /// Lists all hosts, or one. An unknown name is an error that lists the known ones.
-fn fetch(
+pub(super) fn fetch(
     session: &mut Session<'_, '_>,
     cluster: &str,
     host: Option<&str>,

@@ -1,0 +1,50 @@
+//! Checks the cluster's backups to a restic repository.
+
+use super::{Facts, Finding};
+use aurora_base::format;
+use aurora_model::{ProblemKind, Subject};
+use aurora_storage::ClusterBackup;
+use std::time::Duration;
+
+/// Time for a cluster that was down to catch up.
+const GRACE: Duration = Duration::from_secs(300);
+
+pub(super) fn finding(facts: &Facts<'_>) -> Option<Finding> {
+    let state = facts.tables.cluster_backup();
+    if state.settings.is_none() || facts.tables.is_rehearsal() {
+        return None;
+    }
+    let finding = |summary: &str, remedy: &str| {
+        let remedy = format!("{remedy} Then run 'sudo aurora backup now'.");
+        Finding::new(
+            ProblemKind::ClusterBackup,
+            Subject::Cluster,
+            summary,
+            remedy,
+        )
+    };
+    if let Some(fault) = state.record.fault {
+        let summary = format!("the cluster's backup failed: {}", fault.cause());
+        return Some(finding(
+            &summary,
+            "Correct the cause, which 'sudo aurora backup status' explains.",
+        ));
+    }
+    let age = facts.now.since(state.record.saved_at?);
+    if age > 2 * ClusterBackup::INTERVAL {
+        let summary = format!("the cluster's last backup is {} old", format::duration(age));
+        return Some(
+            finding(
+                &summary,
+                "Check for a hanging restic process on the leader.",
+            )
+            .after(GRACE),
+        );
+    }
+    let remedy = "Let the group aurora read those files, or move unused ones out of /etc/aurora.";
+    let incomplete = finding(
+        "the cluster's backup lacks some of the leader's configuration",
+        remedy,
+    );
+    (!state.omitted.is_empty()).then(|| incomplete.with_detail(Some(&state.omitted.join("; "))))
+}

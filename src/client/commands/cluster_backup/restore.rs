@@ -1,0 +1,202 @@
+//! `aurora backup restore --from`: prepares this host, and then restores the state and the data.
+
+use super::{POLL_INTERVAL, credentials};
+use crate::args::{self, BackupRestore, Invocation, needs_server};
+use crate::commands::{self, host};
+use crate::context::Context;
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::session::Session;
+use crate::transport::zookeeper;
+use aurora_base::rng::Rng;
+use aurora_restic::Repository;
+use aurora_thrift::api::{AgentConnection, ListDataResult};
+use aurora_thrift::service::Request;
+use nix::unistd::{User, geteuid};
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+use tempfile::TempDir;
+
+const AGENT_TIMEOUT: Duration = Duration::from_secs(30);
+const RESTART_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The backup to prepare a host for.
+#[derive(Debug)]
+pub struct RestoreOptions {
+    pub repository: Repository,
+    /// A prefix of the snapshot's ID; `None` for the newest.
+    pub snapshot: Option<String>,
+    pub is_rehearsal: bool,
+}
+
+/// A host whose daemons have been started with the keys and the configuration of a backup.
+#[derive(Debug)]
+pub struct PreparedHost {
+    /// The backup file; `None` if an earlier attempt has restored it.
+    pub file: Option<PathBuf>,
+    /// Names only this host's scheduler. The user's own files may lead to the original cluster.
+    pub clusters_file: PathBuf,
+    /// The roles that have jobs.
+    pub roles: BTreeSet<String>,
+    pub has_data: bool,
+    /// While this file exists, the restore can be continued.
+    pub marker: PathBuf,
+    /// Starts the scheduler unless it is running.
+    pub start_scheduler: fn(),
+    /// The directory of the download, and the lock that excludes another restore.
+    pub guards: (TempDir, File),
+}
+
+/// Prepares this host. It depends on the daemons' flags and the log, so the executable provides it.
+pub type PrepareHost =
+    fn(&RestoreOptions, &mut Context<'_>) -> Result<PreparedHost, Box<dyn std::error::Error>>;
+
+pub(crate) fn run(ctx: &mut Context<'_>, args: &BackupRestore) -> Outcome {
+    let is_alone = args.file.as_os_str().is_empty() && args.cluster.is_none();
+    let address = args.from.as_ref().filter(|_| is_alone).ok_or_else(|| {
+        CommandError::usage(
+            "Specify FILE [--cluster NAME], or --from REPOSITORY [--env-file FILE] [--snapshot ID]",
+        )
+    })?;
+    let prepare = ctx
+        .prepare_host
+        .ok_or_else(|| needs_server("backup restore --from"))?;
+    if !geteuid().is_root() {
+        return Err(CommandError::failure(
+            "Only root can restore a host; run this command with sudo.",
+        ));
+    }
+    if !args.yes && ctx.json {
+        return Err(CommandError::usage(
+            "Nothing was changed: confirm with --yes",
+        ));
+    }
+    let options = RestoreOptions {
+        repository: credentials::read(ctx, address, args.env_file.as_deref(), false)?,
+        snapshot: args.snapshot.clone(),
+        is_rehearsal: args.rehearse,
+    };
+    let prepared = prepare(&options, ctx)
+        .map_err(|error| CommandError::failure(format!("Cannot restore: {error}")))?;
+    ctx.settings.cluster_files = vec![prepared.clusters_file.clone()];
+    let session = &mut Session::start(ctx, &zookeeper::transport, Rng::from_os())?;
+    let cluster = host::cluster(session, None)?;
+    wait_for_agent(session, &cluster)?;
+    if let Some(file) = &prepared.file {
+        restore_state(session, file, prepared.start_scheduler, args).map_err(|error| {
+            let note = "This host keeps the backup's keys and configuration. To continue, run this command again.";
+            CommandError::new(error.exit, format!("{}\n{note}", error.message))
+        })?;
+        wait_for_agent(session, &cluster)?;
+    } else if super::fetch(session, &cluster)?.repository.is_some() {
+        session.ctx.print("The state is already restored.");
+    } else {
+        // Its jobs were created after a cancelled restore.
+        return Err(CommandError::failure(
+            "Cannot restore: this host has a cluster in use.",
+        ));
+    }
+    if report_missing_users(session.ctx, &prepared.roles)
+        && prepared.has_data
+        && !args.yes
+        && session.ctx.settings.interactive
+    {
+        session
+            .ctx
+            .prompt("Create them in another terminal, and press Enter to continue with the data.");
+    }
+    let mut exit = Exit::Ok;
+    if prepared.has_data {
+        session
+            .ctx
+            .print("Continuing with 'aurora data restore --all', which you can also run later.");
+        exit = run_command(session, &["data", "restore", "--all"], args.yes)?;
+    }
+    if exit == Exit::Ok {
+        fs::remove_file(&prepared.marker).unwrap_or_default();
+    }
+    Ok(exit)
+}
+
+fn run_command(session: &mut Session<'_, '_>, words: &[&str], is_confirmed: bool) -> Outcome {
+    let words = words.iter().copied().chain(is_confirmed.then_some("--yes"));
+    match args::read(&Vec::from_iter(words.map(str::to_owned)), &[])? {
+        Invocation::Run { noun, .. } => commands::run(session, &noun),
+        Invocation::Print(text) => Err(CommandError::usage(text)),
+    }
+}
+
+fn restore_state(
+    session: &mut Session<'_, '_>,
+    file: &Path,
+    start_scheduler: fn(),
+    args: &BackupRestore,
+) -> Outcome {
+    let file = file.to_string_lossy();
+    let mut words = vec!["backup", "restore", &file];
+    words.extend(args.rehearse.then_some("--rehearse"));
+    std::thread::scope(|scope| {
+        // The scheduler exits after a restore, and an init script does not start it again.
+        let (_running, ended) = mpsc::sync_channel::<()>(0);
+        scope.spawn(move || {
+            while ended.recv_timeout(RESTART_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                start_scheduler();
+            }
+        });
+        run_command(session, &words, args.yes)
+    })
+}
+
+fn wait_for_agent(session: &mut Session<'_, '_>, cluster: &str) -> Result<(), CommandError> {
+    let time = session.ctx.time();
+    let deadline = time.now() + AGENT_TIMEOUT;
+    while time.now() < deadline {
+        time.sleep(POLL_INTERVAL);
+        let found = host::fetch(session, cluster, None)?;
+        let mut agents = found
+            .hosts
+            .iter()
+            .filter(|it| it.member.is_some())
+            .flat_map(|it| &it.agent);
+        if found.has_leader
+            && agents.any(|it| it.connection == Some(AgentConnection::Connected))
+            && is_data_reported(session, cluster)?
+        {
+            return Ok(());
+        }
+    }
+    session
+        .ctx
+        .warn("This host's agent has not reported; see 'aurora doctor'.");
+    Ok(())
+}
+
+/// On a host with the name of a lost one, directories count as missing only after its agent's first report.
+fn is_data_reported(session: &mut Session<'_, '_>, cluster: &str) -> Result<bool, CommandError> {
+    let found: Option<ListDataResult> =
+        session.query(cluster, &Request::ListData(Box::default()))?;
+    let mut directories = found.iter().flat_map(|it| &it.directories);
+    Ok(directories.all(|it| !it.is_host_connected || it.fault.is_some() || it.copy.is_some()))
+}
+
+/// Returns whether there are any.
+fn report_missing_users(ctx: &mut Context<'_>, roles: &BTreeSet<String>) -> bool {
+    let missing = Vec::from_iter(
+        roles
+            .iter()
+            .filter(|it| !matches!(User::from_name(it), Ok(Some(_))))
+            .cloned(),
+    );
+    if !missing.is_empty() {
+        ctx.print("Some roles have no user on this host. Their jobs and data wait until you run:");
+        ctx.print_lines(
+            missing
+                .iter()
+                .map(|it| format!("  sudo useradd --create-home {it}")),
+        );
+    }
+    ctx.report("missing_users", missing.clone());
+    !missing.is_empty()
+}

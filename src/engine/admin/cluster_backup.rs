@@ -1,0 +1,24 @@
+//! Stores the state of the cluster's backups.
+
+use crate::hosts::keys;
+use crate::step::Step;
+use aurora_storage::{ClusterBackup, Op, Reply, ReplyCode};
+use std::sync::Arc;
+
+pub(super) fn replace(
+    step: &mut Step<'_>,
+    old: &ClusterBackup,
+    new: &ClusterBackup,
+) -> Result<(), Reply> {
+    if **step.tables.cluster_backup() != *old {
+        let message = "The state of the backups changed concurrently; run the command again.";
+        return Err(Reply::with(ReplyCode::Error, message));
+    }
+    keys::store_cluster_backup(step, new.clone());
+    Ok(())
+}
+
+/// A restore keeps the current settings, because those in the backup may be outdated.
+pub(super) fn restore(current: &Arc<ClusterBackup>) -> Option<Op> {
+    current.record.saved_at.and(current.to_op())
+}
