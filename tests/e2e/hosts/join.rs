@@ -113,14 +113,14 @@ impl Host {
     }
 
     #[track_caller]
-    fn prints(&self, script: &str, expected: &str) {
+    pub(super) fn prints(&self, script: &str, expected: &str) {
         let stdout = self.ok(script);
         assert!(stdout.contains(expected), "{script}: {stdout}");
     }
 
     /// Asserts that the command fails without changing the host.
     #[track_caller]
-    fn rejects(&self, script: &str, expected: &str) {
+    pub(super) fn rejects(&self, script: &str, expected: &str) {
         let before = self.state();
         let output = self.run(script);
         let is_refused = !output.status.success() && text(&output).contains(expected);
@@ -144,14 +144,14 @@ impl Host {
     }
 
     /// Returns the printed command, without `sudo`.
-    fn invite(&self, options: &str) -> String {
+    pub(super) fn invite(&self, options: &str) -> String {
         let printed = self.ok(&format!("aurora host invite {options}"));
         assert_eq!(printed.lines().count(), 1, "{printed}");
         printed.trim().strip_prefix("sudo ").unwrap().to_owned()
     }
 
     /// Starts a service of the role `games` on the host `target`, as that user.
-    fn create_job(&self, target: &str) {
+    pub(super) fn create_job(&self, target: &str) {
         let job = format!(
             "jobs = [Service(cluster='local', role='games', environment='prod', name='{target}', \
              constraints={{'host': '{target}'}}, task=SimpleTask('sleep', 'sleep 1000'))]"

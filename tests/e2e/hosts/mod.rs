@@ -1,5 +1,6 @@
 //! Adding, removing and losing hosts.
 
+pub(crate) mod cluster_backup;
 pub(crate) mod commands;
 pub(crate) mod host_config;
 pub(crate) mod host_faults;
