@@ -160,7 +160,9 @@ impl Capabilities {
             ),
             (
                 Capability::Recovery,
-                config.runtime.backup.is_some() || config.runtime.incoming().is_some(),
+                config.runtime.backup.is_some()
+                    || config.runtime.incoming().is_some()
+                    || config.runtime.creates_data_of_parent(),
             ),
             (Capability::ImageProcess, process.is_some()),
             (

@@ -338,6 +338,16 @@ impl RuntimeConfig {
         Some(&self.secrets.get(Backup::VARIABLE)?.name)
     }
 
+    /// The name of the job that [`Self::own_data`] belongs to, for a task of `job`. A run creates them for its parent.
+    pub fn data_owner<'a>(&'a self, job: &'a str) -> &'a str {
+        self.temporary.as_ref().map_or(job, |it| &it.of)
+    }
+
+    /// Whether this is a run that takes the place of its job's first task.
+    pub fn creates_data_of_parent(&self) -> bool {
+        self.temporary.is_some() && self.own_data().next().is_some()
+    }
+
     pub fn incoming(&self) -> Option<&Incoming> {
         self.temporary.as_ref()?.incoming.as_deref()
     }

@@ -271,7 +271,12 @@ impl ScheduledTask {
 
     /// The directories of other jobs that the task may have open, as the owner's name and the directory's name.
     pub fn shared_data_in_use(&self) -> impl Iterator<Item = (&String, &String)> {
-        let shared = self.config.runtime.shared_data();
+        let runtime = &self.config.runtime;
+        let parent = runtime.temporary.as_ref().map(|it| &it.of);
+        let shared = runtime
+            .data
+            .iter()
+            .filter_map(move |it| Some((it.of.as_ref().or(parent)?, &it.name)));
         shared.filter(|_| self.status.is_assigned())
     }
 

@@ -164,7 +164,7 @@ pub(crate) fn move_pins(step: &mut Step<'_>, from: &AgentId, to: &AgentHost) {
     }
 }
 
-pub(super) fn check_one_per_host(
+pub(crate) fn check_one_per_host(
     tables: &Tables,
     job: &JobKey,
     instance: InstanceId,

@@ -99,11 +99,19 @@ fn is_needed(tables: &Tables, pin: &DataPin, name: &String) -> bool {
     })
 }
 
-/// Whether a task is about to replace the directories of a pin.
-pub(super) fn is_installing(tables: &Tables, pin: &DataPin) -> bool {
-    let mut tasks = tables.temporary_tasks_of(&pin.job);
-    tasks.any(|it| {
-        it.instance == pin.instance && it.status.is_active() && installation(it).is_some()
+/// Whether a task is about to replace directories that an instance with `config` uses.
+pub(crate) fn is_installing(tables: &Tables, config: &TaskConfig, instance: InstanceId) -> bool {
+    let own = config.runtime.data_owner(config.job.name());
+    let owners = config
+        .runtime
+        .data
+        .iter()
+        .map(|it| it.of.as_deref().unwrap_or(own));
+    owners.filter_map(|it| config.job.sibling(it)).any(|owner| {
+        let mut tasks = tables.temporary_tasks_of(&owner);
+        tasks.any(|it| {
+            it.instance == instance && it.status.is_active() && installation(it).is_some()
+        })
     })
 }
 

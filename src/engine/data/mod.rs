@@ -17,9 +17,11 @@ mod placement;
 mod reports;
 pub(crate) mod survey;
 
-pub(crate) use commands::{move_pins, run};
+pub(crate) use commands::{check_one_per_host, move_pins, run};
 pub use placement::{awaits_shared, check_shared};
-pub(crate) use placement::{claims, existing, is_successor, issue, pin, pinned_among, pinned_host};
+pub(crate) use placement::{
+    claims, existing, is_successor, issue, needs_creation, pin, pinned_among, pinned_host,
+};
 pub(crate) use reports::{agent_up, handle_report};
 
 use crate::step::Step;

@@ -9,6 +9,7 @@ use aurora_base::clock::Now;
 use aurora_domain::placement::{
     AgentHost, Demand, HostIndex, Limits, PendingReason, Rejection, evaluate, missing_user_reason,
 };
+use aurora_domain::temporary::parent;
 use aurora_domain::update::InjectedBug;
 use aurora_model::{AgentId, Capability, DataClaim, InstanceId, ScheduledTask, TaskConfig, TaskId};
 use aurora_storage::{DataPin, DataState, Tables};
@@ -54,7 +55,7 @@ pub(crate) fn pin(step: &mut Step<'_>, task: &ScheduledTask, agent: &AgentId, ho
     let mut pin = match step.tables.own_pin(task) {
         Some(pin) => DataPin::clone(pin),
         None => DataPin {
-            job: task.job().clone(),
+            job: parent(&task.config).unwrap_or_else(|| task.job().clone()),
             instance: task.instance,
             agent: agent.clone(),
             host: host.to_owned(),
@@ -155,6 +156,17 @@ pub fn awaits_shared(tables: &Tables, config: &TaskConfig, instance: InstanceId)
     })
 }
 
+/// Whether a run must take the place of an instance's first task, because one of its directories does not exist yet.
+pub(crate) fn needs_creation(step: &Step<'_>, job: &TaskConfig, instance: InstanceId) -> bool {
+    let pin = step.tables.own_pin_for(job, instance);
+    let states = || job.runtime.own_data().map(|it| pin?.directories.get(it));
+    let task = step.tables.active_instance(&job.job, instance);
+    step.context.level >= aurora_model::Backup::LEVEL
+        && task.is_none_or(|it| !it.status.is_assigned())
+        && states().any(|it| it.is_none())
+        && states().flatten().all(|it| *it == DataState::Exists)
+}
+
 /// Returns the directories that must already exist when the task starts.
 pub(crate) fn existing(tables: &Tables, task: &ScheduledTask) -> BTreeSet<String> {
     let Some(pin) = tables.pin_of(task) else {
@@ -246,7 +258,7 @@ impl Engine {
         if !pin.claims.is_empty() && !checks_identity(agent_host) {
             return Err(Capability::DataIdentity.missing_reason().to_owned());
         }
-        if super::incoming::is_installing(&self.head, pin) {
+        if super::incoming::is_installing(&self.head, &task.config, task.instance) {
             return Err("it is being restored or moved".to_owned());
         }
         if let Some(other) = super::backups::awaited_backup(&self.head, &task.config) {

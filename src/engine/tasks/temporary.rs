@@ -5,7 +5,7 @@
 
 use crate::Engine;
 use crate::command::{Command, TemporaryCommand, TemporaryKind, UpdateCommand};
-use crate::data::{check_shared, incoming, pinned_among};
+use crate::data::{self, check_shared, incoming, pinned_among};
 use crate::hosts::strays::Strays;
 use crate::jobs::per_host::Connections;
 use crate::jobs::{abandoned_builds, builds, secrets};
@@ -73,12 +73,23 @@ pub(crate) fn run(step: &mut Step<'_>, command: &TemporaryCommand) -> Result<Rep
             let missing = || Reply::invalid(format!("Job {job} does not exist."));
             let record = record.ok_or_else(missing)?;
             let current = &record.current().job;
-            let config = with_available_secrets(step, Arc::new(run_config(&current.task, key)))?;
+            let mut config =
+                with_available_secrets(step, Arc::new(run_config(&current.task, key)))?;
             let failed = |it| Reply::invalid(format!("Cannot run a command in job {job}: {it}."));
             let tables = &step.tables;
             let instance = choose_instance(tables, current, *instance).map_err(failed)?;
-            let host = run_host(tables, &connections, current, &config, instance);
-            launch(step, &config, instance, host.map_err(failed)?, reason())?;
+            if data::needs_creation(step, &current.task, instance) {
+                Arc::make_mut(&mut config)
+                    .runtime
+                    .data
+                    .clone_from(&current.task.runtime.data);
+            }
+            let host =
+                run_host(tables, &connections, current, &config, instance).map_err(failed)?;
+            if config.runtime.creates_data_of_parent() {
+                data::check_one_per_host(tables, job, instance, &host.agent, &host.host)?;
+            }
+            launch(step, &config, instance, host, reason())?;
         }
     }
     Ok(Reply::ok())
@@ -164,6 +175,7 @@ pub(crate) fn launch(
     step.add_tasks(&config, [instance].into_iter(), reason);
     if let Some(task) = step.tables.active_instance(&config.job, instance).cloned() {
         step.assign(&task, &host.agent, &host.host, ports);
+        data::issue(step, &task, host);
     }
     Ok(())
 }
@@ -249,6 +261,9 @@ fn run_host<'c>(
     if let Some(other) = executor.filter(|it| *it != EXECUTOR) {
         return Err(format!("it uses the executor {other}"));
     }
+    if incoming::is_installing(tables, config, instance) {
+        return Err("its data is being restored or moved".to_owned());
+    }
     check_shared(tables, config, instance).map_err(|it| it.to_string())?;
     let mut hosts: Vec<_> = match tables.pin_for(config, instance) {
         Some(pin) => {
@@ -259,7 +274,16 @@ fn run_host<'c>(
     };
     let own = tables.active_instance(&job.key, instance).into_iter();
     let preferred = (own.chain(tables.tasks_of_job(&job.key))).find_map(|it| it.agent.as_ref());
-    hosts.sort_by_key(|it| Some(&it.agent) != preferred);
+    // A new pin is permanent, so it avoids the hosts of the job's other instances.
+    let pins = |host: &AgentHost| {
+        tables
+            .data()
+            .of_job(&job.key)
+            .filter(|it| it.agent == host.agent)
+            .count()
+    };
+    let is_pinning = config.runtime.creates_data_of_parent();
+    hosts.sort_by_key(|it| (is_pinning.then(|| pins(it)), Some(&it.agent) != preferred));
     first_suitable(hosts, &job.task, config)
 }
 

@@ -683,7 +683,10 @@ impl Tables {
     /// Like [`Self::own_pin`], for an instance that may have no task.
     pub fn own_pin_for(&self, config: &TaskConfig, instance: InstanceId) -> Option<&Arc<DataPin>> {
         config.runtime.own_data().next()?;
-        self.data.get(&config.job, instance)
+        match &config.runtime.temporary {
+            Some(run) => self.shared_pin(&config.job, instance, &run.of),
+            None => self.data.get(&config.job, instance),
+        }
     }
 
     /// Returns the pin of an instance of the job `owner` in the role and environment of `job`.

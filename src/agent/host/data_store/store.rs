@@ -88,13 +88,20 @@ pub(in crate::host) fn instance_path(root: &Path, job: [&str; 3], instance: u32)
 
 /// The parent of an order's directories.
 pub(in crate::host) fn instance_of(root: &Path, order: &Order) -> PathBuf {
-    let job = [&*order.role, &*order.environment, &*order.job];
+    let job = [
+        &*order.role,
+        &*order.environment,
+        order.runtime.data_owner(&order.job),
+    ];
     instance_path(root, job, order.instance)
 }
 
 /// The parent of one of an order's directories, which may belong to another job.
 pub(in crate::host) fn parent_of(root: &Path, order: &Order, directory: &DataDirectory) -> PathBuf {
-    let job = directory.of.as_ref().unwrap_or(&order.job);
+    let job = directory
+        .of
+        .as_deref()
+        .unwrap_or(order.runtime.data_owner(&order.job));
     instance_path(root, [&order.role, &order.environment, job], order.instance)
 }
 
@@ -162,7 +169,10 @@ fn check_current(
     let Some(reason) = claim.mismatch(found).or_else(superseded) else {
         return Ok(());
     };
-    let job = directory.of.as_ref().unwrap_or(&order.job);
+    let job = directory
+        .of
+        .as_deref()
+        .unwrap_or(order.runtime.data_owner(&order.job));
     let instance = format!(
         "{}/{}/{job}/{}",
         order.role, order.environment, order.instance
