@@ -1,4 +1,4 @@
-//! Methods that list, remove and move data directories.
+//! Methods that list and remove data directories.
 
 use super::health::data_backups::{BackupJobs, needs_backup, record_of};
 use super::respond::{self, Handled, ReadResult, Rejection};
@@ -6,9 +6,7 @@ use super::{Api, Origin};
 use aurora_engine::command::{Command, DataCommand};
 use aurora_model::{InstanceId, JobKey, TaskConfig};
 use aurora_storage::{DataPin, DataState, Tables};
-use aurora_thrift::api::{
-    DataCopy, DataStatus, DataUsage, ListData, ListDataResult, MoveData, RemoveData,
-};
+use aurora_thrift::api::{DataCopy, DataStatus, DataUsage, ListData, ListDataResult, RemoveData};
 use aurora_thrift::convert;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -134,16 +132,6 @@ impl Api {
             instances: instances.collect::<Result<_, _>>()?,
             names: args.names.into_iter().collect(),
             forget: args.forget,
-        };
-        self.submit(origin, Command::Data(command)).await
-    }
-
-    pub(super) async fn move_data(&self, origin: Origin<'_>, args: MoveData) -> Handled {
-        let command = DataCommand::Move {
-            job: respond::asserted_key(args.job.as_ref())?,
-            instance: instance_id(args.instance)?,
-            host: respond::required(args.host, "host")?,
-            accept: args.accept == Some(true),
         };
         self.submit(origin, Command::Data(command)).await
     }

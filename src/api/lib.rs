@@ -14,6 +14,7 @@ mod change;
 mod cluster_backup;
 mod cron;
 mod data;
+mod data_move;
 mod decode;
 mod dry_run;
 mod entry;

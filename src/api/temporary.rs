@@ -134,17 +134,8 @@ impl Api {
         of: &JobKey,
         kind: TemporaryKind,
     ) -> Handled {
-        // A retry gets the cached reply, so it must get the same name.
-        let suffix = match origin.request_id {
-            Some(id) => frame::checksum(id.as_bytes()),
-            None => frame::checksum(Rng::from_os().uuid().as_bytes()),
-        };
         let is_build = matches!(kind, TemporaryKind::Build(_));
-        let prefix = name_prefix(of, is_build);
-        let name = format!("{prefix}{suffix:08x}");
-        let key = JobKey::new(of.role(), of.environment(), &name);
-        let key = key.map_err(|error| respond::invalid(error.to_string()))?;
-        check_key_length(&key)?;
+        let key = temporary_key(&origin, of, is_build)?;
         let (job, user) = (Some(convert::job_key_to_wire(&key)), origin.user());
         let command = Command::Temporary(Box::new(TemporaryCommand { key, kind, user }));
         let outcome = self.submit(origin, command).await?;
@@ -157,6 +148,25 @@ impl Api {
         }
         Ok(outcome)
     }
+}
+
+/// Returns the key for a new temporary task of a job.
+pub(super) fn temporary_key(
+    origin: &Origin<'_>,
+    of: &JobKey,
+    is_build: bool,
+) -> Result<JobKey, respond::Rejection> {
+    // A retry gets the cached reply, so it must get the same name.
+    let suffix = match origin.request_id {
+        Some(id) => frame::checksum(id.as_bytes()),
+        None => frame::checksum(Rng::from_os().uuid().as_bytes()),
+    };
+    let prefix = name_prefix(of, is_build);
+    let name = format!("{prefix}{suffix:08x}");
+    let key = JobKey::new(of.role(), of.environment(), &name);
+    let key = key.map_err(|error| respond::invalid(error.to_string()))?;
+    check_key_length(&key)?;
+    Ok(key)
 }
 
 /// Returns the method that deploys the job. A build needs the same permission.

@@ -4,8 +4,8 @@
 //! takes any from a deploy.
 
 use aurora_model::{
-    Build, Burst, ExecutorConfig, Incoming, IncomingStep, JobKey, Resources, RuntimeConfig,
-    TaskConfig, Temporary,
+    Build, Burst, DataDirectory, ExecutorConfig, Incoming, IncomingStep, JobKey, Resources,
+    RuntimeConfig, TaskConfig, Temporary,
 };
 
 /// The only executor that implements a [`RuntimeConfig`], and so can run a temporary task.
@@ -113,7 +113,7 @@ pub fn incoming_config(job: &TaskConfig, key: &JobKey, incoming: &Incoming) -> T
             config.runtime.stop_timeout_secs = job.runtime.stop_timeout_secs;
         }
         // It starts no process, so it must not depend on secrets or uploads.
-        IncomingStep::Install => {
+        IncomingStep::Install | IncomingStep::Move(_) => {
             let RuntimeConfig {
                 data,
                 temporary,
@@ -128,6 +128,26 @@ pub fn incoming_config(job: &TaskConfig, key: &JobKey, incoming: &Incoming) -> T
             };
         }
     }
+    config
+}
+
+/// Returns the configuration of the task that moves the data of `job`, which may have been removed.
+pub fn move_config(job: &JobKey, key: &JobKey, incoming: Incoming) -> TaskConfig {
+    // Like that of a build, it needs only its preparation.
+    let mut config = build_config(&TaskConfig::empty(job.clone()), key);
+    let of = job.name().to_owned();
+    let directory = |name: &String| DataDirectory {
+        name: name.clone(),
+        path: None,
+        of: Some(of.clone()),
+    };
+    config.runtime.data = incoming.filled.iter().map(directory).collect();
+    config.runtime.temporary = Some(Temporary {
+        of,
+        is_build: false,
+        targets: Vec::new(),
+        incoming: Some(Box::new(incoming)),
+    });
     config
 }
 

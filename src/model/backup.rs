@@ -178,6 +178,21 @@ pub struct Incoming {
 impl Incoming {
     /// The generation of an installed directory.
     pub const GENERATION: u64 = 1;
+    /// Separates the name of a replaced directory from the time at which it was set aside.
+    pub const REPLACED_INFIX: &str = ".before-";
+
+    /// The agent that a move copies from.
+    pub fn source(&self) -> Option<&crate::AgentId> {
+        match &self.step {
+            IncomingStep::Move(source) => Some(source),
+            IncomingStep::Run | IncomingStep::Serve | IncomingStep::Install => None,
+        }
+    }
+
+    /// Whether the task replaces directories instead of starting processes.
+    pub fn installs(&self) -> bool {
+        matches!(self.step, IncomingStep::Install | IncomingStep::Move(_))
+    }
 
     /// Each installed directory gets a new identity, so that no other copy can pass for it.
     pub fn identities(&self) -> impl Iterator<Item = (&String, u64)> {
@@ -196,6 +211,8 @@ pub enum IncomingStep {
     Serve,
     /// Replaces the instance's directories with the `filled` ones, and finishes. The pin then follows.
     Install,
+    /// Like `Install`, after it has copied the `filled` directories from this agent. They keep their identity.
+    Move(crate::AgentId),
 }
 
 tagged_struct! {
@@ -205,7 +222,7 @@ tagged_struct! {
     Incoming { 0 id, 1 step, 2 filled }
 }
 tagged_enum! {
-    IncomingStep { 0 Run, 1 Serve, 2 Install }
+    IncomingStep { 0 Run, 1 Serve, 2 Install, 3 Move(source) }
     BackupFault {
         0 Other, 1 NotInstalled, 2 Settings, 3 Missing, 4 Unreachable, 5 Denied,
         6 WrongPassword, 7 Full, 8 Locked, 9 Damaged, 10 Unreadable, 11 Shared,

@@ -29,6 +29,8 @@ pub enum BuildAction {
     },
     /// Returns a [`Chunk`] from this agent.
     Read(String, ChunkQuery),
+    /// Asks the source of a task that moves data. The key is unused.
+    Data(crate::data_transfer::DataQuery),
 }
 
 /// The leader's call to an agent.

@@ -5,6 +5,7 @@ pub mod agent;
 pub mod builds;
 pub mod bundles;
 pub mod data;
+pub mod data_transfer;
 pub mod driver;
 pub mod log_details;
 mod metadata_v1;

@@ -67,6 +67,8 @@ pub enum TaskCall {
     RootCommand(CommandCall),
     /// Ask about a step of a build. Only schedulers send it, and the response is not a [`TaskResponse`].
     Build(crate::builds::BuildCall),
+    /// Read data that is being moved. Only schedulers send it, and the response is not a [`TaskResponse`].
+    Data(crate::data_transfer::DataCall),
 }
 
 /// The response to a [`TaskCall`].

@@ -113,7 +113,10 @@ async fn authorize_and_forward(
             }
             Err(reason) => TaskResponse::Rejected(reason),
         },
-        TaskCall::Build(_) | TaskCall::Observe(_) | TaskCall::RootCommand(_) => {
+        TaskCall::Build(_)
+        | TaskCall::Data(_)
+        | TaskCall::Observe(_)
+        | TaskCall::RootCommand(_) => {
             return Err(plain(400, "this call is reserved for schedulers\n"));
         }
     })
@@ -221,7 +224,10 @@ fn is_long_poll(call: &TaskCall) -> bool {
                 && call.input.is_none()
                 && call.signal.is_none()
         }
-        TaskCall::Build(_) | TaskCall::Observe(_) | TaskCall::RootCommand(_) => false,
+        TaskCall::Build(_)
+        | TaskCall::Data(_)
+        | TaskCall::Observe(_)
+        | TaskCall::RootCommand(_) => false,
     }
 }
 
@@ -339,7 +345,7 @@ pub async fn call_agent(
         TaskCall::Logs(query) => query.tasks.first().map_or("", |it| &it.task),
         TaskCall::Command(call) | TaskCall::RootCommand(call) => &call.task,
         TaskCall::Observe(call) => &call.task,
-        TaskCall::Build(_) => "",
+        TaskCall::Build(_) | TaskCall::Data(_) => "",
     };
     let location = find(app, task);
     let role = location.as_ref().map_or("(unknown)", |it| it.job.role());

@@ -77,6 +77,11 @@ impl CallHandler {
                 let bytes = self.host.serve_build(call).await;
                 return CallResponse { bytes, _permit };
             }
+            Ok(TaskCall::Data(call)) => {
+                let _permit = self.response_permits.acquire_arc().await;
+                let bytes = self.host.serve_data(call).await;
+                return CallResponse { bytes, _permit };
+            }
             Err(unknown) => {
                 let reason = format!("the task's agent received {unknown}");
                 (

@@ -33,13 +33,13 @@ fn transient(error: io::Error) -> io::Error {
 }
 
 impl BuildLink {
-    fn connect(&self) -> io::Result<LeaderConnection> {
+    pub(super) fn connect(&self) -> io::Result<LeaderConnection> {
         let leader = self.source.leader().ok_or(ErrorKind::NotConnected)?;
         let connection = self.source.connect(&leader).map_err(transient)?;
         Ok(LeaderConnection(leader, connection))
     }
 
-    fn call<T: DeserializeOwned>(
+    pub(super) fn call<T: DeserializeOwned>(
         &self,
         to: &mut LeaderConnection,
         action: BuildAction,

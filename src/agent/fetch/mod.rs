@@ -17,6 +17,7 @@ mod bundles;
 mod cache;
 #[cfg(test)]
 mod cache_tests;
+mod data;
 mod error;
 mod extract;
 #[cfg(test)]
@@ -35,5 +36,6 @@ pub(super) use builds::{BuildLink, LeaderConnection};
 pub use bundles::BundleSource;
 pub(super) use bundles::TaskFiles;
 pub(super) use cache::Cache;
+pub(super) use data::DataLink;
 pub(super) use sandbox::{FetchJob, RETRY_DELAY, fetch};
 pub(super) use unpacked::Unpacked;

@@ -17,7 +17,6 @@ use aurora_protocol::builds::{Location, StepResult};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -163,7 +162,7 @@ impl<'a> Steps<'a> {
         step_key: &str,
         key: &str,
     ) -> Result<Pointer, Unbuilt> {
-        let (builder, link, start) = (self.builder, self.link(key)?, clock::now());
+        let (builder, link, start) = (self.builder, self.builder.task.link(key)?, clock::now());
         let (mut excluded, mut transfers, mut answered_at) = (Vec::new(), 0, clock::now());
         loop {
             let (location, connection) = self.locate(&link, &excluded).await;
@@ -219,22 +218,6 @@ impl<'a> Steps<'a> {
                 .pause((clock::now().since(start) / 10).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX))
                 .await?;
         }
-    }
-
-    fn link(&self, key: &str) -> io::Result<BuildLink> {
-        let (shared, id) = (
-            self.builder.task.shared.clone(),
-            self.builder.task.id.clone(),
-        );
-        let source = shared.config.bundles.clone();
-        Ok(BuildLink {
-            source: source.ok_or_else(|| io::Error::other("build steps need a scheduler"))?,
-            task: id.to_string(),
-            key: key.to_owned(),
-            is_killed: Arc::new(move || {
-                shared.with(&id, |it| it.killed_at.is_some()) != Some(false)
-            }),
-        })
     }
 
     /// Asks the leader, and falls back on this host's own result. The connection comes with [`Location::Nowhere`].

@@ -1,13 +1,17 @@
 //! Opens the data directories of a task before it starts.
 
 use super::data_store::store::{self, OpenError};
+use super::data_store::transfer::Move;
 use super::local_task::{LocalTask, Prepared, report};
 use super::shared::Shared;
+use crate::fetch::DataLink;
 use aurora_base::backoff::Backoff;
+use aurora_base::sync::Mutex;
 use aurora_base::{clock, durable};
-use aurora_model::{IncomingStep, TaskId};
+use aurora_model::{Incoming, TaskId};
 use aurora_net::rt;
 use aurora_protocol::order::Order;
+use futures_lite::FutureExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,10 +34,7 @@ pub(super) fn restore_flag(shared: &Shared, task: &TaskId, directory: &Path) {
 
 /// Whether the task only replaces directories.
 pub(super) fn installs(order: &Order) -> bool {
-    order
-        .runtime
-        .incoming()
-        .is_some_and(|it| it.step == IncomingStep::Install)
+    order.runtime.incoming().is_some_and(Incoming::installs)
 }
 
 /// Waits until the task is the only user of its directories. Returns the outcome if it cannot start.
@@ -43,6 +44,13 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
     }
     let (started, mut delay, mut reported) = (clock::now(), Duration::ZERO, String::new());
     let order = Arc::new(order.clone());
+    if order
+        .runtime
+        .incoming()
+        .is_some_and(|it| it.source().is_some())
+    {
+        return Some(receive(task, &order).await);
+    }
     while task.killed_at().is_none() {
         let (shared, id, own) = (task.shared.clone(), task.id.clone(), order.clone());
         let directory = task.directory.path().to_owned();
@@ -52,6 +60,7 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
                 return shared.data.install(&own, &directory, &is_alive);
             }
             shared.data.make_room(&own, &is_alive);
+            shared.data.sync_copies(&own)?;
             shared.data.open(&own, &directory, &is_alive)?;
             // ORDER: before the executor starts. Without it, the scheduler may release the pin.
             durable::write(&directory, OPENED, b"").map_err(store::failed(&directory))?;
@@ -85,4 +94,38 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
         task.wait_or_woken(delay).await;
     }
     Some(Prepared::Killed)
+}
+
+/// Moves the order's directories to this host, and reports the progress.
+async fn receive(task: &LocalTask, order: &Arc<Order>) -> Prepared {
+    let latest = Arc::new(Mutex::new(Some("Reading the original.".to_owned())));
+    let (shared, own, progress) = (task.shared.clone(), order.clone(), latest.clone());
+    let (link, directory) = (task.link(""), task.directory.clone());
+    let work = rt::unblock(move || {
+        let work = Move {
+            store: &shared.data,
+            order: &own,
+            task_dir: directory.path(),
+            link: &DataLink::new(link?),
+            is_alive: &|it| shared.is_alive(it),
+            progress: &|it| *progress.lock() = Some(it),
+        };
+        work.run()
+    });
+    let started = clock::now();
+    let reporter = async {
+        loop {
+            let message = latest.lock().take();
+            if let Some(message) = message {
+                report(task, order, message).await;
+            }
+            // Each report is an entry in the log, and a task has a limited number of them.
+            rt::sleep(QUIET_WAIT.max(clock::now().since(started) / 30)).await;
+        }
+    };
+    match work.or(reporter).await {
+        Ok(summary) => Prepared::Finished(summary),
+        Err(_) if task.killed_at().is_some() => Prepared::Killed,
+        Err(error) => Prepared::Failed(error.to_string()),
+    }
 }

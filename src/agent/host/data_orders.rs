@@ -6,6 +6,7 @@ use super::host::TaskHost;
 use aurora_base::clock;
 use aurora_net::rt;
 use aurora_protocol::data::{DIRECTORIES_PER_REPORT, DataKey, DataOrder, DataReport};
+use aurora_protocol::data_transfer::DataCall;
 use std::path::Path;
 use std::time::Duration;
 
@@ -34,6 +35,12 @@ impl TaskHost {
                 vec![DataReport::Removed { key, error }]
             }
         }
+    }
+
+    /// Answers the host that data is being moved to.
+    pub(crate) async fn serve_data(&self, call: DataCall) -> Vec<u8> {
+        let shared = self.shared.clone();
+        rt::unblock(move || shared.data.serve(&call, &|it| shared.is_alive(it))).await
     }
 
     async fn survey_data(&self, marks: bool) -> Vec<DataReport> {

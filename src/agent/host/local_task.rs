@@ -3,6 +3,7 @@
 use super::data_store::{self, ORDER_TIMEOUT};
 use super::directory::{History, TaskDirectory, to_report};
 use super::shared::Shared;
+use crate::fetch::BuildLink;
 use async_channel::Receiver;
 use aurora_base::backoff::Backoff;
 use aurora_base::clock;
@@ -64,6 +65,20 @@ pub(super) struct LocalTask {
 }
 
 impl LocalTask {
+    /// Returns the link over which the task reads from other hosts.
+    pub(super) fn link(&self, key: &str) -> io::Result<BuildLink> {
+        let (shared, id) = (self.shared.clone(), self.id.clone());
+        let source = shared.config.bundles.clone();
+        Ok(BuildLink {
+            source: source.ok_or_else(|| io::Error::other("the task needs a scheduler"))?,
+            task: id.to_string(),
+            key: key.to_owned(),
+            is_killed: Arc::new(move || {
+                shared.with(&id, |it| it.killed_at.is_some()) != Some(false)
+            }),
+        })
+    }
+
     /// Returns when the scheduler requested the kill, if it has.
     pub(super) fn killed_at(&self) -> Option<Instant> {
         self.shared.with(&self.id, |entry| entry.killed_at)?

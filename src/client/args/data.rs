@@ -38,7 +38,7 @@ pub(crate) struct DataList {
     pub host: Vec<String>,
 }
 
-/// Pin a stopped instance to another host. Copy its directories there first.
+/// Copy the data of a stopped instance to another host, and pin the instance there.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "move", example = "aurora data move db/0 host2")]
 pub(crate) struct DataMove {
@@ -48,7 +48,7 @@ pub(crate) struct DataMove {
     /// the new host
     #[argh(positional, arg_name = "host")]
     pub host: String,
-    /// use the copy on this host even if it is older or has no identity
+    /// copy nothing, and use the copy on this host even if it is older or has no identity
     #[argh(switch)]
     pub accept: bool,
 }

@@ -1,6 +1,6 @@
 //! `aurora data`.
 
-use crate::args::{DataList, DataMove, DataRemove};
+use crate::args::{DataList, DataRemove};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::{ClusterJob, PartialKey};
@@ -11,7 +11,7 @@ use crate::session::Session;
 use crate::transport::scheduler::Retry;
 use aurora_base::{clock, format, terminal};
 use aurora_model::JobKey;
-use aurora_thrift::api::{DataCopy, DataStatus, DataUsage, ListData, MoveData, RemoveData};
+use aurora_thrift::api::{DataCopy, DataStatus, DataUsage, ListData, RemoveData};
 use aurora_thrift::service::Request;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -22,7 +22,7 @@ use std::time::Duration;
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-fn text(value: &Option<String>) -> &str {
+pub(super) fn text(value: &Option<String>) -> &str {
     value.as_deref().unwrap_or_default()
 }
 
@@ -173,15 +173,15 @@ pub(crate) fn list(session: &mut Session<'_, '_>, args: &DataList) -> Outcome {
 }
 
 /// The directories selected by a command.
-struct Selection<'a> {
-    key: ClusterJob,
+pub(super) struct Selection<'a> {
+    pub(super) key: ClusterJob,
     instance: Option<i32>,
     name: Option<&'a String>,
 }
 
 impl<'a> Selection<'a> {
     /// Resolves a short name among the jobs with data, which may no longer exist as jobs.
-    fn resolve(
+    pub(super) fn resolve(
         session: &mut Session<'_, '_>,
         target: &InstanceName,
         name: Option<&'a String>,
@@ -331,35 +331,4 @@ fn wait_for_removal(
         }
         time.sleep(POLL_INTERVAL);
     }
-}
-
-/// Pins an instance to another host.
-pub(crate) fn move_to(session: &mut Session<'_, '_>, args: &DataMove) -> Outcome {
-    let (Selection { key, .. }, found) = Selection::resolve(session, &args.target, None)?;
-    let (instance, old, new) = (found[0].instance, text(&found[0].host), &args.host);
-    if found.iter().any(|it| it.instance != instance) {
-        return Err(CommandError::parameter(format!(
-            "Several instances of {key} have data. Specify one, such as {key}/{instance}"
-        )));
-    }
-    let request = Request::MoveData(Box::new(MoveData {
-        job: Some(convert::job_key(&key.job)),
-        instance,
-        host: Some(new.clone()),
-        accept: args.accept.then_some(true),
-    }));
-    let heading = (Exit::Api, "Cannot move the data:");
-    session.call_ok(&key.cluster, &request, Retry::Always, heading)?;
-    let ctx = &mut *session.ctx;
-    ctx.report("job", key.to_string());
-    ctx.report("instance", instance);
-    ctx.report("host", new.as_str());
-    ctx.report("previous_host", old);
-    ctx.print(&format!("{key}/{instance} is pinned to {new}."));
-    if old != new {
-        ctx.print(&format!(
-            "No files were copied or deleted. Keep the copy on {old} until the job runs on {new} with its data."
-        ));
-    }
-    Ok(Exit::Ok)
 }

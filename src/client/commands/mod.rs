@@ -8,6 +8,7 @@ mod copy;
 mod create;
 mod cron;
 mod data;
+mod data_move;
 mod data_restore;
 mod deploy;
 mod diff;
@@ -77,7 +78,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
         },
         Noun::Data(data) => match &data.verb {
             DataVerb::List(args) => data::list(session, args),
-            DataVerb::Move(args) => data::move_to(session, args),
+            DataVerb::Move(args) => data_move::run(session, args),
             DataVerb::Restore(args) => data_restore::restore(session, args),
             DataVerb::Remove(args) => data::remove(session, args),
         },

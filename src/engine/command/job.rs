@@ -65,6 +65,12 @@ pub enum TemporaryKind {
     AwaitBuild(JobKey),
     /// Fill or install new data directories.
     Incoming(super::IncomingTask),
+    /// Copy the data of an instance to another host.
+    Move {
+        job: JobKey,
+        instance: InstanceId,
+        host: String,
+    },
     /// Host one command.
     Run {
         /// The job whose current version the task gets.

@@ -139,7 +139,7 @@ fn is_waiting(step: &Step<'_>, pin: &DataPin, agent: &AgentId) -> bool {
     })
 }
 
-fn moved(old: &DataPin, agent: &AgentId, host: &str) -> DataPin {
+pub(super) fn moved(old: &DataPin, agent: &AgentId, host: &str) -> DataPin {
     let mut pin = old.clone();
     (pin.agent, pin.host) = (agent.clone(), host.to_owned());
     if old.agent != *agent {
@@ -186,13 +186,30 @@ pub(crate) fn check_one_per_host(
     Ok(())
 }
 
-fn move_to(
+/// Moves a pin without copying anything.
+pub(super) fn move_to(
     step: &mut Step<'_>,
     job: &JobKey,
     instance: InstanceId,
     host: &str,
     accept: bool,
 ) -> Result<Reply, Reply> {
+    let (pin, is_waiting) = plan_move(step, job, instance, host, accept)?;
+    store(step, pin);
+    if is_waiting {
+        return restart_shards(step, job, &BTreeSet::from([instance]), "aurora data move");
+    }
+    Ok(Reply::ok())
+}
+
+/// Checks a move. Returns the new pin, and whether a task waits for it.
+pub(super) fn plan_move(
+    step: &Step<'_>,
+    job: &JobKey,
+    instance: InstanceId,
+    host: &str,
+    accept: bool,
+) -> Result<(DataPin, bool), Reply> {
     check_not_updating(step, job)?;
     let old = step.tables.data().get(job, instance);
     let old = old.ok_or_else(|| not_found(job))?;
@@ -244,9 +261,5 @@ fn move_to(
             pin.opener = None;
         }
     }
-    store(step, pin);
-    if is_waiting {
-        return restart_shards(step, job, &BTreeSet::from([instance]), "aurora data move");
-    }
-    Ok(Reply::ok())
+    Ok((pin, is_waiting))
 }

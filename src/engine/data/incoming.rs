@@ -10,7 +10,9 @@ use crate::jobs::per_host::Connections;
 use crate::step::Step;
 use crate::tasks::temporary::{connected, first_suitable};
 use aurora_domain::placement::AgentHost;
-use aurora_model::{DataClaim, Incoming, IncomingStep, JobKey, ScheduledTask, TaskConfig};
+use aurora_model::{
+    DataClaim, Incoming, IncomingStep, InstanceId, JobKey, ScheduledTask, TaskConfig,
+};
 use aurora_storage::{DataPin, DataState, Reply, Tables};
 use std::collections::BTreeMap;
 
@@ -116,10 +118,7 @@ pub(crate) fn is_installing(tables: &Tables, config: &TaskConfig, instance: Inst
 }
 
 pub(crate) fn installation(task: &ScheduledTask) -> Option<&Incoming> {
-    task.config
-        .runtime
-        .incoming()
-        .filter(|it| it.step == IncomingStep::Install)
+    task.config.runtime.incoming().filter(|it| it.installs())
 }
 
 /// Pins the directories that a finished task has installed.
@@ -132,6 +131,12 @@ pub(crate) fn follow_finished(step: &mut Step<'_>, task: &ScheduledTask) {
     ) else {
         return;
     };
+    if incoming.source().is_some() {
+        if let Some(old) = step.tables.data().get(&job, task.instance).cloned() {
+            super::moves::finish(step, &old, &incoming.filled, agent, host);
+        }
+        return;
+    }
     let mut pin = DataPin {
         job,
         instance: task.instance,

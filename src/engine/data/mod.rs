@@ -13,6 +13,7 @@
 pub(crate) mod backups;
 mod commands;
 pub(crate) mod incoming;
+pub(crate) mod moves;
 mod placement;
 mod reports;
 pub(crate) mod survey;

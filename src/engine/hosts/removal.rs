@@ -100,9 +100,9 @@ fn list_pins(pins: &[Arc<DataPin>]) -> String {
 
 fn pinned_data(host: &str, pins: &[Arc<DataPin>]) -> String {
     format!(
-        "Data is pinned to {host}:\n{}\nTo keep it, stop the job, copy or restore its directories to another host, \
-         and run 'aurora data move JOB/INSTANCE HOST'. To start these instances elsewhere with empty directories, \
-         repeat this command with --forget-data.",
+        "Data is pinned to {host}:\n{}\nTo keep it, stop the job and run 'aurora data move JOB/INSTANCE HOST' while \
+         this host is connected, or else 'aurora data restore'. To start these instances elsewhere with empty \
+         directories, repeat this command with --forget-data.",
         list_pins(pins)
     )
 }

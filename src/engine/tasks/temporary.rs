@@ -68,6 +68,11 @@ pub(crate) fn run(step: &mut Step<'_>, command: &TemporaryCommand) -> Result<Rep
             let host = incoming::place(step, &connections, task, &config)?;
             launch(step, &config, task.instance, host, reason())?;
         }
+        TemporaryKind::Move {
+            job,
+            instance,
+            host,
+        } => return data::moves::start(step, key, (job, *instance), host, reason()),
         TemporaryKind::Run { job, instance } => {
             let record = step.tables.job_record(job);
             let missing = || Reply::invalid(format!("Job {job} does not exist."));
@@ -118,6 +123,8 @@ pub(crate) fn must_wait(step: &Step<'_>, command: &Command, reply: &Reply) -> bo
     let chooses_hosts = match &command.kind {
         TemporaryKind::Build(_) => true,
         TemporaryKind::Incoming(task) => task.host.is_none(),
+        // The pin must not move alone because the source is about to reconnect.
+        TemporaryKind::Move { .. } => step.tables.job(&command.key).is_none(),
         _ => false,
     };
     (chooses_hosts || reply.code != ReplyCode::Ok)

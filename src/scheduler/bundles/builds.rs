@@ -1,4 +1,4 @@
-//! Lets one host run each step of a build, and relays the result to the others.
+//! Lets one host run each step of a build, and relays the result to the others. Also relays data that is moved.
 //!
 //! The agents are the only record, so a failover loses nothing, and a host that stays away no longer counts.
 
@@ -12,6 +12,7 @@ use aurora_protocol::builds::{
     BuildAction, BuildCall, BuildQuery, BuildRequest, Location, StepState,
 };
 use aurora_protocol::bundles::{Request, decode, encode};
+use aurora_protocol::data_transfer::{DataCall, DataQuery};
 use aurora_protocol::task_calls::TaskCall;
 use futures_lite::future::Boxed;
 use std::collections::BTreeMap;
@@ -69,6 +70,13 @@ impl BuildRelay {
                         .locate(link, &call(BuildQuery::State { age_ms }), &excluded)
                         .await;
                 }
+                BuildAction::Data(query) => {
+                    let call = self.data_call(&request.task, query);
+                    let (source, call) =
+                        call.ok_or_else(|| io::Error::other("the task moves no data"))?;
+                    link.send(&(self.call)(source, call.encode(), READ_TIMEOUT).await?)
+                        .await?;
+                }
                 BuildAction::Read(agent, query) => {
                     let chunk = (self.call)(
                         AgentId::new(&agent),
@@ -91,6 +99,21 @@ impl BuildRelay {
         let task = tables.task(&TaskId::new(task))?;
         let is_own = task.status.is_active() && tables.keys().permits(task.agent.as_ref()?, proven);
         (is_own && self.scheduler.is_ready()).then(|| task.job().role().to_owned())
+    }
+
+    /// Returns the source of a move and the call to it. A task can read only the instance that it moves.
+    fn data_call(&self, task: &str, query: DataQuery) -> Option<(AgentId, TaskCall)> {
+        let tables = self.scheduler.tables();
+        let task = tables.task(&TaskId::new(task))?;
+        let (key, runtime) = (task.job(), &task.config.runtime);
+        let incoming = runtime.incoming()?;
+        let call = DataCall {
+            job: [key.role(), key.environment(), runtime.incoming_owner()?].map(str::to_owned),
+            instance: task.instance,
+            names: incoming.filled.clone(),
+            query,
+        };
+        Some((incoming.source()?.clone(), TaskCall::Data(call)))
     }
 
     async fn locate(&self, link: &mut Link, call: &[u8], excluded: &[String]) -> io::Result<()> {

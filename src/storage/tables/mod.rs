@@ -470,6 +470,22 @@ impl Tables {
         own.flat_map(|it| self.tasks_of_job(it))
     }
 
+    /// Returns the tasks that move the data of an instance, including those that have ended.
+    pub fn moves_of<'a>(
+        &'a self,
+        job: &'a JobKey,
+        instance: InstanceId,
+    ) -> impl Iterator<Item = &'a Arc<ScheduledTask>> {
+        self.temporary_tasks_of(job).filter(move |task| {
+            task.instance == instance
+                && task
+                    .config
+                    .runtime
+                    .incoming()
+                    .is_some_and(|it| it.source().is_some())
+        })
+    }
+
     /// Returns the keys of the runs and other jobs whose tasks are using a job's data.
     pub fn data_users(&self, job: &JobKey) -> Vec<&JobKey> {
         if self.data().of_job(job).next().is_none() {

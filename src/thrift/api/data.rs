@@ -68,5 +68,7 @@ thrift_struct! {
         2 instance "instance": plain i32,
         3 host "host": opt String,
         4 accept "accept": opt bool,
+        // Whether to return the task that copies the data, instead of waiting for it.
+        5 follows_task "followsTask": opt bool,
     }
 }

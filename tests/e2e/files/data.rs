@@ -22,7 +22,7 @@ jobs = [Job(cluster='local', role='ROLE', environment='prod', name='db', service
                       resources=Resources(cpu=0.1, ram=32*MB, disk=16*MB)))]
 ";
 
-struct Agent(Child);
+pub(super) struct Agent(Child);
 
 impl Drop for Agent {
     fn drop(&mut self) {
@@ -31,13 +31,13 @@ impl Drop for Agent {
     }
 }
 
-struct Cluster {
-    world: World,
+pub(super) struct Cluster {
+    pub(super) world: World,
     key: String,
 }
 
 impl Cluster {
-    fn start(name: &str) -> Self {
+    pub(super) fn start(name: &str) -> Self {
         let mut world = World::new(name);
         world.flags = vec!["-flapping_task_threshold=1ms".to_owned()];
         fs::write(world.path("db.aurora"), JOB.replace("ROLE", &role())).unwrap();
@@ -47,7 +47,7 @@ impl Cluster {
         Self { world, key }
     }
 
-    fn agent(&self, host: &str) -> Agent {
+    pub(super) fn agent(&self, host: &str) -> Agent {
         let replaced = ["-hostname=", "-observer_port=", "-work_dir="];
         let mut args = self.world.agent_args();
         args.retain(|arg| !replaced.iter().any(|flag| arg.starts_with(flag)));
@@ -69,13 +69,13 @@ impl Cluster {
         (output.status.success(), text(&output))
     }
 
-    fn run(&self, line: &str) -> String {
+    pub(super) fn run(&self, line: &str) -> String {
         let (is_ok, output) = self.command(line);
         assert!(is_ok, "{line}: {output}");
         output
     }
 
-    fn fails(&self, line: &str, expected: &str) {
+    pub(super) fn fails(&self, line: &str, expected: &str) {
         let (is_ok, output) = self.command(line);
         assert!(!is_ok && output.contains(expected), "{line}: {output}");
     }
@@ -98,16 +98,29 @@ impl Cluster {
         );
     }
 
-    fn list(&self) -> Value {
+    pub(super) fn list(&self) -> Value {
         serde_json::from_str(&self.run("data list db --json")).unwrap()
     }
 
-    fn directory(&self, host: &str) -> PathBuf {
+    /// Moves only the pin, by disconnecting its host meanwhile.
+    fn move_pin(&self, source: Agent, from: &str, to: &str) -> Agent {
+        drop(source);
+        wait("the disconnect", || {
+            self.list()[0]["host_connected"] == false
+        });
+        assert!(
+            self.run(&format!("data move db {to}"))
+                .contains("Only the pin has moved")
+        );
+        self.agent(from)
+    }
+
+    pub(super) fn directory(&self, host: &str) -> PathBuf {
         let below = format!("{host}-data/{}/prod/db/0/pg", role());
         self.world.path(&below)
     }
 
-    fn wait_for_starts(&self, host: &str, count: usize) {
+    pub(super) fn wait_for_starts(&self, host: &str, count: usize) {
         let directory = self.directory(host);
         wait(&format!("start {count} on {host}"), || {
             let starts = fs::read_to_string(directory.join("starts")).unwrap_or_default();
@@ -121,7 +134,7 @@ impl Cluster {
 #[test]
 fn data_stays_on_its_host_until_it_is_moved_or_removed() {
     let cluster = Cluster::start("data-life");
-    let _one = cluster.agent("one");
+    let one = cluster.agent("one");
     cluster.run("job create KEY FILE");
     cluster.wait_for_starts("one", 1);
     let directory = cluster.directory("one");
@@ -147,7 +160,7 @@ fn data_stays_on_its_host_until_it_is_moved_or_removed() {
     // The pin was moved before the data was copied, so the task waits for the directory.
     cluster.run("job killall KEY");
     assert_eq!(cluster.list()[0]["state"], "IDLE");
-    cluster.run("data move db two");
+    let _one = cluster.move_pin(one, "one", "two");
     cluster.run("job create KEY FILE");
     cluster.wait_for_status("Data 'pg' is missing on host two");
     let (from, to) = (cluster.world.path("one-data"), cluster.world.path("copy"));
@@ -158,7 +171,7 @@ fn data_stays_on_its_host_until_it_is_moved_or_removed() {
 
     // The first host still has the older copy.
     cluster.run("job killall KEY");
-    cluster.run("data move db one");
+    let two = cluster.move_pin(two, "two", "one");
     wait("the fault", || {
         cluster
             .run("data list")
@@ -171,7 +184,7 @@ fn data_stays_on_its_host_until_it_is_moved_or_removed() {
     cluster.run("data move --accept db one");
     cluster.wait_for_starts("one", 3);
     cluster.run("job killall KEY");
-    cluster.run("data move db two");
+    cluster.run("data move --accept db two");
     cluster.fails("data remove db", "--yes");
     drop(two);
     wait("the disconnect", || {
@@ -359,7 +372,7 @@ Service(name='web', command='sleep 60', data=Data('d'))]";
 #[test]
 fn copy_from_the_last_run_is_outdated_and_is_not_adopted_later() {
     let cluster = Cluster::start("data-live-copy");
-    let _one = cluster.agent("one");
+    let one = cluster.agent("one");
     cluster.run("job create KEY FILE");
     cluster.wait_for_starts("one", 1);
     let (from, to) = (
@@ -382,7 +395,7 @@ fn copy_from_the_last_run_is_outdated_and_is_not_adopted_later() {
             .unwrap()
             .contains("\"is_superseded\":true")
     });
-    cluster.run("data move db two");
+    let _one = cluster.move_pin(one, "one", "two");
     cluster.run("job create KEY FILE");
     cluster.wait_for_status("older copy (generation 1 instead of 2)");
     cluster.run("job killall KEY");

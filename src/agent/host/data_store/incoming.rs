@@ -12,6 +12,7 @@ use aurora_executor::confined::remove_tree;
 use aurora_executor::os::proc;
 use aurora_model::{DataDirectory, Incoming};
 use aurora_protocol::order::Order;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -50,7 +51,11 @@ fn set_aside(path: &Path, name: &str, user: &mut LastUser) -> io::Result<()> {
         return remove_tree(path);
     }
     let now = jiff::Timestamp::from_millisecond(clock::wall().as_ms()).unwrap_or_default();
-    let name = format!("{name}.before-{}", now.strftime("%Y%m%d-%H%M%S"));
+    let name = format!(
+        "{name}{}{}",
+        Incoming::REPLACED_INFIX,
+        now.strftime("%Y%m%d-%H%M%S")
+    );
     let kept = path.with_file_name(super::store::escape(&name));
     fs::rename(path, &kept)?;
     let mut record = stamp::write(
@@ -64,7 +69,58 @@ fn set_aside(path: &Path, name: &str, user: &mut LastUser) -> io::Result<()> {
     Ok(())
 }
 
+/// Syncs the file system of a directory.
+fn sync(path: &Path) -> Result<(), OpenError> {
+    match File::open(path) {
+        // NFS may deny root any access. It writes a file back when that is closed.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+        opened => opened
+            .and_then(|it| Ok(rustix::fs::syncfs(it)?))
+            .map_err(failed(path)),
+    }
+}
+
+/// A complete directory that is to become the current one.
+pub(super) struct Arrival<'a> {
+    pub(super) name: &'a String,
+    pub(super) stamp: Option<stamp::Stamp>,
+    /// Otherwise it is already in place.
+    pub(super) is_staged: bool,
+}
+
 impl DataStore {
+    /// Syncs those directories of an order that someone may have copied here since their last use. Their original is
+    /// likely to be deleted once the task runs.
+    pub(in crate::host) fn sync_copies(&self, order: &Order) -> Result<(), OpenError> {
+        for directory in order
+            .runtime
+            .data
+            .iter()
+            .filter(|it| !order.runtime.is_incoming(it))
+        {
+            let (instance, name) = (parent_of(&self.root, order, directory), &directory.name);
+            self.check_parents(&instance)?;
+            let path = directory_path(&instance, name)?;
+            let last = LastUser::read(&instance).map_err(failed(&instance))?;
+            let record = last.as_ref().and_then(|it| it.records.get(name));
+            let (found, claim) = (
+                stamp::read(&path, record),
+                order.data_claims.get(name).copied().unwrap_or_default(),
+            );
+            // A move skips generations.
+            let is_moved = found.is_none_or(|(_, it)| claim.issued.saturating_sub(it) > 1);
+            let is_copy =
+                is_moved || claim.is_accepted || record.is_none_or(|it| it.is_copied(&path));
+            if is_copy
+                && claim.mismatch(found).is_none()
+                && metadata(&path)?.is_some_and(|it| it.is_dir())
+            {
+                sync(&path)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Creates a new directory for a task, unless an earlier task has.
     pub(super) fn open_incoming(
         &self,
@@ -127,59 +183,101 @@ impl DataStore {
             [&order.role, &order.environment, owner],
             order.instance,
         );
-        self.check_parents(&instance)?;
-        let staging = instance.join(directory_name(incoming));
-        // DURABILITY: before any rename. It may take long, so the lock is not held yet.
-        File::open(&instance)
-            .and_then(|it| Ok(rustix::fs::syncfs(it)?))
-            .map_err(failed(&instance))?;
-        let guard = self.pause();
-        let last = LastUser::read(&instance).map_err(failed(&instance))?;
+        let found = self.stamps(&instance, &incoming.filled)?;
+        let arrivals = Vec::from_iter(incoming.identities().map(|(name, id)| {
+            let stamp = Some((id, Incoming::GENERATION));
+            Arrival {
+                name,
+                stamp,
+                is_staged: found.get(name) != Some(&stamp),
+            }
+        }));
+        self.replace(order, task_dir, &instance, &arrivals, is_alive)?;
+        parents::close(&instance, order, false).map_err(failed(&instance))?;
+        self.discard_incoming(&instance, is_alive, |_| true);
+        Ok(())
+    }
+
+    /// Returns the directories that exist, with their identity and generation.
+    pub(super) fn stamps(
+        &self,
+        instance: &Path,
+        names: &[String],
+    ) -> Result<BTreeMap<String, Option<stamp::Stamp>>, OpenError> {
+        self.check_parents(instance)?;
+        let last = LastUser::read(instance).map_err(failed(instance))?;
+        let mut found = BTreeMap::new();
+        for name in names {
+            let path = directory_path(instance, name)?;
+            let record = last.as_ref().and_then(|it| it.records.get(name));
+            if metadata(&path)?.is_some() && record.is_none_or(|it| !it.is_unmounted(&path)) {
+                found.insert(name.clone(), stamp::read(&path, record));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Makes directories durable and current, and keeps those that they replace.
+    pub(super) fn replace(
+        &self,
+        order: &Order,
+        task_dir: &Path,
+        instance: &Path,
+        arrivals: &[Arrival<'_>],
+        is_alive: IsAlive<'_>,
+    ) -> Result<(), OpenError> {
+        let staging = instance.join(directory_name(
+            order.runtime.incoming().expect("the task installs"),
+        ));
+        let mut paths = Vec::new();
+        for arrival in arrivals {
+            let (new, path) = (
+                directory_path(&staging, arrival.name)?,
+                directory_path(instance, arrival.name)?,
+            );
+            if arrival.is_staged {
+                metadata(&new)?.ok_or_else(|| unusable(instance, INTERRUPTED))?;
+                check_replaceable(&path)?;
+            }
+            // DURABILITY: before any rename. It may take long, so the lock is not held yet.
+            sync(if arrival.is_staged { &staging } else { &path })?;
+            paths.push([new, path]);
+        }
+        let _guard = self.pause();
+        let last = LastUser::read(instance).map_err(failed(instance))?;
+        let earlier = last.as_ref().filter(|it| it.task != order.task);
+        LastUser::check_gone(earlier, paths.as_flattened(), is_alive, None)?;
         let mut user = LastUser::of(order, task_dir);
-        if let Some(last) = last.clone() {
+        if let Some(last) = last {
             (user.names, user.records) = (last.names, last.records);
         }
-        let mut pending = Vec::new();
-        for (name, id) in incoming.identities() {
-            let (new, path) = (
-                directory_path(&staging, name)?,
-                directory_path(&instance, name)?,
-            );
-            let is_done =
-                stamp::read(&path, user.records.get(name)) == Some((id, Incoming::GENERATION));
-            if !is_done && metadata(&new)?.is_none() {
-                return Err(unusable(&instance, INTERRUPTED));
-            }
-            check_replaceable(&path)?;
-            let earlier = last.as_ref().filter(|it| it.task != order.task);
-            LastUser::check_gone(earlier, &[path.clone(), new.clone()], is_alive, None)?;
-            pending.push((name, id, (!is_done).then_some(new), path));
-        }
-        let replace = || {
-            for (name, id, new, path) in pending {
-                if let Some(new) = new {
-                    stamp::write(&new, id, Incoming::GENERATION, None)?;
+        let mut replace = || {
+            for (arrival, [new, path]) in arrivals.iter().zip(&paths) {
+                let name = arrival.name;
+                let mark = |at| {
+                    arrival
+                        .stamp
+                        .map(|(id, generation)| stamp::write(at, id, generation, None))
+                };
+                if arrival.is_staged {
+                    mark(new).transpose()?;
                     if path.exists() {
-                        set_aside(&path, name, &mut user)?;
+                        set_aside(path, name, &mut user)?;
                     }
-                    fs::rename(new, &path)?;
+                    fs::rename(new, path)?;
                 }
-                user.records.insert(
-                    name.clone(),
-                    stamp::write(&path, id, Incoming::GENERATION, None)?,
-                );
+                match mark(path).transpose()? {
+                    Some(record) => user.records.insert(name.clone(), record),
+                    None => user.records.remove(name),
+                };
                 if !user.names.contains(name) {
                     user.names.push(name.clone());
                 }
             }
-            parents::close(&instance, order, false)?;
             // Also syncs the renames.
-            user.write(&instance)
+            user.write(instance)
         };
-        replace().map_err(failed(&instance))?;
-        drop(guard);
-        self.discard_incoming(&instance, is_alive, |_| true);
-        Ok(())
+        replace().map_err(failed(instance))
     }
 
     /// Deletes what earlier attempts have left, so that it does not fill the disk for an order's new directories.
@@ -207,7 +305,7 @@ impl DataStore {
         }
     }
 
-    fn discard_incoming(
+    pub(super) fn discard_incoming(
         &self,
         instance: &Path,
         is_alive: IsAlive<'_>,

@@ -21,6 +21,7 @@ mod stamp;
 pub(super) mod store;
 #[cfg(test)]
 mod tests;
+pub(super) mod transfer;
 mod users;
 
 pub(super) use store::DataStore;

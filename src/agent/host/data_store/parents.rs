@@ -7,6 +7,7 @@ use super::users::LastUser;
 use aurora_executor::confined::acl::Access;
 use aurora_executor::confined::transfer_ownership;
 use aurora_executor::isolation::IdRange;
+use aurora_protocol::data_transfer::Barrier;
 use aurora_protocol::order::Order;
 use nix::unistd::{Uid, User};
 use std::fs::{self, File, Permissions};
@@ -36,6 +37,23 @@ pub(super) fn close(instance: &Path, order: &Order, has_image_user: bool) -> io:
     }
     // Some programs open the parent of their directory, to sync it.
     barrier::admit(instance, user.uid, user.gid, Access::Read)
+}
+
+pub(super) fn barrier_of(instance: &Path) -> Barrier {
+    match instance.metadata().map(|it| it.mode() & 0o777) {
+        // An unprivileged agent uses that mode for all data.
+        Ok(SEALED_MODE) if Uid::effective().is_root() => Barrier::Sealed,
+        Ok(0o710) => Barrier::Nobody,
+        _ => Barrier::Role,
+    }
+}
+
+/// Closes the directory of an instance as it is closed on the host that its data comes from.
+pub(super) fn close_like(instance: &Path, order: &Order, original: Barrier) -> io::Result<()> {
+    if original == Barrier::Nobody && !is_sealed(instance)? {
+        return barrier::admit_nobody(instance);
+    }
+    close(instance, order, original == Barrier::Sealed)
 }
 
 fn has_id_range(order: &Order) -> bool {

@@ -19,6 +19,9 @@ use std::path::Path;
 /// `mkfs` creates it at the root of a file system, and `fsck` creates it again when it is needed.
 pub(super) const LOST_AND_FOUND: &str = "lost+found";
 
+/// An identity and a generation.
+pub(super) type Stamp = (u64, u64);
+
 /// The state of a directory when a task last opened it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
@@ -100,6 +103,13 @@ pub(super) fn is_empty(path: &Path) -> bool {
 }
 
 impl Record {
+    /// Whether the directory is a copy of the one that this was written for.
+    pub(super) fn is_copied(&self, path: &Path) -> bool {
+        self.parent != parent_inode(path)
+            || self.was_mounted != is_mounted(path)
+            || self.anchor.is_some_and(|it| it.inode != inode(path))
+    }
+
     /// Whether only the empty mount point of this directory is left.
     pub(super) fn is_unmounted(&self, path: &Path) -> bool {
         self.was_mounted && !is_mounted(path) && is_empty(path)
