@@ -251,7 +251,7 @@ Tasks on this host keep running, and a reinstalled agent recovers them. To stop 
 everything except the job data in /var/lib/aurora/data:
 
     sudo sh /var/lib/aurora/agent/end-tasks &&
-        sudo sh /var/lib/aurora/agent/delete-state /var/lib/aurora/agent /var/lib/aurora/scheduler /var/log/aurora /var/log/thermos /etc/aurora/joined /etc/aurora/agent.d /etc/aurora/scheduler.d
+        sudo sh /var/lib/aurora/agent/delete-state /var/lib/aurora/agent /var/lib/aurora/scheduler /var/lib/aurora/restore /var/log/aurora /var/log/thermos /etc/aurora/joined /etc/aurora/agent.d /etc/aurora/scheduler.d
 
 END
         users=$(ls /var/lib/aurora/agent/lingering 2>/dev/null | paste -sd ' ')
@@ -395,6 +395,11 @@ fi
 
 %changelog
 * Wed Dec 30 2026 The Aurora developers <aurora@aurora.invalid> - 0.7.0-1
+- Backups with restic: Data(backup=Backup(...)) and aurora data restore for data; aurora backup setup and backup
+  restore --from for the cluster
+- aurora data move copies, verifies and syncs the data
+- A scheduler that returns after a restore stands down. A trial copy of a running cluster needs backup restore
+  --rehearse
 - Other users of a host can no longer reach a job's sandboxes, logs, builds or data, whatever modes the job or an
   archive sets. The upgrade closes existing directories; a program that read them as another user needs a bind mount
 - The ports of aurora run, and a job's targets during runs and builds, are closed to other machines

@@ -161,10 +161,15 @@ def shop_and_cluster_are_backed_up_to_s3_under_writes(cluster):
     with load(cluster):
         saved = set(cluster.orders)
         back_up(cluster, "db-backup-pg", start=lambda: tutorial.shop(cluster, commands))
-        cluster.follower().run(with_password(f"aurora backup setup {s3(cluster, 'cluster')}"))
+        cluster.follower().run(with_password(cluster_command(cluster, "backup setup")))
     assert set(cluster.tasks("db", "RUNNING")) == database
     assert " ago" in tutorial.shop(cluster, "aurora data list db")
     cluster.orders = saved
+
+
+def cluster_command(cluster, text):
+    command = documented("packaging/manual/backup.md", text).strip().removeprefix("sudo ")
+    return command.replace("s3:s3.example.com/cluster", s3(cluster, "cluster"))
 
 
 def with_password(command, password="cluster-password"):
@@ -180,7 +185,7 @@ def every_host_is_lost_and_a_new_one_takes_over(cluster):
     shutil.copy(CONDA / "restic", host.path("/usr/bin"))
     host.boot()
     host.run("apt install /srv/packages/current/*.deb; useradd -m -u 2001 shop; useradd -m -u 2002 dba")
-    restore = f"aurora backup restore --yes --from {s3(cluster, 'cluster')}"
+    restore = cluster_command(cluster, "--from") + " --yes"
     assert "password does not open" in host.attempt(with_password(restore, "wrong")).stderr
     host.run(with_password(restore))
     stored = wait_for("the orders", lambda: tutorial.get(host, "/orders"))

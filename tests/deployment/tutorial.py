@@ -271,7 +271,7 @@ def orders_survive_a_restore(cluster):
         assert client.attempt("aurora backup save stolen", "shop").returncode != 0
         client.run(documented("packaging/manual/backup.md", "backup save"))
         operations.replace_scheduler_disks(cluster)
-        client.run(documented("packaging/manual/backup.md", "backup restore").strip() + " --yes")
+        client.run(documented("packaging/manual/backup.md", "restore cluster").strip() + " --yes")
         cluster.wait_for_members()
     # A restart empties an agent's cache, so the files can only come from the backup.
     for host in cluster.hosts:

@@ -147,7 +147,18 @@ pub(crate) fn notes(tables: &Tables) -> Vec<Finding> {
             );
         }
     }
-    notes.into_values().collect()
+    let mut notes = Vec::from_iter(notes.into_values());
+    if !jobs.0.is_empty() && tables.cluster_backup().settings.is_none() {
+        let summary = "data has backups, but the cluster with their passwords has no repository";
+        let remedy = "Run 'sudo aurora backup setup REPOSITORY'.".to_owned();
+        notes.push(Finding::new(
+            ProblemKind::ClusterBackup,
+            Subject::Cluster,
+            summary,
+            remedy,
+        ));
+    }
+    notes
 }
 
 #[cfg(test)]

@@ -12,7 +12,8 @@ pub fn cron_instances(tables: &Tables, job: &JobConfiguration) -> Vec<InstanceId
     let Some((owner, name)) = job.task.runtime.backed_up() else {
         return (0..job.instance_count).collect();
     };
-    let Some(owner) = job.key.sibling(owner) else {
+    // A rehearsal has the real secrets, and must not add copies to the original's repository.
+    let Some(owner) = job.key.sibling(owner).filter(|_| !tables.is_rehearsal()) else {
         return Vec::new();
     };
     let needs_task = job.task.runtime.backup.iter().any(|it| it.dump.is_some());

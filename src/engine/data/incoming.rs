@@ -31,11 +31,7 @@ pub(crate) fn place<'c>(
     let owner = owner_of(config).filter(|_| !config.runtime.data.is_empty());
     let owner =
         owner.ok_or_else(|| Reply::invalid(format!("Job {} has no data.", task.config.job)))?;
-    let failed = |reason: String| {
-        Reply::invalid(format!(
-            "Cannot place the data of {owner}/{instance}: {reason}."
-        ))
-    };
+    let failed = |reason: String| rejection(&owner, instance, &reason);
     let pin = tables.data().get(&owner, instance);
     let pinned = pin.and_then(|pin| pinned_among(pin, tables, |it| connections.get(it)));
     let mut hosts = Vec::from_iter(connected(connections));
@@ -50,22 +46,52 @@ pub(crate) fn place<'c>(
     } else if let Some(pinned) = pinned {
         hosts = vec![pinned];
     }
-    hosts.sort_by_key(|host| {
-        (
-            tables
-                .data()
-                .of_job(&owner)
-                .filter(|it| it.agent == host.agent)
-                .count(),
-            &host.host,
-        )
-    });
-    let host = first_suitable(hosts, &task.config, config).map_err(failed)?;
+    hosts.sort_by_key(|it| (pins_on(tables, &owner, it), &it.host));
+    let host = first_for_data(hosts, &task.config, config).map_err(failed)?;
     check_one_per_host(tables, &owner, instance, &host.agent, &host.host)?;
-    let Some(pin) = pin else {
-        return Ok(host);
-    };
-    let is_moved = pin.agent != host.agent && *host.host != pin.host;
+    if let Some(pin) = pin {
+        check_pin(
+            step,
+            pin,
+            task,
+            pinned.is_some_and(|it| it.agent != host.agent),
+        )?;
+    }
+    Ok(host)
+}
+
+fn rejection(owner: &JobKey, instance: InstanceId, reason: &str) -> Reply {
+    Reply::invalid(format!(
+        "Cannot place the data of {owner}/{instance}: {reason}."
+    ))
+}
+
+/// A pin is permanent, so a new one avoids the hosts of the job's other instances.
+pub(crate) fn pins_on(tables: &Tables, job: &JobKey, host: &AgentHost) -> usize {
+    tables
+        .data()
+        .of_job(job)
+        .filter(|it| it.agent == host.agent)
+        .count()
+}
+
+/// The constraints of `job` may still name its old host, so they only have to admit it to a dedicated one.
+pub(super) fn first_for_data<'c>(
+    hosts: Vec<&'c AgentHost>,
+    job: &TaskConfig,
+    config: &TaskConfig,
+) -> Result<&'c AgentHost, String> {
+    first_suitable(hosts.clone(), job, config).or_else(|_| first_suitable(hosts, config, config))
+}
+
+fn check_pin(
+    step: &Step<'_>,
+    pin: &DataPin,
+    task: &IncomingTask,
+    leaves_live_host: bool,
+) -> Result<(), Reply> {
+    let (owner, instance) = (&pin.job, pin.instance);
+    let failed = |reason: String| rejection(owner, instance, &reason);
     let installs = task.incoming.step == IncomingStep::Install;
     let names = if installs {
         &task.incoming.filled
@@ -74,9 +100,9 @@ pub(crate) fn place<'c>(
     };
     for (name, state) in &pin.directories {
         let forget = format!("'aurora data remove --forget {owner}/{instance} {name}'");
-        if is_moved && !names.contains(name) && is_needed(tables, pin, name) {
+        if leaves_live_host && !names.contains(name) && is_declared(&step.tables, pin, name) {
             return Err(failed(format!(
-                "'{name}' would stay behind on {}. To give it up, run {forget}",
+                "'{name}' would stay behind on {}. Run 'aurora data move' first, or give it up with {forget}",
                 pin.host
             )));
         }
@@ -86,18 +112,17 @@ pub(crate) fn place<'c>(
             )));
         }
         if installs {
-            check_not_updating(step, &owner)?;
+            check_not_updating(step, owner)?;
             check_unused(step, pin, name, false)?;
         }
     }
-    Ok(host)
+    Ok(())
 }
 
-/// Whether the job declares a directory, and does not say that it can be lost.
-fn is_needed(tables: &Tables, pin: &DataPin, name: &String) -> bool {
+fn is_declared(tables: &Tables, pin: &DataPin, name: &String) -> bool {
     tables.job_record(&pin.job).is_none_or(|record| {
         let runtime = &record.current().job.task.runtime;
-        runtime.own_data().any(|it| it == name) && !runtime.expendable_data.contains(name)
+        runtime.own_data().any(|it| it == name)
     })
 }
 
@@ -149,9 +174,10 @@ pub(crate) fn follow_finished(step: &mut Step<'_>, task: &ScheduledTask) {
     if let Some(old) = step.tables.data().get(&pin.job, pin.instance) {
         pin.claims.clone_from(&old.claims);
         pin.directories.clone_from(&old.directories);
+        // A directory without a backup is now missing. The job waits until a person decides to start it empty.
         if old.agent != pin.agent {
             pin.directories
-                .retain(|name, _| is_needed(&step.tables, old, name));
+                .retain(|name, _| is_declared(&step.tables, old, name));
         }
     }
     for (name, id) in incoming.identities() {

@@ -3,7 +3,7 @@
 use super::commands::{move_to, moved, plan_move};
 use super::{pinned_among, store};
 use crate::step::{Reason, Step};
-use crate::tasks::temporary::{first_suitable, launch};
+use crate::tasks::temporary::launch;
 use aurora_domain::placement::AgentHost;
 use aurora_domain::temporary::move_config;
 use aurora_model::{AgentId, Backup, Capability, Incoming, IncomingStep, InstanceId, JobKey};
@@ -52,13 +52,9 @@ pub(crate) fn start(
         filled: names_to_copy(tables, &pin),
     };
     let config = Arc::new(move_config(job, key, incoming));
-    // The job's constraints may still name the old host. They only count as its admission to a dedicated one.
     let record = tables.job_record(job);
-    if record
-        .is_none_or(|it| first_suitable(vec![target], &it.current().job.task, &config).is_err())
-    {
-        first_suitable(vec![target], &config, &config).map_err(failed)?;
-    }
+    let constrained = record.as_ref().map_or(&config, |it| &it.current().job.task);
+    super::incoming::first_for_data(vec![target], constrained, &config).map_err(failed)?;
     launch(step, &config, instance, target, reason)?;
     Ok(Reply::ok())
 }

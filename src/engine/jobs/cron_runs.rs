@@ -338,9 +338,12 @@ pub(crate) fn start_now(step: &mut Step<'_>, job: &JobKey, user: &str) -> Result
         .cron_job(job)
         .is_some_and(|it| crate::cron_instances(&step.tables, &it.job).is_empty())
     {
-        return Err(Reply::invalid(format!(
-            "Job {job} has nothing to back up: its directory does not exist yet."
-        )));
+        let cause = if step.tables.is_rehearsal() {
+            "a rehearsal writes to no repository"
+        } else {
+            "its directory does not exist yet"
+        };
+        return Err(Reply::invalid(format!("Job {job} cannot run: {cause}.")));
     }
     let by = CronTrigger::User(user.to_owned());
     let at = step.now.wall;

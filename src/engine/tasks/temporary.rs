@@ -281,14 +281,7 @@ fn run_host<'c>(
     };
     let own = tables.active_instance(&job.key, instance).into_iter();
     let preferred = (own.chain(tables.tasks_of_job(&job.key))).find_map(|it| it.agent.as_ref());
-    // A new pin is permanent, so it avoids the hosts of the job's other instances.
-    let pins = |host: &AgentHost| {
-        tables
-            .data()
-            .of_job(&job.key)
-            .filter(|it| it.agent == host.agent)
-            .count()
-    };
+    let pins = |host: &AgentHost| incoming::pins_on(tables, &job.key, host);
     let is_pinning = config.runtime.creates_data_of_parent();
     hosts.sort_by_key(|it| (is_pinning.then(|| pins(it)), Some(&it.agent) != preferred));
     first_suitable(hosts, &job.task, config)

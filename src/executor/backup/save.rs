@@ -104,10 +104,11 @@ impl<'a> Run<'a> {
             self.restic.expire(&tags, backup.keep)?;
         }
         if claim.backup.is_check_due(began) {
+            // ORDER: pruning a damaged repository could make it worse.
+            self.restic.check()?;
             if may_delete {
                 self.restic.prune()?;
             }
-            self.restic.check()?;
             record.checked_at = Some(began);
             say("Checked the repository.");
         }

@@ -395,3 +395,41 @@ fn files_of_images_are_restored() {
         }
     }
 }
+
+#[test]
+fn rehearsal_restores_data_and_writes_to_no_repository() {
+    if !is_possible() {
+        return;
+    }
+    let world = with_repository(started("backup-original"));
+    deploy(&world, PLAIN, "");
+    inside(&world, 0, "echo saved > row");
+    back_up(&world);
+    let file = world.path("cluster.backup").display().to_string();
+    run(&world, &format!("backup save {file}"), 0);
+    let mut trial = World::new("backup-rehearsal");
+    for key in ["agent.key", "replica.key"] {
+        fs::copy(world.path(key), trial.path(key)).unwrap();
+    }
+    trial.start_all();
+    let client = trial.view();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            run(
+                &client,
+                &format!("backup restore --rehearse --yes {file}"),
+                0,
+            )
+        });
+        trial.join_scheduler();
+        trial.start_scheduler();
+    });
+    run(&trial, "data restore app --yes --host=127.0.0.1", 0);
+    run(&trial, "start app", 0);
+    assert_eq!(inside(&trial, 0, "cat row"), "saved");
+    run(&trial, "start app-backup-d", 0);
+    assert_has(
+        &text(&trial.client(&["cron", "start", "app-backup-d"])),
+        &["writes to no repository"],
+    );
+}

@@ -69,17 +69,12 @@ impl Scope {
             .filter(|it| job_of(it).as_ref() == Some(&owner.key.job))
     }
 
-    /// Returns what to restore, and adds a line to `failures` for each lost directory without a backup.
-    fn select(&self, args: &DataRestore, failures: &mut Vec<String>) -> Vec<Wanted<'_>> {
+    fn select(&self, args: &DataRestore) -> Vec<Wanted<'_>> {
         let (jobs, mut all) = (
             self.from_file.as_ref().unwrap_or(&self.deployed),
             Vec::new(),
         );
-        let is_selected = |job: &&Job| match &self.target {
-            Some(key) => job.key == *key,
-            None => job.state != Some(JobState::Killed),
-        };
-        for owner in jobs.iter().filter(is_selected) {
+        for owner in jobs.iter().filter(|it| self.is_selected(it)) {
             let mut instances =
                 BTreeSet::from_iter(self.directories_of(owner).map(|it| it.instance));
             instances.extend(0..owner.instance_count);
@@ -101,13 +96,6 @@ impl Scope {
                         .filter(|it| it.instance == instance && is_lost(it));
                     let lost = BTreeSet::from_iter(lost.filter_map(|it| it.name.as_ref()));
                     backups.retain(|name, _| lost.contains(name));
-                    if backups.is_empty() && !lost.is_empty() {
-                        failures.push(format!(
-                            "{0}/{instance} has no backup, and waits for its data. To start it empty, stop it and run \
-                             'aurora data remove --forget {0}/{instance}'.",
-                            owner.key
-                        ));
-                    }
                 }
                 if !backups.is_empty() {
                     all.push(Wanted {
@@ -119,6 +107,36 @@ impl Scope {
             }
         }
         all
+    }
+
+    /// Describes the lost directories that their jobs will still wait for.
+    fn unrecoverable(&self, wanted: &[Wanted<'_>]) -> Vec<String> {
+        let mut lines = Vec::new();
+        for job in self.deployed.iter().filter(|it| self.is_selected(it)) {
+            for DataStatus { instance, name, .. } in self
+                .directories_of(job)
+                .filter(|it| is_lost(it) && it.backup_job.is_none())
+            {
+                let (key, name) = (&job.key, name.clone().unwrap_or_default());
+                let is_restored = wanted
+                    .iter()
+                    .any(|it| it.owner.key == *key && it.backups.contains_key(&name));
+                if !is_restored && job.runtime.own_data().any(|it| *it == name) {
+                    lines.push(format!(
+                        "'{name}' of {key}/{instance} is lost and has no backup, so the job waits. To start it empty, \
+                         stop the job and run: aurora data remove --forget {key}/{instance} {name}"
+                    ));
+                }
+            }
+        }
+        lines
+    }
+
+    fn is_selected(&self, job: &Job) -> bool {
+        match &self.target {
+            Some(key) => job.key == *key,
+            None => job.state != Some(JobState::Killed),
+        }
     }
 
     /// Only a person may give up a host, and only for one instance at a time.
@@ -252,7 +270,10 @@ pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outc
     }
     let scope = Scope::read(session, args)?;
     let (mut failures, mut planned, mut shown) = (Vec::new(), Vec::new(), Vec::new());
-    let wanted = scope.select(args, &mut failures);
+    let wanted = scope.select(args);
+    for line in scope.unrecoverable(&wanted) {
+        session.ctx.warn(&line);
+    }
     scope
         .target
         .iter()
@@ -272,7 +293,7 @@ pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outc
         return Err(CommandError::failure(failures.join("\n")));
     }
     if wanted.is_empty() {
-        session.ctx.print("No data directory is missing.");
+        session.ctx.print("No directory with a backup is missing.");
     }
     Ok(Exit::Ok)
 }

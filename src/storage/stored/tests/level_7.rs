@@ -130,12 +130,73 @@ fn isolation() -> Vec<Op> {
     ]
 }
 
+fn data_backups() -> Vec<Op> {
+    use aurora_model::{
+        Backup, BackupFault, BackupRecord, DataClaim, Incoming, IncomingStep as S, Retention,
+    };
+    let backup = Backup {
+        dump: Some("a".into()),
+        restore: Some("b".into()),
+        is_offline: true,
+        allows_changes: true,
+        keep: Retention::USUAL,
+    };
+    let record = BackupRecord {
+        saved_at: Some(Timestamp(1)),
+        checked_at: Some(Timestamp(2)),
+        fault: Some(BackupFault::Changed),
+    };
+    let pin = crate::DataPin {
+        job: JobKey::new("role", "prod", "db").unwrap(),
+        instance: 0,
+        agent: AgentId::new("agent"),
+        host: "host".into(),
+        directories: [("a".into(), crate::DataState::Exists)].into(),
+        claims: [(
+            "a".into(),
+            DataClaim {
+                backup: record,
+                ..DataClaim::default()
+            },
+        )]
+        .into(),
+        opener: None,
+    };
+    let mut ops = vec![
+        version(|it| Arc::make_mut(&mut it.job.task).runtime.backup = Some(Box::new(backup))),
+        version(|it| Arc::make_mut(&mut it.job.task).runtime.expendable_data = vec!["a".into()]),
+        Op::SetDataPin(Arc::new(pin)),
+        Op::RemoveAlert {
+            kind: ProblemKind::DataBackup,
+            subject: Subject::Cluster,
+        },
+    ];
+    for step in [S::Run, S::Serve, S::Install, S::Move(AgentId::new("agent"))] {
+        let incoming = Some(Box::new(Incoming {
+            id: 3,
+            step,
+            filled: vec!["a".into()],
+        }));
+        let temporary = Temporary {
+            incoming,
+            of: "db".into(),
+            is_build: false,
+            targets: Vec::new(),
+        };
+        ops.push(version(|it| {
+            Arc::make_mut(&mut it.job.task).runtime.temporary = Some(temporary)
+        }));
+    }
+    ops
+}
+
 pub(super) fn records() -> Vec<Record> {
     vec![
         batch(vec![temporary_targets()]),
         batch(switch()),
         batch(build_steps()),
         batch(isolation()),
+        batch(data_backups()),
     ]
 }
 
@@ -145,6 +206,7 @@ fn every_operation_requires_level_7() {
         .into_iter()
         .chain(build_steps())
         .chain(isolation())
+        .chain(data_backups())
         .chain([temporary_targets()])
     {
         assert_eq!(required_level(std::slice::from_ref(&op)), 7, "{op:?}");
