@@ -49,7 +49,7 @@ fn sorted(mut problems: Vec<Problem>) -> Arc<[Problem]> {
 fn rehearsal_note() -> api::Problem {
     let summary =
         "this cluster is a rehearsal: it sends no notifications and writes to no repository";
-    let remedy = "To replace the original cluster, restore again without --rehearse.";
+    let remedy = "To replace the original cluster, restore on a fresh host without --rehearse.";
     api::Problem {
         kind: Some("rehearsal".to_owned()),
         subject_type: Some("cluster".to_owned()),

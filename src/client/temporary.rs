@@ -4,7 +4,7 @@ use super::convert;
 use super::exit::{CommandError, Exit};
 use super::key::ClusterJob;
 use super::session::Session;
-use super::task::{config_of, host_of};
+use super::task::{config_of, host_of, is_active, message_of};
 use super::transport::scheduler::Retry;
 use aurora_base::clock::{Instant, Timestamp};
 use aurora_base::format;
@@ -182,4 +182,36 @@ pub(crate) fn start(
         .and_then(convert::model_key)
         .ok_or_else(unnamed)?;
     Ok((ClusterJob { cluster, job }, result))
+}
+
+/// Waits for a task to end, and prints its progress. Returns the reason if its end is not `expected`.
+pub(crate) fn follow(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    expected: ScheduleStatus,
+) -> Result<Option<String>, CommandError> {
+    const POLL_INTERVAL: Duration = Duration::from_millis(200);
+    let mut shown = String::new();
+    loop {
+        let task = session
+            .tasks(key, &[], None, Exit::Api)?
+            .pop()
+            .unwrap_or_default();
+        let message = aurora_base::terminal::escape_line(message_of(&task).unwrap_or_default());
+        if task.status != Some(expected) && !is_active(&task) {
+            return Ok(Some(message));
+        }
+        let is_progress = matches!(
+            task.status,
+            Some(ScheduleStatus::Starting | ScheduleStatus::Finished)
+        );
+        if is_progress && message != shown && !message.is_empty() {
+            session.ctx.print(&message);
+            shown = message;
+        }
+        if task.status == Some(expected) {
+            return Ok(None);
+        }
+        session.ctx.time().sleep(POLL_INTERVAL);
+    }
 }

@@ -14,6 +14,9 @@ pub const EXECUTOR: &str = "AuroraExecutor";
 /// For this long a disconnected host keeps its part in a build. Agents reconnect whenever their offer changes.
 pub const BUILD_HOST_GRACE: std::time::Duration = std::time::Duration::from_secs(5);
 
+/// A server that has just loaded a dump may have to write all of it when it stops.
+pub const FLUSH_TIMEOUT_SECS: u32 = 600;
+
 /// Returns the job that a temporary task belongs to, or `None` for any other task.
 pub fn parent(config: &TaskConfig) -> Option<JobKey> {
     let (job, temporary) = (&config.job, config.runtime.temporary.as_ref()?);
@@ -110,7 +113,8 @@ pub fn incoming_config(job: &TaskConfig, key: &JobKey, incoming: &Incoming) -> T
         IncomingStep::Serve => {
             // The ports tell when it is ready. A temporary task never has a route.
             config.runtime.expose.clone_from(&job.runtime.expose);
-            config.runtime.stop_timeout_secs = job.runtime.stop_timeout_secs;
+            config.runtime.stop_timeout_secs =
+                job.runtime.stop_timeout_secs.max(FLUSH_TIMEOUT_SECS);
         }
         // It starts no process, so it must not depend on secrets or uploads.
         IncomingStep::Install | IncomingStep::Move(_) => {

@@ -81,6 +81,8 @@ pub struct BackupRecord {
     pub checked_at: Option<Timestamp>,
     /// What went wrong in the last run, before or after its copy.
     pub fault: Option<BackupFault>,
+    /// A checksum of the address that has the last copy of a directory, or zero.
+    pub repository: u32,
 }
 
 impl BackupRecord {
@@ -141,7 +143,9 @@ impl BackupFault {
             Self::Settings => {
                 "They need the lines RESTIC_REPOSITORY=ADDRESS and RESTIC_PASSWORD=PASSWORD."
             }
-            Self::Missing => "Check RESTIC_REPOSITORY.",
+            Self::Missing => {
+                "Check RESTIC_REPOSITORY and its mount. Replace a lost one with 'restic init'."
+            }
             Self::Unreachable => "Check its address, its server and the network.",
             Self::Denied => {
                 "Check its credentials and permissions; SFTP needs SSH_KEY and SSH_KNOWN_HOSTS."
@@ -218,7 +222,7 @@ pub enum IncomingStep {
 tagged_struct! {
     Backup optional { 0 dump, 1 restore, 2 is_offline, 3 allows_changes, 4 keep }
     Retention optional { 0 daily, 1 weekly, 2 monthly }
-    BackupRecord optional { 0 saved_at, 1 checked_at, 2 fault }
+    BackupRecord optional { 0 saved_at, 1 checked_at, 2 fault, 3 repository }
     Incoming { 0 id, 1 step, 2 filled }
 }
 tagged_enum! {

@@ -177,6 +177,11 @@ impl Restic {
         self.contact(&["cat", "config", "--no-lock"], BackupFault::Missing)
     }
 
+    /// Tells repositories apart without revealing their addresses.
+    pub fn address_checksum(&self) -> u32 {
+        aurora_base::frame::checksum(self.repository.address().as_bytes())
+    }
+
     /// Creates the repository unless it exists.
     pub fn open_or_create(&self) -> Result<(), Error> {
         match self.open() {

@@ -37,7 +37,7 @@ const RECENT: Duration = Duration::from_secs(7 * 86_400);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FormerState {
     Unreachable,
-    /// Something responds, but has other keys or a release before 0.7.0.
+    /// Something responds, but too slowly, or with other keys or a release before 0.7.0.
     Unidentified,
     /// A member of the caller's cluster, a scheduler without jobs, a rehearsal, or a log newer than the restore.
     Unrelated,
@@ -178,8 +178,8 @@ impl Succession {
                     .finish()
                     .unwrap_or(FormerState::Unidentified),
                 Ok(Err(ConnectionError::Handshake(HandshakeError::WrongKey(_)))) => continue,
-                Ok(Err(ConnectionError::TimedOut { .. })) | Err(_) => FormerState::Unreachable,
-                Ok(Err(_)) => FormerState::Unidentified,
+                // It has accepted the connection, so it may only be slow.
+                Ok(Err(_)) | Err(_) => FormerState::Unidentified,
             };
         }
         FormerState::Unidentified

@@ -15,6 +15,10 @@ DATA = "/var/lib/aurora/data"
 S3_KEYS = "AWS_ACCESS_KEY_ID=tester\nAWS_SECRET_ACCESS_KEY=tester-secret\n"
 INSTANCE = f"{DATA}/dba/prod/media/0"
 CHECKSUM = f"cd {INSTANCE}/uploads; cksum *"
+PER_HOST = """edition = 2
+jobs = [Service(name='each', instances='per-host', data=Data('own', backup=Backup(to=Secret('backups'))),
+                command='hostname >> {{data[own]}}/hosts; exec sleep infinity')]
+"""
 
 
 def is_available():
@@ -87,8 +91,7 @@ def files_are_backed_up_to_sftp(cluster):
     source = documented(PAGE, "edition = 2")
     host.write("/home/dba/app/app.aurora", source.replace("'web'", "'media'"))
     host.write("/home/dba/app/serve", "exec sleep infinity\n")
-    host.write("/home/dba/app/backups.env", cluster.sftp)
-    host.write("/home/dba/app/.auroraignore", "backups.env\n")
+    host.write("/home/dba/backups.env", cluster.sftp)
     host.run("chown -R dba: /home/dba/app; chmod +x /home/dba/app/serve")
     commands = documented(PAGE, "aurora secret set").replace("web", "media")
     back_up(cluster, "media-backup-uploads", "dba", lambda: host.run(f"cd app; {commands}", "dba"))
@@ -115,8 +118,10 @@ def interrupt(cluster, command, host):
     with ThreadPoolExecutor() as pool:
         running = pool.submit(client.attempt, command, "dba")
         wait_for("the first file", lambda: list(host.path(INSTANCE).glob(".incoming*/uploads/*")), interval=0.01)
+        # Otherwise the copy could end before the host does.
+        host.run("pkill -STOP -x 'restic|aurora.*'")
         cut_power(cluster, host)
-        running.result()
+        assert running.result().returncode != 0
 
 
 def power_cut_during_a_backup_loses_nothing(cluster):
@@ -155,10 +160,28 @@ def power_cuts_during_and_after_a_move_lose_nothing(cluster):
     assert tutorial.host_of(cluster, "media") is target
 
 
+def host_that_is_down_does_not_stop_the_other_backups(cluster):
+    client = cluster.follower()
+    client.write("/home/dba/each.aurora", PER_HOST)
+    client.run("aurora deploy each.aurora", "dba")
+    down = next(it for it in cluster.hosts if it not in (client, cluster.leader()))
+
+    def run(total):
+        client.run("aurora cron start each-backup-own", "dba")
+        wait_for("the backups", lambda: len(cluster.tasks("each-backup-own", "FINISHED")) == total)
+
+    down.shut_down()
+    run(2)
+    run(4)
+    down.boot()
+    wait_for("the last one", lambda: len(cluster.tasks("each-backup-own", "FINISHED")) == 5)
+
+
 def shop_and_cluster_are_backed_up_to_s3_under_writes(cluster):
     tutorial.edit(cluster, f"echo 'RESTIC_REPOSITORY={s3(cluster, 'shop')}\nRESTIC_PASSWORD=x\n{S3_KEYS}' >backups.env")
     commands, database = documented(tutorial.PAGE, "offsite"), set(cluster.tasks("db", "RUNNING"))
     with load(cluster):
+        wait_for("orders", lambda: len(cluster.orders) > 30)
         saved = set(cluster.orders)
         back_up(cluster, "db-backup-pg", start=lambda: tutorial.shop(cluster, commands))
         cluster.follower().run(with_password(cluster_command(cluster, "backup setup")))
@@ -187,7 +210,11 @@ def every_host_is_lost_and_a_new_one_takes_over(cluster):
     host.run("apt install /srv/packages/current/*.deb; useradd -m -u 2001 shop; useradd -m -u 2002 dba")
     restore = cluster_command(cluster, "--from") + " --yes"
     assert "password does not open" in host.attempt(with_password(restore, "wrong")).stderr
-    host.run(with_password(restore))
+    result = host.attempt(with_password(restore))
+    # One host has room for one of three instances.
+    assert result.stderr.count("Cannot restore") == 2 and "one instance per host" in result.stderr, result
+    hosts = wait_for("the instance", lambda: host.run(f"grep -B9 four {DATA}/dba/prod/each/*/own/hosts"))
+    assert not hosts.startswith("four"), "it has started empty"
     stored = wait_for("the orders", lambda: tutorial.get(host, "/orders"))
     assert cluster.orders and not cluster.orders - set(stored.split()), "orders from before the backup are missing"
     assert host.run(f"aurora exec media -- sh -c '{CHECKSUM}'", "dba") == cluster.files

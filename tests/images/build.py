@@ -1,4 +1,4 @@
-"""Builds nginx, PostgreSQL, Redis, Mosquitto and scratch images from Debian's packages, laid out like the official ones.
+"""Builds nginx, PostgreSQL, Redis, Mosquitto and scratch images from Debian's packages, like the official ones.
 
 Usage, as root: python3 tests/images/build.py [DIRECTORY]
 

@@ -17,6 +17,10 @@ class Backups(LoaderTest):
         settings = backup["config"]["taskConfig"]["runtime"]["backup"]
         self.assertEqual(["cat {{data[d]}}/a", 2, 4], [settings[it] for it in ("dump", "keepDaily", "keepWeekly")])
 
+    def test_command_that_hides_a_failure_gets_a_warning(self) -> None:
+        for dump, count in ("a && b; c", 1), ("a; b && c", 0):
+            self.assertEqual(count, len(self.answer(f"backup=nightly(dump='{dump}', restore='a')")["warnings"]))
+
     def test_false_adds_no_job(self) -> None:
         [job] = self.answer("backup=False")["jobs"]
         self.assertTrue(job["config"]["taskConfig"]["runtime"]["data"][0]["isExpendable"])

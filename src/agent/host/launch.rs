@@ -40,8 +40,8 @@ pub(super) fn store(
             data_store::add_paths(&mut order, &shared.config.data_dir);
             super::build_store::order::assign(&mut order, &shared.builds);
             let created = directory.create(Some(&order.identity));
-            let created =
-                created.and_then(|()| super::backups::create_files(shared, directory, &mut order));
+            let created = created
+                .and_then(|()| super::backups::create_files(&shared.config, directory, &mut order));
             let created = created.and_then(|()| directory.store_order(&order));
             created.map(|()| {
                 let sandbox = directory.sandbox();

@@ -32,6 +32,7 @@
 //! executor nor a terminal record is reported lost only after all its processes are gone.
 
 mod access_check;
+mod backup_commands;
 mod backups;
 mod barrier;
 mod build_steps;

@@ -6,15 +6,10 @@ use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::session::Session;
-use crate::task::{is_active, message_of};
 use crate::transport::scheduler::Retry;
 use aurora_base::format;
-use aurora_base::terminal::escape_line;
 use aurora_thrift::api::{MoveData, ScheduleStatus, TemporaryJobResult};
 use aurora_thrift::service::Request;
-use std::time::Duration;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Moves the data of an instance to another host.
 pub(crate) fn run(session: &mut Session<'_, '_>, args: &DataMove) -> Outcome {
@@ -52,7 +47,11 @@ pub(crate) fn run(session: &mut Session<'_, '_>, args: &DataMove) -> Outcome {
         session.ctx.print(&format!(
             "This continues without the client. To cancel it: aurora job killall {task}"
         ));
-        follow(session, &task, old)?;
+        if let Some(message) = crate::temporary::follow(session, &task, ScheduleStatus::Finished)? {
+            let text =
+                format!("The move did not finish: {message}\nThe instance stays pinned to {old}.");
+            return Err(CommandError::new(Exit::Api, text));
+        }
     }
     let ctx = &mut *session.ctx;
     ctx.report("job", key.to_string());
@@ -74,30 +73,4 @@ pub(crate) fn run(session: &mut Session<'_, '_>, args: &DataMove) -> Outcome {
         ));
     }
     Ok(Exit::Ok)
-}
-
-/// Prints the progress of the task until it has finished.
-fn follow(session: &mut Session<'_, '_>, key: &ClusterJob, old: &str) -> Result<(), CommandError> {
-    let mut shown = String::new();
-    loop {
-        let task = session
-            .tasks(key, &[], None, Exit::Api)?
-            .pop()
-            .unwrap_or_default();
-        let message = escape_line(message_of(&task).unwrap_or_default());
-        let is_finished = task.status == Some(ScheduleStatus::Finished);
-        if !is_finished && !is_active(&task) {
-            let text =
-                format!("The move did not finish: {message}\nThe instance stays pinned to {old}.");
-            return Err(CommandError::new(Exit::Api, text));
-        }
-        if message != shown && !message.is_empty() {
-            session.ctx.print(&message);
-            shown = message;
-        }
-        if is_finished {
-            return Ok(());
-        }
-        session.ctx.time().sleep(POLL_INTERVAL);
-    }
 }

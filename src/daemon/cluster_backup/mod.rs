@@ -89,7 +89,9 @@ fn revision(tables: &Tables) -> u64 {
         pin.directories
             .values()
             .for_each(|it| std::mem::discriminant(it).hash(&mut hasher));
-        pin.claims.values().for_each(|it| it.id.hash(&mut hasher));
+        pin.claims
+            .values()
+            .for_each(|it| (it.id, it.backup.saved_at.is_some()).hash(&mut hasher));
     }
     // A restore has to know the schedulers that it replaces.
     tables

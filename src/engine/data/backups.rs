@@ -1,6 +1,7 @@
 //! The rules for the tasks of backup jobs.
 
-use super::store;
+use super::{pinned_among, store};
+use crate::jobs::per_host::Connections;
 use crate::step::Step;
 use aurora_model::{
     BackupRecord, InstanceId, JobConfiguration, JobKey, ScheduledTask, TaskConfig, TaskReport,
@@ -48,6 +49,22 @@ pub(super) fn awaited_backup<'t>(tables: &'t Tables, config: &TaskConfig) -> Opt
     jobs.find(|job| tables.active_tasks_of_job(job).any(|it| is_rival(it)))
 }
 
+/// Whether a job has backed-up data on a host that a restore of the cluster has left behind. A new instance of a
+/// per-host job would start empty, and take the place that this data needs.
+pub(crate) fn awaits_restore(tables: &Tables, connections: &Connections, job: &JobKey) -> bool {
+    let Some(restored_at) = tables.restore().lost.values().max() else {
+        return false;
+    };
+    tables.data().of_job(job).any(|pin| {
+        let is_from_before = pin
+            .claims
+            .values()
+            .filter_map(|it| it.backup.saved_at)
+            .any(|at| at < *restored_at);
+        is_from_before && pinned_among(pin, tables, |it| connections.get(it)).is_none()
+    })
+}
+
 /// Records the result of a backup.
 pub(super) fn handle_report(step: &mut Step<'_>, report: &TaskReport) {
     for (id, result) in &report.backups {
@@ -65,7 +82,7 @@ pub(super) fn handle_report(step: &mut Step<'_>, report: &TaskReport) {
             claim.backup = BackupRecord {
                 saved_at: result.saved_at.or(old.saved_at),
                 checked_at: result.checked_at.or(old.checked_at),
-                fault: result.fault,
+                ..*result
             };
             store(step, pin);
         }

@@ -6,7 +6,9 @@ use crate::step::{Reason, Step};
 use crate::tasks::temporary::launch;
 use aurora_domain::placement::AgentHost;
 use aurora_domain::temporary::move_config;
-use aurora_model::{AgentId, Backup, Capability, Incoming, IncomingStep, InstanceId, JobKey};
+use aurora_model::{
+    AgentId, Backup, Capability, Incoming, IncomingStep, InstanceId, JobKey, ScheduleStatus,
+};
 use aurora_storage::{DataPin, DataState, Reply, Tables};
 use std::sync::Arc;
 
@@ -34,6 +36,19 @@ pub(crate) fn start(
     let Some(source) =
         source.filter(|it| it.agent != pin.agent && can_copy(it) && target.is_none_or(can_copy))
     else {
+        let last = tables
+            .moves_of(job, instance)
+            .max_by_key(|it| it.last_event_at());
+        if source.is_none()
+            && last.is_some_and(|it| {
+                it.status != ScheduleStatus::Finished && it.host.as_deref() == Some(host)
+            })
+        {
+            return Err(Reply::invalid(format!(
+                "The copy of {job}/{instance} is incomplete, and the old host is not connected. Repeat the command \
+                 once it is, or use 'aurora data restore --host' or --accept."
+            )));
+        }
         return move_to(step, job, instance, host, false);
     };
     let failed = |reason: String| {

@@ -25,7 +25,11 @@ pub(crate) fn trigger(
 ) -> Option<Verdict> {
     let cron = step.tables.cron_job(job).cloned()?;
     let tasks: Vec<_> = step.tables.active_tasks_of_job(job).cloned().collect();
-    let policy = cron.job.cron_collision_policy;
+    let mut policy = cron.job.cron_collision_policy;
+    // An instance whose host is down must not keep the others from being backed up.
+    if cron.job.task.runtime.backup.is_some() && tasks.iter().all(|it| !it.status.is_assigned()) {
+        policy = CronCollisionPolicy::KillExisting;
+    }
     let verdict = collide(policy, cron.waiting().is_some(), !tasks.is_empty());
     step.context.count(
         match verdict {

@@ -152,6 +152,7 @@ impl<'a> Vacancies<'a> {
         });
         let instances = hosts.filter_map(|(_, owner)| match owner {
             Some(owner) if is_idle(&owner) || !config.runtime.data.is_empty() => Some(owner),
+            _ if crate::data::backups::awaits_restore(tables, connections, job) => None,
             _ => fresh.next(),
         });
         instances.filter(is_idle).collect()

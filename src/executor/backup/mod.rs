@@ -1,6 +1,6 @@
 //! The program of a backup job, which runs restic as the job's role.
 //!
-//! Without arguments it makes a backup. `list` prints the copies of its directory; `files ID` and `dump ID` restore one.
+//! Without arguments it makes a backup. `list` prints the copies; `files ID` and `dump ID` restore one.
 
 mod command;
 mod copies;

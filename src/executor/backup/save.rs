@@ -9,11 +9,14 @@ use aurora_restic::{CLUSTER_TAG, DATA_TAG, Error, Restic, Snapshot};
 use std::path::Path;
 use std::{fs, io};
 
-/// Passes after the first. Each reads only the files that have changed.
+/// Passes after the first.
 const RETRIES: u32 = 4;
 
 pub(super) fn run(subject: &Subject) -> Result<(), Error> {
-    let mut record = BackupRecord::default();
+    let mut record = BackupRecord {
+        repository: subject.claim.backup.repository,
+        ..BackupRecord::default()
+    };
     let outcome = Run::open(subject).and_then(|it| it.complete(&mut record));
     if let Err(error) = &outcome {
         record.fault = Some(error.fault);
@@ -41,7 +44,12 @@ struct Run<'a> {
 impl<'a> Run<'a> {
     fn open(subject: &'a Subject) -> Result<Self, Error> {
         let restic = subject.restic()?;
-        restic.open_or_create()?;
+        // One that has vanished, as when its disk is not mounted, must not be replaced unnoticed.
+        if subject.claim.backup.repository == restic.address_checksum() {
+            restic.open()?;
+        } else {
+            restic.open_or_create()?;
+        }
         let mut run = Self {
             subject,
             restic,
@@ -84,6 +92,7 @@ impl<'a> Run<'a> {
         } else if !self.copy_files(&options)? {
             record.fault = Some(BackupFault::Changed);
         }
+        record.repository = self.restic.address_checksum();
         match record.fault {
             Some(fault) => say(&format!(
                 "Saved {key}, but {}. {}",
@@ -101,7 +110,10 @@ impl<'a> Run<'a> {
         // An accepted directory has no identity until its job starts.
         if may_delete && claim.id != 0 {
             self.forget_passes()?;
-            self.restic.expire(&tags, backup.keep)?;
+            // Inconsistent copies must not displace the last good one.
+            if record.fault.is_none() {
+                self.restic.expire(&tags, backup.keep)?;
+            }
         }
         if claim.backup.is_check_due(began) {
             // ORDER: pruning a damaged repository could make it worse.
@@ -118,10 +130,11 @@ impl<'a> Run<'a> {
     /// Returns whether the copy is good.
     fn copy_files(&mut self, options: &[&str]) -> Result<bool, Error> {
         let mut previous = self.pass(options)?;
+        // Writes through a memory map need not change the times of a file, so only its content tells.
+        let rereads = format!("--force={}", !self.subject.backup.allows_changes);
         for _ in 0..RETRIES {
             let tag = format!("{PREVIOUS_TREE}={}", previous.tree);
-            let next =
-                self.pass(&[options, &["--tag", &tag, "--parent", &previous.id]].concat())?;
+            let next = self.pass(&[options, &["--tag", &tag, &rereads]].concat())?;
             self.superseded.push(previous.id);
             if next.tree == previous.tree || self.subject.backup.allows_changes {
                 return Ok(true);

@@ -184,7 +184,10 @@ fn changing_files_are_reported_and_only_own_copies_expire() {
         return;
     }
     let world = with_repository(started("backup-changes"));
-    let job = "command='while sleep 0.1; do date >> {{data[d]}}/log; done'";
+    let job = r#"command="""exec python3 -c "
+import mmap, os, time
+file = open('{{data[d]}}/mapped', 'w+b'); file.truncate(8); pages = mmap.mmap(file.fileno(), 8)
+while True: pages[:] = os.urandom(8); time.sleep(0.05)" """"#;
     deploy(&world, job, "");
     assert_has(&back_up(&world), &["may be inconsistent"]);
     await_doctor(&world, "files kept changing");
@@ -332,6 +335,8 @@ fn faults_of_the_repository_are_named() {
     expect("", "the cluster and a job share");
     set_repository(&world, "wrong");
     expect("", "password does not open");
+    fs::remove_dir_all(world.path("store/repository")).unwrap();
+    expect("", "there is no repository");
     set_secret(
         &world,
         "backups",

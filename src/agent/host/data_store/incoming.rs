@@ -26,7 +26,9 @@ const INTERRUPTED: &str =
 
 /// The files are synced only when they are installed, so those from before a reboot must not be found.
 pub(super) fn directory_name(incoming: &Incoming) -> String {
-    format!("{PREFIX}{:x}-{:.8}", incoming.id, proc::boot_id())
+    // A client chooses the ID of a restore, whose tasks must not reach the files of a move.
+    let kind = incoming.source().map_or("", |_| "move-");
+    format!("{PREFIX}{kind}{:x}-{:.8}", incoming.id, proc::boot_id())
 }
 
 fn check_replaceable(path: &Path) -> Result<(), OpenError> {

@@ -317,6 +317,16 @@ impl DataStore {
         if order.runtime.own_data().next().is_none() {
             return Ok(());
         }
+        self.open_own(order, task_dir, has_image_user, is_alive)
+    }
+
+    fn open_own(
+        &self,
+        order: &Order,
+        task_dir: &Path,
+        has_image_user: bool,
+        is_alive: IsAlive<'_>,
+    ) -> Result<(), OpenError> {
         let instance = instance_of(&self.root, order);
         self.check_parents(&instance)?;
         let last = LastUser::read(&instance).map_err(failed(&instance))?;

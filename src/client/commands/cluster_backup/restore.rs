@@ -108,7 +108,10 @@ pub(crate) fn run(ctx: &mut Context<'_>, args: &BackupRestore) -> Outcome {
             .prompt("Create them in another terminal, and press Enter to continue with the data.");
     }
     let mut exit = Exit::Ok;
-    if prepared.has_data {
+    if prepared.has_data && args.rehearse {
+        session.ctx.print("For the data, run 'aurora data restore --all'. To load a dump, that starts its service with the \
+             real secrets.");
+    } else if prepared.has_data {
         session
             .ctx
             .print("Continuing with 'aurora data restore --all', which you can also run later.");

@@ -66,7 +66,11 @@ pub(super) fn deployed(
     let mut jobs = Vec::new();
     for (key, status) in statuses(session, cluster, query)? {
         if let Some(config) = versions(session, &key)?.as_ref().and_then(current_version) {
-            jobs.push(Job::new(key, config, status.state));
+            // There is nothing to stop in a service that is scaled to zero.
+            let state = status
+                .state
+                .filter(|it| *it != JobState::Active || status.desired > 0 || status.active > 0);
+            jobs.push(Job::new(key, config, state));
         }
     }
     Ok(jobs)

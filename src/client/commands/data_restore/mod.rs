@@ -1,198 +1,40 @@
 //! `aurora data restore`.
 
 mod jobs;
+mod scope;
 mod tasks;
 
 use crate::args::DataRestore;
 use crate::exit::{CommandError, Exit, Outcome};
-use crate::key::ClusterJob;
-use crate::names::default_cluster;
-use crate::plan::current::{data_directories, job_of};
 use crate::render::history::time;
 use crate::session::Session;
 use aurora_base::clock::Timestamp;
 use aurora_base::format;
 use aurora_base::rng::Rng;
 use aurora_restic::SavedCopy;
-use aurora_thrift::api::{DataStatus, JobState, ListData, StartRestore};
+use aurora_thrift::api::{JobState, StartRestore};
 use jobs::Job;
+use scope::{Scope, Wanted, is_lost};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use tasks::{Part, Restore};
 
-/// The cluster's side of a restore.
-struct Scope {
-    /// `None` for all jobs.
-    target: Option<ClusterJob>,
-    deployed: Vec<Job>,
-    /// Replaces the deployed versions of the target and its backup jobs.
-    from_file: Option<Vec<Job>>,
-    directories: Vec<DataStatus>,
-}
-
-/// The directories to restore for one instance, each with its backup job.
-struct Wanted<'a> {
-    owner: &'a Job,
-    instance: i32,
-    backups: BTreeMap<&'a String, &'a Job>,
-}
-
-impl Scope {
-    fn read(session: &mut Session<'_, '_>, args: &DataRestore) -> Result<Self, CommandError> {
-        let (mut target, mut from_file) = (None, None);
-        if let Some(name) = args.target.as_ref().map(|it| &it.job) {
-            let key = match name.resolve(session) {
-                Ok(key) if args.file.is_none() && has_backup(session, &key)? => key,
-                _ => {
-                    let (key, jobs) = jobs::from_file(session, name, args)?;
-                    from_file = Some(jobs);
-                    key
-                }
-            };
-            target = Some(key);
-        }
-        let cluster = match &target {
-            Some(key) => key.cluster.clone(),
-            None => default_cluster(session)?,
-        };
-        Ok(Self {
-            deployed: jobs::deployed(session, &cluster, target.as_ref())?,
-            directories: data_directories(session, &cluster, ListData::default())?,
-            target,
-            from_file,
-        })
-    }
-
-    fn directories_of(&self, owner: &Job) -> impl Iterator<Item = &DataStatus> {
-        self.directories
-            .iter()
-            .filter(|it| job_of(it).as_ref() == Some(&owner.key.job))
-    }
-
-    fn select(&self, args: &DataRestore) -> Vec<Wanted<'_>> {
-        let (jobs, mut all) = (
-            self.from_file.as_ref().unwrap_or(&self.deployed),
-            Vec::new(),
-        );
-        for owner in jobs.iter().filter(|it| self.is_selected(it)) {
-            let mut instances =
-                BTreeSet::from_iter(self.directories_of(owner).map(|it| it.instance));
-            instances.extend(0..owner.instance_count);
-            if let Some(only) = args.target.as_ref().and_then(|it| it.instance) {
-                instances = [only.cast_signed()].into();
-            }
-            for instance in instances {
-                let mut backups = BTreeMap::from_iter(
-                    jobs.iter()
-                        .filter_map(|it| Some((it.directory_of(&owner.key)?, it))),
-                );
-                backups.retain(|name, _| {
-                    owner.runtime.own_data().any(|it| it == *name)
-                        && args.name.iter().all(|it| it == *name)
-                });
-                if args.all {
-                    let lost = self
-                        .directories_of(owner)
-                        .filter(|it| it.instance == instance && is_lost(it));
-                    let lost = BTreeSet::from_iter(lost.filter_map(|it| it.name.as_ref()));
-                    backups.retain(|name, _| lost.contains(name));
-                }
-                if !backups.is_empty() {
-                    all.push(Wanted {
-                        owner,
-                        instance,
-                        backups,
-                    });
-                }
-            }
-        }
-        all
-    }
-
-    /// Describes the lost directories that their jobs will still wait for.
-    fn unrecoverable(&self, wanted: &[Wanted<'_>]) -> Vec<String> {
-        let mut lines = Vec::new();
-        for job in self.deployed.iter().filter(|it| self.is_selected(it)) {
-            for DataStatus { instance, name, .. } in self
-                .directories_of(job)
-                .filter(|it| is_lost(it) && it.backup_job.is_none())
-            {
-                let (key, name) = (&job.key, name.clone().unwrap_or_default());
-                let is_restored = wanted
-                    .iter()
-                    .any(|it| it.owner.key == *key && it.backups.contains_key(&name));
-                if !is_restored && job.runtime.own_data().any(|it| *it == name) {
-                    lines.push(format!(
-                        "'{name}' of {key}/{instance} is lost and has no backup, so the job waits. To start it empty, \
-                         stop the job and run: aurora data remove --forget {key}/{instance} {name}"
-                    ));
-                }
-            }
-        }
-        lines
-    }
-
-    fn is_selected(&self, job: &Job) -> bool {
-        match &self.target {
-            Some(key) => job.key == *key,
-            None => job.state != Some(JobState::Killed),
-        }
-    }
-
-    /// Only a person may give up a host, and only for one instance at a time.
-    fn check(
-        &self,
-        key: &ClusterJob,
-        wanted: &[Wanted<'_>],
-        args: &DataRestore,
-    ) -> Result<(), CommandError> {
-        let Some(first) = wanted.first() else {
-            return Err(CommandError::parameter(format!(
-                "{key} has no such Data with a Backup."
-            )));
-        };
-        let is_wanted = |instance| wanted.iter().any(|it| it.instance == instance);
-        let away = self
-            .directories_of(first.owner)
-            .find(|it| is_wanted(it.instance) && !it.is_host_connected);
-        match (&args.host, away) {
-            (Some(_), _) if wanted.len() > 1 => Err(CommandError::parameter(format!(
-                "--host needs one instance, such as {key}/{}.",
-                first.instance
-            ))),
-            (
-                None,
-                Some(DataStatus {
-                    instance,
-                    host: Some(host),
-                    ..
-                }),
-            ) if !args.list => Err(CommandError::failure(format!(
-                "The data of {key}/{instance} is on {host}, which is not connected. If that host is gone for good, \
-                 choose another one with --host."
-            ))),
-            _ => Ok(()),
-        }
-    }
-}
-
-fn is_lost(directory: &DataStatus) -> bool {
-    !directory.is_host_connected || directory.fault.is_some()
-}
-
-fn has_backup(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<bool, CommandError> {
-    let jobs = jobs::deployed(session, &key.cluster, Some(key))?;
-    Ok(jobs.iter().any(|it| it.directory_of(key).is_some()))
-}
-
 /// Returns the last copy up to `at`. Those of the pinned directory come first, since another cluster may have a job of
-/// the same name.
-fn choose(copies: &[SavedCopy], at: Option<i64>) -> Option<&SavedCopy> {
+/// the same name, and then the good ones. The exact time of a copy always selects it.
+fn choose(copies: &[SavedCopy], at: Option<i64>, allows_changes: bool) -> Option<&SavedCopy> {
     // Times are shown in whole seconds.
     let candidates = copies
         .iter()
         .filter(|it| at.is_none_or(|at| it.time_ms / 1_000 <= at / 1_000));
-    candidates.max_by_key(|it| (it.is_of_pinned, it.time_ms))
+    candidates.max_by_key(|it| {
+        let is_named = at.is_some_and(|at| it.time_ms / 1_000 == at / 1_000);
+        (
+            is_named,
+            it.is_of_pinned,
+            it.is_consistent || allows_changes,
+            it.time_ms,
+        )
+    })
 }
 
 fn describe(session: &Session<'_, '_>, copy: &SavedCopy) -> String {
@@ -204,6 +46,27 @@ fn describe(session: &Session<'_, '_>, copy: &SavedCopy) -> String {
         "; files changed while it was made"
     };
     format!("{at}, {age} old (snapshot {:.8}{caveat})", copy.id)
+}
+
+/// Prints a copy, and returns it as JSON.
+fn show(
+    session: &mut Session<'_, '_>,
+    restore: &Restore<'_>,
+    name: &str,
+    copy: &SavedCopy,
+) -> Value {
+    let (key, instance) = (&restore.owner.key, restore.request.instance);
+    let (host, backup) = (
+        restore.request.host.clone().unwrap_or_default(),
+        describe(session, copy),
+    );
+    session.ctx.print(&format!(
+        "'{name}' of {key}/{instance}, to {host}: backup of {backup}"
+    ));
+    json!({
+        "job": key.to_string(), "instance": instance, "name": name, "host": host,
+        "snapshot": copy.id, "time_ms": copy.time_ms, "consistent": copy.is_consistent,
+    })
 }
 
 /// Reads the repositories of an instance, and prints the backups that it would get, or all.
@@ -225,10 +88,18 @@ fn plan<'a>(
         names: wanted.backups.keys().map(|it| (*it).clone()).collect(),
         ..StartRestore::default()
     };
-    let (mut restore, mut parts) = (Restore { owner, request }, Vec::new());
+    let (mut restore, mut parts) = (
+        Restore {
+            owner,
+            request,
+            is_only_if_lost: args.all,
+        },
+        Vec::new(),
+    );
     for (name, job) in wanted.backups.clone() {
         let copies = restore.list(session, job)?;
-        let Some(chosen) = choose(&copies, at) else {
+        let allows_changes = job.runtime.backup.iter().any(|it| it.allows_changes);
+        let Some(chosen) = choose(&copies, at, allows_changes) else {
             let oldest = copies
                 .first()
                 .map(|it| format!(" from then. The oldest is of {}", describe(session, it)));
@@ -243,17 +114,11 @@ fn plan<'a>(
                 "The backup of '{name}' is a dump, so its Backup needs `restore`."
             )));
         }
-        let host = restore.request.host.clone().unwrap_or_default();
         for copy in copies.iter().filter(|it| args.list || *it == chosen) {
-            session.ctx.print(&format!(
-                "'{name}' of {}/{instance} on {host}: backup of {}",
-                owner.key,
-                describe(session, copy)
-            ));
-            shown.push(json!({
-                "job": owner.key.to_string(), "instance": instance, "name": name, "host": host,
-                "snapshot": copy.id, "time_ms": copy.time_ms, "consistent": copy.is_consistent,
-            }));
+            shown.push(show(session, &restore, name, copy));
+        }
+        if !args.list && at.is_none() && copies.last() != Some(chosen) {
+            session.ctx.warn("A later copy may be inconsistent, or is of another directory. See --list and --at.");
         }
         parts.push(Part {
             name,
@@ -280,6 +145,9 @@ pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outc
         .try_for_each(|key| scope.check(key, &wanted, args))?;
     for wanted in &wanted {
         match plan(session, wanted, args, &mut shown) {
+            Ok((restore, _)) if restore.is_obsolete(session)? => session
+                .ctx
+                .print("Skipped, because that data has returned."),
             Ok(restore) => planned.push(restore),
             Err(error) => failures.push(not_restored(wanted.owner, wanted.instance, &error)),
         }
@@ -305,6 +173,33 @@ fn not_restored(owner: &Job, instance: i32, error: &CommandError) -> String {
     )
 }
 
+fn announce(
+    session: &mut Session<'_, '_>,
+    scope: &Scope,
+    planned: &[(Restore<'_>, Vec<Part<'_>>)],
+    active: &[&Job],
+) {
+    if !active.is_empty() {
+        let names = Vec::from_iter(active.iter().map(|it| it.key.job.name())).join(", ");
+        session.ctx.print(&format!(
+            "Stopped meanwhile, and until 'aurora start' if this is interrupted: {names}"
+        ));
+    }
+    let mut absent = BTreeSet::new();
+    for (Restore { owner, request, .. }, _) in planned {
+        let away = scope
+            .directories_of(owner)
+            .filter(|it| it.instance == request.instance && !it.is_host_connected);
+        absent.extend(away.filter_map(|it| it.host.clone()));
+    }
+    if !absent.is_empty() {
+        let hosts = Vec::from_iter(absent).join(", ");
+        session.ctx.print(&format!(
+            "This gives up the data on {hosts}. If such a host still runs, join it instead."
+        ));
+    }
+}
+
 /// Stops the jobs, restores, and starts them again, on the old data where a restore failed. Returns the failures.
 fn apply(
     session: &mut Session<'_, '_>,
@@ -319,16 +214,11 @@ fn apply(
     });
     let [mut active, stopped] = [JobState::Active, JobState::Stopped]
         .map(|state| Vec::from_iter(users.clone().filter(|it| it.state == Some(state))));
-    if !active.is_empty() {
-        let names = Vec::from_iter(active.iter().map(|it| it.key.job.name())).join(", ");
-        session.ctx.print(&format!(
-            "Stopped meanwhile, and until 'aurora start' if this is interrupted: {names}"
-        ));
-    }
+    announce(session, scope, &planned, &active);
     if !is_confirmed {
         super::data::confirm(
             session,
-            "Restore these backups? The current directories are kept.",
+            "Restore these backups? Nothing is deleted.",
             "restored",
         )?;
     }
@@ -374,12 +264,14 @@ mod tests {
                 id: String::new(),
                 time_ms,
                 is_dump: false,
-                is_consistent: true,
+                is_consistent: time_ms != 3_500,
                 is_of_pinned,
             },
         );
-        let chosen =
-            [None, Some(2_000), Some(1_000), Some(0)].map(|at| Some(choose(&copies, at)?.time_ms));
+        let chosen = [None, Some(2_000), Some(1_000), Some(0)]
+            .map(|at| Some(choose(&copies, at, true)?.time_ms));
         assert_eq!(chosen, [Some(3_500), Some(2_500), Some(1_500), None]);
+        assert_eq!(choose(&copies, None, false), Some(&copies[1]));
+        assert_eq!(choose(&copies, Some(4_000), false), Some(&copies[3]));
     }
 }

@@ -2,18 +2,17 @@
 
 use super::jobs::Job;
 use crate::commands::run::wait_until_running;
-use crate::exit::{CommandError, Exit};
+use crate::exit::CommandError;
 use crate::key::ClusterJob;
+use crate::plan::current::data_directories;
 use crate::session::Session;
-use crate::task::{host_of, id_of, is_active, message_of};
+use crate::task::{host_of, id_of};
 use crate::{convert, exec, files, temporary};
+use aurora_domain::temporary::FLUSH_TIMEOUT_SECS;
 use aurora_model::Backup;
 use aurora_restic::SavedCopy;
-use aurora_thrift::api::{RestoreStep, ScheduleStatus, StartRestore};
+use aurora_thrift::api::{ListData, RestoreStep, ScheduleStatus, StartRestore};
 use aurora_thrift::service::Request;
-use std::time::Duration;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A directory, and the backup that was chosen for it.
 pub(super) struct Part<'a> {
@@ -26,6 +25,7 @@ pub(super) struct Restore<'a> {
     pub(super) owner: &'a Job,
     /// What all its requests have in common. The first task decides the host if the user has not.
     pub(super) request: StartRestore,
+    pub(super) is_only_if_lost: bool,
 }
 
 impl Restore<'_> {
@@ -48,6 +48,20 @@ impl Restore<'_> {
             "Failed to start a temporary task:",
         )?
         .0)
+    }
+
+    /// Whether data that seemed lost is back, as when its host has only been slow to reconnect.
+    pub(super) fn is_obsolete(&self, session: &mut Session<'_, '_>) -> Result<bool, CommandError> {
+        let query = ListData {
+            job: Some(convert::job_key(&self.owner.key.job)),
+            ..ListData::default()
+        };
+        let mut found = data_directories(session, &self.owner.key.cluster, query)?;
+        found.retain(|it| {
+            it.instance == self.request.instance
+                && it.name.iter().any(|it| self.request.names.contains(it))
+        });
+        Ok(self.is_only_if_lost && !found.iter().all(super::scope::is_lost))
     }
 
     /// Runs the program of a backup job, and returns its output.
@@ -97,6 +111,11 @@ impl Restore<'_> {
             }
             self.request.filled.push(part.name.clone());
         }
+        if self.is_obsolete(session)? {
+            return Err(CommandError::failure(
+                "Its data has returned meanwhile, and was not replaced.",
+            ));
+        }
         let key = self.start(session, self.owner, RestoreStep::Install)?;
         await_end(session, &key, ScheduleStatus::Finished)
     }
@@ -128,7 +147,22 @@ impl Restore<'_> {
         wait_until_running(session, &key).map_err(with_logs)?;
         self.run(session, part.job, &["dump", &part.copy.id])?;
         // The agent stops it after the command, with its stop signal.
-        await_end(session, &key, ScheduleStatus::Killed).map_err(with_logs)
+        session
+            .ctx
+            .print("Loaded the dump; waiting for its task to stop.");
+        let (time, limit) = (
+            session.ctx.time(),
+            self.owner.runtime.stop_timeout_secs.max(FLUSH_TIMEOUT_SECS),
+        );
+        let began = time.now();
+        await_end(session, &key, ScheduleStatus::Killed).map_err(with_logs)?;
+        // The stop began slightly earlier.
+        if time.now().since(began).as_secs() >= u64::from(limit - limit / 10) {
+            let message = "The service had to be killed, so its files may be incomplete. Check its stop_signal, or \
+                           raise stop_timeout_secs.";
+            return Err(with_logs(CommandError::failure(message)));
+        }
+        Ok(())
     }
 }
 
@@ -137,19 +171,10 @@ fn await_end(
     key: &ClusterJob,
     expected: ScheduleStatus,
 ) -> Result<(), CommandError> {
-    loop {
-        let task = session
-            .tasks(key, &[], None, Exit::Api)?
-            .pop()
-            .unwrap_or_default();
-        if task.status == Some(expected) {
-            return Ok(());
-        }
-        if !is_active(&task) {
-            return Err(CommandError::failure(
-                message_of(&task).unwrap_or("The temporary task was lost."),
-            ));
-        }
-        session.ctx.time().sleep(POLL_INTERVAL);
+    match temporary::follow(session, key, expected)? {
+        Some(reason) => Err(CommandError::failure(format!(
+            "A temporary task ended early. {reason}"
+        ))),
+        None => Ok(()),
     }
 }

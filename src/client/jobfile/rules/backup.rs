@@ -163,3 +163,16 @@ fn settings(given: &Value) -> Result<Backup, ValidationError> {
         },
     })
 }
+
+/// Warns about commands such as `a && b; c`, in which even `set -e` ignores a failure of `a`.
+pub(super) fn warnings(job: &Value) -> impl Iterator<Item = String> {
+    let backups = items(&job["data"])
+        .filter(|it| has_job(it))
+        .map(|it| &it["backup"]);
+    let commands =
+        backups.flat_map(|it| ["dump", "restore"].map(|field| (field, text(&it[field]))));
+    commands.filter_map(|(field, command)| {
+        let is_hidden = command?.trim().split_once("&&")?.1.trim().contains([';', '\n']);
+        is_hidden.then(|| format!("in `{field}`, a failure before && goes unnoticed if another command follows. Use ; instead"))
+    })
+}

@@ -122,6 +122,7 @@ pub(super) fn check_rules(job: &Value, warnings: &mut Vec<String>) -> Result<(),
             .iter()
             .map(|text| format!("{key}: {text}")),
     );
+    warnings.extend(super::backup::warnings(job).map(|text| format!("{key}: {text}")));
     warnings.extend(super::runtime::overwrite_warnings(job).map(|text| format!("{key}: {text}")));
     warnings.extend(
         unused_field_warnings(job)

@@ -24,7 +24,7 @@ fn temporary_targets() -> Op {
 }
 
 /// Returns a version to which `change` adds one field.
-fn version(change: fn(&mut JobVersion)) -> Op {
+fn version(change: impl FnOnce(&mut JobVersion)) -> Op {
     let config = Arc::new(TaskConfig::empty(
         JobKey::new("role", "prod", "job").unwrap(),
     ));
@@ -142,6 +142,7 @@ fn data_backups() -> Vec<Op> {
         keep: Retention::USUAL,
     };
     let record = BackupRecord {
+        repository: 3,
         saved_at: Some(Timestamp(1)),
         checked_at: Some(Timestamp(2)),
         fault: Some(BackupFault::Changed),
