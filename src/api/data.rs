@@ -58,6 +58,7 @@ fn to_wire((host, copy): (&str, &aurora_protocol::data::DataCopy)) -> DataCopy {
         host: Some(host.to_owned()),
         path: Some(copy.path.clone()),
         size_bytes: copy.size.map(u64::cast_signed),
+        changed_ms: copy.changed_ms,
         generation: copy.generation.cast_signed(),
     }
 }

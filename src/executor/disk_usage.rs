@@ -44,6 +44,7 @@ pub struct DiskUsage {
     /// Hard-linked inodes that have already been counted.
     linked: BTreeSet<u64>,
     bytes: u64,
+    changed_ms: Option<i64>,
 }
 
 impl DiskUsage {
@@ -59,6 +60,7 @@ impl DiskUsage {
             levels: vec![first],
             linked: BTreeSet::new(),
             bytes: 0,
+            changed_ms: None,
         })
     }
 
@@ -76,10 +78,20 @@ impl DiskUsage {
         None
     }
 
+    /// Returns the latest modification time among the files read so far.
+    pub fn changed_ms(&self) -> Option<i64> {
+        self.changed_ms
+    }
+
     fn add(&mut self, entry: &DirEntry) {
         let Some(meta) = entry.metadata().ok().filter(|it| it.dev() == self.device) else {
             return;
         };
+        if meta.is_file() {
+            self.changed_ms = self
+                .changed_ms
+                .max(Some(meta.mtime().saturating_mul(1_000)));
+        }
         if !meta.is_dir() {
             if meta.nlink() < 2 || self.linked.insert(meta.ino()) {
                 let bytes = meta.blocks().saturating_mul(BLOCK_BYTES);

@@ -29,6 +29,8 @@ pub struct DataCopy {
     pub path: String,
     /// Its disk usage in bytes, once that has been measured.
     pub size: Option<u64>,
+    /// When one of its files was last modified, as of that measurement.
+    pub changed_ms: Option<i64>,
     /// Its identity, or zero if it has none.
     pub id: u64,
     /// Its generation, or zero if it has no identity.
@@ -75,7 +77,7 @@ pub enum DataReport {
 }
 
 tagged_struct!(DataKey { 0 job, 1 instance, 2 name });
-tagged_struct!(DataCopy { 0 key, 1 path, 2 size, 3 id, 4 generation, 5 fault });
+tagged_struct!(DataCopy { 0 key, 1 path, 2 size, 3 id, 4 generation, 5 fault, 6 changed_ms });
 tagged_enum! {
     DataOrder { 0 List, 1 Remove(key), 2 Survey { 0 marks }, 3 Supersede { 0 key, 1 generation } }
     DataReport { 0 Found(keys), 1 Removed { 0 key, 1 error }, 2 Copies(copies) }

@@ -43,6 +43,8 @@ impl Snapshot {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedCopy {
     pub id: String,
+    /// The identity of the directory that it was made of.
+    pub series: Option<String>,
     pub time_ms: i64,
     pub is_dump: bool,
     pub is_consistent: bool,

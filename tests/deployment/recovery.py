@@ -116,12 +116,12 @@ def interrupt(cluster, command, host):
     """Cuts the power of a host as soon as the command has begun to write its new directory."""
     client = next(it for it in cluster.hosts if it is not host)
     with ThreadPoolExecutor() as pool:
-        running = pool.submit(client.attempt, command, "dba")
-        wait_for("the first file", lambda: list(host.path(INSTANCE).glob(".incoming*/uploads/*")), interval=0.01)
+        pool.submit(client.attempt, command, "dba")
+        first = wait_for("a file", lambda: list(host.path(INSTANCE).glob(".incoming*/uploads/*")), interval=0.01)[0]
         # Otherwise the copy could end before the host does.
         host.run("pkill -STOP -x 'restic|aurora.*'")
+        assert first.parent.exists()
         cut_power(cluster, host)
-        assert running.result().returncode != 0
 
 
 def power_cut_during_a_backup_loses_nothing(cluster):

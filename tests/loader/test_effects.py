@@ -56,6 +56,8 @@ def sample(kind, label, path, turn, leaves):
             for name, field in kind._fields.items()
             # Only some secrets can be files.
             if name != "file" or path[0] in ("env", "files")
+            # A backup is a job of its own; see test_backup.py.
+            if name != "backup"
         }
     if hasattr(kind, "_item"):
         return [sample(kind._item, label, path + (0,), turn, leaves)]

@@ -74,7 +74,9 @@ impl TaskHost {
             .map(drop)
             .unwrap_or_default();
         for copy in &mut copies {
-            copy.size = self.shared.data.sizes.get(Path::new(&copy.path));
+            if let Some((size, changed_ms)) = self.shared.data.sizes.get(Path::new(&copy.path)) {
+                (copy.size, copy.changed_ms) = (Some(size), changed_ms);
+            }
         }
         vec![DataReport::Copies(copies)]
     }

@@ -18,11 +18,16 @@ const MARGIN_MAX: u64 = 5 << 30;
 ///
 /// `root` cannot be read.
 pub(crate) fn usage(root: &Path) -> io::Result<u64> {
+    Ok(measure(root)?.0)
+}
+
+/// Like [`usage`], and also returns when a file was last modified.
+pub(crate) fn measure(root: &Path) -> io::Result<(u64, Option<i64>)> {
     let mut usage = DiskUsage::start(root)?;
     loop {
         let began = clock::now();
         if let Some(bytes) = usage.step() {
-            return Ok(bytes);
+            return Ok((bytes, usage.changed_ms()));
         }
         let worked = clock::now().since(began);
         std::thread::sleep((worked * IDLE_FACTOR).min(Duration::from_secs(1)));

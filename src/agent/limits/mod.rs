@@ -16,7 +16,7 @@ mod oom_kills;
 
 pub(crate) use commands::{CommandCgroup, CommandKind};
 pub use config::LimitConfig;
-pub(crate) use disk::usage as disk_usage;
+pub(crate) use disk::{measure, usage as disk_usage};
 pub(crate) use limiter::Limiter;
 pub(crate) use meter::TaskMeter;
 pub(crate) use oom_kills::OomKills;

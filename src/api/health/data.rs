@@ -55,7 +55,13 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             }
             if !copies.others.is_empty() {
                 let hosts = super::cluster::list(copies.others.iter().map(|(host, _)| *host));
-                let remedy = if copies.has_current() {
+                let is_unrelated = |id| id != 0 && copies.pinned.is_some_and(|it| it.id != id);
+                let remedy = if copies.others.iter().any(|(_, it)| is_unrelated(it.id))
+                    && copies.has_current()
+                {
+                    "The data in use was restored or replaced, so that copy may have changes that exist nowhere else. \
+                     'aurora data list' shows all copies, and when each was last changed."
+                } else if copies.has_current() {
                     "'aurora data list' shows the generation of each copy. Unless the hosts share that storage, \
                      delete the ones that you no longer need."
                 } else {

@@ -92,14 +92,14 @@ fn finding(facts: &Facts<'_>, cron: &CronJob, pin: &DataPin, name: &str) -> Opti
     } else {
         " has a problem"
     });
+    if let Some(fault) = record.fault {
+        summary = format!("{summary}: {}", fault.cause());
+    }
     let remedy = match record.fault {
         None if !is_overdue => return None,
-        _ if facts.tables.cron_job(key).is_none() => {
-            format!("Its job is stopped. Run 'aurora start {key}'.")
-        }
+        _ if facts.tables.cron_job(key).is_none() => stopped_remedy(key),
         None => format!("See 'aurora status {key}', or run it now with 'aurora cron start {key}'."),
         Some(fault) => {
-            summary = format!("{summary}: {}", fault.cause());
             format!(
                 "{} See 'aurora logs {key}'. Deploy any change, and retry with 'aurora cron start {key}'.",
                 fault.remedy()
@@ -114,7 +114,11 @@ fn finding(facts: &Facts<'_>, cron: &CronJob, pin: &DataPin, name: &str) -> Opti
     ))
 }
 
-/// Returns a note for each directory that has never been backed up, once for all instances.
+fn stopped_remedy(key: &JobKey) -> String {
+    format!("Its backup job is stopped. Run 'aurora start {key}'.")
+}
+
+/// Returns a note for each directory that has never been backed up or no longer is, once for all instances.
 pub(crate) fn notes(tables: &Tables) -> Vec<Finding> {
     let (jobs, mut notes) = (BackupJobs::of(tables), BTreeMap::new());
     for pin in tables.data().iter() {
@@ -123,7 +127,13 @@ pub(crate) fn notes(tables: &Tables) -> Vec<Finding> {
             .keys()
             .filter(|it| needs_backup(tables, pin, it))
         {
+            let mut what = "has no backup";
             let (subject, remedy) = match jobs.get(pin, name) {
+                Some(_) if tables.is_rehearsal() => continue,
+                Some(key) if tables.cron_job(key).is_none() => {
+                    what = "is not being backed up";
+                    (key, stopped_remedy(key))
+                }
                 Some(_) if record_of(pin, name).saved_at.is_some() => continue,
                 Some(key) => (
                     key,
@@ -135,7 +145,7 @@ pub(crate) fn notes(tables: &Tables) -> Vec<Finding> {
                         .to_owned(),
                 ),
             };
-            let summary = format!("data '{name}' of {} has no backup", pin.job);
+            let summary = format!("data '{name}' of {} {what}", pin.job);
             notes.insert(
                 (&pin.job, name),
                 Finding::new(

@@ -104,6 +104,11 @@ impl Job<'_> {
             let cause = health.causes.iter().find(|it| it.kind.is_missing())?;
             let remedy = match cause.kind {
                 CauseKind::Unready => self.failure_remedy(),
+                _ if !current.job.task.runtime.data.is_empty() => format!(
+                    "'aurora job status {}' shows what they are waiting for. If the host of their data is gone for \
+                     good, 'aurora data restore --all' brings back what has a backup.",
+                    self.key
+                ),
                 _ => format!(
                     "'aurora job status {}' shows what they are waiting for. Restore or add a host, or reduce the \
                      job's resources or instances.",

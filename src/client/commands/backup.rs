@@ -249,7 +249,7 @@ fn restore(session: &mut Session<'_, '_>, args: &BackupRestore) -> Result<(), Co
     let mut effects = stage(session, &cluster, &name, args.rehearse)?;
     effects.push(format!(
         "This replaces all jobs, secrets, quotas and host drains of cluster {cluster}: changes since the backup are \
-         lost. Data directories are neither restored nor deleted."
+         lost. In this step, data directories are neither restored nor deleted."
     ));
     if args.yes {
         effects.iter().for_each(|line| session.ctx.print(line));

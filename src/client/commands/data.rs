@@ -31,8 +31,23 @@ fn full_key(cluster: &str, directory: &DataStatus) -> String {
     job.unwrap_or_default()
 }
 
+fn age(at: i64) -> String {
+    format::duration(clock::wall().since(clock::Timestamp(at)))
+}
+
+/// Generations start again after a restore, so they alone do not tell which copy is newer.
+fn currency(copy: &DataCopy) -> String {
+    let changed = copy
+        .changed_ms
+        .map(|at| format!(", changed {} ago", age(at)));
+    format!(
+        "generation {}{}",
+        copy.generation,
+        changed.unwrap_or_default()
+    )
+}
+
 fn backup_cell(directory: &DataStatus) -> String {
-    let age = |at| format::duration(clock::wall().since(clock::Timestamp(at)));
     let last = match directory.backup_timestamp_ms {
         Some(at) => format!("{} ago", age(at)),
         None if directory.needs_backup == Some(true) => "none".to_owned(),
@@ -66,7 +81,7 @@ fn table(cluster: &str, directories: &[DataStatus]) -> String {
             state.push_str(&format!(", removal failed: {error}"));
         }
         if let Some(copy) = it.copy.as_ref().filter(|_| !it.other_copies.is_empty()) {
-            state.push_str(&format!(", generation {}", copy.generation));
+            state.push_str(&format!(", {}", currency(copy)));
         }
         if let Some(fault) = &it.fault {
             state.push_str(&format!(", unusable: {fault}"));
@@ -94,7 +109,7 @@ fn table(cluster: &str, directories: &[DataStatus]) -> String {
         };
         let mut lines = vec![line(&it.host, state, it.copy.as_ref())];
         for copy in &it.other_copies {
-            let mut state = format!("other copy, generation {}", copy.generation);
+            let mut state = format!("other copy, {}", currency(copy));
             if it.has_current_copy != Some(true) {
                 state.push_str(", keep: may be the only current one");
             }
@@ -115,7 +130,12 @@ fn table(cluster: &str, directories: &[DataStatus]) -> String {
 }
 
 fn to_json(cluster: &str, directories: &[DataStatus]) -> Value {
-    let copy = |it: &DataCopy| json!({"host": it.host, "path": it.path, "size_bytes": it.size_bytes, "generation": it.generation});
+    let copy = |it: &DataCopy| {
+        json!({
+            "host": it.host, "path": it.path, "size_bytes": it.size_bytes,
+            "generation": it.generation, "changed_ms": it.changed_ms,
+        })
+    };
     let one = |it: &DataStatus| {
         json!({
             "job": full_key(cluster, it),
@@ -224,7 +244,7 @@ impl<'a> Selection<'a> {
 
 fn not_found(job: &impl std::fmt::Display) -> CommandError {
     CommandError::parameter(format!(
-        "Job {job} has no such data. List the directories with 'aurora data list'."
+        "Job {job} has no such data. List the directories with 'aurora data list'. For shared data, name its owner."
     ))
 }
 

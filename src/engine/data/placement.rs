@@ -249,8 +249,8 @@ impl Engine {
                 ));
             }
             return Err(
-                "its agent is not connected. If the host is permanently gone, see 'aurora data move' and 'aurora data \
-                 remove --forget'"
+                "its agent is not connected. If the host is permanently gone, see 'aurora data restore'; without a \
+                 backup, see 'aurora data move' and 'aurora data remove --forget'"
                     .to_owned(),
             );
         };

@@ -438,6 +438,7 @@ fn newer_copy_on_another_host_outdates_the_pinned_one() {
             key: pg(),
             path,
             size: None,
+            changed_ms: None,
             fault: None,
             id,
             generation,

@@ -9,12 +9,13 @@ use aurora_restic::{DATA_TAG, SavedCopy, Snapshot};
 
 pub(super) const DUMP_TAG: &str = "dump";
 pub(super) const PREVIOUS_TREE: &str = "after";
+const IDENTITY: &str = "identity";
 
 impl Subject {
     /// Only copies with the same identity expire each other. So neither a job of the same name in another cluster
     /// nor a directory that has started empty can displace them.
     pub(super) fn identity_tag(&self) -> String {
-        format!("identity={:016x}", self.claim.id)
+        format!("{IDENTITY}={:016x}", self.claim.id)
     }
 
     pub(super) fn describe(&self, snapshot: &Snapshot) -> Option<SavedCopy> {
@@ -24,6 +25,7 @@ impl Subject {
         let is_dump = snapshot.has_tag(DUMP_TAG);
         Some(SavedCopy {
             id: snapshot.id.clone(),
+            series: snapshot.value(IDENTITY).map(str::to_owned),
             time_ms: snapshot.time().as_ms(),
             is_dump,
             is_consistent: is_dump || snapshot.value(PREVIOUS_TREE)? == snapshot.tree,

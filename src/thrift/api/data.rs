@@ -41,6 +41,7 @@ thrift_struct! {
         2 path "path": opt String,
         3 size_bytes "sizeBytes": opt i64,
         4 generation "generation": plain i64,
+        5 changed_ms "changedMs": opt i64,
     }
 
     /// The arguments of `listData`. Without any, it lists all directories.

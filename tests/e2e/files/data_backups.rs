@@ -179,6 +179,29 @@ fn each_instance_is_restored_and_keeps_what_it_replaces() {
 }
 
 #[test]
+fn rejected_backup_is_not_restored_again() {
+    if !is_possible() {
+        return;
+    }
+    let world = with_repository(started("backup-rollback"));
+    deploy(&world, PLAIN, "");
+    for row in ["good", "bad"] {
+        inside(&world, 0, &format!("echo {row} > row"));
+        back_up(&world);
+    }
+    let first = snapshots(&world).remove(0);
+    let restore = format!("data restore app --at={}", first["time"].as_str().unwrap());
+    wait("the survey", || {
+        text(&world.client(&Vec::from_iter(restore.split(' ')))).contains("has later changes")
+    });
+    run(&world, &format!("{restore} --yes"), 0);
+    await_run(&world);
+    let output = run(&world, "data restore app --yes", 0);
+    assert_eq!(inside(&world, 0, "cat row"), "good");
+    assert_has(&output, &["restored or started empty"]);
+}
+
+#[test]
 fn changing_files_are_reported_and_only_own_copies_expire() {
     if !is_possible() {
         return;
@@ -356,6 +379,11 @@ fn stopped_backup_becomes_overdue() {
     let world = with_repository(started("backup-overdue"));
     deploy(&world, PLAIN, "schedule='* * * * *'");
     run(&world, "stop app-backup-d", 0);
+    await_doctor(&world, "is not being backed up");
+    assert_has(
+        &run(&world, "data restore --all", 0),
+        &["Still stopped", "app-backup-d"],
+    );
     std::thread::sleep(std::time::Duration::from_secs(90));
     await_doctor(&world, "is overdue");
 }

@@ -157,6 +157,7 @@ impl DataStore {
                     key,
                     path,
                     size,
+                    changed_ms: None,
                     id,
                     generation,
                     fault,

@@ -9,15 +9,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// A directory is measured again after this multiple of the time that its last measurement took.
 const IDLE_FACTOR: u32 = 100;
 
+/// The size in bytes, and when a file was last modified.
+type Measurement = (u64, Option<i64>);
+
 #[derive(Debug, Default)]
 pub(in crate::host) struct Sizes {
     /// The size of each directory, and when it is next due.
-    known: Mutex<BTreeMap<PathBuf, (u64, Instant)>>,
+    known: Mutex<BTreeMap<PathBuf, (Measurement, Instant)>>,
     is_measuring: AtomicBool,
 }
 
 impl Sizes {
-    pub(in crate::host) fn get(&self, path: &Path) -> Option<u64> {
+    pub(in crate::host) fn get(&self, path: &Path) -> Option<Measurement> {
         self.known.lock().get(path).map(|(size, _)| *size)
     }
 
@@ -35,7 +38,7 @@ impl Sizes {
                 .lock()
                 .get(&path)
                 .is_none_or(|(_, due)| *due <= began);
-            if is_due && let Ok(size) = crate::limits::disk_usage(&path) {
+            if is_due && let Ok(size) = crate::limits::measure(&path) {
                 let due = began + clock::now().since(began) * IDLE_FACTOR;
                 self.known.lock().insert(path, (size, due));
             }

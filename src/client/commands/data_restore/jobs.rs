@@ -12,7 +12,7 @@ use crate::wait::rollout::{DEFAULT_TIMEOUT, service};
 use aurora_model::RuntimeConfig;
 use aurora_thrift::api::{GetJobStatuses, JobConfiguration, JobState};
 use aurora_thrift::convert::runtime_config;
-use aurora_thrift::service::Request;
+use aurora_thrift::service::{Request, StartCronJob};
 use std::path::Path;
 
 pub(super) struct Job {
@@ -141,4 +141,25 @@ pub(super) fn start(session: &mut Session<'_, '_>, jobs: &[&Job], waits: bool) -
         }
     }
     failures
+}
+
+pub(super) fn start_commands(jobs: &[&Job]) -> String {
+    Vec::from_iter(jobs.iter().map(|it| format!("aurora start {}", it.key))).join("; ")
+}
+
+/// After a return to an earlier backup, the next restore would bring back what the user has just rejected.
+pub(super) fn back_up(session: &mut Session<'_, '_>, job: &Job, can_run: bool) {
+    let key = &job.key;
+    let request = Request::StartCronJob(Box::new(StartCronJob {
+        job: Some(crate::convert::job_key(&key.job)),
+    }));
+    if can_run && send(session, key, &request).is_ok() {
+        session.ctx.print(&format!(
+            "Started {key}, so that the restored data becomes the latest backup."
+        ));
+    } else {
+        session.ctx.warn(&format!(
+            "The latest backup is not the restored one. Once the jobs run: aurora cron start {key}"
+        ));
+    }
 }

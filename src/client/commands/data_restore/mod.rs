@@ -8,6 +8,7 @@ use crate::args::DataRestore;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::render::history::time;
 use crate::session::Session;
+use crate::tty::InterruptNotice;
 use aurora_base::clock::Timestamp;
 use aurora_base::format;
 use aurora_base::rng::Rng;
@@ -16,7 +17,7 @@ use aurora_thrift::api::{JobState, StartRestore};
 use jobs::Job;
 use scope::{Scope, Wanted, is_lost};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use tasks::{Part, Restore};
 
 /// Returns the last copy up to `at`. Those of the pinned directory come first, since another cluster may have a job of
@@ -69,9 +70,24 @@ fn show(
     })
 }
 
+/// The chosen backup may be of a directory that started empty after a loss.
+fn mention_alternatives(session: &mut Session<'_, '_>, copies: &[SavedCopy], chosen: &SavedCopy) {
+    if copies.last() != Some(chosen) {
+        session.ctx.warn(
+            "A later copy may be inconsistent, or is of another directory. See --list and --at.",
+        );
+    } else if let Some(earlier) = copies.iter().rfind(|it| it.series != chosen.series) {
+        let earlier = describe(session, earlier);
+        session.ctx.print(&format!(
+            "  The directory was restored or started empty after the backup of {earlier}."
+        ));
+    }
+}
+
 /// Reads the repositories of an instance, and prints the backups that it would get, or all.
 fn plan<'a>(
     session: &mut Session<'_, '_>,
+    scope: &Scope,
     wanted: &Wanted<'a>,
     args: &DataRestore,
     shown: &mut Vec<Value>,
@@ -117,13 +133,20 @@ fn plan<'a>(
         for copy in copies.iter().filter(|it| args.list || *it == chosen) {
             shown.push(show(session, &restore, name, copy));
         }
-        if !args.list && at.is_none() && copies.last() != Some(chosen) {
-            session.ctx.warn("A later copy may be inconsistent, or is of another directory. See --list and --at.");
+        if !args.list && at.is_none() {
+            mention_alternatives(session, &copies, chosen);
+        }
+        let later = scope
+            .hosts_with_later(wanted, name, chosen.time_ms)
+            .join(", ");
+        if !args.list && !later.is_empty() {
+            session.ctx.print(&format!("  The copy on {later} has later changes. To use it instead, see 'aurora data move'."));
         }
         parts.push(Part {
             name,
             job,
             copy: chosen.clone(),
+            is_latest: copies.last() == Some(chosen),
         });
     }
     Ok((restore, parts))
@@ -134,6 +157,7 @@ pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outc
         return Err(CommandError::usage("Specify either a job or --all"));
     }
     let scope = Scope::read(session, args)?;
+    let notice = InterruptNotice::install();
     let (mut failures, mut planned, mut shown) = (Vec::new(), Vec::new(), Vec::new());
     let wanted = scope.select(args);
     for line in scope.unrecoverable(&wanted) {
@@ -144,7 +168,7 @@ pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outc
         .iter()
         .try_for_each(|key| scope.check(key, &wanted, args))?;
     for wanted in &wanted {
-        match plan(session, wanted, args, &mut shown) {
+        match plan(session, &scope, wanted, args, &mut shown) {
             Ok((restore, _)) if restore.is_obsolete(session)? => session
                 .ctx
                 .print("Skipped, because that data has returned."),
@@ -155,7 +179,14 @@ pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outc
     session.ctx.report("backups", shown);
     // After a disaster, one lost directory must not hold up the others.
     if !args.list && !planned.is_empty() && (args.all || failures.is_empty()) {
-        failures.extend(apply(session, &scope, planned, args.yes)?);
+        failures.extend(apply(session, &scope, planned, args.yes, &notice)?);
+    }
+    let stopped = scope.stopped();
+    if !args.list && !stopped.is_empty() {
+        session.ctx.print(&format!(
+            "Still stopped; run: {}",
+            jobs::start_commands(&stopped)
+        ));
     }
     if !failures.is_empty() {
         return Err(CommandError::failure(failures.join("\n")));
@@ -206,14 +237,14 @@ fn apply(
     scope: &Scope,
     planned: Vec<(Restore<'_>, Vec<Part<'_>>)>,
     is_confirmed: bool,
+    notice: &InterruptNotice,
 ) -> Result<Vec<String>, CommandError> {
     let users = scope.deployed.iter().filter(|job| {
         planned
             .iter()
             .any(|(it, _)| job.uses_data_of(&it.owner.key))
     });
-    let [mut active, stopped] = [JobState::Active, JobState::Stopped]
-        .map(|state| Vec::from_iter(users.clone().filter(|it| it.state == Some(state))));
+    let mut active = Vec::from_iter(users.filter(|it| it.state == Some(JobState::Active)));
     announce(session, scope, &planned, &active);
     if !is_confirmed {
         super::data::confirm(
@@ -222,8 +253,14 @@ fn apply(
             "restored",
         )?;
     }
+    if !active.is_empty() {
+        notice.set(&format!(
+            "Interrupted. Nothing was deleted. To start the jobs, run: {}",
+            jobs::start_commands(&active)
+        ));
+    }
     let mut failures = Vec::from_iter(jobs::stop(session, &active).err().map(|it| it.message));
-    let is_stopped = failures.is_empty();
+    let (is_stopped, mut rolled_back) = (failures.is_empty(), BTreeMap::new());
     for (mut restore, mut parts) in planned.into_iter().filter(|_| is_stopped) {
         let (owner, instance) = (restore.owner, restore.request.instance);
         let existed = scope
@@ -235,6 +272,12 @@ fn apply(
             active.retain(|it| existed.is_some() || it.key != owner.key);
             continue;
         }
+        rolled_back.extend(
+            parts
+                .iter()
+                .filter(|it| !it.is_latest)
+                .map(|it| (&it.job.key.job, (owner, it.job))),
+        );
         let kept = existed
             .filter(|it| !is_lost(it))
             .map(|_| " 'aurora data list' shows what it has replaced.");
@@ -245,10 +288,9 @@ fn apply(
         ));
     }
     failures.extend(jobs::start(session, &active, failures.is_empty()));
-    for Job { key, .. } in stopped {
-        session
-            .ctx
-            .print(&format!("Still stopped; run: aurora start {key}"));
+    for (owner, job) in rolled_back.into_values() {
+        let is_active = |job: &Job| active.iter().any(|it| it.key == job.key);
+        jobs::back_up(session, job, is_active(job) && is_active(owner));
     }
     Ok(failures)
 }
@@ -262,6 +304,7 @@ mod tests {
         let copies = [(1_500, false), (2_500, true), (3_500, true), (4_500, false)].map(
             |(time_ms, is_of_pinned)| SavedCopy {
                 id: String::new(),
+                series: None,
                 time_ms,
                 is_dump: false,
                 is_consistent: time_ms != 3_500,

@@ -125,6 +125,47 @@ impl Scope {
         lines
     }
 
+    fn backup_count(&self, wanted: &Wanted<'_>) -> usize {
+        let own = self
+            .directories_of(wanted.owner)
+            .filter(|it| it.instance == wanted.instance);
+        own.filter(|it| it.backup_job.is_some()).count()
+    }
+
+    /// Returns the stopped jobs that use selected data with a backup. An interrupted restore may have stopped them.
+    pub(super) fn stopped(&self) -> Vec<&Job> {
+        let mut owners = Vec::from_iter(self.deployed.iter().filter(|it| self.is_selected(it)));
+        owners.retain(|it| {
+            self.target.is_some() || self.directories_of(it).any(|it| it.backup_job.is_some())
+        });
+        let stopped = self
+            .deployed
+            .iter()
+            .filter(|it| it.state == Some(JobState::Stopped));
+        stopped
+            .filter(|job| owners.iter().any(|it| job.uses_data_of(&it.key)))
+            .collect()
+    }
+
+    /// Returns the hosts with a copy of a directory that was changed after `time_ms`.
+    pub(super) fn hosts_with_later(
+        &self,
+        wanted: &Wanted<'_>,
+        name: &String,
+        time_ms: i64,
+    ) -> Vec<&str> {
+        let found = self
+            .directories_of(wanted.owner)
+            .find(|it| it.instance == wanted.instance && it.name.as_ref() == Some(name));
+        let copies = found
+            .into_iter()
+            .flat_map(|it| it.copy.iter().chain(&it.other_copies));
+        copies
+            .filter(|it| it.changed_ms > Some(time_ms))
+            .filter_map(|it| it.host.as_deref())
+            .collect()
+    }
+
     fn is_selected(&self, job: &Job) -> bool {
         match &self.target {
             Some(key) => job.key == *key,
@@ -141,7 +182,7 @@ impl Scope {
     ) -> Result<(), CommandError> {
         let Some(first) = wanted.first() else {
             return Err(CommandError::parameter(format!(
-                "{key} has no such Data with a Backup."
+                "{key} has no such Data with a Backup. For shared data, name its owner."
             )));
         };
         let is_wanted = |instance| wanted.iter().any(|it| it.instance == instance);
@@ -153,6 +194,11 @@ impl Scope {
                 "--host needs one instance, such as {key}/{}.",
                 first.instance
             ))),
+            (Some(_), Some(_)) if args.name.is_some() && self.backup_count(first) > 1 => {
+                Err(CommandError::parameter(
+                    "All directories of an instance must be on one host, so omit --name.",
+                ))
+            }
             (
                 None,
                 Some(DataStatus {

@@ -19,6 +19,8 @@ pub(super) struct Part<'a> {
     pub(super) name: &'a String,
     pub(super) job: &'a Job,
     pub(super) copy: SavedCopy,
+    /// Whether the repository has no later copy.
+    pub(super) is_latest: bool,
 }
 
 pub(super) struct Restore<'a> {
