@@ -3,7 +3,7 @@
 use super::{Facts, Finding};
 use aurora_model::{ProblemKind, Subject};
 
-pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
+fn blocked_cron_jobs(facts: &Facts<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     // Other jobs show this as a pending task, but a cron job has none until its next run.
     for cron in facts
@@ -27,6 +27,11 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             ));
         }
     }
+    findings
+}
+
+pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
+    let mut findings = blocked_cron_jobs(facts);
     for pin in facts.tables.data().iter() {
         for name in pin.directories.keys() {
             let copies = facts.view.data_copies(pin, name);
