@@ -151,7 +151,9 @@ def power_cuts_during_and_after_a_restore_lose_nothing(cluster):
 def power_cuts_during_and_after_a_move_lose_nothing(cluster):
     source = tutorial.host_of(cluster, "media")
     target = next(it for it in cluster.hosts if it is not source)
-    move = f"aurora stop media; aurora data move media {target.name}"
+    move = documented("packaging/manual/data.md", "data move").replace("db2", target.name).replace(" db", " media")
+    # The power is cut before the start.
+    move = move.removesuffix("aurora start media\n")
     interrupt(cluster, move, target)
     check_files(cluster)
     cluster.client(move, "dba")
