@@ -53,8 +53,9 @@ fn sharers<'a>(
     found
 }
 
-fn to_wire((host, copy): (&str, &aurora_protocol::data::DataCopy)) -> DataCopy {
+fn to_wire((host, copy): (&str, &aurora_protocol::data::DataCopy), is_replaced: bool) -> DataCopy {
     DataCopy {
+        is_replaced: Some(is_replaced),
         host: Some(host.to_owned()),
         path: Some(copy.path.clone()),
         size_bytes: copy.size.map(u64::cast_signed),
@@ -104,9 +105,13 @@ impl Api {
                     backup_timestamp_ms: record.saved_at.map(|it| it.as_ms()),
                     backup_fault: record.fault.map(|it| it.cause().to_owned()),
                     has_current_copy: Some(copies.has_current()),
-                    fault: copies.fault,
-                    copy: copies.pinned.map(|it| to_wire((&pin.host, it))),
-                    other_copies: copies.others.into_iter().map(to_wire).collect(),
+                    fault: copies.fault.clone(),
+                    copy: copies.pinned.map(|it| to_wire((&pin.host, it), false)),
+                    other_copies: copies
+                        .others
+                        .iter()
+                        .map(|it| to_wire(*it, copies.has_replaced(it.1)))
+                        .collect(),
                     job: Some(convert::job_key_to_wire(&pin.job)),
                     instance: pin.instance.cast_signed(),
                     name: Some(name.clone()),

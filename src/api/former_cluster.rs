@@ -57,6 +57,7 @@ fn rehearsal(head: &Tables, backup: &Tables) -> Result<Review, Rejection> {
         lost: BTreeMap::new(),
         is_rehearsal: true,
         foreign_agents,
+        restored_at: None,
     };
     Ok(Review {
         record,
@@ -150,6 +151,10 @@ impl Api {
             None => BTreeMap::new(),
         };
         let mut review = replacement(head, backup, &states)?;
+        let mut claims = backup.data().iter().flat_map(|it| it.claims.values());
+        if head.level() >= RestoreRecord::LEVEL && claims.any(|it| it.backup.saved_at.is_some()) {
+            review.record.restored_at = Some(clock::wall());
+        }
         review.notes.append(&mut notes);
         Ok(review)
     }

@@ -34,7 +34,7 @@ mod updates;
 mod versions;
 pub mod view;
 
-pub use data::backups::cron_instances;
+pub use data::backups::{cron_instances, predates_restore};
 pub use data::{awaits_shared, check_shared};
 pub use hosts::replaced::REPLACED_REMEDY;
 pub use jobs::expose::check_port_conflicts;

@@ -164,7 +164,9 @@ impl BackupFault {
             }
             Self::NotRunning => "Start its job, or see its logs.",
             Self::Command => "Its output has the reason.",
-            Self::Changed => "Use dump= for a database, or set allow_changes=True.",
+            Self::Changed => {
+                "Use dump= for a database, or set allow_changes=True. Until then, no copy expires."
+            }
         }
     }
 }

@@ -5,7 +5,7 @@ use aurora_base::tagged_struct;
 use aurora_model::AgentId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The lasting effects of restores. It is empty in a cluster that was never restored onto a new log.
+/// The lasting effects of restores. It is empty in a cluster that was never restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestoreRecord {
     /// The peer addresses of former schedulers, each with the time of the restore that declared it lost.
@@ -14,6 +14,8 @@ pub struct RestoreRecord {
     pub is_rehearsal: bool,
     /// The agents of that cluster, which a rehearsal must not adopt.
     pub foreign_agents: BTreeSet<AgentId>,
+    /// When a state with backed-up data was last restored.
+    pub restored_at: Option<Timestamp>,
 }
 
 impl RestoreRecord {
@@ -25,4 +27,4 @@ impl RestoreRecord {
     }
 }
 
-tagged_struct!(RestoreRecord { 0 lost, 1 is_rehearsal, 2 foreign_agents });
+tagged_struct!(RestoreRecord { 0 lost, 1 is_rehearsal, 2 foreign_agents, 3 restored_at });

@@ -217,6 +217,7 @@ def every_host_is_lost_and_a_new_one_takes_over(cluster):
     assert result.stderr.count("Cannot restore") == 2 and "one instance per host" in result.stderr, result
     hosts = wait_for("the instance", lambda: host.run(f"grep -B9 four {DATA}/dba/prod/each/*/own/hosts"))
     assert not hosts.startswith("four"), "it has started empty"
+    wait_for("the problem", lambda: "new hosts get no instance" in host.attempt("aurora doctor").stdout)
     stored = wait_for("the orders", lambda: tutorial.get(host, "/orders"))
     assert cluster.orders and not cluster.orders - set(stored.split()), "orders from before the backup are missing"
     assert host.run(f"aurora exec media -- sh -c '{CHECKSUM}'", "dba") == cluster.files

@@ -2,6 +2,7 @@
 
 use super::{Facts, Finding};
 use aurora_model::{ProblemKind, Subject};
+use aurora_storage::DataPin;
 
 fn blocked_cron_jobs(facts: &Facts<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -30,9 +31,38 @@ fn blocked_cron_jobs(facts: &Facts<'_>) -> Vec<Finding> {
     findings
 }
 
+/// A per-host job has no pending task that would show this.
+fn awaited_restore(facts: &Facts<'_>, pin: &DataPin) -> Option<Finding> {
+    let runtime = &facts
+        .tables
+        .active_tasks_of_job(&pin.job)
+        .next()?
+        .config
+        .runtime;
+    let mut agents = facts.view.agents.iter();
+    if !runtime.is_per_host
+        || !aurora_engine::predates_restore(facts.tables, pin)
+        || agents.any(|it| it.connected && it.host == pin.host)
+    {
+        return None;
+    }
+    let instance = format!("{}/{}", pin.job, pin.instance);
+    let summary = format!("the data of {instance} is not restored, so new hosts get no instance");
+    let remedy = format!(
+        "Add a host and run 'aurora data restore --all', or give it up with 'aurora data remove --forget {instance}'."
+    );
+    Some(Finding::new(
+        ProblemKind::DataUnusable,
+        Subject::Job(pin.job.clone()),
+        &summary,
+        remedy,
+    ))
+}
+
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut findings = blocked_cron_jobs(facts);
     for pin in facts.tables.data().iter() {
+        findings.extend(awaited_restore(facts, pin));
         for name in pin.directories.keys() {
             let copies = facts.view.data_copies(pin, name);
             let (instance, host) = (format!("{}/{}", pin.job, pin.instance), &pin.host);
@@ -60,10 +90,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             }
             if !copies.others.is_empty() {
                 let hosts = super::cluster::list(copies.others.iter().map(|(host, _)| *host));
-                let is_unrelated = |id| id != 0 && copies.pinned.is_some_and(|it| it.id != id);
-                let remedy = if copies.others.iter().any(|(_, it)| is_unrelated(it.id))
-                    && copies.has_current()
-                {
+                let remedy = if copies.others.iter().any(|(_, it)| copies.has_replaced(it)) {
                     "The data in use was restored or replaced, so that copy may have changes that exist nowhere else. \
                      'aurora data list' shows all copies, and when each was last changed."
                 } else if copies.has_current() {

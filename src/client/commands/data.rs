@@ -112,6 +112,8 @@ fn table(cluster: &str, directories: &[DataStatus]) -> String {
             let mut state = format!("other copy, {}", currency(copy));
             if it.has_current_copy != Some(true) {
                 state.push_str(", keep: may be the only current one");
+            } else if copy.is_replaced == Some(true) {
+                state.push_str(", may have changes that exist nowhere else");
             }
             lines.push(line(&copy.host, state, Some(copy)));
         }

@@ -52,17 +52,44 @@ pub(super) fn awaited_backup<'t>(tables: &'t Tables, config: &TaskConfig) -> Opt
 /// Whether a job has backed-up data on a host that a restore of the cluster has left behind. A new instance of a
 /// per-host job would start empty, and take the place that this data needs.
 pub(crate) fn awaits_restore(tables: &Tables, connections: &Connections, job: &JobKey) -> bool {
-    let Some(restored_at) = tables.restore().lost.values().max() else {
+    let mut pins = tables.data().of_job(job);
+    pins.any(|pin| {
+        predates_restore(tables, pin)
+            && pinned_among(pin, tables, |it| connections.get(it)).is_none()
+    })
+}
+
+/// Whether an instance needs a directory that was last backed up before the cluster was restored.
+pub fn predates_restore(tables: &Tables, pin: &DataPin) -> bool {
+    let (Some(restored_at), Some(record)) =
+        (tables.restore().restored_at, tables.job_record(&pin.job))
+    else {
         return false;
     };
-    tables.data().of_job(job).any(|pin| {
-        let is_from_before = pin
-            .claims
-            .values()
-            .filter_map(|it| it.backup.saved_at)
-            .any(|at| at < *restored_at);
-        is_from_before && pinned_among(pin, tables, |it| connections.get(it)).is_none()
+    pin.claims.iter().any(|(name, claim)| {
+        record.current().job.task.runtime.needs_data(name)
+            && claim.backup.saved_at.is_some_and(|at| at < restored_at)
     })
+}
+
+/// Returns the latest record among the backups that share a repository with `config`.
+pub(super) fn latest_in_repository(tables: &Tables, config: &TaskConfig) -> Option<BackupRecord> {
+    let (secret, mut records) = (config.runtime.repository_secret()?, Vec::new());
+    for job in tables.cron_jobs().map(|it| &it.job) {
+        if job.key.role() == config.job.role()
+            && job.task.runtime.repository_secret() == Some(secret)
+            && let Some((owner, name)) = job.task.runtime.backed_up()
+            && let Some(owner) = job.key.sibling(owner)
+        {
+            records.extend(
+                tables
+                    .data()
+                    .of_job(&owner)
+                    .filter_map(|it| Some(it.claims.get(name)?.backup)),
+            );
+        }
+    }
+    records.into_iter().max_by_key(|it| it.saved_at)
 }
 
 /// Records the result of a backup.

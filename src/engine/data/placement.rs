@@ -107,7 +107,14 @@ pub(crate) fn claims(tables: &Tables, task: &ScheduledTask) -> BTreeMap<String, 
             Some(owner) => tables.shared_pin(task.job(), task.instance, owner),
             None => tables.own_pin(task),
         };
-        Some((it.name.clone(), *pin?.claims.get(&it.name)?))
+        let mut claim = *pin?.claims.get(&it.name)?;
+        // A first backup must not replace the vanished repository of the others.
+        if claim.backup.repository == 0
+            && let Some(other) = crate::data::backups::latest_in_repository(tables, &task.config)
+        {
+            claim.backup.repository = other.repository;
+        }
+        Some((it.name.clone(), claim))
     };
     task.config.runtime.data.iter().filter_map(claim).collect()
 }

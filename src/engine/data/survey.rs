@@ -63,6 +63,11 @@ impl Copies<'_> {
         let is_later = |it: &DataCopy| it.id == pinned.id && it.generation > pinned.generation;
         self.fault.is_none() && !self.others.iter().any(|(_, it)| is_later(it))
     }
+
+    /// Whether the pinned copy has replaced `other`, as by a restore, and so may lack its changes.
+    pub fn has_replaced(&self, other: &DataCopy) -> bool {
+        other.id != 0 && self.has_current() && self.pinned.is_some_and(|it| it.id != other.id)
+    }
 }
 
 fn key_of(pin: &DataPin, name: &str) -> DataKey {

@@ -42,6 +42,7 @@ thrift_struct! {
         3 size_bytes "sizeBytes": opt i64,
         4 generation "generation": plain i64,
         5 changed_ms "changedMs": opt i64,
+        6 is_replaced "isReplaced": opt bool,
     }
 
     /// The arguments of `listData`. Without any, it lists all directories.

@@ -360,6 +360,9 @@ fn faults_of_the_repository_are_named() {
     expect("", "password does not open");
     fs::remove_dir_all(world.path("store/repository")).unwrap();
     expect("", "there is no repository");
+    run(&world, "scale app 2", 0);
+    back_up(&world);
+    assert!(!world.path("store/repository/config").exists());
     set_secret(
         &world,
         "backups",

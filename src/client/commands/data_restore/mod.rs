@@ -20,13 +20,17 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use tasks::{Part, Restore};
 
+type Plan<'a> = (Restore<'a>, Vec<Part<'a>>);
+
+/// Times are shown in whole seconds.
+fn is_made_by(copy: &SavedCopy, at: Option<i64>) -> bool {
+    at.is_none_or(|at| copy.time_ms / 1_000 <= at / 1_000)
+}
+
 /// Returns the last copy up to `at`. Those of the pinned directory come first, since another cluster may have a job of
 /// the same name, and then the good ones. The exact time of a copy always selects it.
 fn choose(copies: &[SavedCopy], at: Option<i64>, allows_changes: bool) -> Option<&SavedCopy> {
-    // Times are shown in whole seconds.
-    let candidates = copies
-        .iter()
-        .filter(|it| at.is_none_or(|at| it.time_ms / 1_000 <= at / 1_000));
+    let candidates = copies.iter().filter(|it| is_made_by(it, at));
     candidates.max_by_key(|it| {
         let is_named = at.is_some_and(|at| it.time_ms / 1_000 == at / 1_000);
         (
@@ -91,7 +95,7 @@ fn plan<'a>(
     wanted: &Wanted<'a>,
     args: &DataRestore,
     shown: &mut Vec<Value>,
-) -> Result<(Restore<'a>, Vec<Part<'a>>), CommandError> {
+) -> Result<Plan<'a>, CommandError> {
     let (owner, instance) = (wanted.owner, wanted.instance);
     let at = args
         .at
@@ -133,14 +137,17 @@ fn plan<'a>(
         for copy in copies.iter().filter(|it| args.list || *it == chosen) {
             shown.push(show(session, &restore, name, copy));
         }
-        if !args.list && at.is_none() {
-            mention_alternatives(session, &copies, chosen);
+        if !args.list {
+            let end = copies.partition_point(|it| is_made_by(it, at));
+            mention_alternatives(session, &copies[..end], chosen);
         }
         let later = scope
             .hosts_with_later(wanted, name, chosen.time_ms)
             .join(", ");
         if !args.list && !later.is_empty() {
-            session.ctx.print(&format!("  The copy on {later} has later changes. To use it instead, see 'aurora data move'."));
+            session.ctx.print(&format!(
+                "  The copy on {later} has later changes. It is kept; see 'aurora data list'."
+            ));
         }
         parts.push(Part {
             name,
@@ -169,9 +176,6 @@ pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outc
         .try_for_each(|key| scope.check(key, &wanted, args))?;
     for wanted in &wanted {
         match plan(session, &scope, wanted, args, &mut shown) {
-            Ok((restore, _)) if restore.is_obsolete(session)? => session
-                .ctx
-                .print("Skipped, because that data has returned."),
             Ok(restore) => planned.push(restore),
             Err(error) => failures.push(not_restored(wanted.owner, wanted.instance, &error)),
         }
@@ -179,7 +183,8 @@ pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outc
     session.ctx.report("backups", shown);
     // After a disaster, one lost directory must not hold up the others.
     if !args.list && !planned.is_empty() && (args.all || failures.is_empty()) {
-        failures.extend(apply(session, &scope, planned, args.yes, &notice)?);
+        let planned = confirm(session, &scope, planned, args.yes)?;
+        failures.extend(apply(session, &scope, planned, &notice));
     }
     let stopped = scope.stopped();
     if !args.list && !stopped.is_empty() {
@@ -204,12 +209,7 @@ fn not_restored(owner: &Job, instance: i32, error: &CommandError) -> String {
     )
 }
 
-fn announce(
-    session: &mut Session<'_, '_>,
-    scope: &Scope,
-    planned: &[(Restore<'_>, Vec<Part<'_>>)],
-    active: &[&Job],
-) {
+fn announce(session: &mut Session<'_, '_>, scope: &Scope, planned: &[Plan<'_>], active: &[&Job]) {
     if !active.is_empty() {
         let names = Vec::from_iter(active.iter().map(|it| it.key.job.name())).join(", ");
         session.ctx.print(&format!(
@@ -231,21 +231,28 @@ fn announce(
     }
 }
 
-/// Stops the jobs, restores, and starts them again, on the old data where a restore failed. Returns the failures.
-fn apply(
+fn active_users<'a>(scope: &'a Scope, planned: &[Plan<'_>]) -> Vec<&'a Job> {
+    let active = scope
+        .deployed
+        .iter()
+        .filter(|it| it.state == Some(JobState::Active));
+    active
+        .filter(|job| {
+            planned
+                .iter()
+                .any(|(it, _)| job.uses_data_of(&it.owner.key))
+        })
+        .collect()
+}
+
+/// Returns what is still needed after the prompt, during which a host may have returned.
+fn confirm<'a>(
     session: &mut Session<'_, '_>,
     scope: &Scope,
-    planned: Vec<(Restore<'_>, Vec<Part<'_>>)>,
+    planned: Vec<Plan<'a>>,
     is_confirmed: bool,
-    notice: &InterruptNotice,
-) -> Result<Vec<String>, CommandError> {
-    let users = scope.deployed.iter().filter(|job| {
-        planned
-            .iter()
-            .any(|(it, _)| job.uses_data_of(&it.owner.key))
-    });
-    let mut active = Vec::from_iter(users.filter(|it| it.state == Some(JobState::Active)));
-    announce(session, scope, &planned, &active);
+) -> Result<Vec<Plan<'a>>, CommandError> {
+    announce(session, scope, &planned, &active_users(scope, &planned));
     if !is_confirmed {
         super::data::confirm(
             session,
@@ -253,6 +260,28 @@ fn apply(
             "restored",
         )?;
     }
+    let mut needed = Vec::new();
+    for (restore, parts) in planned {
+        if restore.is_obsolete(session)? {
+            let (key, instance) = (&restore.owner.key, restore.request.instance);
+            session.ctx.print(&format!(
+                "Skipped {key}/{instance}, because its data has returned."
+            ));
+        } else {
+            needed.push((restore, parts));
+        }
+    }
+    Ok(needed)
+}
+
+/// Stops the jobs, restores, and starts them again, on the old data where a restore failed. Returns the failures.
+fn apply(
+    session: &mut Session<'_, '_>,
+    scope: &Scope,
+    planned: Vec<Plan<'_>>,
+    notice: &InterruptNotice,
+) -> Vec<String> {
+    let mut active = active_users(scope, &planned);
     if !active.is_empty() {
         notice.set(&format!(
             "Interrupted. Nothing was deleted. To start the jobs, run: {}",
@@ -292,7 +321,7 @@ fn apply(
         let is_active = |job: &Job| active.iter().any(|it| it.key == job.key);
         jobs::back_up(session, job, is_active(job) && is_active(owner));
     }
-    Ok(failures)
+    failures
 }
 
 #[cfg(test)]

@@ -160,8 +160,8 @@ impl Restore<'_> {
         await_end(session, &key, ScheduleStatus::Killed).map_err(with_logs)?;
         // The stop began slightly earlier.
         if time.now().since(began).as_secs() >= u64::from(limit - limit / 10) {
-            let message = "The service had to be killed, so its files may be incomplete. Check its stop_signal, or \
-                           raise stop_timeout_secs.";
+            let message = "The service had to be killed, so its files may be incomplete. Make its command pass its \
+                           stop_signal on to the server, or raise stop_timeout_secs.";
             return Err(with_logs(CommandError::failure(message)));
         }
         Ok(())

@@ -11,6 +11,7 @@ fn stored_bytes_are_frozen_at_level_7() {
             lost: [("one:8083".to_owned(), Timestamp(1))].into(),
             is_rehearsal: true,
             foreign_agents: [AgentId::new("agent")].into(),
+            restored_at: Some(Timestamp(2)),
         })),
         Op::RemoveAlert {
             kind: ProblemKind::FormerScheduler,
