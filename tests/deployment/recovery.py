@@ -181,7 +181,7 @@ def host_that_is_down_does_not_stop_the_other_backups(cluster):
 
 def shop_and_cluster_are_backed_up_to_s3_under_writes(cluster):
     tutorial.edit(cluster, f"echo 'RESTIC_REPOSITORY={s3(cluster, 'shop')}\nRESTIC_PASSWORD=x\n{S3_KEYS}' >backups.env")
-    commands, database = documented(tutorial.PAGE, "offsite"), set(cluster.tasks("db", "RUNNING"))
+    commands, database = documented("packaging/manual/tutorial.md", "offsite"), set(cluster.tasks("db", "RUNNING"))
     with load(cluster):
         wait_for("orders", lambda: len(cluster.orders) > 30)
         saved = set(cluster.orders)
