@@ -35,7 +35,8 @@ const GROUPS: [Group; 4] = [
             forceTaskState inviteHost listBackups logconfig maintenanceStatus performBackup pruneTasks \
             queryRecovery quitquitquit removeHost rotateKeys setQuota slaDrainHosts snapshot stageRecovery \
             startMaintenance triggerExplicitTaskReconciliation triggerImplicitTaskReconciliation \
-            unloadRecovery uploadBackup verifyKey startClusterBackup getClusterBackup disableClusterBackup",
+            unloadRecovery uploadBackup verifyKey startClusterBackup getClusterBackup disableClusterBackup \
+            setSetting unsetSetting",
         part_count: 2,
         is_name: |_| false,
     },

@@ -22,6 +22,7 @@ pub mod resources;
 mod runner;
 mod secrets;
 pub mod session;
+pub mod settings;
 mod share;
 mod stop;
 

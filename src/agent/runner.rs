@@ -1,9 +1,11 @@
 //! The interface between the session and the task runner: [`TaskHost`], or a fake in tests.
 
 use super::host::{HostError, LaunchError, ReportCause, TaskHost, UnknownTask};
+use aurora_model::settings::{OwnFlags, SettingValues};
 use aurora_model::{AgentId, LaunchOrder, TaskId, TaskReport};
 use aurora_protocol::data::{DataOrder, DataReport};
 use aurora_protocol::usage::UsageReport;
+use std::sync::Arc;
 
 /// Runs tasks. Clones share one state. Each method has the contract of the [`TaskHost`] method of the same name.
 pub trait TaskRunner: Clone + Send + Sync + 'static {
@@ -36,6 +38,15 @@ pub trait TaskRunner: Clone + Send + Sync + 'static {
         async { Vec::new() }
     }
 
+    /// Returns the flags that take precedence over the cluster's settings, or `None` if it applies no settings.
+    fn own_flags(&self) -> Option<OwnFlags> {
+        None
+    }
+
+    fn apply_settings(&self, _values: Arc<SettingValues>) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+
     /// Measures the host and its tasks. By default nothing is reported.
     fn usage(&self, _cause: ReportCause) -> impl Future<Output = Option<UsageReport>> + Send {
         async { None }
@@ -61,7 +72,17 @@ impl TaskRunner for TaskHost {
     }
 
     async fn launch(&self, order: LaunchOrder) -> Result<(), LaunchError> {
+        // A leader that has settings sends them first.
+        self.settings().stop_awaiting();
         Self::launch(self, order).await
+    }
+
+    fn own_flags(&self) -> Option<OwnFlags> {
+        self.settings().own_flags()
+    }
+
+    async fn apply_settings(&self, values: Arc<SettingValues>) {
+        Self::apply_settings(self, values).await;
     }
 
     async fn kill(&self, task: &TaskId) -> Result<(), UnknownTask> {

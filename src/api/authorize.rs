@@ -90,7 +90,9 @@ impl Api {
             Request::GetJobUpdateDiff(args) => updated(&args.request),
             // Clients that authenticate only when challenged would mistake a redacted configuration for the real one.
             Request::GetTasksStatus(_) if self.access.challenge().is_some() => None,
-            Request::ListData(_) | Request::ListHosts(_) => None,
+            Request::ListData(_) | Request::ListHosts(_) | Request::ListSettings(_) => None,
+            // It uses the cluster's credentials.
+            Request::ResolveImage(_) => return self.access.require_authentication(caller),
             _ => return Ok(()),
         };
         match convert::job_key(key) {

@@ -65,6 +65,8 @@ fn subject(request: &Request) -> Option<String> {
             };
             Some(format!("{}{forget}", args.host.as_ref()?))
         }
+        Request::SetSetting(args) => super::settings::subject(args),
+        Request::UnsetSetting(args) => Some(args.name.as_ref()?.escape_debug().to_string()),
         Request::SetQuota(args) => args.owner_role.clone(),
         Request::ForceTaskState(args) => {
             let status = args.status.map_or("nothing", |status| status.name());

@@ -48,7 +48,7 @@ impl Api {
         let model = tables.active_instance(&job, instance);
         if let Some(task) = model {
             check_runnable(&task.config)?;
-            self.config.rules.isolation.check(&task.config)?;
+            self.config.get().rules.isolation.check(&task.config)?;
         }
         drop(tables);
         let command = Command::AddInstances {

@@ -1,15 +1,15 @@
 //! Methods for the cluster's backups to a restic repository. They only store requests, which the daemon carries out.
 
 use super::respond::{self, Handled, Rejection};
-use super::secrets::NO_KEY;
+use super::secrets::{NO_KEY, seal};
 use super::{Api, Origin};
-use aurora_base::clock::{self, Timestamp};
-use aurora_base::rng::{Rng, secret_bytes};
+use aurora_base::clock::Timestamp;
+use aurora_base::rng::Rng;
 use aurora_base::secret::hide;
 use aurora_engine::command::{AdminCommand, Command};
 use aurora_restic::Repository;
 use aurora_storage::ClusterBackup;
-use aurora_storage::secrets::{SecretId, StoredSecret};
+use aurora_storage::secrets::SecretId;
 use aurora_thrift::api::{GetClusterBackupResult, StartClusterBackup};
 use std::sync::Arc;
 
@@ -77,15 +77,7 @@ impl Api {
         };
         Repository::from_json(&settings).map_err(|it| respond::invalid(it.to_string()))?;
         // No role has an empty name.
-        let (id, mut nonce) = (SecretId::new("", "", "cluster-backup"), [0; 12]);
-        secret_bytes(&mut nonce);
-        let requested = StoredSecret {
-            sealed: cipher.seal(&id, 1, &settings, nonce),
-            id,
-            version: 1,
-            at: clock::wall(),
-            user: String::new(),
-        };
+        let requested = seal(cipher, SecretId::new("", "", "cluster-backup"), &settings);
         let mut new = ClusterBackup::clone(old);
         (new.requested, new.rejection) = (Some(Arc::new(requested)), None);
         new.is_setup = is_setup;

@@ -46,7 +46,7 @@ impl Api {
         let (remedy, reason) = forecast.misfit(task, count)?;
         let misfit = match remedy {
             // Offers omit the resources that other frameworks hold.
-            _ if self.config.rules.is_mesos => Misfit::Temporary,
+            _ if self.config.get().rules.is_mesos => Misfit::Temporary,
             Remedy::Nothing | Remedy::Waiting => Misfit::Temporary,
             Remedy::StoppingServices => Misfit::Occupied,
             Remedy::OtherHosts => Misfit::Permanent,

@@ -52,12 +52,12 @@ impl ExposeRules {
 
     fn check(&self, role: &str, port: u16, agents: &[AgentView]) -> Result<(), Invalid> {
         if port < FIRST_UNPRIVILEGED_PORT && !self.privileged.contains(&(role.to_owned(), port)) {
-            // The flag replaces its earlier value, so it must repeat the other entries.
+            // The setting replaces its earlier value, so it must repeat the other entries.
             let others = self.privileged.iter();
             let others: String = others.map(|it| format!(",{}:{}", it.0, it.1)).collect();
             return reject(format!(
-                "Port {port} is below 1024 and needs an operator's permission: restart the schedulers with this \
-                 line in /etc/aurora/scheduler.d/local.flags: -allow_privileged_ports={role}:{port}{others}"
+                "Port {port} is below 1024 and needs an operator's permission; run: \
+                 sudo aurora setting set allow_privileged_ports {role}:{port}{others}"
             ));
         }
         let taken = |by: &str| {
@@ -100,7 +100,7 @@ impl Api {
         &self,
         description: &JobConfiguration,
     ) -> Result<aurora_model::JobConfiguration, Invalid> {
-        let mut job = validate::job(&self.config.rules, description)?;
+        let mut job = validate::job(&self.config.get().rules, description)?;
         self.choose_network(Arc::make_mut(&mut job.task));
         self.inherit_rebuild(
             description.task_config.as_ref(),
@@ -125,7 +125,7 @@ impl Api {
             .map(|it| &it.current().job.task)
             .filter(|it| has_default(it));
         let is_private =
-            self.config.expose.has_private_networks && tables.level() >= Network::LEVEL;
+            self.config.get().expose.has_private_networks && tables.level() >= Network::LEVEL;
         config.runtime.network = match stored.map(|it| it.runtime.network) {
             Some(kept @ (None | Some(Network::Private))) => kept,
             Some(Some(Network::Host)) | None => is_private.then_some(Network::Private),
@@ -155,6 +155,7 @@ impl Api {
         for port in exposed.chain(config.runtime.fixed_ports()) {
             let view = self.scheduler.view();
             self.config
+                .get()
                 .expose
                 .check(config.job.role(), port, &view.agents)?;
         }

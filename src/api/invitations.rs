@@ -37,7 +37,7 @@ impl Api {
                 "Only root may invite hosts: run 'sudo aurora host invite' on a scheduler's host.";
             return Ok(respond::with(ResponseCode::AuthFailed, [message.to_owned()]).into());
         }
-        if self.config.rules.is_mesos {
+        if self.config.get().rules.is_mesos {
             return Err(respond::invalid(
                 "Hosts cannot join a cluster that runs on Mesos; add schedulers as apache-operations.md describes.",
             ));

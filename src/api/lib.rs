@@ -33,6 +33,7 @@ mod recovery;
 mod redact;
 mod respond;
 mod secrets;
+mod settings;
 mod status;
 mod summary;
 mod temporary;
@@ -53,9 +54,11 @@ pub(crate) use media::COMPACT;
 pub(crate) use media::JSON;
 pub use problems::Health;
 pub use query::{fetch_host, fetch_hosts};
+pub use settings::{SettingError, SettingsSource};
 
 use aurora_access::{Access, AccessError, Caller, Entry};
 use aurora_base::clock;
+use aurora_base::sync::Live;
 use aurora_domain::validate::Rules;
 use aurora_engine::command::request_of;
 use aurora_engine::command::{JobAction, UpdateChange};
@@ -90,7 +93,9 @@ pub struct ApiConfig {
 #[derive(Clone, Debug)]
 pub struct Api {
     scheduler: Handle,
-    config: ApiConfig,
+    cluster_name: String,
+    config: Live<ApiConfig>,
+    settings: Option<Arc<dyn SettingsSource>>,
     backups: Option<Backups>,
     bundles: Option<aurora_scheduler::bundles::Bundles>,
     access: Arc<Access>,
@@ -154,7 +159,9 @@ impl Api {
         query::register();
         Self {
             scheduler,
-            config,
+            cluster_name: config.cluster_name.clone(),
+            config: Live::new(config),
+            settings: None,
             backups: None,
             bundles: None,
             access: Arc::default(),
@@ -345,6 +352,10 @@ impl Api {
             R::StartClusterBackup(args) => self.start_cluster_backup(by, *args).await?,
             R::GetClusterBackup(_) => self.get_cluster_backup(by).await?,
             R::DisableClusterBackup(_) => self.disable_cluster_backup(by).await?,
+            R::SetSetting(args) => self.set_setting(by, *args).await?,
+            R::UnsetSetting(args) => self.unset_setting(by, *args).await?,
+            R::ListSettings(_) => self.list_settings().await?.into(),
+            R::ResolveImage(args) => self.resolve_image(*args).await?.into(),
             R::InviteHost(args) => self.invite_host(by, &args).await?,
             R::ListData(args) => self.list_data(&args).await?.into(),
             R::RemoveData(args) => self.remove_data(by, *args).await?,
@@ -354,8 +365,8 @@ impl Api {
 
     fn server_info(&self) -> ServerInfo {
         ServerInfo {
-            cluster_name: Some(self.config.cluster_name.clone()),
-            stats_url_prefix: Some(self.config.stats_url_prefix.clone()),
+            cluster_name: Some(self.cluster_name.clone()),
+            stats_url_prefix: Some(self.config.get().stats_url_prefix.clone()),
         }
     }
 }

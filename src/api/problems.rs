@@ -94,7 +94,7 @@ impl Api {
     fn host_notes(&self, caller: &Caller) -> Vec<api::Problem> {
         let view = self.scheduler.view();
         let is_relevant = |it: u32| {
-            it != Capability::PrivateNetwork as u32 || self.config.expose.has_private_networks
+            it != Capability::PrivateNetwork as u32 || self.config.get().expose.has_private_networks
         };
         let mut notes = Vec::new();
         for agent in view.agents.iter().filter(|it| it.connected) {

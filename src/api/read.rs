@@ -128,7 +128,7 @@ impl Api {
     }
 
     pub(super) fn get_tier_configs(&self) -> Response {
-        let tiers = &self.config.rules.tiers;
+        let tiers = &self.config.get().rules.tiers;
         let settings = |preemptible: bool, revocable: bool| {
             BTreeMap::from([
                 ("preemptible".to_owned(), preemptible.to_string()),

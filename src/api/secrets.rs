@@ -7,10 +7,10 @@ use aurora_base::rng::secret_bytes;
 use aurora_engine::command::{Command, SecretCommand};
 use aurora_model::{JobKey, TaskConfig, is_identifier};
 use aurora_storage::Tables;
-use aurora_storage::secrets::{SecretId, SecretReader, SecretUses, StoredSecret};
+use aurora_storage::secrets::{SecretCipher, SecretId, SecretReader, SecretUses, StoredSecret};
 use aurora_thrift::api::{
     ListSecrets, ListSecretsResult, RemoveSecret, SecretKey, SecretSummary, SetSecret,
-    SetSecretResult,
+    SetSecretResult, SetSetting,
 };
 use aurora_thrift::{Request, convert};
 use std::borrow::Cow;
@@ -22,6 +22,19 @@ pub(crate) const NO_KEY: &str = "This scheduler has no replica.key to encrypt se
     --path=/root/new/db', copy /root/new/replica.key next to the scheduler's log (mode 0640, owned like the log), and \
     restart the scheduler.";
 
+/// Encrypts a credential of the cluster itself, which has no versions.
+pub(crate) fn seal(cipher: &SecretCipher, id: SecretId, value: &[u8]) -> StoredSecret {
+    let mut nonce = [0; 12];
+    secret_bytes(&mut nonce);
+    StoredSecret {
+        sealed: cipher.seal(&id, 1, value, nonce),
+        id,
+        version: 1,
+        at: clock::wall(),
+        user: String::new(),
+    }
+}
+
 /// Returns the request without its secret value, so that the stored request checksum cannot be used to guess the value.
 pub(super) fn redacted(request: &Request) -> Cow<'_, Request> {
     match request {
@@ -30,6 +43,10 @@ pub(super) fn redacted(request: &Request) -> Cow<'_, Request> {
             value: None,
         }))),
         Request::StartClusterBackup(_) => Cow::Owned(Request::StartClusterBackup(Box::default())),
+        Request::SetSetting(args) => Cow::Owned(Request::SetSetting(Box::new(SetSetting {
+            name: args.name.clone(),
+            value: None,
+        }))),
         _ => Cow::Borrowed(request),
     }
 }
@@ -92,7 +109,7 @@ pub(super) fn scope(request: &Request) -> Option<Result<Option<(&str, &str)>, Re
 impl Api {
     fn secret_reader<'a>(&'a self, tables: &'a Tables) -> SecretReader<'a> {
         let cipher = self.secret_cipher.as_deref();
-        tables.secrets().reader(cipher, &self.config.cluster_name)
+        tables.secrets().reader(cipher, &self.cluster_name)
     }
 
     /// Resolves the secrets of a planned job as the engine does when the job is submitted.

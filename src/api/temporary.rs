@@ -74,13 +74,14 @@ impl Api {
         let key = respond::asserted_key(args.job.as_ref())?;
         let instance = args.instance.map(u32::try_from).transpose();
         let instance = instance.map_err(|_| respond::invalid("The instance is out of range."))?;
-        if self.config.rules.is_mesos {
+        if self.config.get().rules.is_mesos {
             let message = "aurora run is not available on Mesos; use aurora task ssh.";
             return Err(respond::invalid(message));
         }
         let record = self.scheduler.read().await?.job_record(&key);
         if let Some(record) = record {
             self.config
+                .get()
                 .rules
                 .isolation
                 .check(&record.current().job.task)?;
@@ -104,7 +105,7 @@ impl Api {
         if job.key != key {
             return Err(respond::invalid("The description is that of another job."));
         }
-        self.config.rules.isolation.check(&job.task)?;
+        self.config.get().rules.isolation.check(&job.task)?;
         let step = match respond::required(args.step, "step")? {
             RestoreStep::Run => IncomingStep::Run,
             RestoreStep::Serve => IncomingStep::Serve,

@@ -79,12 +79,12 @@ impl Api {
         let count = u32::try_from(request.instance_count).unwrap_or(0);
         if strict {
             let plain = convert::task_config(config)?;
-            let limit = self.config.rules.max_update_failures;
+            let limit = self.config.get().rules.max_update_failures;
             check_settings(&settings, &plain, count, limit)?;
         }
         let metadata = convert::metadata(&request.metadata);
         check_metadata(&metadata)?;
-        let mut config = validate::task(&self.config.rules, config, count)?;
+        let mut config = validate::task(&self.config.get().rules, config, count)?;
         self.choose_network(&mut config);
         self.inherit_rebuild(request.task_config.as_ref(), &mut config);
         self.check_exposed_ports(&config)?;

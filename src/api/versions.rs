@@ -100,7 +100,7 @@ impl Api {
             forecast.submitted_configs(clock::both(), &tables, &Command::Job(command.clone()));
         for config in &configs {
             self.check_exposed_ports(config)?;
-            self.config.rules.isolation.check(config)?;
+            self.config.get().rules.isolation.check(config)?;
             self.require_files(config).await?;
         }
         let JobCommand { job, action, .. } = command;

@@ -1,4 +1,4 @@
-//! Remediation hints for file system errors, shown together with the error.
+//! Remediation hints for file system errors and cluster settings, shown together with the error.
 //!
 //! Three errors can be fixed by the operator: a full disk, a read-only file system, and files owned by another user. A
 //! directory that a systemd unit makes read-only produces the second error and gets its own hint.
@@ -29,6 +29,18 @@ pub fn explain(path: &Path, error: &Error) -> String {
         Some(advice) => format!("{error}: {advice}"),
         None => error.to_string(),
     }
+}
+
+/// Returns the shell command that changes a cluster setting.
+pub fn set_setting(name: &str, value: impl std::fmt::Display) -> String {
+    let mut value = value.to_string();
+    if !value
+        .chars()
+        .all(|it| it.is_ascii_alphanumeric() || "_-.,:/=@".contains(it))
+    {
+        value = format!("'{}'", value.replace('\'', r"'\''"));
+    }
+    format!("sudo aurora setting set {name} {value}")
 }
 
 /// Like [`explain`], for a file that a daemon creates. The other files in its directory keep their owners.

@@ -3,7 +3,7 @@
 //! Release builds abort on panic, so a poisoned lock is never observed. In tests, the panic itself is the failure, and
 //! the protected data remains usable.
 
-use std::sync::{MutexGuard, PoisonError, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, MutexGuard, PoisonError, RwLockReadGuard, RwLockWriteGuard};
 
 /// A [`std::sync::Mutex`] whose `lock` cannot fail.
 #[derive(Debug, Default)]
@@ -48,5 +48,24 @@ impl<T: ?Sized> RwLock<T> {
     /// Acquires exclusive access, blocking if necessary.
     pub fn write(&self) -> RwLockWriteGuard<'_, T> {
         self.0.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A value that can be replaced while others use it. Clones share the value.
+#[derive(Clone, Debug, Default)]
+pub struct Live<T>(Arc<RwLock<Arc<T>>>);
+
+impl<T> Live<T> {
+    pub fn new(value: T) -> Self {
+        Self(Arc::new(RwLock::new(Arc::new(value))))
+    }
+
+    /// Returns a snapshot of the value.
+    pub fn get(&self) -> Arc<T> {
+        Arc::clone(&self.0.read())
+    }
+
+    pub fn set(&self, value: T) {
+        *self.0.write() = Arc::new(value);
     }
 }

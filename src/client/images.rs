@@ -4,11 +4,15 @@
 //! moved tag shows up as a change to the job.
 
 use crate::clusters::Cluster;
+use crate::session::Session;
+use crate::transport::scheduler::Retry;
 use aurora_base::config_file::{self, Json};
 use aurora_registry::{
     CredentialError, CredentialSource, Credentials, Reference, Registry, RegistryError,
     RegistryOptions, Remedy,
 };
+use aurora_thrift::api::{ListSettingsResult, ResolveImage, ResolveImageResult, ResponseResult};
+use aurora_thrift::service::Request;
 use serde_json::Value;
 use std::path::PathBuf;
 
@@ -43,14 +47,77 @@ pub(crate) fn registry_options(cluster: &Cluster) -> Result<RegistryOptions, Str
     Ok(options)
 }
 
-/// Returns the current digest of the image's tag.
+/// Returns the current digest of the image's tag, using the cluster's settings in addition to `options`.
 ///
 /// # Errors
 ///
 /// Returns a message with the cause and a remedy.
-pub(crate) fn digest(image: &Reference, options: &RegistryOptions) -> Result<String, String> {
-    let digest = Registry::new(image, options, &credentials).digest();
-    digest.map_err(|error| explain(&error))
+pub(crate) fn digest(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+    image: &Reference,
+    mut options: RegistryOptions,
+) -> Result<String, String> {
+    let settings =
+        ask::<ListSettingsResult>(session, cluster, &Request::ListSettings(Box::default()));
+    let mut has_credentials = false;
+    // An older scheduler has no settings.
+    for setting in settings
+        .unwrap_or_default()
+        .settings
+        .into_iter()
+        .filter(|it| it.is_set)
+    {
+        let name = setting.name.unwrap_or_default();
+        has_credentials |= name == "docker_config";
+        add_setting(&mut options, &name, &setting.value.unwrap_or_default())
+            .map_err(|it| it.to_string())?;
+    }
+    let error = match Registry::new(image, &options, &credentials).digest() {
+        Ok(digest) => return Ok(digest),
+        Err(error) => explain(&error, &options),
+    };
+    if !has_credentials {
+        return Err(error);
+    }
+    let args = ResolveImage {
+        image: Some(image.to_string()),
+    };
+    let result: ResolveImageResult = ask(session, cluster, &Request::ResolveImage(Box::new(args)))?;
+    result.digest.ok_or(error)
+}
+
+/// Returns the result of a call, or its messages. Prints nothing.
+fn ask<T: TryFrom<ResponseResult>>(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+    request: &Request,
+) -> Result<T, String> {
+    let response = session
+        .call(cluster, request, Retry::Always)
+        .map_err(|it| it.to_string())?;
+    let messages = Vec::from_iter(response.details.into_iter().filter_map(|it| it.message));
+    response
+        .result
+        .and_then(|it| it.try_into().ok())
+        .ok_or_else(|| messages.join("; "))
+}
+
+fn add_setting(
+    options: &mut RegistryOptions,
+    name: &str,
+    value: &str,
+) -> Result<(), Box<dyn std::error::Error>> {
+    let mut items = value.split(',').map(str::trim).filter(|it| !it.is_empty());
+    match name {
+        "insecure_registries" => items.try_for_each(|it| options.add_insecure(it))?,
+        "registry_mirrors" => items.try_for_each(|it| options.add_mirror(it))?,
+        "registry_ca_file" => {
+            options.authorities = aurora_net::tls::parse_certificates(name, value)?
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Resolves a name and a tag in the cluster's `docker_registry`. Returns the image name with its digest.
@@ -58,7 +125,11 @@ pub(crate) fn digest(image: &Reference, options: &RegistryOptions) -> Result<Str
 /// # Errors
 ///
 /// Returns a message with the cause and the image name.
-pub(super) fn resolve(cluster: &Cluster, (name, tag): &(String, String)) -> Result<String, String> {
+pub(super) fn resolve(
+    session: &mut Session<'_, '_>,
+    cluster: &Cluster,
+    (name, tag): &(String, String),
+) -> Result<String, String> {
     let registry = cluster.text("docker_registry");
     let registry = registry.map_err(|error| error.to_string())?;
     let address = registry.unwrap_or(DEFAULT).trim_end_matches('/');
@@ -77,21 +148,20 @@ pub(super) fn resolve(cluster: &Cluster, (name, tag): &(String, String)) -> Resu
     let image = Reference::parse(&format!("{prefix}{name}:{tag}"));
     let image = image.map_err(|error| error.to_string())?;
     let options = registry_options(cluster)?;
-    let digest = Registry::at(&[address.to_owned()], &image, &options, &credentials).digest();
-    let digest =
-        digest.map_err(|it| format!("image {name}:{tag} at {address}: {}", explain(&it)))?;
+    let found = match Registry::at(&[address.to_owned()], &image, &options, &credentials).digest() {
+        // Only then, because a job file can otherwise be loaded without a scheduler.
+        Err(error) if error.remedy().is_some() => digest(session, &cluster.name, &image, options),
+        found => found.map_err(|it| it.to_string()),
+    };
+    let digest = found.map_err(|it| format!("image {name}:{tag} at {address}: {it}"))?;
     Ok(format!("{prefix}{name}@{digest}"))
 }
 
-fn explain(error: &RegistryError) -> String {
+fn explain(error: &RegistryError, options: &RegistryOptions) -> String {
+    let text = options.explain(error);
     match error.remedy() {
-        Some(Remedy::Credentials) => format!("{error}; use docker login for a private image"),
-        Some(Remedy::Insecure) => {
-            format!(
-                "{error}; to allow this registry, add it to insecure_registries in clusters.json"
-            )
-        }
-        None => error.to_string(),
+        Some(Remedy::Credentials) => format!("{text} or use docker login"),
+        Some(Remedy::Insecure(_)) | None => text,
     }
 }
 

@@ -426,7 +426,8 @@ impl<'w, 'a> Session<'w, 'a> {
     ) -> Result<LoadResponse, CommandError> {
         let images = file.images(select);
         for (image, cluster) in images.map_err(|error| load_error(&error))? {
-            let found = images::resolve(self.cluster(&cluster)?, &image);
+            let cluster = self.cluster(&cluster)?.clone();
+            let found = images::resolve(self, &cluster, &image);
             file.bind_image(
                 &image,
                 &found.map_err(|reason| configuration_error(&reason))?,

@@ -7,6 +7,7 @@ use super::exit::{self, Failure};
 use super::flags::{SCHEDULER_FLAGS, SchedulerPlan, Values, help};
 use super::log_group::Group;
 use super::notify::{Advice, Notifier};
+use super::settings::LiveSettings;
 use super::{
     agents_key, discovery, hardening, health, held_ports, join, local_socket, logging, open_files,
     replica_key, signals,
@@ -32,7 +33,7 @@ use aurora_net::listener::PeerListener;
 use aurora_net::rt::{self, Backlog, Fiber, Shutdown, ShutdownTrigger};
 use aurora_net::tls::ServerTls;
 use aurora_protocol::driver::{Driver, DriverEvent};
-use aurora_replog::{LogEvent, LogHandle, NetworkSetup, Role, SchedulerSettings, Standing};
+use aurora_replog::{LogEvent, LogHandle, NetworkSetup, Role, Standing};
 use aurora_scheduler::backups::Backups;
 use aurora_scheduler::bundles::Bundles;
 use aurora_scheduler::coordinator;
@@ -256,8 +257,9 @@ async fn serve(
     let (mesos, scheme) = (plan.mesos.clone(), ServerTls::scheme(plan.tls.as_ref()));
     let mesos = mesos.map(|(it, _)| MesosDriver::new(with_webui_url(it, scheme, &advertised.http)));
     let (driver, driver_events) = choose_driver(mesos.as_ref(), own.clone());
+    let settings = LiveSettings::new(&plan, advertised.url(&plan), &log);
     let (handle, running) = aurora_scheduler::start(
-        loop_options(&plan, &advertised, &backups, keys.clone()),
+        loop_options(&plan, &advertised, &backups, keys.clone(), &settings),
         log.clone(),
         log_events,
         driver,
@@ -285,10 +287,10 @@ async fn serve(
     let (live, advertising) = start_discovery(&mut plan, address.port(), &handle, &shutdown);
     start_metrics(&plan, &handle, &log);
     log::info!("serving {scheme}://{address}, agents on {}", plan.peers);
-    let stores = (&backups, &bundles, cluster.clone() as _);
+    let stores = (&backups, &bundles, cluster.clone() as _, &settings);
     let health = health::start(&plan, &handle, &log, &access, stores, shutdown.clone());
     let calls = Peers::new(calls, mesos.as_ref().map(|it| &it.0), handle.clone());
-    let stores = (backups, bundles, cluster, health);
+    let stores = (backups, bundles, cluster, health, settings);
     let mut state = http_state(&plan, advertised, handle, stores, &access, &trigger);
     (state.live, state.forwarding) = (live, forwarding);
     state.tasks = calls;
@@ -409,6 +411,14 @@ struct Advertised {
     agents: String,
 }
 
+impl Advertised {
+    fn url(&self, plan: &SchedulerPlan) -> String {
+        let scheme = ServerTls::scheme(plan.tls.as_ref());
+        let http = HostPort::parse_with_port(&self.http).map(|it| it.to_string());
+        format!("{scheme}://{}", http.unwrap_or_default())
+    }
+}
+
 fn announce(plan: &SchedulerPlan) {
     log::info!(
         "starting aurora-scheduler {}: cluster {}, log {}{}",
@@ -482,6 +492,7 @@ fn loop_options(
     advertised: &Advertised,
     backups: &Backups,
     keys: Option<Arc<Keys>>,
+    settings: &Arc<LiveSettings>,
 ) -> aurora_scheduler::Options {
     // Mesos agents do not use the key.
     let agents_key = plan.mesos.is_none().then_some(&plan.agents_key.1);
@@ -496,6 +507,7 @@ fn loop_options(
         max_leading: plan.max_leading,
         awaits_master: plan.mesos.as_ref().map(|(_, delay)| *delay),
         backups: Some(backups.clone()),
+        settings: Some(Arc::clone(settings) as _),
     }
 }
 
@@ -571,7 +583,7 @@ fn start_metrics(plan: &SchedulerPlan, handle: &Handle, log: &LogHandle) {
     rt::spawn("log statistics", publish_log(log.clone())).detach();
 }
 
-/// Reports this scheduler's URL and flags to its peers, and returns the server that does so for joining hosts.
+/// Returns the server that reports this scheduler's URL and flags to joining hosts.
 fn join_server(
     plan: &SchedulerPlan,
     advertised: &Advertised,
@@ -579,13 +591,6 @@ fn join_server(
     log: &LogHandle,
     access: &Arc<Access>,
 ) -> join::Server {
-    let scheme = ServerTls::scheme(plan.tls.as_ref());
-    let http = HostPort::parse_with_port(&advertised.http).map(|it| it.to_string());
-    let url = format!("{scheme}://{}", http.unwrap_or_default());
-    log.set_settings(SchedulerSettings {
-        url: url.clone(),
-        flags: plan.policy_flags.clone(),
-    });
     join::Server {
         scheduler: handle.clone(),
         log: log.clone(),
@@ -593,7 +598,7 @@ fn join_server(
         agent_key: plan.agents_key.0.clone(),
         replica_key: plan.replica_key.as_ref().map(|(key, _)| key.clone()),
         cluster: plan.cluster.clone(),
-        url,
+        url: advertised.url(plan),
         flags: join::shared_flags(&plan.flags),
     }
 }
@@ -602,7 +607,13 @@ fn http_state(
     plan: &SchedulerPlan,
     advertised: Advertised,
     handle: Handle,
-    (backups, bundles, cluster, health): (Backups, Bundles, Arc<LogCluster>, Health),
+    (backups, bundles, cluster, health, settings): (
+        Backups,
+        Bundles,
+        Arc<LogCluster>,
+        Health,
+        Arc<LiveSettings>,
+    ),
     access: &Arc<Access>,
     trigger: &ShutdownTrigger,
 ) -> HttpState {
@@ -619,6 +630,7 @@ fn http_state(
         .with_keys(cluster.keys.clone())
         .with_health(health.clone())
         .with_token_issuer(issuer)
+        .with_settings(settings)
         .with_backups(backups)
         .with_bundles(bundles.clone())
         .with_secret_cipher(plan.engine.secret_cipher.clone())

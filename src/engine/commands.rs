@@ -299,10 +299,7 @@ pub(super) fn check_size(step: &Step<'_>, have: usize, more: u32) -> Result<(), 
     let mut reply = Reply::invalid(format!(
         "Instance count must be between 1 and {max} inclusive."
     ));
-    let remedy = format!(
-        "To allow it, restart the schedulers with this line in /etc/aurora/scheduler.d/local.flags: \
-         -max_tasks_per_job={sum}"
-    );
+    let remedy = format!("To allow it, run: sudo aurora setting set max_tasks_per_job {sum}");
     reply.messages.extend((more >= 1).then_some(remedy));
     Err(reply)
 }

@@ -50,6 +50,8 @@ pub enum Capability {
     BlockedTraffic = 22,
     /// Implements [`Backup`](crate::Backup) and [`Incoming`](crate::Incoming).
     Recovery = 23,
+    /// Applies the cluster's [settings](crate::settings). No task requires it.
+    Settings = 28,
 }
 
 impl Capability {
@@ -97,6 +99,7 @@ impl Capability {
                 "Agent cannot block an image's traffic, the default of edition 2: upgrade it"
             }
             Self::Recovery => "Agent cannot back up, restore or copy data: upgrade it",
+            Self::Settings => "Agent ignores the cluster's settings: upgrade it",
             Self::Init => "Agent does not support init: upgrade it",
             Self::ImageLayers => "Agent cannot mount images: see its log",
             Self::ImageUsers => "Agent cannot run an image without processes: see its log",
@@ -248,6 +251,8 @@ pub struct AgentProfile {
     pub origin: Option<CloneOrigin>,
     /// Empty before release 0.7.0.
     pub platform: crate::Platform,
+    /// Empty without [`Capability::Settings`].
+    pub own_flags: crate::settings::OwnFlags,
 }
 
 /// What a clone reports in order to replace its original.
@@ -274,7 +279,7 @@ tagged_enum! {
 tagged_struct! {
     AgentProfile {
         0 capabilities, 1 state, 2 revocable, 3 observer, 4 missing_users, 5 version, 6 link_port, 7 obstacles,
-        8 is_clone, 9 cgroup_error, 10 origin, 11 platform,
+        8 is_clone, 9 cgroup_error, 10 origin, 11 platform, 12 own_flags,
     }
     CloneOrigin { 0 agent, 1 machine_id }
 }

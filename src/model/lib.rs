@@ -24,6 +24,7 @@ mod quota;
 mod read_policy;
 mod resources;
 mod runtime;
+pub mod settings;
 mod status;
 mod task;
 pub mod tier;

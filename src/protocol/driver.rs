@@ -8,6 +8,7 @@ use crate::data::{DataOrder, DataReport};
 use crate::routes::{BlockedPort, RouteTable};
 use crate::usage::{HostMemory, ProcessFailure, UsageSink};
 use aurora_base::clock::Timestamp;
+use aurora_model::settings::SettingValues;
 use aurora_model::{
     AgentId, AgentProfile, AgentSession, Attribute, HostAttributes, LaunchOrder, Ports, Resources,
     ScheduledTask, TaskId, TaskReport, TaskTraffic,
@@ -207,6 +208,9 @@ pub trait Driver: Send + Sync {
     /// Replaces the route table for the rest of the term. Every agent that supports routes receives it before any later
     /// command, and again whenever it connects. The driver fills in the addresses of backends.
     fn set_routes(&self, _table: Arc<RouteTable>) {}
+
+    /// Replaces the settings for agents, which receive them before any later command, and whenever they connect.
+    fn set_settings(&self, _values: Arc<SettingValues>) {}
 
     /// Passes the usage reports of agents to `sink` from now on, if the driver has any.
     fn collect_usage(&self, _sink: Arc<dyn UsageSink>) {}

@@ -15,6 +15,10 @@ pub enum CredentialError {
     File(String),
     #[error("'auth' of {0} is not USER:PASSWORD in base64")]
     InvalidAuth(String),
+    #[error(
+        "expected credentials in 'auths', or 'credHelpers'; those in a 'credsStore' are not part of the file"
+    )]
+    Empty,
     #[error("{0} is not in PATH")]
     HelperMissing(String),
     #[error("{0} failed: {1}")]
@@ -102,6 +106,28 @@ impl CredentialSource {
             stored: entry.map(parse).transpose()?.flatten(),
             helper: name.map(|name| (name.to_owned(), server.to_owned())),
         })
+    }
+
+    /// Checks that a configuration file is usable on other hosts.
+    ///
+    /// # Errors
+    ///
+    /// Fails if an entry is malformed, or there are no credentials.
+    pub fn check_portable(file: &Value) -> Result<(), CredentialError> {
+        let mut has_credentials = file["credHelpers"]
+            .as_object()
+            .is_some_and(|it| !it.is_empty());
+        for (key, entry) in file
+            .get("auths")
+            .unwrap_or(file)
+            .as_object()
+            .into_iter()
+            .flatten()
+        {
+            let invalid = || CredentialError::InvalidAuth(printable(key));
+            has_credentials |= parse_entry(entry).ok_or_else(invalid)?.is_some();
+        }
+        has_credentials.then_some(()).ok_or(CredentialError::Empty)
     }
 
     /// Drops the helper, for a file that is not trusted to specify executables.

@@ -76,13 +76,13 @@ pub enum RegistryError {
     },
 }
 
-/// A setting that may resolve an error. The agent and the client configure these differently.
+/// A setting that may resolve an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Remedy {
+pub enum Remedy<'a> {
     /// Provide valid credentials.
     Credentials,
-    /// List the registry as insecure.
-    Insecure,
+    /// Trust the CA of this server, or list the server as insecure.
+    Insecure(&'a str),
 }
 
 fn describe(status: u16, retry_after: Option<Duration>) -> String {
@@ -99,11 +99,13 @@ fn describe(status: u16, retry_after: Option<Duration>) -> String {
 
 impl RegistryError {
     /// Returns the setting that may resolve this error.
-    pub fn remedy(&self) -> Option<Remedy> {
+    pub fn remedy(&self) -> Option<Remedy<'_>> {
         match self {
             Self::Denied { .. } => Some(Remedy::Credentials),
             Self::Mirrors { origin, .. } => origin.remedy(),
-            Self::Tls { .. } => Some(Remedy::Insecure),
+            Self::Tls { server, .. } => {
+                Some(Remedy::Insecure(server.trim_start_matches("https://")))
+            }
             _ => None,
         }
     }

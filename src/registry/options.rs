@@ -1,7 +1,9 @@
-//! Mirrors and insecure registries.
+//! Mirrors, insecure registries and private CAs.
 
 use crate::reference::{DOCKER_HUB, canonical_registry, is_authority};
+use crate::{RegistryError, Remedy};
 use aurora_base::address::{HostPort, UrlParts, is_loopback};
+use aurora_base::advice::set_setting;
 use aurora_net::network::IpNetwork;
 
 #[derive(Debug, thiserror::Error)]
@@ -19,8 +21,10 @@ pub enum InvalidOption {
 pub struct RegistryOptions {
     /// Each registry with the URL of a mirror, in order of preference.
     mirrors: Vec<(String, String)>,
-    insecure_hosts: Vec<String>,
-    insecure_networks: Vec<IpNetwork>,
+    /// Hosts and networks.
+    insecure: Vec<String>,
+    /// DER certificates that are trusted in addition to the system's.
+    pub authorities: Vec<Vec<u8>>,
     /// Whether a user is waiting, which shortens timeouts and retries.
     pub is_interactive: bool,
 }
@@ -55,14 +59,32 @@ impl RegistryOptions {
     ///
     /// Fails if `text` is malformed.
     pub fn add_insecure(&mut self, text: &str) -> Result<(), InvalidOption> {
-        match IpNetwork::parse(text) {
-            Some(network) => self.insecure_networks.push(network),
-            None if is_authority(text) => self.insecure_hosts.push(text.to_owned()),
-            None => {
-                return Err(InvalidOption::Insecure(text.to_owned()));
-            }
+        if IpNetwork::parse(text).is_none() && !is_authority(text) {
+            return Err(InvalidOption::Insecure(text.to_owned()));
         }
+        self.insecure.push(text.to_owned());
         Ok(())
+    }
+
+    /// Formats an error with the command that may resolve it.
+    pub fn explain(&self, error: &RegistryError) -> String {
+        match error.remedy() {
+            Some(Remedy::Credentials) => {
+                format!(
+                    "{error}; for a private image, run '{}'",
+                    set_setting("docker_config", "FILE")
+                )
+            }
+            Some(Remedy::Insecure(server)) => {
+                let all = self.insecure.iter().map(String::as_str).chain([server]);
+                format!(
+                    "{error}; run '{}' or, to skip verification, '{}'",
+                    set_setting("registry_ca_file", "FILE"),
+                    set_setting("insecure_registries", Vec::from_iter(all).join(","))
+                )
+            }
+            None => error.to_string(),
+        }
     }
 
     pub(crate) fn mirrors_of(&self, registry: &str) -> impl Iterator<Item = &str> {
@@ -80,12 +102,12 @@ impl RegistryOptions {
             entry.host.eq_ignore_ascii_case(server.host)
                 && entry.port.is_none_or(|it| it == server.port.unwrap_or(443))
         };
-        let mut hosts = self.insecure_hosts.iter();
-        // Names are not resolved, because forged DNS responses could otherwise disable TLS.
-        let is_in_network = |address| self.insecure_networks.iter().any(|it| it.contains(address));
-        is_loopback(server.host)
-            || hosts.any(|it| HostPort::parse(it).is_some_and(is_listed))
-            || server.host.parse().is_ok_and(is_in_network)
+        let is_match = |entry: &String| match IpNetwork::parse(entry) {
+            // Names are not resolved, because forged DNS responses could otherwise disable TLS.
+            Some(network) => server.host.parse().is_ok_and(|it| network.contains(it)),
+            None => HostPort::parse(entry).is_some_and(is_listed),
+        };
+        is_loopback(server.host) || self.insecure.iter().any(is_match)
     }
 }
 

@@ -111,9 +111,11 @@ impl Transport {
         };
         let mut unverified = Web::from_env();
         unverified.skip_verification();
+        let mut verified = Web::from_env();
+        verified.trust_also(&options.authorities);
         Self {
             options: options.clone(),
-            verified: agent(Web::from_env()),
+            verified: agent(verified),
             unverified: agent(unverified),
         }
     }
@@ -144,7 +146,10 @@ impl Transport {
             None => agent.run(request.body(()).map_err(invalid)?),
         };
         response.map_err(|error| {
-            let (server, cause) = (url.origin(), explain(&error, None));
+            let server = url.origin();
+            // The general advice on untrusted certificates would fix only one host.
+            let untrusted = tls_failure(&error).filter(|it| it.is_untrusted());
+            let cause = untrusted.map_or_else(|| explain(&error, None), ToString::to_string);
             if tls_failure(&error).is_some_and(TlsFailure::is_plain_text)
                 || is_certificate_error(&error)
             {

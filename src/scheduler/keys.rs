@@ -511,7 +511,7 @@ impl KeyKeeper {
             else {
                 return Ok(());
             };
-            let mut secrets = tables.secrets().all().chain(tables.secrets().superseded());
+            let mut secrets = tables.sealed_values();
             let is_done = !secrets.any(|old| {
                 let new = self.keys.cipher.reseal(old, &rotation.replica_key);
                 new.is_some_and(|new| new != **old)

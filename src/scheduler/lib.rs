@@ -19,4 +19,4 @@ pub mod usage;
 pub use backups::Backups;
 pub use handle::{Handle, NotReady};
 pub use metrics::{publish_sla, publish_slots, publish_usage};
-pub use run::{AgentsKey, Options, RunError, SaveKey, SlaCoordinators, start};
+pub use run::{AgentsKey, Options, RunError, SaveKey, SettingsFollower, SlaCoordinators, start};

@@ -18,6 +18,7 @@ mod replay;
 mod reply;
 mod restore;
 pub mod secrets;
+pub mod settings;
 pub mod stored;
 mod tables;
 mod updates;

@@ -9,6 +9,7 @@ use super::removed_hosts::RemovedHost;
 use super::reply::CachedReply;
 use super::restore::RestoreRecord;
 use super::secrets::{SecretId, StoredSecret};
+use super::settings::Setting;
 use super::updates::UpdateOp;
 use super::versions::VersionOp;
 use arcstr::ArcStr;
@@ -176,6 +177,11 @@ pub enum Op {
     SetRestore(Arc<RestoreRecord>),
     /// Replaces the state of the cluster's backups.
     SetClusterBackup(Arc<ClusterBackup>),
+    /// Adds or replaces a cluster setting.
+    SetSetting(Arc<Setting>),
+    RemoveSetting {
+        name: String,
+    },
 }
 
 impl Op {
@@ -256,6 +262,8 @@ tagged_enum! {
         70 SetRotation(rotation) since 6,
         88 SetRestore(record) since 7,
         92 SetClusterBackup(state) since 7,
+        104 SetSetting(setting) since 7,
+        105 RemoveSetting { 0 name } since 7,
     }
 }
 tagged_struct!(Leader { 0 term, 1 http, 2 agents });

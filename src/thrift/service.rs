@@ -401,4 +401,8 @@ service! {
     StartClusterBackup(StartClusterBackup) "startClusterBackup" Admin,
     GetClusterBackup(NoArguments) "getClusterBackup" Admin,
     DisableClusterBackup(NoArguments) "disableClusterBackup" Admin,
+    SetSetting(SetSetting) "setSetting" Admin,
+    UnsetSetting(UnsetSetting) "unsetSetting" Admin,
+    ListSettings(NoArguments) "listSettings" Open,
+    ResolveImage(ResolveImage) "resolveImage" Open,
 }

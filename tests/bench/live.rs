@@ -153,6 +153,7 @@ impl Live {
             awaits_master: None,
             backups: None,
             coordinators: None,
+            settings: None,
         };
         let driver = Arc::clone(&machines);
         let (handle, running) = aurora_scheduler::start(

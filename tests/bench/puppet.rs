@@ -131,9 +131,11 @@ impl FakeAgent {
                 counts.acknowledged.fetch_add(1, Ordering::Relaxed);
                 None
             }
-            Order::Data(_) | Order::Reconcile { .. } | Order::ReportUsage | Order::Routes(_) => {
-                None
-            }
+            Order::Data(_)
+            | Order::Reconcile { .. }
+            | Order::ReportUsage
+            | Order::Settings(_)
+            | Order::Routes(_) => None,
         }
     }
 }

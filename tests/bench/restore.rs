@@ -122,6 +122,7 @@ fn start(path: &Path) -> (Handle, LogHandle, ShutdownTrigger) {
         awaits_master: None,
         backups: None,
         coordinators: None,
+        settings: None,
     };
     let driver = Arc::new(NoAgents);
     let (handle, running) = aurora_scheduler::start(

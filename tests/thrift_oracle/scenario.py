@@ -449,6 +449,12 @@ def cluster_backups(ask):
         ask.step(method, "not root")
 
 
+def cluster_settings(ask):
+    ask.step("setSetting", "not root")
+    ask.step("unsetSetting", "not root")
+    ask.step("resolveImage", "no image")
+
+
 def everything(ask, folder):
     jobs(ask)
     crons(ask)
@@ -459,6 +465,7 @@ def everything(ask, folder):
     tasks(ask)
     temporary_tasks(ask)
     cluster_backups(ask)
+    cluster_settings(ask)
     recovery(ask, folder)
 
 

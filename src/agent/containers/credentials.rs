@@ -7,11 +7,26 @@ use nix::libc;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The per-task credentials file that Mesos reads from the sandbox.
 const TASK_FILE: &str = ".dockercfg";
 const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// The agent's own credentials, in the format of Docker's `config.json`.
+#[derive(Clone)]
+pub enum DockerConfig {
+    /// A file on this host, which is read for each pull.
+    File(PathBuf),
+    /// The content of the cluster's setting.
+    Setting(serde_json::Value),
+}
+
+impl std::fmt::Debug for DockerConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("DockerConfig")
+    }
+}
 
 /// Finds the credentials for an image: in a file that was fetched into the sandbox, or in the agent's own.
 ///
@@ -21,7 +36,7 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 pub(super) fn find(
     image: &Reference,
     sandbox: &Path,
-    own: Option<&Path>,
+    own: Option<&DockerConfig>,
 ) -> Result<CredentialSource, String> {
     // A link in the sandbox may lead to another user's file.
     let fetched = aurora_executor::confined::open_as_owner(sandbox, Path::new(TASK_FILE));
@@ -34,9 +49,16 @@ pub(super) fn find(
 }
 
 /// Finds the credentials for an image in the agent's own file.
-pub(super) fn of_agent(image: &Reference, own: Option<&Path>) -> Result<CredentialSource, String> {
-    let Some(path) = own else {
-        return Ok(CredentialSource::default());
+pub(super) fn of_agent(
+    image: &Reference,
+    own: Option<&DockerConfig>,
+) -> Result<CredentialSource, String> {
+    let path = match own {
+        None => return Ok(CredentialSource::default()),
+        Some(DockerConfig::Setting(file)) => {
+            return CredentialSource::find(image, file).map_err(|it| it.to_string());
+        }
+        Some(DockerConfig::File(path)) => path,
     };
     let text = read(open(path)).map_err(|error| error.to_string());
     let source = text.and_then(|text| parse(image, &text.ok_or("no such file")?));
@@ -82,7 +104,7 @@ mod tests {
             let found = find(
                 &Reference::parse("r.example/a").unwrap(),
                 dir.path(),
-                Some(&path),
+                Some(&DockerConfig::File(path.clone())),
             );
             found.map(|source| source.stored.unwrap().to_string())
         };

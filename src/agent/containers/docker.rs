@@ -11,11 +11,13 @@
 
 use super::engine::{Engine, EngineError};
 use super::parameters::{Request, append};
-use super::{ContainerConfig, credentials, docker_disk, docker_user, holds_socket, linkage};
+use super::{credentials, docker_disk, docker_user, holds_socket, linkage};
 use crate::cgroup::mount_points;
 use crate::limits::LimitConfig;
+use crate::settings::TaskPolicy;
 use aurora_base::percent;
 use aurora_base::rng::Rng;
+use aurora_base::sync::Live;
 use aurora_executor::confinement;
 use aurora_executor::engine::{self, EXECUTOR_CAPABILITIES};
 use aurora_executor::{network, paths, task_files};
@@ -88,7 +90,7 @@ pub(crate) struct StartOptions<'a> {
 #[derive(Clone, Debug)]
 pub(crate) struct Docker {
     engine: Engine,
-    credentials_file: Option<PathBuf>,
+    policy: Live<TaskPolicy>,
 }
 
 fn parse(image: &str) -> Result<Reference, DockerError> {
@@ -102,10 +104,10 @@ pub(crate) fn name_of(task: &str) -> String {
 
 impl Docker {
     /// Creates the client without contacting the engine.
-    pub(crate) fn new(config: &ContainerConfig) -> Self {
+    pub(crate) fn new(policy: Live<TaskPolicy>) -> Self {
         Self {
-            engine: Engine::new(config.docker_socket.clone()),
-            credentials_file: config.docker_config.clone(),
+            engine: Engine::new(policy.get().containers.docker_socket.clone()),
+            policy,
         }
     }
 
@@ -144,7 +146,8 @@ impl Docker {
         on_progress: impl FnMut(u64, u64),
     ) -> Result<(), DockerError> {
         let reference = parse(image)?;
-        let source = credentials::find(&reference, sandbox, self.credentials_file.as_deref());
+        let config = &self.policy.get().containers;
+        let source = credentials::find(&reference, sandbox, config.docker_config.as_ref());
         let source = source.map_err(DockerError::Invalid)?;
         // A public image needs no credentials, so a failed helper matters only if the pull fails.
         let (auth, hint) = match rt::unblock(move || source.resolve()).await {

@@ -70,9 +70,8 @@ impl DockerImageUser {
             (Some(user), _) if self.applies_to(order) => Some(user),
             (Some(user), _) => {
                 return Err(format!(
-                    "The job's user '{user}' is not allowed with Docker on {}: restart its agent with \
-                     -docker_image_user=entrypoint in /etc/aurora/agent.d/local.flags or run the image \
-                     without an engine.",
+                    "The job's user '{user}' is not allowed with Docker on {}: run \
+                     'sudo aurora setting set docker_image_user entrypoint', or run the image without an engine.",
                     order.hostname
                 ));
             }

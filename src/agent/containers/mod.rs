@@ -21,7 +21,7 @@ mod parameters;
 mod store;
 mod zstd;
 
-pub use aurora_registry::RegistryOptions;
+pub use credentials::DockerConfig;
 pub(crate) use docker::Docker;
 pub(super) use docker::{DockerError, StartOptions, name_of};
 pub(crate) use docker_disk::image_changes;
@@ -31,6 +31,7 @@ pub(super) use store::ImageStore;
 
 use aurora_model::Container;
 use aurora_protocol::order::Identity;
+use aurora_registry::RegistryOptions;
 use std::path::{Path, PathBuf};
 
 /// Settings for containers.
@@ -41,7 +42,7 @@ pub struct ContainerConfig {
     /// The Docker tasks that run as their image's user.
     pub docker_image_user: DockerImageUser,
     /// Registry credentials, in the format of Docker's `config.json`.
-    pub docker_config: Option<PathBuf>,
+    pub docker_config: Option<DockerConfig>,
     /// Mirrors and insecure registries, for images without an engine.
     pub registries: RegistryOptions,
     /// The image store for tasks without an engine; defaults to a subdirectory of the work directory.

@@ -40,7 +40,7 @@ pub(super) fn check_keys(keys: &[PathBuf], user: &Identity) -> Result<(), String
         if is_owner || is_reader.map_err(failed)? {
             return Err(format!(
                 "User '{name}' owns or can read the cluster key {key}. Use another role, revoke that access, or \
-                 restart the agent with -allow_key_access_tasks=true in /etc/aurora/agent.d/local.flags to allow it."
+                 run 'sudo aurora setting set allow_key_access_tasks true' to allow it."
             ));
         }
     }

@@ -3,6 +3,7 @@
 use crate::containers::ContainerConfig;
 use crate::fetch::BundleSource;
 use crate::limits::LimitConfig;
+use crate::settings::{Settings, TaskPolicy};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -44,6 +45,8 @@ pub struct HostConfig {
     pub limits: LimitConfig,
     /// Settings for tasks with an image.
     pub containers: ContainerConfig,
+    /// The cluster's settings, which replace the initial values of the [`TaskPolicy`].
+    pub settings: Settings,
 }
 
 impl HostConfig {
@@ -69,6 +72,17 @@ impl HostConfig {
             bundles: None,
             limits: LimitConfig::default(),
             containers: ContainerConfig::default(),
+            settings: Settings::default(),
+        }
+    }
+
+    /// Returns the options that the cluster's settings can change.
+    pub fn policy(&self) -> TaskPolicy {
+        TaskPolicy {
+            allow_root_tasks: self.allow_root_tasks,
+            protected_keys: self.protected_keys.clone(),
+            limits: self.limits.clone(),
+            containers: self.containers.clone(),
         }
     }
 }

@@ -214,13 +214,13 @@ async fn prepare_docker(task: &LocalTask, order: &Order, image: &str) -> Result<
     if matches!(EngineSpec::read(directory), Ok(Some(_))) {
         return Ok(());
     }
-    let policy = task.shared.config.containers.docker_image_user;
+    let policy = task.shared.policy.get().containers.docker_image_user;
     let spec = policy.spec(order, &config).map_err(Prepared::Failed)?;
     let is_role = spec.user.is_none() && engine::parameters(order, "user").next().is_none();
     if is_role && order.runtime.image_process.is_some() {
         let message = format!(
-            "Running as user '{}'. If the image needs its own user, restart the agent with \
-             -docker_image_user=entrypoint in /etc/aurora/agent.d/local.flags or run the image without an engine.",
+            "Running as user '{}'. If the image needs its own user, run \
+             'sudo aurora setting set docker_image_user entrypoint', or run the image without an engine.",
             order.identity.user
         );
         report(task, order, message).await;
@@ -265,7 +265,7 @@ pub(super) async fn start(
         order,
         executor: &shared.config.executor_path,
         words,
-        limits: &shared.config.limits,
+        limits: &shared.policy.get().limits,
         has_image_user: EngineSpec::has_image_user(&directory),
     };
     shared.docker.start(&start).await?;

@@ -13,11 +13,13 @@ use super::sandboxes;
 use super::shared::{RetainedSandboxes, Shared};
 use super::watch::Watch;
 use super::{container, data_access, launch, limits, lingering};
+use crate::settings::Settings;
 use async_channel::Receiver;
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::sync::Mutex;
 use aurora_executor::checkpoint::TaskRecord;
 use aurora_executor::secrets::Secrets;
+use aurora_model::settings::SettingValues;
 use aurora_model::{AgentId, LaunchOrder, TaskId, TaskReport, TaskState};
 use aurora_net::rt::{self, Fiber};
 use aurora_protocol::order::Order;
@@ -72,6 +74,22 @@ impl TaskHost {
     pub(crate) async fn serve_build(&self, call: aurora_protocol::builds::BuildCall) -> Vec<u8> {
         let shared = Arc::clone(&self.shared);
         rt::unblock(move || shared.builds.serve(&call)).await
+    }
+
+    pub(crate) fn settings(&self) -> &Settings {
+        &self.shared.config.settings
+    }
+
+    /// Applies the cluster's settings to the tasks that start from now on.
+    pub(crate) async fn apply_settings(&self, values: Arc<SettingValues>) {
+        let shared = Arc::clone(&self.shared);
+        let apply = move || {
+            let config = &shared.config;
+            config
+                .settings
+                .apply(&values, &shared.policy, &config.work_dir);
+        };
+        rt::unblock(apply).await;
     }
 
     fn watch_limits(&self) {

@@ -66,7 +66,7 @@ pub(super) fn store(
 /// Returns the user of the task's processes, or the reason the task cannot run on this host.
 fn permitted(shared: &Shared, order: &LaunchOrder) -> Result<Identity, String> {
     let identity = identity(shared, order)?;
-    access_check::check_keys(&shared.config.protected_keys, &identity)?;
+    access_check::check_keys(&shared.policy.get().protected_keys, &identity)?;
     let mut identity = containers::user_of(&order.container, identity);
     if order.runtime.is_isolated() && nix::unistd::Uid::effective().is_root() {
         identity.groups.push(aurora_net::os::ISOLATED_GID);
@@ -82,7 +82,7 @@ fn permitted(shared: &Shared, order: &LaunchOrder) -> Result<Identity, String> {
 fn identity(shared: &Shared, order: &LaunchOrder) -> Result<Identity, String> {
     let flags = ExecutorFlags::of_text(&order.setup.flags).map_err(|error| error.to_string())?;
     let of = |user: &str| {
-        let identity = identity_of(user, shared.config.allow_root_tasks);
+        let identity = identity_of(user, shared.policy.get().allow_root_tasks);
         identity.map_err(|error| error.to_string())
     };
     match (flags.execute_as_user, flags.nosetuid) {

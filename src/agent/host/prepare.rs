@@ -20,12 +20,24 @@ use std::time::Duration;
 const FIXED_PORT_TIMEOUT: Duration = Duration::from_secs(5);
 const FIXED_PORT_INTERVAL: Duration = Duration::from_millis(20);
 
+const SETTINGS_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Provides everything that the order requires. Can be repeated after any interruption.
 pub(super) async fn prepare(
     task: &LocalTask,
     secrets: &Secrets,
     watcher: Watcher,
 ) -> io::Result<Prepared> {
+    while task.shared.config.settings.is_awaited() {
+        if task.killed_at().is_some() {
+            return Ok(Prepared::Killed);
+        }
+        task.wait_or_woken(SETTINGS_INTERVAL).await;
+    }
+    provide(task, secrets, watcher).await
+}
+
+async fn provide(task: &LocalTask, secrets: &Secrets, watcher: Watcher) -> io::Result<Prepared> {
     let directory = task.directory.clone();
     let order = rt::unblock(move || directory.read_order()).await?;
     let corrupt = || io::Error::other("the task's order file is corrupt");

@@ -19,12 +19,13 @@ use super::usage::UsageTracker;
 use crate::containers::{Docker, ImageStore};
 use crate::fetch::Cache;
 use crate::limits::Limiter;
+use crate::settings::TaskPolicy;
 use crate::share::WaitingPool;
 use async_channel::{Receiver, Sender};
 use aurora_base::clock::{self, Instant, Timestamp};
 use aurora_base::durable;
 use aurora_base::share::Permit;
-use aurora_base::sync::Mutex;
+use aurora_base::sync::{Live, Mutex};
 use aurora_model::{AgentId, TaskId, TaskReport, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -66,6 +67,8 @@ pub(super) struct Entry {
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) config: HostConfig,
+    /// Supersedes the same fields of `config`.
+    pub(super) policy: Live<TaskPolicy>,
     pub(super) agent_id: AgentId,
     pub(super) tasks_dir: PathBuf,
     pub(super) layout: Layout,
@@ -165,9 +168,11 @@ impl Shared {
             log::warn!("{warning}");
         }
         let config = HostConfig { work_dir, ..config };
+        config.settings.open(&config.work_dir);
+        let policy = Live::new(config.policy());
         let usage = UsageTracker::default();
         Ok(Self {
-            limiter: Limiter::open(config.limits.clone(), agent_id.as_str()),
+            limiter: Limiter::open(policy.clone(), agent_id.as_str()),
             layout: Layout::open(&config.work_dir, &agent_id),
             disk_space: DiskSpaceMonitor::default(),
             lingering: Lingering::new(&config.work_dir, usage.changes.0.clone()),
@@ -178,11 +183,12 @@ impl Shared {
             exposed: ExposedTasks::default(),
             fetches: WaitingPool::new(FETCHES_COMMON),
             cache: open_cache(&config, &agent_id),
-            docker: Docker::new(&config.containers),
-            images: ImageStore::new(&config.containers, &config.work_dir),
+            docker: Docker::new(policy.clone()),
+            images: ImageStore::new(policy.clone(), &config.work_dir),
             data: DataStore::new(config.data_dir.clone()),
             builds: BuildStore::new(&config.work_dir, &config.executor_path),
             config,
+            policy,
             agent_id,
             tasks_dir,
             tasks: Mutex::default(),

@@ -1,12 +1,12 @@
 //! Enforces the limits of all tasks of one agent.
 
 use super::commands::{CommandCgroup, CommandCgroups, CommandKind};
-use super::config::LimitConfig;
 use super::confinement::Confinement;
 use super::meter::TaskMeter;
 use super::{disk, log_advice, memory};
 use crate::cgroup::{CgroupLimits, Cgroups, TaskCgroup};
-use aurora_base::sync::Mutex;
+use crate::settings::TaskPolicy;
+use aurora_base::sync::{Live, Mutex};
 use aurora_executor::memory::{MemoryCgroup, OomCounter};
 use aurora_executor::os::proc;
 use aurora_executor::paths;
@@ -144,7 +144,7 @@ impl LimitedTask {
 /// Enforces the limits of tasks.
 #[derive(Debug)]
 pub(crate) struct Limiter {
-    config: LimitConfig,
+    policy: Live<TaskPolicy>,
     cgroups: Option<Cgroups>,
     /// Why cgroups are unavailable, unless they are disabled.
     pub(crate) cgroup_error: Option<String>,
@@ -154,7 +154,8 @@ pub(crate) struct Limiter {
 
 impl Limiter {
     /// Detects and logs whether cgroups are available.
-    pub(crate) fn open(config: LimitConfig, agent: &str) -> Self {
+    pub(crate) fn open(policy: Live<TaskPolicy>, agent: &str) -> Self {
+        let config = &policy.get().limits;
         let cgroups = config
             .cgroup_root
             .as_deref()
@@ -180,7 +181,7 @@ impl Limiter {
             }
         };
         Self {
-            config,
+            policy,
             cgroups,
             cgroup_error,
             commands: CommandCgroups::default(),
@@ -199,7 +200,7 @@ impl Limiter {
             ram_mb if ram_mb == 0 || order.runtime.burst.ram => 0,
             ram_mb => ram_mb
                 .saturating_mul(MB)
-                .saturating_add(self.config.executor_memory),
+                .saturating_add(self.policy.get().limits.executor_memory),
         }
     }
 
@@ -248,7 +249,7 @@ impl Limiter {
             cgroup_files: Vec::new(),
             spawn_cgroup: None,
             memory: None,
-            limits: self.config.process_limits(),
+            limits: self.policy.get().limits.process_limits(),
         };
         let Some(limited) = limited else {
             return Ok(confinement);
@@ -258,9 +259,9 @@ impl Limiter {
             cgroup.create(&CgroupLimits {
                 cpus_milli: limited.cpus_milli,
                 is_revocable: limited.is_revocable,
-                is_cpu_capped: self.config.is_cpu_capped && !limited.burst.cpu,
+                is_cpu_capped: self.policy.get().limits.is_cpu_capped && !limited.burst.cpu,
                 memory: limited.memory,
-                pids: self.config.pids,
+                pids: self.policy.get().limits.pids,
             })?;
             self.listen(task, cgroup);
             confinement.cgroup_files = cgroup.cgroup_files();
@@ -287,9 +288,9 @@ impl Limiter {
         let limits = CgroupLimits {
             cpus_milli: order.cpus_milli,
             is_revocable: order.is_revocable,
-            is_cpu_capped: self.config.is_cpu_capped && !order.runtime.burst.cpu,
+            is_cpu_capped: self.policy.get().limits.is_cpu_capped && !order.runtime.burst.cpu,
             memory: self.memory_limit(order),
-            pids: self.config.pids,
+            pids: self.policy.get().limits.pids,
         };
         let create = |cgroups| self.commands.create(cgroups, &order.task, kind, &limits);
         let cgroup = self.cgroups.as_ref().map(create).transpose()?;
@@ -297,7 +298,7 @@ impl Limiter {
             cgroup_files: cgroup.iter().flat_map(CommandCgroup::files).collect(),
             spawn_cgroup: None,
             memory: None,
-            limits: self.config.process_limits(),
+            limits: self.policy.get().limits.process_limits(),
         };
         confinement.apply_to_executor(command);
         Ok(cgroup)
@@ -494,11 +495,9 @@ mod tests {
         write("memory.failcnt", "9\n");
         write("memory.limit_in_bytes", "4096\n");
         write("memory.max_usage_in_bytes", "4096\n");
-        let config = LimitConfig {
-            cgroup_root: None,
-            ..LimitConfig::default()
-        };
-        let limiter = Limiter::open(config, "test");
+        let mut policy = TaskPolicy::default();
+        policy.limits.cgroup_root = None;
+        let limiter = Limiter::open(Live::new(policy), "test");
         let task = TaskId::new("t");
         let open = || LimitedTask {
             cpus_milli: 0,

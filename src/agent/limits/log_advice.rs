@@ -46,8 +46,7 @@ pub(super) fn advice(sandbox: &Path, order: &Order, used: u64) -> Option<String>
     if let Some((total, largest)) = measure(false) {
         return Some(format!(
             "Unrotated logs take {total}; the largest is {largest}. Set logger=Logger(mode='rotate') on the \
-             process, or restart the scheduler with -rotate_task_logs=true in /etc/aurora/scheduler.d/local.flags \
-             to rotate the logs of all new tasks."
+             process, or run 'sudo aurora setting set rotate_task_logs true' to rotate the logs of all new tasks."
         ));
     }
     let (total, largest) = measure(true)?;

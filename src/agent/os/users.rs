@@ -17,8 +17,7 @@ pub(crate) enum UserError {
     },
     /// The user is root, which is not allowed.
     #[error(
-        "Tasks of '{0}' would run as root, which this agent allows only with -allow_root_tasks=true in \
-         /etc/aurora/agent.d/local.flags"
+        "Tasks of '{0}' would run as root. To allow it, run: sudo aurora setting set allow_root_tasks true"
     )]
     Root(String),
     /// The user does not exist.

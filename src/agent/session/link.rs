@@ -151,6 +151,11 @@ async fn read_messages<R: TaskRunner>(
                     order: Order::Routes(_),
                     ..
                 }) if is_guest => {}
+                // A blank log that awaits its restore must not withdraw the settings either.
+                Ok(SchedulerMessage::Order {
+                    order: Order::Settings(values),
+                    ..
+                }) if is_guest && values.by_name.is_empty() => {}
                 Ok(SchedulerMessage::Order { term, order }) => {
                     // ORDER: ahead of the queue, or a backlog of launches would cause the report to be resent.
                     if let Order::Acknowledge { sequence, task } = &order {

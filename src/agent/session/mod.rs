@@ -379,6 +379,11 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
         None if offering.drains => AgentState::Draining,
         None => AgentState::Ready,
     };
+    let own_flags = runner.own_flags();
+    let mut capabilities = capabilities(offering);
+    if own_flags.is_some() {
+        capabilities = capabilities.with(Capability::Settings);
+    }
     Hello {
         agent: runner.agent_id(),
         session: config.session,
@@ -389,7 +394,8 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
         attributes: config.attributes.clone(),
         highest_term: runner.highest_term(),
         profile: AgentProfile {
-            capabilities: capabilities(offering),
+            capabilities,
+            own_flags: own_flags.unwrap_or_default(),
             state,
             revocable: config.revocable,
             observer: config.observer,

@@ -83,6 +83,10 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
                 self.usage.handle_request();
                 Ok(())
             }
+            Order::Settings(values) => {
+                self.runner.apply_settings(values).await;
+                Ok(())
+            }
             Order::Routes(table) => {
                 self.has_routes.store(true, Ordering::Relaxed);
                 self.routing.set_table(table);

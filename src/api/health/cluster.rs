@@ -387,7 +387,9 @@ fn flags_differ(facts: &Facts<'_>) -> Option<Finding> {
         let names = list(flags.keys().copied());
         let summary =
             format!("the schedulers' flags differ, so a failover changes the rules: {names}");
-        let remedy = "Set the same values on all schedulers, and restart them one at a time.";
+        let remedy = if flags.keys().all(|it| aurora_model::settings::NAMES.contains(it)) {
+ "Run 'sudo aurora setting set NAME VALUE' for each. It names the hosts whose own flags have to be removed."
+ } else { "Set the same values on all schedulers, and restart them one at a time." };
         Finding::new(
             ProblemKind::FlagsDiffer,
             Subject::Cluster,

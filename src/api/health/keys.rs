@@ -27,7 +27,7 @@ pub(crate) fn locked_out(keyless: &[String]) -> String {
 
 fn unsaved_key(tables: &Tables) -> Option<Finding> {
     tables.keys().rotation()?.unsaved_since?;
-    tables.secrets().all().next()?;
+    tables.sealed_values().next()?;
     let summary =
         "replica.key was rotated, so an earlier copy does not decrypt the secrets in new backups";
     let finding = Finding::new(

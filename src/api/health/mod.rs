@@ -16,6 +16,7 @@ mod outcomes;
 pub(crate) mod ports;
 mod restart;
 mod restore;
+mod settings;
 mod settling;
 mod state;
 #[cfg(test)]
@@ -38,7 +39,7 @@ use aurora_scheduler::succession::FormerState;
 use aurora_scheduler::usage::Usage;
 use aurora_storage::Tables;
 use aurora_storage::secrets::SecretCipher;
-use aurora_thrift::api::MemberSummary;
+use aurora_thrift::api::{MemberSummary, SettingSummary};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,6 +87,8 @@ pub struct Leader {
     pub security_file: Option<aurora_access::FileDefect>,
     /// The security and policy flags of each scheduler that has reported them, by peer address.
     pub member_flags: BTreeMap<String, BTreeMap<String, String>>,
+    /// The cluster's settings, with the hosts that do not follow them.
+    pub settings: Vec<SettingSummary>,
     /// The schedulers that a restore has replaced, by peer address.
     pub lost_schedulers: BTreeMap<String, FormerState>,
     /// The quorum size.
@@ -187,6 +190,7 @@ pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
     let mut findings = cluster::findings(facts);
     findings.extend(restart::findings(facts));
     findings.extend(restore::findings(facts));
+    findings.extend(settings::findings(facts));
     findings.extend(jobs::findings(facts));
     findings.extend(data::findings(facts));
     for backup in data_backups::findings(facts) {

@@ -41,8 +41,7 @@ pub(crate) fn open_ports(tables: &Tables, view: &View) -> Vec<Finding> {
             let (cause, remedy) = match failures.find(|it| it.port == exposed.port) {
                 _ if !view.closes_task_ports => (
                     "this cluster does not close task ports",
-                    "Restart the schedulers with -close_task_ports=true in /etc/aurora/scheduler.d/local.flags, \
-                     or use a firewall",
+                    "Run 'sudo aurora setting set close_task_ports true', or use a firewall",
                 ),
                 Some(it) => (
                     it.reason.as_str(),

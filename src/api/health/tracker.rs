@@ -114,6 +114,11 @@ impl Tracker {
         }
     }
 
+    /// Records whether the cluster has a URL for notifications.
+    pub fn set_has_cluster_url(&mut self, has_cluster_url: bool) {
+        self.has_cluster_url = has_cluster_url;
+    }
+
     /// The open problems.
     pub fn problems(&self) -> impl Iterator<Item = &Problem> {
         let open = self.entries.values().filter(|it| it.is_open());

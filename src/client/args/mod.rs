@@ -12,6 +12,7 @@ mod job;
 mod noun;
 mod run;
 mod secret;
+mod setting;
 mod sla;
 mod spelling;
 mod ssh;
@@ -36,6 +37,7 @@ pub(crate) use job::{
 pub(crate) use noun::{ConfigList, ConfigVerb, Noun, QuotaGet, QuotaVerb};
 pub(crate) use run::Run;
 pub(crate) use secret::{SecretImport, SecretList, SecretRemove, SecretSet, SecretVerb};
+pub(crate) use setting::{SettingList, SettingSet, SettingUnset, SettingVerb};
 pub(crate) use sla::{JobUptime, SlaVerb, TaskUpCount};
 pub(crate) use spelling::{Invocation, long_form, read};
 pub(crate) use ssh::{TaskRun, TaskScp, TaskSsh};

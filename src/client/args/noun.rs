@@ -9,6 +9,7 @@ use super::host::Host;
 use super::job::Job;
 use super::run::Run;
 use super::secret::Secret;
+use super::setting::Setting;
 use super::sla::Sla;
 use super::task::Task;
 use super::ui::Ui;
@@ -54,6 +55,7 @@ pub(crate) enum Noun {
     Ui(Ui),
     Doctor(Doctor),
     Host(Host),
+    Setting(Setting),
     Data(Data),
     Backup(Backup),
     Config(Config),

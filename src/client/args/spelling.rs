@@ -128,6 +128,8 @@ pub(crate) fn read(args: &[String], extra: &[Flag]) -> Result<Invocation, Comman
     let table = table_of(level, extra);
     let rest = if long_path(&path) == ["task", "exec"] || path == ["run"] {
         separate_command(rest)
+    } else if matches!(path[..], ["setting", "set" | "unset"]) {
+        super::setting::without_dashes(&table, rest)
     } else {
         rest.to_vec()
     };

@@ -29,6 +29,7 @@ mod restart;
 mod revert;
 mod run;
 mod secret;
+mod setting;
 mod sla;
 mod ssh;
 mod ui;
@@ -103,6 +104,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
             UpdateVerb::Wait(args) => update::wait(session, args),
         },
         Noun::Secret(noun) => secret::run(session, &noun.verb),
+        Noun::Setting(noun) => setting::run(session, &noun.verb),
         Noun::Sla(sla) => match &sla.verb {
             SlaVerb::JobUptime(args) => sla::job_uptime(session, args),
             SlaVerb::TaskUpCount(args) => sla::task_up_count(session, args),

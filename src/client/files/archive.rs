@@ -75,8 +75,8 @@ impl Usage {
     /// Returns the error message for an archive of `size` bytes that exceeds `limit`.
     pub(super) fn over_limit(&self, size: u64, limit: u64) -> String {
         let mut lines = vec![format!(
-            "{} exceeds the limit of {}; exclude files in .auroraignore, or raise the scheduler's -max_files_size \
-             in /etc/aurora/scheduler.d/local.flags",
+            "{} exceeds the limit of {}; exclude files in .auroraignore, or run: \
+             sudo aurora setting set max_files_size SIZE",
             format::bytes(size),
             format::bytes(limit),
         )];

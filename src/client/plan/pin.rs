@@ -42,7 +42,7 @@ pub(crate) fn pin_all(
                 let options = images::registry_options(session.cluster(&key.cluster)?);
                 let options =
                     options.map_err(|it| CommandError::new(Exit::InvalidConfiguration, it))?;
-                entry.insert(images::digest(&image, &options))
+                entry.insert(images::digest(session, &key.cluster, &image, options))
             }
         };
         match resolved {

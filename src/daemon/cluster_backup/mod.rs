@@ -84,6 +84,9 @@ fn revision(tables: &Tables) -> u64 {
     for secret in tables.secrets().all() {
         secret.sealed.hash(&mut hasher);
     }
+    for setting in tables.settings().values() {
+        (&setting.name, setting.at.as_ms()).hash(&mut hasher);
+    }
     for pin in tables.data().iter() {
         (&pin.job, &pin.host).hash(&mut hasher);
         pin.directories

@@ -1,22 +1,21 @@
 //! The agent's flags and their conversion to options.
 
-use super::Values;
 use super::access::{access, open};
 use super::shared::{address, hostname, log_level, tls};
+use super::{Values, agent_policy};
 use crate::daemon::exit::Failure;
-use crate::daemon::log_tool::REPLICA_KEY;
 use aurora_agent::AgentOptions;
-use aurora_agent::containers::{ContainerConfig, DockerImageUser, RegistryOptions};
 use aurora_agent::host::HostConfig;
-use aurora_agent::limits::LimitConfig;
 use aurora_agent::resources;
 use aurora_agent::session::{AgentKey, Drain, Timing};
+use aurora_agent::settings::Settings;
 use aurora_base::missing::MissingOk;
 use aurora_model::{Attribute, Resources};
 use log::LevelFilter;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// The key of a packaged scheduler on the same host.
 pub(crate) const DEFAULT_KEY: &str = "/var/lib/aurora/scheduler/agent.key";
@@ -31,6 +30,12 @@ const EXECUTOR: &str = "aurora-executor";
 table! {
     /// The flags of `aurora-agent`, by name.
     AGENT_FLAGS
+    acme_ca_file: Text = "", supported,
+        "PEM certificates of the CA that signed the HTTPS certificate of -acme_server";
+    acme_email: Text = "", supported,
+        "Contact address of the edge's ACME account";
+    acme_server: Text = "", supported,
+        "Directory URL of the ACME server that issues the certificates of domains; default: Let's Encrypt";
     agent_key_file: Text = "", supported,
         "File with the key that authenticates the agent to schedulers, read on every connection attempt; default: /var/lib/aurora/scheduler/agent.key";
     allow_key_access_tasks: Bool = "false", supported,
@@ -57,6 +62,8 @@ table! {
         "Which Docker tasks run as their image's user, possibly root, instead of their role: never, entrypoint (jobs without processes) or always";
     docker_socket: Text = "/var/run/docker.sock", supported,
         "Socket of the Docker engine or Podman, for jobs with Docker containers";
+    edge_certificates_file: Text = "", supported,
+        "PEM certificate chains for domains, each followed by its private key; the edge uses them instead of ACME";
     executor_path: Text = "", supported,
         "Path of the executor; default: aurora-executor next to this executable";
     executor_ram: Data = "32MB", supported,
@@ -97,6 +104,8 @@ table! {
         "Interval between memory usage and OOM checks";
     observer_port: Int = "1338", supported,
         "Port of the observer, the agent's web UI; 0 for any free port, -1 to disable it";
+    registry_ca_file: Text = "", supported,
+        "PEM certificates that the image store trusts in addition to the system's";
     registry_mirrors: Text = "", supported,
         "Comma-separated mirrors that the image store tries first: URL for Docker Hub, or REGISTRY=URL";
     require_login_to_read: Bool = "false", supported,
@@ -159,9 +168,6 @@ fn options(flags: &Values) -> Result<AgentOptions, Failure> {
     let key = AgentKey::from_file(std::path::absolute(key_file)?);
     let parent = host.work_dir.parent().map(Path::to_owned);
     host.quickstart_dir = parent.filter(|it| it.join(crate::daemon::quickstart::MARKER).exists());
-    if !flags.is_on("allow_key_access_tasks") {
-        host.protected_keys = key_files(Path::new(key_file))?;
-    }
     flags.required("scheduler")?;
     let schedulers: Vec<String> = flags.list("scheduler").map(str::to_owned).collect();
     if schedulers.is_empty() {
@@ -187,17 +193,6 @@ fn options(flags: &Values) -> Result<AgentOptions, Failure> {
     })
 }
 
-/// The agent's key, that of a packaged scheduler on this host, and the replica key next to each.
-fn key_files(own: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let named = std::path::absolute(own)?;
-    // A user may reach the target of a symlink, but not the symlink.
-    let real = own.canonicalize().unwrap_or_else(|_| named.clone());
-    let mut keys = vec![named, real, DEFAULT_KEY.into()];
-    keys.dedup();
-    let with_replica_key = |key: &PathBuf| [key.clone(), key.with_file_name(REPLICA_KEY)];
-    Ok(keys.iter().flat_map(with_replica_key).collect())
-}
-
 fn data_dir(flags: &Values, host: &HostConfig) -> Result<PathBuf, Failure> {
     let data_dir = match flags.text("data_dir") {
         Some(given) => std::path::absolute(given)?.components().collect(),
@@ -214,12 +209,16 @@ fn data_dir(flags: &Values, host: &HostConfig) -> Result<PathBuf, Failure> {
 
 /// Adds the options for running tasks to `host`.
 fn host_config(flags: &Values, host: HostConfig) -> Result<HostConfig, Failure> {
+    let with_contents = agent_policy::read_certificates(flags)?;
+    let (policy, _) = agent_policy::options(&with_contents)?;
     Ok(HostConfig {
-        allow_root_tasks: flags.is_on("allow_root_tasks"),
+        settings: Settings::new(Arc::new(with_contents)),
+        allow_root_tasks: policy.allow_root_tasks,
+        protected_keys: policy.protected_keys,
         data_dir: data_dir(flags, &host)?,
         sandbox_age_max: flags.time("sandbox_keep"),
-        limits: limits(flags)?,
-        containers: containers(flags)?,
+        limits: policy.limits,
+        containers: policy.containers,
         fetch_cache_dir: flags.path("fetcher_cache_dir")?,
         fetch_cache_bytes: flags.size("fetcher_cache_size"),
         disk_headroom_percent: percent(flags, "disk_headroom")?,
@@ -235,64 +234,6 @@ fn attributes(flags: &Values) -> Result<Vec<Attribute>, Failure> {
 fn revocable(flags: &Values) -> Result<Resources, Failure> {
     let text = flags.text("revocable_resources").unwrap_or("");
     resources::parse_revocable(text).map_err(|e| Failure::new(format!("-revocable_resources: {e}")))
-}
-
-fn registries(flags: &Values) -> Result<RegistryOptions, Failure> {
-    let mut options = RegistryOptions::default();
-    for mirror in flags.list("registry_mirrors") {
-        let added = options.add_mirror(mirror);
-        added.map_err(|reason| Failure::new(format!("-registry_mirrors: {reason}")))?;
-    }
-    for registry in flags.list("insecure_registries") {
-        let added = options.add_insecure(registry);
-        added.map_err(|reason| Failure::new(format!("-insecure_registries: {reason}")))?;
-    }
-    Ok(options)
-}
-
-fn containers(flags: &Values) -> Result<ContainerConfig, Failure> {
-    let image_user = flags.text("docker_image_user").unwrap_or_default();
-    let invalid = || {
-        Failure::new(format!(
-            "-docker_image_user: expected never, entrypoint or always, got '{image_user}'"
-        ))
-    };
-    Ok(ContainerConfig {
-        docker_image_user: DockerImageUser::from_name(image_user).ok_or_else(invalid)?,
-        docker_socket: flags.path("docker_socket")?.unwrap_or_default(),
-        docker_config: flags.path("docker_config")?,
-        registries: registries(flags)?,
-        image_store_dir: flags.path("image_store_dir")?,
-        image_store_bytes: flags.size("image_store_size"),
-        is_image_read_only: flags.is_on("image_read_only"),
-    })
-}
-
-fn limits(flags: &Values) -> Result<LimitConfig, Failure> {
-    let root = flags.text("cgroup_root").filter(|root| *root != "none");
-    let memory_interval = flags.time("memory_check_interval");
-    if memory_interval.is_zero() {
-        let text = "-memory_check_interval: expected a positive value";
-        return Err(Failure::new(text.into()));
-    }
-    if let Some(root) = root
-        && root.split('/').any(|part| part == "..")
-    {
-        return Err(Failure::new(format!(
-            "-cgroup_root={root}: '..' is not allowed"
-        )));
-    }
-    Ok(LimitConfig {
-        cgroup_root: root.map(str::to_owned),
-        is_cpu_capped: flags.is_on("cgroup_cpu_quota"),
-        pids: flags.count("cgroup_pids")?,
-        executor_memory: flags.size("executor_ram"),
-        open_files: flags.count("task_nofile")?,
-        processes_of_user: flags.count("task_nproc")?,
-        allows_core_dumps: flags.is_on("task_core_dumps"),
-        disk_interval: flags.time("disk_check_interval"),
-        memory_interval,
-    })
 }
 
 fn percent(flags: &Values, name: &str) -> Result<u8, Failure> {
@@ -348,7 +289,7 @@ mod tests {
 
     #[test]
     fn option_defaults_match_flag_defaults() {
-        let flags = Values::parse(AGENT_FLAGS, &[]).unwrap();
+        let flags = Values::parse(AGENT_FLAGS, &["-allow_key_access_tasks".to_owned()]).unwrap();
         let defaults = || HostConfig::new("/work".into(), "/executor".into(), "host");
         assert_eq!(
             format!("{:#?}", host_config(&flags, defaults()).unwrap()),

@@ -14,7 +14,7 @@ const JOIN_FLAG: &str = "join_file";
 const OVERRIDES: [&str; 3] = ["agent_key_file", "cluster_name", "scheduler"];
 
 /// The same files set these to their defaults.
-const PRESET: [&str; 4] = [
+pub(super) const PRESET: [&str; 4] = [
     "allowed_container_types",
     "http_port",
     "native_log_quorum_size",

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The settings of the health monitor.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub(crate) struct HealthOptions {
     /// Receives all notifications. The URL is a secret.
     pub notify_url: Option<String>,

@@ -35,6 +35,7 @@ macro_rules! table {
 
 mod access;
 mod agent;
+mod agent_policy;
 mod bounds;
 #[cfg(test)]
 mod configuration_tests;
@@ -52,6 +53,8 @@ mod quickstart;
 mod remedy_tests;
 mod scheduler;
 mod scheduler_options;
+mod scheduler_policy;
+pub(crate) mod settings;
 mod shared;
 mod source;
 #[cfg(test)]
@@ -60,11 +63,14 @@ mod zookeeper;
 
 pub(crate) use access::{open as open_access, unused_security_file};
 pub(crate) use agent::{AGENT_FLAGS, AgentPlan, DEFAULT_DATA_DIR, DEFAULT_KEY, DEFAULT_WORK_DIR};
+pub(crate) use agent_policy::cluster_registries;
 pub(crate) use bounds::Bound;
+pub(crate) use health::HealthOptions;
 pub(crate) use observer::{OBSERVER_FLAGS, ObserverPlan};
 pub(crate) use quickstart::{QUICKSTART_FLAGS, QuickstartOptions};
 pub(crate) use scheduler::SCHEDULER_FLAGS;
 pub(crate) use scheduler_options::SchedulerPlan;
+pub(crate) use scheduler_policy::SchedulerPolicy;
 pub(crate) use shared::{certificate_name_warning, system_hostname};
 pub(crate) use source::Source;
 

@@ -2,6 +2,7 @@
 
 use super::{Flag, Kind, Values};
 use aurora_base::secret::hide;
+use aurora_model::settings;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Flags that are compared by value, besides those that start with `allow` or `require_`.
@@ -50,18 +51,26 @@ pub(super) fn canonical(flags: &Values) -> BTreeMap<String, String> {
     flags.table.iter().filter_map(entry).collect()
 }
 
-fn value(flags: &Values, &Flag { name, kind, .. }: &Flag) -> Option<String> {
-    if BY_PRESENCE.contains(&name) {
-        return Some(flags.list(name).next().map_or("", |_| "(set)").to_owned());
-    }
-    let is_compared =
-        name.starts_with("allow") || name.starts_with("require_") || BY_VALUE.contains(&name);
+fn value(flags: &Values, flag: &Flag) -> Option<String> {
+    let name = flag.name;
+    let is_compared = name.starts_with("allow")
+        || name.starts_with("require_")
+        || BY_VALUE.contains(&name)
+        || BY_PRESENCE.contains(&name);
     let has_effect = match flags.text("http_authentication_mechanism") {
         _ if name == "public_reads" => !flags.is_on("require_login_to_read"),
         Some("NONE") => !["local_users_own_roles", "shiro_realm_modules"].contains(&name),
         _ => name != "protected_mode",
     };
-    (is_compared && has_effect).then(|| match kind {
+    (is_compared && has_effect).then(|| canonical_value(flags, flag))
+}
+
+/// Like [`canonical`], for any one flag.
+pub(super) fn canonical_value(flags: &Values, &Flag { name, kind, .. }: &Flag) -> String {
+    if BY_PRESENCE.contains(&name) || settings::is_file(name) {
+        return flags.list(name).next().map_or("", |_| "(set)").to_owned();
+    }
+    match kind {
         Kind::Bool => flags.is_on(name).to_string(),
         Kind::Data => format!("{}B", flags.size(name)),
         Kind::Int => flags.int(name).to_string(),
@@ -74,7 +83,7 @@ fn value(flags: &Values, &Flag { name, kind, .. }: &Flag) -> Option<String> {
             });
             Vec::from_iter(items.collect::<BTreeSet<_>>()).join(",")
         }
-    })
+    }
 }
 
 #[cfg(test)]

@@ -218,7 +218,7 @@ fn recommended_flags_work_wherever_they_are_pasted() {
             remedies.insert((flag.name, found[1].to_owned()), "the help".to_owned());
         }
     }
-    assert!(remedies.len() > 50, "the search is broken: {remedies:?}");
+    assert!(remedies.len() > 30, "the search is broken: {remedies:?}");
     for ((name, value), file) in &remedies {
         for daemon in [SCHEDULER, AGENT] {
             if find(daemon.table, name).is_some()
@@ -252,19 +252,40 @@ fn environments(flags: &Values) -> EnvironmentRule {
 
 #[test]
 fn successive_remedies_allow_every_environment() {
-    for place in PLACES {
-        let (mut rule, mut pasted) = (EnvironmentRule::default(), String::new());
-        for environment in ["production", "qa-1.eu"] {
-            let remedy = rule.check(environment).unwrap_err().remedy.unwrap();
-            pasted.push_str(&remedy[remedy.find(" -").unwrap()..]);
-            pasted.extend(matches!(place, Place::DropIn).then_some('\n'));
-            rule = environments(&SCHEDULER.paste(place, &pasted).unwrap());
-        }
-        for environment in ["prod", "staging1", "production", "qa-1.eu"] {
-            assert_eq!(rule.check(environment), Ok(()), "{place:?}: {pasted}");
-        }
-        assert!(rule.check("other").is_err(), "{place:?}: {pasted}");
+    let mut rule = EnvironmentRule::default();
+    for environment in ["production", "qa-1.eu"] {
+        let remedy = rule.check(environment).unwrap_err().remedy.unwrap();
+        let (_, arguments) = remedy.split_once("aurora setting set ").unwrap();
+        rule = environments(
+            &SCHEDULER
+                .paste(Place::CommandLine, &format!("-{arguments}"))
+                .unwrap(),
+        );
     }
+    for environment in ["prod", "staging1", "production", "qa-1.eu"] {
+        assert_eq!(rule.check(environment), Ok(()));
+    }
+    assert!(rule.check("other").is_err());
+}
+
+#[test]
+fn recommended_settings_exist() {
+    let command = Regex::new(r"aurora setting set ([a-z]+_[a-z_]+)").unwrap();
+    let mut count = 0;
+    for (file, text) in all_texts()
+        .into_iter()
+        .filter(|it| it.1.contains("setting set"))
+    {
+        for found in command.captures_iter(&text) {
+            assert!(
+                aurora_model::settings::NAMES.contains(&&found[1]),
+                "{file}: {}",
+                &found[0]
+            );
+            count += 1;
+        }
+    }
+    assert!(count > 10, "the search is broken");
 }
 
 #[test]

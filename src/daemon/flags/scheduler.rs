@@ -224,7 +224,7 @@ table! {
     notify_format: Text = "", supported,
         "Format of the messages to -notify_url: json (the default; also for Slack, Mattermost and Discord), ntfy, google-chat or teams";
     notify_url: Text = "", supported,
-        "Webhook to notify when any problem starts or clears; set it on every scheduler";
+        "Webhook to notify when any problem starts or clears";
     offer_filter_duration: Time = "5secs", supported,
         "Time for which the Mesos master withholds declined resources";
     offer_hold_jitter_window: Time = "1mins", supported,

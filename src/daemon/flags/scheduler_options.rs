@@ -13,6 +13,7 @@ use aurora_access::AccessOptions;
 use aurora_api::{ApiConfig, ExposeRules};
 use aurora_base::backoff::Backoff;
 use aurora_base::config_file;
+use aurora_base::sync::Live;
 use aurora_discovery::webhook::WebhookConfig;
 use aurora_domain::cron::Zone;
 use aurora_domain::flapping::Flapping;
@@ -88,8 +89,6 @@ pub(crate) struct SchedulerPlan {
     pub exits_with_parent: bool,
     /// All flags, for joining schedulers and for the cluster's backups.
     pub flags: Values,
-    /// The flags that the leader compares between schedulers.
-    pub policy_flags: std::collections::BTreeMap<String, String>,
     /// Warnings about settings without effect.
     pub warnings: Vec<String>,
 }
@@ -178,7 +177,6 @@ impl SchedulerPlan {
             log_level: log_level(flags, "log_level")?,
             exits_with_parent: flags.is_on("exit_with_parent"),
             flags: flags.clone(),
-            policy_flags: super::policy::canonical(flags),
             warnings,
         })
     }
@@ -319,7 +317,7 @@ fn backup_plan(flags: &Values, log: &Path) -> Result<BackupPlan, Failure> {
 fn bundle_options(flags: &Values, log: &Path) -> BundleOptions {
     BundleOptions {
         dir: log.join(FILES_DIRECTORY),
-        bytes_max: flags.size("max_files_size"),
+        bytes_max: Live::new(flags.size("max_files_size")),
         grace: flags.time("files_grace_period"),
     }
 }
@@ -331,7 +329,7 @@ fn tiers(flags: &Values) -> Result<Tiers, Failure> {
 }
 
 /// Returns the executor setup for agents, and warnings about settings without effect.
-fn executor_setup(flags: &Values) -> Result<(ExecutorSetup, Vec<String>), Failure> {
+pub(super) fn executor_setup(flags: &Values) -> Result<(ExecutorSetup, Vec<String>), Failure> {
     let text = |name| flags.text(name).unwrap_or_default().trim();
     let path = Some(text("thermos_executor_path")).filter(|path| !path.is_empty());
     let files = flags.list("thermos_executor_resources");
@@ -386,7 +384,7 @@ fn check_executor_flags(options: &str) -> Result<Vec<String>, Failure> {
     Ok(read.ignored.into_iter().map(idle).collect())
 }
 
-fn engine_options(
+pub(super) fn engine_options(
     flags: &Values,
     hostname: &str,
     executor: ExecutorSetup,
@@ -519,7 +517,7 @@ fn cron_zone(flags: &Values) -> Result<Arc<str>, Failure> {
     Ok(zone.name().into())
 }
 
-fn api_config(flags: &Values, tiers: Tiers) -> Result<ApiConfig, Failure> {
+pub(super) fn api_config(flags: &Values, tiers: Tiers) -> Result<ApiConfig, Failure> {
     let pattern = flags.text("allowed_job_environments").unwrap_or_default();
     let environments = EnvironmentRule::new(pattern)
         .map_err(|e| Failure::new(format!("-allowed_job_environments: {e}")))?;

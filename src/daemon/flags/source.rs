@@ -18,6 +18,8 @@ const PACKAGED: &[(&str, &str)] = &[
 /// Where a flag was set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
+    /// A cluster setting.
+    Cluster,
     CommandLine,
     /// A line of a file in `-flags_dir`.
     DropIn(PathBuf, usize),
@@ -50,6 +52,7 @@ impl Source {
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Cluster => f.write_str("the cluster's settings"),
             Self::CommandLine => f.write_str("the command line"),
             Self::DropIn(path, line) | Self::Joined(path, line) => {
                 write!(f, "{}, line {line}", path.display())

@@ -1,6 +1,6 @@
 //! Sends notifications on other threads, and collects their outcomes.
 
-use crate::daemon::flags::SchedulerPlan;
+use crate::daemon::flags::{HealthOptions, SchedulerPlan};
 use aurora_api::health::{DeliveryError, Notification, Payload, Receiver};
 use aurora_base::clock;
 use aurora_base::stats::{self, Counter};
@@ -24,8 +24,7 @@ pub(super) struct Delivered {
 
 pub(super) struct Delivery {
     cluster: String,
-    cluster_url: Option<String>,
-    cluster_format: Option<NotifyFormat>,
+    options: HealthOptions,
     cipher: Option<Arc<SecretCipher>>,
     sender: NotificationSender,
     outcomes: (
@@ -40,8 +39,7 @@ impl Delivery {
     pub(super) fn new(plan: &SchedulerPlan) -> Self {
         Self {
             cluster: plan.cluster.clone(),
-            cluster_url: plan.health.notify_url.clone(),
-            cluster_format: plan.health.notify_format,
+            options: plan.health.clone(),
             cipher: plan.engine.secret_cipher.clone(),
             sender: NotificationSender::new(plan.health.allowed_addresses.clone()),
             outcomes: async_channel::bounded(OUTCOMES_MAX),
@@ -50,15 +48,22 @@ impl Delivery {
         }
     }
 
+    pub(super) fn set_options(&mut self, options: &HealthOptions) {
+        if self.options != *options {
+            self.sender = NotificationSender::new(options.allowed_addresses.clone());
+            self.options = options.clone();
+        }
+    }
+
     pub(super) fn has_cluster_url(&self) -> bool {
-        self.cluster_url.is_some()
+        self.options.notify_url.is_some()
     }
 
     /// Starts a request. Its outcome arrives through [`Delivery::next`].
     pub(super) fn start(&self, term: Option<u64>, notification: Notification, tables: &Tables) {
         let (destination, sender) = (self.destination(&notification, tables), self.sender.clone());
         let format = match notification.receiver {
-            Receiver::Cluster => self.cluster_format,
+            Receiver::Cluster => self.options.notify_format,
             Receiver::Job(_) => notification.job_format,
         };
         let Payload { headers, body } =
@@ -109,7 +114,8 @@ impl Delivery {
         let (Receiver::Job(job), Some(url)) = (&notification.receiver, &notification.job_url)
         else {
             return Ok(self
-                .cluster_url
+                .options
+                .notify_url
                 .clone()
                 .map(|url| (UrlSource::Operator, url)));
         };
@@ -124,7 +130,7 @@ impl Delivery {
                 format.name()
             );
         }
-        Ok((self.cluster_url.as_ref() != Some(&url)).then_some((UrlSource::Job, url)))
+        Ok((self.options.notify_url.as_ref() != Some(&url)).then_some((UrlSource::Job, url)))
     }
 
     pub(super) async fn next(&self) -> Delivered {

@@ -16,12 +16,11 @@ use aurora_engine::view::Lifecycle;
 use aurora_model::Problem;
 use aurora_net::rt::{self, Shutdown};
 use aurora_replog::LogHandle;
-use aurora_scheduler::bundles::Bundles;
-use aurora_scheduler::{Backups, Handle};
+use aurora_scheduler::Handle;
 use aurora_storage::ReplyCode;
 use delivery::{Delivered, Delivery};
 use futures_lite::FutureExt;
-use sources::Sources;
+use sources::{Sources, Stores};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +42,7 @@ pub(super) fn start(
     scheduler: &Handle,
     log: &LogHandle,
     access: &Arc<aurora_access::Access>,
-    stores: (&Backups, &Bundles, Arc<dyn aurora_api::LogMembers>),
+    stores: Stores<'_>,
     shutdown: Shutdown,
 ) -> Health {
     let (health, delivery) = (Health::default(), Delivery::new(plan));
@@ -92,12 +91,22 @@ impl Monitor {
         }
     }
 
+    fn follow_settings(&mut self) {
+        self.delivery
+            .set_options(&self.sources.settings.health.get());
+        let leading = self.term.iter_mut().map(|it| &mut it.tracker);
+        for tracker in leading.chain([&mut self.leaderless]) {
+            tracker.set_has_cluster_url(self.delivery.has_cluster_url());
+        }
+    }
+
     /// Evaluates the health model and returns the interval until the next evaluation.
     fn evaluate(&mut self) -> Duration {
         let now = clock::both();
         // ORDER: read the view first, so that the tables are at least as new as the start of the term.
         let lifecycle = self.sources.scheduler.view().lifecycle;
         let tables = self.sources.scheduler.tables();
+        self.follow_settings();
         let is_open = self.leaderless.problems().next().is_some();
         let evaluation = self.sources.evaluate_without_leader(is_open);
         self.leaderless.handle_evaluation(now, evaluation, &tables);

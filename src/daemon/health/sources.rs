@@ -1,9 +1,10 @@
 //! Collects the facts of the health model from the running scheduler.
 
 use crate::daemon::flags::SchedulerPlan;
+use crate::daemon::settings::LiveSettings;
 use aurora_access::Access;
-use aurora_api::LogMembers;
 use aurora_api::health::{self, Disk, Evaluation, Facts, HostReport, Leader};
+use aurora_api::{LogMembers, SettingsSource};
 use aurora_base::clock::Timestamp;
 use aurora_base::version;
 use aurora_model::ProblemKey;
@@ -20,6 +21,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(super) type Stores<'a> = (
+    &'a Backups,
+    &'a Bundles,
+    Arc<dyn LogMembers>,
+    &'a Arc<LiveSettings>,
+);
+
 /// The monitor's data sources.
 pub(super) struct Sources {
     pub(super) scheduler: Handle,
@@ -34,7 +42,7 @@ pub(super) struct Sources {
     log_path: PathBuf,
     tls: Option<ServerTls>,
     uses_mesos: bool,
-    isolation: aurora_domain::validate::IsolationPolicy,
+    pub(super) settings: Arc<LiveSettings>,
     had_image_key: bool,
 }
 
@@ -44,7 +52,7 @@ impl Sources {
         scheduler: &Handle,
         log: &LogHandle,
         access: &Arc<Access>,
-        (backups, bundles, members): (&Backups, &Bundles, Arc<dyn LogMembers>),
+        (backups, bundles, members, settings): Stores<'_>,
     ) -> Self {
         Self {
             scheduler: scheduler.clone(),
@@ -59,7 +67,7 @@ impl Sources {
             log_path: plan.log.path.clone(),
             tls: plan.tls.clone(),
             uses_mesos: plan.mesos.is_some(),
-            isolation: plan.api.rules.isolation.clone(),
+            settings: Arc::clone(settings),
             had_image_key: plan
                 .replica_key
                 .as_ref()
@@ -81,7 +89,8 @@ impl Sources {
             cluster: self.cluster.clone(),
             version: version::version().to_owned(),
             uses_mesos: self.uses_mesos,
-            isolation: self.isolation.clone(),
+            isolation: self.settings.api.get().rules.isolation.clone(),
+            settings: self.settings.summaries(tables, &self.scheduler.view()),
             had_image_key: self.had_image_key,
             security_file: self.access.file_defect(),
             quorum: self.members.quorum() as usize,

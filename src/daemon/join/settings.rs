@@ -101,6 +101,10 @@ pub(super) fn inherit(
             missing.extend((!is_equal).then(|| format!("-{name}={value}")));
         } else if REQUIRED.contains(&name) || is_unwritable {
             missing.extend((!is_set).then(|| format!("-{name}=VALUE")));
+        } else if name == "notify_url" {
+            let warning =
+                "the leader's -notify_url is not copied; run 'sudo aurora setting set notify_url'";
+            inherited.warnings.extend((!is_set).then(|| warning.into()));
         } else if name == "ip" {
             let warning = "the leader restricts its ports with -ip, but this scheduler listens on all addresses";
             inherited.warnings.extend((!is_set).then(|| warning.into()));
@@ -203,5 +207,8 @@ mod tests {
     fn secrets_are_not_sent() {
         let sent = shared(&values("-zk_digest_credentials=ann:password"));
         assert!(!format!("{sent:?}").contains("password"), "{sent:?}");
+        let inherited = compare("-notify_url=https://a/token", "").unwrap();
+        assert!(inherited.flags.iter().all(|it| it.0 != "notify_url"));
+        assert!(inherited.warnings[0].contains("setting set notify_url"));
     }
 }

@@ -3,6 +3,7 @@
 //! The request comes from the leader, so it could reach targets that only that host can: services that trust loopback,
 //! ports behind its firewall, and the cloud metadata service with the host's credentials.
 
+use aurora_base::advice::set_setting;
 use aurora_net::web::AddressFilter;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -18,15 +19,23 @@ const METADATA_V6: [[u16; 2]; 2] = [[0xfd00, 0xec2], [0xfd20, 0xce]];
 
 /// The error for a forbidden address. It names only the address class, because the address may be secret.
 #[derive(Debug)]
-pub(super) struct Forbidden(&'static str);
+pub(super) struct Forbidden {
+    class: &'static str,
+    allowed: Vec<SocketAddr>,
+}
 
 impl std::fmt::Display for Forbidden {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let class = self.0;
+        let others = String::from_iter(
+            self.allowed
+                .iter()
+                .flat_map(|it| [",".to_owned(), it.to_string()]),
+        );
+        let command = set_setting("notify_allowed_addresses", format!("IP:PORT{others}"));
         write!(
             f,
-            "the URL resolves to {class}; an operator can permit it with -notify_allowed_addresses=IP:PORT in \
-             /etc/aurora/scheduler.d/local.flags"
+            "the URL resolves to {}; to permit it, run: {command}",
+            self.class
         )
     }
 }
@@ -51,9 +60,13 @@ impl Guard {
             return Ok(());
         }
         let ip = embedded_ipv4(ip).map_or(ip, IpAddr::V4);
+        let forbidden = |class| Forbidden {
+            class,
+            allowed: self.allowed.clone(),
+        };
         match restricted_class(ip) {
-            Some(class) => Err(Forbidden(class)),
-            None if is_own(ip) => Err(Forbidden("an address of the scheduler's host")),
+            Some(class) => Err(forbidden(class)),
+            None if is_own(ip) => Err(forbidden("an address of the scheduler's host")),
             None => Ok(()),
         }
     }

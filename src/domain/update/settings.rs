@@ -50,7 +50,8 @@ pub fn check_settings(
     let failures = i64::from(settings.max_per_instance_failures) * i64::from(instances);
     if failures > max_failures {
         return Err(Invalid::lifted_by(
-            &format!("-max_update_instance_failures={failures}"),
+            "max_update_instance_failures",
+            failures,
             "Your update allows too many failures to occur, consider decreasing the per-instance \
              failures or maxFailedInstances.",
         ));

@@ -49,7 +49,8 @@ impl EnvironmentRule {
         }
         let (pattern, added) = (&self.text, regex_lite::escape(environment));
         Err(Invalid::lifted_by(
-            &format!("-allowed_job_environments='{pattern}|{added}'"),
+            "allowed_job_environments",
+            format!("{pattern}|{added}"),
             format!("Job environment {environment} doesn't match: {pattern}"),
         ))
     }

@@ -113,7 +113,8 @@ impl IsolationPolicy {
                 .flat_map(|(role, path)| [",", role, ":", path]),
         );
         Err(Invalid::lifted_by(
-            &format!("-allow_paths={role}:{path}{others}"),
+            "allow_paths",
+            format!("{role}:{path}{others}"),
             format!("{required}, and does not allow the path {}.", quoted(path)),
         ))
     }
@@ -195,7 +196,7 @@ mod tests {
         };
         let remedy = policy.check(&config).unwrap_err().remedy.unwrap();
         assert!(
-            remedy.ends_with("-allow_paths=a:/home,a:/srv/a,*:/srv/all"),
+            remedy.ends_with("allow_paths 'a:/home,a:/srv/a,*:/srv/all'"),
             "{remedy}"
         );
         let parameters = vec![DockerParameter {

@@ -43,14 +43,17 @@ impl Invalid {
         }
     }
 
-    /// Creates an error for a restriction that the scheduler flag `flag` lifts. No period follows the flag, because it
-    /// would be copied with it.
-    pub fn lifted_by(flag: &str, message: impl Into<String>) -> Self {
+    /// Creates an error for a restriction that a cluster setting lifts. No period follows the command, because it would
+    /// be copied with it.
+    pub fn lifted_by(
+        setting: &str,
+        value: impl std::fmt::Display,
+        message: impl Into<String>,
+    ) -> Self {
+        let command = aurora_base::advice::set_setting(setting, value);
         Self {
             message: message.into(),
-            remedy: Some(format!(
-                "To allow it, restart the schedulers with this line in /etc/aurora/scheduler.d/local.flags: {flag}"
-            )),
+            remedy: Some(format!("To allow it, run: {command}")),
         }
     }
 }

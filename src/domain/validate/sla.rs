@@ -12,7 +12,8 @@ impl Rules {
         if !config.production && !self.sla_for_non_production {
             let tier = config.tier.as_deref().unwrap_or_default();
             return Err(Invalid::lifted_by(
-                "-sla_aware_kill_non_prod=true",
+                "sla_aware_kill_non_prod",
+                true,
                 format!("Tier '{tier}' does not support SlaPolicy."),
             ));
         }
@@ -57,7 +58,8 @@ impl Rules {
             return Ok(());
         }
         Err(Invalid::lifted_by(
-            &format!("-min_required_instances_for_sla_check={instances}"),
+            "min_required_instances_for_sla_check",
+            instances,
             format!(
                 "Job with fewer than {least} instances cannot have Percentage/Count SlaPolicy."
             ),
@@ -70,7 +72,8 @@ impl Rules {
             return Ok(());
         }
         Err(Invalid::lifted_by(
-            &format!("-max_sla_duration_secs={seconds}secs"),
+            "max_sla_duration_secs",
+            format!("{seconds}secs"),
             format!("{policy}: durationSecs={seconds} must be at most {most}."),
         ))
     }

@@ -81,7 +81,8 @@ impl Rules {
         self.check_resources(config, repeated)?;
         if !config.fetcher_uris.is_empty() && !self.allow_fetcher {
             return Err(Invalid::lifted_by(
-                "-enable_mesos_fetcher=true",
+                "enable_mesos_fetcher",
+                true,
                 "Mesos Fetcher for individual jobs is disabled in this cluster.",
             ));
         }
@@ -135,7 +136,8 @@ impl Rules {
                 }
                 if !parameters.is_empty() && !self.allow_docker_parameters {
                     return Err(Invalid::lifted_by(
-                        "-allow_docker_parameters=true",
+                        "allow_docker_parameters",
+                        true,
                         "This scheduler is configured to disallow Docker parameters.",
                     ));
                 }
@@ -145,7 +147,8 @@ impl Rules {
                 }
                 if config.executor.is_none() && self.require_docker_use_executor {
                     return Err(Invalid::lifted_by(
-                        "-require_docker_use_executor=false",
+                        "require_docker_use_executor",
+                        false,
                         "This scheduler is configured to require an executor for Docker-based \
                          tasks.",
                     ));
@@ -156,7 +159,8 @@ impl Rules {
         };
         if !self.container_types.contains(&kind) {
             return Err(Invalid::lifted_by(
-                "-allowed_container_types=DOCKER,MESOS",
+                "allowed_container_types",
+                "DOCKER,MESOS",
                 format!("This scheduler is not configured to allow the container type {kind}"),
             ));
         }
@@ -188,7 +192,8 @@ impl Rules {
         }
         if config.names_gpus && !self.allow_gpus {
             return Err(Invalid::lifted_by(
-                "-allow_gpu_resource=true",
+                "allow_gpu_resource",
+                true,
                 "GPU resource support is disabled in this cluster.",
             ));
         }
@@ -199,7 +204,8 @@ impl Rules {
         match &config.container {
             Container::Mesos { volumes, .. } if !volumes.is_empty() && !self.allow_volumes => {
                 Err(Invalid::lifted_by(
-                    "-allow_container_volumes=true",
+                    "allow_container_volumes",
+                    true,
                     "This scheduler is configured to disallow container volumes.",
                 ))
             }

@@ -345,8 +345,8 @@ fn fetcher_uris_and_volumes_require_flags() {
     };
     let message = "This scheduler is configured to disallow container volumes.";
     let rejected = Rules::default().check_volumes(&with_volume);
-    let flag = "-allow_container_volumes=true";
-    assert_eq!(rejected, Err(Invalid::lifted_by(flag, message)));
+    let expected = Invalid::lifted_by("allow_container_volumes", true, message);
+    assert_eq!(rejected, Err(expected));
 }
 
 #[test]
@@ -382,8 +382,8 @@ fn sla_policy_requires_large_production_job() {
     let rejected = rules.populate(&mut small, 19, &BTreeSet::new());
     let message =
         "Job with fewer than 20 instances cannot have Percentage/Count SlaPolicy.".to_owned();
-    let flag = "-min_required_instances_for_sla_check=19";
-    assert_eq!(rejected, Err(Invalid::lifted_by(flag, message)));
+    let expected = Invalid::lifted_by("min_required_instances_for_sla_check", 19, message);
+    assert_eq!(rejected, Err(expected));
 }
 
 #[test]

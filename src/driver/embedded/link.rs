@@ -325,6 +325,7 @@ async fn serve_agent(
         peer: peer.to_string(),
         needs_routes: supports_routes.then(Arc::default),
         reports_usage: hello.reports_usage,
+        applies_settings: hello.profile.capabilities.has(Capability::Settings),
     };
     let number = match register(shared, &mut reader, hello, term, &link).await {
         Ok(number) => number,

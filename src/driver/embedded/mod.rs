@@ -19,6 +19,7 @@ mod registry;
 mod routes;
 
 use async_channel::Receiver;
+use aurora_model::settings::SettingValues;
 use aurora_model::{AgentId, ReadPolicy};
 use aurora_net::Throttle;
 use aurora_net::keys::SecretKey;
@@ -160,6 +161,10 @@ impl Driver for EmbeddedDriver {
 
     fn set_routes(&self, table: Arc<RouteTable>) {
         self.shared.registry.set_routes(table);
+    }
+
+    fn set_settings(&self, values: Arc<SettingValues>) {
+        self.shared.registry.set_settings(values);
     }
 
     fn collect_usage(&self, sink: Arc<dyn UsageSink>) {

@@ -5,6 +5,7 @@ use super::routes::Routing;
 use async_channel::{Receiver, Sender, TrySendError};
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
+use aurora_model::settings::SettingValues;
 use aurora_model::{AgentId, AgentSession, TaskReport};
 use aurora_net::frames::Hangup;
 use aurora_net::rt::{Backlog, QueueSender};
@@ -50,6 +51,8 @@ pub(super) struct Link {
     pub(super) needs_routes: Option<Arc<AtomicBool>>,
     /// Whether the agent supports [`Order::ReportUsage`].
     pub(super) reports_usage: bool,
+    /// Whether the agent supports [`Order::Settings`].
+    pub(super) applies_settings: bool,
 }
 
 impl Link {
@@ -103,6 +106,7 @@ struct State {
     leader: Option<String>,
     agents: BTreeMap<AgentId, Entry>,
     routing: Routing,
+    settings: Option<Arc<SettingValues>>,
     cluster: Option<Arc<ClusterState>>,
     /// Closed, and replaced, when the leader or the membership changes.
     changes: (Sender<()>, Receiver<()>),
@@ -112,6 +116,23 @@ impl State {
     fn resend_routes(&self) {
         let links = self.agents.values().filter_map(|it| it.link.as_ref());
         links.for_each(Link::resend_routes);
+    }
+
+    fn send_settings(&self, agent: &AgentId) {
+        let link = self.agents.get(agent).and_then(|it| it.link.as_ref());
+        let (Some(link), Some(values), Some((term, _))) = (link, &self.settings, &self.term) else {
+            return;
+        };
+        // A removed host may still be connected, and must not receive new credentials.
+        let is_retired = self
+            .cluster
+            .as_ref()
+            .is_some_and(|it| it.retired.contains(agent));
+        if link.applies_settings && !is_retired {
+            let (term, order) = (term.number, Order::Settings(Arc::clone(values)));
+            let messages = vec![SchedulerMessage::Order { term, order }];
+            link.outbox.try_send(messages).unwrap_or_default();
+        }
     }
 
     fn notify(&mut self) {
@@ -139,6 +160,7 @@ impl Registry {
                 leader: None,
                 agents: BTreeMap::new(),
                 routing: Routing::default(),
+                settings: None,
                 cluster: None,
                 changes: async_channel::bounded(1),
             }),
@@ -204,6 +226,14 @@ impl Registry {
         if state.term.is_some() {
             state.routing.table = Some(table);
             state.resend_routes();
+        }
+    }
+
+    pub(super) fn set_settings(&self, values: Arc<SettingValues>) {
+        let mut state = self.state.lock();
+        if state.settings.as_ref() != Some(&values) {
+            state.settings = Some(values);
+            state.agents.keys().for_each(|it| state.send_settings(it));
         }
     }
 
@@ -369,6 +399,7 @@ impl Registry {
         if let Some(old) = old.and_then(|entry| entry.link) {
             old.hangup.hang_up();
         }
+        state.send_settings(&hello.agent);
         if state.routing.table.is_some() {
             link.resend_routes();
         }

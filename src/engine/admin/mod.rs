@@ -3,6 +3,7 @@
 pub(crate) mod alerts;
 mod cluster_backup;
 pub(crate) mod restore;
+pub(crate) mod settings;
 
 use super::hosts::{invitations, maintenance, removal};
 use super::step::{Outgoing, Reason, Step};
@@ -42,6 +43,8 @@ pub(super) fn run(step: &mut Step<'_>, command: &AdminCommand) -> Result<Reply, 
         AdminCommand::RemoveHost(removal) => return removal::remove(step, removal),
         AdminCommand::ReplaceClusterBackup { old, new } => cluster_backup::replace(step, old, new)?,
         AdminCommand::SetQuota { role, quota } => set_quota(step, role, *quota)?,
+        AdminCommand::SetSetting(setting) => settings::store(step, setting),
+        AdminCommand::UnsetSetting(name) => step.apply(Op::RemoveSetting { name: name.clone() }),
         AdminCommand::StartMaintenance { hosts } => maintenance::start(step, hosts),
         AdminCommand::StoreAlerts(changes) => alerts::store(step, changes)?,
         // These change no table and are handled by [`Engine::operate`].
@@ -106,6 +109,8 @@ impl Engine {
             | AdminCommand::RemoveHost(_)
             | AdminCommand::Restore(_)
             | AdminCommand::SetQuota { .. }
+            | AdminCommand::SetSetting(_)
+            | AdminCommand::UnsetSetting(_)
             | AdminCommand::ClaimInvitation { .. }
             | AdminCommand::Invite(_)
             | AdminCommand::Keys(_)

@@ -2,6 +2,7 @@
 
 use aurora_model::{AgentId, ProblemKey, Quota, ScheduleStatus, ScheduledTask, SlaPolicy, TaskId};
 use aurora_storage::keys::{HostKeyRecord, KeyOwner, Rotation};
+use aurora_storage::settings::Setting;
 use aurora_storage::{Alert, ClusterBackup, Invitation, InvitationClaim, Tables, TaskQuery};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -76,6 +77,10 @@ pub enum AdminCommand {
         old: Arc<ClusterBackup>,
         new: Arc<ClusterBackup>,
     },
+    /// Store a cluster setting.
+    SetSetting(Arc<Setting>),
+    /// Remove the cluster setting with this name.
+    UnsetSetting(String),
 }
 
 /// Changes to the stored alerts.

@@ -157,6 +157,9 @@ fn reseal_batch(step: &mut Step<'_>) {
             return;
         }
     }
+    for setting in Arc::clone(step.tables.settings()).values() {
+        crate::admin::settings::store(step, setting);
+    }
 }
 
 fn remove_invitations(step: &mut Step<'_>, is_void: impl Fn(&Invitation) -> bool) {

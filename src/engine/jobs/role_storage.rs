@@ -53,7 +53,6 @@ fn check_growth(
     };
     Err(Reply::invalid(format!(
         "The {noun} versions of role {role} would take {after}, and its share is {share}. Remove unused {noun}s \
-         with 'aurora {noun} remove'{delay}, or raise the scheduler's -max_role_storage in \
-         /etc/aurora/scheduler.d/local.flags"
+         with 'aurora {noun} remove'{delay}, or run: sudo aurora setting set max_role_storage SIZE"
     )))
 }

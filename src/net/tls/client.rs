@@ -23,15 +23,21 @@ use std::sync::Arc;
 /// Trusted certificates, as DER.
 pub(super) type Trusted = BTreeSet<Vec<u8>>;
 
-/// Returns a client configuration that trusts these DER certificates, or Mozilla's roots if there are none.
+/// Returns a client configuration that trusts these DER certificates, or Mozilla's roots if there are none. It also
+/// trusts the `added` ones.
 pub(crate) fn config(
     trusted: BTreeSet<Vec<u8>>,
+    added: &[Vec<u8>],
     keychain: Option<&Path>,
 ) -> Result<ClientConfig, Error> {
-    let verifier = Verifier {
+    let mut verifier = Verifier {
         keychain: keychain.map(Path::to_owned),
         ..Verifier::new(trusted)
     };
+    verifier
+        .roots
+        .add_parsable_certificates(added.iter().map(|der| der[..].into()));
+    verifier.trusted.extend(added.iter().cloned());
     Ok(
         ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()?

@@ -165,6 +165,55 @@ impl TlsFiles {
     }
 }
 
+/// Returns the certificates in PEM text as DER. Errors refer to the text as `name`.
+///
+/// # Errors
+///
+/// The text has no certificate, or a malformed one.
+pub fn parse_certificates(name: &str, text: &str) -> Result<Vec<Vec<u8>>, TlsError> {
+    let checked = |der: CertificateDer<'_>| match x509::parse(&der) {
+        Some(_) => Ok(der.to_vec()),
+        None => Err(TlsError::Certificate {
+            path: name.into(),
+            source: rustls::CertificateError::BadEncoding.into(),
+        }),
+    };
+    chain(name.as_ref(), text.as_bytes())?
+        .into_iter()
+        .map(checked)
+        .collect()
+}
+
+/// Splits PEM text into certificate chains, each followed by its private key. Errors refer to the text as `name`.
+///
+/// # Errors
+///
+/// There is no such pair, or one is incomplete or does not match.
+pub fn split_key_pairs(name: &str, text: &str) -> Result<Vec<String>, TlsError> {
+    let (mut pairs, mut rest) = (Vec::new(), String::new());
+    for line in text.lines() {
+        rest.extend([line, "\n"]);
+        if line.starts_with("-----END ") && line.contains("PRIVATE KEY") {
+            pairs.push(std::mem::take(&mut rest));
+        }
+    }
+    if pairs.is_empty() || rest.contains("-----BEGIN ") {
+        pairs.push(rest);
+    }
+    for (number, pair) in (1..).zip(&pairs) {
+        let path = PathBuf::from(format!("entry {number} of {name}"));
+        let files = TlsFiles {
+            certificate: path.clone(),
+            key: path.clone(),
+        };
+        files.certify(
+            chain(&path, pair.as_bytes())?,
+            private_key(&path, pair.as_bytes())?,
+        )?;
+    }
+    Ok(pairs)
+}
+
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     let text = config_file::read_lossy(path);
     text.map(String::into_bytes).map_err(|source| TlsError::Io {

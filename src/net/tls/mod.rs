@@ -14,7 +14,7 @@ mod x509;
 
 pub use connector::{ClientTls, Verification};
 pub use failure::TlsFailure;
-pub use files::{TlsError, TlsFiles};
+pub use files::{TlsError, TlsFiles, parse_certificates, split_key_pairs};
 
 use crate::rt;
 use aurora_base::address::strip_brackets;

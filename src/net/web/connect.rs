@@ -166,7 +166,8 @@ impl DirectConnector {
                 let roots = self.web.trust.read();
                 let roots =
                     roots.map_err(|reason| Error::Other(TrustError(reason.to_string()).into()))?;
-                let made = tls::client::config(roots, self.web.trust.keychain())?;
+                let made =
+                    tls::client::config(roots, &self.web.added_roots, self.web.trust.keychain())?;
                 self.config.get_or_init(|| Arc::new(made))
             }
         };

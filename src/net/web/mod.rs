@@ -33,6 +33,7 @@ use ureq::typestate::AgentScope;
 pub struct Web {
     proxies: Proxies,
     trust: Trust,
+    added_roots: Vec<Vec<u8>>,
     skips_verification: bool,
     /// Replaces the network for all requests.
     socket: Option<Arc<dyn Dialer>>,
@@ -78,6 +79,7 @@ impl Web {
         Self {
             proxies: Proxies::new(&variable),
             trust: Trust::new(&variable),
+            added_roots: Vec::new(),
             skips_verification: false,
             socket: None,
             filter: None,
@@ -106,6 +108,11 @@ impl Web {
     pub fn trust_only(&mut self, bundle: &Path) -> Result<(), trust::UnusableCertificates> {
         self.trust = Trust::Only(bundle.to_owned());
         self.trust.read().map(drop)
+    }
+
+    /// Trusts these DER certificates in addition to the others.
+    pub fn trust_also(&mut self, roots: &[Vec<u8>]) {
+        self.added_roots.extend_from_slice(roots);
     }
 
     /// Accepts any certificate: connections are encrypted, but servers are not authenticated.

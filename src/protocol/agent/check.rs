@@ -155,7 +155,9 @@ pub(super) fn scheduler_message(message: &SchedulerMessage) -> Checked {
         }
         SchedulerMessage::Order { order, .. } => match order {
             Order::Acknowledge { task, .. } | Order::Kill { task } => task_id(task),
-            Order::Data(DataOrder::List | DataOrder::Survey { .. }) | Order::ReportUsage => Ok(()),
+            Order::Data(DataOrder::List | DataOrder::Survey { .. })
+            | Order::ReportUsage
+            | Order::Settings(_) => Ok(()),
             Order::Data(DataOrder::Remove(key) | DataOrder::Supersede { key, .. }) => data_key(key),
             Order::Launch { order, .. } => {
                 check(order.uris.len() <= ITEMS_MAX, "number of URIs")?;

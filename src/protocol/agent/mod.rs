@@ -29,11 +29,13 @@ use crate::routes::{BlockedPort, RouteTable};
 use crate::usage::UsageReport;
 use aurora_base::tagged::{DecodeError, Decoder, Encoder};
 use aurora_base::{tagged_enum, tagged_struct};
+use aurora_model::settings::SettingValues;
 use aurora_model::{
     AgentId, AgentProfile, AgentSession, Attribute, LaunchOrder, Ports, ReadPolicy, Resources,
     TaskId, TaskReport, TaskTraffic,
 };
 pub use membership::Membership;
+use std::sync::Arc;
 use thiserror::Error;
 
 /// A version of the protocol. Its number is the first byte of every message.
@@ -193,6 +195,9 @@ pub enum Order {
     ReportUsage,
     /// Replace the route table. Only for agents with [`Capability::Runtime`](aurora_model::Capability::Runtime).
     Routes(RouteTable),
+    /// Replace the cluster's settings. It precedes the first launch of a connection. Only for agents with
+    /// [`Capability::Settings`](aurora_model::Capability::Settings).
+    Settings(Arc<SettingValues>),
 }
 
 tagged_struct! {
@@ -227,6 +232,7 @@ tagged_enum! {
         4 Routes(table),
         5 Data(order),
         6 ReportUsage,
+        12 Settings(values),
     }
 }
 

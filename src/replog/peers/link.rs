@@ -67,6 +67,7 @@ pub(super) async fn run(
         version: None,
         sends_profile: established.hello.supports_join(),
         supports_level_6: established.hello.feature_level >= Frame::HOST_KEY_LEVEL,
+        supports_own_flags: established.hello.feature_level >= Frame::OWN_FLAGS_LEVEL,
         activity,
     };
     let sending = sender.run(writer, hangup.clone());
@@ -160,6 +161,7 @@ struct LinkWriter {
     version: Option<u64>,
     sends_profile: bool,
     supports_level_6: bool,
+    supports_own_flags: bool,
     activity: ActivityCounters,
 }
 
@@ -171,7 +173,10 @@ impl LinkWriter {
             if let Some(key) = &self.inner.keyring.host {
                 writer.feed(&Frame::HostKey(key.public()).encode());
             }
-            if let Some(settings) = self.inner.settings() {
+            if let Some(mut settings) = self.inner.settings() {
+                if !self.supports_own_flags {
+                    Arc::make_mut(&mut settings).own_flags.clear();
+                }
                 writer.feed(&Frame::Settings(settings).encode());
             }
         }

@@ -94,6 +94,8 @@ pub struct SchedulerSettings {
     pub url: String,
     /// The flags that should be equal on all schedulers, with canonical values and without secrets.
     pub flags: BTreeMap<String, String>,
+    /// The flags that take precedence over cluster settings, in the same form.
+    pub own_flags: BTreeMap<String, String>,
 }
 
 /// The response to a [`Hello`] from another cluster, since feature level 4.
@@ -199,6 +201,13 @@ enum FrameV1<'a> {
         url: &'a str,
         #[serde(deserialize_with = "bounded::list::<_, _, FLAGS_MAX>")]
         flags: Vec<(String, String)>,
+    },
+    SettingsWithOwnFlags {
+        url: &'a str,
+        #[serde(deserialize_with = "bounded::list::<_, _, FLAGS_MAX>")]
+        flags: Vec<(String, String)>,
+        #[serde(deserialize_with = "bounded::list::<_, _, FLAGS_MAX>")]
+        own: Vec<(String, String)>,
     },
 }
 
@@ -360,6 +369,17 @@ impl Frame {
     /// The feature level that introduced [`Frame::HostKey`] and [`Frame::Settings`].
     pub(crate) const HOST_KEY_LEVEL: u32 = 6;
 
+    /// The feature level that introduced [`SchedulerSettings::own_flags`].
+    pub(crate) const OWN_FLAGS_LEVEL: u32 = 7;
+
+    fn settings(url: &str, flags: Vec<(String, String)>, own: Vec<(String, String)>) -> Self {
+        Self::Settings(Arc::new(SchedulerSettings {
+            url: printable(url),
+            flags: flags.into_iter().collect(),
+            own_flags: own.into_iter().collect(),
+        }))
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.encode_into(&mut out);
@@ -379,6 +399,11 @@ impl Frame {
                 version: &it.version,
                 is_witness: it.is_witness,
                 removals: it.removals.iter().map(|(id, at)| (id.0, at.0)).collect(),
+            },
+            Self::Settings(it) if !it.own_flags.is_empty() => FrameV1::SettingsWithOwnFlags {
+                url: &it.url,
+                flags: it.flags.clone().into_iter().collect(),
+                own: it.own_flags.clone().into_iter().collect(),
             },
             Self::Settings(it) => FrameV1::Settings {
                 url: &it.url,
@@ -431,10 +456,8 @@ impl Frame {
                         .collect(),
                 })
             }
-            FrameV1::Settings { url, flags } => Self::Settings(Arc::new(SchedulerSettings {
-                url: printable(url),
-                flags: flags.into_iter().collect(),
-            })),
+            FrameV1::Settings { url, flags } => Self::settings(url, flags, Vec::new()),
+            FrameV1::SettingsWithOwnFlags { url, flags, own } => Self::settings(url, flags, own),
             FrameV1::HostKey(key) => Self::HostKey(key.chars().take(64).collect()),
             FrameV1::Hello(hello) => Self::Hello(hello.try_into().map_err(malformed)?),
             FrameV1::Message(message) => Self::Message(message.try_into().map_err(malformed)?),

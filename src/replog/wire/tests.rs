@@ -272,10 +272,22 @@ fn frames_of_feature_level_4_are_frozen() {
 #[test]
 fn settings_frame_is_frozen() {
     let frame = Frame::Settings(Arc::new(SchedulerSettings {
+        own_flags: Default::default(),
         url: "u".into(),
         flags: [("f".into(), "v".into())].into(),
     }));
     assert_eq!(frame.encode(), [0, 7, 1, b'u', 1, 1, b'f', 1, b'v']);
+    assert_eq!(Frame::decode(&frame.encode()), Ok(frame));
+}
+
+#[test]
+fn settings_frame_with_own_flags_is_frozen() {
+    let frame = Frame::Settings(Arc::new(SchedulerSettings {
+        url: "u".into(),
+        flags: Default::default(),
+        own_flags: [("f".into(), "v".into())].into(),
+    }));
+    assert_eq!(frame.encode(), [0, 8, 1, b'u', 0, 1, 1, b'f', 1, b'v']);
     assert_eq!(Frame::decode(&frame.encode()), Ok(frame));
 }
 

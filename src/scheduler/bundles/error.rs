@@ -43,8 +43,8 @@ pub enum BundleError {
     OverShare(String),
     /// The bundle exceeds `-max_files_size`.
     #[error(
-        "{} exceed the limit of {} for one Files(); exclude files, or raise the scheduler's -max_files_size in \
-         /etc/aurora/scheduler.d/local.flags",
+        "{} exceed the limit of {} for one Files(); exclude files, or run: \
+         sudo aurora setting set max_files_size SIZE",
         format::bytes(*size), format::bytes(*limit)
     )]
     TooLarge { size: u64, limit: u64 },

@@ -38,7 +38,7 @@ use async_channel::Receiver;
 use aurora_archive::Listing;
 use aurora_backup::{References, referenced_by};
 use aurora_base::stats;
-use aurora_base::sync::Mutex;
+use aurora_base::sync::{Live, Mutex};
 use aurora_model::RuntimeConfig;
 use aurora_net::http1::Upload;
 use aurora_net::keys::SecretKey;
@@ -63,7 +63,7 @@ pub struct BundleOptions {
     /// The directory. Its parent must exist.
     pub dir: PathBuf,
     /// Size limit of an upload (`-max_files_size`).
-    pub bytes_max: u64,
+    pub bytes_max: Live<u64>,
     /// How long an unreferenced bundle is kept (`-files_grace_period`).
     pub grace: Duration,
 }
@@ -156,7 +156,7 @@ impl Bundles {
         // These settings only apply to a leader.
         let options = BundleOptions {
             dir: witness.dir,
-            bytes_max: 0,
+            bytes_max: Live::default(),
             grace: Duration::MAX,
         };
         let bundles = Self::open(options, witness.log, Some(witness.key.clone()));
@@ -169,7 +169,7 @@ impl Bundles {
 
     /// The size limit of an upload.
     pub fn bytes_max(&self) -> u64 {
-        self.0.options.bytes_max
+        *self.0.options.bytes_max.get()
     }
 
     /// Enables repairs from these backups.
@@ -204,7 +204,7 @@ impl Bundles {
         body: &Upload,
         tables: Option<Arc<Tables>>,
     ) -> Result<(), BundleError> {
-        let (size, limit) = (body.length(), self.0.options.bytes_max);
+        let (size, limit) = (body.length(), self.bytes_max());
         let level = self.0.log.feature_level();
         if level < RuntimeConfig::LEVEL {
             return Err(BundleError::FeatureLevel(level));

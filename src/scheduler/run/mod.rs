@@ -50,6 +50,7 @@ use inputs::{Input, Inputs};
 use latency::Latency;
 use leading::Term;
 use loop_metrics::{Kind, LoopMetrics};
+pub use publish::SettingsFollower;
 use reads::Reads;
 use reclaim::Reclaimer;
 use std::collections::BTreeMap;
@@ -112,6 +113,8 @@ pub struct Options {
     pub backups: Option<Backups>,
     /// The channels to SLA coordinators. If `None`, every coordinator counts as unreachable.
     pub coordinators: Option<SlaCoordinators>,
+    /// Applies the cluster's settings. If `None`, they have no effect.
+    pub settings: Option<Arc<dyn SettingsFollower>>,
 }
 
 /// The queues to and from the fiber that queries SLA coordinators. Every request gets a reply.

@@ -3,9 +3,17 @@
 use super::{Loop, VIEW_INTERVAL, VIEW_SHARE};
 use crate::port::LogPort;
 use aurora_base::clock;
+use aurora_engine::EngineOptions;
 use aurora_engine::view::Lifecycle;
+use aurora_model::settings::SettingValues;
 use aurora_storage::Tables;
 use std::sync::Arc;
+
+/// Applies the cluster's settings to the parts of the daemon outside the loop.
+pub trait SettingsFollower: std::fmt::Debug + Send + Sync {
+    /// Returns the engine's options and the settings for agents, on the first call and after a change.
+    fn follow(&self, tables: &Tables) -> Option<(EngineOptions, SettingValues)>;
+}
 
 impl<L: LogPort> Loop<L> {
     /// Publishes the view and, while following, the tables replayed so far.
@@ -23,7 +31,14 @@ impl<L: LogPort> Loop<L> {
     }
 
     /// Publishes these tables to readers.
-    pub(super) fn publish_tables(&self, tables: Arc<Tables>) {
+    pub(super) fn publish_tables(&mut self, tables: Arc<Tables>) {
+        // ORDER: a setting is in effect before its reply is sent, and before a new leader accepts a request.
+        if let Some(settings) = &self.options.settings
+            && let Some((options, for_agents)) = settings.follow(&tables)
+        {
+            self.engine.set_options(options);
+            self.driver.set_settings(Arc::new(for_agents));
+        }
         self.reclaimer.free(self.handle.publish_tables(tables));
     }
 

@@ -104,6 +104,10 @@ impl Tables {
             Op::SetInvitation(it) => drop(self.invitations.insert(it.id, it.clone())),
             Op::RemoveInvitation { id } => drop(self.invitations.remove(id)),
             Op::SetClusterBackup(state) => self.cluster_backup = Arc::clone(state),
+            Op::SetSetting(it) => {
+                Arc::make_mut(&mut self.settings).insert(it.name.clone(), Arc::clone(it));
+            }
+            Op::RemoveSetting { name } => drop(Arc::make_mut(&mut self.settings).remove(name)),
             Op::SetAlert(it) => drop(self.alerts.insert(it.problem.key(), Arc::clone(it))),
             Op::RemoveAlert { kind, subject } => {
                 drop(self.alerts.remove(&(*kind, subject.clone())))

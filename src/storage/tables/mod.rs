@@ -29,6 +29,7 @@ use super::removed_hosts::RemovedHosts;
 use super::reply::CachedReply;
 use super::restore::RestoreRecord;
 use super::secrets::Secrets;
+use super::settings::Settings;
 use super::updates::Updates;
 use super::versions::JobRecord;
 use arcstr::ArcStr;
@@ -86,6 +87,7 @@ pub struct Tables {
     invitations: OrdMap<u64, Invitation>,
     alerts: OrdMap<ProblemKey, Arc<Alert>>,
     cluster_backup: Arc<ClusterBackup>,
+    settings: Settings,
 }
 
 impl Keyed for ScheduledTask {
@@ -669,6 +671,10 @@ impl Tables {
 
     pub fn cluster_backup(&self) -> &Arc<ClusterBackup> {
         &self.cluster_backup
+    }
+
+    pub fn settings(&self) -> &Settings {
+        &self.settings
     }
 
     pub fn data(&self) -> &DataPins {

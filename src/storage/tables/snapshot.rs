@@ -124,6 +124,7 @@ impl Snapshot {
             invitations,
             alerts,
             cluster_backup,
+            settings,
             // In the header of every record.
             version: _,
             level: _,
@@ -146,6 +147,7 @@ impl Snapshot {
                 ops.extend(leader.iter().map(|it| Op::SetLeader((**it).clone())));
                 ops.extend((!restore.is_empty()).then(|| Op::SetRestore(Arc::clone(restore))));
                 ops.extend(cluster_backup.to_op());
+                ops.extend(settings.values().cloned().map(Op::SetSetting));
                 Next::Hosts(None)
             }
             Next::Hosts(after) => take_hosts(hosts, after, ops),

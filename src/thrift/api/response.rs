@@ -173,6 +173,8 @@ thrift_union! {
         148 GetProblemsResult "getProblemsResult": GetProblemsResult,
         150 TemporaryJobResult "temporaryJobResult": TemporaryJobResult,
         164 GetClusterBackupResult "getClusterBackupResult": GetClusterBackupResult,
+        176 ListSettingsResult "listSettingsResult": ListSettingsResult,
+        177 ResolveImageResult "resolveImageResult": ResolveImageResult,
     }
 }
 

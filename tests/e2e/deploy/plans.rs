@@ -478,7 +478,7 @@ fn revert_and_start_check_ports_and_files_like_a_submission() {
         );
     }
     for line in ["job start web", "job scale web 1"] {
-        assert_has(&run(&world, line, 10), &["-allow_privileged_ports"]);
+        assert_has(&run(&world, line, 10), &["set allow_privileged_ports"]);
     }
     deploy(&world, &cron("other", files), &[], 0);
     run(&world, "job revert old", 0);

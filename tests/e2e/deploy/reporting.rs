@@ -378,11 +378,11 @@ fn rejections_name_their_remedy() {
             "tier='preferred', production=True",
             "aurora_admin set_quota",
         ),
-        ("devel", volume, "-allow_container_volumes=true"),
+        ("devel", volume, "setting set allow_container_volumes true"),
         (
             "qa",
             "environment='qa'",
-            r"-allowed_job_environments='^(prod|devel|test|staging\d*)$|qa'",
+            r"setting set allowed_job_environments '^(prod|devel|test|staging\d*)$|qa'",
         ),
     ] {
         let file = job_file(&world, "j", "'true'", attributes);

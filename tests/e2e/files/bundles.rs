@@ -176,7 +176,7 @@ fn one_host_checks_uploads_and_unpacks_them() {
     let headers = "Content-Length: 99999999\r\nExpect: 100-continue\r\n";
     let (status, message) = app.request(port, "PUT", &role(), headers, b"");
     assert!(
-        status == 413 && message.contains("-max_files_size"),
+        status == 413 && message.contains("set max_files_size"),
         "{message}"
     );
     assert_eq!(app.request(port, "GET", &role(), "", b"").0, 405);

@@ -37,7 +37,7 @@ const RESTIC: &str =
     "RESTIC_PASSWORD=open-sesame setpriv --reuid aurora restic -r /run/shared/cluster --no-cache";
 const RESTORE: &str = "echo open-sesame | aurora backup restore --from /run/shared/cluster";
 
-fn await_problem(host: &Host, expected: &str) {
+pub(super) fn await_problem(host: &Host, expected: &str) {
     wait(expected, || {
         text(&host.run("aurora doctor")).contains(expected)
     });
@@ -62,6 +62,8 @@ fn lost_cluster_is_restored_from_the_backup_of_a_joined_leader() {
     });
     let two = &others[0];
     one.create_job("two");
+    one.ok("aurora setting set notify_url http://127.0.0.1:1/open-sesame");
+    one.ok("aurora setting set max_tasks_per_job 9");
     one.ok("echo value | aurora secret set local/games/prod/token; aurora host rotate-keys");
     // Nothing but the rotation causes this backup.
     wait("the backup of the keys", || {
@@ -101,6 +103,8 @@ fn lost_cluster_is_restored_from_the_backup_of_a_joined_leader() {
         flags,
         "-attributes='rack:a'\n-cluster_name='prod'\n-max_tasks_per_job='7'\n"
     );
+    let settings = four.ok("aurora setting list | tail -n +2 | xargs");
+    assert_eq!(settings, "max_tasks_per_job 9 notify_url (hidden)\n");
     four.ok("aurora backup now");
     four.rejects(&format!("{RESTORE} --yes"), "cluster in use");
 }
@@ -145,6 +149,10 @@ fn failed_and_incomplete_backups_are_reported() {
     one.ok("install -m 0600 /dev/null /etc/aurora/private; touch /etc/aurora/unprotected");
     one.initialize();
     one.rejects(&format!("setpriv --reuid games env {SETUP}"), "Only root");
+    one.rejects(
+        "setpriv --reuid games aurora setting set allow_root_tasks true",
+        "Only root",
+    );
     one.prints(SETUP, "/etc/aurora/private: Permission denied");
     await_problem(&one, "lacks some of the leader's configuration");
     one.rejects(&SETUP.replace("sesame", "up"), "password does not open");

@@ -163,7 +163,7 @@ impl Host {
     }
 }
 
-const AS_USER: &str = "setpriv --reuid games --regid games --clear-groups";
+pub(super) const AS_USER: &str = "setpriv --reuid games --regid games --clear-groups";
 
 impl Drop for Host {
     fn drop(&mut self) {

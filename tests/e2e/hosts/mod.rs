@@ -9,3 +9,4 @@ pub(crate) mod join;
 pub(crate) mod keys;
 pub(crate) mod maintenance;
 pub(crate) mod outage;
+pub(crate) mod settings;

@@ -66,7 +66,10 @@ fn parameters_take_effect_and_the_role_is_the_default_user() {
         assert_eq!(output, expected, "{name}: {reason}");
     }
     let (_, reason) = run(&world, &file, "override");
-    assert!(reason.contains("-docker_image_user=entrypoint"), "{reason}");
+    assert!(
+        reason.contains("set docker_image_user entrypoint"),
+        "{reason}"
+    );
     let rejected = text(&world.client(&["job", "create", &key("publish"), &file]));
     assert!(rejected.contains("has no effect"), "{rejected}");
 }

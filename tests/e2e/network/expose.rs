@@ -417,7 +417,10 @@ fn conflicting_and_blocked_ports_are_reported() {
 
     for (port, expected) in [
         (port, format!("already exposed by job {}/prod/web", role())),
-        (80, format!("-allow_privileged_ports={}:80", role())),
+        (
+            80,
+            format!("set allow_privileged_ports {0}:80,{0}:443", role()),
+        ),
         (31_500, "assigns ports 31000-3".to_owned()),
         (world.peer_port, "the scheduler listens on it".to_owned()),
         (

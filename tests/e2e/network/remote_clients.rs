@@ -230,7 +230,7 @@ jobs = [Service(cluster='local', role='{}', environment='prod', name='db', expos
     for output in [deployed, text(&doctor)] {
         assert!(
             output.contains(&format!("task port {exposed} "))
-                && output.contains("-close_task_ports=true"),
+                && output.contains("set close_task_ports true"),
             "{output}"
         );
     }

@@ -219,7 +219,7 @@ fn required_isolation_rejects_new_jobs_and_reports_old_ones() {
     assert_has(&deploy(&world, "isolate=False, setuid=True", 10), &required);
     assert_has(
         &deploy(&world, "paths='/srv'", 10),
-        &["-allow_paths=games:/srv,"],
+        &["set allow_paths 'games:/srv,"],
     );
     deploy(&world, "paths='{{dir}}'", 0);
     wait("its end", || !is_reported());

@@ -29,10 +29,10 @@ impl<'a> Reservation<'a> {
             return Ok(());
         }
         let store = self.store;
-        let added = bytes - self.bytes + (store.bytes_max / 100).min(STEP_BYTES_MAX);
+        let added = bytes - self.bytes + (store.bytes_max() / 100).min(STEP_BYTES_MAX);
         self.bytes += added;
         store.state.lock().reserved_bytes += added;
-        store.evict(store.bytes_max, added).map(drop)
+        store.evict(store.bytes_max(), added).map(drop)
     }
 }
 

@@ -16,16 +16,17 @@ mod pull;
 mod tests;
 
 use super::credentials;
+use crate::settings::TaskPolicy;
 use aurora_base::clock;
 use aurora_base::missing::MissingOk;
 use aurora_base::rng::Rng;
 use aurora_base::sha256::Sha256;
-use aurora_base::sync::Mutex;
+use aurora_base::sync::{Live, Mutex};
 use aurora_executor::confined::remove_tree;
 use aurora_executor::image::ImageConfig;
 use aurora_executor::paths;
 use aurora_executor::root::ImageSpec;
-use aurora_registry::{CredentialSource, Credentials, Reference, RegistryError, RegistryOptions};
+use aurora_registry::{CredentialSource, Credentials, Reference, RegistryError};
 use pull::{Pull, PullError};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -69,10 +70,7 @@ struct State {
 #[derive(Debug)]
 pub(crate) struct ImageStore {
     directory: PathBuf,
-    bytes_max: u64,
-    docker_config: Option<PathBuf>,
-    registries: RegistryOptions,
-    is_read_only: bool,
+    policy: Live<TaskPolicy>,
     /// Held during an eviction, and while the leases are incomplete. ORDER: locked before `state`.
     eviction: Mutex<()>,
     state: Mutex<State>,
@@ -92,16 +90,17 @@ fn key_of(image: &Reference, source: &CredentialSource) -> String {
 }
 
 impl ImageStore {
-    pub(crate) fn new(config: &super::ContainerConfig, work_dir: &Path) -> Self {
+    pub(crate) fn new(policy: Live<TaskPolicy>, work_dir: &Path) -> Self {
         Self {
-            directory: config.image_store(work_dir),
-            bytes_max: config.image_store_bytes,
-            docker_config: config.docker_config.clone(),
-            registries: config.registries.clone(),
-            is_read_only: config.is_image_read_only,
+            directory: policy.get().containers.image_store(work_dir),
+            policy,
             eviction: Mutex::default(),
             state: Mutex::default(),
         }
+    }
+
+    fn bytes_max(&self) -> u64 {
+        self.policy.get().containers.image_store_bytes
     }
 
     fn create_directories(&self) -> io::Result<()> {
@@ -176,7 +175,8 @@ impl ImageStore {
             .or_default();
         let image = Reference::parse(name).map_err(|error| error.to_string())?;
         let sandbox = directory.join(paths::SANDBOX);
-        let source = credentials::find(&image, &sandbox, self.docker_config.as_deref())?;
+        let config = &self.policy.get().containers;
+        let source = credentials::find(&image, &sandbox, config.docker_config.as_ref())?;
         let key = key_of(&image, &source);
         let lock = Arc::clone(self.state.lock().pulls.entry(key.clone()).or_default());
         let guard = lock.lock();
@@ -209,7 +209,7 @@ impl ImageStore {
             layers: without_repeats(stored.layers),
             environment: stored.environment,
             config: stored.config.unwrap_or_default(),
-            is_read_only: self.is_read_only,
+            is_read_only: config.is_image_read_only,
         })
     }
 

@@ -7,7 +7,7 @@ use crate::containers::{credentials, layer};
 use aurora_base::{durable, format};
 use aurora_executor::image::ImageConfig;
 use aurora_registry::{
-    Blob, CredentialError, CredentialSource, Reference, Registry, RegistryError, Remedy,
+    Blob, CredentialError, CredentialSource, Reference, Registry, RegistryError,
 };
 use flate2::bufread::MultiGzDecoder;
 use nix::unistd::syncfs;
@@ -70,18 +70,11 @@ impl PullError {
             ),
             Self::Disk(error) => format!("{directory}: {error}"),
             Self::Layer(digest, error) => format!("cannot unpack layer {digest}: {error}"),
-            Self::Registry(error) => match error.remedy() {
-                Some(Remedy::Credentials) => {
-                    format!("{error}; the agent reads credentials from its -docker_config")
-                }
-                Some(Remedy::Insecure) => {
-                    format!("{error}; the agent's -insecure_registries allows such a registry")
-                }
-                None => error.to_string(),
-            },
+            Self::Registry(error) => store.policy.get().containers.registries.explain(error),
             Self::TooLarge => format!(
-                "the image is larger than the agent's -image_store_size of {}",
-                format::bytes(store.bytes_max)
+                "the image is larger than the agent's -image_store_size of {}; run \
+                 'sudo aurora setting set image_store_size SIZE'",
+                format::bytes(store.bytes_max())
             ),
             Self::TooManyLayers(count) => {
                 format!("the image has {count} layers, and the limit is {LAYERS_MAX}")
@@ -133,17 +126,18 @@ impl<'a> Pull<'a> {
         key: &str,
     ) -> Result<StoredImage, PullError> {
         let store = self.store;
+        let options = &store.policy.get().containers;
         let lookup = |server: &Reference| {
             if server == image {
                 return source.resolve();
             }
-            credentials::of_agent(server, store.docker_config.as_deref())
+            credentials::of_agent(server, options.docker_config.as_ref())
                 .map_err(CredentialError::File)?
                 .resolve()
         };
         let is_cancelled = || self.is_cancelled();
         let mut registry =
-            Registry::new(image, &store.registries, &lookup).cancel_when(&is_cancelled);
+            Registry::new(image, &options.registries, &lookup).cancel_when(&is_cancelled);
         let manifest = registry.manifest()?;
         let names: Vec<String> = manifest.layers.iter().rev().map(layer_name).collect();
         let mut layers = without_repeats(names);
@@ -155,7 +149,7 @@ impl<'a> Pull<'a> {
         blobs.dedup_by(|a, b| a.digest == b.digest);
         let sizes = blobs.iter().map(|it| it.bytes);
         self.total.set(sizes.fold(0, u64::saturating_add));
-        if self.total.get() > store.bytes_max {
+        if self.total.get() > store.bytes_max() {
             return Err(PullError::TooLarge);
         }
         let config = registry.config(&manifest)?;
@@ -168,7 +162,7 @@ impl<'a> Pull<'a> {
         if blobs.is_empty() {
             fs::create_dir_all(store.layer_path(EMPTY_LAYER))?;
         }
-        let mut available = store.bytes_max;
+        let mut available = store.bytes_max();
         for blob in &blobs {
             self.provide_layer(&mut registry, blob, available)?;
             available = available.saturating_sub(store.layer_size(&layer_name(blob)));

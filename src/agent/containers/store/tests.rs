@@ -1,15 +1,12 @@
 use super::eviction::Reservation;
 use super::*;
-use crate::containers::ContainerConfig;
 use aurora_testkit::temp_dir;
 
 /// A store of 16 bytes with layers of 4 bytes each. The images are named 1, 2 and so on, the oldest first.
 fn store(work: &Path, images: &[&[&str]]) -> ImageStore {
-    let config = ContainerConfig {
-        image_store_bytes: 16,
-        ..ContainerConfig::default()
-    };
-    let store = ImageStore::new(&config, work);
+    let mut policy = TaskPolicy::default();
+    policy.containers.image_store_bytes = 16;
+    let store = ImageStore::new(Live::new(policy), work);
     store.create_directories().unwrap();
     for (number, layers) in (1..).zip(images) {
         for layer in *layers {

@@ -3,6 +3,7 @@
 
 use super::{NO_SCHEDULER, Result, WORK};
 use crate::daemon::cluster_backup::manifest::{Manifest, SavedFile, named_file};
+use crate::daemon::flags::settings::RESTORED_FILE;
 use crate::daemon::flags::{Source, Values};
 use crate::daemon::join::installation::Installation;
 use crate::daemon::join::settings::PER_HOST;
@@ -49,7 +50,7 @@ const NOT_REHEARSED: [&str; 4] = [
 
 fn drop_in(daemon: &str) -> PathBuf {
     format!(
-        "{ETC}/{}.d/restored.flags",
+        "{ETC}/{}.d/{RESTORED_FILE}",
         daemon.trim_start_matches("aurora-")
     )
     .into()

@@ -207,6 +207,7 @@ fn bench_with(max_leading: Duration, agents_key: Option<AgentsKey>) -> Harness {
         awaits_master: None,
         backups: None,
         coordinators: None,
+        settings: None,
     };
     let (handle, fiber) = start_on(
         options,

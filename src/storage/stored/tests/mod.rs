@@ -7,6 +7,7 @@ mod level_5;
 mod level_6;
 mod level_7;
 mod restore_record;
+mod settings;
 
 use super::*;
 use crate::{CachedReply, Leader, Reply, ReplyCode, ReplyResult, UpdateOp};
