@@ -103,7 +103,7 @@ def readme_example_works_for_an_ordinary_user(cluster):
 def flag_is_set_as_documented(cluster):
     [host] = cluster.hosts
     output = host.run(documented("packaging/manual/configuration.md", "host config").replace("sudo ", ""))
-    assert re.search("-cron_timezone=Europe/Paris +# .*local.flags, line 1", output), output
+    assert re.search("-backup_interval=30mins +# .*local.flags, line 1", output), output
     cluster.wait_for_members()
 
 
