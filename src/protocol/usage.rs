@@ -21,6 +21,9 @@ pub const TASKS_PER_REPORT: usize = 10_000;
 /// Maximum number of file systems in one report.
 pub const DISKS_PER_REPORT: usize = 16;
 
+/// A disk with this much free space is not low on space, however large it is.
+pub const DISK_LOW_BYTES: u64 = 5 << 30;
+
 /// A run that lasts this long clears the failures of a process or an instance.
 pub const STABLE_RUN: Duration = Duration::from_secs(60);
 

@@ -9,6 +9,7 @@ use super::shared::{RetainedSandboxes, Shared};
 use async_channel::Receiver;
 use aurora_base::clock::{self, Timestamp};
 use aurora_net::rt;
+use aurora_protocol::usage::DISK_LOW_BYTES;
 use futures_lite::FutureExt;
 use nix::sys::statvfs::statvfs;
 use std::cmp::Reverse;
@@ -100,6 +101,13 @@ fn free_percent(directory: &Path) -> f64 {
     if all > 0.0 { free / all * 100.0 } else { 100.0 }
 }
 
+/// Whether builds must make room. A rollback needs them, so a large disk keeps them below its headroom.
+fn is_space_low(directory: &Path, headroom: f64) -> bool {
+    let free_bytes =
+        statvfs(directory).map(|it| it.blocks_available().saturating_mul(it.fragment_size()));
+    free_percent(directory) < headroom && free_bytes.is_ok_and(|it| it < DISK_LOW_BYTES)
+}
+
 /// Returns the minimum age of directories to remove for space, or `None` if enough is free.
 fn min_removal_age(free: f64, headroom: f64, is_space_short: bool) -> Option<Duration> {
     // Recent directories are removed only below this share of the headroom: 1% of the disk for a headroom of 10%.
@@ -150,8 +158,8 @@ pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut new: Reta
             remove_uploads(&ended);
         })
         .await;
-        let is_space_low = free_percent(&tasks_dir) < headroom;
-        super::builds::collect(host, is_space_low, super::watch::watcher).await;
+        let is_low = is_space_low(&tasks_dir, headroom);
+        super::builds::collect(host, is_low, super::watch::watcher).await;
         for paths in
             take_due(&mut kept, clock::wall(), age, count, &mut roles).chunks(CONCURRENT_REMOVALS)
         {

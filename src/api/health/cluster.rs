@@ -8,6 +8,7 @@ use aurora_base::clock::Timestamp;
 use aurora_base::format;
 use aurora_engine::view::{STOOD_DOWN, View};
 use aurora_model::{AgentState, HostAttributes, JobKey, MaintenanceMode, ProblemKind, Subject};
+use aurora_protocol::usage::DISK_LOW_BYTES;
 use aurora_thrift::api::{MemberRole, MemberSummary};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +22,6 @@ const CHANGE_GRACE: Duration = Duration::from_secs(30);
 
 /// Disk space is low below 1/`DISK_LOW_PART` of the size, but never with more than [`DISK_LOW_BYTES`] free.
 const DISK_LOW_PART: u64 = 10;
-const DISK_LOW_BYTES: u64 = 5 << 30;
 /// The critical threshold is the low threshold divided by this.
 const DISK_CRITICAL_PART: u64 = 5;
 
