@@ -91,6 +91,11 @@ groups:
         annotations:
           summary: "A task port of {{ $labels.subject }} is open to other machines"
           description: *doctor
+      - alert: AuroraDomain
+        expr: max without (instance) (aurora_problem{kind="domain"})
+        annotations:
+          summary: "A domain of {{ $labels.subject }} is not served, or its certificate expires soon"
+          description: *doctor
       - alert: AuroraSharedMemoryAtRisk
         expr: max without (instance) (aurora_problem{kind="shared_memory_at_risk"})
         annotations:

@@ -78,12 +78,14 @@ hosts. The replicated log of a new cluster must be initialized once.
 %package executor
 Conflicts:      systemd < 239
 BuildArch:      noarch
+Requires(post): shadow-utils
 Summary:        Agent service for the Aurora job scheduler
 Group:          System Environment/Daemons
 Requires:       aurora-tools = %{version}-%{release}
 Requires:       %{tools_remedy} = %{version}-%{release}
 Recommends:     nftables
 Recommends:     slirp4netns
+Suggests:       caddy
 
 %description executor
 The service and configuration of the agent, which starts an executor for each
@@ -222,6 +224,10 @@ fi
 
 %post executor
 [ "$1" = 1 ] || %{link_init_script} aurora-agent before
+if ! getent passwd aurora-edge >/dev/null 2>&1; then
+    useradd --system --user-group --home-dir /nonexistent --no-create-home \
+        --shell /sbin/nologin --comment "Aurora HTTPS proxy" aurora-edge >/dev/null 2>&1 || :
+fi
 rm -f /var/lib/aurora/agent/end-tasks /var/lib/aurora/agent/delete-state
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload >/dev/null 2>&1 || :

@@ -150,7 +150,9 @@ pub async fn run(
     let (routing, duplicate) = (status.routing.clone(), status.duplicate.listen());
     let session = session::run(host.clone(), reports.clone(), config, status, shutdown);
     let stopping = stop::before_exit(exit, &options.drain, &host, kill_limit, trigger);
-    let forwarding = async { match forwarder.run(&routing).await {} };
+    let edge = forwarder.edge.clone();
+    let edge = edge.run(&work_dir, &options.host.settings, &host);
+    let forwarding = async { match forwarder.run(&routing).or(edge).await {} };
     let serving = future::zip(session, stopping).or(forwarding).or(reporting);
     unless_duplicate(serving, duplicate, &work_dir).await?;
     call_fiber.join().await;

@@ -10,6 +10,7 @@ pub mod cgroup;
 pub mod containers;
 pub mod copy_helper;
 mod daemon;
+mod edge;
 mod fetch;
 mod forwarder;
 pub mod host;

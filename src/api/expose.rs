@@ -5,7 +5,7 @@ use aurora_domain::validate::{Invalid, reject};
 use aurora_engine::check_port_conflicts;
 use aurora_engine::view::{AgentView, View};
 use aurora_model::job_data::JobData;
-use aurora_model::{Capability, DockerParameter, Network, ObserverPort, TaskConfig};
+use aurora_model::{Capability, DockerParameter, Network, ObserverPort, TaskConfig, edge};
 use aurora_thrift::api::{JobConfiguration, JobProblemKind};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -153,6 +153,10 @@ impl Api {
         }
         let exposed = config.runtime.expose.iter().map(|it| it.port);
         for port in exposed.chain(config.runtime.fixed_ports()) {
+            // Enabling the edge is the operator's permission.
+            if edge::is_edge(&config.job) && [edge::HTTP_PORT, edge::HTTPS_PORT].contains(&port) {
+                continue;
+            }
             let view = self.scheduler.view();
             self.config
                 .get()

@@ -161,6 +161,7 @@ impl Context<'_> {
             version: current.number.cast_signed(),
             restarts: count(tasks.iter().map(|task| self.restarts(task)).sum()),
             exposed_ports: exposed.map(|it| i32::from(it.port)).collect(),
+            domains: current.job.task.runtime.domains.iter().cloned().collect(),
             next_cron_run_ms: next_run.map(|at| at.as_ms()),
             problems: problems.collect(),
             usage: self.usage(key).filter(|_| !tasks.is_empty()),

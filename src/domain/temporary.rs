@@ -81,6 +81,7 @@ pub fn run_config(job: &TaskConfig, key: &JobKey) -> TaskConfig {
     let base = base(job, key, false);
     let mut runtime = RuntimeConfig {
         expose: Vec::new(),
+        domains: Default::default(),
         timeout_secs: 0,
         stop_timeout_secs: 0,
         is_per_host: false,

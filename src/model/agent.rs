@@ -52,6 +52,8 @@ pub enum Capability {
     Recovery = 23,
     /// Applies the cluster's [settings](crate::settings). No task requires it.
     Settings = 28,
+    /// Has Caddy, and configures it for the [edge](crate::edge).
+    Edge = 29,
 }
 
 impl Capability {
@@ -100,6 +102,9 @@ impl Capability {
             }
             Self::Recovery => "Agent cannot back up, restore or copy data: upgrade it",
             Self::Settings => "Agent ignores the cluster's settings: upgrade it",
+            Self::Edge => {
+                "Caddy is missing: run 'sudo apt install caddy' and 'sudo systemctl disable --now caddy' on the host"
+            }
             Self::Init => "Agent does not support init: upgrade it",
             Self::ImageLayers => "Agent cannot mount images: see its log",
             Self::ImageUsers => "Agent cannot run an image without processes: see its log",
@@ -147,7 +152,10 @@ impl Capabilities {
                 config.runtime.shared_data().next().is_some(),
             ),
             (Capability::SourceDeploy, config.runtime.is_source_deploy()),
-            (Capability::HttpPorts, config.runtime.has_http_port()),
+            (
+                Capability::HttpPorts,
+                config.runtime.has_http_port() || !config.runtime.domains.is_empty(),
+            ),
             (
                 Capability::BuildSteps,
                 config.runtime.has_build_steps() || config.runtime.rebuild_id != 0,
@@ -167,6 +175,7 @@ impl Capabilities {
                     || config.runtime.incoming().is_some()
                     || config.runtime.creates_data_of_parent(),
             ),
+            (Capability::Edge, super::edge::is_edge(&config.job)),
             (Capability::ImageProcess, process.is_some()),
             (
                 Capability::FixedPorts,

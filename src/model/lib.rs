@@ -10,6 +10,7 @@ mod constraint;
 mod container;
 mod cron;
 mod data;
+pub mod edge;
 mod event;
 mod host;
 mod identifier;

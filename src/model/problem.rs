@@ -112,6 +112,8 @@ pub enum ProblemKind {
     PortBlocked,
     /// Other machines can reach the task port behind an exposed port.
     PortOpen,
+    /// The edge is not enabled, or has no valid certificate for a job's domain.
+    Domain,
     /// logind may have deleted the shared memory of a running task, or may do so.
     SharedMemoryAtRisk,
     /// The last run of a cron job failed.
@@ -146,7 +148,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 37] = [
+    pub const ALL: [Self; 38] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -169,6 +171,7 @@ impl ProblemKind {
         Self::InstancesMissing,
         Self::PortBlocked,
         Self::PortOpen,
+        Self::Domain,
         Self::SharedMemoryAtRisk,
         Self::CronFailed,
         Self::CronMissed,
@@ -211,6 +214,7 @@ impl ProblemKind {
             Self::InstancesMissing => "instances_missing",
             Self::PortBlocked => "port_blocked",
             Self::PortOpen => "port_open",
+            Self::Domain => "domain",
             Self::SharedMemoryAtRisk => "shared_memory_at_risk",
             Self::CronFailed => "cron_failed",
             Self::CronMissed => "cron_missed",
@@ -328,7 +332,7 @@ tagged_enum! {
         29 DuplicateHost since 6, 30 KeysNotRevoked since 6, 31 KeyNotSaved since 6,
         38 FilesLost since 6, 39 FilesCopiesMissing since 6, 40 SecretsUnreadable since 6, 41 RuntimeMissing since 6,
         32 DataUnusable since 6, 33 DataCopies since 6, 34 KeysFromImage since 6, 48 SecurityFile since 6,
-        49 BuildsDiffer since 7, 50 NotIsolated since 7, 55 DataBackup since 7,
+        49 BuildsDiffer since 7, 50 NotIsolated since 7, 55 DataBackup since 7, 56 Domain since 7,
         60 FormerScheduler since 7,
         64 ClusterBackup since 7,
     }

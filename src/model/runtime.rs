@@ -4,7 +4,7 @@ use super::backup::{Backup, Incoming};
 use super::image_process::ImageProcess;
 use super::job_build::Build;
 use aurora_base::{format, tagged_enum, tagged_newtype, tagged_struct};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
 use std::time::Duration;
@@ -57,6 +57,8 @@ pub struct RuntimeConfig {
     pub backup: Option<Box<Backup>>,
     /// The names of the directories with `backup=False`.
     pub expendable_data: Vec<String>,
+    /// The names under which the [edge](crate::edge) serves [`Self::domain_port`].
+    pub domains: BTreeSet<String>,
 }
 
 /// The exceptions of an isolated task.
@@ -409,6 +411,14 @@ impl RuntimeConfig {
         self.expose.iter().any(|it| it.is_http)
     }
 
+    /// The exposed port that gets the requests for the job's domains.
+    pub fn domain_port(&self) -> Option<u16> {
+        self.expose
+            .iter()
+            .find(|it| it.speaks_http())
+            .map(|it| it.port)
+    }
+
     /// Returns a human-readable description of each setting, keyed by a name such as `env[HOME]`.
     pub fn describe(&self) -> Vec<(String, String)> {
         let mut all = Vec::new();
@@ -495,6 +505,9 @@ impl RuntimeConfig {
             Vec::from_iter(flags.map(|(_, name, value)| (name.to_owned(), value.to_owned())));
         for path in self.host_paths() {
             all.push((format!("paths[{path}]"), "visible".to_owned()));
+        }
+        for name in &self.domains {
+            all.push((format!("domain[{name}]"), "public, HTTPS".to_owned()));
         }
         all.extend(self.backup.iter().flat_map(|it| it.describe()));
         for name in &self.expendable_data {
@@ -611,7 +624,7 @@ tagged_struct! {
         8 stop_timeout_secs since 6, 9 network since 6, 10 is_per_host since 6, 11 burst since 6,
         12 has_no_new_privileges since 6, 13 build since 6, 14 named_secrets since 6, 15 secret_files since 6,
         16 temporary since 6, 17 build_steps since 7, 18 rebuild_id since 7, 19 isolation since 7,
-        20 blocked since 7, 21 backup since 7, 22 expendable_data since 7,
+        20 blocked since 7, 21 backup since 7, 22 expendable_data since 7, 23 domains since 7,
     }
     Isolation optional { 0 paths }
     BlockedTraffic optional { 0 host, 1 link_local }

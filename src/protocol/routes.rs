@@ -2,6 +2,7 @@
 
 use aurora_base::tagged_struct;
 use aurora_model::{AgentId, ExposedPort, JobKey, TaskId};
+use std::collections::BTreeSet;
 
 /// Returns the name of the abstract socket with which an agent marks a port that it exposes.
 pub fn port_marker(port: u16) -> String {
@@ -39,6 +40,8 @@ pub struct Route {
     pub is_http: bool,
     /// Whether an update needs the counts of its requests.
     pub is_watched: bool,
+    /// The names under which the edge serves the port. While a job changes its port, both routes have them.
+    pub domains: BTreeSet<String>,
 }
 
 impl Route {
@@ -94,7 +97,7 @@ pub struct BlockedPort {
 tagged_struct! {
     BlockedPort { 0 port, 1 reason, 2 is_open }
     RouteTable { 0 routes, 1 closes_task_ports, 2 hosts }
-    Route { 0 job, 1 exposed, 2 backends, 3 linked, 4 peers, 5 is_host_local, 6 is_http, 7 is_watched }
+    Route { 0 job, 1 exposed, 2 backends, 3 linked, 4 peers, 5 is_host_local, 6 is_http, 7 is_watched, 8 domains }
     Peer { 0 agent, 1 host, 2 address }
     Backend {
         0 task, 1 agent, 2 host, 3 address, 4 port, 5 is_fallback, 6 uses_proxy_protocol, 7 link_port,

@@ -55,6 +55,17 @@ pub struct UsageReport {
     pub tasks: Vec<TaskSample>,
     /// The memory that new processes can get without swapping; `None` before release 0.7.0.
     pub available_memory_bytes: Option<u64>,
+    /// The domains whose certificate on this host is missing or about to expire.
+    pub certificate_faults: BTreeMap<String, CertificateFault>,
+}
+
+/// What is wrong with the certificate of a domain.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CertificateFault {
+    /// The expiry time of the certificate that is served, if there is one.
+    pub expiry: Option<Timestamp>,
+    /// Why no new one was obtained.
+    pub reason: String,
 }
 
 /// The part of a report that decides how many replacements fit beside a host's tasks.
@@ -160,7 +171,8 @@ impl ProcessFailure {
 }
 
 tagged_struct! {
-    UsageReport { 0 at, 1 disks, 2 certificate_expiry, 3 tasks, 4 available_memory_bytes }
+    UsageReport { 0 at, 1 disks, 2 certificate_expiry, 3 tasks, 4 available_memory_bytes, 5 certificate_faults }
+    CertificateFault { 0 expiry, 1 reason }
     DiskSpace { 0 path, 1 free_bytes, 2 total_bytes }
     TaskSample {
         0 task, 1 cpu_milli, 2 memory_bytes, 3 disk_bytes, 4 process_restarts, 5 failure, 6 is_shared_memory_at_risk,

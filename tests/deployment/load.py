@@ -51,13 +51,15 @@ class Client(threading.Thread):
         self.connection.close()
 
 
-@contextlib.contextmanager
 def load(cluster, hosts=None, has_orders=True, is_local=False):
     """No request may fail while the block runs, with or without keep-alive. Yields the clients."""
     hosts = hosts or cluster.hosts
     orders = cluster.orders if has_orders else None
-    clients = [Client(host, keep_alive, orders, is_local) for host in hosts for keep_alive in (False, True)]
+    return running([Client(host, keep_alive, orders, is_local) for host in hosts for keep_alive in (False, True)])
 
+
+@contextlib.contextmanager
+def running(clients):
     def wait_for_requests():
         goals = [(it, it.requests + max(5, REQUESTS_PER_ORDER)) for it in clients]
         wait_for("the load", lambda: all(it.requests > goal for it, goal in goals))

@@ -9,6 +9,7 @@ import sys
 import traceback
 from pathlib import Path
 
+import domains
 import etcd
 import flood
 import grow
@@ -143,7 +144,7 @@ SCENARIOS = {
         tutorial.orders_survive_a_reboot,
         tutorial.orders_survive_a_restore,
         tutorial.packages_are_upgraded,
-        tutorial.caddy_serves_https,
+        domains.tutorial_adds_https,
         tutorial.purge_keeps_the_data,
     ],
     "default": [*INSTALL, *OPERATE],
@@ -181,6 +182,17 @@ SCENARIOS = {
         network.the_same_holds_with_ufw,
         network.firewall_that_blocks_links_is_reported,
         network.open_port_is_reported_and_purge_removes_the_rules,
+    ],
+    "domains": [
+        domains.three_hosts_join,
+        domains.plan_names_the_missing_edge,
+        domains.every_host_serves_the_domain,
+        domains.second_domain_interrupts_nothing,
+        domains.role_cannot_take_the_name_of_another,
+        domains.deploy_fails_no_request_and_a_broken_one_is_rolled_back,
+        domains.failed_certificate_is_reported_until_one_is_supplied,
+        domains.later_host_pulls_a_private_image_and_serves_both_names,
+        domains.power_cut_fails_no_request_and_keeps_the_certificates,
     ],
     "etcd": [
         *INSTALL,
@@ -232,6 +244,8 @@ def missing_requirement(name):
         ),
         "zookeeper": (zookeeper.JAR.exists(), "ZooKeeper is not installed"),
         "rescue": (recovery.is_available(), "no restic, or no SeaweedFS from conda-forge"),
+        "shop1": (shutil.which("pebble"), "pebble is not installed"),
+        "domains": (shutil.which("pebble") and images.is_available(), "no pebble, docker-registry or test images"),
         "health": (shutil.which("prometheus"), "prometheus is not installed"),
         "images": (images.is_available(), "no docker-registry, or no images in $AURORA_TEST_IMAGES"),
         "network": (network.is_available(), "no dockerd, iptables, docker-registry, or images in $AURORA_TEST_IMAGES"),

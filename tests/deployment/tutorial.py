@@ -282,19 +282,6 @@ def orders_survive_a_restore(cluster):
     assert host_of(cluster, "db") is database
 
 
-def caddy_serves_https(cluster):
-    [host] = cluster.hosts
-    deploy = documented(PAGE, "https.aurora").replace("shop.example.com", "localhost")
-    result = host.attempt(f"cd shop; {deploy}", "shop")
-    assert result.returncode != 0 and "1024" in result.stderr, result
-    host.set_flags("scheduler", "local", documented(PAGE, "-allow_privileged_ports"))
-    host.run("systemctl restart aurora-scheduler")
-    cluster.wait_for_members()
-    shop(cluster, deploy)
-    curl = "curl -fsSL --cacert $(find /var/lib -path '*certificates/*' -name root.crt) http://localhost/up"
-    assert wait_for("the certificate", lambda: host.run(curl)) == "ok"
-
-
 def purge_keeps_the_data(cluster):
     [host] = cluster.hosts
     host.run("apt purge 'aurora*'")

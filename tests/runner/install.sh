@@ -134,7 +134,7 @@ if for_any platforms; then need /usr/bin/python3:python3; fi
 if for_any platforms vm && [ "${AURORA_LONG:-0}" = 1 ]; then
     need dh:debhelper patchelf:patchelf mmdebstrap:mmdebstrap apt-ftparchive:apt-utils gpg:gnupg
 fi
-if for_any deployment; then need dh:debhelper iptables:iptables; fi
+if for_any deployment; then need dh:debhelper iptables:iptables pebble:pebble; fi
 if for_any workloads; then
     need /usr/bin/python3:python3 pip3:python3-pip
     [ "${AURORA_LONG:-0}" != 1 ] || need npm:npm

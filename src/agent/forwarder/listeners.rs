@@ -259,6 +259,7 @@ mod tests {
             is_host_local: false,
             is_http: false,
             is_watched: false,
+            domains: Default::default(),
         }
     }
 

@@ -22,7 +22,9 @@ mod process;
 mod reachability;
 mod resolver;
 mod routes;
+mod sites;
 
+use crate::edge::Edge;
 use crate::host::{ExposedTasks, PortMonitor, TaskHost};
 use crate::session::{AgentKey, Routing};
 use aurora_base::clock::{self, Instant};
@@ -69,6 +71,7 @@ pub(crate) struct Supervisor {
     key: AgentKey,
     ports: PortMonitor,
     tasks: ExposedTasks,
+    pub(crate) edge: Edge,
     firewall: Firewall,
     foreign_sockets: ForeignSockets,
     networks: Networks,
@@ -107,6 +110,7 @@ impl Supervisor {
             key,
             ports: host.ports(),
             tasks,
+            edge: Edge::default(),
             foreign_sockets: ForeignSockets::default(),
             networks: Networks::default(),
             listeners: Listeners::reserving(reserved, clock::now() + RETURN_TIMEOUT),
@@ -217,6 +221,9 @@ impl Supervisor {
             Some(table) => self.forward(table, tasks).await,
             None => (Vec::new(), Instant::NEVER),
         };
+        if let Some(table) = &table {
+            self.edge.set_sites(self.sites(table, tasks));
+        }
         if !open.is_empty() {
             retry_at = retry_at.min(clock::now() + FIREWALL_RETRY_INTERVAL);
         }

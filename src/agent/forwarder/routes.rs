@@ -70,6 +70,17 @@ fn observed(address: &Option<String>) -> Option<IpAddr> {
     address.as_ref()?.parse().ok()
 }
 
+/// Returns the address of a backend on another host.
+pub(super) fn address(backend: &Backend, resolver: &Resolver) -> Option<IpAddr> {
+    let resolved = resolver.get(&backend.host);
+    // A name that resolves to loopback is correct only for another agent on this host.
+    let ip = resolved
+        .filter(|ip| !ip.is_loopback())
+        .or(observed(&backend.address))
+        .or(resolved)?;
+    Some(ip.to_canonical())
+}
+
 /// Returns the routes for the forwarder, and whether every backend has an address. This host's own tasks count only
 /// while they are among its `targets`, whatever the table says.
 pub(super) fn resolve(
@@ -93,17 +104,12 @@ pub(super) fn resolve(
                 let base = if backend.agent == *own {
                     targets.get(&(backend.task.clone(), port))?.clone()
                 } else {
-                    let resolved = resolver.get(&backend.host);
-                    // A name that resolves to loopback is correct only for another agent on this host.
-                    let ip = resolved
-                        .filter(|ip| !ip.is_loopback())
-                        .or(observed(&backend.address))
-                        .or(resolved);
+                    let ip = address(backend, resolver);
                     is_complete &= ip.is_some();
                     control::Backend {
                         task: Some(backend.task.clone()),
                         link_port: backend.link_port,
-                        ..control::Backend::at((ip?.to_canonical(), backend.port).into())
+                        ..control::Backend::at((ip?, backend.port).into())
                     }
                 };
                 Some(control::Backend {

@@ -84,7 +84,11 @@ fn advice(directory: &TaskDirectory, message: String) -> Option<String> {
     for process in log_dirs::directories(&order, None).ok()? {
         let first_run = Path::new(paths::LOGS).join(process).join("0");
         for stream in ["stdout", "stderr"] {
-            texts.extend(tail(&directory.sandbox(), &first_run.join(stream)));
+            texts.extend(log_tail(
+                &directory.sandbox(),
+                &first_run.join(stream),
+                TAIL_BYTES,
+            ));
         }
     }
     // It quotes a failed health check.
@@ -123,12 +127,13 @@ fn missing_allowance(order: &Order, text: &str) -> Option<&'static str> {
     None
 }
 
-fn tail(sandbox: &Path, log: &Path) -> io::Result<String> {
+/// Reads the end of a log as the owner of its sandbox. Blocks.
+pub(crate) fn log_tail(sandbox: &Path, log: &Path, length: u64) -> io::Result<String> {
     let (mut file, mut bytes) = (open_as_owner(sandbox, log)?, Vec::new());
     file.seek(SeekFrom::Start(
-        file.metadata()?.len().saturating_sub(TAIL_BYTES),
+        file.metadata()?.len().saturating_sub(length),
     ))?;
-    file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
+    file.take(length).read_to_end(&mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 

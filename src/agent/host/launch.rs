@@ -37,6 +37,9 @@ pub(super) fn store(
     let stored = match permitted(shared, order) {
         Ok(identity) => {
             let mut order = to_stored(order, identity, &shared.config);
+            if super::ports::is_edge(&order) {
+                crate::edge::add_mounts(&shared.config.work_dir, &mut order)?;
+            }
             data_store::add_paths(&mut order, &shared.config.data_dir);
             super::build_store::order::assign(&mut order, &shared.builds);
             let created = directory.create(Some(&order.identity));

@@ -91,6 +91,7 @@ pub(crate) use exposed::{ExposedTask, ExposedTasks};
 pub use host::TaskHost;
 pub use identity::{clear_fence, clear_host_key, has_fence, stored_agent_id};
 pub(crate) use identity::{confirm_machine, disown, may_be_copy, open_host_key, original_id};
+pub(crate) use isolation::log_tail;
 pub(crate) use masks::Masks;
 pub use missing_users::MissingUsers;
 pub use ports::PortMonitor;

@@ -233,6 +233,10 @@ pub(super) fn job_of(order: &Order) -> Option<JobKey> {
     JobKey::new(&order.role, &order.environment, &order.job).ok()
 }
 
+pub(super) fn is_edge(order: &Order) -> bool {
+    job_of(order).is_some_and(|it| aurora_model::edge::is_edge(&it))
+}
+
 /// The ports of this host that a task uses.
 pub(super) fn host_ports(order: &Order) -> Vec<u16> {
     let ports = order.ports.iter().map(|(_, port)| *port);

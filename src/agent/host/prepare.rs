@@ -154,6 +154,13 @@ async fn claim_fixed_ports(task: &LocalTask, order: &Order) -> Option<Prepared> 
         if clock::now() >= deadline {
             // The task may not need a port that it only takes back.
             fixed.contains(port).then_some(())?;
+            if ports::is_edge(order) {
+                return Some(Prepared::Failed(format!(
+                    "Another program uses port {port} on {}. If it is Caddy's own service, run \
+                     'sudo systemctl disable --now caddy' there; \"sudo ss -ltnp 'sport = :{port}'\" names it.",
+                    order.hostname
+                )));
+            }
             return Some(Prepared::Failed(format!(
                 "Port {port}, the target of Expose, is in use by another program on {}. Find it with \
                  \"sudo ss -ltnp 'sport = :{port}'\" and stop it, or make the task listen on another port.",

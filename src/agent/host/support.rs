@@ -20,6 +20,8 @@ const IMAGES: [Capability; 3] = [
     Capability::ImageUsers,
 ];
 
+const CADDY: [&str; 2] = ["/usr/bin/caddy", "/usr/local/bin/caddy"];
+
 /// The result of probing a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Support {
@@ -127,6 +129,9 @@ impl SupportMonitor {
                     .insert(capability as u32, obstacle.clone()),
             ),
             None => {}
+        }
+        if CADDY.iter().any(|it| Path::new(it).exists()) {
+            support.capabilities = support.capabilities.with(Capability::Edge);
         }
         support
     }

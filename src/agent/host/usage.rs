@@ -8,7 +8,7 @@ use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_model::TaskId;
 use aurora_net::tls::ServerTls;
-use aurora_protocol::usage::{ProcessFailure, REPORT_INTERVAL, TaskSample};
+use aurora_protocol::usage::{CertificateFault, ProcessFailure, REPORT_INTERVAL, TaskSample};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -33,6 +33,7 @@ pub enum ReportCause {
 pub(super) struct UsageTracker {
     tasks: Mutex<BTreeMap<TaskId, TrackedTask>>,
     pub(super) certificate: OnceLock<ServerTls>,
+    pub(super) certificate_faults: Mutex<BTreeMap<String, CertificateFault>>,
     pub(super) changes: (Sender<()>, Receiver<()>),
 }
 
@@ -57,6 +58,7 @@ impl Default for UsageTracker {
         Self {
             tasks: Mutex::default(),
             certificate: OnceLock::new(),
+            certificate_faults: Mutex::default(),
             changes: async_channel::bounded(1),
         }
     }

@@ -6,9 +6,11 @@ use super::usage::ReportCause;
 use aurora_base::clock::{self};
 use aurora_net::rt;
 use aurora_net::tls::ServerTls;
-use aurora_protocol::usage::{DiskSpace, TASKS_PER_REPORT, TaskSample, UsageReport};
+use aurora_protocol::usage::{
+    CertificateFault, DiskSpace, TASKS_PER_REPORT, TaskSample, UsageReport,
+};
 use nix::sys::statvfs::statvfs;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -18,6 +20,15 @@ impl TaskHost {
     /// Includes the expiry of this certificate in usage reports.
     pub(crate) fn report_certificate(&self, tls: ServerTls) {
         self.shared.usage.certificate.get_or_init(|| tls);
+    }
+
+    /// Includes the faults of the edge in usage reports.
+    pub(crate) fn report_certificate_faults(&self, faults: BTreeMap<String, CertificateFault>) {
+        let mut reported = self.shared.usage.certificate_faults.lock();
+        if *reported != faults {
+            *reported = faults;
+            self.shared.usage.signal_change();
+        }
     }
 
     /// Measures the host and its tasks.
@@ -49,6 +60,7 @@ fn report(shared: &Shared, cause: ReportCause) -> UsageReport {
         disks: disks([&shared.config.work_dir, &shared.config.data_dir]),
         certificate_expiry: usage.certificate.get().and_then(ServerTls::expiry),
         available_memory_bytes: crate::resources::available_memory(),
+        certificate_faults: usage.certificate_faults.lock().clone(),
         at: clock::wall(),
     }
 }

@@ -8,6 +8,7 @@ mod cluster;
 mod cluster_backup;
 mod data;
 pub(crate) mod data_backups;
+pub(crate) mod domains;
 mod instances;
 mod jobs;
 pub(crate) mod keys;
@@ -33,6 +34,7 @@ use aurora_base::clock::Timestamp;
 use aurora_base::terminal;
 use aurora_engine::view::View;
 use aurora_model::{JobKey, Problem, ProblemKey, ProblemKind, Severity, Subject};
+use aurora_protocol::usage::CertificateFault;
 use aurora_scheduler::backups::BackupStatus;
 use aurora_scheduler::bundles::FilesByJob;
 use aurora_scheduler::succession::FormerState;
@@ -119,6 +121,8 @@ pub struct HostReport {
     pub disks: Vec<Disk>,
     /// Expiry time of the TLS certificate.
     pub certificate_expiry: Option<Timestamp>,
+    /// By domain.
+    pub certificate_faults: BTreeMap<String, CertificateFault>,
     /// Jobs with a task whose shared memory logind may have deleted, or may delete.
     pub shared_memory_at_risk: BTreeSet<JobKey>,
 }
@@ -193,6 +197,7 @@ pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
     findings.extend(settings::findings(facts));
     findings.extend(jobs::findings(facts));
     findings.extend(data::findings(facts));
+    findings.extend(domains::findings(facts));
     for backup in data_backups::findings(facts) {
         // It says more than that the run has failed.
         findings.retain(|it| {
@@ -232,7 +237,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,
         K::FilesLost | K::FilesCopiesMissing | K::RuntimeMissing | K::BuildsDiffer => is_new_leader,
         K::SecretsUnreadable | K::SecurityFile | K::ClusterBackup | K::DataBackup => false,
-        K::DataUnusable | K::DataCopies => is_new_leader,
+        K::DataUnusable | K::DataCopies | K::Domain => is_new_leader,
         K::CronFailed | K::CronMissed | K::RunFailed | K::Rollback | K::NotIsolated => false,
     }
 }

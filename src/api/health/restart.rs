@@ -3,7 +3,7 @@
 use super::cluster::{list, voters};
 use super::{Facts, Finding};
 use crate::hosts::live_agent;
-use aurora_model::{Capabilities, ProblemKind, Subject};
+use aurora_model::{Capabilities, Capability, ProblemKind, Subject};
 use aurora_storage::{JobRecord, JobState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -226,6 +226,8 @@ fn missing_runtime(
     let summary = format!("{job} cannot start again on {place}");
     let remedy = if config.container.is_docker() {
         "Start the Docker engine there ('systemctl start docker'), and check that the agent may use its socket."
+    } else if lacking == Capability::Edge {
+        "Install Caddy there again."
     } else {
         "Fix the cause that the agent's log and the note 'images_unavailable' give for that host."
     };

@@ -7,7 +7,7 @@ use argh::{ArgsInfo, FromArgs};
 use std::path::PathBuf;
 
 /// Plan and deploy the jobs of a job file, in order.
-#[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
+#[derive(FromArgs, ArgsInfo, Debug, Default, PartialEq)]
 #[argh(
     subcommand,
     name = "deploy",

@@ -18,7 +18,7 @@ const GROUPS: [(&str, &str); 5] = [
         "Job",
         "logs exec run restart stop start scale revert remove",
     ),
-    ("Cluster", "doctor host setting data backup"),
+    ("Cluster", "doctor host setting edge data backup"),
     ("Server", "scheduler agent log"),
     (
         "Apache Aurora",

@@ -6,6 +6,7 @@ mod data;
 pub(crate) mod default_file;
 mod deploy;
 mod doctor;
+mod edge;
 mod help;
 mod host;
 mod job;
@@ -26,6 +27,7 @@ pub(crate) use cron::{CronDeschedule, CronHistory, CronSchedule, CronShow, CronS
 pub(crate) use data::{DataList, DataMove, DataRemove, DataRestore, DataVerb};
 pub(crate) use deploy::Deploy;
 pub(crate) use doctor::Doctor;
+pub(crate) use edge::{EdgeDisable, EdgeEnable, EdgeList, EdgeVerb};
 pub(crate) use help::{needs_server, reject_server_program};
 pub(crate) use host::{
     HostActivate, HostConfig, HostDrain, HostInvite, HostJoin, HostList, HostRemove, HostVerb,

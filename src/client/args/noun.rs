@@ -5,6 +5,7 @@ use super::cron::Cron;
 use super::data::Data;
 use super::deploy::Deploy;
 use super::doctor::Doctor;
+use super::edge::Edge;
 use super::host::Host;
 use super::job::Job;
 use super::run::Run;
@@ -57,6 +58,7 @@ pub(crate) enum Noun {
     Host(Host),
     Setting(Setting),
     Data(Data),
+    Edge(Edge),
     Backup(Backup),
     Config(Config),
     Quota(Quota),

@@ -13,6 +13,7 @@ mod data_restore;
 mod deploy;
 mod diff;
 pub(crate) mod doctor;
+mod edge;
 mod exec;
 mod history;
 pub(crate) mod host;
@@ -63,6 +64,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
         Noun::Deploy(args) => deploy::deploy(session, args),
         Noun::Status(args) => overview::status(session, args),
         Noun::Doctor(args) => doctor::doctor(session, args),
+        Noun::Edge(noun) => edge::run(session, &noun.verb),
         Noun::Ui(args) => ui::ui(session, args),
         Noun::Run(args) => run::run(session, args),
         Noun::Job(job) => run_job(session, &job.verb),

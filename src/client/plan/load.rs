@@ -76,7 +76,7 @@ pub(crate) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Result<Loade
         }
     }
     check_environment(args, &jobs)?;
-    check_ports(&jobs)?;
+    check_claims(&jobs)?;
     let rerun = rerun(args, &jobs)?;
     if args.rebuild {
         request_rebuild(&mut jobs)?;
@@ -193,14 +193,29 @@ pub(crate) fn exposed_ports(job: &LoadedJob) -> &[ExposedPort] {
     runtime.map_or(&[], |it| &it.expose)
 }
 
-/// Rejects port conflicts within the file. The scheduler checks each job only against existing jobs.
-fn check_ports(jobs: &[(ClusterJob, LoadedJob)]) -> Result<(), CommandError> {
+pub(crate) fn domains(job: &LoadedJob) -> &[String] {
+    let runtime = job
+        .config
+        .task_config
+        .as_ref()
+        .and_then(|it| it.runtime.as_ref());
+    runtime
+        .and_then(|it| it.domains.as_ref())
+        .map_or(&[], |it| &it.names)
+}
+
+/// Rejects conflicts of ports and domains within the file. The scheduler checks each job only against existing jobs.
+fn check_claims(jobs: &[(ClusterJob, LoadedJob)]) -> Result<(), CommandError> {
     let mut owners = BTreeMap::new();
     for (key, job) in jobs {
-        for ExposedPort { port, .. } in exposed_ports(job) {
-            if let Some(other) = owners.insert((&key.cluster, port), key) {
+        let ports = exposed_ports(job)
+            .iter()
+            .map(|it| ("port", it.port.to_string()));
+        let domains = domains(job).iter().map(|it| ("domain", it.clone()));
+        for (noun, name) in ports.chain(domains) {
+            if let Some(other) = owners.insert((&key.cluster, noun, name.clone()), key) {
                 let message = format!(
-                    "{other} and {key} both expose port {port}; give one of them another port"
+                    "{other} and {key} both expose {noun} {name}; give one of them another {noun}"
                 );
                 return Err(CommandError::new(Exit::InvalidConfiguration, message));
             }

@@ -113,10 +113,18 @@ pub(crate) fn ports(steps: &[Step]) -> Option<String> {
         };
         [step.key.to_string(), name, address]
     };
-    let rows = steps
-        .iter()
-        .flat_map(|step| exposed_ports(&step.job).iter().map(move |it| row(step, it)));
-    let lines = format::table(&rows.collect::<Vec<_>>());
+    let mut rows = Vec::new();
+    for step in steps {
+        rows.extend(exposed_ports(&step.job).iter().map(|it| row(step, it)));
+        for name in super::load::domains(&step.job) {
+            rows.push([
+                step.key.to_string(),
+                "domain".to_owned(),
+                format!("https://{name}"),
+            ]);
+        }
+    }
+    let lines = format::table(&rows);
     (!lines.is_empty()).then(|| format!("Exposed ports:\n  {}", lines.join("\n  ")))
 }
 

@@ -497,6 +497,7 @@ impl Step {
             self.misfit = found.misfit.zip(found.misfit_reason);
             self.hints.extend(found.build_note);
             self.hints.extend(found.isolation_note);
+            self.warnings.extend(found.domain_warning);
         }
         Ok(())
     }

@@ -28,6 +28,9 @@ fn level_5_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
 }
 
 fn level_7_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
+    if runtime.domains.is_some() {
+        return Some("a domain");
+    }
     if runtime.backup.is_some() {
         return Some("a Backup");
     }
@@ -94,6 +97,7 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<()
     if runtime.is_none() && job.config.cron_timezone.is_none() && !has_notify {
         return Ok(());
     }
+    let domains = runtime.and_then(|it| it.domains.clone());
     // The response has only the task configuration, so a variable stands in for all the fields.
     let mut probe = job.config.clone();
     probe.task_config.get_or_insert_default().runtime = Some(RuntimeConfig {
@@ -110,9 +114,10 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<()
         expose: runtime
             .iter()
             .flat_map(|it| &it.expose)
-            .filter(|it| it.target.is_some() || it.is_http.is_some())
+            .filter(|it| it.target.is_some() || it.is_http.is_some() || domains.is_some())
             .cloned()
             .collect(),
+        domains,
         ..RuntimeConfig::default()
     });
     if runtime.is_none() && job.config.cron_timezone.is_none() {

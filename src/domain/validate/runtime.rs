@@ -5,7 +5,7 @@ use crate::temporary::EXECUTOR;
 use aurora_model::job_data::JobData;
 use aurora_model::{
     Bundle, Constraint, ConstraintKind, Container, PartitionPolicy, RuntimeConfig, SlaPolicy,
-    TaskConfig, is_identifier,
+    TaskConfig, edge, is_identifier,
 };
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -17,6 +17,7 @@ const VALUE_BYTES_MAX: usize = 64 << 10;
 const ENV_BYTES_MAX: usize = 256 << 10;
 /// Applies to each of `files`, `data` and `expose`.
 pub(super) const ITEMS_MAX: usize = 64;
+const DOMAINS_MAX: usize = 100;
 const DATA_NAME_MAX: usize = 64;
 const PATH_BYTES_MAX: usize = 1_024;
 /// The whole stop sequence must fit into the default `-transient_task_state_timeout`.
@@ -81,8 +82,24 @@ impl Rules {
         super::isolation::check(config)?;
         check_data(config)?;
         check_backup(config)?;
+        check_domains(&config.runtime)?;
         check_expose(config)
     }
+}
+
+fn check_domains(runtime: &RuntimeConfig) -> Result<(), Invalid> {
+    check_count("domain", runtime.domains.len(), DOMAINS_MAX)?;
+    if let Some(name) = runtime.domains.iter().find(|it| !edge::is_domain(it)) {
+        return reject(format!(
+            "The domain {} is not a host name such as 'shop.example.com'. Omit https://, ports and paths, list each \
+             name instead of a wildcard, and write an international name in its xn-- form.",
+            quoted(name)
+        ));
+    }
+    if !runtime.domains.is_empty() && runtime.domain_port().is_none() {
+        return reject("domain needs an HTTP port. Add expose=8000, or http=True to an Expose.");
+    }
+    Ok(())
 }
 
 fn check_backup(config: &TaskConfig) -> Result<(), Invalid> {

@@ -100,6 +100,7 @@ mod tests {
             is_host_local: false,
             is_http: false,
             is_watched: false,
+            domains: Default::default(),
         }];
         let mut routing = Routing {
             table: Some(Arc::new(RouteTable {

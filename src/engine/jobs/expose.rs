@@ -1,25 +1,56 @@
-//! Ensures that each exposed port belongs to one job.
+//! Ensures that each exposed port and each domain belongs to one job.
 
 use aurora_model::TaskConfig;
 use aurora_storage::{JobRecord, JobState, Op, Reply, Tables, UpdateOp};
+use std::fmt;
 use std::sync::Arc;
 
-/// A port that belongs to another job. `usage` says how that job uses it.
+/// What only one job can have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Claim {
+    Port(u16),
+    Domain(String),
+}
+
+impl Claim {
+    fn noun(&self) -> &'static str {
+        match self {
+            Self::Port(_) => "port",
+            Self::Domain(_) => "domain",
+        }
+    }
+}
+
+impl fmt::Display for Claim {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Port(port) => write!(f, "Port {port}"),
+            Self::Domain(name) => write!(f, "Domain {name}"),
+        }
+    }
+}
+
+/// A port, or its domain, that belongs to another job. `usage` says how that job uses it.
 #[derive(Debug, thiserror::Error)]
 pub enum PortConflict {
-    #[error("Port {port} is {usage} job {job}. Choose another port, or {} that job first.", if *.is_own { "stop" } else { "remove" })]
+    #[error(
+        "{claim} is {usage} job {job}. Choose another {}, or {} that job first.",
+        .claim.noun(),
+        if *.is_own { "stop" } else { "remove" }
+    )]
     InUse {
-        port: u16,
+        claim: Claim,
         usage: &'static str,
         job: aurora_model::JobKey,
         is_own: bool,
     },
     #[error(
-        "Port {port} is {usage} job {job}, which is not running but keeps its ports against other roles. \
-         Choose another port, or have its owner release the port with 'aurora job remove {job}'."
+        "{claim} is {usage} job {job}, which is not running but keeps its {noun}s against other roles. \
+         Choose another {noun}, or have its owner release the {noun} with 'aurora job remove {job}'.",
+        noun = .claim.noun()
     )]
     Kept {
-        port: u16,
+        claim: Claim,
         usage: &'static str,
         job: aurora_model::JobKey,
     },
@@ -41,10 +72,10 @@ pub fn check_port_conflicts(tables: &Tables, config: &TaskConfig) -> Result<(), 
         .chain(groups.map(|group| &group.config))
         .chain(tables.cron_jobs().map(|cron| &cron.job.task));
     for other in others.filter(|other| other.job != config.job) {
-        if let Some((port, usage)) = conflicts(config, other).next() {
+        if let Some((claim, usage)) = conflicts(config, other).next() {
             let (job, is_own) = (other.job.clone(), other.job.role() == config.job.role());
             return Err(PortConflict::InUse {
-                port,
+                claim,
                 usage,
                 job,
                 is_own,
@@ -77,25 +108,25 @@ pub(crate) fn check_kept_ports(tables: &Tables, config: &TaskConfig) -> Result<(
             .active_of(job)
             .and(record.version(current.replaces));
         for other in previous.into_iter().chain([current]).map(|it| &it.job.task) {
-            let is_shared = |port: u16| {
+            let is_shared = |claim: &Claim| {
                 own.is_some_and(|own| {
-                    conflicts(&own.current().job.task, other).any(|it| it.0 == port)
+                    conflicts(&own.current().job.task, other).any(|it| it.0 == *claim)
                 })
             };
-            if let Some((port, usage)) = conflicts(config, other).find(|it| !is_shared(it.0)) {
+            if let Some((claim, usage)) = conflicts(config, other).find(|it| !is_shared(&it.0)) {
                 let job = job.clone();
-                return Err(PortConflict::Kept { port, usage, job });
+                return Err(PortConflict::Kept { claim, usage, job });
             }
         }
     }
     Ok(())
 }
 
-/// Returns the ports that `other` denies to `config`, each with the way in which `other` uses it.
+/// Returns what `other` denies to `config`, each with the way in which `other` uses it.
 fn conflicts<'a>(
     config: &'a TaskConfig,
     other: &'a TaskConfig,
-) -> impl Iterator<Item = (u16, &'static str)> + 'a {
+) -> impl Iterator<Item = (Claim, &'static str)> + 'a {
     let is_exposed = |port: &u16| config.runtime.expose.iter().any(|it| it.port == *port);
     // Every host listens on an exposed port, so no other job's task can bind it.
     let is_used =
@@ -107,8 +138,11 @@ fn conflicts<'a>(
         .map(|it| it.port)
         .filter(is_used);
     let fixed = other.runtime.fixed_ports().filter(is_exposed);
-    let exposed = exposed.map(|port| (port, "already exposed by"));
-    exposed.chain(fixed.map(|port| (port, "the target of an Expose of")))
+    let exposed = exposed.map(|port| (Claim::Port(port), "already exposed by"));
+    let fixed = fixed.map(|port| (Claim::Port(port), "the target of an Expose of"));
+    let domains = config.runtime.domains.intersection(&other.runtime.domains);
+    let domains = domains.map(|name| (Claim::Domain(name.clone()), "already used by"));
+    exposed.chain(fixed).chain(domains)
 }
 
 /// Checks every configuration that a command has submitted, against the `tables` from before that command. The API's

@@ -373,7 +373,7 @@ fn route_of<'a>(
     config: &TaskConfig,
     exposed: &ExposedPort,
 ) -> &'a mut Route {
-    by_port.entry(exposed.port).or_insert_with(|| Route {
+    let route = by_port.entry(exposed.port).or_insert_with(|| Route {
         job: config.job.clone(),
         exposed: ExposedPort {
             // Backends carry their own ports, and older agents would reject a table with these fields.
@@ -387,7 +387,12 @@ fn route_of<'a>(
         is_host_local: is_host_local(config, exposed),
         is_http: exposed.is_http,
         is_watched: false,
-    })
+        domains: BTreeSet::new(),
+    });
+    if route.job == config.job && config.runtime.domain_port() == Some(exposed.port) {
+        route.domains.extend(config.runtime.domains.iter().cloned());
+    }
+    route
 }
 
 fn is_host_local(config: &TaskConfig, exposed: &ExposedPort) -> bool {

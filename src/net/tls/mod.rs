@@ -8,6 +8,7 @@ mod connector;
 mod failure;
 mod files;
 pub(super) mod keychain;
+mod probe;
 #[cfg(test)]
 pub(crate) mod tests;
 mod x509;
@@ -15,6 +16,7 @@ mod x509;
 pub use connector::{ClientTls, Verification};
 pub use failure::TlsFailure;
 pub use files::{TlsError, TlsFiles, parse_certificates, split_key_pairs};
+pub use probe::served_validity;
 
 use crate::rt;
 use aurora_base::address::strip_brackets;

@@ -4,7 +4,9 @@ use super::history::History;
 use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::share::Capacity;
 use aurora_model::{AgentId, InstanceId, JobKey, Resources, TaskId};
-use aurora_protocol::usage::{DiskSpace, ProcessFailure, REPORT_INTERVAL, UsageReport};
+use aurora_protocol::usage::{
+    CertificateFault, DiskSpace, ProcessFailure, REPORT_INTERVAL, UsageReport,
+};
 use aurora_storage::Tables;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -114,6 +116,8 @@ pub struct HostUsage {
     pub disks: Vec<DiskSpace>,
     /// Expiry time of the observer's TLS certificate.
     pub certificate_expiry: Option<Timestamp>,
+    /// By domain.
+    pub certificate_faults: BTreeMap<String, CertificateFault>,
     /// The host's tasks, sorted by id.
     pub tasks: Vec<TaskUsage>,
     /// The sum over `tasks`.
@@ -206,6 +210,7 @@ impl UsageStore {
             tasks: resolve_tasks(tables, agent, &report, offset_ms),
             disks: report.disks,
             certificate_expiry: report.certificate_expiry,
+            certificate_faults: report.certificate_faults,
             totals: Totals::default(),
         };
         for task in &usage.tasks {

@@ -23,6 +23,8 @@ thrift_struct! {
         102 build_note "buildNote": opt String,
         // Set by a dry run if the cluster weakens the job's isolation.
         103 isolation_note "isolationNote": opt String,
+        // Set by a dry run if nothing would serve the job's domains.
+        104 domain_warning "domainWarning": opt String,
     }
 
     /// A role's quota and consumption.

@@ -27,6 +27,12 @@ thrift_struct! {
         19 isolation "isolation": opt Isolation,
         20 blocked "blocked": opt BlockedTraffic,
         21 backup "backup": opt Backup,
+        22 domains "domains": opt Domains,
+    }
+
+    /// The names under which a job is served over HTTPS.
+    Domains {
+        1 names "names": list String,
     }
 
     /// Makes a cron job back up the one directory that it shares.

@@ -124,6 +124,7 @@ thrift_struct! {
         16 temporary_tasks "temporaryTasks": list ScheduledTask,
         // If one job is requested, the jobs that use its data. They include the job itself while a run does.
         17 data_users "dataUsers": list JobKey,
+        20 domains "domains": list String,
     }
 
     /// The status of jobs, ordered by key.

@@ -62,6 +62,11 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
             incoming: None,
         }),
         backup: wire.backup.as_ref().map(backup).transpose()?,
+        domains: wire
+            .domains
+            .iter()
+            .flat_map(|it| it.names.clone())
+            .collect(),
         expendable_data: expendable.filter_map(|it| it.name.clone()).collect(),
     })
 }
@@ -217,12 +222,18 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
         blocked: (host || link_local).then_some(api::BlockedTraffic { host, link_local }),
         rebuild_id: Some(config.rebuild_id.cast_signed()).filter(|it| *it != 0),
         backup: config.backup.as_deref().map(backup_to_wire),
+        domains: domains_to_wire(config),
         named_secrets: named_secrets_to_wire(config),
         temporary: config.temporary.as_ref().map(|it| api::Temporary {
             of: Some(it.of.clone()),
             is_build: it.is_build,
         }),
     })
+}
+
+fn domains_to_wire(config: &model::RuntimeConfig) -> Option<api::Domains> {
+    let names = Vec::from_iter(config.domains.iter().cloned());
+    (!names.is_empty()).then_some(api::Domains { names })
 }
 
 fn backup_to_wire(backup: &model::Backup) -> api::Backup {

@@ -15,7 +15,8 @@ use std::path::Path;
 pub(super) const SHORT_WATCH_SECS: u32 = 2;
 
 /// Fields in which the executor resolves no references.
-const STATIC_FIELDS: [&str; 11] = [
+const STATIC_FIELDS: [&str; 12] = [
+    ".domain[",
     ".paths[",
     ".network",
     ".notify",
@@ -128,6 +129,11 @@ pub(super) fn config(
         config
             .expose
             .push(port.map_err(|error| error.inside(&format!(".expose[{at}]")))?);
+    }
+    for name in items(&job["domain"]).filter_map(text) {
+        config
+            .domains
+            .insert(name.strip_suffix('.').unwrap_or(&name).to_ascii_lowercase());
     }
     if job.get("timeout_secs").is_some() {
         config.timeout_secs = number(job, "timeout_secs", 0, i32::MAX.cast_unsigned())?;

@@ -70,6 +70,9 @@ pub(super) fn apply_defaults(
         apply_command_defaults(job)?;
     }
     apply_update_defaults(job, edition);
+    if items(&job["domain"]).next().is_some() {
+        apply_domain_defaults(job);
+    }
     if is_short {
         reserve(job)?;
     }
@@ -156,6 +159,21 @@ fn apply_command_defaults(job: &mut Value) -> Result<(), ValidationError> {
         format!("{{{{thermos.ports[{port}]}}}}"),
     );
     Ok(())
+}
+
+fn apply_domain_defaults(job: &mut Value) {
+    if let Some([only]) = job
+        .get_mut("expose")
+        .and_then(Value::as_array_mut)
+        .map(Vec::as_mut_slice)
+        && only["check"].is_null()
+    {
+        set_default(only, "http", true);
+    }
+    // Gunicorn and Uvicorn trust only a proxy on their own host. The clients of a public port could forge the headers.
+    if items(&job["expose"]).all(|it| it["public"].is_null() || it["public"] == false) {
+        set_default(&mut job["env"], "FORWARDED_ALLOW_IPS", "*");
+    }
 }
 
 fn apply_update_defaults(job: &mut Value, edition: Edition) {

@@ -24,6 +24,7 @@ fn table(port: u16) -> Arc<RouteTable> {
         is_host_local: false,
         is_http: false,
         is_watched: false,
+        domains: Default::default(),
     }];
     Arc::new(RouteTable {
         routes,

@@ -191,6 +191,16 @@ fn data_backups() -> Vec<Op> {
     ops
 }
 
+fn domains() -> Vec<Op> {
+    vec![
+        version(|it| Arc::make_mut(&mut it.job.task).runtime.domains = ["a.test".into()].into()),
+        Op::RemoveAlert {
+            kind: ProblemKind::Domain,
+            subject: Subject::Cluster,
+        },
+    ]
+}
+
 pub(super) fn records() -> Vec<Record> {
     vec![
         batch(vec![temporary_targets()]),
@@ -198,6 +208,7 @@ pub(super) fn records() -> Vec<Record> {
         batch(build_steps()),
         batch(isolation()),
         batch(data_backups()),
+        batch(domains()),
     ]
 }
 
@@ -206,6 +217,7 @@ fn every_operation_requires_level_7() {
     for op in switch()
         .into_iter()
         .chain(build_steps())
+        .chain(domains())
         .chain(isolation())
         .chain(data_backups())
         .chain([temporary_targets()])

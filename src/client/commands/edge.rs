@@ -1,0 +1,121 @@
+//! `aurora edge`: deploys the job that serves domains. Its agents write Caddy's configuration.
+
+use super::host::cluster;
+use super::{deploy, overview, remove};
+use crate::args::{Deploy, EdgeDisable, EdgeEnable, EdgeList, EdgeVerb, JobRemove};
+use crate::exit::{CommandError, Exit, Outcome};
+use crate::names;
+use crate::session::Session;
+use aurora_base::format;
+use aurora_model::RuntimeConfig;
+use aurora_model::edge::{
+    CONFIG_DIRECTORY, ENVIRONMENT, HTTP_PORT, HTTPS_PORT, NAME, ROLE, STORAGE_DIRECTORY,
+};
+use aurora_thrift::api::GetJobStatuses;
+use serde_json::{Value, json};
+
+pub(super) fn run(session: &mut Session<'_, '_>, verb: &EdgeVerb) -> Outcome {
+    match verb {
+        EdgeVerb::Enable(args) => enable(session, args),
+        EdgeVerb::Disable(args) => disable(session, args),
+        EdgeVerb::List(args) => list(session, args),
+    }
+}
+
+fn enable(session: &mut Session<'_, '_>, args: &EdgeEnable) -> Outcome {
+    let job = job(&cluster(session, args.cluster.as_ref())?, &args.except);
+    let failed =
+        |error| CommandError::failure(format!("Cannot write a temporary job file: {error}"));
+    let directory = tempfile::tempdir().map_err(failed)?;
+    let config_file = directory.path().join("edge.json");
+    std::fs::write(
+        &config_file,
+        json!({"edition": 2, "application": "edge", "jobs": [job]}).to_string(),
+    )
+    .map_err(failed)?;
+    deploy::deploy(
+        session,
+        &Deploy {
+            config_file,
+            read_json: true,
+            yes: args.yes,
+            ..Deploy::default()
+        },
+    )
+}
+
+fn job(cluster: &str, excluded: &[String]) -> Value {
+    let command = [
+        // A power failure can leave an empty certificate, which Caddy neither loads nor replaces.
+        format!("find {STORAGE_DIRECTORY} -type f -empty -delete"),
+        format!("until [ -s {CONFIG_DIRECTORY}/Caddyfile ]; do sleep 0.1; done"),
+        format!("exec caddy run --watch --config {CONFIG_DIRECTORY}/Caddyfile"),
+    ];
+    // With equal ports, clients connect directly, and Caddy sees their addresses.
+    let direct = |name, port| json!({"name": name, "port": port, "target": port, "public": true, "drain_secs": 0});
+    let mut job = json!({
+        "cluster": cluster,
+        "role": ROLE,
+        "environment": ENVIRONMENT,
+        "name": NAME,
+        "service": true,
+        "instances": RuntimeConfig::PER_HOST,
+        "command": command.join("; "),
+        "env": {"XDG_DATA_HOME": STORAGE_DIRECTORY},
+        "expose": [direct("http", HTTP_PORT), direct("https", HTTPS_PORT)],
+    });
+    if !excluded.is_empty() {
+        job["constraints"] = json!({"host": format!("!{}", excluded.join(","))});
+    }
+    job
+}
+
+fn disable(session: &mut Session<'_, '_>, args: &EdgeDisable) -> Outcome {
+    let cluster = cluster(session, args.cluster.as_ref())?;
+    let jobs = vec![format!("{cluster}/{ROLE}/{ENVIRONMENT}/{NAME}")];
+    remove::remove(
+        session,
+        &JobRemove {
+            jobs,
+            yes: args.yes,
+            environment: None,
+            bind: Vec::new(),
+            read_json: false,
+        },
+    )
+}
+
+fn list(session: &mut Session<'_, '_>, args: &EdgeList) -> Outcome {
+    let cluster = cluster(session, args.cluster.as_ref())?;
+    let statuses = names::statuses(session, &cluster, GetJobStatuses::default())?;
+    let mut rows = Vec::new();
+    for (key, status) in statuses
+        .iter()
+        .filter(|(_, status)| names::is_listed(status))
+    {
+        for name in &status.domains {
+            rows.push([
+                name.clone(),
+                key.to_string(),
+                overview::health(status).to_owned(),
+            ]);
+        }
+    }
+    rows.sort();
+    if session.ctx.json {
+        let all = rows
+            .iter()
+            .map(|[domain, job, health]| json!({"domain": domain, "job": job, "health": health}));
+        session
+            .ctx
+            .print_json(&format!("{:#}", Value::from_iter(all)));
+    } else if rows.is_empty() {
+        session
+            .ctx
+            .print(&format!("No job of cluster {cluster} has a domain."));
+    } else {
+        rows.insert(0, ["DOMAIN", "JOB", "JOB STATE"].map(str::to_owned));
+        session.ctx.print_lines(format::table(&rows));
+    }
+    Ok(Exit::Ok)
+}
