@@ -59,10 +59,14 @@ pub fn reservation(config: &TaskConfig) -> (Resources, u32) {
     (ports, 0)
 }
 
-/// Returns the configuration of the tasks that only run the build of `job`.
+/// Returns the configuration of the tasks that only run the build of `job`. Without a build, they are probes.
 pub fn build_config(job: &TaskConfig, key: &JobKey) -> TaskConfig {
     let mut config = base(job, key, true);
     (config.resources.ports, config.resources.gpus) = (0, 0);
+    if config.runtime.is_probe() {
+        config.runtime.files.clone_from(&job.runtime.files);
+        config.fetcher_uris.clone_from(&job.fetcher_uris);
+    }
     let process = format!(r#"{{"name":"{}","cmdline":"true"}}"#, Build::PROCESS);
     config.executor = Some(ExecutorConfig {
         name: Some(EXECUTOR.to_owned()),

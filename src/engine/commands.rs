@@ -3,7 +3,6 @@
 use super::admin;
 use super::data;
 use super::hosts::strays;
-use super::jobs::builds::drain_wait;
 use super::jobs::cron_runs;
 use super::jobs::expose;
 use super::jobs::per_host;
@@ -236,14 +235,11 @@ pub(super) fn restart_shards(
     if tasks.len() != shards.len() {
         return Err(Reply::invalid("Not all requested shards are active."));
     }
-    let connections = &step.context.connections;
-    if let Some(task) = tasks
-        .iter()
-        .find(|it| drain_wait(&step.tables, connections, it).is_some())
-    {
+    let holds = &step.context.drain_holds;
+    if let Some(task) = tasks.iter().find(|it| holds.of(&step.tables, it).is_some()) {
         let (instance, host) = (task.instance, task.host.as_deref().unwrap_or_default());
         return Err(Reply::invalid(format!(
-            "Instance {instance} might not start again: {host} is draining, and another host lacks its build. Wait \
+            "Instance {instance} might not start again: {host} is draining, and no other host is ready for it. Wait \
              for the drain, which restarts it, or see 'aurora doctor'."
         )));
     }

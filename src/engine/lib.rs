@@ -200,6 +200,7 @@ impl Engine {
                 process_loops: Default::default(),
                 pulses: Default::default(),
                 build_heartbeats: Default::default(),
+                drain_holds: Default::default(),
                 unknown_tasks: Default::default(),
                 kills_unknown: false,
                 counters: Default::default(),

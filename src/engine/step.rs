@@ -113,6 +113,7 @@ pub(super) struct StepContext {
     pub(super) process_loops: BTreeMap<JobKey, (Arc<TaskConfig>, Instant)>,
     /// Time of each update's last pulse.
     pub(super) pulses: Pulses,
+    pub(super) drain_holds: crate::view::DrainHolds,
     /// When a client last said that it waits for a build, by the key of its tasks.
     pub(super) build_heartbeats: BTreeMap<JobKey, Instant>,
     /// Unknown tasks that are running while the tables contain no job, most likely because a new log has replaced a

@@ -158,6 +158,7 @@ impl Engine {
         let ended = std::mem::take(&mut self.leader);
         self.context.pulses.clear();
         self.context.build_heartbeats.clear();
+        self.context.drain_holds = Default::default();
         self.context.unknown_tasks.clear();
         self.context.kills_unknown = false;
         if let Some(token) = ended.restoring.and_then(Restoring::pending_token) {

@@ -54,6 +54,8 @@ pub enum Capability {
     Settings = 28,
     /// Has Caddy, and configures it for the [edge](crate::edge).
     Edge = 29,
+    /// Finishes a [probe](crate::RuntimeConfig::is_probe) without starting it.
+    Probes = 30,
 }
 
 impl Capability {
@@ -105,6 +107,7 @@ impl Capability {
             Self::Edge => {
                 "Caddy is missing: run 'sudo apt install caddy' and 'sudo systemctl disable --now caddy' on the host"
             }
+            Self::Probes => "Agent cannot check whether a job could start: upgrade it",
             Self::Init => "Agent does not support init: upgrade it",
             Self::ImageLayers => "Agent cannot mount images: see its log",
             Self::ImageUsers => "Agent cannot run an image without processes: see its log",
@@ -176,6 +179,7 @@ impl Capabilities {
                     || config.runtime.creates_data_of_parent(),
             ),
             (Capability::Edge, super::edge::is_edge(&config.job)),
+            (Capability::Probes, config.runtime.is_probe()),
             (Capability::ImageProcess, process.is_some()),
             (
                 Capability::FixedPorts,

@@ -29,6 +29,8 @@ pub enum JobCondition {
     Starting,
     /// All instances are running and ready.
     Healthy,
+    /// No task is meant to run, but one has not been seen to exit.
+    Stopping,
     /// A cron job between its runs.
     Scheduled,
     /// A batch job whose instances have all finished.
@@ -56,6 +58,7 @@ impl JobCondition {
             Self::Recovering => "recovering",
             Self::Starting => "starting",
             Self::Healthy => "healthy",
+            Self::Stopping => "stopping",
             Self::Scheduled => "scheduled",
             Self::Succeeded => "succeeded",
             Self::ScaledToZero => "scaled_to_zero",
@@ -96,6 +99,8 @@ pub enum ProblemKind {
     RuntimeMissing,
     /// Instances of one version run different results of its build.
     BuildsDiffer,
+    /// A drain keeps a task because no other host could start its replacement.
+    DrainBlocked,
     /// A job runs without the isolation that the cluster requires.
     NotIsolated,
     /// A data directory is missing, outdated or replaced.
@@ -148,7 +153,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 38] = [
+    pub const ALL: [Self; 39] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -163,6 +168,7 @@ impl ProblemKind {
         Self::SecretsUnreadable,
         Self::RuntimeMissing,
         Self::BuildsDiffer,
+        Self::DrainBlocked,
         Self::NotIsolated,
         Self::DataUnusable,
         Self::DataCopies,
@@ -206,6 +212,7 @@ impl ProblemKind {
             Self::SecretsUnreadable => "secrets_unreadable",
             Self::RuntimeMissing => "runtime_missing",
             Self::BuildsDiffer => "builds_differ",
+            Self::DrainBlocked => "drain_blocked",
             Self::NotIsolated => "not_isolated",
             Self::DataUnusable => "data_unusable",
             Self::DataCopies => "data_copies",
@@ -333,6 +340,7 @@ tagged_enum! {
         38 FilesLost since 6, 39 FilesCopiesMissing since 6, 40 SecretsUnreadable since 6, 41 RuntimeMissing since 6,
         32 DataUnusable since 6, 33 DataCopies since 6, 34 KeysFromImage since 6, 48 SecurityFile since 6,
         49 BuildsDiffer since 7, 50 NotIsolated since 7, 55 DataBackup since 7, 56 Domain since 7,
+        58 DrainBlocked since 7,
         60 FormerScheduler since 7,
         64 ClusterBackup since 7,
     }

@@ -175,6 +175,8 @@ pub struct Temporary {
 }
 
 impl Temporary {
+    /// The feature level that introduced it.
+    pub const LEVEL: u32 = 6;
     /// The feature level that introduced `targets`.
     pub const TARGETS_LEVEL: u32 = 7;
 
@@ -254,6 +256,11 @@ impl RuntimeConfig {
 
     pub fn has_build(&self) -> bool {
         self.builds().next().is_some()
+    }
+
+    /// Whether the task only shows that its host has the user, the image and the files of a job without a build.
+    pub fn is_probe(&self) -> bool {
+        self.temporary.as_ref().is_some_and(|it| it.is_build) && !self.has_build()
     }
 
     /// Whether the sandbox consists of layers, and has the same path in all tasks and steps.

@@ -87,8 +87,12 @@ impl Change for HostChange {
         let tasks = text::count(active().count(), "task", "tasks");
         let pace = match self.action {
             HostAction::Activate => return html! { p.lead { (host) " will accept tasks again." } },
-            HostAction::Drain => "one instance of each job at a time, within its SLA policy",
-            HostAction::ForceDrain => "all at once, ignoring SLA policies",
+            HostAction::Drain => {
+                "one instance of each job at a time, within its SLA policy and once it can move"
+            }
+            HostAction::ForceDrain => {
+                "all at once, ignoring SLA policies, even those that cannot move"
+            }
         };
         let pinned = active().filter(|it| tables.is_pinned(it)).count();
         let mut agents = context.view.agents.iter();

@@ -113,6 +113,9 @@ async fn provide(task: &LocalTask, secrets: &Secrets, watcher: Watcher) -> io::R
 /// Returns the task's outcome if its executor is not to start.
 async fn provide_build(builder: Builder<'_>) -> Option<Prepared> {
     let order = builder.order;
+    if order.runtime.is_probe() {
+        return Some(Prepared::Finished("The host can start the job.".to_owned()));
+    }
     if order.runtime.has_build_steps() && !order.is_build_step {
         return builder
             .supervise(Box::pin(Steps::new(&builder).provide()))

@@ -360,6 +360,7 @@ fn capabilities(offering: &OfferState) -> Capabilities {
         Capability::SourceDeploy,
         Capability::HttpPorts,
         Capability::BuildSteps,
+        Capability::Probes,
         Capability::HostView,
         Capability::Isolation,
         Capability::BlockedTraffic,

@@ -237,7 +237,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,
         K::FilesLost | K::FilesCopiesMissing | K::RuntimeMissing | K::BuildsDiffer => is_new_leader,
         K::SecretsUnreadable | K::SecurityFile | K::ClusterBackup | K::DataBackup => false,
-        K::DataUnusable | K::DataCopies | K::Domain => is_new_leader,
+        K::DataUnusable | K::DataCopies | K::Domain | K::DrainBlocked => is_new_leader,
         K::CronFailed | K::CronMissed | K::RunFailed | K::Rollback | K::NotIsolated => false,
     }
 }

@@ -32,6 +32,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         found.push(finding.with_detail(Some(files)).critical_if(true));
     }
     found.extend(missing_copies(facts));
+    found.extend(blocked_drains(facts));
     // Hosts are mostly alike, so this keeps the check of each job short.
     let mut offered = Vec::new();
     for agent in facts
@@ -54,6 +55,23 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         found.extend(missing_isolation(facts, record));
     }
     found
+}
+
+fn blocked_drains(facts: &Facts<'_>) -> Vec<Finding> {
+    let requests = facts.tables.maintenance_requests();
+    let tasks = requests.flat_map(|it| facts.tables.tasks_on_host(&it.host));
+    let findings = tasks.filter_map(|task| {
+        let reason = facts.view.drain_holds.of(facts.tables, task)?.failure()?;
+        let (job, host) = (task.job(), task.host.as_ref()?);
+        let summary = format!("{job} blocks the drain of {host}: it could not start on another host");
+        let remedy = format!(
+            "Remove the cause, and the drain continues. 'aurora host drain --force {host}' stops the job's tasks \
+             there anyway, and 'aurora host activate {host}' cancels the drain."
+        );
+        let finding = Finding::new(ProblemKind::DrainBlocked, Subject::Job(job.clone()), &summary, remedy);
+        Some(finding.with_detail(Some(reason)).after(GRACE))
+    });
+    findings.collect()
 }
 
 fn missing_copies(facts: &Facts<'_>) -> Vec<Finding> {

@@ -1,7 +1,7 @@
 //! Explains what the instances of a draining or drained host are waiting for.
 
 use super::connection;
-use aurora_engine::view::View;
+use aurora_engine::view::{DrainHold, View};
 use aurora_model::{HostAttributes, MaintenanceMode, ScheduleStatus, ScheduledTask};
 use aurora_storage::Tables;
 use aurora_thrift::api::{AgentConnection, DrainWait, DrainingInstance};
@@ -34,10 +34,18 @@ pub(super) fn instances(
     let mut all = Vec::new();
     for task in tables.tasks_on_host(&record.host) {
         if task.status.is_assigned() {
-            all.push(match view.awaited_build(tables, task) {
-                Some(failure) => instance(task, DrainWait::Build, failure),
-                None => instance(task, remaining(task), None),
-            });
+            let hold = view.drain_holds.of(tables, task);
+            let waits_for = match (hold, remaining(task)) {
+                (Some(DrainHold::Blocked(_)), _) => DrainWait::Blocked,
+                (Some(DrainHold::Build(_)), _) => DrainWait::Build,
+                (Some(DrainHold::Probe), DrainWait::Turn) => DrainWait::Probe,
+                (_, other) => other,
+            };
+            all.push(instance(
+                task,
+                waits_for,
+                hold.and_then(DrainHold::failure).map(str::to_owned),
+            ));
             continue;
         }
         let replacement = tables.active_instance(task.job(), task.instance);
@@ -66,7 +74,7 @@ pub(super) fn instances(
         };
         all.push(instance(replacement, waits_for, reason));
     }
-    all.sort_by_key(|it| it.waits_for);
+    all.sort_by_key(|it| (it.waits_for != Some(DrainWait::Blocked), it.waits_for));
     all
 }
 

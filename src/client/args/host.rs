@@ -112,7 +112,7 @@ pub(crate) struct HostDrain {
     /// stop waiting after this long, such as 10m; the host keeps draining
     #[argh(option, arg_name = "duration")]
     pub timeout: Option<Span>,
-    /// ignore the SLA policies of jobs
+    /// ignore SLA policies, and stop tasks that cannot start elsewhere
     #[argh(switch)]
     pub force: bool,
     /// the cluster, if several are configured

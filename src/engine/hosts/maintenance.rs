@@ -3,14 +3,14 @@
 //! A drain request is stored exactly as long as its host is DRAINING: the step in which the last task leaves makes the
 //! host DRAINED. A task that its SLA policy protects is retried at each poll until the request times out. A job without
 //! a policy moves one instance at a time: the next one is drained once the replacement is running. Per-host jobs
-//! are drained last.
+//! are drained last. Until the request times out, the [guard](super::drain_guard) keeps tasks that could not move.
 //!
 //! SLA coordinators are queried through effects, with one request in flight per URL, so that a coordinator sees the
 //! result of its previous decision before it makes the next.
 
+use super::drain_guard::DrainGuard;
 use super::rename::is_former_name;
 use crate::command::{SlaDecision, SlaReply, SlaRequest};
-use crate::jobs::builds::{Builds, drain_wait};
 use crate::step::{Outgoing, Reason, Step};
 use crate::timers::Timer;
 use crate::{Engine, StepContext};
@@ -142,7 +142,7 @@ pub(crate) fn drain(
         };
         step.apply(Op::SetMaintenance(Arc::new(request)));
         if timeout_secs <= 0 {
-            let queries = drain_host(step, &host.host).queries;
+            let queries = drain_host(step, &host.host, None).queries;
             debug_assert!(
                 queries.is_empty(),
                 "a drain without a timeout queries no coordinator"
@@ -177,7 +177,7 @@ struct Remaining {
 }
 
 /// Drains the tasks that may leave a host now.
-fn drain_host(step: &mut Step<'_>, host: &str) -> Remaining {
+fn drain_host(step: &mut Step<'_>, host: &str, mut guard: Option<DrainGuard>) -> Remaining {
     use ScheduleStatus::{Assigned, Partitioned, Running, Starting};
     let Some(request) = step.tables.maintenance(host).cloned() else {
         step.context.count("missing_maintenance_request", 1);
@@ -189,7 +189,7 @@ fn drain_host(step: &mut Step<'_>, host: &str) -> Remaining {
     let tasks = step.tables.tasks_on_host(host).filter(stays);
     let mut ids: Vec<TaskId> = tasks.map(|task| task.id.clone()).collect();
     shuffle(&mut ids, &mut step.context.rng);
-    let mut remaining = Remaining::default();
+    let (mut remaining, mut holds) = (Remaining::default(), BTreeMap::new());
     let rules = step.context.options.sla;
     let has_other_tasks = step
         .tables
@@ -204,18 +204,17 @@ fn drain_host(step: &mut Step<'_>, host: &str) -> Remaining {
             remaining.waiting.insert(task.job().clone());
             continue;
         }
-        if remaining_ms(&request, &|at| step.age(at)) > 0
-            && let Some(progress) = drain_wait(&step.tables, &step.context.connections, &task)
-        {
-            Builds::of(&step.tables, &task.config).start(step, &task.config, &progress.pending);
+        if task.status == Running && remaining.waiting.contains(task.job()) {
+            continue;
+        }
+        if let Some(hold) = guard.as_ref().and_then(|it| it.hold(step, &task)) {
+            holds.insert(task.job().clone(), hold);
             remaining.waiting.insert(task.job().clone());
             continue;
         }
         let (job, age) = (task.job(), |at| step.age(at));
         let all = || step.tables.tasks_of_job(job).map(|task| &**task);
-        if is_paced(&request, &task, &age)
-            && (remaining.waiting.contains(job) || awaits_replacement(&request, &task, all(), &age))
-        {
+        if is_paced(&request, &task, &age) && awaits_replacement(&request, &task, all(), &age) {
             remaining.waiting.insert(job.clone());
             continue;
         }
@@ -226,6 +225,9 @@ fn drain_host(step: &mut Step<'_>, host: &str) -> Remaining {
             Permit::Granted => {
                 let reason = Reason::new(Cause::Drain, DRAIN_MESSAGE);
                 step.transition(&id, ScheduleStatus::Draining, reason);
+                if let Some(guard) = &mut guard {
+                    guard.record_drain(&step.tables, &task);
+                }
             }
             Permit::Coordinator { url, status_key } => remaining.queries.push(SlaRequest {
                 countdown_ms: Some(remaining_ms(&request, &|at| step.age(at))),
@@ -235,6 +237,7 @@ fn drain_host(step: &mut Step<'_>, host: &str) -> Remaining {
             }),
         }
     }
+    step.context.drain_holds.set(host, holds);
     remaining
 }
 
@@ -273,10 +276,11 @@ impl Engine {
     /// Drains the tasks that may leave a host, and queries coordinators where required.
     pub(crate) fn drain_one(&mut self, now: Now, host: &str) {
         self.context.connections = self.connections(now);
+        let guard = self.drain_guard();
         let mut step = Step::new(now, &mut self.context, &self.head);
         left(&mut step, host);
         if step.tables.maintenance(host).is_some() {
-            let remaining = drain_host(&mut step, host);
+            let remaining = drain_host(&mut step, host, guard);
             if !remaining.waiting.is_empty() && !self.leader.coordination.is_pacing {
                 self.leader.coordination.is_pacing = true;
                 self.leader
@@ -325,8 +329,11 @@ impl Engine {
             let host = task.and_then(|task| task.host.as_ref());
             // The host may be back in service by now.
             let drained = host.is_some_and(|host| self.head.maintenance(host).is_some());
+            // The other hosts may have filled up since the request.
+            let guard = self.drain_guard().zip(task.cloned());
+            self.context.connections = self.connections(now);
             self.run_step(now, |step| {
-                if drained {
+                if drained && guard.is_none_or(|(guard, task)| guard.hold(step, &task).is_none()) {
                     let reason = Reason::new(Cause::Drain, DRAIN_MESSAGE);
                     step.transition(&reply.task, ScheduleStatus::Draining, reason);
                 }

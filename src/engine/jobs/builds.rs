@@ -2,8 +2,9 @@
 //!
 //! The temporary tasks of builds are the only record of which host has what, so a new leader knows it too. When the
 //! history drops one, the host is asked again, which costs nothing if it still has the result.
+//!
+//! For a job without a build, a drain starts the same tasks as probes, which end after their preparation.
 
-use super::per_host::Connections;
 use super::secrets;
 use crate::Engine;
 use crate::step::Step;
@@ -45,7 +46,7 @@ pub(crate) struct Progress {
 impl Builds {
     pub(crate) fn of(tables: &Tables, config: &TaskConfig) -> Self {
         let mut builds = Self::default();
-        if !config.runtime.has_build() {
+        if tables.temporary_jobs().next().is_none() {
             return builds;
         }
         for task in tables
@@ -77,8 +78,20 @@ impl Builds {
         (self.ended.get(agent)).is_some_and(|it| it.status == ScheduleStatus::Finished)
     }
 
+    /// Whether placement should try a host first: it is ready, or else no attempt has failed there.
+    pub(crate) fn is_preferred(&self, agent: &AgentId) -> bool {
+        if self.ended.contains_key(agent) {
+            return self.is_ready(agent);
+        }
+        !self.ended.keys().any(|it| self.is_ready(it))
+    }
+
+    pub(crate) fn latest(&self, agent: &AgentId) -> Option<&ScheduledTask> {
+        self.ended.get(agent).map(Arc::as_ref)
+    }
+
     /// Describes the latest build on a host if it did not succeed. A host without the role's user runs no task either.
-    fn failure(&self, agent: &AgentId) -> Option<String> {
+    pub(crate) fn failure(&self, agent: &AgentId) -> Option<String> {
         let task = self.ended.get(agent).filter(|_| !self.is_ready(agent))?;
         let event = (task.events.last()).filter(|it| it.cause != Some(Cause::MissingUser))?;
         let message = event.message.as_deref().unwrap_or("Build interrupted.");
@@ -108,8 +121,12 @@ impl Builds {
         let idle = agents.iter().filter(|agent| {
             let mut tasks = step.tables.tasks_on_agent(agent);
             let ended = self.ended.get(*agent).and_then(|it| it.last_event_at());
-            !tasks.any(|it| is_build(it) && it.job().role() == role)
-                && ended.is_none_or(|at| step.age(at) >= RETRY_MIN)
+            let is_busy = if config.runtime.has_build() {
+                tasks.any(|it| is_build(it) && it.job().role() == role)
+            } else {
+                self.active.contains(*agent)
+            };
+            !is_busy && ended.is_none_or(|at| step.age(at) >= RETRY_MIN)
         });
         let hosts = Vec::from_iter(idle.filter_map(|it| connections.get(it)));
         if hosts.is_empty() || check_limit(step, role, true).is_err() {
@@ -142,7 +159,7 @@ pub(crate) fn started(task: &ScheduledTask) -> Option<Timestamp> {
     task.events.first().map(|it| it.at)
 }
 
-fn cause(task: &ScheduledTask) -> Option<Cause> {
+pub(crate) fn cause(task: &ScheduledTask) -> Option<Cause> {
     task.events.last()?.cause
 }
 
@@ -171,34 +188,6 @@ pub(crate) fn records(tables: &Tables) -> BTreeSet<JobKey> {
         .filter_map(|it| standing(tables, it));
     let tasks = configs.flat_map(|it| Builds::of(tables, it).ended.into_values());
     tasks.map(|it| it.job().clone()).collect()
-}
-
-/// Returns the progress that a task on a draining host waits for, if any.
-pub(crate) fn drain_wait(
-    tables: &Tables,
-    connections: &Connections,
-    task: &ScheduledTask,
-) -> Option<Progress> {
-    let (config, runtime) = (&task.config, &task.config.runtime);
-    if !runtime.has_build() {
-        return None;
-    }
-    let request = tables.maintenance(task.host.as_ref()?)?;
-    let is_moved = runtime.temporary.is_none() && !runtime.is_per_host && !tables.is_pinned(task);
-    if !is_moved || task.status != ScheduleStatus::Running || request.timeout_secs <= 0 {
-        return None;
-    }
-    let hosts = build_hosts(tables, connections, config, [task.instance]);
-    // An earlier result may be useless: hosts are often drained in turn to upgrade their distribution.
-    let is_recent = |it: &ScheduledTask| match it.status {
-        ScheduleStatus::Finished => it.last_event_at() >= Some(request.created),
-        _ => started(it) >= Some(request.created),
-    };
-    let progress = Builds::of(tables, config).progress(&hosts, is_recent);
-    (progress.failure.is_some()
-        || !progress.pending.is_empty()
-        || connections.is_incomplete(tables))
-    .then_some(progress)
 }
 
 impl View {
@@ -239,11 +228,6 @@ impl View {
             }
         });
         failures.min_by_key(|it| it.1)
-    }
-
-    /// If a task on a draining host waits for its build on other hosts, returns the failure of that build, if any.
-    pub fn awaited_build(&self, tables: &Tables, task: &ScheduledTask) -> Option<Option<String>> {
-        drain_wait(tables, &self.connections(), task).map(|it| it.failure)
     }
 }
 

@@ -11,6 +11,7 @@ use super::preempt::Preemption;
 use super::revocable::Revocable;
 use super::spread::Spread;
 use crate::Engine;
+use crate::hosts::drain_guard::follows_drain;
 use crate::hosts::failing::FailingAgents;
 use crate::hosts::strays::Strays;
 use crate::jobs::builds::Builds;
@@ -165,8 +166,9 @@ impl<'e> PlacementContext<'e> {
             Reserved::Fits(_) | Reserved::Nothing => {}
         }
         let group = search.group;
-        // A task starts sooner on a host that has its build, which may even fail on another.
-        let needs_build = Cell::new(demand.config.runtime.has_build());
+        // A task starts sooner on a host that has its build, which may even fail on another. A drain has probed hosts.
+        let is_selective =
+            Cell::new(demand.config.runtime.has_build() || follows_drain(tables, task));
         let query = Search {
             demand: *demand,
             limits,
@@ -176,18 +178,18 @@ impl<'e> PlacementContext<'e> {
                     .is_reserved_for_others(&agent_host.agent, group)
                     || self.affinity.is_reserved(&agent_host.agent)
                     || is_closed(agent_host)
-                    || needs_build.get() && !self.builds.is_ready(&agent_host.agent)
+                    || is_selective.get() && !self.builds.is_preferred(&agent_host.agent)
             },
             order: &self.options.offer_order,
             rank: &rank,
             instances: &|it| search.spread.instances(tables, &it.agent),
         };
-        if needs_build.get() {
+        if is_selective.get() {
             let (mut nearest, mut scan) = (NearestFit::default(), search.scan.clone());
             if let Some(host) = self.hosts.find(&query, &mut nearest, &mut scan) {
                 return Placement::Host(host);
             }
-            needs_build.set(false);
+            is_selective.set(false);
         }
         let found = self
             .hosts

@@ -330,7 +330,11 @@ impl Engine {
                 .is_some_and(|it| *it.state() != JobState::Killed);
             let kept = if exists { HISTORY_PER_JOB } else { 0 };
             history.sort_by_key(|it| Reverse(it.last_event_at()));
-            for key in history.iter().skip(kept).map(|it| it.job()) {
+            // An old probe would mislead placement.
+            let (probes, history): (Vec<_>, Vec<_>) = history
+                .into_iter()
+                .partition(|it| it.config.runtime.is_probe());
+            for key in history.iter().skip(kept).chain(&probes).map(|it| it.job()) {
                 if !records.contains(key) && tables.tasks_of_job(key).all(is_expired) {
                     tasks.extend(tables.tasks_of_job(key).cloned());
                 }

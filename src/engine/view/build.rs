@@ -65,6 +65,7 @@ impl Engine {
             disconnects: self.leader.disconnects.clone(),
             pending: pending.collect(),
             agents: self.agent_views(),
+            drain_holds: self.context.drain_holds.clone(),
             forecast: Some(self.forecast()),
             blocked_ports: self.leader.blocked_ports.clone(),
             closes_task_ports: self.context.options.closes_task_ports,

@@ -211,7 +211,7 @@ impl Forecast {
     }
 
     /// Counts the job's limits without its stopping tasks.
-    fn lasting_limits(&self, config: &TaskConfig) -> Option<Limits> {
+    pub(super) fn lasting_limits(&self, config: &TaskConfig) -> Option<Limits> {
         let mut limits = Limits::of(config)?;
         let tasks = self.tables.active_tasks_of_job(&config.job);
         let tasks = tasks.chain(self.tables.secondary_tasks(&config.job));
@@ -223,7 +223,7 @@ impl Forecast {
     }
 
     /// Returns the resources that a host will have for a task once stopping tasks and eligible victims have exited.
-    fn eventual_capacity(
+    pub(super) fn eventual_capacity(
         &self,
         agent_host: &AgentHost,
         config: &TaskConfig,

@@ -5,8 +5,10 @@ mod amounts;
 mod build;
 mod fit;
 mod forecast;
+mod replacement;
 
 pub use crate::data::survey::{Copies, Survey};
+pub use crate::hosts::drain_guard::{DrainHold, DrainHolds};
 pub use agents::AgentViews;
 pub use amounts::MaxResources;
 pub use fit::Remedy;
@@ -147,6 +149,8 @@ pub struct View {
     pub data_surveys: imbl::OrdMap<AgentId, Arc<Survey>>,
     /// Predicts placements and the replies to commands; `None` before the first view of the engine.
     pub forecast: Option<Forecast>,
+    /// Why tasks stay on draining hosts.
+    pub drain_holds: DrainHolds,
     /// The readiness of running tasks.
     pub readiness: Arc<crate::Readiness>,
     /// Whether agents follow a later leader, and none this one.

@@ -32,6 +32,9 @@ thrift_enum! {
         Data "DATA" = 7,
         // The task stays on the host until others have its build.
         Build "BUILD" = 8,
+        // The task stays on the host while others check whether they can start it, or because none can.
+        Probe "PROBE" = 9,
+        Blocked "BLOCKED" = 10,
     }
 }
 
@@ -105,5 +108,14 @@ thrift_struct! {
     /// The arguments of `verifyKey`: the fingerprint of a copy of the replica key.
     VerifyKey {
         1 fingerprint "fingerprint": opt String,
+    }
+}
+
+impl HostSummary {
+    /// Whether none of the host's daemons is reachable.
+    pub fn is_dead(&self) -> bool {
+        let connection = self.agent.as_ref().and_then(|it| it.connection);
+        !self.member.as_ref().is_some_and(|it| it.is_reachable)
+            && connection.is_none_or(|it| it == AgentConnection::Disconnected)
     }
 }

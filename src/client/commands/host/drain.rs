@@ -48,9 +48,13 @@ fn reason(it: &DrainingInstance) -> String {
     let text = match it.waits_for {
         Some(DrainWait::Sla) => "is held by its SLA policy (--force overrides it)",
         Some(DrainWait::Turn) => {
-            "is waiting for the job's other instances to run, or as a per-host job for the other jobs to leave"
+            "is waiting for other instances to move, or as a per-host job for the other jobs to leave"
         }
         Some(DrainWait::Build) => "is waiting for its build on other hosts (--force overrides it)",
+        Some(DrainWait::Probe) => "is waiting for other hosts to check its user, image and files",
+        Some(DrainWait::Blocked) => {
+            "keeps running because no other host could start it (--force stops it)"
+        }
         Some(DrainWait::Stopping) => "is stopping",
         Some(DrainWait::Agent) => "cannot be stopped: the agent is not connected",
         Some(DrainWait::Starting) | None => "is starting on another host",

@@ -1,0 +1,237 @@
+//! Keeps a task on a draining host until its replacement can start on another.
+//!
+//! The scheduler predicts the placement. Whether a host has the user, the image, the files and the build is known only
+//! there, so the [temporary task](crate::jobs::builds) of a build finds that out.
+
+use super::rename::is_former_name;
+use crate::Engine;
+use crate::jobs::builds::{Builds, cause, started};
+use crate::jobs::secrets;
+use crate::step::Step;
+use crate::tasks::temporary::{build_hosts, connected};
+use crate::view::Forecast;
+use aurora_base::clock::Timestamp;
+use aurora_domain::maintenance::remaining_ms;
+use aurora_domain::placement::AgentHost;
+use aurora_model::{
+    Capability, Cause, JobKey, MaintenanceMode, ScheduleStatus, ScheduledTask, TaskConfig,
+    Temporary,
+};
+use aurora_storage::Tables;
+use imbl::OrdMap;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Maximum number of hosts that are probed at once, so that a large cluster does not pull an image everywhere.
+const TARGETS_MAX: usize = 5;
+/// Bounds of the delay before a failed probe is repeated. It grows with the age of the drain.
+const RETRY_MIN: Duration = Duration::from_secs(3);
+const RETRY_MAX: Duration = Duration::from_secs(60);
+
+/// Why a drain keeps the tasks of a job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DrainHold {
+    /// Other hosts are running the build, or it has failed for this reason.
+    Build(Option<String>),
+    /// Other hosts are being probed.
+    Probe,
+    /// Tasks that are already moving may need the same resources.
+    Turn,
+    /// No other host could start the replacement, for this reason.
+    Blocked(String),
+}
+
+impl DrainHold {
+    /// Returns the reason if waiting alone will not help. It may quote a task.
+    pub fn failure(&self) -> Option<&str> {
+        match self {
+            Self::Build(Some(reason)) | Self::Blocked(reason) => Some(reason),
+            Self::Build(None) | Self::Probe | Self::Turn => None,
+        }
+    }
+}
+
+/// What the latest attempt to drain each host has found.
+#[derive(Clone, Debug, Default)]
+pub struct DrainHolds(OrdMap<String, BTreeMap<JobKey, DrainHold>>);
+
+impl DrainHolds {
+    pub(super) fn set(&mut self, host: &str, holds: BTreeMap<JobKey, DrainHold>) {
+        self.0.insert(host.to_owned(), holds);
+    }
+
+    /// Returns why a task stays on its host, if that is draining.
+    pub fn of(&self, tables: &Tables, task: &ScheduledTask) -> Option<&DrainHold> {
+        let request = tables.maintenance(task.host.as_ref()?)?;
+        let hold = self.0.get(&request.host)?.get(task.job());
+        hold.filter(|_| request.timeout_secs > 0 && task.status == ScheduleStatus::Running)
+    }
+}
+
+/// Whether a task replaces one that was drained.
+pub(crate) fn follows_drain(tables: &Tables, task: &ScheduledTask) -> bool {
+    let ancestor = task.ancestor.as_ref().and_then(|it| tables.task(it));
+    ancestor.is_some_and(|it| it.events.iter().any(|it| it.cause == Some(Cause::Drain)))
+}
+
+/// Whether a drain replaces the task on another host.
+fn is_movable(tables: &Tables, task: &ScheduledTask) -> bool {
+    let runtime = &task.config.runtime;
+    runtime.temporary.is_none()
+        && !runtime.is_per_host
+        && !task.is_secondary
+        && !tables.is_pinned(task)
+}
+
+/// Decides for one step which tasks must stay.
+pub(super) struct DrainGuard {
+    forecast: Forecast,
+    /// The drained tasks of all hosts whose replacements have yet to be placed.
+    moving: Vec<Arc<TaskConfig>>,
+}
+
+impl Engine {
+    /// Returns `None` on Mesos, whose offers predict nothing, and for a cluster's only host, which is drained in order
+    /// to stop its tasks.
+    pub(super) fn drain_guard(&self) -> Option<DrainGuard> {
+        let (tables, forecast) = (&self.head, self.forecast());
+        let mut hosts = tables.hosts().filter(|it| !is_former_name(tables, it));
+        let uses_mesos = self.context.options.agent_reconnect_timeout.is_none();
+        if uses_mesos || hosts.nth(1).is_none() {
+            return None;
+        }
+        let is_moving = |task: &ScheduledTask| {
+            tables
+                .active_instance(task.job(), task.instance)
+                .is_some_and(|active| {
+                    if active.ancestor.as_ref() == Some(&task.id) {
+                        return !active.status.is_assigned() && forecast.will_place(active);
+                    }
+                    task.status == ScheduleStatus::Draining
+                })
+        };
+        let drained = tables
+            .hosts()
+            .filter(|it| it.mode >= MaintenanceMode::Draining);
+        let tasks = drained.flat_map(|it| tables.tasks_on_host(&it.host));
+        let moving = tasks.filter(|it| is_movable(tables, it) && is_moving(it));
+        let moving = moving.map(|it| Arc::clone(&it.config)).collect();
+        Some(DrainGuard { forecast, moving })
+    }
+}
+
+impl DrainGuard {
+    /// Returns why a task must stay, and starts the builds or probes that it waits for.
+    pub(super) fn hold(&self, step: &mut Step<'_>, task: &ScheduledTask) -> Option<DrainHold> {
+        let request = step.tables.maintenance(task.host.as_ref()?)?;
+        let (config, since) = (&*task.config, request.created);
+        let is_forced = remaining_ms(request, &|at| step.age(at)) <= 0;
+        if is_forced || task.status != ScheduleStatus::Running || !is_movable(&step.tables, task) {
+            return None;
+        }
+        if let Err(messages) = secrets::reader(&step.tables, &step.context.options).values(config) {
+            return Some(DrainHold::Blocked(Vec::from_iter(messages).join(", ")));
+        }
+        let (connections, builds) = (
+            step.context.connections.clone(),
+            Builds::of(&step.tables, config),
+        );
+        let mut hosts = Vec::from_iter(
+            connected(&connections).filter(|it| it.mode < MaintenanceMode::Draining),
+        );
+        // Hosts that have failed take turns behind the others.
+        hosts.sort_by_key(|it| {
+            let failed = builds
+                .latest(&it.agent)
+                .filter(|it| it.status != ScheduleStatus::Finished);
+            (
+                failed.and_then(started),
+                it.mode,
+                !builds.is_ready(&it.agent),
+            )
+        });
+        let targets = match self.forecast.replacement_hosts(task, &hosts, TARGETS_MAX) {
+            Ok(targets) => targets,
+            Err(reason) => return Some(DrainHold::Blocked(reason)),
+        };
+        let hold = if config.runtime.has_build() {
+            await_build(step, &builds, task, since)
+        } else {
+            await_probes(step, &builds, config, &targets, since)
+        };
+        let is_contended =
+            |host: &&AgentHost| self.forecast.is_contended(host, config, &self.moving);
+        hold.or_else(|| targets.iter().any(is_contended).then_some(DrainHold::Turn))
+    }
+
+    /// Records that this step has drained a task.
+    pub(super) fn record_drain(&mut self, tables: &Tables, task: &ScheduledTask) {
+        if is_movable(tables, task) {
+            self.moving.push(Arc::clone(&task.config));
+        }
+    }
+}
+
+/// An outcome from before the drain may be useless: hosts are often drained in turn to upgrade their distribution.
+fn is_current(attempt: &ScheduledTask, since: Timestamp) -> bool {
+    match attempt.status {
+        ScheduleStatus::Finished => attempt.last_event_at() >= Some(since),
+        // A host is a candidate again only when it no longer reports the user as missing.
+        _ => started(attempt) >= Some(since) && cause(attempt) != Some(Cause::MissingUser),
+    }
+}
+
+fn await_build(
+    step: &mut Step<'_>,
+    builds: &Builds,
+    task: &ScheduledTask,
+    since: Timestamp,
+) -> Option<DrainHold> {
+    let connections = &step.context.connections;
+    let hosts = build_hosts(&step.tables, connections, &task.config, [task.instance]);
+    let progress = builds.progress(&hosts, |it| is_current(it, since));
+    let is_waiting = !progress.pending.is_empty() || connections.is_incomplete(&step.tables);
+    builds.start(step, &task.config, &progress.pending);
+    (is_waiting || progress.failure.is_some()).then_some(DrainHold::Build(progress.failure))
+}
+
+/// One suitable host is enough, because placement prefers it. An agent that cannot be probed counts as suitable.
+fn await_probes(
+    step: &mut Step<'_>,
+    probes: &Builds,
+    config: &TaskConfig,
+    targets: &[&AgentHost],
+    since: Timestamp,
+) -> Option<DrainHold> {
+    if step.context.level < Temporary::LEVEL {
+        return None;
+    }
+    let delay = (step.age(since) / 4).clamp(RETRY_MIN, RETRY_MAX);
+    let (mut untried, mut due, mut failures) = (Vec::new(), Vec::new(), Vec::new());
+    let capable = targets
+        .iter()
+        .filter(|it| it.profile.capabilities.has(Capability::Probes));
+    for AgentHost { agent, .. } in capable {
+        let Some(latest) = probes.latest(agent).filter(|it| is_current(it, since)) else {
+            untried.push(agent.clone());
+            continue;
+        };
+        failures.extend(probes.failure(agent).map(|it| (agent, it)));
+        if step.age(latest.last_event_at().unwrap_or_default()) >= delay {
+            due.push(agent.clone());
+        }
+    }
+    if !untried.is_empty() {
+        probes.start(step, config, &untried);
+        return Some(DrainHold::Probe);
+    }
+    if failures.len() < targets.len() {
+        return None;
+    }
+    probes.start(step, config, &due);
+    failures
+        .into_iter()
+        .min()
+        .map(|(_, reason)| DrainHold::Blocked(reason))
+}

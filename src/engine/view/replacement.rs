@@ -1,0 +1,90 @@
+//! Predicts where the replacement of a drained task can be placed.
+
+use super::build::nearest_reasons;
+use super::forecast::Forecast;
+use crate::placement::capacity::needs;
+use crate::placement::fixed_ports;
+use aurora_domain::placement::{
+    AgentHost, Demand, Limits, NearestFit, PendingReason, Rejection, evaluate, missing_user_reason,
+};
+use aurora_model::{AgentState, Resources, ScheduledTask, TaskConfig};
+use std::sync::Arc;
+
+impl Forecast {
+    /// Returns the first `most` of `hosts` that fit the replacement of a running task, or the reason why none does.
+    pub(crate) fn replacement_hosts<'h>(
+        &self,
+        task: &ScheduledTask,
+        hosts: &[&'h AgentHost],
+        most: usize,
+    ) -> Result<Vec<&'h AgentHost>, String> {
+        if hosts.is_empty() {
+            return Err("No other host is connected and active".to_owned());
+        }
+        let config = &*task.config;
+        let need = needs(config, self.options.executor_overhead);
+        let (demand, mut limits) = (Demand { config, need }, self.lasting_limits(config));
+        let own = task.host.as_ref().and_then(|it| self.tables.host(it));
+        if let Some((limits, own)) = limits.as_mut().zip(own) {
+            limits.remove(&own.attributes);
+        }
+        let (mut found, mut nearest, mut other) = (Vec::new(), NearestFit::default(), None);
+        for host in hosts {
+            let obstacle = match &host.profile.state {
+                AgentState::Ready => fixed_ports::conflict(&self.tables, &host.agent, config),
+                AgentState::Draining => Some("its agent is shutting down".to_owned()),
+                AgentState::DiskPressure(reason) => Some(reason.clone()),
+            };
+            if let Some(obstacle) = obstacle {
+                other = Some(format!("Host {}: {obstacle}", host.host));
+                continue;
+            }
+            match evaluate(&demand, &host.candidate(), limits.as_ref(), || {
+                self.available(host, config)
+            }) {
+                None => found.push(*host),
+                Some(Rejection::MissingUser) => {
+                    other = Some(missing_user_reason(config.job.role(), &host.host))
+                }
+                Some(rejection) => nearest.offer(&rejection),
+            }
+            if found.len() == most {
+                break;
+            }
+        }
+        if !found.is_empty() {
+            return Ok(found);
+        }
+        let mut reasons = nearest_reasons(&nearest, hosts.iter().copied(), config);
+        reasons.extend(other.map(PendingReason::Text));
+        Err(PendingReason::join(&reasons, ", "))
+    }
+
+    /// Whether a task that fits on a host might not fit there together with all of `others`.
+    pub(crate) fn is_contended(
+        &self,
+        host: &AgentHost,
+        config: &TaskConfig,
+        others: &[Arc<TaskConfig>],
+    ) -> bool {
+        let excludes = |other: &Arc<TaskConfig>| {
+            let shares_limit = other.job == config.job && Limits::of(config).is_some();
+            let mut ports = other.runtime.fixed_ports();
+            shares_limit || ports.any(|port| config.runtime.fixed_ports().any(|it| it == port))
+        };
+        let need = |it: &TaskConfig| needs(it, self.options.executor_overhead);
+        let total = others
+            .iter()
+            .fold(need(config), |sum, it| sum.plus(need(it)));
+        !others.is_empty()
+            && (others.iter().any(excludes) || !self.available(host, config).fits(&total))
+    }
+
+    fn available(&self, host: &AgentHost, config: &TaskConfig) -> Resources {
+        self.eventual_capacity(
+            host,
+            config,
+            self.options.preemption_initial_delay.is_some(),
+        )
+    }
+}
