@@ -332,6 +332,7 @@ impl Engine {
                 "versions increase"
             );
 
+            self.leader.routes.follow_keys(&self.committed, &tables);
             self.committed = tables;
             self.position = position;
             self.effects
@@ -478,6 +479,7 @@ impl Engine {
                 self.retired_agent_up(now, &offer.agent, &tasks);
             }
             DriverEvent::BlockedPorts { agent, .. }
+            | DriverEvent::Contacts { agent, .. }
             | DriverEvent::Memory { agent, .. }
             | DriverEvent::Traffic { agent, .. }
                 if self.is_retired(&agent) => {}
@@ -485,6 +487,9 @@ impl Engine {
             DriverEvent::AgentUp { offer, tasks } => self.agent_up(now, offer, &tasks),
             DriverEvent::BlockedPorts { agent, ports } => {
                 self.record_blocked_ports(agent, ports);
+            }
+            DriverEvent::Contacts { agent, report } => {
+                Arc::make_mut(&mut self.leader.contacts).insert(agent, report);
             }
             DriverEvent::Data { agent, report } => self.data_report(now, &agent, report),
             DriverEvent::Memory { agent, memory } => self.leader.memory.set(agent, memory),

@@ -26,7 +26,7 @@ use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_domain::age::Ages;
 use aurora_domain::placement::HostIndex;
 use aurora_model::{AgentId, JobKey, TaskId};
-use aurora_protocol::routes::BlockedPort;
+use aurora_protocol::routes::{BlockedPort, ContactReport};
 use aurora_storage::{Replay, Snapshot, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -66,6 +66,8 @@ pub(super) struct LeaderState {
     pub(super) blocked_ports: BTreeMap<AgentId, Vec<BlockedPort>>,
     /// The exposed ports whose task port each agent cannot close.
     pub(super) open_ports: BTreeMap<AgentId, Vec<BlockedPort>>,
+    /// The latest report of each agent in this term.
+    pub(super) contacts: Arc<BTreeMap<AgentId, ContactReport>>,
     pub(super) preemption: Preemption,
     pub(super) affinity: Affinity,
     pub(super) limit_counts: LimitCounts,

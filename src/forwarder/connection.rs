@@ -18,6 +18,7 @@ use crate::link::{Link, Signal};
 use crate::pool::{Pool, RETRY_INTERVAL};
 use crate::socket::{Position, Socket};
 use crate::source::Origin;
+use crate::trust::{LinkKey, Trust};
 use aurora_base::clock::Instant;
 use aurora_model::Traffic;
 use rustix::event::epoll::EventFlags;
@@ -126,7 +127,7 @@ pub(crate) struct Connection {
     replay: Vec<u8>,
     /// `None` if the connection is opaque.
     http: Option<Tracker>,
-    /// The number of link handshakes that have failed, which selects the key for the next.
+    /// The number of link handshakes that this backend has rejected, which selects the key for the next.
     rejections: usize,
 }
 
@@ -177,6 +178,17 @@ impl Connection {
 
     pub(crate) fn is_link(&self) -> bool {
         self.client.link().is_some()
+    }
+
+    /// Whether the client or the backend is on a removed host. An idle HTTP client only leaves such a backend.
+    pub(crate) fn is_revoked(&self, trust: &Trust) -> bool {
+        let is_idle = self.http.as_ref().is_some_and(Tracker::is_idle);
+        match &self.state {
+            _ if self.client.is_revoked(trust) => true,
+            State::Connected(upstream) if is_idle && upstream.is_draining => false,
+            State::Connected(upstream) => upstream.socket.is_revoked(trust),
+            State::Accepting | State::Idle | State::Held | State::Connecting(_) => false,
+        }
     }
 
     /// Leaves the backend at the next boundary, unless `keep` accepts it.
@@ -233,7 +245,7 @@ impl Connection {
                 task,
                 port,
                 is_local,
-            }) if !has_data => {
+            }) if !has_data && !self.client.is_revoked(&context.dialer.trust) => {
                 self.port = port;
                 if !is_local && self.origin == Origin::Local {
                     self.origin = Origin::ELSEWHERE;
@@ -276,6 +288,7 @@ impl Connection {
             self.enter(State::Held, now, RETRY_INTERVAL);
             return Some(Progress::Blocked);
         };
+        self.rejections = 0;
         self.start_connecting(backend, context);
         None
     }
@@ -358,13 +371,13 @@ impl Connection {
                 self.note_failure(&upstream.backend, &io::ErrorKind::TimedOut.into(), context)
             }
             Err(error) => {
-                // While the agent key is being replaced, the other host may know only another of ours.
+                // The other host may know only another of our keys.
                 let is_rejected = upstream
                     .socket
                     .link()
                     .is_some_and(|it| !it.is_established());
                 self.rejections += usize::from(is_rejected);
-                if !is_rejected || self.rejections >= context.dialer.keys(context.now).len() {
+                if !is_rejected || self.link_key(&upstream.backend, context).is_none() {
                     self.note_failure(&upstream.backend, &error, context);
                 } else {
                     self.start_connecting(upstream.backend, context);
@@ -372,6 +385,11 @@ impl Connection {
             }
         }
         None
+    }
+
+    fn link_key(&self, backend: &Backend, context: &Context<'_>) -> Option<LinkKey> {
+        let keys = context.dialer.trust.keys(context.now);
+        keys.candidates(backend.pair).nth(self.rejections)
     }
 
     /// Returns whether the backend has accepted the connection.
@@ -393,8 +411,7 @@ impl Connection {
                 return Ok(socket.is_writable);
             };
             let (port, is_local) = (self.port, self.origin == Origin::Local);
-            let (keys, mut greeting) = (context.dialer.keys(context.now), Vec::new());
-            let key = keys.get(self.rejections % keys.len().max(1));
+            let (key, mut greeting) = (self.link_key(&upstream.backend, context), Vec::new());
             let link = key.and_then(|it| {
                 Link::dial(
                     it,
@@ -412,6 +429,9 @@ impl Connection {
             );
             self.deadline = Some(context.now + LINK_TIMEOUT);
         }
+        if socket.is_revoked(&context.dialer.trust) {
+            return Err(io::Error::other("its host was removed"));
+        }
         let has_data = socket.read(context.buffer).is_some();
         match socket.signal.take() {
             Some(Signal::Connected) if !has_data => Ok(true),
@@ -420,7 +440,7 @@ impl Connection {
                 "the instance is not ready, or has refused the connection",
             )),
             _ => Err(io::Error::other(
-                "the handshake failed; both hosts need the same agent key",
+                "the handshake failed; that host knows neither this host nor its agent key",
             )),
         }
     }

@@ -22,6 +22,8 @@ use std::path::Path;
 pub const LISTENERS_PER_MESSAGE: usize = 250;
 /// Maximum number of backends per message, which leaves room for the longest task IDs.
 pub const BACKENDS_PER_MESSAGE: usize = 8;
+/// Maximum number of hosts per message.
+pub const HOSTS_PER_MESSAGE: usize = 64;
 /// A client that connects to a public port at this address counts as remote. A forwarder that does not greet with
 /// [`Message::DetectsRemoteClients`] relays its remaining clients there.
 pub const RELAY: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 1);
@@ -39,7 +41,10 @@ pub enum Message {
     Exit,
     /// Carries the socket that keeps the host's task ports closed. The forwarder only holds it open.
     Guard,
-    /// The keys for links, the preferred one first.
+    /// Some of the cluster's hosts.
+    Hosts(Vec<Host>),
+    /// The keys that all hosts share, the preferred one first. In a greeting it is empty, and announces support for
+    /// [`Message::Hosts`].
     Keys(Vec<SecretValue>),
     /// The port whose listeners accept links. Also part of the greeting.
     LinkPort(u16),
@@ -62,6 +67,15 @@ pub enum Message {
     Traffic(TaskTraffic),
     /// A line for the agent's log.
     Warning(String),
+}
+
+/// A host of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Host {
+    /// The ID and the secret of the key that only this host and that one have.
+    pub key: Option<(u64, SecretValue)>,
+    /// Its known addresses. The ports are unused.
+    pub addresses: Vec<Address>,
 }
 
 /// The backends of one exposed port.
@@ -92,6 +106,8 @@ pub struct Backend {
     pub link_port: Option<u16>,
     /// Whether the address is in the task's private network on this host.
     pub is_private: bool,
+    /// The ID of the [key](Host::key) for its host.
+    pub pair: Option<u64>,
 }
 
 impl Backend {
@@ -104,6 +120,7 @@ impl Backend {
             task: None,
             link_port: None,
             is_private: false,
+            pair: None,
         }
     }
 
@@ -130,11 +147,12 @@ impl Tagged for Address {
 tagged_enum!(Message {
     0 Commit, 1 Listeners, 2 Route(route), 3 Warning(text), 4 Exit, 5 DetectsRemoteClients, 6 NoSource(backend),
     7 Keys(keys), 8 LinkPort(port), 9 Network(task), 10 Sockets { 0 is_ipv6 }, 11 Target(target), 12 Traffic(count),
-    13 Guard,
+    13 Guard, 14 Hosts(hosts),
 });
 tagged_struct! {
     Route { 0 port, 1 is_http, 2 backends, 3 is_watched }
-    Backend { 0 address, 1 is_fallback, 2 uses_proxy_protocol, 3 task, 4 link_port, 5 is_private }
+    Backend { 0 address, 1 is_fallback, 2 uses_proxy_protocol, 3 task, 4 link_port, 5 is_private, 6 pair }
+    Host { 0 key, 1 addresses }
 }
 
 fn socket() -> io::Result<OwnedFd> {

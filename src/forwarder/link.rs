@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! dialer                            acceptor
-//!   ── Noise message 1 ──▶
+//!   ── Noise message 1 ──▶          followed by the ID of its key, unless that is a shared one
 //!   ◀── Noise message 2 ──
 //!   ── Open(task, port) ──▶         connects to that task, if it is local and ready; otherwise resets the link
 //!   ◀── Connected ──
@@ -13,6 +13,7 @@
 //! only on `Open`. Every message is a big-endian `u16` length and that many bytes. An empty record announces that the
 //! next one is a [`Signal`]. A link that closes without `End` was truncated, and counts as reset.
 
+use crate::trust::{Keys, LinkKey};
 use aurora_base::tagged::{Decoder, Encoder};
 use aurora_base::tagged_enum;
 use aurora_model::{SecretValue, TaskId};
@@ -67,7 +68,7 @@ pub(crate) struct Invalid;
 
 #[derive(Debug)]
 enum Phase {
-    Accepting(Vec<SecretValue>),
+    Accepting(Keys),
     /// With the signal that follows the handshake.
     Dialing(Box<HandshakeState>, Signal),
     Established(Box<TransportState>),
@@ -78,6 +79,8 @@ enum Phase {
 #[derive(Debug)]
 pub(crate) struct Link {
     phase: Phase,
+    /// `None` until an acceptor has read the first message.
+    pub(crate) key: Option<LinkKey>,
     input: Vec<u8>,
     /// The length of the decoded part of `input`.
     consumed: usize,
@@ -91,18 +94,21 @@ fn builder(key: &SecretValue) -> Option<Builder<'_>> {
     builder.psk(0, key.0.first_chunk()?).ok()
 }
 
-fn write_handshake(state: &mut HandshakeState, out: &mut Vec<u8>) -> Option<()> {
+fn write_handshake(state: &mut HandshakeState, pair: Option<u64>, out: &mut Vec<u8>) -> Option<()> {
     let mut message = [0; HANDSHAKE_BYTES + TAG_BYTES];
     let length = state.write_message(&[], &mut message).ok()?;
-    out.extend((length as u16).to_be_bytes());
+    let id = Vec::from_iter(pair.into_iter().flat_map(u64::to_be_bytes));
+    out.extend(((length + id.len()) as u16).to_be_bytes());
     out.extend(&message[..length]);
+    out.extend(id);
     Some(())
 }
 
 impl Link {
-    fn new(phase: Phase) -> Self {
+    fn new(phase: Phase, key: Option<LinkKey>) -> Self {
         Self {
             phase,
+            key,
             input: Vec::new(),
             consumed: 0,
             expects_signal: false,
@@ -110,15 +116,15 @@ impl Link {
     }
 
     /// Returns a link that admits a dialer with any of these keys.
-    pub(crate) fn accept(keys: Vec<SecretValue>) -> Self {
-        Self::new(Phase::Accepting(keys))
+    pub(crate) fn accept(keys: Keys) -> Self {
+        Self::new(Phase::Accepting(keys), None)
     }
 
     /// Appends the first message to `out`. `open` is sent once the acceptor has responded.
-    pub(crate) fn dial(key: &SecretValue, open: Signal, out: &mut Vec<u8>) -> Option<Self> {
-        let mut state = builder(key)?.build_initiator().ok()?;
-        write_handshake(&mut state, out)?;
-        Some(Self::new(Phase::Dialing(Box::new(state), open)))
+    pub(crate) fn dial(key: LinkKey, open: Signal, out: &mut Vec<u8>) -> Option<Self> {
+        let mut state = builder(&key.secret)?.build_initiator().ok()?;
+        write_handshake(&mut state, key.pair, out)?;
+        Some(Self::new(Phase::Dialing(Box::new(state), open), Some(key)))
     }
 
     pub(crate) fn is_established(&self) -> bool {
@@ -156,7 +162,7 @@ impl Link {
             let limit = if self.is_established() {
                 RECORD_BYTES_MAX + TAG_BYTES
             } else {
-                HANDSHAKE_BYTES
+                HANDSHAKE_BYTES + size_of::<u64>()
             };
             if length > limit {
                 return Err(Invalid);
@@ -193,11 +199,17 @@ impl Link {
     fn handshake(&mut self, message: &[u8], out: &mut Vec<u8>) -> Option<()> {
         let (state, open) = match std::mem::replace(&mut self.phase, Phase::Failed) {
             Phase::Accepting(keys) => {
-                let mut state = keys.iter().find_map(|key| {
-                    let mut state = builder(key)?.build_responder().ok()?;
-                    state.read_message(message, &mut []).ok().map(|_| state)
+                let (message, id) = message.split_at_checked(HANDSHAKE_BYTES)?;
+                let pair = id.try_into().ok().map(u64::from_be_bytes);
+                let (mut state, key) = keys.candidates(pair).find_map(|key| {
+                    let mut state = builder(&key.secret)?.build_responder().ok()?;
+                    state
+                        .read_message(message, &mut [])
+                        .ok()
+                        .map(|_| (state, key))
                 })?;
-                write_handshake(&mut state, out)?;
+                self.key = Some(key);
+                write_handshake(&mut state, None, out)?;
                 (state, None)
             }
             Phase::Dialing(mut state, open) => {
@@ -242,6 +254,13 @@ mod tests {
     use super::*;
     use crate::tests::key;
 
+    fn accept(shared: Vec<SecretValue>) -> Link {
+        Link::accept(Keys {
+            shared,
+            ..Keys::default()
+        })
+    }
+
     fn open() -> Signal {
         Signal::Open {
             task: TaskId::new("t"),
@@ -273,8 +292,12 @@ mod tests {
 
     /// Returns the dialer, the acceptor, and all that the dialer has sent.
     fn pair() -> (Link, Link, Vec<u8>) {
-        let (mut acceptor, mut first) = (Link::accept(vec![key(2), key(1)]), Vec::new());
-        let mut dialer = Link::dial(&key(1), open(), &mut first).unwrap();
+        let (mut acceptor, mut first) = (accept(vec![key(2), key(1)]), Vec::new());
+        let shared = LinkKey {
+            pair: None,
+            secret: key(1),
+        };
+        let mut dialer = Link::dial(shared, open(), &mut first).unwrap();
         let second = deliver(&mut acceptor, &first, 1).unwrap().2;
         let third = deliver(&mut dialer, &second, 1).unwrap().2;
         assert_eq!(deliver(&mut acceptor, &third, 1).unwrap().1, [open()]);
@@ -299,13 +322,10 @@ mod tests {
     fn other_keys_replays_and_modified_records_are_rejected() {
         let (mut dialer, mut acceptor, recorded) = pair();
         for key in [key(3), key(1)] {
-            assert_eq!(
-                deliver(&mut Link::accept(vec![key]), &recorded, 1),
-                Err(Invalid)
-            );
+            assert_eq!(deliver(&mut accept(vec![key]), &recorded, 1), Err(Invalid));
         }
         assert_eq!(
-            deliver(&mut Link::accept(vec![key(1)]), b"GET / HTTP/1.1", 9),
+            deliver(&mut accept(vec![key(1)]), b"GET / HTTP/1.1", 9),
             Err(Invalid)
         );
         let mut wire = Vec::new();

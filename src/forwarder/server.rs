@@ -1,7 +1,7 @@
 //! The event loop: listeners, connections, timers and the control socket.
 
 use crate::connection::{Connection, Context, Progress};
-use crate::control::{self, Backend, LISTENERS_PER_MESSAGE, Message, Route};
+use crate::control::{self, Backend, Host, LISTENERS_PER_MESSAGE, Message, Route};
 use crate::dial::Dialer;
 use crate::link::{Link, SLACK_BYTES};
 use crate::networks::{BATCH, Networks};
@@ -70,6 +70,7 @@ struct Configuration {
     /// Each with whether it is in a private network.
     listeners: Vec<(OwnedFd, bool)>,
     link_port: Option<u16>,
+    hosts: Vec<Host>,
     routes: BTreeMap<u16, Route>,
     targets: BTreeMap<(TaskId, u16), Backend>,
     namespaces: BTreeMap<TaskId, OwnedFd>,
@@ -87,6 +88,7 @@ struct Slot {
     is_admitted: bool,
     is_held: bool,
     is_queued: bool,
+    is_revoked: bool,
 }
 
 /// A forwarder's state.
@@ -294,7 +296,7 @@ impl Forwarder {
             warnings: &mut self.warnings,
             has_new_counts: &mut self.has_new_counts,
         };
-        let mut progress = if is_named && !slot.is_admitted {
+        let mut progress = if slot.is_revoked || is_named && !slot.is_admitted {
             Progress::Closed
         } else {
             slot.connection.advance(&mut context)
@@ -384,7 +386,8 @@ impl Forwarder {
                     let (port, origin) = (local.port(), Origin::of(peer, local.ip(), networks > 0));
                     if Some(port) == self.link_port {
                         self.limit_anonymous();
-                        client.start_link(Link::accept(self.dialer.keys(self.now)), Vec::new());
+                        client
+                            .start_link(Link::accept(self.dialer.trust.keys(self.now)), Vec::new());
                     }
                     self.add(port, client, origin);
                 }
@@ -430,6 +433,7 @@ impl Forwarder {
             is_admitted: false,
             is_held: false,
             is_queued: false,
+            is_revoked: false,
         }));
         self.enqueue(index);
     }
@@ -530,11 +534,13 @@ impl Forwarder {
                     self.guard = next.guard;
                     self.dialer.targets = next.targets;
                     self.dialer.networks.set(next.namespaces);
+                    self.dialer.trust.set_hosts(next.hosts);
                     self.set_routes(next.routes);
                     self.may_exit = true;
                 }
                 Ok(Message::Guard) => next.guard = files.pop(),
-                Ok(Message::Keys(keys)) => self.dialer.set_keys(keys, self.now),
+                Ok(Message::Keys(keys)) => self.dialer.trust.set_shared(keys, self.now),
+                Ok(Message::Hosts(hosts)) => next.hosts.extend(hosts),
                 Ok(Message::LinkPort(port)) => next.link_port = Some(port),
                 Ok(Message::Listeners) => next
                     .listeners
@@ -577,6 +583,7 @@ impl Forwarder {
             control::send(agent, &Message::LinkPort(port), &[])?;
         }
         control::send(agent, &Message::DetectsRemoteClients, &[])?;
+        control::send(agent, &Message::Keys(Vec::new()), &[])?;
         control::send(agent, &Message::Commit, &[])
     }
 
@@ -625,6 +632,7 @@ impl Forwarder {
                             pool.find(&it.key()).is_some_and(|it| !it.is_fallback)
                         }),
                     });
+                slot.is_revoked = slot.connection.is_revoked(&self.dialer.trust);
                 self.enqueue(index);
             }
         }

@@ -3,6 +3,7 @@
 use crate::link::{Decoded, Link, SLACK_BYTES, Signal};
 use crate::os::TcpInfo;
 use crate::source::{self, Origin};
+use crate::trust::Trust;
 use aurora_base::clock::Instant;
 use nix::sys::socket::{setsockopt, sockopt::IpBindAddressNoPort};
 use rustix::buffer::spare_capacity;
@@ -187,6 +188,12 @@ impl Socket {
 
     pub(crate) fn link(&self) -> Option<&Link> {
         self.link.as_deref()
+    }
+
+    /// Whether this is a link with a removed host.
+    pub(crate) fn is_revoked(&self, trust: &Trust) -> bool {
+        let key = self.link().and_then(|it| it.key.as_ref());
+        key.is_some_and(|it| trust.is_revoked(it, || Some(self.stream.peer_addr().ok()?.ip())))
     }
 
     /// Fails if the kernel has selected a loopback source address, as a route may specify.
@@ -502,7 +509,7 @@ mod tests {
     fn silent_link_fails_unless_its_own_input_is_unread() {
         for is_readable in [false, true] {
             let (mut socket, _peer) = pair();
-            socket.start_link(Link::accept(Vec::new()), Vec::new());
+            socket.start_link(Link::accept(crate::trust::Keys::default()), Vec::new());
             socket.is_readable = is_readable;
             assert_eq!(survives_silence(&mut socket), is_readable);
         }

@@ -485,6 +485,32 @@ fn link_works_while_only_one_host_has_the_new_key() {
 }
 
 #[test]
+fn link_with_a_replaced_shared_key_lasts_while_a_host_has_its_address() {
+    let mut hosts = Hosts::new(false);
+    let host_at = |ip: [u8; 4], key| {
+        let addresses = vec![control::Address((ip, 0).into())];
+        Message::Hosts(vec![control::Host { key, addresses }])
+    };
+    // The far host does not know this key, like one of 0.6.0.
+    hosts
+        .near
+        .extra
+        .push(host_at([127, 0, 0, 1], Some((7, key(7)))));
+    hosts.near.set(&[Backend {
+        pair: Some(7),
+        ..hosts.linked("task")
+    }]);
+    let (client, server) = (hosts.near.connect(), hosts.server.accept());
+    hosts.serve(Some("task"), 2);
+    hosts.far.extra.push(host_at([127, 0, 0, 1], None));
+    hosts.far.set(&[]);
+    pass(&client, &server, "data");
+    *hosts.far.extra.last_mut().unwrap() = host_at([192, 0, 2, 1], None);
+    hosts.far.set(&[]);
+    expect_reset(&server);
+}
+
+#[test]
 fn keep_alive_client_leaves_a_task_that_only_its_host_knows_to_be_unready() {
     let (mut hosts, other) = (Hosts::new(true), Server::new());
     let fallback = Backend {

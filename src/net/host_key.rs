@@ -51,6 +51,16 @@ impl HostKey {
         self.private.bytes()
     }
 
+    /// Returns a secret that only this key and the holder of `public` can compute.
+    pub fn agree(&self, public: &str) -> Option<SecretKey> {
+        let public: [u8; KEY_BYTES] = hex::FromHex::from_hex(public).ok()?;
+        let mut curve = DefaultResolver.resolve_dh(&DHChoice::Curve25519)?;
+        curve.set(&self.private());
+        let mut secret = [0; KEY_BYTES];
+        curve.dh(&public, &mut secret).ok()?;
+        Some(SecretKey::from_bytes(KeyKind::Host, secret))
+    }
+
     /// Decrypts the result of [`seal`], if it is for this key.
     pub fn unseal(&self, sealed: &[u8]) -> Option<Vec<u8>> {
         let (private, mut plain) = (self.private(), vec![0; sealed.len()]);

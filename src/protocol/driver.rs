@@ -5,7 +5,7 @@
 //! assumed: after a restart the scheduler sends [`DriverCommand::Reconcile`].
 
 use crate::data::{DataOrder, DataReport};
-use crate::routes::{BlockedPort, RouteTable};
+use crate::routes::{BlockedPort, ContactReport, RouteTable};
 use crate::usage::{HostMemory, ProcessFailure, UsageSink};
 use aurora_base::clock::Timestamp;
 use aurora_model::settings::SettingValues;
@@ -103,6 +103,11 @@ pub enum DriverEvent {
         agent: AgentId,
         /// Replaces its previous list.
         ports: Vec<BlockedPort>,
+    },
+    /// Replaces the agent's previous report.
+    Contacts {
+        agent: AgentId,
+        report: ContactReport,
     },
     /// The reply to a [`DriverCommand::Data`].
     Data {

@@ -16,7 +16,10 @@ pub struct RouteTable {
     pub routes: Vec<Route>,
     /// Whether hosts close the task ports behind the routes to other machines.
     pub closes_task_ports: bool,
-    /// The hosts to which those task ports stay open. An agent of 0.6.0 admits only [`Route::peers`].
+    /// The fingerprint of the agent key. It requests a [`ContactReport`], which older schedulers reject.
+    pub agent_key: Option<String>,
+    /// The hosts that may open links, and to which closed task ports stay open. Empty without routes. An agent of 0.6.0
+    /// admits only [`Route::peers`].
     pub hosts: Vec<Peer>,
 }
 
@@ -59,6 +62,17 @@ pub struct Peer {
     pub host: String,
     /// Like [`Backend::address`].
     pub address: Option<String>,
+    /// Its public host key. Set only in [`RouteTable::hosts`].
+    pub key: Option<String>,
+}
+
+/// How far an agent has followed changes of keys and addresses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ContactReport {
+    /// The [`RouteTable::agent_key`] that its forwarders enforce. They reject every host that was removed before.
+    pub agent_key: Option<String>,
+    /// The peer addresses of the schedulers that it cannot connect to.
+    pub unreachable: Vec<String>,
 }
 
 /// A task that accepts connections.
@@ -96,9 +110,10 @@ pub struct BlockedPort {
 
 tagged_struct! {
     BlockedPort { 0 port, 1 reason, 2 is_open }
-    RouteTable { 0 routes, 1 closes_task_ports, 2 hosts }
     Route { 0 job, 1 exposed, 2 backends, 3 linked, 4 peers, 5 is_host_local, 6 is_http, 7 is_watched, 8 domains }
-    Peer { 0 agent, 1 host, 2 address }
+    RouteTable { 0 routes, 1 closes_task_ports, 2 hosts, 3 agent_key }
+    Peer { 0 agent, 1 host, 2 address, 3 key }
+    ContactReport { 0 agent_key, 1 unreachable }
     Backend {
         0 task, 1 agent, 2 host, 3 address, 4 port, 5 is_fallback, 6 uses_proxy_protocol, 7 link_port,
         8 is_agent_unknown,

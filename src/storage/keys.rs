@@ -85,6 +85,19 @@ impl HostKeys {
         self.records.values()
     }
 
+    /// Returns the agents that have not been removed, with their records.
+    pub fn agents(&self) -> impl Iterator<Item = (&AgentId, &HostKeyRecord)> {
+        self.all().filter_map(|it| match &it.owner {
+            KeyOwner::Agent(agent) if it.state == KeyState::Active => Some((agent, &**it)),
+            KeyOwner::Agent(_) | KeyOwner::Member(_) => None,
+        })
+    }
+
+    /// Whether no record was written since `earlier`. Takes constant time.
+    pub fn is_unchanged_since(&self, earlier: &Self) -> bool {
+        self.records.ptr_eq(&earlier.records)
+    }
+
     /// Returns the last rotation.
     pub fn rotation(&self) -> Option<&Arc<Rotation>> {
         self.rotation.as_ref()

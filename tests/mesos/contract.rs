@@ -52,6 +52,7 @@ impl DriverUnderTest<'_> {
             DriverEvent::Status { report, .. } => self.reports.push_back(report),
             DriverEvent::AgentDown { .. }
             | DriverEvent::BlockedPorts { .. }
+            | DriverEvent::Contacts { .. }
             | DriverEvent::Data { .. }
             | DriverEvent::FrameworkNeeded { .. }
             | DriverEvent::Memory { .. }

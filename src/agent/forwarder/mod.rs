@@ -15,6 +15,7 @@
 mod firewall;
 mod foreign_sockets;
 mod guard;
+mod keys;
 mod listeners;
 mod local;
 mod outbound;
@@ -30,13 +31,14 @@ use crate::session::{AgentKey, Routing};
 use aurora_base::clock::{self, Instant};
 use aurora_base::frame;
 use aurora_base::tagged::{Decoder, Encoder};
-use aurora_model::{AgentId, Ports, SecretValue};
+use aurora_model::{AgentId, Ports};
 use aurora_net::rt;
 use aurora_protocol::agent::MESSAGE_BYTES_MAX;
 use aurora_protocol::routes::{BlockedPort, Route, RouteTable};
 use firewall::{ClosedPorts, Firewall};
 use foreign_sockets::ForeignSockets;
 use futures_lite::{FutureExt, future};
+use keys::LinkKeys;
 use listeners::Listeners;
 use local::{Networks, Tasks};
 use process::{Configuration, Process};
@@ -60,15 +62,13 @@ const RETURN_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between attempts to close ports, each of which runs a program.
 const FIREWALL_RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// The purpose for which link keys are derived from the agent key. The forwarder never holds that key itself.
-const KEY_LABEL: &str = "aurora forwarder link";
 
 /// Keeps the forwarders of one work directory in sync with the route table.
 pub(crate) struct Supervisor {
     directory: PathBuf,
     executable: PathBuf,
     agent: AgentId,
-    key: AgentKey,
+    keys: LinkKeys,
     ports: PortMonitor,
     tasks: ExposedTasks,
     pub(crate) edge: Edge,
@@ -107,7 +107,7 @@ impl Supervisor {
             directory,
             executable,
             agent,
-            key,
+            keys: LinkKeys::new(key),
             ports: host.ports(),
             tasks,
             edge: Edge::default(),
@@ -162,6 +162,7 @@ impl Supervisor {
                 apply_at = self.apply(&tasks).await;
                 self.tasks.set_applied(version);
                 routing.set_blocked_ports(&self.blocked);
+                routing.set_enforced_key(self.enforced_key());
             }
             // This comes first, because a notification that loses the race is dropped.
             let is_stale = async {
@@ -183,6 +184,19 @@ impl Supervisor {
                 apply_at = Instant::ZERO;
             }
         }
+    }
+
+    /// Returns the table's agent key, unless a forwarder may still serve a host that was removed before it.
+    fn enforced_key(&self) -> Option<String> {
+        let key = self.table.as_ref()?.agent_key.clone()?;
+        // A forwarder that did not take its configuration has a socket, but no entry.
+        let is_current = |name: &String| {
+            self.processes
+                .get(name)
+                .is_some_and(|it| it.identifies_hosts)
+        };
+        let names = process::sockets(&self.directory);
+        (self.keys.has_only(&key) && names.iter().all(is_current)).then_some(key)
     }
 
     /// Terminates all forwarders with their connections. Ports stay closed while their tasks run.
@@ -269,8 +283,9 @@ impl Supervisor {
     /// Configures the forwarders. Returns the ports that cannot be served, and the time of the next retry.
     async fn forward(&mut self, table: &RouteTable, tasks: &Tasks) -> (Vec<BlockedPort>, Instant) {
         let targets = local::targets(tasks);
+        let hosts = self.keys.hosts(table, &self.resolver);
         let (routes, mut is_complete) =
-            routes::resolve(table, &self.agent, &targets, &self.resolver);
+            routes::resolve(table, &self.agent, &targets, &hosts, &self.resolver);
         let jobs = table
             .routes
             .iter()
@@ -317,15 +332,11 @@ impl Supervisor {
                 None
             }
         };
-        // The accepted key comes last, and is the one that other hosts most likely have.
-        let keys = self.key.candidates().0.into_iter().rev();
-        let keys = keys
-            .map(|it| SecretValue(it.derive(KEY_LABEL).to_vec()))
-            .collect();
         let current = Configuration {
             routes,
             targets,
-            keys,
+            keys: self.keys.shared(),
+            hosts: hosts.into_values().collect(),
             // A forwarder of 0.6.0, which stays active if the new one cannot start, would reject the message.
             guard: guard.filter(|_| active == process::socket_name(&self.executable).ok()),
         };

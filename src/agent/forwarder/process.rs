@@ -6,7 +6,7 @@ use super::local::{Networks, Targets};
 use crate::os;
 use crate::session::Routing;
 use aurora_forwarder::control::{
-    self, BACKENDS_PER_MESSAGE, LISTENERS_PER_MESSAGE, Message, Route,
+    self, BACKENDS_PER_MESSAGE, HOSTS_PER_MESSAGE, Host, LISTENERS_PER_MESSAGE, Message, Route,
 };
 use aurora_forwarder::dummy;
 use aurora_model::{SecretValue, TaskId};
@@ -35,6 +35,7 @@ pub(super) struct Configuration {
     pub(super) routes: Vec<Route>,
     pub(super) targets: Targets,
     pub(super) keys: Vec<SecretValue>,
+    pub(super) hosts: Vec<Host>,
     pub(super) guard: Option<Arc<Guard>>,
 }
 
@@ -43,6 +44,8 @@ pub(super) struct Process {
     socket: Async<OwnedFd>,
     /// False for 0.5.0, which connects from loopback for every client.
     pub(super) detects_remote_clients: bool,
+    /// False up to 0.6.0, which knows only the shared key, and cannot close the links of a removed host.
+    pub(super) identifies_hosts: bool,
     /// The port on which it accepted links when the agent connected.
     pub(super) link_port: Option<u16>,
     /// The configuration, listeners and networks that were last sent.
@@ -95,9 +98,11 @@ impl Process {
     async fn read_greeting(socket: OwnedFd) -> io::Result<(Self, Vec<TcpListener>)> {
         let (socket, mut listeners) = (Async::new(socket)?, Vec::new());
         let (mut detects_remote_clients, mut link_port) = (false, None);
+        let mut identifies_hosts = false;
         loop {
             match with_timeout(socket.read_with(|it| control::receive(it, &mut listeners))).await? {
                 Message::Commit => break,
+                Message::Keys(_) => identifies_hosts = true,
                 Message::LinkPort(port) => link_port = Some(port),
                 message => detects_remote_clients |= message == Message::DetectsRemoteClients,
             }
@@ -105,6 +110,7 @@ impl Process {
         let process = Self {
             socket,
             detects_remote_clients,
+            identifies_hosts,
             link_port,
             sent: None,
         };
@@ -141,9 +147,15 @@ impl Process {
             routes,
             targets,
             keys,
+            hosts,
             guard,
         } = &next.0;
         self.send(&Message::Keys(keys.clone()), &[]).await?;
+        if self.identifies_hosts {
+            for part in hosts.chunks(HOSTS_PER_MESSAGE) {
+                self.send(&Message::Hosts(part.to_vec()), &[]).await?;
+            }
+        }
         if let Some(guard) = listeners.and(guard.as_ref()) {
             self.send(&Message::Guard, &[guard.socket.as_fd()]).await?;
         }

@@ -1,11 +1,12 @@
 //! Translates the leader's route table for the forwarder.
 
+use super::keys::Hosts;
 use super::listeners::Listeners;
 use super::local::Targets;
 use super::resolver::Resolver;
 use aurora_forwarder::control;
 use aurora_model::AgentId;
-use aurora_protocol::routes::{Backend, RouteTable};
+use aurora_protocol::routes::{Backend, Peer, RouteTable};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -55,8 +56,14 @@ pub(super) fn peers(table: &RouteTable, port: u16, resolver: &Resolver) -> BTree
     let addresses = routes
         .flat_map(|it| &it.peers)
         .chain(&table.hosts)
-        .flat_map(|peer| [resolver.get(&peer.host), observed(&peer.address)]);
-    addresses.flatten().filter(|it| !it.is_loopback()).collect()
+        .flat_map(|peer| addresses(peer, resolver));
+    addresses.filter(|it| !it.is_loopback()).collect()
+}
+
+pub(super) fn addresses(peer: &Peer, resolver: &Resolver) -> impl Iterator<Item = IpAddr> {
+    [resolver.get(&peer.host), observed(&peer.address)]
+        .into_iter()
+        .flatten()
 }
 
 /// Returns the public ports, without those that another program of this host may hold.
@@ -87,6 +94,7 @@ pub(super) fn resolve(
     table: &RouteTable,
     own: &AgentId,
     targets: &Targets,
+    hosts: &Hosts,
     resolver: &Resolver,
 ) -> (Vec<control::Route>, bool) {
     let mut is_complete = true;
@@ -109,6 +117,9 @@ pub(super) fn resolve(
                     control::Backend {
                         task: Some(backend.task.clone()),
                         link_port: backend.link_port,
+                        pair: hosts
+                            .get(&backend.agent)
+                            .and_then(|it| Some(it.key.as_ref()?.0)),
                         ..control::Backend::at((ip?, backend.port).into())
                     }
                 };

@@ -78,9 +78,8 @@ pub(super) async fn end_tasks(runner: &impl TaskRunner, status: &SessionStatus) 
         return;
     }
     status.routing.set_table(RouteTable {
-        routes: Vec::new(),
         closes_task_ports: true,
-        hosts: Vec::new(),
+        ..RouteTable::default()
     });
     for report in runner.reports().iter().filter(|it| !it.state.is_terminal()) {
         // An unknown task has already ended.

@@ -66,7 +66,7 @@ impl AgentKey {
         state.host = Some((host, file));
     }
 
-    pub(super) fn host(&self) -> Option<Arc<HostKey>> {
+    pub(crate) fn host(&self) -> Option<Arc<HostKey>> {
         self.state
             .lock()
             .host

@@ -123,10 +123,11 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
         result
     }
 
-    /// Reports the blocked ports and the counts of watched ones after the first route table, and whenever they change.
-    /// Counts are repeated while there are any. Never returns.
+    /// Reports the contacts, the blocked ports and the counts of watched ones after the first route table, and whenever
+    /// they change. Counts are repeated while there are any. Never returns.
     pub(super) async fn report_ports(&self) -> LinkError {
         let (mut reported_ports, mut has_counts) = (None, false);
+        let mut reported_contacts = None;
         loop {
             let change = self.routing.change();
             let (ports, counts) = (self.routing.blocked_ports(), self.routing.traffic());
@@ -135,6 +136,14 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
             if has_routes && reported_ports.as_ref() != Some(&ports) {
                 reported_ports = Some(ports.clone());
                 let message = Box::new(AgentMessage::BlockedPorts(ports));
+                self.outbox.send(message).await.unwrap_or_default();
+            }
+            if has_routes
+                && let Some(contacts) = self.routing.contacts()
+                && reported_contacts.as_ref() != Some(&contacts)
+            {
+                reported_contacts = Some(contacts.clone());
+                let message = Box::new(AgentMessage::Contacts(contacts));
                 self.outbox.send(message).await.unwrap_or_default();
             }
             if has_routes && (has_counts || !counts.is_empty()) {

@@ -3,9 +3,10 @@
 use aurora_base::sync::Mutex;
 use aurora_model::{TaskId, TaskTraffic};
 use aurora_net::rt::{Notified, Notify};
-use aurora_protocol::routes::{BlockedPort, RouteTable};
+use aurora_protocol::routes::{BlockedPort, ContactReport, RouteTable};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The leader's latest route table, and what the forwarder reports about its ports. Clones share one state.
 #[derive(Clone, Debug, Default)]
@@ -16,6 +17,9 @@ struct Shared {
     table: Mutex<Option<RouteTable>>,
     blocked_ports: Mutex<Vec<BlockedPort>>,
     counts: Mutex<Counts>,
+    contacts: Mutex<ContactReport>,
+    /// Whether the latest table has requested them.
+    reports_contacts: AtomicBool,
     change: Notify,
 }
 
@@ -35,6 +39,9 @@ impl Routing {
         counts.latest.retain(|(port, _), _| watched.contains(port));
         counts.watched = watched;
         drop(counts);
+        self.0
+            .reports_contacts
+            .store(table.agent_key.is_some(), Ordering::Relaxed);
         *self.0.table.lock() = Some(table);
         self.0.change.notify_all();
     }
@@ -50,6 +57,22 @@ impl Routing {
 
     pub(super) fn blocked_ports(&self) -> Vec<BlockedPort> {
         self.0.blocked_ports.lock().clone()
+    }
+
+    pub(crate) fn set_enforced_key(&self, fingerprint: Option<String>) {
+        self.0.contacts.lock().agent_key = fingerprint;
+        self.0.change.notify_all();
+    }
+
+    pub(super) fn set_unreachable(&self, schedulers: Vec<String>) {
+        self.0.contacts.lock().unreachable = schedulers;
+        self.0.change.notify_all();
+    }
+
+    /// Returns the report, if the leader accepts one.
+    pub(super) fn contacts(&self) -> Option<ContactReport> {
+        let is_requested = self.0.reports_contacts.load(Ordering::Relaxed);
+        is_requested.then(|| self.0.contacts.lock().clone())
     }
 
     pub(crate) fn set_traffic(&self, count: TaskTraffic) {

@@ -116,7 +116,7 @@ pub(super) fn voters(members: &[MemberSummary]) -> (Vec<&MemberSummary>, Vec<&Me
     voters.partition(|it| it.is_reachable)
 }
 
-pub(super) fn list<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
+pub(crate) fn list<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
     let others = names.len().saturating_sub(NAMED_MAX);
     let named = Vec::from_iter(names.take(NAMED_MAX)).join(", ");
     match others {

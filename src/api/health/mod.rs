@@ -4,7 +4,7 @@
 //! findings. The [`Tracker`] promotes each persistent finding to a problem, and decides which notifications are due.
 //! None performs I/O or reads a clock; the daemon's monitor drives them.
 
-mod cluster;
+pub(crate) mod cluster;
 mod cluster_backup;
 mod data;
 pub(crate) mod data_backups;

@@ -1,13 +1,23 @@
 //! Methods that rotate the cluster's keys, and the revocation that follows a removal.
 
+use super::{connection, live_agent};
+use crate::health::cluster::list;
 use crate::health::keys::{SAVE_KEY, locked_out};
 use crate::respond::{self, Handled, Rejection};
 use crate::{Api, Origin};
+use aurora_base::clock;
 use aurora_engine::command::{AdminCommand, Command, KeyCommand};
+use aurora_model::HostAttributes;
+use aurora_net::rt;
 use aurora_scheduler::keys::KeyKeeper;
 use aurora_storage::keys::{HostKeyRecord, KeyOwner, KeyState};
-use aurora_thrift::api::{ResponseCode, VerifyKey};
+use aurora_thrift::api::{AgentConnection, ResponseCode, VerifyKey};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// Time for connected agents to renew their key and to configure their forwarders.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
+const CONFIRM_INTERVAL: Duration = Duration::from_millis(50);
 
 const REPOSITORY_GETS_KEYS: &str = "The new keys go to the backup repository, whose password every scheduler has had. \
     If one was compromised, run 'aurora backup setup' with a new repository and password, and rotate the keys again.";
@@ -72,7 +82,55 @@ impl Api {
                 ));
             }
         }
+        notes.extend(self.older_hosts_note());
         notes
+    }
+
+    /// The forwarders of 0.6.0 have only the shared key, and their agents send no contact report.
+    fn older_hosts_note(&self) -> Option<String> {
+        let view = self.scheduler.view();
+        let tables = self.scheduler.tables();
+        let agents = tables.hosts().filter_map(|it| live_agent(&view, it));
+        let down = agents.filter(|it| !it.connected && it.profile.link_port.is_some());
+        let older = down.filter(|it| !view.contacts.contains_key(&it.agent));
+        let names = Vec::from_iter(older.map(|it| it.host.as_str()));
+        (!names.is_empty()).then(|| format!(
+"Start the agent on {}: its older release needs the new key to forward to and from other hosts.", list(names.into_iter())))
+    }
+
+    /// Waits briefly for the other hosts to reject a removed one, and names those that have not confirmed it.
+    async fn await_confirmations(&self) -> Option<String> {
+        if self.config.rules.is_mesos {
+            return None;
+        }
+        let deadline = clock::now() + CONFIRM_TIMEOUT;
+        loop {
+            let (tables, view) = (self.scheduler.tables(), self.scheduler.view());
+            // The leader of a blank log sends no route table.
+            if tables.is_blank() {
+                return None;
+            }
+            let enforced = |it: &HostAttributes| view.contacts.get(&it.agent)?.agent_key.as_deref();
+            let hosts = Vec::from_iter(
+                tables
+                    .hosts()
+                    .filter(|it| enforced(it) != tables.agent_key()),
+            );
+            if hosts.is_empty() {
+                return None;
+            }
+            let are_down = hosts
+                .iter()
+                .all(|it| connection(&view, it) == AgentConnection::Disconnected);
+            if are_down || clock::now() >= deadline {
+                return Some(format!(
+                    "Not confirmed yet by {}: the removed host may still reach the exposed ports there. Start or \
+                     upgrade those agents, and repeat this command to check.",
+                    list(hosts.iter().map(|it| it.host.as_str()))
+                ));
+            }
+            rt::sleep(CONFIRM_INTERVAL).await;
+        }
     }
 
     /// Marks the key of a scheduler that is no longer listed as leaving. Returns whether `name` is the address of one.
@@ -114,10 +172,12 @@ impl Api {
             }
             Err(reason) => Some(reason),
         };
-        Ok(match obstacle {
-            Some(reason) => vec![format!("It still holds the cluster's keys. {reason}")],
-            None => self.rotation_notes("Its keys are revoked."),
-        })
+        if let Some(reason) = obstacle {
+            return Ok(vec![format!("It still holds the cluster's keys. {reason}")]);
+        }
+        let mut notes = self.rotation_notes("Its keys are revoked.");
+        notes.extend(self.await_confirmations().await);
+        Ok(notes)
     }
 
     pub(crate) async fn rotate_keys(&self, origin: Origin<'_>) -> Handled {

@@ -482,6 +482,10 @@ impl Registration<'_> {
                     agent: self.agent.clone(),
                     ports,
                 }),
+                AgentMessage::Contacts(report) => Some(DriverEvent::Contacts {
+                    agent: self.agent.clone(),
+                    report,
+                }),
                 AgentMessage::Data(report) => Some(DriverEvent::Data {
                     agent: self.agent.clone(),
                     report,

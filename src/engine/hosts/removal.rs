@@ -173,6 +173,7 @@ impl Engine {
             }
             self.leader.blocked_ports.remove(agent);
             self.leader.open_ports.remove(agent);
+            Arc::make_mut(&mut self.leader.contacts).remove(agent);
             self.leader.memory.remove(agent);
             self.leader.updates.traffic.remove(agent);
             self.leader.surveys.latest.remove(agent);

@@ -39,6 +39,11 @@ impl Routes {
         self.is_stale = true;
     }
 
+    pub(crate) fn follow_keys(&mut self, before: &Tables, after: &Tables) {
+        self.is_stale |= !after.keys().is_unchanged_since(before.keys());
+        self.is_stale |= after.agent_key() != before.agent_key();
+    }
+
     pub(crate) fn stop_awaiting(&mut self, agent: &AgentId) {
         self.expected.remove(agent);
         self.is_stale |= self.absent.remove(agent);
@@ -94,8 +99,10 @@ impl Engine {
         self.add_links(&mut by_port);
         let closes_task_ports = self.context.options.closes_task_ports;
         let mut hosts = Vec::new();
-        if closes_task_ports && !by_port.is_empty() {
+        if !by_port.is_empty() {
             hosts = self.cluster_hosts();
+        }
+        if closes_task_ports {
             self.add_peers(&mut by_port);
         }
         self.leader.routes.is_stale = false;
@@ -104,6 +111,7 @@ impl Engine {
         let routes = by_port.into_values().collect();
         let table = Arc::new(RouteTable {
             routes,
+            agent_key: self.committed.agent_key().map(str::to_owned),
             closes_task_ports,
             hosts,
         });
@@ -135,17 +143,20 @@ impl Engine {
         }
     }
 
-    /// Includes the hosts of exposed tasks, whose agents may not have connected to this leader.
+    /// Includes those with a key or an exposed task, whose agents may not have connected to this leader.
     fn cluster_hosts(&self) -> Vec<Peer> {
         let tasks = self.committed.exposed_tasks();
         let placed = tasks.filter_map(|it| Some((it.agent.as_ref()?, &**it.host.as_ref()?)));
         let known = self.leader.hosts.iter().map(|it| (&it.agent, &*it.host));
-        let mut hosts: BTreeMap<_, _> = placed.chain(known).collect();
+        let keys = BTreeMap::from_iter(self.committed.keys().agents());
+        let recorded = keys.iter().map(|(agent, it)| (*agent, it.host.as_str()));
+        let mut hosts: BTreeMap<_, _> = recorded.chain(placed).chain(known).collect();
         hosts.retain(|agent, _| !self.is_retired(agent));
-        hosts
-            .into_iter()
-            .map(|(agent, host)| peer(agent, host))
-            .collect()
+        let with_key = |(agent, host)| Peer {
+            key: keys.get(&agent).map(|it| it.public.clone()),
+            ..peer(agent, host)
+        };
+        hosts.into_iter().map(with_key).collect()
     }
 
     /// Admits the hosts whose agent has no links. If a port is its own target, it also admits the hosts of the job's
@@ -177,6 +188,7 @@ fn peer(agent: &AgentId, host: &str) -> Peer {
         agent: agent.clone(),
         host: host.to_owned(),
         address: None,
+        key: None,
     }
 }
 

@@ -69,6 +69,7 @@ impl Engine {
             forecast: Some(self.forecast()),
             blocked_ports: self.leader.blocked_ports.clone(),
             closes_task_ports: self.context.options.closes_task_ports,
+            contacts: Arc::clone(&self.leader.contacts),
             open_ports: self.leader.open_ports.clone(),
             data_surveys: self.leader.surveys.latest.clone(),
             is_outranked: self.outranked_since(self.seen_at).is_some(),

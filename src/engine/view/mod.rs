@@ -20,7 +20,7 @@ use aurora_model::{
     AgentId, AgentProfile, AgentSession, Attribute, JobKey, MaintenanceMode, Ports, Resources,
     ScheduledTask, TaskConfig, TaskId,
 };
-use aurora_protocol::routes::BlockedPort;
+use aurora_protocol::routes::{BlockedPort, ContactReport};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -145,6 +145,8 @@ pub struct View {
     pub closes_task_ports: bool,
     /// The exposed ports whose task port each agent cannot close.
     pub open_ports: BTreeMap<AgentId, Vec<BlockedPort>>,
+    /// The latest report of each agent in this term.
+    pub contacts: Arc<BTreeMap<AgentId, ContactReport>>,
     /// The data directories that each connected agent last reported.
     pub data_surveys: imbl::OrdMap<AgentId, Arc<Survey>>,
     /// Predicts placements and the replies to commands; `None` before the first view of the engine.

@@ -127,6 +127,17 @@ pub(super) fn agent_message(message: &mut AgentMessage) -> Checked {
             let is_valid = ports.iter().all(|it| it.reason.len() <= TEXT_BYTES_MAX);
             check(is_valid, "length of a reason")
         }
+        AgentMessage::Contacts(it) => {
+            check(
+                it.unreachable.len() <= Membership::ADDRESSES_MAX,
+                "number of members",
+            )?;
+            let mut names = it.unreachable.iter().chain(&it.agent_key);
+            check(
+                names.all(|it| it.len() <= TEXT_BYTES_MAX),
+                "length of a contact",
+            )
+        }
         AgentMessage::Data(it) => data_report(it),
         AgentMessage::Heartbeat | AgentMessage::Traffic(_) => Ok(()),
         AgentMessage::Hello(it) => hello(it),

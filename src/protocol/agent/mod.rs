@@ -25,7 +25,7 @@ mod membership;
 mod v1;
 
 use crate::data::{DataOrder, DataReport};
-use crate::routes::{BlockedPort, RouteTable};
+use crate::routes::{BlockedPort, ContactReport, RouteTable};
 use crate::usage::UsageReport;
 use aurora_base::tagged::{DecodeError, Decoder, Encoder};
 use aurora_base::{tagged_enum, tagged_struct};
@@ -110,6 +110,8 @@ pub enum AgentMessage {
     /// All exposed ports that the host cannot serve. Sent only after [`Order::Routes`] on the same connection,
     /// because older schedulers reject it.
     BlockedPorts(Vec<BlockedPort>),
+    /// Sent only after a [`RouteTable::agent_key`] on the same connection.
+    Contacts(ContactReport),
     /// The reply to an [`Order::Data`].
     Data(DataReport),
     /// A keepalive.
@@ -216,6 +218,7 @@ tagged_enum! {
         8 BlockedPorts(ports),
         9 Usage(report),
         10 Traffic(counts),
+        14 Contacts(report),
     }
     SchedulerMessage {
         0 Heartbeat,

@@ -449,6 +449,7 @@ impl<L: LogPort> Loop<L> {
                 let kind = match &event {
                     DriverEvent::AgentDown { .. }
                     | DriverEvent::BlockedPorts { .. }
+                    | DriverEvent::Contacts { .. }
                     | DriverEvent::Memory { .. }
                     | DriverEvent::ProcessFailures { .. }
                     | DriverEvent::Traffic { .. } => Kind::Change,

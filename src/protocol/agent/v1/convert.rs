@@ -14,6 +14,7 @@ impl From<&AgentMessage> for v1::AgentMessage {
         match message {
             // Version 1 schedulers cannot request these messages, so they never receive them.
             AgentMessage::BlockedPorts(_)
+            | AgentMessage::Contacts(_)
             | AgentMessage::Data(_)
             | AgentMessage::Traffic(_)
             | AgentMessage::Usage(_) => Self::Heartbeat,
