@@ -61,6 +61,11 @@ groups:
         annotations:
           summary: "The scheduler {{ $labels.subject }} has returned after a restore"
           description: *doctor
+      - alert: AuroraAddressUnreachable
+        expr: max without (instance) (aurora_problem{kind="address_unreachable"})
+        annotations:
+          summary: "Some hosts cannot connect to the address of the scheduler {{ $labels.subject }}"
+          description: *doctor
       - alert: AuroraKeysFromImage
         expr: max without (instance) (aurora_problem{kind="keys_from_image"})
         annotations:

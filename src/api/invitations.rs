@@ -72,8 +72,12 @@ impl Api {
         if !outcome.is_ok() {
             return Ok(outcome);
         }
+        let adopted = self
+            .members
+            .as_ref()
+            .map(|it| it.advertised(&issuer.address));
         let result = InviteHostResult {
-            address: Some(issuer.address.clone()),
+            address: adopted.or_else(|| Some(issuer.address.clone())),
             token: Some(Token::derive(&issuer.replica_key, id).to_string()),
             expires_ms: expires.as_ms(),
         };

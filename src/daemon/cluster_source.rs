@@ -46,7 +46,7 @@ impl ClusterSource for LogCluster {
         members.retain(|it| !it.is_witness && !it.address.is_empty());
         let sender = members.iter().find(|it| it.is_local);
         let cluster = self.log.cluster_id().map(|id| format!("{id:032x}"));
-        let url = |it: &MemberInfo| Some((it.address.clone(), it.settings.as_ref()?.url.clone()));
+        let url = |it: &MemberInfo| Some((it.address.clone(), it.url()?));
         Membership {
             urls: members.iter().filter_map(url).collect(),
             cluster: cluster.unwrap_or_default(),
@@ -121,6 +121,8 @@ fn summary(member: MemberInfo) -> MemberSummary {
         is_reachable: member.is_reachable,
         lag: member.lag.and_then(|lag| i64::try_from(lag).ok()),
         problem: member.obstacle,
+        new_address: member.new_address,
+        address_problem: member.move_obstacle,
     }
 }
 
@@ -134,6 +136,10 @@ impl LogMembers for LogCluster {
             summary(it)
         });
         members.collect()
+    }
+
+    fn advertised(&self, endpoint: &str) -> String {
+        self.log.advertised(endpoint)
     }
 
     fn quorum(&self) -> u32 {

@@ -77,6 +77,8 @@ pub enum ProblemKind {
     QuorumAtRisk,
     /// A member of the log is unreachable.
     MemberDown,
+    /// Other hosts cannot connect to the address of a running scheduler.
+    AddressUnreachable,
     /// The agent of a host is disconnected.
     HostDown,
     /// Several connected hosts have one name.
@@ -153,10 +155,11 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 39] = [
+    pub const ALL: [Self; 40] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
+        Self::AddressUnreachable,
         Self::HostDown,
         Self::DuplicateHost,
         Self::KeysNotRevoked,
@@ -201,6 +204,7 @@ impl ProblemKind {
             Self::NoLeader => "no_leader",
             Self::QuorumAtRisk => "quorum_at_risk",
             Self::MemberDown => "member_down",
+            Self::AddressUnreachable => "address_unreachable",
             Self::HostDown => "host_down",
             Self::DuplicateHost => "duplicate_host",
             Self::KeysNotRevoked => "keys_not_revoked",
@@ -341,6 +345,7 @@ tagged_enum! {
         32 DataUnusable since 6, 33 DataCopies since 6, 34 KeysFromImage since 6, 48 SecurityFile since 6,
         49 BuildsDiffer since 7, 50 NotIsolated since 7, 55 DataBackup since 7, 56 Domain since 7,
         58 DrainBlocked since 7,
+        59 AddressUnreachable since 7,
         60 FormerScheduler since 7,
         64 ClusterBackup since 7,
     }

@@ -72,6 +72,33 @@ pub struct MemberInfo {
     /// The reason why a learner cannot be promoted, other than an even number of voters. Known on the leader, and on a
     /// replica that is still joining.
     pub obstacle: Option<String>,
+    /// The address that the member reports, if the cluster has not adopted it.
+    pub new_address: Option<String>,
+    /// The reason for that. Known on the leader.
+    pub move_obstacle: Option<String>,
+}
+
+impl MemberInfo {
+    /// Returns the member's URL for clients, with the host name that the cluster has adopted.
+    pub fn url(&self) -> Option<String> {
+        let reported = self.new_address.as_ref().unwrap_or(&self.address);
+        Some(replace_host(
+            &self.settings.as_ref()?.url,
+            reported,
+            &self.address,
+        ))
+    }
+}
+
+/// Gives a URL or `host:port` the host of the peer address `to`, if it has that of `from`.
+fn replace_host(endpoint: &str, from: &str, to: &str) -> String {
+    let (scheme, address) = endpoint.split_at(endpoint.rfind('/').map_or(0, |at| at + 1));
+    match [address, from, to].map(|it| it.rsplit_once(':')) {
+        [Some((host, port)), Some((from, _)), Some((to, _))] if host == from => {
+            format!("{scheme}{to}:{port}")
+        }
+        _ => endpoint.to_owned(),
+    }
 }
 
 /// The result of a removal.
@@ -112,6 +139,12 @@ impl LogHandle {
         if let Some(network) = &self.network {
             network.set_settings(settings);
         }
+    }
+
+    /// Returns a URL or `host:port` of this scheduler, with the host name that the cluster has adopted.
+    pub fn advertised(&self, endpoint: &str) -> String {
+        let ensemble = &self.shared.lock().ensemble;
+        replace_host(endpoint, &ensemble.address, ensemble.adopted_address())
     }
 
     /// Returns the cluster ID, once the ensemble is formed. A restore or `force-new-ensemble` changes it.
@@ -238,12 +271,21 @@ fn members(shown: &PublishedState, known: &BTreeMap<ReplicaId, PeerInfo>) -> Vec
             settings: peer.and_then(|it| it.settings.clone()),
             feature_level: peer.map(|it| it.hello.feature_level),
             obstacle: ensemble.obstacles.get(&id).cloned(),
+            new_address: peer.map(|it| it.hello.address.to_string()),
+            move_obstacle: None,
         };
         if id == me {
-            member.address = ensemble.address.to_string();
+            member.address = ensemble.adopted_address().to_string();
+            member.new_address = Some(ensemble.address.to_string());
             member.lag = Some(newest - shown.stats.learned);
             member.version = Some(version::version().to_owned());
             member.feature_level = Some(version::feature_level());
+        }
+        member
+            .new_address
+            .take_if(|it| it.is_empty() || *it == member.address);
+        if member.new_address.is_some() && member.is_reachable {
+            member.move_obstacle = ensemble.move_obstacles.get(&id).cloned();
         }
         member
     };

@@ -11,6 +11,7 @@ use aurora_net::frames::{self, Connection};
 use aurora_net::keys::SecretKey;
 use aurora_net::listener::Incoming;
 use aurora_net::rt;
+use aurora_paxos::ReplicaId;
 use smol::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,6 +21,8 @@ use std::time::Duration;
 const OPERATORS_MAX: usize = 16;
 /// Timeout for connecting and for the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout of [`reach`].
+pub(super) const REACH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for idle connections.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -85,6 +88,7 @@ impl Control {
                 let report = report(&shown, &self.network.known(), clock::now());
                 return Response::Status(Box::new(report));
             }
+            Request::Reach { id, address } => return reach(id, &address, &self.key).await,
             Request::Change(change) => change,
         };
         let closed = || Response::Failed {
@@ -131,4 +135,20 @@ pub(super) async fn send_request(
     let received = connection.reader.receive().await;
     let bytes = received.map_err(|error| error.to_string())?;
     Response::decode(&bytes).map_err(|error| error.to_string())
+}
+
+/// Performs a [`Request::Reach`].
+pub(super) async fn reach(id: ReplicaId, address: &str, key: &SecretKey) -> Response {
+    let response = rt::timeout(REACH_TIMEOUT, send_request(address, key, &Request::Status)).await;
+    let text = match response {
+        Ok(Ok(Response::Status(report))) if report.reporter.id == id => {
+            return Response::Done {
+                text: String::new(),
+            };
+        }
+        Ok(Ok(_)) => "another scheduler is responding there".to_owned(),
+        Ok(Err(error)) => error,
+        Err(late) => late.to_string(),
+    };
+    Response::Later { text }
 }

@@ -206,9 +206,25 @@ pub(super) struct Ensemble {
     pub(super) removed: BTreeSet<ReplicaId>,
     /// The reasons why learners cannot be promoted, or why this replica cannot join.
     pub(super) obstacles: BTreeMap<ReplicaId, String>,
+    /// The reasons why the leader has not adopted the new addresses of voters.
+    pub(super) move_obstacles: BTreeMap<ReplicaId, String>,
 }
 
 impl Ensemble {
+    /// Returns the address that the cluster uses for this replica: the stored one, until it has adopted a new one.
+    pub(super) fn adopted_address(&self) -> &Arc<str> {
+        let Some(voters) = self.configuration.as_ref().map(|it| &it.members) else {
+            return &self.address;
+        };
+        // A standalone scheduler has nobody to wait for.
+        let is_waiting = voters.len() > 1 || self.move_obstacles.contains_key(&self.me.id);
+        let is_new = voters.values().all(|it| it.address != self.address);
+        match voters.get(&self.me.id) {
+            Some(slot) if is_waiting && is_new && !slot.address.is_empty() => &slot.address,
+            Some(_) | None => &self.address,
+        }
+    }
+
     /// Returns the configuration to report: the first that lacks a connected quorum, and otherwise the learned one.
     pub(super) fn effective(
         &self,

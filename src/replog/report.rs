@@ -55,7 +55,7 @@ pub(super) fn report(
 fn own(shown: &PublishedState, role: Role) -> MemberStatus {
     MemberStatus {
         member: shown.ensemble.me,
-        address: shown.ensemble.address.to_string(),
+        address: shown.ensemble.adopted_address().to_string(),
         role,
         status: Some(shown.status),
         promised: shown.ensemble.promised,

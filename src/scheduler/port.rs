@@ -44,6 +44,11 @@ pub(crate) trait LogPort: Send + Sync + 'static {
     /// Returns the log's feature level, which limits what may be written and which releases may lead.
     fn feature_level(&self) -> u32;
 
+    /// Returns a `host:port` of this scheduler, with the host name that the cluster has adopted.
+    fn advertised(&self, endpoint: &str) -> String {
+        endpoint.to_owned()
+    }
+
     /// Whether no other scheduler could lead.
     fn is_alone(&self) -> bool;
 
@@ -88,6 +93,10 @@ impl LogPort for LogHandle {
 
     fn feature_level(&self) -> u32 {
         Self::feature_level(self)
+    }
+
+    fn advertised(&self, endpoint: &str) -> String {
+        Self::advertised(self, endpoint)
     }
 
     fn is_alone(&self) -> bool {

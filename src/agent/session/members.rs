@@ -20,6 +20,9 @@ struct Stored {
     /// Empty until a leader has reported it.
     cluster: String,
     members: BTreeSet<String>,
+    /// The learned addresses at which a scheduler has responded. One that leaves `members` stays until all members have
+    /// responded, because it may be the only name of a renamed scheduler that this host can resolve.
+    reached: BTreeSet<String>,
     /// The addresses of `-scheduler`, each with the member that last responded there.
     configured: BTreeMap<String, Option<String>>,
     /// The URLs of the members for clients.
@@ -78,13 +81,31 @@ impl KnownMembers {
         known
     }
 
-    /// The addresses to dial. A member with a configured address is dialed only there, because the operator may
-    /// have chosen that network.
+    /// The addresses to dial.
     pub(super) fn addresses(&self) -> BTreeSet<String> {
-        let configured = &self.state.configured;
-        let is_configured = |member: &String| configured.values().flatten().any(|it| it == member);
-        let learned = self.state.members.iter().filter(|it| !is_configured(it));
-        configured.keys().chain(learned).cloned().collect()
+        let former = self.state.reached.difference(&self.state.members);
+        self.state
+            .configured
+            .keys()
+            .chain(self.learned())
+            .chain(former)
+            .cloned()
+            .collect()
+    }
+
+    /// A member with a configured address is dialed only there, because the operator may have chosen that network.
+    fn learned(&self) -> impl Iterator<Item = &String> {
+        let is_configured = |member: &String| {
+            self.state
+                .configured
+                .values()
+                .flatten()
+                .any(|it| it == member)
+        };
+        self.state
+            .members
+            .iter()
+            .filter(move |it| !is_configured(it))
     }
 
     /// Whether a scheduler belongs to another cluster. Older schedulers report none, and are trusted.
@@ -103,6 +124,9 @@ impl KnownMembers {
         if membership.cluster.is_empty() {
             return;
         }
+        if self.is_foreign(Some(membership)) {
+            self.state.reached.clear();
+        }
         self.state.cluster.clone_from(&membership.cluster);
         self.state.members.clear();
         // A new leader does not know the URL of a member that is down.
@@ -120,11 +144,18 @@ impl KnownMembers {
         self.identify(scheduler, membership);
     }
 
-    /// Records which member responds at a configured address.
+    /// Records which member responds at an address.
     pub(super) fn identify(&mut self, scheduler: &str, membership: &Membership) {
         let is_foreign = self.is_foreign(Some(membership));
         if let Some(member) = self.state.configured.get_mut(scheduler) {
             *member = membership.sender.clone().filter(|_| !is_foreign);
+        } else if !is_foreign && self.state.members.contains(scheduler) {
+            self.state.reached.insert(scheduler.to_owned());
+        }
+        if self.learned().all(|it| self.state.reached.contains(it)) {
+            self.state
+                .reached
+                .retain(|it| self.state.members.contains(it));
         }
         self.save();
     }
@@ -175,6 +206,17 @@ mod tests {
         assert_eq!(addresses(&known), ["b:1", "c:1", "local:1"]);
         known.replace("c:1", &membership("x", &["c:1"]));
         assert_eq!(addresses(&known), ["c:1", "local:1"]);
+    }
+
+    #[test]
+    fn former_address_is_dialed_until_the_new_one_has_responded() {
+        let mut known = KnownMembers::open(None, &strings(&["a:1"]));
+        known.replace("old:1", &membership("x", &["old:1"]));
+        let renamed = membership("x", &["new:1"]);
+        known.replace("old:1", &renamed);
+        assert_eq!(addresses(&known), ["a:1", "new:1", "old:1"]);
+        known.identify("new:1", &renamed);
+        assert_eq!(addresses(&known), ["a:1", "new:1"]);
     }
 
     #[test]

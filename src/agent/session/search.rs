@@ -347,6 +347,11 @@ impl<R: TaskRunner> Search<R> {
         for scheduler in wanted {
             self.dial(scheduler, Duration::ZERO);
         }
+        let unreachable = self.contacts.iter().filter(|(_, it)| it.is_unreachable);
+        let unreachable = unreachable
+            .take(Membership::ADDRESSES_MAX)
+            .map(|(it, _)| it.clone());
+        self.status.routing.set_unreachable(unreachable.collect());
         self.status.set_summary(self.summary());
     }
 

@@ -19,6 +19,8 @@ const DOWN_GRACE: Duration = Duration::from_secs(8);
 const ELECTION_GRACE: Duration = Duration::from_secs(15);
 /// For states that are normal while hosts join or are upgraded.
 const CHANGE_GRACE: Duration = Duration::from_secs(30);
+/// Longer than the interval at which an agent dials a follower.
+const REDIAL_GRACE: Duration = Duration::from_secs(45);
 
 /// Disk space is low below 1/`DISK_LOW_PART` of the size, but never with more than [`DISK_LOW_BYTES`] free.
 const DISK_LOW_PART: u64 = 10;
@@ -45,6 +47,9 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     found.extend(backups(facts));
     found.extend(flags_differ(facts));
     found.extend(facts.leader.security_file.map(security_file));
+    for member in facts.members.iter().filter(|it| it.is_reachable) {
+        found.extend(unadopted_address(member).or_else(|| unreached_by_agents(facts, member)));
+    }
     found.extend(version_skew(facts, &hosts));
     for host in hosts.iter().filter(|it| !it.record.is_some_and(is_drained)) {
         found.extend(host.member.as_ref().and_then(|it| member_down(host, it)));
@@ -213,6 +218,43 @@ fn member_down(host: &Host<'_>, member: &MemberSummary) -> Option<Finding> {
         format!("scheduler {address} is down"),
     );
     Some(Finding::new(ProblemKind::MemberDown, subject, &summary, remedy).after(DOWN_GRACE))
+}
+
+fn unadopted_address(member: &MemberSummary) -> Option<Finding> {
+    let (old, new) = (address(member), member.new_address.as_ref()?);
+    let reason = member.address_problem.as_ref()?;
+    let summary =
+        format!("scheduler {old} was renamed to {new}, which the others have not reached");
+    let remedy = format!(
+        "Make {new} reachable from all hosts, through DNS or /etc/hosts, or undo the rename. Until then the cluster \
+         uses {old}, which must keep working."
+    );
+    let subject = Subject::Member(old.to_owned());
+    let finding = Finding::new(ProblemKind::AddressUnreachable, subject, &summary, remedy);
+    Some(finding.with_detail(Some(reason)))
+}
+
+fn unreached_by_agents(facts: &Facts<'_>, member: &MemberSummary) -> Option<Finding> {
+    let address = member.address.as_ref()?;
+    let agents = facts.view.agents.iter().filter(|agent| {
+        let report = facts.view.contacts.get(&agent.agent);
+        agent.connected && report.is_some_and(|it| it.unreachable.contains(address))
+    });
+    let hosts = Vec::from_iter(agents.map(|it| it.host.as_str()));
+    if hosts.is_empty() {
+        return None;
+    }
+    let summary = format!(
+        "{} cannot connect to the scheduler at {address}",
+        list(hosts.into_iter())
+    );
+    let remedy = "Check that its name resolves there, and that no firewall blocks its port. If it was renamed, keep \
+                  the previous name working until then.";
+    let (kind, subject) = (
+        ProblemKind::AddressUnreachable,
+        Subject::Member(address.clone()),
+    );
+    Some(Finding::new(kind, subject, &summary, remedy.to_owned()).after(REDIAL_GRACE))
 }
 
 /// The stored hosts are the reference, because a new leader's view lacks agents that were lost before its term.

@@ -23,8 +23,9 @@ fn address(member: &MemberSummary) -> &str {
     member.address.as_deref().unwrap_or_default()
 }
 
+/// The agent of a renamed host has the new name before the cluster adopts it for the scheduler.
 fn host_of(member: &MemberSummary) -> &str {
-    host_in(address(member))
+    host_in(member.new_address.as_deref().unwrap_or(address(member)))
 }
 
 fn host_in(address: &str) -> &str {

@@ -46,6 +46,11 @@ pub trait LogMembers: Debug + Send + Sync {
     /// Voters and learners, as this scheduler sees them.
     fn list(&self) -> Vec<MemberSummary>;
 
+    /// Returns a `host:port` of this scheduler, with the host name that the cluster has adopted.
+    fn advertised(&self, endpoint: &str) -> String {
+        endpoint.to_owned()
+    }
+
     /// Returns the quorum size.
     fn quorum(&self) -> u32;
 

@@ -128,7 +128,7 @@ impl Server {
                 let is_scheduler = check(&self.scheduler.tables(), &claim).map_err(unavailable)?;
                 let error = probe(client.peer, host, port.filter(|_| is_scheduler)).await;
                 Ok(Response::Probed {
-                    url: self.url.clone(),
+                    url: self.log.advertised(&self.url),
                     source: client.peer.ip().to_canonical().to_string(),
                     error: error.err(),
                 })

@@ -422,11 +422,12 @@ impl Runner {
         if self.core.leading().is_some() {
             self.members
                 .detect_newcomers(self.core.configuration(), &known, now);
-            self.readdress(now, &known);
+            self.follow_moves(now, &network, &known);
             self.admit_learners(now, &network, &known);
             self.advance_change(now, &known);
         } else {
             self.forget_learners();
+            self.forget_moves();
             self.abort_change("this replica is no longer the leader");
         }
         self.renew_hello();
@@ -593,35 +594,6 @@ impl Runner {
             Some(_) | None => Response::Later {
                 text: "there is currently no known leader".to_owned(),
             },
-        }
-    }
-
-    /// Updates the stored address of a member that now listens elsewhere. Releases before 0.4.0 stored no address for a
-    /// standalone scheduler. A stored address changes only once a peer is connected, because it distinguishes a
-    /// standalone scheduler from a copy of its disk.
-    fn readdress(&mut self, now: Instant, known: &BTreeMap<ReplicaId, PeerInfo>) {
-        let Some(ballot) = self.core.leading() else {
-            return;
-        };
-        if self.members.pending.is_some() {
-            return;
-        }
-        let me = self.core.me().id;
-        let own = (me, &self.members.address);
-        let others = known.iter().map(|(id, known)| (*id, &known.hello.address));
-        let moved = std::iter::once(own).chain(others).find(|(id, address)| {
-            let configuration = self.core.configuration();
-            let slot = configuration.members.get(id);
-            !address.is_empty()
-                && !has_member_at(configuration, address)
-                && slot.is_some_and(|slot| slot.address.is_empty() || !known.is_empty())
-        });
-        if let Some((id, address)) = moved {
-            let address = Arc::clone(address);
-            let change = aurora_paxos::Change::Move { id, address };
-            if let Err(error) = self.core.change(now, ballot, change, &mut self.rng) {
-                log::debug!("cannot update the address of {id} yet: {error}");
-            }
         }
     }
 

@@ -1,8 +1,8 @@
 //! The run loop: passes inputs to the core, executes its effects, and forwards events to the owner.
 //!
 //! `effects` executes effects and `inputs` waits for inputs. `members` maintains the ensemble, with `form` for a new
-//! ensemble, `admission` for learners, and `departures` for removed and foreign replicas. `replay` delivers stored
-//! entries to the owner, at startup and whenever it falls behind.
+//! ensemble, `admission` for learners, `moves` for new addresses, and `departures` for removed and foreign replicas.
+//! `replay` delivers stored entries to the owner, at startup and whenever it falls behind.
 
 mod admission;
 mod change;
@@ -12,6 +12,7 @@ mod empty;
 mod form;
 mod inputs;
 mod members;
+mod moves;
 mod replay;
 mod term;
 
@@ -145,6 +146,7 @@ pub(crate) struct Runner {
     reads: (Sender<ReadDone>, Receiver<ReadDone>),
     members: Members,
     admission: admission::Admission,
+    moves: moves::Moves,
     /// The leadership transfer in progress.
     handing_over: Option<term::PendingHandOver>,
 }
@@ -197,6 +199,7 @@ impl Runner {
             reads: async_channel::bounded(READS_MAX),
             members,
             admission: admission::Admission::default(),
+            moves: moves::Moves::new(),
             handing_over: None,
         })
     }

@@ -3,7 +3,7 @@
 use super::bounded;
 use super::values::{self, BallotV1, MemberV1};
 use super::{ADDRESS_BYTES_MAX, MEMBERS_MAX, WireError};
-use aurora_paxos::{Ballot, Member, Position, Status};
+use aurora_paxos::{Ballot, Member, Position, ReplicaId, Status};
 use serde::{Deserialize, Serialize};
 
 /// COMPAT: version 1 is frozen, and encodes [`Response::Unchanged`] as `Done` with this prefix.
@@ -42,6 +42,8 @@ pub(crate) enum Change {
 pub(crate) enum Request {
     /// Change the ensemble.
     Change(Change),
+    /// Connect to a replica at this address. The response is `Done`, or `Later` with the error.
+    Reach { id: ReplicaId, address: String },
     /// Report the state of the ensemble as seen from this replica.
     Status,
 }
@@ -135,6 +137,7 @@ enum RequestEnvelope {
 enum RequestV1 {
     Status,
     Change(Change),
+    Reach(u64, String),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -180,6 +183,7 @@ impl Request {
     pub(crate) fn encode(&self) -> Vec<u8> {
         super::encode(&RequestEnvelope::V1(match self {
             Self::Change(change) => RequestV1::Change(change.clone()),
+            Self::Reach { id, address } => RequestV1::Reach(id.0, address.clone()),
             Self::Status => RequestV1::Status,
         }))
     }
@@ -193,11 +197,15 @@ impl Request {
         let RequestEnvelope::V1(request) = super::decode(bytes)?;
         let request = match request {
             RequestV1::Change(change) => Self::Change(change),
+            RequestV1::Reach(id, address) => Self::Reach {
+                id: ReplicaId(id),
+                address,
+            },
             RequestV1::Status => Self::Status,
         };
         let is_long = |text: &str| text.len() > ADDRESS_BYTES_MAX;
         let is_bad = match &request {
-            Self::Change(Change::Add { address }) => is_long(address),
+            Self::Change(Change::Add { address }) | Self::Reach { address, .. } => is_long(address),
             Self::Change(Change::Remove { member }) => is_long(member),
             Self::Change(Change::Replace { member, address }) => {
                 is_long(member) || is_long(address)

@@ -19,6 +19,8 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Term {
     pub(super) ballot: Ballot,
+    /// The address for clients that this leader has announced.
+    pub(super) address: String,
     /// Time at which the term is handed over (`-max_leading_duration`).
     ends: Instant,
     /// Deadline for registering with the Mesos master, if there is one.
@@ -70,16 +72,10 @@ impl<L: LogPort> Loop<L> {
         }
         let now = clock::both();
         self.engine.handle_leading(now)?;
-        self.engine.announce(
-            now,
-            Leader {
-                term: ballot.round,
-                http: self.options.address.clone(),
-                agents: self.options.agents_address.clone(),
-            },
-        );
+        let address = self.announce(now, ballot);
         self.keep_key(now);
         self.term = Some(Term {
+            address,
             ballot,
             ends: now.mono + self.options.max_leading,
             registered_by: self.options.awaits_master.map(|delay| now.mono + delay),
@@ -195,6 +191,28 @@ impl<L: LogPort> Loop<L> {
             Ok(false) | Err(_) => log::info!(
                 "no other scheduler is ready to take over; a new leader will be elected shortly if a quorum is running"
             ),
+        }
+    }
+
+    /// Writes this leader's addresses to the log, and returns the one for clients.
+    fn announce(&mut self, now: clock::Now, ballot: Ballot) -> String {
+        let http = self.log.advertised(&self.options.address);
+        let leader = Leader {
+            term: ballot.round,
+            http: http.clone(),
+            agents: self.log.advertised(&self.options.agents_address),
+        };
+        self.engine.announce(now, leader);
+        http
+    }
+
+    /// Announces this leader again once the cluster has adopted its new name.
+    pub(super) fn follow_address(&mut self, now: clock::Now) {
+        let is_outdated = |it: &mut Term| it.address != self.log.advertised(&self.options.address);
+        if let Some(term) = self.term.take_if(is_outdated) {
+            let address = self.announce(now, term.ballot);
+            self.term = Some(Term { address, ..term });
+            self.stale = true;
         }
     }
 

@@ -575,6 +575,7 @@ impl<L: LogPort> Loop<L> {
         self.check_level();
         self.follow_keys();
         self.check_key(now.mono)?;
+        self.follow_address(now);
         self.run_due_work(now);
         self.engine.seal();
         // ORDER: a task leaves the routes before its kill order is sent.

@@ -48,6 +48,9 @@ thrift_struct! {
         5 lag "lag": opt i64,
         // The reason why a learner cannot vote.
         6 problem "problem": opt String,
+        // The address of a renamed scheduler, and the reason why the cluster has not adopted it.
+        7 new_address "newAddress": opt String,
+        8 address_problem "addressProblem": opt String,
     }
 
     /// An amount of CPU, RAM and disk.

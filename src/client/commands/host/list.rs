@@ -37,6 +37,11 @@ fn health(host: &HostSummary) -> (&'static str, Vec<&str>) {
     let mut problems = Vec::new();
     problems.extend((is_member_up == Some(false)).then_some("scheduler down"));
     problems.extend(host.member.as_ref().and_then(|it| it.problem.as_deref()));
+    problems.extend(
+        host.member
+            .as_ref()
+            .and_then(|it| it.address_problem.as_deref()),
+    );
     problems.extend(host.agent.as_ref().and_then(agent_problem));
     match (is_member_up, connection) {
         (None | Some(false), None | Some(AgentConnection::Disconnected)) => ("dead", Vec::new()),
