@@ -77,7 +77,10 @@ pub(super) async fn ready(request: Request<Shared>) -> tide::Result {
 pub(super) async fn leader(request: Request<Shared>) -> tide::Result {
     let config = &request.state().config;
     let (address, is_self) = match request.state().leadership() {
-        Leadership::Here => (config.advertised.clone(), true),
+        Leadership::Here => match &config.members {
+            Some(members) => (members.advertised(&config.advertised), true),
+            None => (config.advertised.clone(), true),
+        },
         Leadership::Other(address) => (address, false),
         Leadership::Nobody => return Ok(plain(503, "no leader is known\n")),
     };

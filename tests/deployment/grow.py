@@ -172,9 +172,34 @@ def dead_host_is_replaced(cluster):
     deploy_site(four, four)
 
 
+def renamed_scheduler_does_not_split_the_cluster(cluster):
+    one, *others = cluster.hosts
+    one.shut_down()
+    one.name = "uno"
+    cluster.network.addresses[one.name] = one.address
+    one.write("/etc/hostname", "uno\n")
+    one.append("/etc/hosts", "127.0.1.1 uno\n")
+    one.boot()
+    wait_for("the problem", lambda: "was renamed to uno:8083" in others[0].attempt("aurora doctor").stdout)
+
+    def leads():
+        leader = cluster.leader()
+        if leader is not one:
+            leader.run("systemctl restart aurora-scheduler")
+        return leader is one
+
+    wait_for("the renamed scheduler to lead", leads)
+    cluster.wait_for_members()
+    tutorial.check_orders(cluster)
+    assert listing(others[0])["uno"]["scheduler"]["address"] == "one:8083"
+    for host in others:
+        host.append("/etc/hosts", f"{one.address} uno\n")
+    wait_for("the new address", lambda: listing(others[0])["uno"]["scheduler"]["address"] == "uno:8083")
+
+
 def cluster_shrinks_to_one(cluster):
     one, *others = cluster.hosts
-    refused = others[0].attempt("sudo aurora host remove one")
+    refused = others[0].attempt(f"sudo aurora host remove {one.name}")
     assert refused.returncode != 0 and "shop/prod/db" in refused.stdout + refused.stderr, refused
     with load(cluster, hosts=[one]):
         for host in others:

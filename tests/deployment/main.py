@@ -72,6 +72,7 @@ SCENARIOS = {
         grow.laptop_works_through_ssh,
         grow.every_survivor_deploys,
         grow.dead_host_is_replaced,
+        grow.renamed_scheduler_does_not_split_the_cluster,
         grow.cluster_shrinks_to_one,
         grow.removed_hosts_can_do_nothing,
     ],

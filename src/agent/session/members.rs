@@ -148,7 +148,10 @@ impl KnownMembers {
     pub(super) fn identify(&mut self, scheduler: &str, membership: &Membership) {
         let is_foreign = self.is_foreign(Some(membership));
         if let Some(member) = self.state.configured.get_mut(scheduler) {
-            *member = membership.sender.clone().filter(|_| !is_foreign);
+            // A member's own name is no choice of a network, so after a rename the new one is dialed too.
+            if is_foreign || member.as_deref() != Some(scheduler) {
+                *member = membership.sender.clone().filter(|_| !is_foreign);
+            }
         } else if !is_foreign && self.state.members.contains(scheduler) {
             self.state.reached.insert(scheduler.to_owned());
         }

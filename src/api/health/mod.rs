@@ -233,7 +233,8 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
         K::DuplicateHost | K::FlagsDiffer | K::FormerScheduler => is_new_leader,
         // The grace periods of untracked findings restart with the leader.
         K::ProblemsOmitted => facts.leader.leading_for < 4 * WARM_UP,
-        K::AddressUnreachable | K::KeysNotRevoked | K::KeyNotSaved | K::KeysFromImage => false,
+        K::AddressUnreachable => is_new_leader,
+        K::KeysNotRevoked | K::KeyNotSaved | K::KeysFromImage => false,
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,
         K::FilesLost | K::FilesCopiesMissing | K::RuntimeMissing | K::BuildsDiffer => is_new_leader,
         K::SecretsUnreadable | K::SecurityFile | K::ClusterBackup | K::DataBackup => false,

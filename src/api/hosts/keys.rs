@@ -100,7 +100,7 @@ impl Api {
 
     /// Waits briefly for the other hosts to reject a removed one, and names those that have not confirmed it.
     async fn await_confirmations(&self) -> Option<String> {
-        if self.config.rules.is_mesos {
+        if self.config.get().rules.is_mesos {
             return None;
         }
         let deadline = clock::now() + CONFIRM_TIMEOUT;

@@ -19,8 +19,6 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Term {
     pub(super) ballot: Ballot,
-    /// The address for clients that this leader has announced.
-    pub(super) address: String,
     /// Time at which the term is handed over (`-max_leading_duration`).
     ends: Instant,
     /// Deadline for registering with the Mesos master, if there is one.
@@ -72,10 +70,9 @@ impl<L: LogPort> Loop<L> {
         }
         let now = clock::both();
         self.engine.handle_leading(now)?;
-        let address = self.announce(now, ballot);
+        self.announce(now, ballot);
         self.keep_key(now);
         self.term = Some(Term {
-            address,
             ballot,
             ends: now.mono + self.options.max_leading,
             registered_by: self.options.awaits_master.map(|delay| now.mono + delay),
@@ -194,25 +191,23 @@ impl<L: LogPort> Loop<L> {
         }
     }
 
-    /// Writes this leader's addresses to the log, and returns the one for clients.
-    fn announce(&mut self, now: clock::Now, ballot: Ballot) -> String {
-        let http = self.log.advertised(&self.options.address);
+    /// Writes this leader's addresses to the log.
+    fn announce(&mut self, now: clock::Now, ballot: Ballot) {
+        self.announced = self.log.advertised(&self.options.address);
         let leader = Leader {
             term: ballot.round,
-            http: http.clone(),
+            http: self.announced.clone(),
             agents: self.log.advertised(&self.options.agents_address),
         };
         self.engine.announce(now, leader);
-        http
     }
 
     /// Announces this leader again once the cluster has adopted its new name.
     pub(super) fn follow_address(&mut self, now: clock::Now) {
-        let is_outdated = |it: &mut Term| it.address != self.log.advertised(&self.options.address);
-        if let Some(term) = self.term.take_if(is_outdated) {
-            let address = self.announce(now, term.ballot);
-            self.term = Some(Term { address, ..term });
-            self.stale = true;
+        if let Some(term) = self.term
+            && self.announced != self.log.advertised(&self.options.address)
+        {
+            self.announce(now, term.ballot);
         }
     }
 

@@ -225,6 +225,7 @@ fn start_on<L: LogPort>(
         has_replayed: false,
         term: None,
         known_leader: None,
+        announced: String::new(),
         handover_sender,
         is_registered: false,
         lifecycle: Lifecycle::PreparingStorage,
@@ -272,6 +273,8 @@ struct Loop<L> {
     term: Option<Term>,
     /// The current leader, if it is another scheduler and is known.
     known_leader: Option<Arc<Leader>>,
+    /// The address for clients that this scheduler has announced as the leader.
+    announced: String,
     handover_sender: Sender<bool>,
     /// Whether the driver is registered and can use its hosts.
     is_registered: bool,

@@ -49,8 +49,8 @@ impl<L: LogPort> Loop<L> {
         let mut view = self.engine.view();
         view.lifecycle = self.lifecycle;
         (view.replica, view.obstacle) = self.replica_state();
-        view.leader = match &self.term {
-            Some(term) => Some(term.address.clone()),
+        view.leader = match self.term {
+            Some(_) => Some(self.options.address.clone()),
             None => self.known_leader.as_ref().map(|leader| leader.http.clone()),
         };
         let waiting = i64::try_from(self.inputs.driver.len()).unwrap_or(i64::MAX);

@@ -7,6 +7,8 @@ pub(crate) mod host_faults;
 pub(crate) mod host_keys;
 pub(crate) mod join;
 pub(crate) mod keys;
+pub(crate) mod links;
 pub(crate) mod maintenance;
 pub(crate) mod outage;
+pub(crate) mod rename;
 pub(crate) mod settings;

@@ -225,3 +225,11 @@ fn every_operation_requires_level_7() {
         assert_eq!(required_level(std::slice::from_ref(&op)), 7, "{op:?}");
     }
 }
+
+#[test]
+fn address_problem_is_frozen() {
+    let (kind, subject) = (ProblemKind::AddressUnreachable, Subject::Cluster);
+    let ops = vec![Op::RemoveAlert { kind, subject }];
+    assert_eq!(required_level(&ops), 7);
+    assert!(hex::encode(encode(&batch(ops), 7)).ends_with("3103033b00"));
+}
