@@ -94,8 +94,12 @@ impl Api {
         let down = agents.filter(|it| !it.connected && it.profile.link_port.is_some());
         let older = down.filter(|it| !view.contacts.contains_key(&it.agent));
         let names = Vec::from_iter(older.map(|it| it.host.as_str()));
-        (!names.is_empty()).then(|| format!(
-"Start the agent on {}: its older release needs the new key to forward to and from other hosts.", list(names.into_iter())))
+        (!names.is_empty()).then(|| {
+            format!(
+                "Start the agent on {}: its older release needs the new key to forward to and from other hosts.",
+                list(names.into_iter())
+            )
+        })
     }
 
     /// Waits briefly for the other hosts to reject a removed one, and names those that have not confirmed it.

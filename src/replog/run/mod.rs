@@ -147,6 +147,8 @@ pub(crate) struct Runner {
     members: Members,
     admission: admission::Admission,
     moves: moves::Moves,
+    /// The highest accepted position at startup.
+    recovered_end: Position,
     /// The leadership transfer in progress.
     handing_over: Option<term::PendingHandOver>,
 }
@@ -174,6 +176,7 @@ impl Runner {
         Ok(Self {
             replay: Some(replay::Replay::new(core.first(), core.learned())),
             started: clock::now(),
+            recovered_end: core.end(),
             core,
             rng,
             alarm: rt::Alarm::default(),

@@ -177,8 +177,12 @@ impl Runner {
                 }
             }
         }
+        // A crash can lose the watermark, so the owner may object only because it has not seen the last entries again,
+        // such as a key rotation. If all owners did, nobody would learn them. It can still decline the term.
+        let stands_aside =
+            self.shared.lock().stands_aside && self.core.learned() >= self.recovered_end;
         let is_warm = self.replay.is_none()
-            && !self.shared.lock().stands_aside
+            && !stands_aside
             && !self.members.is_removed(self.core.me().id)
             && (self.core.is_alone() || self.outbox.len() + self.events.len() <= WARM_EVENTS);
         self.core.set_warm(clock::now(), is_warm, &mut self.rng);

@@ -267,9 +267,9 @@ fn start_member(ensemble: &mut Ensemble, index: usize) {
     ensemble.start(index);
 }
 
-#[test]
-fn removed_scheduler_decrypts_no_secret_and_a_member_that_was_down_catches_up() {
-    let mut ensemble = Ensemble::new("host-keys-scheduler");
+/// Starts three schedulers, each with its own key files.
+fn start_ensemble(name: &str) -> Ensemble {
+    let mut ensemble = Ensemble::new(name);
     let uris = ensemble
         .members
         .iter()
@@ -281,6 +281,31 @@ fn removed_scheduler_decrypts_no_secret_and_a_member_that_was_down_catches_up() 
     fs::write(ensemble.world.path("clusters.json"), clusters).unwrap();
     (0..3).for_each(|index| start_member(&mut ensemble, index));
     wait("all replicas to vote", || ensemble.all_vote());
+    ensemble
+}
+
+#[test]
+fn followers_lead_after_a_crash_right_after_a_rotation() {
+    let mut ensemble = start_ensemble("host-keys-crash");
+    let _worker = worker(&ensemble.world, "worker", ensemble.peer(0));
+    set_secret(&ensemble.world, "before");
+    run_on(&ensemble.world, "job", "worker");
+    let (leader, old) = (
+        ensemble.wait_for_leader(),
+        read(&ensemble.world, "agent0.key"),
+    );
+    expect(&ensemble.world, "host rotate-keys", 0, "are rotated");
+    wait("the new key files", || {
+        (0..3).all(|it| read(&ensemble.world, &format!("agent{it}.key")) != old)
+    });
+    (1..4).for_each(|it| ensemble.kill((leader + it) % 3));
+    (1..3).for_each(|it| start_member(&mut ensemble, (leader + it) % 3));
+    assert_ne!(ensemble.wait_for_leader(), leader);
+}
+
+#[test]
+fn removed_scheduler_decrypts_no_secret_and_a_member_that_was_down_catches_up() {
+    let mut ensemble = start_ensemble("host-keys-scheduler");
     let _worker = worker(&ensemble.world, "worker", ensemble.peer(0));
     set_secret(&ensemble.world, "before");
     expect(

@@ -13,6 +13,7 @@ fn member(name: &str, role: MemberRole, is_reachable: bool) -> HostSummary {
             is_reachable,
             lag: is_reachable.then_some(0),
             problem: None,
+            ..MemberSummary::default()
         }),
         ..HostSummary::default()
     }
