@@ -151,6 +151,11 @@ groups:
         annotations:
           summary: "The instances of {{ $labels.subject }} run different results of its build"
           description: *doctor
+      - alert: AuroraDrainBlocked
+        expr: max without (instance) (aurora_problem{kind="drain_blocked"})
+        annotations:
+          summary: "{{ $labels.subject }} blocks a drain, because no other host could start it"
+          description: *doctor
       - alert: AuroraNotIsolated
         expr: max without (instance) (aurora_problem{kind="not_isolated"})
         annotations:

@@ -20,7 +20,7 @@ fn service(name: &str, command: &str) -> TaskConfig {
     })
 }
 
-fn building(world: &World, host: &str) -> Vec<Arc<ScheduledTask>> {
+pub(super) fn building(world: &World, host: &str) -> Vec<Arc<ScheduledTask>> {
     let tables = world.tables();
     let tasks = tables.tasks_on_host(host);
     let builds = tasks.filter(|it| crate::jobs::builds::is_build(it) && it.status.is_active());
@@ -28,7 +28,7 @@ fn building(world: &World, host: &str) -> Vec<Arc<ScheduledTask>> {
 }
 
 #[track_caller]
-fn end_build(world: &mut World, host: &str, state: TaskState) {
+pub(super) fn end_build(world: &mut World, host: &str, state: TaskState) {
     let tasks = building(world, host);
     assert_eq!(tasks.len(), 1);
     world.report(tasks[0].agent.as_ref().unwrap(), &tasks[0].id, state);

@@ -12,6 +12,7 @@ mod cron_stress;
 mod data;
 mod deploy;
 mod disruptions;
+mod drain_guard;
 mod failing;
 mod fit;
 mod guarded_updates;

@@ -1,13 +1,15 @@
 //! Pulls from a real registry without an engine, the image store, and the pinning of tags.
 
 use super::containers::{create, job_file, last_message, output, wait_for_terminal_task};
+use super::image_jobs::{succeed, write_jobs};
 use super::registry_proxy::Proxy;
+use crate::hosts::commands::{agent_args, expect, wait_for};
 use aurora_harness::engine;
 use aurora_harness::engine::Engine;
 use aurora_harness::job::status_of;
 use aurora_harness::program::Program;
 use aurora_harness::releases;
-use aurora_harness::world::{AURORA, World, free_port, text};
+use aurora_harness::world::{AURORA, World, free_port, text, wait};
 use aurora_thrift::api::ScheduleStatus;
 use serde_json::json;
 use std::fs;
@@ -263,4 +265,44 @@ fn deploy_pins_tags_and_works_without_the_registry() {
         !unpinned.contains("unchanged") && !unpinned.contains("Warning"),
         "{unpinned}"
     );
+}
+
+#[test]
+fn drain_waits_until_another_host_can_pull_the_image() {
+    let Some(engine) = engine::start("drain") else {
+        return;
+    };
+    let (world, (name, tag)) = (scheduler("pulls-drain"), &engine.image);
+    let (origin, repository) = name.split_once('/').unwrap();
+    let absent = format!("127.0.0.1:{}", free_port());
+    let start = |host: &str, has_mirror: bool| {
+        let mut args = agent_args(&world, host, world.peer_port);
+        args.extend(has_mirror.then(|| format!("-registry_mirrors={absent}=http://{origin}")));
+        let agent = Program(world.spawn(Path::new(AURORA), host, &args));
+        wait_for(&world, host, "/agent/connected", &true.into());
+        agent
+    };
+    let _one = start("one", true);
+    fs::write(world.path("note"), "text").unwrap();
+    let source = format!(
+        "jobs = [Service(cluster='local', role='nobody', environment='devel', name='web', files=[Files('note')],
+           image='{absent}/{repository}:{tag}', command='exec sleep 600', update_config=UpdateConfig(watch_secs=0))]"
+    );
+    succeed(&world, &["deploy", "--yes", &write_jobs(&world, &source)]);
+    let two = start("two", false);
+    expect(&world, "host drain one --timeout=0s", 9, "web/0 ");
+    let doctor = || text(&world.client(&["doctor"]));
+    wait("the problem", || {
+        doctor().contains("web blocks the drain of one")
+    });
+    assert!(doctor().contains(&absent), "{}", doctor());
+    expect(&world, "restart web", 10, "one is draining");
+    expect(&world, "status", 0, " 1/1 ");
+
+    drop(two);
+    let _two = start("two", true);
+    wait_for(&world, "one", "/maintenance", &"drained".into());
+    wait("the replacement", || {
+        succeed(&world, &["status"]).contains(" 1/1 ")
+    });
 }

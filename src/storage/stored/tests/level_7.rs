@@ -213,6 +213,19 @@ pub(super) fn records() -> Vec<Record> {
 }
 
 #[test]
+fn problem_of_a_blocked_drain_is_frozen() {
+    let ops = vec![Op::RemoveAlert {
+        kind: ProblemKind::DrainBlocked,
+        subject: Subject::Cluster,
+    }];
+    assert_eq!(required_level(&ops), 7);
+    assert_eq!(
+        hex::encode(encode(&batch(ops), 7)),
+        "0b000000bfc36c850600080601013103033a00"
+    );
+}
+
+#[test]
 fn every_operation_requires_level_7() {
     for op in switch()
         .into_iter()
