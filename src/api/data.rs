@@ -133,9 +133,23 @@ impl Api {
 
     pub(super) async fn remove_data(&self, origin: Origin<'_>, args: RemoveData) -> Handled {
         let instances = args.instances.into_iter().map(instance_id);
+        let job = respond::asserted_key(args.job.as_ref())?;
+        let instances: BTreeSet<_> = instances.collect::<Result<_, _>>()?;
+        let pinned = Vec::from_iter(
+            self.scheduler
+                .tables()
+                .data()
+                .of_job(&job)
+                .map(|it| it.instance),
+        );
+        for instance in pinned {
+            if instances.is_empty() || instances.contains(&instance) {
+                self.release_if_dead(origin, &job, instance).await?;
+            }
+        }
         let command = DataCommand::Remove {
-            job: respond::asserted_key(args.job.as_ref())?,
-            instances: instances.collect::<Result<_, _>>()?,
+            job,
+            instances,
             names: args.names.into_iter().collect(),
             forget: args.forget,
         };

@@ -23,6 +23,7 @@ impl Api {
             instance_id(args.instance)?,
             respond::required(args.host, "host")?,
         );
+        let is_source_dead = self.release_if_dead(origin, &job, instance).await?;
         if args.accept == Some(true) {
             let command = DataCommand::Move {
                 job,
@@ -45,6 +46,7 @@ impl Api {
                 job: job.clone(),
                 instance,
                 host,
+                is_source_dead,
             },
             user: origin.user(),
         };

@@ -7,7 +7,7 @@ use super::respond::{self, ReadResult};
 use aurora_access::Caller;
 use aurora_base::clock::{self, Timestamp};
 use aurora_domain::cron;
-use aurora_model::{InstanceId, JobKey, Problem, ScheduleStatus, ScheduledTask};
+use aurora_model::{InstanceId, JobKey, Problem, ScheduledTask};
 use aurora_scheduler::usage::Usage;
 use aurora_storage::{JobKind, JobRecord, Tables};
 use aurora_thrift::api::{self, GetJobStatuses, GetJobStatusesResult, JobProblem, JobProblemKind};
@@ -83,11 +83,11 @@ fn problem(cause: &JobCause, shows_detail: bool) -> JobProblem {
         // Scripts written for release 0.5.0 expect this kind for every recent failure.
         C::CrashLoop | C::NeverReady | C::Restarted => K::CrashLoop,
         C::ProcessRepeats => K::Restarted,
-        C::Unreachable => K::Unreachable,
+        C::Unreachable | C::StopUnconfirmed => K::Unreachable,
         C::Updating => K::Updating,
         C::UpdateFailed => K::UpdateFailed,
         C::MixedVersions => K::MixedVersions,
-        C::Unready | C::Starting => K::Unready,
+        C::Unready | C::Starting | C::Stopping => K::Unready,
     };
     JobProblem {
         kind: Some(kind),
@@ -132,9 +132,7 @@ impl Context<'_> {
         let (health, is_shown) = (self.states.of(record), !self.hidden.contains(key));
         let mut tasks: Vec<_> = tables.active_tasks_of_job(key).collect();
         tasks.retain(|it| !health.excused.contains(&it.instance));
-        let running = tasks
-            .iter()
-            .filter(|it| it.status == ScheduleStatus::Running);
+        let running = tasks.iter().filter(|it| self.states.is_running(it));
         let problems = health.causes.iter().map(|it| problem(it, is_shown));
         let next_run = tables
             .cron_job(key)

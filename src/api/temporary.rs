@@ -125,6 +125,9 @@ impl Api {
                 filled: args.filled.into_iter().collect(),
             },
         };
+        if task.incoming.installs() {
+            self.release_if_dead(origin, &key, task.instance).await?;
+        }
         self.start_temporary(origin, &key, TemporaryKind::Incoming(task))
             .await
     }

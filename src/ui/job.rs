@@ -113,6 +113,11 @@ fn controls(context: &Context, key: &JobKey, kind: Kind, health: &JobHealth) -> 
         _ if context.tables.updates().active_of(key).is_some() => return vec![JobAction::Stop],
         JobCondition::Stopped => Some(JobAction::Start),
         JobCondition::ScaledToZero => None,
+        JobCondition::Stopping => match context.tables.stored_record(key).map(|it| it.state()) {
+            Some(JobState::Stopped { .. }) => Some(JobAction::Start),
+            Some(JobState::ScaledToZero) => None,
+            _ => return Vec::new(),
+        },
         _ if health.active > 0 || is_scheduled => Some(JobAction::Stop),
         _ => return Vec::new(),
     };

@@ -119,7 +119,7 @@ impl Group {
         match health.condition {
             C::Degraded if health.causes[0].kind == CauseKind::Pending => Self::Waiting,
             C::CrashLoop | C::NeverReady | C::Failed | C::Down | C::Degraded => Self::Broken,
-            C::Pending | C::Starting => Self::Waiting,
+            C::Pending | C::Starting | C::Stopping => Self::Waiting,
             C::Deploying | C::MixedVersions | C::Recovering | C::Healthy => Self::Running,
             C::Scheduled => Self::Scheduled,
             C::Succeeded | C::ScaledToZero | C::Stopped | C::Killed => Self::Ended,

@@ -3,6 +3,7 @@
 //! At any instant, a crash-looping instance has a task that is running or waiting. An instance therefore counts as
 //! failing until a task has been stable, regardless of the state of its current one.
 
+use super::cluster::list;
 use super::state::{CauseKind, JobCause, JobStates, VISITED_MAX};
 use aurora_base::clock::Timestamp;
 use aurora_domain::update::is_same_config;
@@ -157,6 +158,35 @@ pub(super) fn causes(
     (causes.collect(), missing.len() + more_pending)
 }
 
+/// Returns the cause of a job that is meant to have no tasks, if one has not been seen to exit.
+pub(super) fn stopping(states: &JobStates<'_>, job: &JobKey) -> Option<JobCause> {
+    let tasks = states.tables.tasks_of_job(job).take(VISITED_MAX);
+    let remaining =
+        Vec::from_iter(tasks.filter(|it| it.status.is_assigned() || states.view.may_still_run(it)));
+    let is_unseen = |task: &ScheduledTask| {
+        task.agent
+            .as_ref()
+            .is_some_and(|it| is_connected(states, it).is_none())
+    };
+    let silent = remaining
+        .iter()
+        .filter(|it| is_cut_off(states, it) || it.status.is_terminal() && is_unseen(it));
+    let hosts: BTreeSet<_> = silent.filter_map(|it| it.host.as_deref()).collect();
+    if !hosts.is_empty() {
+        let summary = format!(
+            "may still run on unreachable host {}",
+            list(hosts.into_iter())
+        );
+        return Some(JobCause::new(CauseKind::StopUnconfirmed, &summary));
+    }
+    (!remaining.is_empty()).then(|| {
+        JobCause::new(
+            CauseKind::Stopping,
+            &format!("{} stopping", remaining.len()),
+        )
+    })
+}
+
 fn is_kept(task: &ScheduledTask) -> bool {
     task.status != ScheduleStatus::Killing
 }
@@ -172,7 +202,7 @@ fn is_connected(states: &JobStates<'_>, agent: &AgentId) -> Option<bool> {
     Some(agents[index].connected)
 }
 
-fn is_cut_off(states: &JobStates<'_>, task: &ScheduledTask) -> bool {
+pub(super) fn is_cut_off(states: &JobStates<'_>, task: &ScheduledTask) -> bool {
     let agent = task.agent.as_ref();
     task.status == ScheduleStatus::Partitioned
         || states.view.readiness.is_unreachable(task)

@@ -50,6 +50,10 @@ pub enum CauseKind {
     Unready,
     /// Instances are on their way to running.
     Starting,
+    /// No task is meant to run, but one may do so on an unreachable host.
+    StopUnconfirmed,
+    /// No task is meant to run, and some have yet to exit.
+    Stopping,
     /// A process of a new task exited successfully and ran again, which may be intended.
     ProcessRepeats,
 }
@@ -255,6 +259,10 @@ impl<'a> JobStates<'a> {
             api::JobState::Killed => (Vec::from_iter(outcomes::of_update(self, record, false)), 0),
             api::JobState::Active | api::JobState::Failed => self.causes(record, &excused),
         };
+        let is_stopped = matches!(lifecycle, api::JobState::Stopped | api::JobState::Killed);
+        if is_stopped || *record.state() == JobState::ScaledToZero {
+            causes.extend(instances::stopping(self, record.key()));
+        }
         causes.sort_by_key(|it| it.kind);
         let tasks = self.tables.job(record.key());
         let mut health = JobHealth {
@@ -267,6 +275,11 @@ impl<'a> JobStates<'a> {
         };
         health.condition = condition(record, &health);
         health
+    }
+
+    /// Whether a task is known to be running. Nothing is known about one on an unreachable host.
+    pub fn is_running(&self, task: &ScheduledTask) -> bool {
+        task.status == ScheduleStatus::Running && !instances::is_cut_off(self, task)
     }
 
     pub(super) fn is_open(&self, kind: ProblemKind, job: &JobKey) -> bool {
@@ -330,6 +343,7 @@ fn condition(record: &JobRecord, health: &JobHealth) -> JobCondition {
         K::MixedVersions => Some(C::MixedVersions),
         K::Restarted => Some(C::Recovering),
         K::Starting => Some(C::Starting),
+        K::StopUnconfirmed | K::Stopping => Some(C::Stopping),
         // The first deploy left nothing to run.
         K::UpdateFailed if health.lifecycle == api::JobState::Killed => Some(C::Failed),
         K::UpdateFailed | K::ProcessRepeats => None,

@@ -1,5 +1,6 @@
 //! Methods that list and remove hosts. A host is a member of the log, an agent, or both under one name.
 
+mod dead;
 mod draining;
 mod keys;
 pub(super) mod merge;
@@ -125,6 +126,15 @@ fn agent_summary(tables: &Tables, view: &View, record: &HostAttributes) -> Agent
     }
 }
 
+fn host_summary(tables: &Tables, view: &View, host: Host<'_>) -> HostSummary {
+    HostSummary {
+        name: Some(host.name),
+        member: host.member,
+        agent: host.record.map(|it| agent_summary(tables, view, it)),
+        draining: Vec::new(),
+    }
+}
+
 /// The record of a host that was removed under this name or member address.
 fn removal_record<'t>(tables: &'t Tables, name: &str) -> Option<&'t Arc<RemovedHost>> {
     let removed = tables.removed_hosts();
@@ -196,13 +206,11 @@ impl Api {
             hosts = vec![hosts.swap_remove(index)];
         }
         let summary = |host: Host<'_>| HostSummary {
-            name: Some(host.name),
-            member: host.member,
-            agent: host.record.map(|it| agent_summary(&tables, &view, it)),
             draining: match host.record {
                 Some(record) if named.is_some() => draining::instances(&tables, &view, record),
                 _ => Vec::new(),
             },
+            ..host_summary(&tables, &view, host)
         };
         Ok(respond::found(ListHostsResult {
             hosts: hosts.into_iter().map(summary).collect(),

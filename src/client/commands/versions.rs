@@ -14,9 +14,10 @@ use crate::transport::scheduler::{Retry, details};
 use crate::wait::rollout::{DEFAULT_TIMEOUT, batch, service};
 use crate::wait::{self, Stopping};
 use aurora_base::format;
+use aurora_model::JobCondition;
 use aurora_thrift::api::{
-    DeployedJob, Deployment, GetJobVersionsResult, JobArguments, JobKind, JobState, JobVersion,
-    Response, ResponseCode, ResponseResult, ScaleJob, ScheduleStatus, VersionOutcome,
+    DeployedJob, Deployment, GetJobVersionsResult, JobArguments, JobKind, JobState, JobStatus,
+    JobVersion, Response, ResponseCode, ResponseResult, ScaleJob, ScheduleStatus, VersionOutcome,
 };
 use aurora_thrift::service::Request;
 use jiff::tz::TimeZone;
@@ -119,10 +120,13 @@ pub(crate) fn stop(session: &mut Session<'_, '_>, args: &JobStop) -> Outcome {
     let response = send(session, &key, &Request::StopJob(arguments(&key)))?;
     await_stop(session, &key)?;
     // The response reports the job as stopped, so it is printed only after all tasks have exited.
-    print_messages(session, &response);
-    let users = status(session, &key)?.data_users;
+    let after = status(session, &key)?;
+    if !is_stopping(&after) {
+        print_messages(session, &response);
+    }
     let users = Vec::from_iter(
-        users
+        after
+            .data_users
             .iter()
             .filter_map(convert::model_key)
             .map(|it| it.to_string()),
@@ -267,6 +271,10 @@ fn await_batch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), Co
     }
 }
 
+fn is_stopping(status: &JobStatus) -> bool {
+    overview::health(status) == JobCondition::Stopping.name()
+}
+
 /// Reports the state in which the command left the job.
 pub(super) fn finish(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome {
     let status = status(session, key)?;
@@ -274,6 +282,11 @@ pub(super) fn finish(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome
     let (running, desired, version) = (status.running, status.desired, status.version);
     let text = format!("{key}: {health}, version {version}, {running}/{desired} running");
     session.ctx.print(&text);
+    if is_stopping(&status) {
+        for message in status.problems.iter().filter_map(|it| it.message.as_ref()) {
+            session.ctx.warn(&format!("{key}: {message}"));
+        }
+    }
     session.ctx.report("state", state);
     session.ctx.report("health", health);
     for (name, value) in [

@@ -70,6 +70,8 @@ pub enum TemporaryKind {
         job: JobKey,
         instance: InstanceId,
         host: String,
+        /// Whether the old host is listed as dead, so that the move does not wait for it.
+        is_source_dead: bool,
     },
     /// Host one command.
     Run {

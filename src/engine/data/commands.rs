@@ -76,7 +76,7 @@ pub(super) fn check_unused(
         None => Ok(()),
         Some(task) if task.status == ScheduleStatus::Killing => Err(Reply::invalid(format!(
             "Data '{name}' of {}/{} is in use by a KILLING task. Wait until it has stopped, or until 'aurora host \
-             list' reports its host as dead.",
+             list' reports its host as dead. If only the agent is down, start it.",
             pin.job, pin.instance
         ))),
         Some(task) => Err(Reply::invalid(format!(

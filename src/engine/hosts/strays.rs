@@ -24,7 +24,7 @@ use std::sync::Arc;
 pub(crate) type AgentStrays = BTreeMap<TaskId, Option<Arc<ScheduledTask>>>;
 
 /// The strays that were killed and have not exited yet.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Strays(BTreeMap<AgentId, AgentStrays>);
 
 impl Strays {
@@ -50,6 +50,10 @@ impl Strays {
     /// The agents that tasks of `job` must stay off.
     pub(crate) fn blocked(&self, job: &JobKey) -> impl Iterator<Item = &AgentId> {
         self.0.keys().filter(move |agent| self.blocks(agent, job))
+    }
+
+    pub(crate) fn contains(&self, agent: &AgentId, task: &TaskId) -> bool {
+        self.0.get(agent).is_some_and(|it| it.contains_key(task))
     }
 
     /// The resources that strays hold on an agent.

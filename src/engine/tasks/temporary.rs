@@ -72,6 +72,7 @@ pub(crate) fn run(step: &mut Step<'_>, command: &TemporaryCommand) -> Result<Rep
             job,
             instance,
             host,
+            ..
         } => return data::moves::start(step, key, (job, *instance), host, reason()),
         TemporaryKind::Run { job, instance } => {
             let record = step.tables.job_record(job);
@@ -123,6 +124,10 @@ pub(crate) fn must_wait(step: &Step<'_>, command: &Command, reply: &Reply) -> bo
     let chooses_hosts = match &command.kind {
         TemporaryKind::Build(_) => true,
         TemporaryKind::Incoming(task) => task.host.is_none(),
+        TemporaryKind::Move {
+            is_source_dead: true,
+            ..
+        } => return false,
         // The pin must not move alone because the source is about to reconnect.
         TemporaryKind::Move { .. } => step.tables.job(&command.key).is_none(),
         _ => false,

@@ -4,6 +4,7 @@
 //! loop.
 
 use crate::command::{Command, UpdateRequest};
+use crate::hosts::strays::Strays;
 use crate::jobs::expose;
 use crate::jobs::per_host::Connections;
 use crate::placement::capacity::{is_revocable, needs};
@@ -31,6 +32,8 @@ pub struct Forecast {
     revocable: Revocable,
     holds: Holds,
     memory: MeasuredMemory,
+    pub(super) strays: Strays,
+    pub(super) taken_at: Now,
     pub(super) tables: Tables,
     /// Whether an agent may be about to reconnect.
     pub(super) expects_agents: bool,
@@ -44,6 +47,8 @@ impl Engine {
             revocable: self.leader.revocable.clone(),
             holds: self.leader.holds.clone(),
             memory: self.leader.memory.clone(),
+            strays: self.leader.strays.clone(),
+            taken_at: self.seen_at,
             tables: self.head.clone(),
             expects_agents: self.expects_agents(self.seen_at),
         }

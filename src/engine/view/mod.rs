@@ -5,6 +5,7 @@ mod amounts;
 mod build;
 mod fit;
 mod forecast;
+mod lost;
 mod replacement;
 
 pub use crate::data::survey::{Copies, Survey};

@@ -6,7 +6,7 @@ use aurora_api::health::JobStates;
 use aurora_base::clock::{self, Timestamp};
 use aurora_domain::cron::next_run;
 use aurora_engine::view::View;
-use aurora_model::{CronJob, CronOutcome, JobKey, Problem, Resources, ScheduleStatus};
+use aurora_model::{CronJob, CronOutcome, JobKey, Problem, Resources};
 use aurora_scheduler::usage::{Amounts, Usage};
 use aurora_storage::{JobKind, JobRecord, JobState, Tables};
 use std::collections::BTreeSet;
@@ -68,7 +68,7 @@ pub(super) fn add(
         ];
         let state = [("state", states.of(&record).condition.name())];
         out.add(STATE, &[&labels[..], &state].concat(), 1.0);
-        add_tasks(tables, &record, usage, &labels, out);
+        add_tasks(tables, &states, &record, usage, &labels, out);
         let burst = record.current().job.task.runtime.burst;
         for (resource, is_set) in [("memory", burst.ram), ("disk", burst.disk)] {
             out.add(
@@ -94,6 +94,7 @@ pub(super) fn add(
 
 fn add_tasks(
     tables: &Tables,
+    states: &JobStates<'_>,
     record: &JobRecord,
     usage: &Usage,
     labels: &Labels<'_>,
@@ -103,7 +104,7 @@ fn add_tasks(
     let mut reserved = Resources::default();
     for task in tables.active_tasks_of_job(record.key()) {
         active += 1;
-        running += u32::from(task.status == ScheduleStatus::Running);
+        running += u32::from(states.is_running(task));
         if task.agent.is_some() {
             placed += 1;
             reserved = reserved.plus(task.config.resources);

@@ -162,6 +162,45 @@ fn workers_are_drained_activated_and_removed() {
 }
 
 #[test]
+fn dead_host_confirms_no_stop_and_releases_its_data() {
+    let mut world = World::new("hosts-dead");
+    world.flags = vec!["-agent_timeout=5secs".into()];
+    world.start_scheduler();
+    world.wait_for_leader();
+    let one = agent(&world, "one", world.peer_port);
+    create(&world, "db", "one", 1);
+    expect(&world, "admin host_deactivate local --hosts=one", 0, "");
+    let _two = agent(&world, "two", world.peer_port);
+    create(&world, "web", "two", 1);
+    let status = || text(&world.client(&["status", "db"]));
+
+    drop(one);
+    wait_for(&world, "one", "/health", &"dead".into());
+    assert!(
+        status().contains(" down ") && status().contains(" 0/1 "),
+        "{}",
+        status()
+    );
+    let blocked = "web/0 keeps running because no other host could start it (--force stops it): No other host";
+    expect(&world, "host drain two --timeout=2s", 9, blocked);
+    let unconfirmed = "may still run on unreachable host one";
+    std::thread::scope(|scope| {
+        scope.spawn(|| expect(&world, "stop db", 0, unconfirmed));
+        wait("the stop", || status().contains(" stopping "));
+        let moved = text(&world.client(&["data", "move", "db", "two"]));
+        assert!(
+            moved.contains("Only the pin has moved") && !moved.contains("reconnect"),
+            "{moved}"
+        );
+    });
+    assert!(status().contains(unconfirmed), "{}", status());
+
+    let _one = agent(&world, "one", world.peer_port);
+    wait("the exit", || status().contains(" stopped "));
+    wait_for(&world, "two", "/maintenance", &"drained".into());
+}
+
+#[test]
 fn agent_outlives_its_only_configured_scheduler_and_the_ensemble_shrinks() {
     let mut ensemble = Ensemble::new("hosts-members");
     let uris = ensemble

@@ -43,10 +43,10 @@ fn health(host: &HostSummary) -> (&'static str, Vec<&str>) {
             .and_then(|it| it.address_problem.as_deref()),
     );
     problems.extend(host.agent.as_ref().and_then(agent_problem));
-    match (is_member_up, connection) {
-        (None | Some(false), None | Some(AgentConnection::Disconnected)) => ("dead", Vec::new()),
+    match connection {
+        _ if host.is_dead() => ("dead", Vec::new()),
         _ if !problems.is_empty() => ("degraded", problems),
-        (_, Some(AgentConnection::Unknown)) => ("unknown", problems),
+        Some(AgentConnection::Unknown) => ("unknown", problems),
         _ => ("healthy", problems),
     }
 }

@@ -1,0 +1,49 @@
+//! Releases the data on a host that `aurora host list` reports as dead.
+
+use super::{host_summary, merge};
+use crate::respond::Rejection;
+use crate::{Api, Origin};
+use aurora_engine::command::{AdminCommand, Command};
+use aurora_model::{InstanceId, JobKey, ScheduleStatus};
+
+impl Api {
+    /// Returns whether the data of an instance is on a dead host. If so, marks the stopping tasks that use it as lost
+    /// without waiting for their timeout. The host kills them if it returns.
+    pub(crate) async fn release_if_dead(
+        &self,
+        origin: Origin<'_>,
+        job: &JobKey,
+        instance: InstanceId,
+    ) -> Result<bool, Rejection> {
+        let (tables, view) = (self.scheduler.read().await?, self.scheduler.view());
+        let Some(pin) = tables.data().get(job, instance) else {
+            return Ok(false);
+        };
+        let hosts = merge::merge(&tables, self.log_members());
+        let host = hosts
+            .into_iter()
+            .find(|it| it.record.is_some_and(|it| it.agent == pin.agent));
+        if !host.is_some_and(|it| host_summary(&tables, &view, it).is_dead()) {
+            return Ok(false);
+        }
+        // The cached reply belongs to the command that follows.
+        let origin = Origin {
+            request_id: None,
+            ..origin
+        };
+        for user in tables.data_users(job).into_iter().chain([job]) {
+            if let Some(task) = tables.active_instance(user, instance)
+                && task.status == ScheduleStatus::Killing
+                && task.agent.as_ref() == Some(&pin.agent)
+            {
+                let command = AdminCommand::ForceTaskState {
+                    task: task.id.clone(),
+                    status: ScheduleStatus::Partitioned,
+                    user: origin.user(),
+                };
+                self.submit(origin, Command::Admin(command)).await?;
+            }
+        }
+        Ok(true)
+    }
+}
