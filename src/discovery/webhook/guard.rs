@@ -137,7 +137,7 @@ mod tests {
         };
         let is_own = |ip: IpAddr| ip == IpAddr::from([10, 0, 0, 1]);
         let verdict = guard.verdict(address.parse().unwrap(), is_own);
-        verdict.map_or_else(|it| it.0, |()| "allowed")
+        verdict.map_or_else(|it| it.class, |()| "allowed")
     }
 
     #[test]
