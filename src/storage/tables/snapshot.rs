@@ -141,9 +141,7 @@ impl Snapshot {
         } = &*self.tables;
         match next {
             Next::Leader => {
-                let framework = framework_id.iter();
-                ops.extend(framework.map(|id| Op::SetFrameworkId(id.to_string())));
-                ops.extend(agent_key.iter().map(|key| Op::SetAgentKey(key.to_string())));
+                take_identity(framework_id.as_deref(), agent_key.as_deref(), ops);
                 ops.extend(leader.iter().map(|it| Op::SetLeader((**it).clone())));
                 ops.extend((!restore.is_empty()).then(|| Op::SetRestore(Arc::clone(restore))));
                 ops.extend(cluster_backup.to_op());
@@ -179,6 +177,11 @@ impl Snapshot {
             Next::Nothing => Next::Nothing,
         }
     }
+}
+
+fn take_identity(framework_id: Option<&str>, agent_key: Option<&str>, ops: &mut Vec<Op>) {
+    ops.extend(framework_id.map(|id| Op::SetFrameworkId(id.to_owned())));
+    ops.extend(agent_key.map(|key| Op::SetAgentKey(key.to_owned())));
 }
 
 /// Adds at least one row, until the chunk is full. Returns the key to continue after, if it is full.
