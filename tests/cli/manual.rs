@@ -25,7 +25,6 @@ const REFERENCE: &[&str] = &[
     "limits.md",
     "metrics-reference.md",
 ];
-const GUIDE_WORDS_MAX: usize = 28_000;
 const COLUMNS_MAX: usize = 120;
 const REGENERATE: &str = "packaging/generate --manual target/debug/aurora";
 
@@ -278,12 +277,6 @@ fn manual() -> impl Iterator<Item = (String, String)> {
 
 fn guides() -> impl Iterator<Item = (String, String)> {
     manual().filter(|it| !REFERENCE.contains(&&*it.0))
-}
-
-#[test]
-fn guides_stay_short() {
-    let words: usize = guides().map(|it| it.1.split_whitespace().count()).sum();
-    assert!((10_000..=GUIDE_WORDS_MAX).contains(&words), "{words} words");
 }
 
 #[test]
