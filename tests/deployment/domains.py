@@ -159,7 +159,7 @@ def plan_names_the_missing_edge(cluster):
     assert "sudo aurora edge enable" in deploy(cluster, "blog")
     wait_for("the problem", lambda: "sudo aurora edge enable" in doctor(cluster))
     result = cluster.desk.attempt("aurora edge enable", "blog")
-    assert result.returncode != 0 and "sudo" in result.stderr, result
+    assert result.returncode != 0 and "not permitted" in result.stderr, result
 
 
 def every_host_serves_the_domain(cluster):

@@ -142,7 +142,9 @@ impl Rules {
     ///
     /// Fails if the environment is not allowed or the key is too long.
     pub fn check_key(&self, key: &JobKey) -> Result<(), Invalid> {
-        self.environments.check(key.environment())?;
+        if !aurora_model::edge::is_edge(key) {
+            self.environments.check(key.environment())?;
+        }
         check_key_length(key)
     }
 }

@@ -70,7 +70,9 @@ impl Rules {
         if config.runtime.has_private_network() && !config.container.has_image() {
             return reject("network='private' requires an image.");
         }
-        if !self.allow_burst && config.runtime.burst != aurora_model::Burst::default() {
+        // Nobody could add limits to the edge, which has no job file.
+        let allows_burst = self.allow_burst || edge::is_edge(&config.job);
+        if !allows_burst && config.runtime.burst != aurora_model::Burst::default() {
             return reject(
                 "This cluster requires resource limits. Set cpu, ram and disk on the job, and no burst.",
             );
