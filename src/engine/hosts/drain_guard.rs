@@ -153,6 +153,7 @@ impl DrainGuard {
         });
         let targets = match self.forecast.replacement_hosts(task, &hosts, TARGETS_MAX) {
             Ok(targets) => targets,
+            Err(_) if self.forecast.is_saturated(config, &hosts) => return None,
             Err(reason) => return Some(DrainHold::Blocked(reason)),
         };
         let hold = if config.runtime.has_build() {

@@ -4,7 +4,9 @@ use super::builds::{building, end_build};
 use super::maintenance::{drain, on};
 use super::temporary::{cluster, hosts, join};
 use super::world::{World, config, create, key, kill, total};
-use aurora_model::{AgentId, AgentProfile, Capability, ScheduleStatus, TaskState};
+use aurora_model::{
+    AgentId, AgentProfile, Capability, Constraint, ConstraintKind, ScheduleStatus, TaskState,
+};
 
 /// Runs services on host `a`, each with 40 % of its CPU.
 fn running(names: &[&str]) -> World {
@@ -92,5 +94,26 @@ fn replacement_goes_to_the_host_whose_probe_succeeds() {
         end_build(&mut world, good, TaskState::Finished);
         world.skip(5);
         assert_eq!(hosts(&world, "j"), [good]);
+    }
+}
+
+#[test]
+fn job_with_an_instance_on_every_host_keeps_only_its_last() {
+    let mut world = cluster(&["a", "b"]);
+    let service = config("j", |it| {
+        it.is_service = true;
+        it.constraints.insert(Constraint {
+            name: "host".into(),
+            kind: ConstraintKind::Limit(1),
+        });
+    });
+    world.submit(&create(service, 2));
+    world.skip(1);
+    world.run_all();
+    for host in ["a", "b"] {
+        world.submit(&drain(&[host], 3_600));
+        world.skip(5);
+        world.skip(5);
+        assert_eq!((on(&world, "a"), on(&world, "b")), (0, 1));
     }
 }

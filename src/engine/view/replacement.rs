@@ -7,7 +7,7 @@ use crate::placement::fixed_ports;
 use aurora_domain::placement::{
     AgentHost, Demand, Limits, NearestFit, PendingReason, Rejection, evaluate, missing_user_reason,
 };
-use aurora_model::{AgentState, Resources, ScheduledTask, TaskConfig};
+use aurora_model::{AgentState, Resources, ScheduleStatus, ScheduledTask, TaskConfig};
 use std::sync::Arc;
 
 impl Forecast {
@@ -58,6 +58,34 @@ impl Forecast {
         let mut reasons = nearest_reasons(&nearest, hosts.iter().copied(), config);
         reasons.extend(other.map(PendingReason::Text));
         Err(PendingReason::join(&reasons, ", "))
+    }
+
+    /// Whether the job's limit excludes all of `hosts`, while it keeps running on one of them. Such a job
+    /// has all the instances that it allows for the remaining hosts, so waiting would never help.
+    pub(crate) fn is_saturated(&self, config: &TaskConfig, hosts: &[&AgentHost]) -> bool {
+        let demand = Demand {
+            config,
+            need: Resources::default(),
+        };
+        let limits = self.lasting_limits(config);
+        let is_eligible = |host: &&AgentHost| {
+            let rejection = evaluate(
+                &demand,
+                &host.candidate(),
+                limits.as_ref(),
+                Resources::default,
+            );
+            matches!(rejection, None | Some(Rejection::MissingUser))
+        };
+        let runs_there = |task: &Arc<ScheduledTask>| {
+            task.status == ScheduleStatus::Running
+                && hosts
+                    .iter()
+                    .any(|it| task.agent.as_ref() == Some(&it.agent))
+        };
+        limits.is_some()
+            && !hosts.iter().any(is_eligible)
+            && self.tables.active_tasks_of_job(&config.job).any(runs_there)
     }
 
     /// Whether a task that fits on a host might not fit there together with all of `others`.
