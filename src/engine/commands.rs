@@ -78,6 +78,8 @@ pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
         Command::StartCronJob { job, user } => cron_runs::start_now(step, job, user),
     };
     let done = done.and_then(|reply| expose::check_ops(&before, &step.ops).map(|()| reply));
+    let holds = &step.context.drain_holds;
+    let done = done.and_then(|reply| holds.check_ops(&before, &step.ops).map(|()| reply));
     let done = done.and_then(|reply| {
         versions::record(step, command, &reply);
         role_storage::check(step, &before, command).map(|()| reply)

@@ -114,7 +114,7 @@ async fn provide(task: &LocalTask, secrets: &Secrets, watcher: Watcher) -> io::R
 async fn provide_build(builder: Builder<'_>) -> Option<Prepared> {
     let order = builder.order;
     if order.runtime.is_probe() {
-        return Some(Prepared::Finished("The host can start the job.".to_owned()));
+        return Some(finish_probe(builder.task, order));
     }
     if order.runtime.has_build_steps() && !order.is_build_step {
         return builder
@@ -124,6 +124,19 @@ async fn provide_build(builder: Builder<'_>) -> Option<Prepared> {
     builder
         .supervise(builder.link_outputs(order.runtime.build.as_ref()?))
         .await
+}
+
+fn finish_probe(task: &LocalTask, order: &Order) -> Prepared {
+    // The forwarder leaves an exposed port to a task that needs it.
+    let exposed = task.shared.ports.exposed().all;
+    for port in order.runtime.job_targets() {
+        if !exposed.contains(&port) && ports::is_listening(port) {
+            return Prepared::Failed(format!(
+                "Port {port}, the target of Expose, is in use by another program."
+            ));
+        }
+    }
+    Prepared::Finished("The host can start the job.".to_owned())
 }
 
 /// Reserves the task's ports. Returns the task's outcome if another program holds one.

@@ -66,7 +66,7 @@ fn blocked_drains(facts: &Facts<'_>) -> Vec<Finding> {
         let summary = format!("{job} blocks the drain of {host}: it could not start on another host");
         let remedy = format!(
             "Remove the cause, and the drain continues. 'aurora host drain --force {host}' stops the job's tasks \
-             there anyway, and 'aurora host activate {host}' cancels the drain."
+             there anyway, as does the drain's deadline (7 days by default). 'aurora host activate {host}' cancels it."
         );
         let finding = Finding::new(ProblemKind::DrainBlocked, Subject::Job(job.clone()), &summary, remedy);
         Some(finding.with_detail(Some(reason)).after(GRACE))

@@ -17,7 +17,7 @@ use aurora_model::{
     Capability, Cause, JobKey, MaintenanceMode, ScheduleStatus, ScheduledTask, TaskConfig,
     Temporary,
 };
-use aurora_storage::Tables;
+use aurora_storage::{Op, Reply, Tables, UpdateOp};
 use imbl::OrdMap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,6 +66,27 @@ impl DrainHolds {
         let request = tables.maintenance(task.host.as_ref()?)?;
         let hold = self.0.get(&request.host)?.get(task.job());
         hold.filter(|_| request.timeout_secs > 0 && task.status == ScheduleStatus::Running)
+    }
+
+    /// Rejects an update that would stop a blocked task. Neither it nor its rollback could use the draining host.
+    pub(crate) fn check_ops(&self, tables: &Tables, ops: &[Op]) -> Result<(), Reply> {
+        for op in ops {
+            let Op::Update(UpdateOp::Start { update, .. }) = op else {
+                continue;
+            };
+            for task in tables.active_tasks_of_job(&update.key.job) {
+                let is_replaced = update.desired_config(task.instance).is_some();
+                if is_replaced && matches!(self.of(tables, task), Some(DrainHold::Blocked(_))) {
+                    let (instance, host) =
+                        (task.instance, task.host.as_deref().unwrap_or_default());
+                    return Err(Reply::invalid(format!(
+                        "Instance {instance} might not start again: {host} is draining, and no other host can start \
+                         it. Fix the cause that 'aurora doctor' gives, or run 'sudo aurora host activate {host}' first."
+                    )));
+                }
+            }
+        }
+        Ok(())
     }
 }
 
@@ -153,7 +174,12 @@ impl DrainGuard {
         });
         let targets = match self.forecast.replacement_hosts(task, &hosts, TARGETS_MAX) {
             Ok(targets) => targets,
-            Err(_) if self.forecast.is_saturated(config, &hosts) => return None,
+            Err(_) if self.forecast.is_saturated(config, &hosts) => {
+                // A host that is about to reconnect may have room.
+                return connections
+                    .is_incomplete(&step.tables)
+                    .then_some(DrainHold::Turn);
+            }
             Err(reason) => return Some(DrainHold::Blocked(reason)),
         };
         let hold = if config.runtime.has_build() {

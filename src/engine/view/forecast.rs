@@ -32,6 +32,7 @@ pub struct Forecast {
     revocable: Revocable,
     holds: Holds,
     memory: MeasuredMemory,
+    drain_holds: super::DrainHolds,
     pub(super) strays: Strays,
     pub(super) taken_at: Now,
     pub(super) tables: Tables,
@@ -47,6 +48,7 @@ impl Engine {
             revocable: self.leader.revocable.clone(),
             holds: self.leader.holds.clone(),
             memory: self.leader.memory.clone(),
+            drain_holds: self.context.drain_holds.clone(),
             strays: self.leader.strays.clone(),
             taken_at: self.seen_at,
             tables: self.head.clone(),
@@ -204,6 +206,7 @@ impl Forecast {
         let mut engine = Engine::new(EngineOptions::clone(&self.options), Rng::from_seed(0));
         engine.set_level(tables.level());
         engine.context.connections = self.connections();
+        engine.context.drain_holds = self.drain_holds.clone();
         let mut step = Step::new(now, &mut engine.context, tables);
         let reply = commands::run_at_level(&mut step, command);
         (reply, std::mem::take(&mut step.ops))

@@ -1,4 +1,4 @@
-//! Tells which lost tasks may still have processes.
+//! Finds the lost tasks that may still have processes.
 
 use super::View;
 use aurora_model::{Cause, ScheduleStatus, ScheduledTask};

@@ -68,14 +68,17 @@ impl Forecast {
             need: Resources::default(),
         };
         let limits = self.lasting_limits(config);
-        let is_eligible = |host: &&AgentHost| {
+        let is_excluded = |host: &&AgentHost| {
             let rejection = evaluate(
                 &demand,
                 &host.candidate(),
                 limits.as_ref(),
                 Resources::default,
             );
-            matches!(rejection, None | Some(Rejection::MissingUser))
+            matches!(
+                rejection,
+                Some(Rejection::Dedicated | Rejection::Limit(_) | Rejection::Mismatch(_))
+            )
         };
         let runs_there = |task: &Arc<ScheduledTask>| {
             task.status == ScheduleStatus::Running
@@ -84,7 +87,7 @@ impl Forecast {
                     .any(|it| task.agent.as_ref() == Some(&it.agent))
         };
         limits.is_some()
-            && !hosts.iter().any(is_eligible)
+            && hosts.iter().all(is_excluded)
             && self.tables.active_tasks_of_job(&config.job).any(runs_there)
     }
 

@@ -297,6 +297,13 @@ fn drain_waits_until_another_host_can_pull_the_image() {
     });
     assert!(doctor().contains(&absent), "{}", doctor());
     expect(&world, "restart web", 10, "one is draining");
+    let changed = write_jobs(&world, &source.replace("sleep 600", "sleep 601"));
+    expect(
+        &world,
+        &format!("deploy --dry-run {changed}"),
+        10,
+        "host activate one",
+    );
     expect(&world, "status", 0, " 1/1 ");
 
     drop(two);
