@@ -1,7 +1,7 @@
 //! The options of this agent that follow the cluster's settings.
 //!
 //! Settings include credentials, so they are kept only in memory. The leader sends them before any launch. A marker
-//! file tells a restarted agent that the tasks that it has yet to start must wait for them too.
+//! file makes the tasks that a restarted agent has yet to start wait for them too.
 
 use crate::containers::ContainerConfig;
 use crate::limits::LimitConfig;

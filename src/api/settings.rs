@@ -101,7 +101,7 @@ impl Api {
         if self.access.is_open() && !origin.caller.is_root() {
             return Err(respond::invalid(
                 "Only root may change settings: use sudo on the host of a scheduler with -local_socket, as in the \
-                 packages.",
+                 packages. Otherwise start the daemon with the flag -NAME=VALUE.",
             ));
         }
         Ok(())

@@ -37,7 +37,7 @@ def privileged_roles_are_rejected_with_the_reason(cluster):
     for role, options in ("root", ""), ("aurora", "--wait-until=RUNNING"):
         key = f"local/{role}/devel/hello_world"
         result = host.attempt(f"USER={role} aurora job create {options} {key} {EXAMPLE}")
-        assert result.returncode != 0 and "succeeded" not in result.stdout and "-allow_" in result.stderr, result
+        assert result.returncode != 0 and "succeeded" not in result.stdout and "set allow_" in result.stderr, result
         host.run(f"aurora job killall --no-batching {key}")
 
 

@@ -88,6 +88,8 @@ data list
 deploy --dry-run jobs.aurora web --bind version=3
 doctor
 host list
+edge list
+setting list --all
 init
 job diff @web jobs.aurora --bind version=3
 job diff @web jobs.aurora --bind version=3 --from @failing
@@ -141,6 +143,8 @@ host rotate-keys
 NOT_RUN = "backup restore, host join, host remove, job open, run, task exec, task run, task scp, task ssh, ui"
 # It needs the packages, so the scenario upgrade-app compares its fields.
 NOT_RUN += ", host config"
+# These need the packages too, and run in the scenario domains.
+NOT_RUN += ", edge disable, edge enable, setting set, setting unset"
 # These need restic.
 NOT_RUN += ", backup now, backup off, backup setup, backup status"
 # These are short for verbs of `job` and `task`.

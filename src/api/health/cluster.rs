@@ -430,8 +430,10 @@ fn flags_differ(facts: &Facts<'_>) -> Option<Finding> {
         let summary =
             format!("the schedulers' flags differ, so a failover changes the rules: {names}");
         let remedy = if flags.keys().all(|it| aurora_model::settings::NAMES.contains(it)) {
- "Run 'sudo aurora setting set NAME VALUE' for each. It names the hosts whose own flags have to be removed."
- } else { "Set the same values on all schedulers, and restart them one at a time." };
+            "Run 'sudo aurora setting set NAME VALUE' for each. It names the hosts whose own flags have to be removed."
+        } else {
+            "Set the same values on all schedulers, and restart them one at a time."
+        };
         Finding::new(
             ProblemKind::FlagsDiffer,
             Subject::Cluster,

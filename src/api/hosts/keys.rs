@@ -7,7 +7,7 @@ use crate::respond::{self, Handled, Rejection};
 use crate::{Api, Origin};
 use aurora_base::clock;
 use aurora_engine::command::{AdminCommand, Command, KeyCommand};
-use aurora_model::HostAttributes;
+use aurora_model::{HostAttributes, settings};
 use aurora_net::rt;
 use aurora_scheduler::keys::KeyKeeper;
 use aurora_storage::keys::{HostKeyRecord, KeyOwner, KeyState};
@@ -180,6 +180,19 @@ impl Api {
             return Ok(vec![format!("It still holds the cluster's keys. {reason}")]);
         }
         let mut notes = self.rotation_notes("Its keys are revoked.");
+        let tables = self.scheduler.tables();
+        let credentials = Vec::from_iter(
+            tables
+                .settings()
+                .keys()
+                .filter(|it| settings::is_credential(it)),
+        );
+        if !credentials.is_empty() {
+            let names = list(credentials.into_iter().map(String::as_str));
+            notes.push(format!(
+                "It may have seen the settings {names}: replace them if you no longer trust it."
+            ));
+        }
         notes.extend(self.await_confirmations().await);
         Ok(notes)
     }

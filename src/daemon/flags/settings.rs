@@ -93,7 +93,10 @@ impl Values {
         match self.source(name) {
             None | Some(Source::Cluster | Source::Joined(..) | Source::Package) => false,
             Some(Source::CommandLine) => true,
-            Some(Source::DropIn(file, _)) => !file.ends_with(RESTORED_FILE),
+            // The former leader may have had them from its join, which copies no policy of agents.
+            Some(Source::DropIn(file, _)) => {
+                !file.ends_with(RESTORED_FILE) || find(SCHEDULER_FLAGS, name).is_none()
+            }
             Some(Source::Shell(_)) => self.is_changed(name) || !PRESET.contains(&name),
         }
     }

@@ -1,7 +1,7 @@
 //! The leader's policy for voters that report a new address, as after a rename of their host.
 //!
 //! Such a voter stays connected by dialing the others, which proves nothing about its address. The leader therefore
-//! asks each other replica to connect there, and the stored address stays in use until all of them have.
+//! has each other replica connect there, and the stored address stays in use until all of them have.
 
 use super::Runner;
 use super::change::has_member_at;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const SURVEY_INTERVAL: Duration = Duration::from_secs(1);
-/// Longer than the attempt of the replica that is asked.
+/// Longer than the attempt of the other replica.
 const REQUEST_TIMEOUT: Duration = control::REACH_TIMEOUT.saturating_mul(2);
 
 /// The surveys in progress, by voter and new address.
@@ -44,7 +44,7 @@ enum Observer {
     },
 }
 
-/// The result of asking all observers about one address.
+/// The result of all observers for one address.
 enum Reach {
     ByAll,
     /// No attempt has failed, but this voter did not respond.
@@ -85,7 +85,7 @@ impl Survey {
                     &None,
                 ),
                 Observer::Remote { addresses, voter } => {
-                    (self.ask(addresses, address).await, voter)
+                    (self.request(addresses, address).await, voter)
                 }
             };
             match (response, voter) {
@@ -101,7 +101,7 @@ impl Survey {
     }
 
     /// Returns the first address of an observer that responds, with its response.
-    async fn ask<'a>(
+    async fn request<'a>(
         &self,
         observer: &'a [Arc<str>],
         address: &str,
