@@ -16,6 +16,12 @@ impl Api {
     /// Returns the outcome to send to an unauthorized caller.
     pub(super) async fn admit(&self, caller: &Caller, request: &Request) -> Result<(), Outcome> {
         if self.access.is_open() {
+            // The edge gets ports 80 and 443, and the private keys of all domains.
+            let role = job_key(request).and_then(|it| it.role.as_deref());
+            if role == Some(aurora_model::edge::ROLE) && !caller.is_root() {
+                let text = "Only root may change the edge: use sudo on the host of a scheduler with -local_socket.";
+                return Err(Outcome::Response(respond::invalid(text).0));
+            }
             return Ok(());
         }
         let method = request.name();

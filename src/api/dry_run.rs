@@ -32,7 +32,7 @@ impl Api {
             misfit,
             misfit_reason,
             isolation_note: self.isolation_note(&tables, &task),
-            domain_warning: crate::health::domains::plan_warning(&tables, &task),
+            domain_warning: crate::health::domains::plan_warning(&tables, &task, count),
             build_note: self.scheduler.view().build_note(&tables, &task, count),
         }))
     }

@@ -167,7 +167,7 @@ def every_host_serves_the_domain(cluster):
     for host in cluster.hosts:
         # Before any client has asked for it.
         wait_for("the certificate", lambda host=host: host.run(f"find /var/lib/aurora/agent/edge -name {BLOG}.crt"))
-        assert fetch(cluster, host, BLOG) == (200, "first")
+        assert fetch(cluster, host, BLOG) == fetch(cluster, host, BLOG.title()) == (200, "first")
         assert request(host.address, 80, "/")[0] == 308
         ports = shell(f"ip netns exec {host.id} ss -Hltunp | awk '/caddy/ {{print $5}}'")
         assert {it.split(":")[-1] for it in ports.split()} == {"80", "443"}, ports
@@ -211,6 +211,7 @@ def role_cannot_take_the_name_of_another(cluster):
     cluster.desk.run("aurora start blog", "blog")
     assert fetch(cluster, host, BLOG)[0] == 503
     host.run("systemctl stop private")
+    cluster.desk.run("aurora stop blog; aurora start blog", "blog")
     wait_for("the port", lambda: fetch(cluster, host, BLOG) == (200, "first"))
 
 
@@ -289,3 +290,5 @@ def power_cut_fails_no_request_and_keeps_the_certificates(cluster):
         victim.boot()
     assert wait_for("its edge", lambda: serial_number(cluster, victim, SHOP)) == before
     check_shop(cluster, [victim], "second")
+    victim.run("aurora setting unset edge_certificates_file; aurora edge disable --yes")
+    wait_for("the removal of the keys", lambda: victim.run("ls /var/lib/aurora/agent/edge/config") == "")

@@ -115,7 +115,10 @@ fn caddyfile(settings: &EdgeSettings, files: &mut Files) -> String {
             files.insert(format!("{path}/{index}.pem").into(), pair);
         }
     }
+    let lowercase =
+        ('A'..='Z').map(|it| format!("request_header Host {it} {}\n", it.to_ascii_lowercase()));
     include_str!("Caddyfile")
+        .replace("%LOWERCASE%", &String::from_iter(lowercase))
         .replace("%DIRECTORY%", edge::CONFIG_DIRECTORY)
         .replace("%CERTIFICATES%", &supplied)
         .replace("%ISSUER%", &issuer.join("\n"))

@@ -6,6 +6,7 @@ use aurora_model::{ProblemKind, Subject, TaskConfig, edge};
 use aurora_storage::Tables;
 use std::collections::BTreeSet;
 
+const WEEKLY_CERTIFICATES: u32 = 5;
 const ENABLE: &str = "Run 'sudo aurora edge enable', once for the cluster.";
 
 fn is_enabled(tables: &Tables) -> bool {
@@ -16,7 +17,16 @@ fn is_enabled(tables: &Tables) -> bool {
     })
 }
 
-pub(crate) fn plan_warning(tables: &Tables, config: &TaskConfig) -> Option<String> {
+pub(crate) fn plan_warning(tables: &Tables, config: &TaskConfig, count: u32) -> Option<String> {
+    let has_own_source = ["acme_server", "edge_certificates_file"]
+        .iter()
+        .any(|it| tables.settings().contains_key(*it));
+    if edge::is_edge(&config.job) && count > WEEKLY_CERTIFICATES && !has_own_source {
+        return Some(format!(
+            "Each host needs its own certificate, but Let's Encrypt issues only {WEEKLY_CERTIFICATES} per name and \
+             week. Leave out hosts with --except."
+        ));
+    }
     if config.runtime.domains.is_empty() || is_enabled(tables) {
         return None;
     }

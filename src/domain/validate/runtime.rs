@@ -101,6 +101,15 @@ fn check_domains(runtime: &RuntimeConfig) -> Result<(), Invalid> {
     if !runtime.domains.is_empty() && runtime.domain_port().is_none() {
         return reject("domain needs an HTTP port. Add expose=8000, or http=True to an Expose.");
     }
+    let is_host_local = runtime.is_per_host
+        && runtime
+            .targets()
+            .any(|it| Some(it) == runtime.domain_port());
+    if !runtime.domains.is_empty() && is_host_local {
+        return reject(
+            "With domain, the port of a per-host job must differ from its target, so that every host reaches it.",
+        );
+    }
     Ok(())
 }
 
