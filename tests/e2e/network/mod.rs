@@ -1,6 +1,7 @@
 //! Exposed ports and service discovery.
 
 pub(crate) mod discovery;
+pub(crate) mod domains;
 pub(crate) mod expose;
 pub(crate) mod readiness;
 pub(crate) mod remote_clients;
