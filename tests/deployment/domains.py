@@ -160,6 +160,8 @@ def plan_names_the_missing_edge(cluster):
     wait_for("the problem", lambda: "sudo aurora edge enable" in doctor(cluster))
     result = cluster.desk.attempt("aurora edge enable", "blog")
     assert result.returncode != 0 and "not permitted" in result.stderr, result
+    result = cluster.desk.attempt("aurora edge enable --except=tree")
+    assert result.returncode != 0 and "three" in result.stderr, result
 
 
 def every_host_serves_the_domain(cluster):
@@ -222,7 +224,7 @@ def deploy_fails_no_request_and_a_broken_one_is_rolled_back(cluster):
     write(cluster, "shop", "app.py", APP.replace("'200 OK'", "'200 OK' if environ['PATH_INFO'] == '/' else '500 Bug'"))
     with ThreadPoolExecutor() as pool:
         broken = pool.submit(cluster.desk.attempt, "cd app; aurora deploy", "shop")
-        wait_for("the verdict", lambda: fetch(cluster, cluster.hosts[0], SHOP, "/cart") and broken.done(), interval=0.05)
+        wait_for("the verdict", lambda: fetch(cluster, cluster.desk, SHOP, "/cart") and broken.done(), interval=0.05)
     assert "rolled back" in broken.result().stderr, broken.result()
     check_shop(cluster, cluster.hosts, "second")
 
@@ -233,11 +235,17 @@ def failed_certificate_is_reported_until_one_is_supplied(cluster):
     wait_for("the reason", lambda: f"{cluster.network.outside}:80: connect: connection refused" in doctor(cluster))
     assert f"blog/prod/blog has no valid certificate for {OTHER}" in doctor(cluster)
     names = "-subj /CN=own -addext 'subjectAltName=DNS:*.example.org'"
+    past = "LD_PRELOAD=$(echo /usr/lib/*/faketime/libfaketime.so.1) FAKETIME=-60d"
+    cluster.desk.run(f"{past} {CERTIFY} {names} -keyout key.pem -out chain.pem")
+    assert "has expired" in cluster.desk.attempt(documented(PAGE, "setting set")).stderr
     shell(f"{CERTIFY} {names} -keyout key.pem -out chain.pem", cwd=cluster.desk.path("/root"))
     cluster.trust.load_verify_locations(cluster.desk.path("/root/chain.pem"))
     cluster.desk.run(documented(PAGE, "setting set"))
     wait_for("the problem to clear", lambda: "[domain" not in doctor(cluster))
-    assert {fetch(cluster, host, OTHER) for host in cluster.hosts} == {(200, "first")}
+    wait_for("the reload", lambda: {fetch(cluster, host, OTHER) for host in cluster.hosts} == {(200, "first")})
+    deploy(cluster, "blog", f"sed -i s/{OTHER}/www.example.org/ blog.aurora")
+    moved = f"sed 's/name=.blog/&2/; s/8001/8003/; s/{BLOG}/{OTHER}/; s/www/www2/' blog.aurora > ../moved.aurora"
+    cluster.desk.run(f"cd app; {moved}; cp config.ru ..; aurora deploy --dry-run ../moved.aurora", "blog")
 
 
 def use_private_registry(cluster):
@@ -277,6 +285,7 @@ def later_host_pulls_a_private_image_and_serves_both_names(cluster):
         assert "Welcome to nginx" in fetch(cluster, cluster.hosts[0], name)[1]
         assert wait_for("its edge", lambda: fetch(cluster, four, BLOG)) == (200, "first")
         check_shop(cluster, [four], "second")
+    assert "[domain" not in doctor(cluster)
 
 
 def power_cut_fails_no_request_and_keeps_the_certificates(cluster):
@@ -290,5 +299,6 @@ def power_cut_fails_no_request_and_keeps_the_certificates(cluster):
         victim.boot()
     assert wait_for("its edge", lambda: serial_number(cluster, victim, SHOP)) == before
     check_shop(cluster, [victim], "second")
+    assert "four will stop serving ports 80 and 443" in victim.run("aurora host drain --force four 2>&1")
     victim.run("aurora setting unset edge_certificates_file; aurora edge disable --yes")
     wait_for("the removal of the keys", lambda: victim.run("ls /var/lib/aurora/agent/edge/config") == "")

@@ -86,20 +86,22 @@ impl Domain {
 pub(super) async fn watch(edge: &Edge, settings: &Settings, host: &TaskHost) -> Infallible {
     let mut domains = BTreeMap::<String, Domain>::new();
     let (mut last_sites, mut last_settings) = (Sites::default(), None);
+    let mut reloaded_at = Timestamp::default();
     loop {
         let change = edge.change.listen();
         let (sites, settings) = (edge.sites().unwrap_or_default(), settings.edge());
         domains.retain(|name, _| sites.ports.contains_key(name));
+        if last_settings.is_some() && settings != last_settings {
+            reloaded_at = clock::wall();
+        }
         if settings != last_settings || sites.task != last_sites.task {
-            for domain in domains.values_mut() {
-                (domain.next_check, domain.failures) = (Instant::ZERO, domain.failures.min(2));
-            }
+            domains.clear();
         }
         // A failed attempt costs a minute, so Caddy and the peers get one interval to follow a change.
         let is_settled = sites == last_sites && settings == last_settings;
         if let Some(task) = sites.task.clone().filter(|_| is_settled && sites.is_listed) {
             check_due(&sites, &mut domains).await;
-            read_attempts(task, &mut domains).await;
+            read_attempts(task, reloaded_at, &mut domains).await;
         }
         let faults = domains
             .iter()
@@ -142,11 +144,13 @@ async fn check(name: String) -> Result<Range<Timestamp>, String> {
     match rt::timeout(HANDSHAKE_TIMEOUT, handshake).await {
         Ok(Ok(validity)) => Ok(validity),
         Ok(Err(error)) => Err(format!("the handshake with Caddy failed: {error}")),
-        Err(_) => Err("Caddy is still waiting for the ACME server".to_owned()),
+        Err(_) => {
+            Err("Caddy has not finished its attempt, which takes up to three minutes".to_owned())
+        }
     }
 }
 
-async fn read_attempts(task: PathBuf, domains: &mut BTreeMap<String, Domain>) {
+async fn read_attempts(task: PathBuf, since: Timestamp, domains: &mut BTreeMap<String, Domain>) {
     if domains.values().all(|it| it.fault.is_none()) {
         return;
     }
@@ -154,7 +158,10 @@ async fn read_attempts(task: PathBuf, domains: &mut BTreeMap<String, Domain>) {
         .join(ImageProcess::NAME)
         .join("0/stderr");
     let read = move || {
-        last_attempts(&log_tail(&task.join(paths::SANDBOX), &log, LOG_BYTES).unwrap_or_default())
+        last_attempts(
+            &log_tail(&task.join(paths::SANDBOX), &log, LOG_BYTES).unwrap_or_default(),
+            since,
+        )
     };
     for (name, attempt) in rt::unblock(read).await {
         let Some(domain) = domains.get_mut(&name).filter(|it| it.fault.is_some()) else {
@@ -168,10 +175,16 @@ async fn read_attempts(task: PathBuf, domains: &mut BTreeMap<String, Domain>) {
 }
 
 /// Reads Caddy's log, which is its only report of the reason.
-fn last_attempts(log: &str) -> BTreeMap<String, Attempt> {
+fn last_attempts(log: &str, since: Timestamp) -> BTreeMap<String, Attempt> {
     let (mut attempts, mut first_errors) = (BTreeMap::new(), BTreeMap::new());
     for line in log.lines().filter(|it| it.contains("\"identifier\"")) {
         let entry: Value = serde_json::from_str(line).unwrap_or_default();
+        if entry["ts"]
+            .as_f64()
+            .is_some_and(|secs| Timestamp((secs * 1_000.0) as i64) < since)
+        {
+            continue;
+        }
         let name = entry["identifier"].as_str().unwrap_or_default().to_owned();
         let error = entry["problem"]["detail"]
             .as_str()
@@ -207,11 +220,12 @@ mod tests {
         let log = r#"cut off "identifier"
             {"level":"error","identifier":"a","error":"earlier"}
             {"level":"error","identifier":"b","error":"earlier"}
+            {"level":"error","identifier":"c","error":"under other settings","ts":1.5}
             {"level":"info","logger":"tls.obtain","identifier":"a"}
             {"level":"error","identifier":"a","problem":{"detail":"no such host"}}
             {"level":"error","logger":"tls.obtain","identifier":"a","error":"no solvers"}
             {"level":"info","logger":"tls.renew","identifier":"b","msg":"certificate renewed successfully"}"#;
-        let found = Vec::from_iter(last_attempts(log).into_values());
+        let found = Vec::from_iter(last_attempts(log, Timestamp(2_000)).into_values());
         assert_eq!(
             found,
             [Attempt::Failed("no such host".into()), Attempt::Succeeded]

@@ -27,6 +27,13 @@ pub(crate) fn plan_warning(tables: &Tables, config: &TaskConfig, count: u32) -> 
              week. Leave out hosts with --except."
         ));
     }
+    let mut running = tables.active_tasks_of_job(&config.job);
+    if edge::is_edge(&config.job) && running.any(|it| it.config.constraints != config.constraints) {
+        return Some(
+            "Caddy restarts on each host in turn, which refuses connections for a few seconds."
+                .to_owned(),
+        );
+    }
     if config.runtime.domains.is_empty() || is_enabled(tables) {
         return None;
     }
@@ -59,9 +66,21 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 fn certificate(facts: &Facts<'_>, config: &TaskConfig) -> Option<Finding> {
+    let edge = edge::job()?;
+    // A report can outlive its host.
+    let hosts = BTreeSet::from_iter(
+        facts
+            .tables
+            .active_tasks_of_job(&edge)
+            .filter_map(|it| it.host.as_deref()),
+    );
     let mut faults = Vec::new();
     for name in &config.runtime.domains {
-        for report in facts.reports {
+        for report in facts
+            .reports
+            .iter()
+            .filter(|it| hosts.contains(it.host.as_str()))
+        {
             if let Some(fault) = report.certificate_faults.get(name) {
                 let is_still_valid = fault.expiry.is_some_and(|it| it > facts.now);
                 faults.push((
@@ -85,7 +104,7 @@ fn certificate(facts: &Facts<'_>, config: &TaskConfig) -> Option<Finding> {
         format!("{job} has no valid certificate for {names} on {hosts}")
     };
     let remedy = "Point the name's A and AAAA records only to running hosts of the edge, and open their ports 80 and \
-                  443; the edge tries again. Renew a supplied certificate with \
+                  443; check the setting acme_server. The edge tries again. Renew a supplied certificate with \
                   'sudo aurora setting set edge_certificates_file FILE'.";
     let finding = Finding::new(
         ProblemKind::Domain,

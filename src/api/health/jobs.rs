@@ -55,6 +55,12 @@ impl Job<'_> {
 
     fn failure_remedy(&self) -> String {
         let key = &self.key;
+        if aurora_model::edge::is_edge(self.record.key()) {
+            return format!(
+                "Stop whatever else uses ports 80 and 443 on that host, usually with 'sudo systemctl disable --now \
+                 caddy'. 'sudo aurora doctor' and 'sudo aurora logs {key}' have the details."
+            );
+        }
         if self.health.cause(CauseKind::Updating).is_some() {
             return format!(
                 "Read 'aurora task logs {key}'. If the update is not yet rolling back, run \

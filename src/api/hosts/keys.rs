@@ -52,7 +52,8 @@ impl Api {
     fn rotation_notes(&self, done: &str) -> Vec<String> {
         let (tables, members) = (self.scheduler.tables(), self.log_members());
         let mut notes = vec![format!(
-            "{done} The other hosts have a new agent.key; a join that is in progress needs a new token."
+            "{done} The other hosts have a new agent.key, or get it when they return; \
+             a join that is in progress needs a new token."
         )];
         let is_unsaved = tables
             .keys()

@@ -106,6 +106,9 @@ fn agent_summary(tables: &Tables, view: &View, record: &HostAttributes) -> Agent
     let offering = live.filter(|it| it.profile.state == AgentState::Ready);
     let used = offering.map(|it| it.total.minus(it.free));
     let tasks = load.map_or(0, AgentLoad::task_count);
+    let runs_edge = tables
+        .tasks_on_agent(&record.agent)
+        .any(|it| aurora_model::edge::is_edge(it.job()));
     AgentSummary {
         id: Some(record.agent.to_string()),
         version: live
@@ -123,6 +126,7 @@ fn agent_summary(tables: &Tables, view: &View, record: &HostAttributes) -> Agent
         )),
         total: offering.map(|it| resources(it.total)),
         tasks: i32::try_from(tasks).unwrap_or(i32::MAX),
+        runs_edge: runs_edge.then_some(true),
     }
 }
 

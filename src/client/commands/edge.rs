@@ -1,6 +1,6 @@
 //! `aurora edge`: deploys the job that serves domains. Its agents write Caddy's configuration.
 
-use super::host::cluster;
+use super::host::{self, cluster};
 use super::{deploy, overview, remove};
 use crate::args::{Deploy, EdgeDisable, EdgeEnable, EdgeList, EdgeVerb, JobRemove};
 use crate::exit::{CommandError, Exit, Outcome};
@@ -23,7 +23,18 @@ pub(super) fn run(session: &mut Session<'_, '_>, verb: &EdgeVerb) -> Outcome {
 }
 
 fn enable(session: &mut Session<'_, '_>, args: &EdgeEnable) -> Outcome {
-    let job = job(&cluster(session, args.cluster.as_ref())?, &args.except);
+    let cluster = cluster(session, args.cluster.as_ref())?;
+    let mut excluded = Vec::new();
+    for name in &args.except {
+        // This rejects a misspelled name.
+        excluded.extend(
+            host::fetch(session, &cluster, Some(name))?
+                .hosts
+                .into_iter()
+                .filter_map(|it| it.name),
+        );
+    }
+    let job = job(&cluster, &excluded);
     let failed =
         |error| CommandError::failure(format!("Cannot write a temporary job file: {error}"));
     let directory = tempfile::tempdir().map_err(failed)?;

@@ -6,10 +6,12 @@ mod summary;
 use super::flags::settings::Settable;
 use super::flags::{HealthOptions, SchedulerPlan, SchedulerPolicy, Values};
 use aurora_api::{ApiConfig, SettingError, SettingsSource};
+use aurora_base::clock;
 use aurora_base::sync::{Live, Mutex};
 use aurora_engine::EngineOptions;
 use aurora_engine::view::View;
 use aurora_model::settings::{NAMES, SettingValues};
+use aurora_net::tls;
 use aurora_replog::{LogHandle, SchedulerSettings};
 use aurora_scheduler::SettingsFollower;
 use aurora_storage::Tables;
@@ -109,6 +111,9 @@ impl SettingsSource for LiveSettings {
                 daemon: "scheduler",
             });
         }
+        if name == "edge_certificates_file" {
+            reject_expired(name, value.unwrap_or_default())?;
+        }
         let checked = value.map_or(Ok(()), |it| setting.check(it));
         checked.map_err(|it| SettingError::Invalid(it.to_string()))
     }
@@ -136,6 +141,18 @@ impl SettingsSource for LiveSettings {
         let values = self.applied.lock().clone().unwrap_or_default();
         images::digest(&values, image).map_err(|it| SettingError::Registry(it.to_string()))
     }
+}
+
+/// An expired certificate would replace valid ones. Hosts do not check this, or one expiry would disable the others.
+fn reject_expired(name: &str, pem: &str) -> Result<(), SettingError> {
+    for (number, pair) in (1..).zip(tls::split_key_pairs(name, pem).unwrap_or_default()) {
+        if tls::leaf_expiry(&pair).is_some_and(|it| it < clock::wall()) {
+            return Err(SettingError::Invalid(format!(
+                "-{name}: entry {number} has expired; renew or remove it"
+            )));
+        }
+    }
+    Ok(())
 }
 
 impl fmt::Debug for LiveSettings {

@@ -1,6 +1,6 @@
 //! Ensures that each exposed port and each domain belongs to one job.
 
-use aurora_model::TaskConfig;
+use aurora_model::{ScheduleStatus, ScheduledTask, TaskConfig};
 use aurora_storage::{JobRecord, JobState, Op, Reply, Tables, UpdateOp};
 use std::fmt;
 use std::sync::Arc;
@@ -13,6 +13,14 @@ pub enum Claim {
 }
 
 impl Claim {
+    fn release(&self, is_own: bool) -> &'static str {
+        match self {
+            Self::Domain(_) => "deploy that job without it",
+            Self::Port(_) if is_own => "stop that job",
+            Self::Port(_) => "remove that job",
+        }
+    }
+
     fn noun(&self) -> &'static str {
         match self {
             Self::Port(_) => "port",
@@ -34,9 +42,9 @@ impl fmt::Display for Claim {
 #[derive(Debug, thiserror::Error)]
 pub enum PortConflict {
     #[error(
-        "{claim} is {usage} job {job}. Choose another {}, or {} that job first.",
+        "{claim} is {usage} job {job}. Choose another {}, or {} first.",
         .claim.noun(),
-        if *.is_own { "stop" } else { "remove" }
+        .claim.release(*.is_own)
     )]
     InUse {
         claim: Claim,
@@ -68,7 +76,14 @@ pub fn check_port_conflicts(tables: &Tables, config: &TaskConfig) -> Result<(), 
     }
     let updates = tables.updates().active().map(|record| record.update());
     let groups = updates.flat_map(|update| update.initial.iter().chain(&update.desired));
-    let others = (tables.exposed_tasks().map(|task| &task.config))
+    // A deploy that gives up a domain returns while its old tasks are still exiting.
+    let is_leaving = |task: &ScheduledTask| {
+        task.status == ScheduleStatus::Killing
+            && task.job().role() == config.job.role()
+            && conflicts(config, &task.config).all(|it| matches!(it.0, Claim::Domain(_)))
+    };
+    let staying = tables.exposed_tasks().filter(|task| !is_leaving(task));
+    let others = (staying.map(|task| &task.config))
         .chain(groups.map(|group| &group.config))
         .chain(tables.cron_jobs().map(|cron| &cron.job.task));
     for other in others.filter(|other| other.job != config.job) {

@@ -1,6 +1,7 @@
 //! Loading and validation of certificate and key files.
 
 use super::x509;
+use aurora_base::clock::Timestamp;
 use aurora_base::{advice, config_file, frame};
 use futures_rustls::pki_types::pem::{self, PemObject};
 use futures_rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -182,6 +183,12 @@ pub fn parse_certificates(name: &str, text: &str) -> Result<Vec<Vec<u8>>, TlsErr
         .into_iter()
         .map(checked)
         .collect()
+}
+
+/// Returns the expiry time of the first certificate in PEM text.
+pub fn leaf_expiry(text: &str) -> Option<Timestamp> {
+    let leaf = CertificateDer::from_pem_slice(text.as_bytes()).ok()?;
+    Some(Timestamp(x509::parse(&leaf)?.not_after.as_millisecond()))
 }
 
 /// Splits PEM text into certificate chains, each followed by its private key. Errors refer to the text as `name`.

@@ -15,7 +15,7 @@ mod x509;
 
 pub use connector::{ClientTls, Verification};
 pub use failure::TlsFailure;
-pub use files::{TlsError, TlsFiles, parse_certificates, split_key_pairs};
+pub use files::{TlsError, TlsFiles, leaf_expiry, parse_certificates, split_key_pairs};
 pub use probe::served_validity;
 
 use crate::rt;

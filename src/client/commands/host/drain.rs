@@ -130,9 +130,14 @@ fn follow(
 /// Drains a host and waits.
 pub(super) fn drain(session: &mut Session<'_, '_>, args: &HostDrain) -> Outcome {
     let cluster = cluster(session, args.cluster.as_ref())?;
-    let Some(host) = agent_host(session, &cluster, &args.host)? else {
+    let Some((host, agent)) = agent_host(session, &cluster, &args.host)? else {
         return Ok(Exit::Ok);
     };
+    if agent.runs_edge == Some(true) {
+        session.ctx.warn(&format!(
+            "{host} will stop serving ports 80 and 443. Point your domains to other hosts."
+        ));
+    }
     let (request, heading) = (request(&host, args.force), format!("Cannot drain {host}:"));
     session.call_ok(&cluster, &request, Retry::Always, (Exit::Api, &heading))?;
     let continues = format!(

@@ -14,8 +14,8 @@ use crate::transport::scheduler::Retry;
 use crate::wait::progress::Progress;
 use aurora_net::keys::{self, KeyKind};
 use aurora_thrift::api::{
-    HostSummary, Hosts, ListHosts, ListHostsResult, MemberRole, RemoveHost, Response, ResponseCode,
-    VerifyKey,
+    AgentSummary, HostSummary, Hosts, ListHosts, ListHostsResult, MemberRole, RemoveHost, Response,
+    ResponseCode, VerifyKey,
 };
 use aurora_thrift::service::{EndMaintenance, Request};
 use std::path::Path;
@@ -142,17 +142,17 @@ fn agent_host(
     session: &mut Session<'_, '_>,
     cluster: &str,
     host: &str,
-) -> Result<Option<String>, CommandError> {
+) -> Result<Option<(String, AgentSummary)>, CommandError> {
     let found = fetch_from_leader(session, cluster, Some(host))?.pop();
     let found = found.ok_or_else(|| CommandError::missing("host"))?;
     let name = found.name.unwrap_or_default();
     session.ctx.report("host", name.as_str());
-    if found.agent.is_none() {
+    let Some(agent) = found.agent else {
         let line = format!("{name} has no agent, so it runs no tasks.");
         session.ctx.print(&line);
         return Ok(None);
-    }
-    Ok(Some(name))
+    };
+    Ok(Some((name, agent)))
 }
 
 fn only(host: &str) -> Hosts {
@@ -163,7 +163,7 @@ fn only(host: &str) -> Hosts {
 
 fn activate(session: &mut Session<'_, '_>, args: &HostActivate) -> Outcome {
     let cluster = cluster(session, args.cluster.as_ref())?;
-    let Some(host) = agent_host(session, &cluster, &args.host)? else {
+    let Some((host, _)) = agent_host(session, &cluster, &args.host)? else {
         return Ok(Exit::Ok);
     };
     let hosts = Some(only(&host));
