@@ -234,7 +234,7 @@ mod tests {
             let (status, _) = call(&nobody, method, &arguments);
             assert_eq!(
                 status == 401,
-                doc.scope != Scope::Open,
+                doc.scope != Scope::Open || method == "resolveImage",
                 "{method}: {status}"
             );
             let (status, text) = call(&sally, method, &arguments);

@@ -219,7 +219,11 @@ fn help_examples_parse() {
 const READERS: &[(&[Flag], &[&str])] = &[
     (
         AGENT_FLAGS,
-        &[include_str!("agent.rs"), include_str!("files.rs")],
+        &[
+            include_str!("agent.rs"),
+            include_str!("agent_policy.rs"),
+            include_str!("files.rs"),
+        ],
     ),
     (OBSERVER_FLAGS, &[include_str!("observer.rs")]),
     (QUICKSTART_FLAGS, &[include_str!("quickstart.rs")]),

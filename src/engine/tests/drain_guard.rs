@@ -5,7 +5,8 @@ use super::maintenance::{drain, on};
 use super::temporary::{cluster, hosts, join};
 use super::world::{World, config, create, key, kill, total};
 use aurora_model::{
-    AgentId, AgentProfile, Capability, Constraint, ConstraintKind, ScheduleStatus, TaskState,
+    AgentId, AgentProfile, Attribute, Capability, Constraint, ConstraintKind, ScheduleStatus,
+    TaskState,
 };
 
 /// Runs services on host `a`, each with 40 % of its CPU.
@@ -99,7 +100,19 @@ fn replacement_goes_to_the_host_whose_probe_succeeds() {
 
 #[test]
 fn job_with_an_instance_on_every_host_keeps_only_its_last() {
-    let mut world = cluster(&["a", "b"]);
+    let mut world = cluster(&[]);
+    for host in ["a", "b"] {
+        let attribute = Attribute {
+            name: "host".into(),
+            values: [host.to_owned()].into(),
+        };
+        world
+            .agents
+            .entry(AgentId::new(host))
+            .or_default()
+            .attributes = vec![attribute];
+        join(&mut world, host);
+    }
     let service = config("j", |it| {
         it.is_service = true;
         it.constraints.insert(Constraint {

@@ -286,7 +286,11 @@ fn task_that_an_update_cannot_stop_stays_a_fallback() {
             .statuses(&key("web"))
             .contains(&ScheduleStatus::Pending)
     );
-    assert_eq!(world.routes(), None);
+    assert_eq!(
+        world.routes(),
+        fallback,
+        "only the list of hosts has changed"
+    );
     world.crash(0);
     world.run_until_idle();
     assert_eq!(world.routes(), fallback);
