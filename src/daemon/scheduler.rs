@@ -292,8 +292,7 @@ async fn serve(
     let calls = Peers::new(calls, mesos.as_ref().map(|it| &it.0), handle.clone());
     let stores = (backups, bundles, cluster, health, settings);
     let mut state = http_state(&plan, advertised, handle, stores, &access, &trigger);
-    (state.live, state.forwarding) = (live, forwarding);
-    state.tasks = calls;
+    (state.live, state.forwarding, state.tasks) = (live, forwarding, calls);
     let http = Listeners::tcp(http, plan.tls.clone()).and_unix(local);
     let server = serve_http(http, state, shutdown);
     rt::spawn("signals", stop_on_signal(signals, trigger.clone())).detach();

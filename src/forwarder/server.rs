@@ -134,8 +134,10 @@ impl Forwarder {
     ///
     /// The socket cannot be polled.
     pub fn new(control: OwnedFd, networks: Networks) -> io::Result<Self> {
-        let mut dialer = Dialer::default();
-        dialer.networks = networks;
+        let dialer = Dialer {
+            networks,
+            ..Dialer::default()
+        };
         let limit = getrlimit(Resource::Nofile).current;
         let forwarder = Self {
             epoll: epoll::create(CreateFlags::CLOEXEC)?,
