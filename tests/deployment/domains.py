@@ -175,6 +175,9 @@ def every_host_serves_the_domain(cluster):
         assert {it.split(":")[-1] for it in ports.split()} == {"80", "443"}, ports
         assert host.attempt("ls /var/lib/aurora/agent/edge/config", "shop").returncode != 0
     wait_for("the problem to clear", lambda: "[domain" not in doctor(cluster))
+    change = f"aurora setting set acme_server https://{cluster.network.outside}:14000/dir"
+    cluster.desk.run(change)
+    assert "would lose its certificates" in cluster.desk.attempt(f"{change}ectory").stderr
 
 
 def check_shop(cluster, hosts, version):

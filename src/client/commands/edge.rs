@@ -4,15 +4,21 @@ use super::host::{self, cluster};
 use super::{deploy, overview, remove};
 use crate::args::{Deploy, EdgeDisable, EdgeEnable, EdgeList, EdgeVerb, JobRemove};
 use crate::exit::{CommandError, Exit, Outcome};
+use crate::key::ClusterJob;
 use crate::names;
 use crate::session::Session;
 use aurora_base::format;
 use aurora_model::RuntimeConfig;
 use aurora_model::edge::{
-    CONFIG_DIRECTORY, ENVIRONMENT, HTTP_PORT, HTTPS_PORT, NAME, ROLE, STORAGE_DIRECTORY,
+    CONFIG_DIRECTORY, ENVIRONMENT, HTTP_PORT, HTTPS_PORT, NAME, ROLE, STORAGE_DIRECTORY, is_edge,
 };
-use aurora_thrift::api::GetJobStatuses;
+use aurora_net::tls;
+use aurora_net::web::{self, Web};
+use aurora_thrift::api::{GetJobStatuses, JobStatus};
 use serde_json::{Value, json};
+use std::time::Duration;
+
+const ACME_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) fn run(session: &mut Session<'_, '_>, verb: &EdgeVerb) -> Outcome {
     match verb {
@@ -127,6 +133,59 @@ fn list(session: &mut Session<'_, '_>, args: &EdgeList) -> Outcome {
     } else {
         rows.insert(0, ["DOMAIN", "JOB", "JOB STATE"].map(str::to_owned));
         session.ctx.print_lines(format::table(&rows));
+        if !is_running(&statuses) {
+            session
+                .ctx
+                .warn("Nothing serves these domains. Run 'sudo aurora edge enable'.");
+        }
     }
     Ok(Exit::Ok)
+}
+
+fn is_running(statuses: &[(ClusterJob, JobStatus)]) -> bool {
+    statuses
+        .iter()
+        .any(|(key, status)| is_edge(&key.job) && status.active > 0)
+}
+
+/// A running Caddy stops using the certificates of the previous server at once, so a wrong URL would end all service.
+pub(super) fn check_acme_server(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+    url: &str,
+    authority: &str,
+) -> Result<(), CommandError> {
+    // The scheduler rejects other schemes.
+    if !url.starts_with("https://")
+        || !is_running(&names::statuses(
+            session,
+            cluster,
+            GetJobStatuses::default(),
+        )?)
+    {
+        return Ok(());
+    }
+    let mut web = Web::from_env();
+    web.trust_also(&tls::parse_certificates("acme_ca_file", authority).unwrap_or_default());
+    let agent = web.agent(ureq::Agent::config_builder().timeout_global(Some(ACME_TIMEOUT)));
+    let cause = match agent
+        .get(url)
+        .call()
+        .and_then(|mut it| it.body_mut().read_to_vec())
+    {
+        Ok(body)
+            if serde_json::from_slice::<Value>(&body)
+                .is_ok_and(|it| it["newOrder"].is_string()) =>
+        {
+            return Ok(());
+        }
+        Ok(_) => "it is not an ACME directory".to_owned(),
+        Err(error) if web::is_certificate_error(&error) => {
+            "its certificate is not trusted; set acme_ca_file first".to_owned()
+        }
+        Err(error) => web::explain(&error, None),
+    };
+    Err(CommandError::parameter(format!(
+        "The edge would lose its certificates with this acme_server: {cause}"
+    )))
 }

@@ -40,6 +40,17 @@ fn set(session: &mut Session<'_, '_>, args: &SettingSet) -> Outcome {
     let name = name.replace('-', "_");
     let cluster = host::cluster(session, args.cluster.as_ref())?;
     let value = read_value(session.ctx, &name, given)?;
+    if let Some(url) = given.filter(|_| name == "acme_server") {
+        let authority = fetch(session, &cluster)?
+            .into_iter()
+            .find(|it| it.name.as_deref() == Some("acme_ca_file"));
+        super::edge::check_acme_server(
+            session,
+            &cluster,
+            url,
+            &authority.and_then(|it| it.value).unwrap_or_default(),
+        )?;
+    }
     let args = SetSetting {
         name: Some(name.clone()),
         value,
