@@ -49,8 +49,7 @@ pub(super) fn instances(
             continue;
         }
         let replacement = tables.active_instance(task.job(), task.instance);
-        let Some(replacement) = replacement.filter(|it| it.ancestor.as_ref() == Some(&task.id))
-        else {
+        let Some(replacement) = replacement.filter(|it| replaces(tables, it, task)) else {
             continue;
         };
         let pin = tables.pin_of(replacement);
@@ -68,7 +67,11 @@ pub(super) fn instances(
             ScheduleStatus::Throttled | ScheduleStatus::Assigned | ScheduleStatus::Starting
                 if replacement.host.as_deref() != Some(&record.host) =>
             {
-                (DrainWait::Starting, None)
+                let is_retry = replacement.ancestor.as_ref() != Some(&task.id);
+                (
+                    DrainWait::Starting,
+                    is_retry.then(|| "it has failed there; see 'aurora doctor'".to_owned()),
+                )
             }
             _ => continue,
         };
@@ -76,6 +79,18 @@ pub(super) fn instances(
     }
     all.sort_by_key(|it| (it.waits_for != Some(DrainWait::Blocked), it.waits_for));
     all
+}
+
+/// Whether `task` follows `original`, directly or after attempts that failed on other hosts.
+fn replaces(tables: &Tables, task: &ScheduledTask, original: &ScheduledTask) -> bool {
+    let mut ancestor = task.ancestor.as_ref();
+    while let Some(earlier) = ancestor.and_then(|it| tables.task(it)) {
+        if earlier.status != ScheduleStatus::Failed || earlier.host == original.host {
+            return earlier.id == original.id;
+        }
+        ancestor = earlier.ancestor.as_ref();
+    }
+    false
 }
 
 fn instance(

@@ -17,6 +17,7 @@ use aurora_model::{
     Capability, Cause, JobKey, MaintenanceMode, ScheduleStatus, ScheduledTask, TaskConfig,
     Temporary,
 };
+use aurora_protocol::usage::STABLE_RUN;
 use aurora_storage::{Op, Reply, Tables, UpdateOp};
 use imbl::OrdMap;
 use std::collections::BTreeMap;
@@ -154,6 +155,9 @@ impl DrainGuard {
         if let Err(messages) = secrets::reader(&step.tables, &step.context.options).values(config) {
             return Some(DrainHold::Blocked(Vec::from_iter(messages).join(", ")));
         }
+        if let Some(reason) = failing_replacement(step, task, since) {
+            return Some(DrainHold::Blocked(reason));
+        }
         let (connections, builds) = (
             step.context.connections.clone(),
             Builds::of(&step.tables, config),
@@ -198,6 +202,31 @@ impl DrainGuard {
             self.moving.push(Arc::clone(&task.config));
         }
     }
+}
+
+/// Describes another instance of the job that has failed elsewhere since the drain began, and has not recovered.
+fn failing_replacement(step: &Step<'_>, task: &ScheduledTask, since: Timestamp) -> Option<String> {
+    step.tables
+        .active_tasks_of_job(task.job())
+        .find_map(|other| {
+            let failed = step.tables.task(other.ancestor.as_ref()?)?;
+            if failed.status != ScheduleStatus::Failed
+                || failed.host == task.host
+                || started(failed) < Some(since)
+            {
+                return None;
+            }
+            if other.status == ScheduleStatus::Running
+                && step.age(other.last_event_at()?) >= STABLE_RUN
+            {
+                return None;
+            }
+            Some(format!(
+                "instance {} has failed on {}; see 'aurora logs'",
+                other.instance,
+                failed.host.as_ref()?
+            ))
+        })
 }
 
 /// An outcome from before the drain may be useless: hosts are often drained in turn to upgrade their distribution.

@@ -39,8 +39,15 @@ fn join_with_probes(world: &mut World, host: &str) {
 }
 
 fn failure(world: &World, name: &str) -> String {
+    failure_of(world, name, 0)
+}
+
+fn failure_of(world: &World, name: &str, instance: u32) -> String {
     let (tables, holds) = (world.tables(), world.engine.view().drain_holds);
-    let hold = holds.of(&tables, tables.active_instance(&key(name), 0).unwrap());
+    let hold = holds.of(
+        &tables,
+        tables.active_instance(&key(name), instance).unwrap(),
+    );
     hold.and_then(|it| it.failure())
         .unwrap_or_default()
         .to_owned()
@@ -129,4 +136,20 @@ fn job_with_an_instance_on_every_host_keeps_only_its_last() {
         world.skip(5);
         assert_eq!((on(&world, "a"), on(&world, "b")), (0, 1));
     }
+}
+
+#[test]
+fn failing_replacement_keeps_the_other_instance() {
+    let mut world = cluster(&["a"]);
+    world.submit(&create(config("j", |it| it.is_service = true), 2));
+    world.skip(1);
+    world.run_all();
+    join(&mut world, "b");
+    world.submit(&drain(&["a"], 3_600));
+    for _ in 0..30 {
+        world.skip(10);
+        world.transition_all(TaskState::Starting, TaskState::Failed);
+    }
+    assert_eq!(on(&world, "a"), 1);
+    assert!((failure(&world, "j") + &failure_of(&world, "j", 1)).contains("has failed on b"));
 }
