@@ -50,6 +50,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     for member in facts.members.iter().filter(|it| it.is_reachable) {
         found.extend(unadopted_address(member).or_else(|| unreached_by_agents(facts, member)));
     }
+    found.extend(uncertified_name(facts));
     found.extend(version_skew(facts, &hosts));
     for host in hosts.iter().filter(|it| !it.record.is_some_and(is_drained)) {
         found.extend(host.member.as_ref().and_then(|it| member_down(host, it)));
@@ -232,6 +233,24 @@ fn unadopted_address(member: &MemberSummary) -> Option<Finding> {
     let subject = Subject::Member(old.to_owned());
     let finding = Finding::new(ProblemKind::AddressUnreachable, subject, &summary, remedy);
     Some(finding.with_detail(Some(reason)))
+}
+
+fn uncertified_name(facts: &Facts<'_>) -> Option<Finding> {
+    // The clients of a lone scheduler may use any name of its certificate.
+    let name = facts
+        .leader
+        .uncertified_name
+        .as_ref()
+        .filter(|_| facts.members.len() > 1)?;
+    let summary =
+        format!("HTTPS clients cannot reach the leader, whose certificate is not valid for {name}");
+    let remedy = "Add that name to the subjectAltName of its -tls_certificate_file.".to_owned();
+    Some(Finding::new(
+        ProblemKind::AddressUnreachable,
+        Subject::Host(name.clone()),
+        &summary,
+        remedy,
+    ))
 }
 
 fn unreached_by_agents(facts: &Facts<'_>, member: &MemberSummary) -> Option<Finding> {

@@ -85,6 +85,8 @@ pub struct Leader {
     pub isolation: aurora_domain::validate::IsolationPolicy,
     /// Whether the replica key with which it started came in a disk image.
     pub had_image_key: bool,
+    /// The name under which clients are sent to it, if its TLS certificate is not valid for that.
+    pub uncertified_name: Option<String>,
     /// What is wrong with its security file.
     pub security_file: Option<aurora_access::FileDefect>,
     /// The security and policy flags of each scheduler that has reported them, by peer address.

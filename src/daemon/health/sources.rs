@@ -75,6 +75,12 @@ impl Sources {
         }
     }
 
+    fn uncertified_name(&self) -> Option<String> {
+        let view = self.scheduler.view();
+        let host = aurora_base::address::HostPort::parse(view.leader.as_ref()?)?.host;
+        (!self.tls.as_ref()?.is_valid_for(host)).then(|| host.to_owned())
+    }
+
     pub(super) fn evaluate_as_leader(
         &self,
         now: Timestamp,
@@ -92,6 +98,7 @@ impl Sources {
             isolation: self.settings.api.get().rules.isolation.clone(),
             settings: self.settings.summaries(tables, &self.scheduler.view()),
             had_image_key: self.had_image_key,
+            uncertified_name: self.uncertified_name(),
             security_file: self.access.file_defect(),
             quorum: self.members.quorum() as usize,
             leading_for,
