@@ -117,7 +117,7 @@ def tutorial_adds_https(cluster):
     enable, deploy = documented("packaging/manual/tutorial.md", "edge enable").splitlines()
     host.run(enable)
     tutorial.shop(cluster, deploy)
-    assert fetch(cluster, host, SHOP, "/up") == (200, "ok")
+    assert fetch(cluster, host, SHOP, "/up") == (200, "ok\n")
 
 
 def new_host(cluster, name):
