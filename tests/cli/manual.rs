@@ -438,7 +438,6 @@ fn every_job_field_has_a_description() {
     let schema = read("src/client/loader/schema.json");
     let schema: BTreeMap<String, serde_json::Value> = serde_json::from_str(&schema).unwrap();
     let page = read("packaging/manual/job-fields.md");
-    let page = page.split("\n## Details\n").next().unwrap();
     for (name, fields) in schema {
         let section = page.split(&format!("\n### {name}\n")).nth(1);
         let rows = table_rows(section.unwrap_or_default().split("\n#").next().unwrap());
