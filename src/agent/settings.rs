@@ -16,7 +16,7 @@ use std::{fmt, fs, io};
 const MARKER: &str = "has_settings";
 
 /// How the edge obtains certificates. The fields hold the contents of files, not their paths.
-#[derive(Clone, Default, PartialEq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct EdgeSettings {
     pub acme_server: Option<String>,
     pub acme_ca: Option<String>,
@@ -53,7 +53,7 @@ pub trait HostFlags: Send + Sync {
 #[derive(Clone, Default)]
 pub struct Settings {
     flags: Option<Arc<dyn HostFlags>>,
-    edge: Live<Option<EdgeSettings>>,
+    edge: Live<Option<Arc<EdgeSettings>>>,
     is_awaited: Live<bool>,
 }
 
@@ -66,7 +66,7 @@ impl Settings {
     }
 
     /// Returns `None` until this agent has received the cluster's settings from a leader.
-    pub fn edge(&self) -> Option<EdgeSettings> {
+    pub fn edge(&self) -> Option<Arc<EdgeSettings>> {
         Option::clone(&self.edge.get())
     }
 
@@ -91,7 +91,7 @@ impl Settings {
     pub(crate) fn apply(&self, values: &SettingValues, policy: &Live<TaskPolicy>, work_dir: &Path) {
         if let Some((tasks, edge)) = self.flags.as_ref().and_then(|it| it.combine(values)) {
             policy.set(tasks);
-            self.edge.set(Some(edge));
+            self.edge.set(Some(Arc::new(edge)));
         }
         self.stop_awaiting();
         if let Err(error) = update_marker(values, work_dir) {

@@ -244,7 +244,6 @@ def failed_certificate_is_reported_until_one_is_supplied(cluster):
     shell(f"{CERTIFY} {names} -keyout key.pem -out chain.pem", cwd=cluster.desk.path("/root"))
     cluster.trust.load_verify_locations(cluster.desk.path("/root/chain.pem"))
     cluster.desk.run(documented(PAGE, "setting set"))
-    wait_for("the problem to clear", lambda: "[domain" not in doctor(cluster))
     wait_for("the reload", lambda: {fetch(cluster, host, OTHER) for host in cluster.hosts} == {(200, "first")})
     deploy(cluster, "blog", f"sed -i s/{OTHER}/www.example.org/ blog.aurora")
     moved = f"sed 's/name=.blog/&2/; s/8001/8003/; s/{BLOG}/{OTHER}/; s/www/www2/' blog.aurora > ../moved.aurora"
@@ -288,7 +287,8 @@ def later_host_pulls_a_private_image_and_serves_both_names(cluster):
         assert "Welcome to nginx" in fetch(cluster, cluster.hosts[0], name)[1]
         assert wait_for("its edge", lambda: fetch(cluster, four, BLOG)) == (200, "first")
         check_shop(cluster, [four], "second")
-    assert "[domain" not in doctor(cluster)
+    # Any changed setting clears the faults for a moment, so the supplied certificate is only judged now.
+    wait_for("no problem with any domain", lambda: "[domain" not in doctor(cluster))
 
 
 def power_cut_fails_no_request_and_keeps_the_certificates(cluster):

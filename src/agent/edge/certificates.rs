@@ -3,6 +3,7 @@
 use super::{Edge, POLL_INTERVAL, Sites};
 use crate::host::{TaskHost, log_tail};
 use crate::settings::Settings;
+use aurora_base::backoff::Backoff;
 use aurora_base::clock::{self, Instant, Timestamp};
 use aurora_base::format::shorten;
 use aurora_executor::paths;
@@ -22,8 +23,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const CONCURRENT_CHECKS: usize = 10;
 /// The longest interval between two checks. Let's Encrypt allows five failed validations per hour.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30 * 60);
-/// Doubles with each failure.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
+const RETRIES: Backoff = Backoff::new(RETRY_DELAY, CHECK_INTERVAL);
 const EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 24 * 3_600);
 const LOG_BYTES: u64 = 256 << 10;
 const REASON_CHARS_MAX: usize = 300;
@@ -31,7 +32,8 @@ const REASON_CHARS_MAX: usize = 300;
 #[derive(Debug, Default)]
 struct Domain {
     next_check: Instant,
-    failures: u32,
+    /// Zero unless the last check failed.
+    retry_delay: Duration,
     /// The result of the last check.
     fault: Option<CertificateFault>,
     /// The last attempt that Caddy has logged.
@@ -63,10 +65,10 @@ impl Domain {
             }),
         };
         if self.fault.is_some() {
-            delay = delay.min(RETRY_DELAY * 2_u32.saturating_pow(self.failures));
-            self.failures += 1;
+            self.retry_delay = RETRIES.double(self.retry_delay);
+            delay = delay.min(self.retry_delay);
         } else {
-            (self.failures, self.attempt) = (0, None);
+            (self.retry_delay, self.attempt) = (Duration::ZERO, None);
         }
         self.next_check = clock::now() + delay;
     }
@@ -76,7 +78,7 @@ impl Domain {
         match &self.attempt {
             Some(Attempt::Failed(reason)) => fault.reason.clone_from(reason),
             // The first check may only have started a slow attempt.
-            Some(Attempt::Succeeded) | None if self.failures < 2 => return None,
+            Some(Attempt::Succeeded) | None if self.retry_delay == RETRY_DELAY => return None,
             Some(Attempt::Succeeded) | None => {}
         }
         Some(fault)

@@ -50,6 +50,7 @@ fn create_config(work_dir: &Path) -> io::Result<()> {
     create_directory(&work_dir.join(CONFIG), 0o755)
 }
 
+/// Also corrects the mode of an existing directory, since it protects keys.
 fn create_directory(path: &Path, mode: u32) -> io::Result<()> {
     fs::create_dir_all(path)?;
     fs::set_permissions(path, Permissions::from_mode(mode))

@@ -79,7 +79,8 @@ impl Edge {
                 && let Some((sites, settings)) = wanted.clone()
             {
                 let work_dir = work_dir.to_owned();
-                match rt::unblock(move || files::write(&work_dir, &sites, settings.as_ref())).await
+                match rt::unblock(move || files::write(&work_dir, &sites, settings.as_deref()))
+                    .await
                 {
                     Ok(()) => written.clone_from(&wanted),
                     Err(error) => log::error!("cannot configure the edge: {error}"),

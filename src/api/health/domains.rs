@@ -43,13 +43,14 @@ pub(crate) fn plan_warning(tables: &Tables, config: &TaskConfig, count: u32) -> 
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let (tables, mut found) = (facts.tables, Vec::new());
     let is_enabled = is_enabled(tables);
+    let hosts = edge_hosts(tables);
     for record in tables.stored_records() {
         let (job, config) = (record.key(), &record.current().job.task);
         if config.runtime.domains.is_empty() || tables.active_tasks_of_job(job).next().is_none() {
             continue;
         }
         if is_enabled {
-            found.extend(certificate(facts, config));
+            found.extend(certificate(facts, &hosts, config));
         } else {
             let names = list(config.runtime.domains.iter().map(String::as_str));
             let summary =
@@ -65,15 +66,18 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     found
 }
 
-fn certificate(facts: &Facts<'_>, config: &TaskConfig) -> Option<Finding> {
-    let edge = edge::job()?;
-    // A report can outlive its host.
-    let hosts = BTreeSet::from_iter(
-        facts
-            .tables
-            .active_tasks_of_job(&edge)
-            .filter_map(|it| it.host.as_deref()),
-    );
+/// Returns the hosts that run the edge. The reports of other hosts are outdated.
+fn edge_hosts(tables: &Tables) -> BTreeSet<&str> {
+    let Some(edge) = edge::job() else {
+        return BTreeSet::new();
+    };
+    tables
+        .active_tasks_of_job(&edge)
+        .filter_map(|it| it.host.as_deref())
+        .collect()
+}
+
+fn certificate(facts: &Facts<'_>, hosts: &BTreeSet<&str>, config: &TaskConfig) -> Option<Finding> {
     let mut faults = Vec::new();
     for name in &config.runtime.domains {
         for report in facts
