@@ -58,8 +58,11 @@ pub(crate) fn digest(
     image: &Reference,
     mut options: RegistryOptions,
 ) -> Result<String, String> {
-    let settings =
-        ask::<ListSettingsResult>(session, cluster, &Request::ListSettings(Box::default()));
+    let settings = call_quietly::<ListSettingsResult>(
+        session,
+        cluster,
+        &Request::ListSettings(Box::default()),
+    );
     let mut has_credentials = false;
     // An older scheduler has no settings.
     for setting in settings
@@ -83,12 +86,13 @@ pub(crate) fn digest(
     let args = ResolveImage {
         image: Some(image.to_string()),
     };
-    let result: ResolveImageResult = ask(session, cluster, &Request::ResolveImage(Box::new(args)))?;
+    let result: ResolveImageResult =
+        call_quietly(session, cluster, &Request::ResolveImage(Box::new(args)))?;
     result.digest.ok_or(error)
 }
 
 /// Returns the result of a call, or its messages. Prints nothing.
-fn ask<T: TryFrom<ResponseResult>>(
+fn call_quietly<T: TryFrom<ResponseResult>>(
     session: &mut Session<'_, '_>,
     cluster: &str,
     request: &Request,
