@@ -368,10 +368,14 @@ pub fn text(output: &Output) -> String {
 
 /// Polls until `done` returns true, and panics on timeout.
 pub fn wait(what: &str, mut done: impl FnMut() -> bool) {
-    let end = now() + WAIT_TIMEOUT;
+    let started = now();
     while !done() {
-        assert!(now() < end, "timed out waiting for {what}");
-        std::thread::sleep(Duration::from_millis(20));
+        let waited = now() - started;
+        assert!(waited < WAIT_TIMEOUT, "timed out waiting for {what}");
+        // Many conditions run the client, so a long wait at a short interval would occupy a whole processor.
+        std::thread::sleep(
+            (waited / 8).clamp(Duration::from_millis(20), Duration::from_millis(500)),
+        );
     }
 }
 
