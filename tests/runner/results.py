@@ -60,10 +60,10 @@ def print_failure(run: Run, output: str) -> None:
 
 
 def cause(output: str) -> str:
-    """The start and the end of a failure, for readers who see only the summary."""
-    start = re.search(r"^(?:FAILED: |thread .* panicked at).*", output, re.M)
+    """The start of each failure and the end of the output, for readers who see only the summary."""
+    starts = re.findall(r"^(?:FAILED: |thread .* panicked at).*", output, re.M)
     last = [line for line in output.splitlines() if line.strip()][-1:]
-    return "".join(f"\n    {line[:400]}" for line in [*([start[0]] if start else []), *last])
+    return "".join(f"\n    {line[:400]}" for line in [*starts[:5], *last])
 
 
 class Results:
