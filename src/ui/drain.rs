@@ -96,8 +96,11 @@ impl Change for HostChange {
         };
         let pinned = active().filter(|it| tables.is_pinned(it)).count();
         let mut agents = context.view.agents.iter();
-        let has_other =
-            agents.any(|it| it.host != *host && it.connected && it.mode == MaintenanceMode::None);
+        let has_other = agents.any(|it| {
+            it.host != *host
+                && it.connected
+                && context.maintenance_mode(&it.host) == MaintenanceMode::None
+        });
         html! {
             p.lead { (host) " will stop accepting tasks. Its " (tasks) " will be stopped and rescheduled, " (pace) "." }
             @if pinned > 0 {

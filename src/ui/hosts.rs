@@ -30,6 +30,14 @@ pub(super) struct UnavailableAgent {
     severity: Severity,
 }
 
+impl Context {
+    /// Reads the mode from the tables, because the view may not reflect a change that was just acknowledged.
+    pub(super) fn maintenance_mode(&self, host: &str) -> MaintenanceMode {
+        let record = self.tables.host(host);
+        record.map_or(MaintenanceMode::None, |it| it.mode)
+    }
+}
+
 /// Returns the hosts that are disconnected, in maintenance, or offering no resources.
 pub(super) fn unavailable(context: &Context) -> Vec<UnavailableAgent> {
     let tables = &context.tables;
@@ -40,14 +48,15 @@ pub(super) fn unavailable(context: &Context) -> Vec<UnavailableAgent> {
     };
     let of = |agent: &AgentView| {
         let here = text::count(count(agent), "task", "tasks");
+        let mode = context.maintenance_mode(&agent.host);
         let (state, reason, severity) = if !agent.connected {
             let reason = format!("Not responding; the state of its {here} is unknown.");
             ("DISCONNECTED", reason, Severity::Bad)
         } else if let Some(reason) = shortage(agent) {
             ("NO OFFERS", reason.to_owned(), Severity::Waiting)
-        } else if agent.mode != MaintenanceMode::None {
+        } else if mode != MaintenanceMode::None {
             (
-                mode_name(agent.mode),
+                mode_name(mode),
                 format!("In maintenance, with {here}."),
                 Severity::Waiting,
             )
@@ -166,7 +175,7 @@ fn agent_table(context: &Context, agents: &[&AgentView], sort: &str) -> Markup {
                 @let tasks = context.tables.load(&agent.agent).map_or(0, |load| load.task_count());
                 tr data-key=(agent.agent) {
                     th scope="row" { (context.host_link(&agent.host)) }
-                    td data-label="State" { (connection(agent)) " " (mode(agent.mode)) }
+                    td data-label="State" { (connection(agent)) " " (mode(context, agent)) }
                     td.number data-label="Tasks" { (tasks) }
                     @for (label, meter) in three_meters(used_of(agent), agent.total) {
                         td data-label=(label) { (meter) }
@@ -206,7 +215,8 @@ const fn mode_name(mode: MaintenanceMode) -> &'static str {
 }
 
 /// Renders the maintenance mode, if any.
-fn mode(mode: MaintenanceMode) -> Markup {
+fn mode(context: &Context, agent: &AgentView) -> Markup {
+    let mode = context.maintenance_mode(&agent.host);
     html! { @if mode != MaintenanceMode::None { span.chip.waiting { (mode_name(mode)) } } }
 }
 
@@ -329,7 +339,7 @@ fn host_page(context: &Context, host: &str) -> Page {
 fn about(context: &Context, agent: &AgentView) -> Markup {
     html! {
         p {
-            (connection(agent)) " " (mode(agent.mode)) " "
+            (connection(agent)) " " (mode(context, agent)) " "
             @if let Some(pages) = context.observer_url(&agent.host, "/") { a href=(pages) { "open the observer" } }
             @else if !agent.connected { "The host is unreachable, so the state of its tasks is unknown." }
         }

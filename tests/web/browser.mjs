@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";
 import { join, resolve } from "node:path";
+import { patience, wait } from "./cluster.mjs";
 
 export const require = createRequire(join(resolve(process.env.AURORA_NODE_MODULES), "/"));
 const puppeteer = require("puppeteer-core");
@@ -14,6 +15,8 @@ const browser = await puppeteer.launch({
   executablePath: process.env.AURORA_CHROMIUM ?? "/usr/bin/chromium",
   args: ["--no-sandbox", "--disable-gpu"],
   acceptInsecureCerts: true,
+  timeout: patience,
+  protocolTimeout: 4 * patience,
 });
 
 // Puppeteer's own handler closes the browser, but leaves the stories and their daemons running.
@@ -24,15 +27,40 @@ export const includes = (found, ...parts) => {
   for (const part of parts) assert.ok(found.includes(part), `no ${JSON.stringify(part)} in: ${found}`);
 };
 
+/** Reloads the page until `check` passes. Only the tables are current: hosts, problems, usage and output lag. */
+export async function eventually(page, check) {
+  let attempts = 0;
+  let result;
+  await wait("the page", async () => {
+    if (attempts++ > 0) await page.reload();
+    result = await check();
+    return true;
+  });
+  return result;
+}
+
+/** Waits until an element contains all `parts`. */
+export const shows = (page, selector, ...parts) =>
+  eventually(page, async () => includes(await text(page, selector), ...parts));
+
+/** Clicks within the page, because a refresh can move an element away from the pointer. */
+export const follow = (page, element) => Promise.all([page.waitForNavigation(), element.evaluate((it) => it.click())]);
+
 /** Follows the link or button with this text, in the table row that has `row` in it, if that is given. */
 export async function click(page, name, row = "") {
-  const handle = await page.evaluateHandle((name, row) => {
+  const find = (name, row) => {
     const scopes = row ? [...document.querySelectorAll("tr")].filter((tr) => tr.innerText.includes(row)) : [document];
     const links = scopes.flatMap((scope) => [...scope.querySelectorAll("a, button")]);
-    return links.find((link) => link.innerText.trim() === name);
-  }, name, row);
-  assert.ok(handle.asElement(), `nothing to click is called ${name} ${row}`);
-  await Promise.all([page.waitForNavigation(), handle.asElement().click()]);
+    const link = links.find((link) => link.innerText.trim() === name && link.checkVisibility());
+    // A refresh may reuse the element for another link.
+    link?.setAttribute("data-keep", "");
+    return link;
+  };
+  await follow(page, await eventually(page, async () => {
+    const element = (await page.evaluateHandle(find, name, row)).asElement();
+    assert.ok(element, `nothing to click is called ${name} ${row}`);
+    return element;
+  }));
 }
 
 export async function story(name, walk, options = {}) {
@@ -41,6 +69,7 @@ export async function story(name, walk, options = {}) {
   const downloadBehavior = options.downloads && { policy: "allow", downloadPath: options.downloads };
   const context = await browser.createBrowserContext({ downloadBehavior });
   const page = await context.newPage();
+  page.setDefaultTimeout(patience);
   const surprises = [];
   page.on("pageerror", (error) => surprises.push(error.message));
   page.on("dialog", (dialog) => surprises.push(`a dialog: ${dialog.message()}`) && dialog.dismiss());
@@ -74,6 +103,8 @@ export async function run(groups) {
     }
   }
   await browser.close();
+  // The details of an early failure may be cut from a report.
+  if (failures.length > 0) console.log(`stories that failed: ${failures.join("; ")}`);
   console.log(`web: ${passed} passed, ${failures.length} failed`);
   process.exitCode = failures.length === 0 ? 0 : 1;
 }

@@ -9,16 +9,22 @@ import { fileURLToPath } from "node:url";
 
 const here = dirname(fileURLToPath(import.meta.url));
 const harness = resolve(here, process.env.AURORA_WEB_CLUSTER ?? "../../target/debug/examples/web-cluster");
-const patience = 60_000;
+/** Every timeout of the stories. It only ends a story that has failed, so it allows for an overloaded host. */
+export const patience = 120_000;
 
-/** Polls until `done` returns a truthy value, or fails. */
+/** Polls until `done` returns a truthy value without throwing, or fails with its last error. */
 export async function wait(what, done) {
   const end = Date.now() + patience;
-  for (;;) {
-    const found = await done();
-    if (found) return found;
-    if (Date.now() > end) throw new Error(`timed out waiting for ${what}`);
-    await new Promise((again) => setTimeout(again, 50));
+  for (let delay = 50; ; delay = Math.min(2 * delay, 500)) {
+    let reason = "";
+    try {
+      const found = await done();
+      if (found) return found;
+    } catch (error) {
+      reason = `: ${error.message}`;
+    }
+    if (Date.now() > end) throw new Error(`timed out waiting for ${what}${reason}`);
+    await new Promise((again) => setTimeout(again, delay));
   }
 }
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { copyFileSync, existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { request } from "node:https";
-import { click, includes, story, text } from "./browser.mjs";
+import { click, eventually, includes, shows, story, text } from "./browser.mjs";
 import { Cluster, wait } from "./cluster.mjs";
 import { forwardPort, startNginx } from "./proxies.mjs";
 
@@ -17,6 +17,7 @@ function confinedStory(name, base, walk, options = {}) {
     const urls = [];
     page.on("request", (it) => urls.push(it.url()));
     await page.goto(`${base}/scheduler/${JOB}`);
+    await shows(page, "h1", "shop");
     await walk(page);
     // Chromium loads the icon of a date field from a data: URL.
     assert.deepEqual(urls.filter((url) => !url.startsWith(`${base}/`) && !url.startsWith("data:")), []);
@@ -26,35 +27,36 @@ function confinedStory(name, base, walk, options = {}) {
 async function taskStories(cluster, via, base) {
   await confinedStory(`${via}: the log follows new output`, base, async (page) => {
     await click(page, "output");
+    await shows(page, "#tail", "tick");
     const lastTick = async () => Number(/(\d+)\s*$/.exec(await text(page, "#tail"))?.[1] ?? 0);
     const first = await lastTick();
     await wait("more output", async () => await lastTick() > first + 5);
     await click(page, "task");
     await click(page, "run");
-    includes(await text(page), "sleep 0.2", "RUNNING");
+    await shows(page, "main", "sleep 0.2", "RUNNING");
   });
 
   await confinedStory(`${via}: sandbox files are shown as text and downloaded`, base, async (page) => {
     await click(page, "files");
     for (const [name, content] of [["large.bin", LARGE], ["page.html", Buffer.from("<script>alert(1)</script>\n")]]) {
-      await page.click(`a[aria-label='download ${name}']`);
+      await eventually(page, () => page.$eval(`a[aria-label='download ${name}']`, (link) => link.click()));
       const file = cluster.path(`downloads/${name}`);
       await wait(`the download of ${name}`, () => existsSync(file) && readFileSync(file).equals(content));
       rmSync(file);
     }
     await click(page, "page.html");
-    includes(await text(page, "#tail"), "<script>alert(1)</script>");
+    await shows(page, "#tail", "<script>alert(1)</script>");
     await page.goBack();
     await click(page, "odd #1?/");
     await click(page, "100% \\a+b.txt");
-    includes(await text(page, "#tail"), "odd content");
+    await shows(page, "#tail", "odd content");
   }, { downloads: cluster.path("downloads") });
 
   await confinedStory(`${via}: a finished task has its output`, base, async (page) => {
     await page.type("#search", "report");
     await Promise.all([page.waitForNavigation(), page.keyboard.press("Enter")]);
     await click(page, "output");
-    includes(await text(page), "report done");
+    await shows(page, "main", "report done");
   });
 }
 
@@ -89,15 +91,19 @@ function crawl(page, base) {
 
 async function nginxStories(cluster, { url: base, certificate }) {
   await story("nginx: the client reads logs and runs commands", async () => {
-    includes(cluster.client("task", "logs", `local/${JOB}/0`), "tick 1");
+    await wait("the output", () => cluster.client("task", "logs", `local/${JOB}/0`).includes("tick 1"));
     includes(cluster.client("task", "exec", `local/${JOB}/0`, "--", "wc", "-c", "large.bin"), String(LARGE.length));
   });
 
   await taskStories(cluster, "nginx", base);
 
   await confinedStory("nginx: no link is broken", base, async (page) => {
-    const { urls, broken } = await crawl(page, base);
-    assert.deepEqual(broken, []);
+    // An overloaded ensemble may elect another leader meanwhile.
+    const urls = await eventually(page, async () => {
+      const { urls, broken } = await crawl(page, base);
+      assert.deepEqual(broken, []);
+      return urls;
+    });
     includes(urls.join(" "), "/download/", "/process/", "/update/", "/assets/tail", "/graphview?", "/apiclient/");
   });
 
@@ -119,18 +125,19 @@ async function nginxStories(cluster, { url: base, certificate }) {
     // Three requests reach the leader and both followers.
     for (let count = 0; count < 3; count += 1) assert.notEqual(await post(origin), 403);
     for (let count = 0; count < 3; count += 1) assert.equal(await post(origin.replace("https", "http")), 403);
-    const audit = () => readFileSync(cluster.path(`audit-${cluster.leader}`), "utf8");
+    const audit = () => [0, 1, 2].map((index) => readFileSync(cluster.path(`audit-${index}`), "utf8")).join("\n");
     await wait("the audit log", () => audit().includes("checkOrigin"));
     for (const line of audit().split("\n").filter((it) => it.includes("checkOrigin"))) includes(line, '"127.0.0.2"');
   });
 
   await confinedStory("nginx: a log survives the restart of its agent", base, async (page) => {
     await click(page, "output");
+    await shows(page, "#tail", "tick");
     await cluster.kill("worker");
-    await page.waitForSelector("#stale:not([hidden])", { timeout: 30_000 });
+    await page.waitForSelector("#stale:not([hidden])");
     const before = await text(page, "#tail");
-    const errorPage = await page.evaluate(async () => (await fetch(location.href)).text());
-    includes(errorPage, "Agent unreachable");
+    const fetchPage = () => page.evaluate(async () => (await fetch(location.href)).text());
+    await wait("the error page", async () => (await fetchPage()).includes("Agent unreachable"));
     await cluster.startAgent("worker", -1, 2);
     await wait("more output", async () => (await text(page, "#tail")).length > before.length);
   });

@@ -1,6 +1,6 @@
 // Stories of usage graphs, terminal colors, job versions, draining and the schedulers page.
 import assert from "node:assert/strict";
-import { click, includes, text } from "./browser.mjs";
+import { click, eventually, includes, shows, text } from "./browser.mjs";
 import { wait } from "./cluster.mjs";
 
 /** Stories that only read. */
@@ -10,11 +10,13 @@ export async function readingStories(cluster, story) {
   await story("jobs and hosts graph their usage against the reservation", async (page) => {
     for (const address of [job("www-data/prod/checkout"), `${cluster.url}/agents/rack-1.localhost`]) {
       await page.goto(address);
-      await wait("a sample", async () => /[1-9][\d.]* [KM]B of [\d.]+ [MG]B reserved/.test(await text(page)));
-      // Other stories start tasks, so a host may have exactly one core reserved.
-      assert.match(await text(page, "#graphs"), /CPU[^]* cores? reserved[^]*peak/);
-      const heights = await page.$$eval("svg.graph .used", (paths) => paths.map((it) => it.getBBox().height));
-      assert.ok(heights.length === 2 && heights[1] > 0, String(heights));
+      await eventually(page, async () => {
+        assert.match(await text(page), /[1-9][\d.]* [KM]B of [\d.]+ [MG]B reserved/);
+        // Other stories start tasks, so a host may have exactly one core reserved.
+        assert.match(await text(page, "#graphs"), /CPU[^]* cores? reserved[^]*peak/);
+        const heights = await page.$$eval("svg.graph .used", (paths) => paths.map((it) => it.getBBox().height));
+        assert.ok(heights.length === 2 && heights[1] > 0, String(heights));
+      });
     }
   });
 
@@ -25,16 +27,16 @@ export async function readingStories(cluster, story) {
       ["backup/prod/verify", "checksum differs"],
     ]) {
       await page.goto(job(path));
-      await page.waitForSelector("pre.stderr");
-      includes(await text(page, "pre.stderr"), line);
+      await shows(page, "pre.stderr", line);
     }
     await page.goto(`${cluster.url}/scheduler`);
-    await wait("the overview", async () => (await text(page)).includes("FATAL: password authentication failed"));
+    await shows(page, "main", "FATAL: password authentication failed");
   });
 
   await story("logs show colors, and other escapes and markup are inert", async (page) => {
     await page.goto(job("www-data/devel/colors"));
     await click(page, "output");
+    await shows(page, "#tail", "link");
     const count = () => page.$$eval("#tail .ansi-fg1", (spans) => spans.length);
     const initial = await count();
     await wait("followed lines", async () => await count() > initial + 2);
@@ -72,13 +74,13 @@ export async function readingStories(cluster, story) {
 
   await story("the instance grid has a legend, and the footer pauses only the refresh", async (page) => {
     await page.goto(job("www-data/prod/checkout"));
-    includes(await text(page, ".legend"), "failing", "running");
+    await shows(page, ".legend", "failing", "running");
     assert.equal(await text(page, "#pause"), "Pause auto-refresh");
   });
 
   await story("the schedulers page lists the members", async (page) => {
     await click(page, "Schedulers");
-    includes(await text(page), "One scheduler, without failover", "leader", "UP");
+    await shows(page, "main", "One scheduler, without failover", "leader", "UP");
   });
 }
 
@@ -94,10 +96,7 @@ export async function changingStories(cluster, story) {
   });
 
   await story("a job is scaled, stopped and started", async (page) => {
-    const reach = (state) => wait(state, async () => {
-      await page.reload();
-      return (await text(page, ".lead")).includes(state);
-    });
+    const reach = (state) => shows(page, ".lead", state);
     await page.goto(`${cluster.url}/scheduler/www-data/devel/colors`);
     await click(page, "Scale");
     assert.equal(await page.$eval("#count", (input) => input.value), "1");
@@ -128,9 +127,10 @@ export async function changingStories(cluster, story) {
     await click(page, "Drain");
     includes(await text(page), "rack-3.localhost will stop accepting tasks", "within its SLA policy");
     await click(page, "Drain");
-    assert.match(await text(page), /DRAINING|DRAINED/);
+    assert.match(await text(page, "h1 + p"), /DRAINING|DRAINED/);
     await click(page, "Activate");
     await click(page, "Activate");
     assert.equal(await text(page, ".actions"), "Drain");
+    assert.doesNotMatch(await text(page, "h1 + p"), /DRAINING|DRAINED/);
   });
 }

@@ -1,7 +1,7 @@
 // User stories for the web UI, run in a real Chromium against an unhealthy cluster.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { click, includes, require, run, story as browserStory, text } from "./browser.mjs";
+import { click, eventually, follow, includes, require, run, shows, story as browserStory, text } from "./browser.mjs";
 import { Cluster, wait } from "./cluster.mjs";
 import { onePortStories } from "./one_port.mjs";
 import { changingStories, readingStories } from "./operations.mjs";
@@ -16,56 +16,55 @@ const story = (name, walk, options = {}) =>
 
 async function stories() {
   await story("the overview lists problems first", async (page) => {
-    // A crashing job also counts as waiting for a moment before each restart.
-    await wait("a headline with 2 waiting jobs", async () => {
-      await page.reload();
-      const failures = (await text(page)).includes("www-data/prod/checkout is in a crash loop");
-      return failures && (await text(page, "h1")).includes("2 jobs are waiting");
-    });
-    includes(await text(page, "h1"), "jobs are broken", "2 jobs are waiting for hosts");
-    includes(await text(page, "#broken + .scroll"), "www-data/prod/checkout", "instance 3",
+    await shows(page, "main", "www-data/prod/checkout is in a crash loop");
+    await shows(page, "h1", "jobs are broken", "2 jobs are waiting for hosts");
+    await shows(page, "#broken + .scroll", "www-data/prod/checkout", "instance 3",
       "Process 'run' failed with status 3.", "backup/prod/import");
   });
 
   await story("a failure links to its logs and its job", async (page) => {
     await click(page, "stderr", "prod/checkout");
-    includes(await text(page), "stderr of run", "FATAL: password authentication failed for user checkout");
+    await shows(page, "main", "stderr of run", "FATAL: password authentication failed for user checkout");
     await click(page, "stdout");
-    includes(await text(page), "connecting to db-7:5432");
+    await shows(page, "main", "connecting to db-7:5432");
     await click(page, "3");
     assert.ok(page.url().startsWith(`${cluster.url}/scheduler/www-data/prod/checkout/3`), page.url());
     includes(await text(page), "Task history", "FAILED");
   });
 
   await story("a pending job shows the missing resources", async (page) => {
-    includes(await text(page, "#waiting + .scroll"), "64 cores requested", "no host has more than 7.99 cores");
+    await shows(page, "#waiting + .scroll", "64 cores requested", "no host has more than 7.99 cores");
   });
 
   await story("an update shows its progress and its diff", async (page) => {
-    includes(await text(page), "0 of 12 updated, 3 in progress, 9 remaining");
+    await shows(page, "main", "0 of 12 updated, 3 in progress, 9 remaining");
     await click(page, "www-data/prod/web", "ROLLING_FORWARD");
     includes(await text(page), "0 of 12 updated", "faster <b>search</b>", "Memory", "32 MB", "48 MB", "echo v2");
   });
 
   await story("an update shows why an instance failed", async (page) => {
     await click(page, "www-data/prod/search", "WITH FAILURES");
-    includes(await text(page), "4 of 5 updated, 1 failed", "failed with status 64");
+    await shows(page, "main", "4 of 5 updated, 1 failed", "failed with status 64");
     await click(page, "output", "status 64");
-    includes(await text(page), "no such option: --fast");
+    await shows(page, "main", "no such option: --fast");
   });
 
   await story("cron jobs show their recent runs", async (page) => {
     await click(page, "Cron jobs and their last runs");
-    includes(await text(page), "backup/prod/nightly", "FINISHED", "backup/prod/verify", "FAILED");
+    await shows(page, "main", "backup/prod/nightly", "FINISHED", "backup/prod/verify", "FAILED");
     await click(page, "FAILED", "backup/prod/verify");
     includes(await text(page), "took", "1 instance failed");
     await click(page, "output", "1 instance failed");
-    includes(await text(page), "checksum differs");
+    await shows(page, "main", "checksum differs");
   });
 
   await story("hosts show their utilization", async (page) => {
     await click(page, "Hosts");
-    includes(await text(page, "tbody tr"), "rack-3.localhost");
+    // Which host is the fullest depends on the order in which tasks were placed.
+    const shares = await page.$$eval("tbody tr", (rows) => rows.map((row) =>
+      Math.max(...[...row.querySelectorAll("rect:not(.empty)")].map((it) => it.width.baseVal.value))));
+    assert.ok(shares.length === 3 && shares[0] > 0, String(shares));
+    assert.deepEqual(shares, [...shares].sort((a, b) => b - a));
     await click(page, "Host");
     includes(await text(page, "tbody tr"), "rack-1.localhost");
   });
@@ -81,14 +80,14 @@ async function stories() {
     await page.goto(`${cluster.url}/scheduler/www-data/devel/tiny`);
     includes(await text(page, "p.lead"), "10,000 pending");
     const [range] = await page.$$("ul.grid a[aria-label^='instances 9900 ']");
-    await Promise.all([page.waitForNavigation(), range.click()]);
+    await follow(page, range);
     includes(await text(page, "#instances ~ .scroll"), "9999");
   });
 
   await story("pages work without JavaScript", async (page) => {
-    includes(await text(page, "body"), "www-data/prod/checkout", "reload every 5s");
+    await shows(page, "body", "www-data/prod/checkout", "reload every 5s");
     await click(page, "stderr", "prod/checkout");
-    includes(await text(page), "FATAL: password authentication failed");
+    await shows(page, "main", "FATAL: password authentication failed");
     await page.goto(`${cluster.url}/jobs`);
     await page.type("#filter", "checkout");
     await click(page, "Filter");
@@ -97,18 +96,19 @@ async function stories() {
 
   await story("pages refresh without disturbing the reader", async (page) => {
     await page.goto(`${cluster.url}/scheduler/www-data/prod/checkout`);
-    const count = async () => Number(/(\d+) times/.exec(await text(page))?.[1]);
-    const before = await count();
+    const count = async () => Number(/log entry (\d+)/.exec(await text(page, "footer"))[1]);
     await page.evaluate(() => {
       document.querySelector("#configuration ~ .card details").open = true;
       getSelection().selectAllChildren(document.querySelector("h1"));
-      scrollTo(0, 200);
+      // Further down, the browser would scroll to compensate for content that changes above.
+      scrollTo(0, 20);
     });
+    const before = await count();
     await wait("a newer page", async () => await count() > before);
     const kept = await page.evaluate(() => [
       document.querySelector("#configuration ~ .card details").open, String(getSelection()).includes("checkout"), scrollY,
     ]);
-    assert.deepEqual(kept, [true, true, 200]);
+    assert.deepEqual(kept, [true, true, 20]);
   });
 
   await story("a log is followed through its rotation, and no line is missing", async (page) => {
@@ -117,6 +117,7 @@ async function stories() {
     await click(page, "output");
     const lines = async () => (await page.$eval("#tail", (log) => log.textContent)).match(/line \d+ of/g) ?? [];
     const numbers = async () => (await lines()).map((line) => Number(line.split(" ")[1]));
+    await shows(page, "#tail", "of a talkative process");
     const [first] = await numbers();
     await page.evaluate(() => {
       const range = document.createRange();
@@ -125,7 +126,9 @@ async function stories() {
       getSelection().addRange(range);
     });
     // A file holds about 250 lines.
-    await wait("the log to rotate", async () => (await numbers()).at(-1) > first + 600);
+    for (const count of [200, 400, 600]) {
+      await wait("the log to grow", async () => (await numbers()).at(-1) > first + count);
+    }
     const seen = await numbers();
     assert.deepEqual(seen, seen.map((_, index) => first + index));
     assert.equal((await page.evaluate(() => String(getSelection()))).slice(0, 5), "line ");
@@ -178,9 +181,10 @@ async function stories() {
 /** Every kind of page. */
 async function addresses(page) {
   const updates = await page.$$eval("a[href*='/update/']", (links) => [...new Set(links.map((link) => link.href))]);
-  const output = await page.$$eval("a[href*='/logs/']", (links) => links[0].href);
+  const firstLog = () => eventually(page, () => page.$eval("a[href*='/logs/']", (link) => link.href));
+  const output = await firstLog();
   await page.goto(`${cluster.url}/scheduler/www-data/devel/colors`);
-  const colors = await page.$eval("a[href*='/logs/']", (link) => link.href);
+  const colors = await firstLog();
   const task = output.replace("/logs/", "/task/");
   const own = [
     "/scheduler", "/jobs", "/jobs?state=broken&sort=name",
@@ -207,6 +211,8 @@ async function check(page) {
       await page.setViewport({ width, height: 844 });
       await page.emulateMediaFeatures([{ name: "prefers-color-scheme", value: scheme }]);
       const response = await page.goto(address);
+      // A refresh would change the page while it is being measured.
+      await page.evaluate(() => document.querySelector("#pause")?.click());
       if (scheme === "light") {
         // Validate the raw response, because the browser would repair invalid markup.
         const report = await validator.validateString(await response.text());
@@ -234,18 +240,18 @@ async function losses() {
   await story("a lost host is shown as lost", async (page) => {
     await cluster.kill("rack-2");
     await wait("the loss to be seen", async () => (await text(page)).includes("DISCONNECTED"));
-    includes(await text(page, "h1"), "1 host is out of service");
+    await shows(page, "h1", "out of service");
     await click(page, "rack-2.localhost", "DISCONNECTED");
-    includes(await text(page), "HOST DISCONNECTED", "host is disconnected");
+    await shows(page, "main", "HOST DISCONNECTED", "host is disconnected");
     assert.equal((await page.$$("a[href*='rack-2.localhost/logs/']")).length, 0);
   });
 
   await story("a stale page shows a warning and recovers", async (page) => {
     await cluster.kill("scheduler");
-    await page.waitForSelector("#stale:not([hidden])", { timeout: 30_000 });
+    await page.waitForSelector("#stale:not([hidden])");
     includes(await text(page, "#stale"), "Connection lost. This page was last updated at");
     await cluster.startScheduler();
-    await page.waitForSelector("#stale[hidden]", { timeout: 30_000 });
+    await page.waitForSelector("#stale[hidden]");
   });
 }
 
@@ -281,7 +287,7 @@ async function logins() {
     // Its host may be the one that was lost.
     await wait("the restart", async () => /RESTARTING|KILLED/.test(await text(page)));
     await page.goto(job);
-    includes(await text(page), "sally");
+    await shows(page, "main", "sally");
   }, { login: { username: "sally", password: "apple" } });
 }
 

@@ -1,7 +1,7 @@
 // `aurora ui` on a protected scheduler, where an anonymous browser can change nothing.
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
-import { click, includes, story, text } from "./browser.mjs";
+import { click, includes, shows, story, text } from "./browser.mjs";
 import { Cluster, wait } from "./cluster.mjs";
 
 const JOB = "www-data/prod/web";
@@ -35,7 +35,7 @@ export async function uiCommandStories() {
       assert.ok(!page.url().includes("token"), page.url());
       assert.equal(await page.evaluate(() => document.cookie), "");
       await click(page, "output");
-      includes(await text(page), "started");
+      await shows(page, "main", "started");
       await page.goBack();
       await click(page, "Kill");
       await click(page, "Kill");
