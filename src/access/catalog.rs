@@ -17,7 +17,7 @@ const GROUPS: [Group; 4] = [
     Group {
         service: "thrift.AuroraSchedulerManager",
         methods: "abortJobUpdate addInstances createJob descheduleCronJob killTasks moveData pauseJobUpdate \
-            pulseJobUpdate removeData removeJob replaceCronTemplate restartShards resumeJobUpdate revertJob \
+            pulseJobUpdate removeData removeJob replaceCronTemplate restartJob restartShards resumeJobUpdate revertJob \
             rollbackJobUpdate scaleJob scheduleCronJob setJobApplication startCronJob startJob \
             startJobUpdate startRestore startRun stopJob taskCopy taskExec taskOutput uploadFiles",
         part_count: 5,

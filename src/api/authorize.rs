@@ -162,6 +162,7 @@ pub(super) fn job_key(request: &Request) -> Option<&JobKey> {
         Request::KillTasks(args) => args.job.as_ref(),
         Request::RemoveData(args) => args.job.as_ref(),
         Request::MoveData(args) => args.job.as_ref(),
+        Request::RestartJob(args) => args.job.as_ref(),
         Request::RestartShards(args) => args.job.as_ref(),
         Request::StartBuild(args) => described(&args.description),
         Request::StartRestore(args) => args.job.as_ref(),
@@ -204,7 +205,7 @@ mod tests {
             update if update.ends_with("JobUpdate") => {
                 format!(r#"{{"key":{{"job":{key},"id":"x"}}}}"#)
             }
-            "descheduleCronJob" | "startCronJob" | "killTasks" | "restartShards" => {
+            "descheduleCronJob" | "startCronJob" | "killTasks" | "restartJob" | "restartShards" => {
                 format!(r#"{{"job":{key}}}"#)
             }
             "revertJob" | "scaleJob" | "stopJob" | "startJob" | "startRun" | "startRestore" => {

@@ -316,6 +316,7 @@ impl Api {
             R::GetProblems(_) => self.get_problems(by.caller).await?.into(),
             R::RevertJob(args) => self.revert_job(by, *args).await?,
             R::ScaleJob(args) => self.scale_job(by, *args).await?,
+            R::RestartJob(args) => self.control_job(by, args.job, JobAction::Restart).await?,
             R::StopJob(args) => self.control_job(by, args.job, JobAction::Stop).await?,
             R::StartJob(args) => self.control_job(by, args.job, JobAction::Start).await?,
             R::RemoveJob(args) => self.remove_job(by, *args).await?,

@@ -1,4 +1,4 @@
-//! Methods that list job versions, and that revert, scale, stop and start jobs.
+//! Methods that list job versions, and that revert, restart, scale, stop and start jobs.
 
 use super::respond::{self, Handled, ReadResult, Rejection};
 use super::{Api, Origin, Outcome};
@@ -113,14 +113,17 @@ impl Api {
             (_, 0) => record.current().job.instance_count,
             (_, count) => count,
         };
-        // Only the revert of a service stops tasks to make room for new ones.
-        let stops_tasks =
-            matches!(action, JobAction::Revert(_)) && record.current().kind() == JobKind::Service;
+        // Only the revert or restart of a service stops tasks to make room for new ones.
+        let stops_tasks = matches!(action, JobAction::Revert(_) | JobAction::Restart)
+            && record.current().kind() == JobKind::Service;
         match self.misfit(&forecast, config, count) {
             Some((Misfit::Permanent | Misfit::Occupied, reason)) if stops_tasks => {
-                Err(respond::invalid(format!(
-                    "Job {job} was not reverted, because that version {reason}"
-                )))
+                Err(respond::invalid(match action {
+                    JobAction::Restart => {
+                        format!("Job {job} was not restarted, because it {reason}")
+                    }
+                    _ => format!("Job {job} was not reverted, because that version {reason}"),
+                }))
             }
             found => Ok(found.map(|(_, reason)| format!("Warning: the job currently {reason}"))),
         }

@@ -192,9 +192,14 @@ pub struct TaskConfig {
     pub notify: Option<NotifyUrl>,
     /// The format of those notifications, if the job specifies one.
     pub notify_format: Option<NotifyFormat>,
+    /// Distinguishes the tasks of a rolling restart from those that they replace. It is 0 in a submitted job.
+    pub restart_id: u32,
 }
 
 impl TaskConfig {
+    /// The feature level that stores [`Self::restart_id`].
+    pub const RESTART_LEVEL: u32 = 7;
+
     /// Whether the task needs more of its host than a plain process does.
     pub fn needs_namespaces(&self) -> bool {
         !self.container.is_plain() || self.runtime.has_build_steps() || self.runtime.is_isolated()
@@ -231,6 +236,7 @@ impl TaskConfig {
             runtime: RuntimeConfig::default(),
             notify: None,
             notify_format: None,
+            restart_id: 0,
         }
     }
 }
@@ -306,7 +312,7 @@ tagged_struct! {
         0 job, 1 owner, 2 is_service, 3 priority, 4 max_task_failures, 5 production, 6 tier, 7 resources,
         8 port_names, 9 names_gpus, 10 constraints, 11 fetcher_uris, 12 task_links, 13 contact_email,
         14 executor, 15 metadata, 16 partition_policy, 17 sla_policy, 18 container,
-        19 runtime since 3, 20 notify since 5, 21 notify_format since 6,
+        19 runtime since 3, 20 notify since 5, 21 notify_format since 6, 22 restart_id since 7,
     }
     ScheduledTask {
         0 id, 1 config, 2 instance, 3 status, 4 failure_count, 5 times_partitioned, 6 ancestor, 7 agent,

@@ -405,4 +405,5 @@ service! {
     UnsetSetting(UnsetSetting) "unsetSetting" Admin,
     ListSettings(NoArguments) "listSettings" Open,
     ResolveImage(ResolveImage) "resolveImage" Open,
+    RestartJob(JobArguments) "restartJob" Job,
 }

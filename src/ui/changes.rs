@@ -130,7 +130,7 @@ fn causes(method: &str, recorded: &str) -> bool {
     method == recorded
         || matches!(
             (method, recorded),
-            ("revertJob", "startJobUpdate")
+            ("restartJob" | "revertJob", "startJobUpdate")
                 | ("scaleJob", "addInstances" | "killTasks")
                 | ("startJob", "createJob")
                 | ("stopJob" | "removeJob", "killTasks")

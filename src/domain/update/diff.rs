@@ -83,9 +83,10 @@ pub fn diff(
             let compare = || matcher.has(&config);
             *compared.entry(address).or_insert_with(compare)
         };
+        let is_restarted = config.restart_id < desired.restart_id;
         let of_kind = if instance >= count {
             &mut diff.remove
-        } else if is_alike() {
+        } else if !is_restarted && is_alike() {
             &mut diff.unchanged
         } else {
             &mut diff.update

@@ -14,11 +14,13 @@ pub struct JobCommand {
     pub user: String,
 }
 
-/// The action of a [`JobCommand`]. Each except a revert is a successful no-op if the job is already in that state.
+/// The action of a [`JobCommand`]. Except for a revert or restart, it is a no-op if the job is already in that state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobAction {
     /// Redeploys the given version, or by default the previous successful one.
     Revert(Option<u32>),
+    /// Replaces the tasks of a service in an update that keeps their configuration.
+    Restart,
     /// Sets the instance count.
     Scale(u32),
     /// Kills the tasks and suspends the schedule.

@@ -92,6 +92,50 @@ fn end_instance(world: &mut World, instance: u32, state: TaskState) {
 }
 
 #[test]
+fn restart_replaces_one_task_at_a_time_and_keeps_the_version() {
+    let mut world = with_job(1);
+    deploy(&mut world, 1, 3);
+    for _ in 0..2 {
+        let before = world.tables();
+        let survivors = |world: &World| {
+            let (tables, job) = (world.tables(), key("j"));
+            let tasks = tables.active_tasks_of_job(&job);
+            tasks.filter(|it| before.task(&it.id) == Some(*it)).count()
+        };
+        assert_eq!(request(&mut world, JobAction::Restart).code, ReplyCode::Ok);
+        world.run_until_idle();
+        assert_eq!(survivors(&world), 2);
+        let repeated = request(&mut world, JobAction::Restart);
+        assert_eq!(repeated.code, ReplyCode::JobUpdatingError);
+        world.crash(0);
+        settle(&mut world);
+        assert_eq!(survivors(&world), 0);
+    }
+    assert_eq!(running(&world), [(0, 1), (1, 1), (2, 1)]);
+    assert_eq!(numbers(&world), [1, 2]);
+    let unchanged = world.submit(&start(version("j", 1), 3, settings(3)));
+    assert_eq!(unchanged.messages, ["Job is unchanged by proposed update."]);
+    control(&mut world, JobAction::Stop);
+    let stopped = request(&mut world, JobAction::Restart);
+    assert_eq!(stopped.code, ReplyCode::InvalidRequest);
+}
+
+#[test]
+fn failed_restart_leaves_the_other_instances_alone() {
+    let mut world = with_job(1);
+    deploy(&mut world, 1, 3);
+    request(&mut world, JobAction::Restart);
+    world.run_until_idle();
+    end_instance(&mut world, 0, TaskState::Failed);
+    settle(&mut world);
+    let (tables, job) = (world.tables(), key("j"));
+    let ids = tables
+        .active_tasks_of_job(&job)
+        .map(|it| it.config.restart_id);
+    assert_eq!(Vec::from_iter(ids), [1, 0, 0]);
+}
+
+#[test]
 fn failed_deploys_keep_the_good_versions() {
     let mut world = with_job(1);
     deploy(&mut world, 1, 1);

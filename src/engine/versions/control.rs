@@ -1,4 +1,4 @@
-//! The commands that revert, scale, stop, start and remove a job.
+//! The commands that revert, restart, scale, stop, start and remove a job.
 
 use super::{
     adopt, application, apply, record_cron, record_update, set_outcome, set_state, submit,
@@ -11,7 +11,7 @@ use crate::updates;
 use aurora_domain::update::is_same_config;
 use aurora_model::{
     Cause, CronJob, CronOutcome, InstanceId, InstanceRange, JobConfiguration, JobKey,
-    ScheduleStatus, TaskConfig, UpdateSettings,
+    ScheduleStatus, TaskConfig, UpdateKey, UpdateSettings, UpdateStrategy,
 };
 use aurora_storage::{
     JobKind, JobRecord, JobState, JobVersion, Op, Reply, ReplyCode, ReplyResult, VersionOp,
@@ -33,6 +33,7 @@ pub(crate) fn run(step: &mut Step<'_>, command: &JobCommand) -> Result<Reply, Re
     };
     match *action {
         JobAction::Revert(number) => revert(step, &record, number, user),
+        JobAction::Restart => restart(step, &record, user),
         JobAction::Scale(count) => scale(step, &record, count, user),
         JobAction::Stop => stop(step, &record, user),
         JobAction::Start => start(step, &record, user),
@@ -113,10 +114,15 @@ fn revert(
     let number = target.number;
     if current.kind() == JobKind::Service && !is_idle(step, key) {
         let settings = target.settings.as_ref().or(current.settings.as_ref());
-        return match roll_to(step, &job.task, settings, number, user)? {
-            Some(started) => Ok(started),
-            None => Err(nothing_to_revert(step, current, target)),
+        let settings = settings.map_or_else(|| default_settings(&job.task), Clone::clone);
+        let count = step.tables.active_instances(key).len() as u32;
+        let message = format!("Revert to version {number}");
+        let Some(update) = roll_to(step, &job.task, settings, message, user)? else {
+            return Err(nothing_to_revert(step, current, target));
         };
+        record_update(step, &update, count, number);
+        let reply = ok(format!("Reverting {key} to version {number}."))?;
+        return Ok(reply.with_result(ReplyResult::Update(update)));
     }
     if current.matches(&job) {
         return Err(nothing_to_revert(step, current, target));
@@ -202,21 +208,50 @@ fn unfinished_rollback(step: &Step<'_>, record: &JobRecord) -> Option<u32> {
     is_left.then_some(current.number)
 }
 
-/// Starts an update of the existing instances to version `number`. Returns `None` if they already run it.
+/// Replaces the tasks of a service with equal ones. No version is recorded.
+fn restart(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Reply> {
+    let key = record.key();
+    check_not_updating(step, key)?;
+    let not_running = || Reply::invalid(format!("Job {key} is not a running service."));
+    let tasks = step.tables.active_tasks_of_job(key);
+    let kept = tasks.filter(|it| it.config.is_service && it.status != ScheduleStatus::Killing);
+    let mut configs = Vec::from_iter(kept.map(|it| Arc::clone(&it.config)));
+    configs.dedup_by(|a, b| Arc::ptr_eq(a, b));
+    let latest = configs.iter().max_by_key(|it| it.restart_id);
+    let mut config = Arc::clone(latest.ok_or_else(not_running)?);
+    if !configs.iter().all(|it| is_same_config(it, &config)) {
+        return Err(Reply::invalid(format!(
+            "The instances of {key} run different versions. Deploy or revert the job, or run 'aurora restart {key}'."
+        )));
+    }
+    Arc::make_mut(&mut config).restart_id += 1;
+    let settings = record.current().settings.clone();
+    let mut settings = settings.unwrap_or_else(|| default_settings(&config));
+    settings.max_failed_instances = 0;
+    // Without old tasks to return to, a rollback would only restart working instances again.
+    settings.rollback_on_failure = settings.switch;
+    if !settings.switch {
+        settings.strategy = UpdateStrategy::Queue { group_size: 1 };
+    }
+    let update = roll_to(step, &config, settings, "Restart".to_owned(), user)?;
+    let result = ReplyResult::Update(update.ok_or_else(not_running)?);
+    ok(format!("Restarting {key}.")).map(|it| it.with_result(result))
+}
+
+/// Starts an update of the existing instances to `config`. Returns `None` if they already run it.
 fn roll_to(
     step: &mut Step<'_>,
     config: &Arc<TaskConfig>,
-    settings: Option<&UpdateSettings>,
-    number: u32,
+    mut settings: UpdateSettings,
+    message: String,
     user: &str,
-) -> Result<Option<Reply>, Reply> {
+) -> Result<Option<UpdateKey>, Reply> {
     let instances = step.tables.active_instances(&config.job);
     let (count, end) = (
         instances.len() as u32,
         instances.last().map_or(0, |it| it + 1),
     );
     let has_gaps = count != end && !config.runtime.is_per_host;
-    let mut settings = settings.map_or_else(|| default_settings(config), Clone::clone);
     settings.only = InstanceRange::of(instances.into_iter().filter(|_| has_gaps));
     // The service that pulsed the original update does not know about this one.
     settings.block_if_no_pulses_after_ms = 0;
@@ -229,16 +264,14 @@ fn roll_to(
             settings,
             metadata: BTreeSet::new(),
         }),
-        message: Some(format!("Revert to version {number}")),
+        message: Some(message),
         user: user.to_owned(),
     };
     let reply = updates::run(step, &command)?;
     let Some(ReplyResult::Update(key)) = reply.result else {
         return Ok(None);
     };
-    record_update(step, &key, count, number);
-    let message = format!("Reverting {} to version {number}.", key.job);
-    ok(message).map(|it| Some(it.with_result(ReplyResult::Update(key))))
+    Ok(Some(key))
 }
 
 /// Returns the job file's default settings, for a service that has never been updated.

@@ -145,6 +145,7 @@ pub fn task_config(config: &api::TaskConfig) -> Converted<model::TaskConfig> {
         },
         runtime: super::runtime_config(config.runtime.as_ref())?,
         notify_format: format.map_err(ConvertError::NotifyFormat)?,
+        restart_id: 0,
         notify: config.notify.clone().map(|url| match url {
             api::NotifyUrl::Url(url) => model::NotifyUrl::Plain(url),
             api::NotifyUrl::Secret(name) => model::NotifyUrl::Secret(name),

@@ -240,6 +240,13 @@ fn every_operation_requires_level_7() {
 }
 
 #[test]
+fn restart_id_is_frozen() {
+    let ops = vec![version(|it| Arc::make_mut(&mut it.job.task).restart_id = 5)];
+    assert_eq!(required_level(&ops), 7);
+    assert_eq!(hex::encode(encode(&batch(ops), 7)), "GOLDEN");
+}
+
+#[test]
 fn address_problem_is_frozen() {
     let (kind, subject) = (ProblemKind::AddressUnreachable, Subject::Cluster);
     let ops = vec![Op::RemoveAlert { kind, subject }];
