@@ -120,8 +120,14 @@ fn cached_excerpt_still_requires_output_permission() {
         unpack(site.send(Method::Get, "/scheduler/www-data/prod/web", &headers, b""))
     };
     let mut pages = (0..1_000).map(|_| page("sally:apple").2);
-    let shown = pages.find(|it| it.contains("<span class=\"ansi-fg1\">hunter2</span>"));
-    assert!(!shown.as_ref().unwrap().contains("too old") && !shown.unwrap().contains(EVIL));
+    // Once as the error, and again in the logs.
+    let colored = "<span class=\"ansi-fg1\">hunter2</span>";
+    let shown = pages
+        .find(|it| it.contains("id=\"error\"") && it.contains("too old"))
+        .unwrap();
+    let (error, logs) = shown.split_once("id=\"logs\"").unwrap();
+    assert!(error.contains(colored) && logs.contains(colored));
+    assert!(!error.contains("too old") && !shown.contains(EVIL));
     let (status, _, hidden) = page("steve:password");
     assert_eq!((status, hidden.contains("hunter2")), (200, false));
 }

@@ -15,7 +15,7 @@ enum Trailer<T> {
 /// Options of a log query.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogOptions {
-    /// Send unfinished lines immediately; the client assembles them.
+    /// Send unfinished lines immediately; the client assembles them. Otherwise secrets are masked.
     pub partial_lines: bool,
     /// Fill [`PartDetails::times`].
     pub times: bool,

@@ -1,4 +1,4 @@
-//! A cache of the last lines that failed tasks wrote to stderr.
+//! Caches of the last lines that tasks wrote, so that pages need not wait for agents.
 
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
@@ -20,50 +20,79 @@ pub struct Source {
     pub process: Option<(String, u32)>,
 }
 
+/// One line of a task's output.
+#[derive(Debug, PartialEq, Eq)]
+pub struct LogLine {
+    pub at_ms: Option<i64>,
+    pub process: String,
+    pub text: String,
+}
+
+/// The last lines of all logs of a task.
+#[derive(Debug, PartialEq, Eq)]
+pub enum LogTail {
+    Lines(Vec<LogLine>),
+    /// They cannot be read, for this reason.
+    Unavailable(String),
+}
+
 #[derive(Debug)]
-struct Entry {
-    source: Source,
-    requested: Instant,
-    /// `None` while it is being fetched, or if that failed.
-    text: Option<Arc<str>>,
+struct Entry<K, V> {
+    key: K,
+    /// When to fetch it again, unless it is final.
+    due: Option<Instant>,
+    /// `None` until a fetch has succeeded.
+    value: Option<Arc<V>>,
 }
 
 /// The most recently requested excerpts.
-#[derive(Debug, Default)]
-pub struct StderrCache(Mutex<(VecDeque<Entry>, u64)>);
+#[derive(Debug)]
+pub struct ExcerptCache<K, V>(Mutex<(VecDeque<Entry<K, V>>, u64)>);
 
-impl StderrCache {
-    /// Increases whenever an excerpt arrives.
+pub type StderrCache = ExcerptCache<Source, String>;
+pub type TailCache = ExcerptCache<TaskId, LogTail>;
+
+impl<K, V> Default for ExcerptCache<K, V> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<K: Clone + Eq, V: Eq> ExcerptCache<K, V> {
+    /// Increases whenever an excerpt arrives or changes.
     pub fn generation(&self) -> u64 {
         self.0.lock().1
     }
 
-    pub fn text(&self, source: &Source) -> Option<Arc<str>> {
+    pub fn get(&self, key: &K) -> Option<Arc<V>> {
         let cache = self.0.lock();
-        cache.0.iter().find(|it| it.source == *source)?.text.clone()
+        cache.0.iter().find(|it| it.key == *key)?.value.clone()
     }
 
     /// Returns whether the caller must fetch the excerpt.
-    pub fn claim(&self, source: &Source) -> bool {
+    pub fn claim(&self, key: &K) -> bool {
         let (entries, now) = (&mut self.0.lock().0, clock::now());
-        entries.retain(|it| it.text.is_some() || now.since(it.requested) < RETRY_DELAY);
-        if entries.iter().any(|it| it.source == *source) {
-            return false;
+        let due = Some(now + RETRY_DELAY);
+        if let Some(entry) = entries.iter_mut().find(|it| it.key == *key) {
+            let is_due = entry.due.is_some_and(|at| at <= now);
+            if is_due {
+                entry.due = due;
+            }
+            return is_due;
         }
         entries.truncate(CACHED_MAX - 1);
-        entries.push_front(Entry {
-            source: source.clone(),
-            requested: now,
-            text: None,
-        });
+        let (key, value) = (key.clone(), None);
+        entries.push_front(Entry { key, due, value });
         true
     }
 
-    pub fn store(&self, source: &Source, text: String) {
+    /// Stores a claimed excerpt. Without a `lifetime` it is final.
+    pub fn store(&self, key: &K, value: V, lifetime: Option<Duration>) {
         let (entries, generation) = &mut *self.0.lock();
-        if let Some(entry) = entries.iter_mut().find(|it| it.source == *source) {
-            entry.text = Some(text.into());
-            *generation += 1;
+        if let Some(entry) = entries.iter_mut().find(|it| it.key == *key) {
+            *generation += u64::from(entry.value.as_deref() != Some(&value));
+            entry.value = Some(Arc::new(value));
+            entry.due = lifetime.map(|it| clock::now() + it);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The interface between the routes and the rest of the scheduler.
 
 use super::api_service::ApiService;
-use super::excerpts::StderrCache;
+use super::excerpts::{StderrCache, TailCache};
 use super::process::ProcessClock;
 use super::proxy::TrustedProxies;
 use super::series::Series;
@@ -221,6 +221,7 @@ pub struct App {
     /// The last hour of metrics.
     pub series: Series,
     pub stderr: StderrCache,
+    pub tails: TailCache,
     pub calls: crate::tasks::CallPools,
 }
 
@@ -234,6 +235,7 @@ impl App {
             process: ProcessClock::start(),
             series: Series::default(),
             stderr: StderrCache::default(),
+            tails: TailCache::default(),
             calls: Default::default(),
         })
     }

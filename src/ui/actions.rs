@@ -27,6 +27,7 @@ pub(super) enum JobAction {
     Resume,
     Revert,
     RollBack,
+    RollingRestart,
     Run,
     Scale,
     Start,
@@ -34,7 +35,7 @@ pub(super) enum JobAction {
 }
 
 impl JobAction {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::Abort,
         Self::Kill,
         Self::Pause,
@@ -42,6 +43,7 @@ impl JobAction {
         Self::Resume,
         Self::Revert,
         Self::RollBack,
+        Self::RollingRestart,
         Self::Run,
         Self::Scale,
         Self::Start,
@@ -58,6 +60,7 @@ impl JobAction {
             Self::Resume => "resume",
             Self::Revert => "revert",
             Self::RollBack => "rollback",
+            Self::RollingRestart => "rolling-restart",
             Self::Run => "run",
             Self::Scale => "scale",
             Self::Start => "start",
@@ -70,7 +73,7 @@ impl JobAction {
             Self::Abort => "Abort",
             Self::Kill => "Kill",
             Self::Pause => "Pause",
-            Self::Restart => "Restart",
+            Self::Restart | Self::RollingRestart => "Restart",
             Self::Resume => "Resume",
             Self::Revert => "Revert",
             Self::RollBack => "Roll back",
@@ -91,6 +94,7 @@ impl JobAction {
             Self::Resume => "resumeJobUpdate",
             Self::Revert => "revertJob",
             Self::RollBack => "rollbackJobUpdate",
+            Self::RollingRestart => "restartJob",
             Self::Run => "startCronJob",
             Self::Scale => "scaleJob",
             Self::Start => "startJob",
@@ -184,6 +188,10 @@ impl JobChange {
             JobAction::RollBack => format!(
                 "The updated instances of {job} will be rolled back to their previous configuration."
             ),
+            JobAction::RollingRestart => format!(
+                "The tasks of {job} will be replaced one at a time, or with a switch if its deploys use one. The \
+                 restart ends if a new task fails. The version and secret values are not changed."
+            ),
             JobAction::Run => {
                 format!("A run of {job} will start now, in addition to its scheduled runs.")
             }
@@ -275,7 +283,10 @@ impl Change for JobChange {
             .active_tasks_of_job(&self.job)
             .map(|task| task.instance);
         match (self.action, self.instance) {
-            (JobAction::Run | JobAction::Start | JobAction::Stop, _) => json!({ "job": key }),
+            (
+                JobAction::RollingRestart | JobAction::Run | JobAction::Start | JobAction::Stop,
+                _,
+            ) => json!({ "job": key }),
             (JobAction::Scale, _) => json!({"job": key, "instanceCount": self.count}),
             (JobAction::Revert, _) => json!({"job": key, "version": self.version}),
             (JobAction::Kill, one) => {
@@ -292,14 +303,18 @@ impl Change for JobChange {
 
 /// Renders buttons for the `actions` that the caller is permitted to use. `target` is appended to their query.
 fn buttons(context: &Context, job: &JobKey, actions: &[JobAction], target: &str) -> Markup {
-    let (access, caller) = (&context.app.config.access, &context.caller);
-    // Pages are rendered on a blocking thread.
-    let is_offered = |it: &&JobAction| block_on(access.offers(caller, it.method(), job));
+    let caller = &context.caller;
+    let is_offered = |it: &&JobAction| offers(context, job, **it);
     let offered: Vec<_> = actions.iter().filter(is_offered).collect();
     html! {
         @if !offered.is_empty() {
             p.actions { @for action in offered {
-                a.button href={ (job_path(job)) "?do=" (action.name()) (target) } { (action.title()) } " "
+                a.button href={
+                    (job_path(job)) "?do=" (action.name()) (target)
+                    @if *action == JobAction::Revert && let Some(number) = job_versions::revert_target(context, job) {
+                        "&version=" (number)
+                    }
+                } { (action.title()) } " "
             } }
         } @else if !actions.is_empty() {
             p.soft {
@@ -338,10 +353,11 @@ pub(super) fn for_update(context: &Context, key: &UpdateKey, status: UpdateStatu
     buttons(context, &key.job, actions, &target)
 }
 
-/// Whether to offer the caller a revert of `job`.
-pub(super) fn offers_revert(context: &Context, job: &JobKey) -> bool {
+/// Whether to offer the caller an action on `job`.
+pub(super) fn offers(context: &Context, job: &JobKey, action: JobAction) -> bool {
     let access = &context.app.config.access;
-    block_on(access.offers(&context.caller, JobAction::Revert.method(), job))
+    // Pages are rendered on a blocking thread.
+    block_on(access.offers(&context.caller, action.method(), job))
 }
 
 /// Returns the confirmation page, if the query requests a change.

@@ -3,17 +3,20 @@
 use super::actions::JobAction;
 use super::cron as schedule;
 use super::grid::{GridCell, grid};
+use super::job_logs::JobLogs;
 use super::job_summary::{Kind, Severity, state_chip};
 use super::layout::{Context, Page, not_found, render};
 use super::links::{crumbs, job_of, job_path, update_path};
 use super::parts::pager;
 use super::update_list::{self, Progress};
-use super::{actions, changes, config, history, job_versions, tasks, text, usage};
+use super::{actions, changes, config, history, job_facts, job_versions, tasks, text, usage};
 use aurora_api::health::JobHealth;
-use aurora_model::{InstanceId, JobCondition, JobKey, ScheduledTask};
+use aurora_model::{InstanceId, JobCondition, JobKey, ScheduledTask, TaskConfig};
+use aurora_site::access::caller;
 use aurora_site::path::parameter;
 use aurora_site::state::Shared;
-use aurora_storage::JobState;
+use aurora_storage::{JobState, UpdateRecord};
+use futures_lite::future::zip;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -33,11 +36,18 @@ pub async fn job(request: Request<Shared>) -> tide::Result {
     if let Some(confirmation) = actions::confirmation(&request).await? {
         return Ok(confirmation);
     }
-    let key = job_of(&request)?;
-    request.state().config.usage.refreshed().await;
-    render(request, move |context| match &key {
-        Ok(key) => job_page(context, context.tables.owning_job(key)),
-        Err(error) => not_found(error, Vec::new()),
+    let key = match job_of(&request)? {
+        Ok(key) => key,
+        Err(error) => return render(request, move |_| not_found(&error, Vec::new())).await,
+    };
+    let (app, caller) = (request.state(), caller(&request));
+    let (logs, ()) = zip(
+        JobLogs::fetch(app, &caller, &key),
+        app.config.usage.refreshed(),
+    )
+    .await;
+    render(request, move |context| {
+        job_page(context, context.tables.owning_job(&key), &logs)
     })
     .await
 }
@@ -53,7 +63,7 @@ pub async fn instance(request: Request<Shared>) -> tide::Result {
     .await
 }
 
-fn job_page(context: &Context, key: &JobKey) -> Page {
+fn job_page(context: &Context, key: &JobKey, logs: &JobLogs) -> Page {
     let tables = &context.tables;
     let active: Vec<Arc<ScheduledTask>> = tables.active_tasks_of_job(key).cloned().collect();
     let cron = tables.cron_job(key);
@@ -71,24 +81,19 @@ fn job_page(context: &Context, key: &JobKey) -> Page {
     }
     let health = context.job_states().of_key(key);
     let (broken, kind) = (health.failing(), Kind::of(tables, key));
-    let mut available = Vec::from_iter(cron.map(|_| JobAction::Run));
-    available.extend(controls(context, key, kind, &health));
-    let has_temporary = tables
-        .temporary_tasks_of(key)
-        .any(|it| it.status.is_active());
-    if has_temporary && !available.contains(&JobAction::Stop) {
-        available.push(JobAction::Stop);
-    }
-    if !active.is_empty() {
-        available.extend([JobAction::Restart, JobAction::Kill]);
-    }
+    let update = tables.updates().active_of(key);
     let body = html! {
         h1 { (key.name()) @if tables.job_record(key).is_some() { small { (kind.name()) } } }
         p.lead { (state_chip(&health)) " " (task_counts(&active, &broken)) }
         (causes(context, key, &health))
-        (actions::for_job(context, key, &available, None))
-        (update_banner(context, key))
+        (actions::for_job(context, key, &available_actions(context, key, &health), None))
+        @if let Some(update) = update { (update_banner(context, update)) }
+        (logs.section(context, key))
         (super::problems::section(context, Some(key)))
+        (job_facts::section(context, key))
+        @if update.is_none() && let Some(latest) = update_list::latest_of(context, key) {
+            (update_banner(context, &latest))
+        }
         @if let Some(cron) = cron { (schedule::section(context, cron)) }
         (overview(key, &active, &broken))
         (usage::of_job(context, key))
@@ -103,6 +108,32 @@ fn job_page(context: &Context, key: &JobKey) -> Page {
         }))
     };
     Page::new(key.to_string(), body).with_crumbs(crumbs(key, None))
+}
+
+/// Returns the actions that apply to a job, with the remedies for a failure first.
+fn available_actions(context: &Context, key: &JobKey, health: &JobHealth) -> Vec<JobAction> {
+    let (tables, kind) = (&context.tables, Kind::of(&context.tables, key));
+    let mut available = Vec::from_iter(tables.cron_job(key).map(|_| JobAction::Run));
+    available.extend(job_versions::revert_target(context, key).map(|_| JobAction::Revert));
+    // The scheduler rejects a restart or a kill during an update.
+    let has_instances = health.active > 0 && tables.updates().active_of(key).is_none();
+    if has_instances {
+        let can_roll = kind == Kind::Service
+            && tables.level() >= TaskConfig::RESTART_LEVEL
+            && actions::offers(context, key, JobAction::RollingRestart);
+        available.push(if can_roll {
+            JobAction::RollingRestart
+        } else {
+            JobAction::Restart
+        });
+    }
+    available.extend(controls(context, key, kind, health));
+    let mut temporary = tables.temporary_tasks_of(key);
+    if temporary.any(|it| it.status.is_active()) && !available.contains(&JobAction::Stop) {
+        available.push(JobAction::Stop);
+    }
+    available.extend(has_instances.then_some(JobAction::Kill));
+    available
 }
 
 /// Returns which of stop, start and scale apply to a job.
@@ -125,8 +156,19 @@ fn controls(context: &Context, key: &JobKey, kind: Kind, health: &JobHealth) -> 
     switch.into_iter().chain(scale).collect()
 }
 
-/// Renders the causes of the job's state.
+/// Renders the causes of the job's state, and the last error output of a failed task.
 fn causes(context: &Context, key: &JobKey, health: &JobHealth) -> Markup {
+    let stderr = health.failures().find_map(|cause| {
+        let task = cause.task.as_ref()?;
+        let stderr = match &cause.process {
+            Some(name) => {
+                let sample = context.app.config.usage.of_task(task)?;
+                context.process_stderr(task, name, sample.process_restarts)
+            }
+            None => context.stderr(task),
+        };
+        Some(stderr).filter(|it| !it.0.is_empty())
+    });
     html! {
         @if !health.causes.is_empty() {
             ul #causes { @for cause in &health.causes {
@@ -135,6 +177,9 @@ fn causes(context: &Context, key: &JobKey, health: &JobHealth) -> Markup {
                     @if let Some(detail) = &cause.detail { ": " (context.visible(key, detail)) }
                 }
             } }
+        }
+        @if let Some(stderr) = stderr {
+            div.latest #error tabindex="0" role="group" aria-label="Error output" { (stderr) }
         }
     }
 }
@@ -170,21 +215,20 @@ fn task_counts(active: &[Arc<ScheduledTask>], broken: &Failing) -> String {
     parts.join(", ")
 }
 
-/// Renders the active update, or else the latest one.
-fn update_banner(context: &Context, key: &JobKey) -> Markup {
-    let active = context.tables.updates().active_of(key).cloned();
-    let Some(record) = active.or_else(|| update_list::latest_of(context, key)) else {
-        return html! {};
-    };
-    let progress = Progress::of(&record);
+fn update_banner(context: &Context, record: &UpdateRecord) -> Markup {
+    let (progress, is_active) = (Progress::of(record), record.status().is_active());
     let path = update_path(record.key());
     html! {
-        div.banner {
-            (update_list::chip(&record)) " "
-            a href=(path) { "Update" } " by " (record.update().user) " " (context.ago(record.created())) " ago: "
-            (progress.summary(record.status().is_active())) ". "
-            a href={ (path) "#changes" } { "View changes" }
-            @if record.status().is_active() { (progress.bar()) }
+        div.banner #update {
+            (update_list::chip(context, record)) " "
+            a href=(path) { (update_list::title(record)) }
+            " by " (record.update().user) " " (context.ago(record.created())) " ago. "
+            @match update_list::phase(context, record) {
+                Some(phase) => (phase),
+                None => { (progress.summary(is_active)) "." },
+            }
+            " " a href={ (path) "#changes" } { "View changes" }
+            @if is_active { (progress.bar()) (actions::for_update(context, record.key(), record.status())) }
         }
     }
 }

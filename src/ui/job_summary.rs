@@ -93,15 +93,18 @@ pub(super) enum Group {
     /// A cron job between its runs.
     Scheduled,
     Ended,
+    /// Listed only on request.
+    Removed,
 }
 
 impl Group {
-    pub(super) const ALL: [Self; 5] = [
+    pub(super) const ALL: [Self; 6] = [
         Self::Broken,
         Self::Waiting,
         Self::Running,
         Self::Scheduled,
         Self::Ended,
+        Self::Removed,
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -111,6 +114,7 @@ impl Group {
             Self::Running => "running",
             Self::Scheduled => "scheduled",
             Self::Ended => "ended",
+            Self::Removed => "removed",
         }
     }
 
@@ -122,7 +126,8 @@ impl Group {
             C::Pending | C::Starting | C::Stopping => Self::Waiting,
             C::Deploying | C::MixedVersions | C::Recovering | C::Healthy => Self::Running,
             C::Scheduled => Self::Scheduled,
-            C::Succeeded | C::ScaledToZero | C::Stopped | C::Killed => Self::Ended,
+            C::Succeeded | C::ScaledToZero | C::Stopped => Self::Ended,
+            C::Killed => Self::Removed,
         }
     }
 }
@@ -134,7 +139,7 @@ pub(super) fn state_chip(health: &JobHealth) -> Markup {
         Group::Waiting => Severity::Waiting,
         Group::Running if health.condition == JobCondition::Healthy => Severity::Good,
         Group::Running => Severity::Transitioning,
-        Group::Scheduled | Group::Ended => Severity::Done,
+        Group::Scheduled | Group::Ended | Group::Removed => Severity::Done,
     };
     let name = health.condition.name();
     html! { span class={ "chip " (severity.class()) } data-state=(name) { (name.replace('_', " ")) } }
@@ -210,7 +215,7 @@ pub(super) fn roles(tables: &Tables, jobs: &[JobRow]) -> BTreeMap<String, RoleRo
     for (role, _) in tables.quotas() {
         rows.entry(role.clone()).or_default();
     }
-    for job in jobs {
+    for job in jobs.iter().filter(|it| it.group != Group::Removed) {
         let key = &job.key;
         let row = match rows.get_mut(key.role()) {
             Some(row) => row,

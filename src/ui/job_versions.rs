@@ -1,5 +1,6 @@
 //! The versions of a job, for its page.
 
+use super::actions::JobAction;
 use super::job_summary::Severity;
 use super::layout::Context;
 use super::links::{job_path, update_path};
@@ -13,9 +14,8 @@ pub(super) fn section(context: &Context, key: &JobKey) -> Markup {
     let Some(record) = context.tables.job_record(key) else {
         return html! {};
     };
-    let can_revert = record.current().kind() != JobKind::Batch
-        && context.tables.updates().active_of(key).is_none()
-        && actions::offers_revert(context, key);
+    let can_revert =
+        is_revertible(context, &record) && actions::offers(context, key, JobAction::Revert);
     html! {
         h2 #versions { "Versions" small { (record.versions().len()) " retained" } }
         div.scroll { table.stack {
@@ -25,6 +25,18 @@ pub(super) fn section(context: &Context, key: &JobKey) -> Markup {
             tbody { @for version in record.versions().iter().rev() { (row(context, &record, version, can_revert)) } }
         } }
     }
+}
+
+fn is_revertible(context: &Context, record: &JobRecord) -> bool {
+    let update = context.tables.updates().active_of(record.key());
+    record.current().kind() != JobKind::Batch && update.is_none_or(|it| it.is_replaceable())
+}
+
+/// Returns the last version that worked. After a revert there is none, because it would be the one that was undone.
+pub(super) fn revert_target(context: &Context, key: &JobKey) -> Option<u32> {
+    let record = context.tables.job_record(key)?;
+    let number = record.previous_good()?.number;
+    (record.current().reverts_to == 0 && is_revertible(context, &record)).then_some(number)
 }
 
 fn row(context: &Context, record: &JobRecord, version: &JobVersion, can_revert: bool) -> Markup {

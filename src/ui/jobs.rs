@@ -12,6 +12,7 @@ use aurora_site::path::parameter;
 use aurora_site::state::Shared;
 use maud::{Markup, html};
 use std::cmp::Reverse;
+use std::collections::HashMap;
 use tide::Request;
 
 /// Number of jobs per page.
@@ -135,11 +136,14 @@ fn list(context: &Context, scope: Scope<'_>) -> Option<Markup> {
     let is_in =
         |row: &JobRow, state| row.group == state || state == Group::Scheduled && is_cron(&row.key);
     let counts = Group::ALL.map(|state| rows.iter().filter(|row| is_in(row, state)).count());
-    let all = rows.len();
+    let is_listed = |row: &JobRow| row.group != Group::Removed;
+    let all = rows.iter().filter(|row| is_listed(row)).count();
     let state = context.param("state");
     if let Some(name) = &state {
         let wanted = Group::ALL.into_iter().find(|it| it.name() == name);
         rows.retain(|row| wanted.is_some_and(|state| is_in(row, state)));
+    } else {
+        rows.retain(is_listed);
     }
     let sort = context.param("sort").unwrap_or_default();
     match sort.as_str() {
@@ -149,13 +153,47 @@ fn list(context: &Context, scope: Scope<'_>) -> Option<Markup> {
         "memory" => rows.sort_by_key(|row| Reverse(row.used.ram_mb)),
         _ => rows.sort_by_key(|row| (row.group, row.health.condition)),
     }
+    // A ranking by size compares all jobs.
+    let is_grouped = !matches!(sort.as_str(), "tasks" | "cores" | "memory")
+        && rows.iter().any(|row| application(context, row).is_some());
+    if is_grouped {
+        // An application takes the position of its first job.
+        let mut positions = HashMap::new();
+        for (position, row) in rows.iter().enumerate() {
+            positions
+                .entry(application(context, row))
+                .or_insert(position);
+        }
+        rows.sort_by_cached_key(|row| positions[&application(context, row)]);
+    }
     let (from, shown) = context.paginate(&rows, PAGE);
     Some(html! {
         (filters(context, state.as_deref(), all, &counts))
         @if shown.is_empty() { p.soft { "No matching jobs." } }
-        @else { (table(context, shown, &sort)) }
+        @else { (table(context, shown, &sort, is_grouped)) }
         (pager(context, from, PAGE, rows.len()))
     })
+}
+
+/// Returns the role, the environment and the name of the application that deployed a job.
+fn application<'a>(context: &'a Context, row: &JobRow) -> Option<[&'a str; 3]> {
+    let record = context.tables.stored_record(&row.key)?;
+    let key = record.key();
+    Some([key.role(), key.environment(), &record.application()?.name])
+}
+
+fn application_heading(context: &Context, row: &JobRow) -> Markup {
+    html! {
+        tr.group { th scope="rowgroup" colspan="7" {
+            @match application(context, row) {
+                Some([role, environment, name]) => {
+                    @if context.shows_config(&row.key) { (name) } @else { "Application" }
+                    " " span.soft { "in " (role) "/" (environment) }
+                },
+                None => "Other jobs",
+            }
+        } }
+    }
 }
 
 fn filters(context: &Context, now: Option<&str>, all: usize, counts: &[usize]) -> Markup {
@@ -186,7 +224,9 @@ fn filters(context: &Context, now: Option<&str>, all: usize, counts: &[usize]) -
     }
 }
 
-fn table(context: &Context, rows: &[JobRow], sort: &str) -> Markup {
+fn table(context: &Context, rows: &[JobRow], sort: &str, is_grouped: bool) -> Markup {
+    let groups =
+        rows.chunk_by(|a, b| !is_grouped || application(context, a) == application(context, b));
     let sort = if sort.is_empty() { "state" } else { sort };
     let heading = |key, title| sorted_by(context, sort, key, title, false);
     let number = |key, title| sorted_by(context, sort, key, title, true);
@@ -196,7 +236,10 @@ fn table(context: &Context, rows: &[JobRow], sort: &str) -> Markup {
                 (heading("name", "Job")) (heading("state", "State")) th { "Kind" } (number("tasks", "Tasks"))
                 (number("cores", "Cores")) (number("memory", "Memory")) th { "Last run" }
             } }
-            tbody { @for row in rows { (job_row(context, row)) } }
+            @for group in groups { tbody {
+                @if is_grouped { (application_heading(context, &group[0])) }
+                @for row in group { (job_row(context, row)) }
+            } }
         } }
     }
 }

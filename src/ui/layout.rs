@@ -169,6 +169,7 @@ impl Context {
         let (config, mut hasher) = (&self.app.config, DefaultHasher::new());
         config.usage.read(|it| it.report_count()).hash(&mut hasher);
         self.app.stderr.generation().hash(&mut hasher);
+        self.app.tails.generation().hash(&mut hasher);
         for it in config.member_list() {
             let role = it.role.map(|role| role.name());
             (

@@ -19,6 +19,8 @@ mod help;
 mod history;
 mod hosts;
 mod job;
+mod job_facts;
+mod job_logs;
 mod job_summary;
 mod job_versions;
 mod jobs;

@@ -22,14 +22,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const LINES: usize = 5;
-const LINE_CHARS_MAX: usize = 300;
+pub(super) const LINE_CHARS_MAX: usize = 300;
 /// Maximum number of bytes requested from an agent.
 const FETCH_BYTES_MAX: u32 = 256 << 10;
 /// Longer than the agent's own timeout, because expiry closes its link.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 const EXCERPTS_PER_PAGE: usize = 10;
 /// The total time that a page waits for agents.
-const PAGE_WAIT: Duration = Duration::from_millis(500);
+pub(super) const PAGE_WAIT: Duration = Duration::from_millis(500);
 /// The excerpts shown and the time spent on them for one page.
 #[derive(Debug, Default)]
 pub(super) struct StderrBudget {
@@ -81,33 +81,47 @@ impl Context {
             block_on(rt::timeout(limit, finished.recv())).ok();
             budget.waited += clock::now().since(start);
         }
-        let text = self.app.stderr.text(&source).filter(|it| !it.is_empty())?;
+        let text = self.app.stderr.get(&source).filter(|it| !it.is_empty())?;
         Some(html! {
-            pre.stderr title="The last lines of stderr" {
-                @for span in ansi::spans(&text, &mut Style::default()) {
-                    span class=(span.style.classes()) { (span.text) }
-                }
-            }
+            pre.stderr title="The last lines of stderr" { (colored(&text)) }
         })
+    }
+}
+
+/// Renders output with its terminal colors.
+pub(super) fn colored(text: &str) -> Markup {
+    html! {
+        @for span in ansi::spans(text, &mut Style::default()) {
+            span class=(span.style.classes()) { (span.text) }
+        }
+    }
+}
+
+/// Returns a query for the last `lines` of each log of a task, with its secrets masked.
+pub(super) fn tail_query(task: &TaskId, lines: usize) -> LogQuery {
+    LogQuery {
+        tasks: vec![TaskPosition {
+            task: task.to_string(),
+            positions: Vec::new(),
+            begin: LogStart {
+                last_lines: Some(lines as u32),
+                since_ms: None,
+            },
+        }],
+        process: None,
+        output: None,
+        one_by_one: true,
+        wait_ms: 0,
+        bytes_max: FETCH_BYTES_MAX,
+        options: LogOptions::QUOTED,
     }
 }
 
 async fn fetch(app: Shared, agent: AgentId, source: Source, caller: aurora_access::Caller) {
     let query = LogQuery {
-        tasks: vec![TaskPosition {
-            task: source.task.to_string(),
-            positions: Vec::new(),
-            begin: LogStart {
-                last_lines: Some(LINES as u32),
-                since_ms: None,
-            },
-        }],
         process: source.process.as_ref().map(|it| it.0.clone()),
         output: Some(Output::Stderr),
-        one_by_one: true,
-        wait_ms: 0,
-        bytes_max: FETCH_BYTES_MAX,
-        options: LogOptions::QUOTED,
+        ..tail_query(&source.task, LINES)
     };
     let response =
         tasks::call_agent(&app, agent, &TaskCall::Logs(query), FETCH_TIMEOUT, &caller).await;
@@ -115,12 +129,12 @@ async fn fetch(app: Shared, agent: AgentId, source: Source, caller: aurora_acces
         if let Some(LogState::Missing(reason)) = logs.first().map(|it| &it.state) {
             return app
                 .stderr
-                .store(&source, format!("Logs are unavailable: {reason}"));
+                .store(&source, format!("Logs are unavailable: {reason}"), None);
         }
         let parts = logs.iter().flat_map(|it| &it.parts);
         let bytes: Vec<u8> = parts.flat_map(|it| it.bytes.iter().copied()).collect();
         app.stderr
-            .store(&source, last_lines(&String::from_utf8_lossy(&bytes)));
+            .store(&source, last_lines(&String::from_utf8_lossy(&bytes)), None);
     }
 }
 

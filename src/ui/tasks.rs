@@ -48,6 +48,11 @@ fn active_row(context: &Context, task: &ScheduledTask, with_job: bool) -> Markup
     }
 }
 
+pub(super) fn is_build(task: &ScheduledTask) -> bool {
+    let temporary = task.config.runtime.temporary.as_ref();
+    temporary.is_some_and(|it| it.is_build)
+}
+
 fn temporary_kind(task: &ScheduledTask) -> Option<&'static str> {
     let temporary = task.config.runtime.temporary.as_ref()?;
     Some(aurora_model::Temporary::kind(temporary.is_build))

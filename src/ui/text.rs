@@ -19,6 +19,15 @@ pub(super) fn stamp(at: Timestamp) -> String {
     }
 }
 
+/// Formats the time of day in UTC, with the date unless it is that of `now`.
+pub(super) fn clock(now: Timestamp, at: Timestamp) -> String {
+    let (now, at) = (stamp(now), stamp(at));
+    let today = now.split_inclusive(' ').next().unwrap_or_default();
+    at.trim_start_matches(today)
+        .trim_end_matches(" UTC")
+        .to_owned()
+}
+
 /// Formats a timestamp as RFC 3339.
 pub(super) fn rfc3339(at: Timestamp) -> String {
     match jiff::Timestamp::from_millisecond(at.as_ms()) {

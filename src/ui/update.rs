@@ -8,7 +8,7 @@ use super::links::crumbs;
 use super::links::job_of;
 use super::links::job_path;
 use super::tasks::last_message;
-use super::update_list::{Progress, chip, status_severity};
+use super::update_list::{Progress, chip, phase, status_name, status_severity, title};
 use super::{actions, text};
 use aurora_api::health::is_failure;
 use aurora_model::{
@@ -59,9 +59,10 @@ fn page(context: &Context, record: &UpdateRecord) -> Page {
     let message = record.events().front().and_then(|it| it.message.as_deref());
     let message = message.map(|it| context.visible(&key.job, it));
     let body = html! {
-        h1 { "Update of " (key.job.name()) " " (chip(record)) }
+        h1 { (title(record)) " of " (key.job.name()) " " (chip(context, record)) }
         p.lead { (progress.summary(record.status().is_active())) }
         (progress.bar())
+        @if let Some(phase) = phase(context, record) { p { (phase) } }
         (actions::for_update(context, key, record.status()))
         p {
             "Started by " b { (update.user) } " " (context.ago(record.created())) " ago"
@@ -137,22 +138,27 @@ fn failures(context: &Context, record: &UpdateRecord) -> Markup {
     }
 }
 
+/// Returns the color and the name of an instance's state after `action`.
+const fn describe(action: Option<UpdateAction>) -> (Severity, &'static str) {
+    match action {
+        Some(UpdateAction::Updated) => (Severity::Good, "updated"),
+        Some(UpdateAction::RolledBack) => (Severity::Waiting, "rolled back"),
+        Some(UpdateAction::Updating) => (Severity::Transitioning, "updating"),
+        Some(UpdateAction::RollingBack) => (Severity::Transitioning, "rolling back"),
+        Some(UpdateAction::UpdateFailed | UpdateAction::RollbackFailed) => {
+            (Severity::Bad, "failed")
+        }
+        None => (Severity::Done, "remaining"),
+    }
+}
+
 /// Renders every instance of the update, colored by its latest action.
 fn instances(record: &UpdateRecord) -> Markup {
     let update = record.update();
     let groups = update.initial.iter().chain(&update.desired);
     let all: BTreeSet<InstanceId> = groups.flat_map(|group| group.instances()).collect();
     let square = |instance: InstanceId| {
-        let (severity, state) = match record.latest(instance) {
-            Some(UpdateAction::Updated) => (Severity::Good, "updated"),
-            Some(UpdateAction::RolledBack) => (Severity::Waiting, "rolled back"),
-            Some(UpdateAction::Updating) => (Severity::Transitioning, "updating"),
-            Some(UpdateAction::RollingBack) => (Severity::Transitioning, "rolling back"),
-            Some(UpdateAction::UpdateFailed | UpdateAction::RollbackFailed) => {
-                (Severity::Bad, "failed")
-            }
-            None => (Severity::Done, "remaining"),
-        };
+        let (severity, state) = describe(record.latest(instance));
         GridCell {
             instance,
             severity,
@@ -223,7 +229,7 @@ fn events(record: &UpdateRecord) -> Markup {
             summary { "Events" }
             ol.timeline {
                 @for event in record.events().iter().rev() { li {
-                    b class=(status_severity(event.status).class()) { (event.status) } " "
+                    b class=(status_severity(event.status).class()) { (status_name(event.status)) } " "
                     time { (text::stamp(event.at)) }
                     @if let Some(user) = &event.user { span.soft { " by " (user) } }
                     @if let Some(message) = &event.message { " \u{b7} " (message) }
@@ -233,7 +239,7 @@ fn events(record: &UpdateRecord) -> Markup {
                 p.soft { "Instance events: latest " (of_instances.len().min(EVENTS)) " of " (of_instances.len()) }
                 ol.timeline { @for event in of_instances.iter().rev().take(EVENTS) { li {
                     a href={ (job_path(&record.key().job)) "/" (event.instance) } { (event.instance) }
-                    " " b { (event.action) } " " time { (text::stamp(event.at)) }
+                    " " b { (describe(Some(event.action)).1) } " " time { (text::stamp(event.at)) }
                     @if let Some(message) = &event.message { " \u{b7} " (message) }
                 } } }
             }

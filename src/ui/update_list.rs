@@ -2,10 +2,10 @@
 
 use super::job_summary::Severity;
 use super::layout::{Context, Page, render};
-use super::links::update_path;
+use super::links::{job_path, update_path};
 use super::parts::{bar, pager};
 use super::text;
-use aurora_model::{InstanceRange, JobKey, JobUpdate, UpdateAction, UpdateStatus};
+use aurora_model::{InstanceRange, JobKey, JobUpdate, ScheduleStatus, UpdateAction, UpdateStatus};
 use aurora_site::state::Shared;
 use aurora_storage::UpdateRecord;
 use maud::{Markup, html};
@@ -117,13 +117,73 @@ pub(super) fn status_severity(status: UpdateStatus) -> Severity {
     }
 }
 
-pub(super) fn chip(record: &UpdateRecord) -> Markup {
+/// Names the state of an update in the words of `aurora status`.
+pub(super) const fn status_name(status: UpdateStatus) -> &'static str {
+    match status {
+        UpdateStatus::RollingForward => "deploying",
+        UpdateStatus::RollingBack => "rolling back",
+        UpdateStatus::RollForwardPaused => "paused",
+        UpdateStatus::RollBackPaused => "rollback paused",
+        UpdateStatus::RollForwardAwaitingPulse | UpdateStatus::RollBackAwaitingPulse => {
+            "waiting for a pulse"
+        }
+        UpdateStatus::RolledForward => "deployed",
+        UpdateStatus::RolledBack => "rolled back",
+        UpdateStatus::Failed | UpdateStatus::Error => "failed",
+        UpdateStatus::Aborted => "aborted",
+    }
+}
+
+pub(super) fn chip(context: &Context, record: &UpdateRecord) -> Markup {
+    let (status, severity) = (record.status(), severity(record));
     html! {
-        span class={ "chip " (severity(record).class()) } {
-            (record.status().name())
-            @if severity(record) == Severity::Bad && record.status() == UpdateStatus::RolledForward { " WITH FAILURES" }
+        span class={ "chip " (severity.class()) } {
+            @if context.tables.is_serving(record) { "watching" } @else { (status_name(status)) }
+            @if severity == Severity::Bad && status == UpdateStatus::RolledForward { " with failures" }
         }
     }
+}
+
+pub(super) fn title(record: &UpdateRecord) -> &'static str {
+    match &record.update().desired {
+        Some(desired) if desired.config.restart_id != 0 => "Rolling restart",
+        _ => "Update",
+    }
+}
+
+/// Describes the build, the switch or the watch, if the update is in one of them.
+pub(super) fn phase(context: &Context, record: &UpdateRecord) -> Option<Markup> {
+    let (tables, job, update) = (&context.tables, &record.key().job, record.update());
+    if record.events().last()?.waits_for_build {
+        return Some(
+            html! { "Waiting for the " a href={ (job_path(job)) "#builds" } { "build" } "." },
+        );
+    }
+    let running = || {
+        tables
+            .secondary_tasks(job)
+            .filter(|it| it.status == ScheduleStatus::Running)
+    };
+    if tables.is_serving(record) {
+        let since = tables
+            .active_tasks_of_job(job)
+            .filter_map(|it| it.last_event_at())
+            .max()?;
+        let standbys = running().filter(|it| record.is_standby(it)).count();
+        return Some(html! {
+            "Traffic has switched to the new tasks, which have been watched for " (context.ago(since))
+            " of " (update.settings.min_wait_in_running_ms / 1_000) "s."
+            @if standbys > 0 { " " (text::count(standbys, "old task is", "old tasks are")) " on standby." }
+        });
+    }
+    let new = tables
+        .secondary_tasks(job)
+        .filter(|it| record.is_replacement(it))
+        .count();
+    let ready = running().filter(|it| record.is_replacement(it)).count();
+    let awaits_switch =
+        update.settings.switch && record.status() == UpdateStatus::RollingForward && new > 0;
+    awaits_switch.then(|| html! { "Traffic will switch when the new tasks are ready: " (ready) " of " (new) " so far." })
 }
 
 pub(super) fn newest<'a>(
@@ -205,7 +265,7 @@ pub(super) fn table(context: &Context, records: &[Arc<UpdateRecord>], with_job: 
                             span.under { (text::truncate(message, 120)) }
                         }
                     }
-                    td data-label="State" { (chip(record)) }
+                    td data-label="State" { (chip(context, record)) }
                     td data-label="Progress" {
                         (progress.summary(record.status().is_active())) (progress.bar())
                     }

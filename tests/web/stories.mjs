@@ -1,14 +1,12 @@
 // User stories for the web UI, run in a real Chromium against an unhealthy cluster.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
-import { click, eventually, follow, includes, require, run, shows, story as browserStory, text } from "./browser.mjs";
+import { applicationStories } from "./application.mjs";
+import { click, eventually, follow, includes, run, shows, story as browserStory, text } from "./browser.mjs";
 import { Cluster, wait } from "./cluster.mjs";
+import { checkPages } from "./conformance.mjs";
 import { onePortStories } from "./one_port.mjs";
 import { changingStories, readingStories } from "./operations.mjs";
 import { uiCommandStories } from "./ui_command.mjs";
-
-const axe = readFileSync(require.resolve("axe-core/axe.min.js"), "utf8");
-const { HtmlValidate } = require("html-validate");
 
 let cluster;
 const story = (name, walk, options = {}) =>
@@ -38,12 +36,12 @@ async function stories() {
 
   await story("an update shows its progress and its diff", async (page) => {
     await shows(page, "main", "0 of 12 updated, 3 in progress, 9 remaining");
-    await click(page, "www-data/prod/web", "ROLLING_FORWARD");
+    await click(page, "www-data/prod/web", "deploying");
     includes(await text(page), "0 of 12 updated", "faster <b>search</b>", "Memory", "32 MB", "48 MB", "echo v2");
   });
 
   await story("an update shows why an instance failed", async (page) => {
-    await click(page, "www-data/prod/search", "WITH FAILURES");
+    await click(page, "www-data/prod/search", "with failures");
     await shows(page, "main", "4 of 5 updated, 1 failed", "failed with status 64");
     await click(page, "output", "status 64");
     await shows(page, "main", "no such option: --fast");
@@ -156,16 +154,16 @@ async function stories() {
   });
 
   await story("an update is paused and resumed", async (page) => {
-    await click(page, "www-data/prod/web", "ROLLING_FORWARD");
+    await click(page, "www-data/prod/web", "deploying");
     await click(page, "Pause");
     await click(page, "Pause");
-    includes(await text(page), "ROLL_FORWARD_PAUSED");
+    includes(await text(page, "h1"), "paused");
     await click(page, "Resume");
     await click(page, "Cancel");
-    includes(await text(page), "ROLL_FORWARD_PAUSED");
+    includes(await text(page, "h1"), "paused");
     await click(page, "Resume");
     await click(page, "Resume");
-    includes(await text(page), "ROLLING_FORWARD");
+    includes(await text(page, "h1"), "deploying");
   });
 
   await story("a rejected action shows the reason", async (page) => {
@@ -175,7 +173,9 @@ async function stories() {
     includes(await text(page), "Action failed", "updating");
   });
 
-  await story("all pages pass axe and html-validate at every width and in both color schemes", check);
+  await story("all pages pass axe and html-validate at every width and in both color schemes", async (page) => {
+    await checkPages(page, await addresses(page));
+  });
 }
 
 /** Every kind of page. */
@@ -201,38 +201,6 @@ async function addresses(page) {
   const port = { "rack-1.localhost": cluster.first, "rack-2.localhost": cluster.second }[host] ?? cluster.third;
   const observer = ["/", `/logs/${id}`].map((path) => `http://${host}:${port}${path}`);
   return [...own, ...updates, ...relayed, ...observer];
-}
-
-async function check(page) {
-  const validator = new HtmlValidate({ extends: ["html-validate:standard"], rules: { "no-trailing-whitespace": "off" } });
-  const wrong = [];
-  for (const address of await addresses(page)) {
-    for (const [width, scheme, sizes] of [[1280, "light", ["100%", "200%"]], [390, "dark", ["100%"]]]) {
-      await page.setViewport({ width, height: 844 });
-      await page.emulateMediaFeatures([{ name: "prefers-color-scheme", value: scheme }]);
-      const response = await page.goto(address);
-      // A refresh would change the page while it is being measured.
-      await page.evaluate(() => document.querySelector("#pause")?.click());
-      if (scheme === "light") {
-        // Validate the raw response, because the browser would repair invalid markup.
-        const report = await validator.validateString(await response.text());
-        for (const { messages } of report.results) {
-          wrong.push(...messages.map((it) => `${address} html: ${it.ruleId}: ${it.message} ${it.selector ?? ""}`));
-        }
-      }
-      await page.evaluate(axe);
-      const found = await page.evaluate(() => window.axe.run(document, { resultTypes: ["violations"] }));
-      wrong.push(...found.violations.map((it) => `${address} ${width} axe: ${it.id}: ${it.nodes[0].html} ${it.nodes[0].failureSummary}`));
-      for (const size of sizes) {
-        const wide = await page.evaluate((size) => {
-          document.documentElement.style.fontSize = size;
-          return document.documentElement.scrollWidth;
-        }, size);
-        if (wide > width) wrong.push(`${address} is ${wide} wide on a screen of ${width}, text at ${size}`);
-      }
-    }
-  }
-  assert.equal(wrong.length, 0, `\n${[...new Set(wrong)].join("\n")}`);
 }
 
 /** Loss of hosts and schedulers. It runs last, because it breaks the cluster. */
@@ -270,7 +238,7 @@ async function logins() {
   await story("a reader is offered no buttons, and is rejected before the confirmation", async (page) => {
     await page.goto(job);
     includes(await text(page), "User jim does not have permission to change this job.");
-    assert.equal((await page.$$("pre.stderr, #versions")).length, 0);
+    assert.equal((await page.$$("pre.stderr, #lines, #versions")).length, 0);
     assert.equal((await page.$$("a[href*='?do=']")).length, 0);
     await page.goto(`${job}?do=restart`);
     includes(await text(page), "Action failed", "jim", "restartShards");
@@ -306,4 +274,6 @@ async function troubleStories() {
   }
 }
 
-await run({ trouble: troubleStories, "one port": onePortStories, "ui command": uiCommandStories });
+await run({
+  trouble: troubleStories, application: applicationStories, "one port": onePortStories, "ui command": uiCommandStories,
+});

@@ -21,7 +21,7 @@ export async function uiCommandStories() {
 
     await story("an anonymous browser gets a hint instead of buttons", async (page) => {
       includes(await text(page), "aurora ui");
-      assert.equal((await page.$$("a[href*='?do=']")).length, 0);
+      assert.equal((await page.$$("a[href*='?do='], #lines")).length, 0);
     }, { start: `${cluster.url}/scheduler/${JOB}` });
 
     const opened = cluster.path("opened");
@@ -34,6 +34,7 @@ export async function uiCommandStories() {
     await story("aurora ui shows output, and its buttons work", async (page) => {
       assert.ok(!page.url().includes("token"), page.url());
       assert.equal(await page.evaluate(() => document.cookie), "");
+      await shows(page, "#lines", "0 | started");
       await click(page, "output");
       await shows(page, "main", "started");
       await page.goBack();

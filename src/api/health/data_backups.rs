@@ -12,10 +12,11 @@ use std::time::Duration;
 const GRACE_MAX: Duration = Duration::from_secs(6 * 3_600);
 
 /// The backup jobs, including stopped ones, by the owner and the name of their directory.
-pub(crate) struct BackupJobs<'t>(BTreeMap<(JobKey, &'t str), &'t CronJob>);
+#[derive(Debug)]
+pub struct BackupJobs<'t>(BTreeMap<(JobKey, &'t str), &'t CronJob>);
 
 impl<'t> BackupJobs<'t> {
-    pub(crate) fn of(tables: &'t Tables) -> Self {
+    pub fn of(tables: &'t Tables) -> Self {
         let mut found = BTreeMap::new();
         for record in tables.stored_records() {
             let key = record.key();
@@ -31,12 +32,12 @@ impl<'t> BackupJobs<'t> {
         Self(found)
     }
 
-    pub(crate) fn get(&self, pin: &DataPin, name: &'t str) -> Option<&'t JobKey> {
+    pub fn get(&self, pin: &DataPin, name: &'t str) -> Option<&'t JobKey> {
         Some(&self.0.get(&(pin.job.clone(), name))?.job.key)
     }
 }
 
-pub(crate) fn record_of(pin: &DataPin, name: &str) -> BackupRecord {
+pub fn record_of(pin: &DataPin, name: &str) -> BackupRecord {
     pin.claims.get(name).map(|it| it.backup).unwrap_or_default()
 }
 

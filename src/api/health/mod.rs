@@ -7,7 +7,7 @@
 pub(crate) mod cluster;
 mod cluster_backup;
 mod data;
-pub(crate) mod data_backups;
+pub mod data_backups;
 pub(crate) mod domains;
 mod instances;
 mod jobs;

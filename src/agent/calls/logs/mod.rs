@@ -90,7 +90,7 @@ impl Reader {
     fn open(tasks: &Path, query: LogQuery, masks: Arc<Masks>) -> Self {
         let filter = LogFilter {
             process: query.process,
-            masks: (query.options == LogOptions::QUOTED).then_some(masks),
+            masks: (!query.options.partial_lines).then_some(masks),
             outputs: match query.output {
                 Some(output) => vec![output],
                 None => vec![Output::Stdout, Output::Stderr],

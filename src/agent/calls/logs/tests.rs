@@ -482,6 +482,7 @@ fn quoted_logs_are_masked_across_reads_or_withheld() {
     for bytes_max in 2..20 {
         let mut follower = Follower::new(None);
         (follower.query.options, follower.query.bytes_max) = (LogOptions::QUOTED, bytes_max);
+        follower.query.options.times = bytes_max > 10;
         assert!(matches!(follower.read(&task), LogState::Missing(_)));
         follower
             .masks

@@ -1,0 +1,200 @@
+//! The latest output of a job's tasks, in the order in which it was written.
+//!
+//! Each agent merges the logs of a task, and the page merges the tasks. Lines that arrive late appear at its next
+//! refresh.
+
+use super::layout::Context;
+use super::stderr::{FETCH_TIMEOUT, LINE_CHARS_MAX, PAGE_WAIT, colored, tail_query};
+use super::tasks::is_build;
+use super::{relay, text};
+use aurora_access::Caller;
+use aurora_base::clock::Timestamp;
+use aurora_model::{AgentId, Capability, JobKey, ScheduledTask};
+use aurora_net::rt;
+use aurora_protocol::task_calls::{LogPart, LogState, TaskCall, TaskResponse};
+use aurora_site::excerpts::{LogLine, LogTail};
+use aurora_site::state::Shared;
+use aurora_site::tasks::call_agent;
+use aurora_storage::Tables;
+use maud::{Markup, html};
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+const LINES: usize = 50;
+const ACTIVE_TASKS_MAX: usize = 10;
+const ENDED_TASKS_MAX: usize = 3;
+/// Minimum interval between two reads of a task, however many pages are open.
+const LIFETIME: Duration = Duration::from_secs(1);
+
+/// The tasks whose output a page shows.
+#[derive(Default)]
+pub(super) struct JobLogs {
+    tasks: Vec<Arc<ScheduledTask>>,
+    /// Whether the caller may not read some output.
+    is_restricted: bool,
+}
+
+impl JobLogs {
+    /// Requests the output that `caller` may read, and waits briefly for it.
+    pub(super) async fn fetch(app: &Shared, caller: &Caller, job: &JobKey) -> Self {
+        let (config, tables) = (&app.config, app.config.source.tables());
+        let (job, mut logs) = (tables.owning_job(job), Self::default());
+        let (done, finished) = async_channel::bounded::<()>(1);
+        for task in latest_tasks(&tables, job) {
+            let Some(agent) = task.agent.clone() else {
+                continue;
+            };
+            let policy = relay::output_policy(config, &agent);
+            if !config.access.shows_output(policy, caller, job).await {
+                logs.is_restricted = true;
+                continue;
+            }
+            if app.tails.claim(&task.id) {
+                let reading = read(Arc::clone(app), agent, Arc::clone(&task), caller.clone());
+                let done = done.clone();
+                rt::spawn("job logs", async move { drop((reading.await, done)) }).detach();
+            }
+            logs.tasks.push(task);
+        }
+        drop(done);
+        rt::timeout(PAGE_WAIT, finished.recv()).await.ok();
+        logs
+    }
+
+    pub(super) fn section(&self, context: &Context, job: &JobKey) -> Markup {
+        if self.tasks.is_empty() {
+            return html! { @if self.is_restricted { p.soft { "Logs " (context.placeholder()) } } };
+        }
+        let tails = Vec::from_iter(self.tasks.iter().map(|it| context.app.tails.get(&it.id)));
+        let (mut lines, mut notes) = (Vec::new(), BTreeSet::new());
+        for (task, tail) in self.tasks.iter().zip(&tails) {
+            match tail.as_deref() {
+                Some(LogTail::Lines(own)) => lines.extend(own.iter().map(|it| (&**task, it))),
+                Some(LogTail::Unavailable(reason)) => {
+                    notes.insert(format!("Cannot read a task on {}: {reason}", host(task)));
+                }
+                None => {
+                    notes.insert(format!("Waiting for {}.", host(task)));
+                }
+            }
+        }
+        lines.sort_by_key(|(_, line)| line.at_ms);
+        let lines = &lines[lines.len().saturating_sub(LINES)..];
+        html! {
+            h2 #logs { "Logs" small { "live, times in UTC" } }
+            div.latest #lines tabindex="0" role="group" aria-labelledby="logs" {
+                div { (render_lines(context, lines)) @if lines.is_empty() && notes.is_empty() { "No output yet." } }
+            }
+            p.under {
+                @for note in notes { span.line { (text::truncate(&note, LINE_CHARS_MAX)) } }
+                "The last lines of " (text::count(self.tasks.len(), "recent task", "recent tasks"))
+                ". For more, run " code { "aurora logs " (job) }
+            }
+        }
+    }
+}
+
+fn host(task: &ScheduledTask) -> &str {
+    task.host.as_deref().unwrap_or_default()
+}
+
+/// Selects the tasks that changed last. In a crash loop, the error is in those that have ended.
+fn latest_tasks(tables: &Tables, job: &JobKey) -> Vec<Arc<ScheduledTask>> {
+    let builds = tables.temporary_tasks_of(job).filter(|it| is_build(it));
+    let own = tables
+        .active_tasks_of_job(job)
+        .chain(tables.secondary_tasks(job));
+    let mut tasks = Vec::from_iter(own.chain(builds).filter(|it| it.status.is_assigned()));
+    tasks.sort_by_key(|it| Reverse(it.last_event_at()));
+    tasks.truncate(ACTIVE_TASKS_MAX);
+    let ended = tables.job(job).into_iter().flat_map(|it| it.ended().rev());
+    tasks.extend(
+        ended
+            .take(ENDED_TASKS_MAX)
+            .filter_map(|(_, id)| tables.task(id)),
+    );
+    tasks.into_iter().rev().cloned().collect()
+}
+
+fn render_lines(context: &Context, lines: &[(&ScheduledTask, &LogLine)]) -> Markup {
+    let names_process = lines
+        .windows(2)
+        .any(|it| it[0].1.process != it[1].1.process);
+    // With a unique key, a selected line stays selected when others arrive.
+    let mut counts = HashMap::<i64, usize>::new();
+    let mut key = |at_ms| {
+        let count = counts.entry(at_ms).or_default();
+        *count += 1;
+        format!("{at_ms} {count}")
+    };
+    html! {
+        @for (task, line) in lines {
+            div data-key=[line.at_ms.map(&mut key)] {
+                span.soft {
+                    @if let Some(at) = line.at_ms.map(Timestamp) {
+                        time datetime=(text::rfc3339(at)) { (text::clock(context.now, at)) } " "
+                    }
+                    @if is_build(task) { "build" }
+                    @else { (task.instance) @if names_process { " " (line.process) } }
+                    " | "
+                }
+                (colored(&line.text))
+            }
+        }
+    }
+}
+
+/// COMPAT: agents before 0.7.0, which lack this capability, do not mask secrets if times are requested.
+fn masks_timed_output(app: &Shared, agent: &AgentId) -> bool {
+    let view = app.config.source.view();
+    let mut agents = view.agents.iter();
+    agents.any(|it| it.agent == *agent && it.profile.capabilities.has(Capability::Probes))
+}
+
+async fn read(app: Shared, agent: AgentId, task: Arc<ScheduledTask>, caller: Caller) {
+    let mut query = tail_query(&task.id, LINES);
+    query.options.times = !task.config.runtime.has_secrets() || masks_timed_output(&app, &agent);
+    let (parts, state) =
+        match call_agent(&app, agent, &TaskCall::Logs(query), FETCH_TIMEOUT, &caller).await {
+            TaskResponse::Logs(mut logs) => match logs.pop() {
+                Some(log) => (log.parts, log.state),
+                None => return,
+            },
+            TaskResponse::Unreachable(reason) | TaskResponse::Rejected(reason) => {
+                (Vec::new(), LogState::Unreachable(reason))
+            }
+            TaskResponse::Command(_) | TaskResponse::Observed(_) => return,
+        };
+    let lifetime = (state != LogState::Ended).then_some(LIFETIME);
+    let tail = match state {
+        LogState::Unreachable(reason) | LogState::Missing(reason) => LogTail::Unavailable(reason),
+        LogState::Absent if task.status.is_terminal() => {
+            LogTail::Unavailable("it has no sandbox".to_owned())
+        }
+        LogState::Open | LogState::Ended | LogState::Absent => LogTail::Lines(last_lines(&parts)),
+    };
+    app.tails.store(&task.id, tail, lifetime);
+}
+
+fn last_lines(parts: &[LogPart]) -> Vec<LogLine> {
+    let mut lines = Vec::new();
+    for part in parts.iter().rev() {
+        let mut offset = part.bytes.len();
+        let pieces = part.bytes.split_inclusive(|it| *it == b'\n');
+        for piece in pieces.rev().take(LINES - lines.len()) {
+            offset -= piece.len();
+            let line = String::from_utf8_lossy(piece);
+            // A progress bar overwrites its line.
+            let shown = line.trim_end().rsplit('\r').next().unwrap_or_default();
+            lines.push(LogLine {
+                at_ms: part.details.time_at(offset),
+                process: text::truncate(&part.end.process, LINE_CHARS_MAX),
+                text: text::truncate(shown, LINE_CHARS_MAX),
+            });
+        }
+    }
+    lines.reverse();
+    lines
+}

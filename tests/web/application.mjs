@@ -1,0 +1,126 @@
+// The pages of a deployed application, through a release, a revert, a restart and a failure.
+import assert from "node:assert/strict";
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { click, eventually, includes, shows, story as browserStory, text } from "./browser.mjs";
+import { Cluster, wait } from "./cluster.mjs";
+import { checkPages } from "./conformance.mjs";
+
+/** The second is what a phone's browser leaves of its screen. */
+const SCREENS = [{ width: 1280, height: 720 }, { width: 390, height: 664 }];
+
+let cluster;
+let port;
+const jobUrl = (name) => `${cluster.url}/scheduler/www-data/prod/${name}`;
+const story = (name, job, walk) => browserStory(name, walk, { start: jobUrl(job) });
+const signal = (name) => writeFileSync(cluster.path(`signals/${name}`), "");
+
+/** Writes the job file of a release, and returns its path. */
+function release(number, watchSecs = 1) {
+  const values = { SIGNALS: cluster.path("signals"), RELEASE: number, WATCH_SECS: watchSecs, EXPOSED_PORT: port };
+  const source = readFileSync(new URL("shop.aurora", import.meta.url), "utf8");
+  writeFileSync(cluster.path("shop.aurora"), source.replace(/\b[A-Z_]+\b/g, (name) => values[name] ?? name));
+  return cluster.path("shop.aurora");
+}
+
+async function readingStories() {
+  await story("a job shows its domain, its build and its backups", "web", async (page) => {
+    await shows(page, "#facts", "Latest build", "FINISHED", String(port));
+    assert.equal(await text(page, "#facts a[href='https://shop.example.com']"), "shop.example.com");
+    await page.goto(jobUrl("db"));
+    await shows(page, "#facts", "Backup of orders\nnever");
+  });
+
+  await story("the logs of all instances are merged by time, and follow new output", "worker", async (page) => {
+    await shows(page, "#lines", "0 | release 1 took <b>order</b>", "1 | release 1");
+    assert.match(await text(page, "#lines"), /\d\d:\d\d:\d\d [01] \| release/);
+    const times = () => page.$$eval("#lines time", (all) => all.map((it) => it.dateTime));
+    const last = (await times()).at(-1);
+    await wait("newer lines", async () => (await times()).at(-1) > last);
+    const seen = await times();
+    assert.deepEqual(seen, [...seen].sort());
+  });
+}
+
+async function releaseStories() {
+  await story("a deploy shows its switch and its watch, and is reverted", "web", async (page) => {
+    cluster.client("update", "start", "local/www-data/prod/web", release(2, 3600));
+    await shows(page, "#update", "deploying", "Traffic will switch when the new tasks are ready: 0 of 2");
+    signal("ready-2");
+    await shows(page, "#update", "watching", "Traffic has switched", "of 3600s", "2 old tasks are on standby");
+    await checkPages(page, [jobUrl("web")]);
+    await click(page, "Revert");
+    includes(await text(page), "configuration of version 1");
+    await click(page, "Revert");
+    await shows(page, "#update", "deployed");
+    includes(await text(page, "#facts"), "Version\n3");
+    assert.doesNotMatch(await text(page), /ROLL(ED|ING)_/);
+  });
+
+  await story("a restart replaces the tasks while the old ones serve", "web", async (page) => {
+    const tasks = () => page.$$eval("#instances + .scroll tbody tr", (rows) => rows.map((it) => it.dataset.key));
+    const [before, version] = [await tasks(), await text(page, "#facts dd")];
+    rmSync(cluster.path("signals/ready-1"));
+    await click(page, "Restart");
+    await click(page, "Restart");
+    await shows(page, "#update", "Rolling restart", "Traffic will switch");
+    assert.deepEqual(await tasks(), before);
+    await wait("a response", async () => (await fetch(`http://127.0.0.1:${port}/built`)).ok);
+    signal("ready-1");
+    await shows(page, "#update", "deployed", "2 of 2 updated");
+    assert.equal(new Set([...before, ...await tasks()]).size, 4);
+    assert.equal(await text(page, "#facts dd"), version);
+    includes(cluster.client("deploy", "--yes", release(1), "web"), "unchanged");
+  });
+}
+
+async function failureStories() {
+  await story("the first screen has the error, Revert, Restart and the logs", "worker", async (page) => {
+    cluster.client("deploy", "--yes", release(2), "worker");
+    signal("crash");
+    for (const screen of SCREENS) {
+      await page.setViewport(screen);
+      await eventually(page, async () => {
+        includes(await text(page, "#causes"), "crash loop");
+        for (const selector of ["#error", "#lines"]) includes(await text(page, selector), "OperationalError");
+        const actions = ["revert&version=1", "rolling-restart"].map((it) => `.actions a[href$='?do=${it}']`);
+        for (const selector of ["#causes", "#error", ...actions, "#lines [data-key]:last-child"]) {
+          const bottom = await page.$eval(selector, (it) => it.getBoundingClientRect().bottom + scrollY);
+          assert.ok(bottom <= screen.height, `${selector} ends at ${bottom} of ${screen.height}`);
+        }
+      });
+    }
+  });
+
+  await story("jobs are grouped by application, and removed ones are hidden", "db", async (page) => {
+    const other = "jobs = [Job(role='www-data', name='report', command='true', cron_schedule='0 3 29 2 *')]";
+    writeFileSync(cluster.path("other.aurora"), other);
+    cluster.client("cron", "schedule", "local/www-data/prod/report", cluster.path("other.aurora"));
+    cluster.client("remove", "--yes", "local/www-data/prod/db");
+    await page.goto(`${cluster.url}/jobs?sort=name`);
+    const names = () => page.$$eval("tbody th", (all) => all.map((it) => it.innerText.replace("www-data/prod/", "")));
+    await eventually(page, async () => {
+      assert.deepEqual(await names(), ["Other jobs", "report", "shop in www-data/prod", "web", "worker"]);
+    });
+    await checkPages(page, [page.url()]);
+    await click(page, "removed 1");
+    assert.equal((await names()).at(-1), "db");
+  });
+}
+
+export async function applicationStories() {
+  cluster = await Cluster.create();
+  try {
+    [port] = await cluster.freePorts(1);
+    await cluster.startScheduler();
+    await cluster.startAgent("worker", -1, 2);
+    await wait("the agent", async () => (await (await cluster.get("/offers"))?.json())?.length === 1);
+    mkdirSync(cluster.path("signals"));
+    signal("ready-1");
+    cluster.client("deploy", "--yes", release(1));
+    await readingStories();
+    await releaseStories();
+    await failureStories();
+  } finally {
+    await cluster.close();
+  }
+}
