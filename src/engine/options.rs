@@ -67,6 +67,8 @@ pub struct EngineOptions {
     pub history_retention: Duration,
     /// Number of terminal tasks per job above which they are pruned early.
     pub history_per_job: usize,
+    /// Maximum number of terminal tasks in the cluster that are older than two days.
+    pub history_old_max: Option<usize>,
     /// Retention of cached replies, which deduplicate retried requests.
     pub reply_retention: Duration,
     /// Interval between snapshots.
@@ -149,8 +151,9 @@ impl Default for EngineOptions {
             agent_reconnect_timeout: Some(secs(8)),
             reconcile: (mins(1), mins(60)),
             history_min_retention: mins(60),
-            history_retention: mins(2 * 24 * 60),
-            history_per_job: 100,
+            history_retention: aurora_model::history::RETENTION,
+            history_per_job: aurora_model::history::TASKS_PER_JOB,
+            history_old_max: Some(10_000),
             reply_retention: mins(15),
             snapshot_interval: mins(60),
             window: 32,

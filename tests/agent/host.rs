@@ -511,22 +511,25 @@ fn work_directory_is_locked_and_stores_the_term() {
 }
 
 #[test]
-fn terminal_sandboxes_are_removed_by_count() {
+fn terminal_sandboxes_are_removed_by_count_successes_first() {
     let root = Directory::new("host-gc");
     let mut config = config(&root.0);
-    config.sandbox_count_max = 1;
-    let agent = Agent::open(config);
+    config.sandbox_count_max = 2;
+    let agent = Agent::open(config.clone());
+    agent.launch("failure", "false").unwrap();
+    agent.acknowledge(&agent.wait("failure", TaskState::Failed));
+    let agent = agent.reopen(config);
     for task in ["a", "b", "c"] {
         agent.launch(task, "true").unwrap();
         let end = agent.wait(task, TaskState::Finished);
         agent.acknowledge(&end);
     }
-    until("one sandbox remains", || {
+    until("two sandboxes remain", || {
         let left = fs::read_dir(root.0.join("work/tasks")).unwrap().count();
-        // The directory and its link.
-        (left == 2).then_some(())
+        // Each has a directory and a link.
+        (left == 4).then_some(())
     });
-    assert!(agent.sandbox("c").exists());
+    assert!(agent.sandbox("failure").exists() && agent.sandbox("c").exists());
 }
 
 #[test]

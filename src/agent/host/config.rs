@@ -30,7 +30,7 @@ pub struct HostConfig {
     pub stop_timeout: Duration,
     /// Retention time for the sandbox of a terminal, acknowledged task.
     pub sandbox_age_max: Duration,
-    /// Percentage of the disk to keep free. Below it, sandboxes of terminal, acknowledged tasks are removed, oldest
+    /// Percentage of the disk to keep free. Below it, sandboxes of terminal, acknowledged tasks are removed, successes
     /// first; those less than a day old only when the disk is almost full.
     pub disk_headroom_percent: u8,
     /// Maximum number of retained sandboxes of terminal, acknowledged tasks.
@@ -64,7 +64,7 @@ impl HostConfig {
             quickstart_dir: None,
             kill_wait: aurora_model::RuntimeConfig::DEFAULT_STOP_TIMEOUT,
             stop_timeout: Duration::from_secs(120),
-            sandbox_age_max: Duration::from_secs(7 * 86_400),
+            sandbox_age_max: aurora_model::history::RETENTION,
             disk_headroom_percent: 10,
             sandbox_count_max: 1_000,
             fetch_cache_dir: None,

@@ -1,19 +1,21 @@
-//! Garbage collection of the directories of terminated tasks: by age, by count, and when the disk is too full. The
-//! oldest are removed first. The logs of recent ones may not have been read yet, so those are removed only when the
+//! Garbage collection of the directories of terminated tasks: by age, by count, and when the disk is too full.
+//! Successes are removed first. The logs of recent ones may not have been read yet, so those are removed only when the
 //! disk is almost full. Directories of running tasks, and of tasks whose terminal state the scheduler has not
 //! acknowledged, are never touched. The others lose their unmodified uploads at once.
 
-use super::directory::TaskDirectory;
+use super::directory::{History, TaskDirectory};
 use super::disk_space::DiskSpaceMonitor;
 use super::shared::{RetainedSandboxes, Shared};
 use async_channel::Receiver;
 use aurora_base::clock::{self, Timestamp};
+use aurora_executor::checkpoint::TaskStateRecord;
+use aurora_model::history::{Outcome, TASKS_PER_JOB, eviction_order};
 use aurora_net::rt;
 use aurora_protocol::usage::DISK_LOW_BYTES;
 use futures_lite::FutureExt;
 use nix::sys::statvfs::statvfs;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Weak;
@@ -26,10 +28,48 @@ const CONCURRENT_REMOVALS: usize = 16;
 /// Age up to which a directory counts as recent, so that an overnight failure can be investigated in the morning.
 const RECENT_AGE: Duration = Duration::from_secs(86_400);
 
-/// Extracts the job from a task directory's name, in which the instance and the five parts of a UUID follow the job.
-fn job_of(directory: &Path) -> String {
-    let name = directory.file_name().unwrap_or_default().to_string_lossy();
-    name.rsplitn(7, '-').nth(6).unwrap_or_default().to_owned()
+/// The termination time of a task, and its directory.
+type Sandbox = (Timestamp, PathBuf);
+type Sandboxes = BTreeMap<Sandbox, Outcome>;
+
+/// Extracts the job and the instance from a task directory's name, which ends with the five parts of a UUID.
+fn instance_of(directory: &Path) -> (&str, &str) {
+    let name = directory.file_name().and_then(|it| it.to_str());
+    let prefix = name.and_then(|it| it.rsplitn(6, '-').nth(5));
+    prefix
+        .and_then(|it| it.rsplit_once('-'))
+        .unwrap_or_default()
+}
+
+/// A task whose end is unknown counts as failed. Blocks.
+fn read_outcome(directory: &TaskDirectory) -> Outcome {
+    let verdict = directory.read_verdict().ok().flatten();
+    let end = verdict.or_else(|| directory.read_history(&mut History::default()).ok()?.pop());
+    match end.map(|it| it.state) {
+        Some(TaskStateRecord::Finished) => Outcome::Succeeded,
+        Some(TaskStateRecord::Killed) => Outcome::Killed,
+        _ => Outcome::Failed,
+    }
+}
+
+/// Returns the sandboxes with their priorities, in the order in which to remove them.
+fn removal_order(kept: &Sandboxes) -> Vec<(u8, Sandbox)> {
+    let mut failures = BTreeMap::<&str, usize>::new();
+    let mut tasks = Vec::new();
+    for (sandbox, outcome) in kept.iter().rev() {
+        let instance = instance_of(&sandbox.1);
+        let newer_failures = failures.entry(instance.0).or_default();
+        // The scheduler has evicted the start of a long crash loop, which must not displace tasks that it still has.
+        let effective = if *newer_failures < TASKS_PER_JOB {
+            *outcome
+        } else {
+            Outcome::Succeeded
+        };
+        *newer_failures += usize::from(*outcome == Outcome::Failed);
+        tasks.push((sandbox.clone(), instance, effective));
+    }
+    tasks.reverse();
+    eviction_order(tasks)
 }
 
 /// Roles can contain hyphens, so the name does not tell.
@@ -43,35 +83,38 @@ fn role_of(path: &Path) -> Option<String> {
     )
 }
 
-/// Takes the directories to remove: those that are too old and, if there are too many, the oldest of the job that has
+/// Takes the directories to remove: those that are too old and, if there are too many, those of the job that has
 /// the most within the role that has the most.
 ///
 /// `roles` caches the role of each job. This order keeps a job that runs every minute from evicting a nightly job's
 /// failure.
 fn take_due(
-    kept: &mut RetainedSandboxes,
+    kept: &mut Sandboxes,
     now: Timestamp,
     age_max: Duration,
     count_max: usize,
     roles: &mut BTreeMap<String, String>,
 ) -> Vec<PathBuf> {
     let mut due = Vec::new();
-    while let Some((at, _)) = kept.first()
+    while let Some((at, _)) = kept.keys().next()
         && now.since(*at) >= age_max
     {
-        due.extend(kept.pop_first().map(|(_, path)| path));
+        due.extend(kept.pop_first().map(|((_, path), _)| path));
     }
     if kept.len() <= count_max {
         return due;
     }
-    let (mut jobs, mut counts) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, usize>::new());
-    for entry in kept.iter().rev() {
-        let job = job_of(&entry.1);
+    let (mut jobs, mut counts) = (
+        BTreeMap::<_, VecDeque<_>>::new(),
+        BTreeMap::<_, usize>::new(),
+    );
+    for (priority, entry) in removal_order(kept) {
+        let job = instance_of(&entry.1).0.to_owned();
         let role = roles
             .entry(job.clone())
             .or_insert_with(|| role_of(&entry.1).unwrap_or_default());
         *counts.entry(role.clone()).or_default() += 1;
-        jobs.entry(job).or_default().push(entry.clone());
+        jobs.entry(job).or_default().push_back((priority, entry));
     }
     roles.retain(|job, _| jobs.contains_key(job));
     while kept.len() > count_max {
@@ -79,10 +122,11 @@ fn take_due(
             (
                 counts[&roles[*job]],
                 all.len(),
-                Reverse(all.last().map(|it| it.0)),
+                Reverse(all.front().map(|(priority, (at, _))| (*priority, *at))),
             )
         });
-        let Some((job, next)) = largest.and_then(|(job, all)| Some((job, all.pop()?))) else {
+        let Some((job, next)) = largest.and_then(|(job, all)| Some((job, all.pop_front()?.1)))
+        else {
             break;
         };
         counts.entry(roles[job].clone()).and_modify(|it| *it -= 1);
@@ -130,34 +174,68 @@ async fn remove(shared: Weak<Shared>, path: PathBuf) {
     }
 }
 
-fn remove_uploads(sandboxes: &RetainedSandboxes) {
-    for (_, path) in sandboxes {
-        if let Err(error) = TaskDirectory::at(path.clone()).remove_uploads() {
+/// Removes the uploads of tasks that have terminated, and reads their outcomes. Blocks.
+fn admit(ended: RetainedSandboxes) -> Sandboxes {
+    let mut sandboxes = Sandboxes::new();
+    for (at, path) in ended {
+        let directory = TaskDirectory::at(path.clone());
+        if let Err(error) = directory.remove_uploads() {
             log::warn!("cannot remove the uploads in {}: {error}", path.display());
+        }
+        sandboxes.insert((at, path), read_outcome(&directory));
+    }
+    sandboxes
+}
+
+/// Removes sandboxes until enough of the disk is free.
+async fn make_room(shared: &Weak<Shared>, kept: &mut Sandboxes, tasks_dir: &Path, headroom: f64) {
+    let min_age = || {
+        min_removal_age(
+            free_percent(tasks_dir),
+            headroom,
+            DiskSpaceMonitor::is_short(tasks_dir),
+        )
+    };
+    let Some(mut age) = min_age() else {
+        return;
+    };
+    for (_, sandbox) in removal_order(kept) {
+        if clock::wall().since(sandbox.0) < age {
+            continue;
+        }
+        let free = free_percent(tasks_dir);
+        log::info!(
+            "{free:.1} percent of the disk is free; removing {}",
+            sandbox.1.display()
+        );
+        kept.remove(&sandbox);
+        remove(shared.clone(), sandbox.1).await;
+        match min_age() {
+            Some(next) => age = next,
+            None => return,
         }
     }
 }
 
 /// Collects garbage periodically and whenever a task is forgotten.
 pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut new: RetainedSandboxes) {
-    let (mut kept, mut roles) = (RetainedSandboxes::new(), BTreeMap::new());
+    let (mut kept, mut roles) = (Sandboxes::new(), BTreeMap::new());
     loop {
         let Some(host) = shared.upgrade() else {
             return;
         };
         new.append(&mut host.forgotten.lock());
         let ended = std::mem::take(&mut new);
-        kept.extend(ended.iter().cloned());
         let (age, count) = (host.config.sandbox_age_max, host.config.sandbox_count_max);
         let headroom = f64::from(host.config.disk_headroom_percent);
         let tasks_dir = host.tasks_dir.clone();
         let cache = host.cache.clone();
         let masks = host.masks.clone();
-        rt::unblock(move || {
+        let admitted = rt::unblock(move || {
             masks.prune();
-            remove_uploads(&ended);
-        })
-        .await;
+            admit(ended)
+        });
+        kept.extend(admitted.await);
         let is_low = is_space_low(&tasks_dir, headroom);
         super::builds::collect(host, is_low, super::watch::watcher).await;
         for paths in
@@ -180,20 +258,7 @@ pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut new: Reta
                 );
             }
         }
-        while let Some((at, path)) = kept.first() {
-            let free = free_percent(&tasks_dir);
-            let age = min_removal_age(free, headroom, DiskSpaceMonitor::is_short(&tasks_dir));
-            if age.is_none_or(|age| clock::wall().since(*at) < age) {
-                break;
-            }
-            log::info!(
-                "{free:.1} percent of the disk is free; removing {}",
-                path.display()
-            );
-            if let Some((_, path)) = kept.pop_first() {
-                remove(shared.clone(), path).await;
-            }
-        }
+        make_room(&shared, &mut kept, &tasks_dir, headroom).await;
         let is_open = async { woken.recv().await.is_ok() };
         let later = async {
             rt::sleep(GC_INTERVAL).await;
@@ -216,7 +281,37 @@ mod tests {
         count: usize,
     ) -> Vec<PathBuf> {
         let mut roles = [("other".to_owned(), "other".to_owned())].into();
-        super::take_due(kept, now, age, count, &mut roles)
+        let mut all = kept
+            .iter()
+            .map(|it| (it.clone(), Outcome::Succeeded))
+            .collect();
+        let due = super::take_due(&mut all, now, age, count, &mut roles);
+        *kept = all.into_keys().collect();
+        due
+    }
+
+    /// Returns the indices of one instance's tasks, in the order of their removal.
+    fn order_of(outcomes: &[Outcome]) -> Vec<i64> {
+        let sandboxes =
+            (0..).map(|at| (Timestamp(at), PathBuf::from(format!("job-0-a-b-c-d-{at}"))));
+        let order = removal_order(&sandboxes.zip(outcomes.iter().copied()).collect());
+        order.iter().map(|(_, (at, _))| at.0).collect()
+    }
+
+    #[test]
+    fn successes_are_removed_first_except_the_last() {
+        use Outcome::{Failed, Killed, Succeeded};
+        assert_eq!(
+            order_of(&[Failed, Killed, Succeeded, Succeeded]),
+            [2, 1, 0, 3]
+        );
+    }
+
+    #[test]
+    fn long_crash_loop_leaves_room_for_later_tasks() {
+        let mut outcomes = vec![Outcome::Failed; 102];
+        outcomes.extend([Outcome::Succeeded; 2]);
+        assert_eq!(order_of(&outcomes)[..4], [0, 1, 102, 2]);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use crate::task::id_of;
 use crate::temporary;
 use aurora_thrift::api::ScheduledTask;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Shows the tasks of a job, newest first, and then its builds and runs.
 pub(crate) fn job(session: &mut Session<'_, '_>, args: &JobHistory) -> Outcome {
@@ -52,6 +52,33 @@ pub(crate) fn cron(session: &mut Session<'_, '_>, args: &CronHistory) -> Outcome
     let tasks = session.tasks(key, &[], None, Exit::Api)?;
     let decisions = decisions(session, key);
     show(session, key, runs(tasks, decisions), args.limit)
+}
+
+/// Describes the part of a job's history that is missing from `tasks`, if there is evidence of one.
+pub(super) fn gaps(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    tasks: &[ScheduledTask],
+) -> Option<String> {
+    // Only a note depends on it, so a failure must not withhold the logs.
+    let decisions = CronStatus::read(session, key).unwrap_or_default().runs;
+    let total = decisions.iter().map(|it| it.number).max().unwrap_or(0);
+    let skipped = decisions
+        .iter()
+        .filter(|it| it.started_ms.is_none())
+        .count();
+    let retained = runs(tasks.to_vec(), Vec::new()).len();
+    if retained + skipped < total {
+        let missing = total - retained;
+        return Some(format!(
+            "{missing} of {total} runs have expired or never started"
+        ));
+    }
+    let ids: BTreeSet<&str> = tasks.iter().map(id_of).collect();
+    let mut ancestors = tasks.iter().filter_map(|it| it.ancestor_id.as_deref());
+    ancestors
+        .any(|id| !ids.contains(id))
+        .then(|| "earlier tasks have expired".to_owned())
 }
 
 /// Groups tasks into runs and attaches the scheduler's decision to each.

@@ -4,6 +4,7 @@
 //! scheduler, an agent or the network fails. When an instance is restarted or moved, the new task's log follows the end
 //! of the old one's.
 
+use super::history;
 use crate::args::{Lines, Since, TaskLogs};
 use crate::context::Context;
 use crate::exit::{CommandError, Exit, Outcome};
@@ -47,6 +48,7 @@ const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Explanation for missing timestamps with `--timestamps`.
 const NO_TIMES: &str = "some lines have no timestamp: the executor, agent or scheduler is older than 0.4.0, \
                         or the log's index was removed";
+const RETENTION: &str = "by default, a job's tasks are kept for 7 days, and at most 100 of them";
 
 /// Shows the logs of a job.
 pub(crate) fn logs(session: &mut Session<'_, '_>, args: &TaskLogs) -> Outcome {
@@ -157,12 +159,14 @@ impl<'a> Reader<'a> {
         reader.note_tasks(&tasks);
         reader.keep_wanted(&tasks);
         if reader.tasks.is_empty() && !(args.follow && reader.is_active) {
-            let which = match instances {
-                Some(wanted) => format!("no task of instances {}", show_instances(wanted)),
-                None => "none of its tasks".to_owned(),
-            };
-            let message = format!("No logs for {key}: {which} has run");
-            return Err(CommandError::parameter(message));
+            return Err(no_logs(session, spec, &tasks));
+        }
+        if args.history
+            && let Some(gaps) = history::gaps(session, key, &tasks)
+        {
+            reader
+                .printer
+                .note(session.ctx, &format!("{gaps}; {RETENTION}"));
         }
         reader.report_waiting(session.ctx, &tasks);
         Ok(reader)
@@ -436,6 +440,26 @@ impl<'a> Reader<'a> {
         self.printer.note(ctx, &text);
         true
     }
+}
+
+/// Explains why no task has a log. Expired tasks may leave no trace, so it cannot claim that none has run.
+fn no_logs(
+    session: &mut Session<'_, '_>,
+    spec: &InstanceSpec,
+    tasks: &[ScheduledTask],
+) -> CommandError {
+    let InstanceSpec { key, instances } = spec;
+    let reason = if tasks.iter().any(is_active) {
+        format!("its tasks are not scheduled yet; see 'aurora status {key}'")
+    } else if let Some(wanted) = instances {
+        let wanted = show_instances(wanted);
+        format!("instances {wanted} have not run, or their tasks have expired; {RETENTION}")
+    } else if let Some(gaps) = history::gaps(session, key, tasks) {
+        format!("{gaps}; {RETENTION}")
+    } else {
+        format!("it has not run, or its tasks have expired; {RETENTION}")
+    };
+    CommandError::parameter(format!("No logs for {key}: {reason}"))
 }
 
 /// Returns the sort key and initial state for a task that has been assigned to a host.

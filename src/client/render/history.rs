@@ -26,6 +26,8 @@ pub(crate) struct Run {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Decision {
+    /// Sequence number within the job, which also counts skipped runs.
+    pub number: usize,
     /// Scheduled time of the run.
     pub at_ms: i64,
     outcome: String,

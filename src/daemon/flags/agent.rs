@@ -115,7 +115,7 @@ table! {
     revocable_resources: Text = "", supported,
         "Additional resources for tasks of revocable tiers, such as 'cpus:2;mem:512'; requires the scheduler's -receive_revocable_resources";
     sandbox_keep: Time = "7days", supported,
-        "Retention period of the sandbox of a terminal task";
+        "Retention period of the sandbox of a terminal task; aurora logs also needs the scheduler's -history_prune_threshold";
     scheduler: Text = "127.0.0.1:8083", supported,
         "Comma-separated peer addresses (HOST:PORT) of one or more schedulers; the agent discovers the others";
     shiro_ini_path: Text = "", supported,

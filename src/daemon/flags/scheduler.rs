@@ -116,11 +116,11 @@ table! {
     global_container_mounts: Text = "", supported,
         "Comma-separated host directories to mount in every task with an image, as host_path:container_path[:ro|rw]";
     history_max_per_job_threshold: Int = "100" [>= 0], supported,
-        "Maximum number of terminal tasks to retain per job";
+        "Maximum number of terminal tasks to retain per job; successes are evicted first";
     history_min_retention_threshold: Time = "1hrs", supported,
         "Minimum retention period of a terminal task";
-    history_prune_threshold: Time = "2days", supported,
-        "Maximum retention period of a terminal task";
+    history_prune_threshold: Time = "7days", supported,
+        "Maximum retention period of a terminal task; its output also needs the agent's -sandbox_keep";
     hold_offers_forever: Bool = "false", supported,
         "Never decline Mesos offers";
     host_maintenance_polling_interval: Time = "1mins" [> 0], supported,

@@ -491,7 +491,11 @@ fn timeout_options(flags: &Values, others: EngineOptions) -> Result<EngineOption
 
 /// The options of job updates and of history; all others have their defaults.
 fn history_options(flags: &Values) -> Result<EngineOptions, Failure> {
+    let defaults = EngineOptions::default();
+    // An operator's own period applies to any number of tasks.
+    let is_default_period = flags.source("history_prune_threshold").is_none();
     Ok(EngineOptions {
+        history_old_max: defaults.history_old_max.filter(|_| is_default_period),
         history_min_retention: flags.time("history_min_retention_threshold"),
         history_retention: flags.time("history_prune_threshold"),
         history_per_job: flags.count("history_max_per_job_threshold")?,
@@ -505,7 +509,7 @@ fn history_options(flags: &Values) -> Result<EngineOptions, Failure> {
         update_history: flags.time("job_update_history_pruning_threshold"),
         updates_per_job: flags.count("job_update_history_per_job_threshold")?,
         update_pruning_interval: flags.time("job_update_history_pruning_interval"),
-        ..EngineOptions::default()
+        ..defaults
     })
 }
 
@@ -702,5 +706,12 @@ mod tests {
             let text = failure.to_string();
             assert!(text.contains(part) && !text.contains('\n'), "{arg}: {text}");
         }
+    }
+
+    #[test]
+    fn explicit_retention_applies_to_any_number_of_tasks() {
+        let args = ["-history_prune_threshold=7days".to_owned()];
+        let flags = Values::parse(SCHEDULER_FLAGS, &args).unwrap();
+        assert_eq!(history_options(&flags).unwrap().history_old_max, None);
     }
 }

@@ -120,6 +120,8 @@ const UPSTREAM: &str = include_str!("../../../tests/fixtures/upstream_flags.txt"
 const OURS: &[(&str, &str)] = &[
     // An ephemeral port could only be discovered from the log.
     ("http_port", "8081"),
+    // As long as agents keep the output.
+    ("history_prune_threshold", "7days"),
     // Executors are small and start fast; leaders are ready immediately.
     ("max_reschedule_task_delay_on_startup", "0secs"),
     ("thermos_executor_cpu", "0.01"),

@@ -6,14 +6,29 @@
 use crate::Engine;
 use aurora_base::clock::{Now, Timestamp};
 use aurora_domain::age::{JUMP_TOLERANCE, is_ahead};
-use aurora_model::{JobKey, ScheduledTask, TaskId};
+use aurora_model::history::{Outcome, eviction_order};
+use aurora_model::{JobKey, ScheduleStatus, ScheduledTask, TaskId};
 use aurora_storage::{CachedReply, Op};
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Maximum number of terminal tasks removed per step.
 const PRUNE_BATCH_SIZE: usize = 1_000;
 /// Maximum number of jobs scanned per step.
 const SCAN_BATCH_SIZE: usize = 10_000;
+/// Upstream's retention period, for which large clusters are sized. Only a limited number of tasks outlive it.
+const OLD_AGE: Duration = Duration::from_secs(2 * 86_400);
+
+fn outcome(task: &ScheduledTask) -> Outcome {
+    if task.status == ScheduleStatus::Killed {
+        Outcome::Killed
+    } else if task.status == ScheduleStatus::Finished && !task.config.is_service {
+        Outcome::Succeeded
+    } else {
+        Outcome::Failed
+    }
+}
 
 impl Engine {
     /// Prunes task history and cached replies. Returns whether more work may remain.
@@ -25,6 +40,7 @@ impl Engine {
         let renewed = self.future_dated_replies(now);
         let mut prune = self.too_old(now);
         self.add_too_many(now, &mut prune, SCAN_BATCH_SIZE);
+        self.add_too_many_old(now, &mut prune);
         let has_more = self.leader.prune_cursor.is_some()
             || prune.len() >= PRUNE_BATCH_SIZE
             || renewed.len() >= PRUNE_BATCH_SIZE;
@@ -87,15 +103,63 @@ impl Engine {
             .collect()
     }
 
-    /// Adds the oldest tasks of jobs that exceed the per-job limit. Scans a limited number of jobs; the next call
-    /// resumes where this one stops.
+    /// Returns the tasks to evict so that `limit` of `ended` remain, or more than a batch of them.
+    ///
+    /// A task within its minimum retention is evicted later. An older failure must not be evicted in its place.
+    fn excess<'a>(
+        &self,
+        now: Now,
+        ended: impl Iterator<Item = &'a (Timestamp, TaskId)>,
+        limit: usize,
+    ) -> Vec<Arc<ScheduledTask>> {
+        let candidates = ended
+            .filter(|(at, _)| !self.is_too_old(now, *at))
+            .take(limit.saturating_add(PRUNE_BATCH_SIZE + 1))
+            .filter_map(|(at, id)| {
+                let task = self.head.task(id)?;
+                Some(((*at, task), (task.job(), task.instance), outcome(task)))
+            });
+        let mut order = eviction_order(candidates.collect());
+        order.truncate(order.len().saturating_sub(limit));
+        order
+            .into_iter()
+            .filter(|(_, (at, _))| self.may_evict(now, *at))
+            .map(|(_, (_, task))| Arc::clone(task))
+            .collect()
+    }
+
+    fn may_evict(&self, now: Now, at: Timestamp) -> bool {
+        self.context.ages.of(now, at) >= self.context.options.history_min_retention
+    }
+
+    /// Adds the old tasks that exceed the cluster's limit.
+    fn add_too_many_old(&self, now: Now, prune: &mut Vec<Arc<ScheduledTask>>) {
+        let Some(limit) = self.context.options.history_old_max else {
+            return;
+        };
+        let room = PRUNE_BATCH_SIZE.saturating_sub(prune.len());
+        if room == 0 || self.head.task_count() <= limit {
+            return;
+        }
+        let added: BTreeSet<&TaskId> = prune.iter().map(|task| &task.id).collect();
+        let old = self
+            .head
+            .ended()
+            .take_while(|(at, _)| self.context.ages.of(now, *at) >= OLD_AGE)
+            .filter(|(_, id)| !added.contains(id));
+        let excess = self.excess(now, old, limit);
+        prune.extend(excess.into_iter().take(room));
+    }
+
+    /// Adds the tasks that exceed the limit of their job. Scans a limited number of jobs; the next call resumes where
+    /// this one stops.
     pub(crate) fn add_too_many(
         &mut self,
         now: Now,
         prune: &mut Vec<Arc<ScheduledTask>>,
         scan_limit: usize,
     ) {
-        let options = &self.context.options;
+        let limit = self.context.options.history_per_job;
         let from = self.leader.prune_cursor.take();
         let mut next: Option<JobKey> = None;
         for (looked, (key, job)) in self.head.jobs_from(from.as_ref()).enumerate() {
@@ -103,22 +167,16 @@ impl Engine {
                 next = Some(key.clone());
                 break;
             }
-            let too_many = job.ended_count().saturating_sub(options.history_per_job);
-            for (at, id) in job.ended().take(too_many) {
-                if self.context.ages.of(now, *at) < options.history_min_retention {
-                    break;
-                }
-                // Expired tasks were already added, unless the batch was full.
-                if self.is_too_old(now, *at) {
-                    continue;
-                }
-                if prune.len() >= PRUNE_BATCH_SIZE {
-                    next = Some(key.clone());
-                    break;
-                }
-                prune.extend(self.head.task(id).map(Arc::clone));
+            if job.ended_count() <= limit {
+                continue;
             }
-            if next.is_some() {
+            let oldest = job.ended().next();
+            if oldest.is_some_and(|(at, _)| self.may_evict(now, *at)) {
+                prune.extend(self.excess(now, job.ended(), limit));
+            }
+            if prune.len() > PRUNE_BATCH_SIZE {
+                prune.truncate(PRUNE_BATCH_SIZE);
+                next = Some(key.clone());
                 break;
             }
         }

@@ -190,7 +190,7 @@ fn history_survives_suspend_and_future_dated_tasks_expire() {
     let ended = |world: &World| world.tables().ended().count();
     world.transition_all(TaskState::Running, TaskState::Failed);
     world.run_all();
-    world.set_clock(62 * HOUR);
+    world.set_clock(200 * HOUR);
     world.run_for(200);
     assert_eq!(ended(&world), 1);
     world.transition_all(TaskState::Running, TaskState::Failed);
@@ -200,7 +200,7 @@ fn history_survives_suspend_and_future_dated_tasks_expire() {
     assert_eq!(ended(&world), 2);
     world.command(None, &kill("j"));
     world.run_all();
-    for _ in 0..49 {
+    for _ in 0..=7 * 24 {
         world.pass(Duration::from_secs(3_600));
         world.run_for(2);
     }

@@ -240,7 +240,7 @@ fn reconnecting_agent_must_kill_replaced_tasks() {
     assert_eq!(active(&world), [S::Running]);
     assert!(placement(&world).0 != agent);
     // The agent stays disconnected until the task has been pruned.
-    world.pass(Duration::from_secs(3 * 24 * 3_600));
+    world.pass(Duration::from_secs(8 * 24 * 3_600));
     world.turn();
     world.run_until_idle();
     assert!(world.tables().task(&old).is_none());

@@ -87,3 +87,68 @@ fn pruning_keeps_up_with_terminating_tasks() {
     world.run_until_idle();
     assert_eq!(world.tables().task_count(), 0);
 }
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+fn run_once(world: &mut World, job: &str, end: TaskState) {
+    world.command(None, &create(config(job, |c| c.is_service = false), 1));
+    world.run_until_idle();
+    world.transition_all(TaskState::Starting, end);
+    world.run_until_idle();
+    world.pass(Duration::from_secs(1));
+}
+
+/// Returns the states of the terminal tasks that remain after `time`, oldest first.
+fn history_after(world: &mut World, time: Duration) -> Vec<S> {
+    world.pass(time);
+    world.run_until_idle();
+    let tables = world.tables();
+    let tasks = tables.ended().map(|(_, id)| tables.task(id).unwrap());
+    tasks.map(|task| task.status).collect()
+}
+
+#[test]
+fn failure_outlives_later_successes_for_a_week() {
+    let mut world = World::with(32, |options| options.history_per_job = 2);
+    world.agent_up("a");
+    run_once(&mut world, "j", TaskState::Failed);
+    assert_eq!(history_after(&mut world, 2 * HOUR), [S::Failed]);
+    for _ in 0..4 {
+        run_once(&mut world, "j", TaskState::Finished);
+    }
+    // Only the failure is past its minimum retention.
+    assert_eq!(history_after(&mut world, HOUR / 2).len(), 5);
+    assert_eq!(
+        history_after(&mut world, 6 * 24 * HOUR),
+        [S::Failed, S::Finished]
+    );
+    assert_eq!(history_after(&mut world, 24 * HOUR), []);
+}
+
+#[test]
+fn last_result_outlives_earlier_failures() {
+    let mut world = World::with(33, |options| options.history_per_job = 2);
+    world.agent_up("a");
+    for end in [TaskState::Failed, TaskState::Failed, TaskState::Finished] {
+        run_once(&mut world, "j", end);
+    }
+    assert_eq!(
+        history_after(&mut world, 2 * HOUR),
+        [S::Failed, S::Finished]
+    );
+}
+
+#[test]
+fn old_history_of_many_jobs_is_bounded() {
+    let mut world = World::with(34, |options| options.history_old_max = Some(2));
+    world.agent_up("a");
+    run_once(&mut world, "failing", TaskState::Failed);
+    for job in ["a", "b", "c"] {
+        run_once(&mut world, job, TaskState::Finished);
+    }
+    assert_eq!(history_after(&mut world, 47 * HOUR).len(), 4);
+    assert_eq!(
+        history_after(&mut world, 2 * HOUR),
+        [S::Failed, S::Finished]
+    );
+}

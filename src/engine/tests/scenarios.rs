@@ -420,7 +420,7 @@ fn history_is_pruned_over_time() {
     world.pass(Duration::from_secs(3_700));
     world.run_until_idle();
     assert_eq!(world.tables().count(S::Finished), 2);
-    world.pass(Duration::from_secs(3 * 24 * 3_600));
+    world.pass(Duration::from_secs(8 * 24 * 3_600));
     world.run_until_idle();
     assert_eq!(world.tables().task_count(), 0);
     assert_eq!(world.tables().jobs().count(), 0);

@@ -2,7 +2,7 @@
 //!
 //! Runs are started manually to avoid waiting a full minute. The engine's simulation covers schedules.
 
-use aurora_harness::world::{World, role, wait};
+use aurora_harness::world::{World, role, text, wait};
 use std::fs;
 use std::process::Output;
 
@@ -104,6 +104,20 @@ impl CronFixture {
     }
 }
 
+fn logs_report_expired_runs(cron: &CronFixture) {
+    let key = format!("local/{}/devel/short", cron.role);
+    let logs = || text(&cron.world.client(&["logs", "--history", &key]));
+    cron.start("short");
+    wait("the short run", || cron.outcomes("short") == ["FINISHED"]);
+    assert!(!logs().contains("expired"), "{}", logs());
+    let pruned = cron.world.client(&["admin", "prune_tasks", "local"]);
+    assert!(pruned.status.success(), "{}", text(&pruned));
+    assert!(logs().contains("1 of 1 runs have expired"), "{}", logs());
+    cron.start("short");
+    wait("the next run", || cron.outcomes("short") == ["FINISHED"; 2]);
+    assert!(logs().contains("1 of 2 runs have expired"), "{}", logs());
+}
+
 #[test]
 fn cron_runs_follow_collision_policy() {
     let mut cron = CronFixture::new();
@@ -140,8 +154,7 @@ fn cron_runs_follow_collision_policy() {
         "{job}"
     );
 
-    cron.start("short");
-    wait("the short run", || cron.outcomes("short") == ["FINISHED"]);
+    logs_report_expired_runs(&cron);
 
     cron.start("cancel");
     let first = cron.wait_for_two("cancel", &[]);
