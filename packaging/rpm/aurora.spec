@@ -328,6 +328,7 @@ fi
 %{lib_dir}/aurora/make-keys
 %{lib_dir}/aurora/package-flags
 %{lib_dir}/aurora/read-config
+%{lib_dir}/aurora/setup-monit
 %{lib_dir}/aurora/stop-tasks-at-shutdown
 %dir /usr/share/aurora
 /usr/share/aurora/bin

@@ -114,8 +114,9 @@ def outage_and_missed_cron_run_are_reported(cluster):
     # A slow failover in the previous step may have missed a run too.
     wait_for("no missed run", lambda: monitors.statuses("cron_missed", REPORT)[-1:] != ["firing"], timeout=300)
     monitors.messages.clear()
-    others[0].append("/etc/monit/monitrc", "set daemon 2\nset httpd unixsocket /run/monit.sock allow admin:monit\n")
-    others[0].run(documented("packaging/manual/monitoring.md", "monit reload").replace("*", "aurora-doctor"))
+    others[0].append("/etc/monit/monitrc", "set daemon 2\n")
+    # The other checks would restart the scheduler.
+    others[0].run("cp /usr/share/aurora/monit/aurora-doctor /etc/monit/conf.d/; monit reload")
     for host in others:
         host.run("systemctl kill --signal=KILL aurora-scheduler; systemctl stop aurora-scheduler")
     with problems(cluster, ("no_leader", "")):

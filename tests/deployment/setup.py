@@ -137,6 +137,6 @@ def enable_ssh_access(client, user, server):
 
 def enable_monit(cluster):
     for host in cluster.hosts:
-        # Shorter cycles and the control socket; the recipes are unedited.
-        host.append("/etc/monit/monitrc", "set daemon 4\nset httpd unixsocket /run/monit.sock allow admin:monit\n")
-        host.run(documented("packaging/manual/monitoring.md", "monit reload"))
+        # Shorter cycles; the recipes are unedited.
+        host.append("/etc/monit/monitrc", "set daemon 4\n")
+        host.run(documented("packaging/manual/monitoring.md", "setup-monit"))

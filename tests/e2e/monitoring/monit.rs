@@ -2,8 +2,8 @@
 //! hangs or crashes is restarted. Also tests that the health check detects a stuck loop.
 
 use aurora_harness::job::{call, create, kill as kill_job, tasks};
-use aurora_harness::world::{AURORA, World, kill_all_below, now, wait};
-use aurora_testkit::{require_program, skip};
+use aurora_harness::world::{AURORA, World, kill_all_below, now, text, wait};
+use aurora_testkit::{repository, require_program, require_root, skip};
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use std::fs;
@@ -200,4 +200,21 @@ fn health_check_fails_while_loop_is_stuck() {
     holder.wait().unwrap();
     wait("the health check to recover", || is("/health", 200));
     assert!(is("/readyz", 200));
+}
+
+#[test]
+fn setup_delivers_alerts_and_keeps_existing_configuration() {
+    if !require_root()
+        || require_program("monit").is_none()
+        || require_program("aiosmtpd").is_none()
+    {
+        return;
+    }
+    let output = Command::new("unshare")
+        .args(["--net", "--mount-proc", "--pid", "--kill-child", "sh"])
+        .arg("tests/e2e/monitoring/setup_monit.sh")
+        .current_dir(repository())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", text(&output));
 }
