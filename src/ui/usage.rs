@@ -123,6 +123,7 @@ fn graph(resource: &Resource, points: &[Point], current: Option<&Point>, now: In
         div.tile {
             span { (resource.title) }
             @match current.map(resource.of) {
+                Some((used, 0)) => { b { ((resource.format)(used)) } },
                 Some((used, reserved)) => {
                     b { ((resource.format)(used)) small { " of " ((resource.format)(reserved)) " reserved" } }
                 },

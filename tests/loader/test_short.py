@@ -86,7 +86,7 @@ class ShortForm(LoaderTest):
             ("ram='1GB', task=SimpleTask('a', 'b')", "ram"),
             ("command='a', ram=512", "ram"),
             ("command='a', disk='much'", "disk"),
-            ("command='a', cpu=0", "cpu"),
+            ("command='a', cpu=-1", "cpu"),
             ("command='a', burst='gpu'", "burst"),
             ("command='a', image='i', entrypoint=['e']", "entrypoint"),
         ]:

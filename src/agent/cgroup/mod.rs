@@ -29,3 +29,4 @@ pub use group::TaskCgroup;
 pub(super) use mounts::{mount_points, unescape};
 pub use root::{CgroupError, Cgroups};
 pub use settings::CgroupLimits;
+pub(crate) use settings::cpu_shares;

@@ -8,6 +8,8 @@ const PERIOD_US: i64 = 100_000;
 const QUOTA_US_MIN: i64 = 1_000;
 /// CPU shares per core.
 const SHARES_PER_CORE: i64 = 1_024;
+/// The weight of a task that reserves no CPU. With the kernel's minimum, any busy neighbor would starve it.
+const UNRESERVED_CPUS_MILLI: i64 = 50;
 const SHARES_MIN: i64 = 2;
 const SHARES_MAX: i64 = 262_144;
 
@@ -108,12 +110,21 @@ pub(super) fn settings(
     all
 }
 
+/// Returns the CPU shares for a reservation.
+pub(crate) fn cpu_shares(cpus_milli: i64) -> i64 {
+    let weight = if cpus_milli == 0 {
+        UNRESERVED_CPUS_MILLI
+    } else {
+        cpus_milli
+    };
+    (weight.saturating_mul(SHARES_PER_CORE) / 1_000).clamp(SHARES_MIN, SHARES_MAX)
+}
+
 fn cpu(version: Version, limits: &CgroupLimits) -> Vec<Setting> {
-    let wanted = limits.cpus_milli.saturating_mul(SHARES_PER_CORE) / 1_000;
     let shares = if limits.is_revocable {
         SHARES_MIN
     } else {
-        wanted.clamp(SHARES_MIN, SHARES_MAX)
+        cpu_shares(limits.cpus_milli)
     };
     let mut all = vec![match version {
         Version::One => required("cpu.shares", shares),
@@ -206,11 +217,11 @@ mod tests {
         }
         assert_eq!(
             written(Version::One, Controller::Cpu, &none),
-            ["cpu.shares=2"]
+            ["cpu.shares=51"]
         );
         assert_eq!(
             written(Version::Two, Controller::Cpu, &none),
-            ["cpu.weight=1"]
+            ["cpu.weight=2"]
         );
         let all = CgroupLimits {
             cpus_milli: i64::MAX,

@@ -45,7 +45,6 @@ pub(crate) const PRIVATE_PREFIX: &str = "/.aurora-";
 const SELINUX: &str = "/sys/fs/selinux/enforce";
 /// Minimum memory limit that an engine accepts.
 const MEMORY_MIN: u64 = 6 << 20;
-const SHARES_PER_CORE: i64 = 1_024;
 
 /// An error that prevents a task's container from starting.
 #[derive(Debug, Error)]
@@ -548,7 +547,7 @@ fn defaults(start: &StartOptions<'_>) -> Vec<(&'static str, Value)> {
         ("LogConfig", json!({"Type": "none"})),
         (
             "CpuShares",
-            json!((order.cpus_milli * SHARES_PER_CORE / 1_000).max(2)),
+            json!(crate::cgroup::cpu_shares(order.cpus_milli)),
         ),
     ];
     if limits.is_cpu_capped && !order.runtime.burst.cpu {

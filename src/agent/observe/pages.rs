@@ -313,8 +313,8 @@ fn facts(context: &PageRequest<'_>, task: &TaskView) -> Markup {
             div {
                 dt { "CPU" }
                 dd {
-                    @if let Some(usage) = usage { (format!("{:.2}", usage.cpu)) " of " }
-                    (order.cpus_milli as f64 / 1000.0) " cores"
+                    @if let Some(usage) = usage { (format!("{:.2}", usage.cpu)) " used, " }
+                    (order.cpus_milli as f64 / 1000.0) " cores reserved"
                 }
             }
             div {

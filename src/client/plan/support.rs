@@ -4,7 +4,7 @@ use crate::exit::{CommandError, Exit};
 use crate::jobfile::LoadedJob;
 use crate::session::Session;
 use crate::transport::scheduler::Retry;
-use aurora_thrift::api::{ResponseResult, RuntimeConfig};
+use aurora_thrift::api::{JobConfiguration, Resource, ResponseResult, RuntimeConfig};
 use aurora_thrift::service::{PopulateJobConfig, Request};
 use serde_json::Value;
 
@@ -16,6 +16,8 @@ const FIELDS: [&str; 6] = [
     "cron_timezone",
     "timeout_secs",
 ];
+
+const NO_CPU: Resource = Resource::NumCpus(0.0);
 
 fn level_5_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
     let has_target = runtime.expose.iter().any(|it| it.target.is_some());
@@ -86,27 +88,36 @@ fn indirect_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
     all.into_iter().find(|it| it.0).map(|it| it.1)
 }
 
-/// Fails if the job uses fields that its scheduler does not support.
-pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<(), CommandError> {
-    let runtime = job
-        .config
+fn reserves_no_cpu(job: &LoadedJob) -> bool {
+    job.config
         .task_config
-        .as_ref()
-        .and_then(|it| it.runtime.as_ref());
-    let has_notify = job.config.task_config.iter().any(|it| it.notify.is_some());
-    if runtime.is_none() && job.config.cron_timezone.is_none() && !has_notify {
-        return Ok(());
+        .iter()
+        .any(|it| it.resources.contains(&NO_CPU))
+}
+
+/// Returns a variant of the job that any scheduler accepts, and from which it drops what it does not know.
+fn probe(job: &LoadedJob, runtime: Option<&RuntimeConfig>) -> JobConfiguration {
+    if runtime.is_none() && job.config.cron_timezone.is_none() {
+        // `notify` also works with other executors, which would be rejected for the variable.
+        return job.config.clone();
     }
     let domains = runtime.and_then(|it| it.domains.clone());
     // The response has only the task configuration, so a variable stands in for all the fields.
     let mut probe = job.config.clone();
-    probe.task_config.get_or_insert_default().runtime = Some(RuntimeConfig {
+    let task = probe.task_config.get_or_insert_default();
+    if let Some(cpus) = task.resources.iter_mut().find(|it| **it == NO_CPU) {
+        *cpus = Resource::NumCpus(1.0);
+    }
+    let has_stand_in = reserves_no_cpu(job) || runtime.is_some_and(|it| it.build_steps.is_some());
+    task.runtime = Some(RuntimeConfig {
         env: [("PROBE".to_owned(), String::new())].into(),
         image_process: runtime.and_then(|it| it.image_process.clone()),
         stop_timeout_secs: runtime.and_then(|it| it.stop_timeout_secs),
         network: runtime.and_then(|it| it.network.clone()),
-        // It also stands in for the steps, which may need uploads and secrets.
-        rebuild_id: runtime.and_then(|it| it.rebuild_id.or(it.build_steps.as_ref().map(|_| 1))),
+        // It also stands in for `cpu=0` and for the steps, which may need uploads and secrets.
+        rebuild_id: runtime
+            .and_then(|it| it.rebuild_id)
+            .or(has_stand_in.then_some(1)),
         isolation: runtime.and_then(|it| it.isolation.clone()),
         blocked: runtime.and_then(|it| it.blocked.clone()),
         is_per_host: runtime.and_then(|it| it.is_per_host),
@@ -120,12 +131,22 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<()
         domains,
         ..RuntimeConfig::default()
     });
-    if runtime.is_none() && job.config.cron_timezone.is_none() {
-        // `notify` also works with other executors, which would be rejected for the variable.
-        probe = job.config.clone();
+    probe
+}
+
+/// Fails if the job uses fields that its scheduler does not support.
+pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<(), CommandError> {
+    let runtime = job
+        .config
+        .task_config
+        .as_ref()
+        .and_then(|it| it.runtime.as_ref());
+    let has_notify = job.config.task_config.iter().any(|it| it.notify.is_some());
+    if runtime.is_none() && job.config.cron_timezone.is_none() && !has_notify {
+        return Ok(());
     }
     let request = Request::PopulateJobConfig(Box::new(PopulateJobConfig {
-        description: Some(probe),
+        description: Some(probe(job, runtime)),
         ..PopulateJobConfig::default()
     }));
     let response = session.call(&job.key.cluster, &request, Retry::Always)?;
@@ -150,7 +171,10 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<()
     let level_5 = dropped(level_5_feature)
         .or(dropped_notify)
         .zip(Some("0.5.0"));
-    let level_7 = dropped(level_7_feature).zip(Some("0.7.0"));
+    let needs_cpu = reserves_no_cpu(job) && known.as_ref().and_then(level_7_feature).is_none();
+    let level_7 = dropped(level_7_feature)
+        .or(needs_cpu.then_some("cpu=0, the default of edition 2"))
+        .zip(Some("0.7.0"));
     if let Some((feature, release)) = level_7.or(level_6).or(level_5) {
         let message = format!(
             "The scheduler of cluster {} is too old for {}, which has {feature}. Upgrade it to {release} or later.",

@@ -21,6 +21,11 @@ pub struct Demand<'a> {
 pub fn needs(config: &TaskConfig, overhead: Resources) -> Resources {
     match crate::temporary::reservation(config) {
         (resources, 0) => resources,
+        // Otherwise the executors alone would limit a host to 100 tasks per core.
+        (resources, _) if resources.cpus.0 == 0 => Resources {
+            cpus: resources.cpus,
+            ..resources.plus(overhead)
+        },
         (resources, _) => resources.plus(overhead),
     }
 }

@@ -180,13 +180,15 @@ impl Rules {
             ));
         }
         let needs = &config.resources;
+        // A task with a CPU limit of zero could not run.
+        let cpus_min = i64::from(!config.runtime.burst.cpu);
         let amounts = [
-            ("num_cpus", needs.cpus.0),
-            ("ram_mb", needs.ram_mb),
-            ("disk_mb", needs.disk_mb),
+            ("num_cpus", needs.cpus.0, cpus_min),
+            ("ram_mb", needs.ram_mb, 1),
+            ("disk_mb", needs.disk_mb, 1),
         ];
-        for (name, amount) in amounts {
-            if amount <= 0 {
+        for (name, amount, min) in amounts {
+            if amount < min {
                 return reject(format!("{name} must be greater than 0.0"));
             }
         }

@@ -401,6 +401,8 @@ fn reclaim_revocable(step: &mut Step<'_>, revocable: &Revocable, agent_host: &Ag
         let needs = needs(&task.config, options.executor_overhead);
         options.revocable.part(needs)
     };
+    // Stopping a task that reserves no CPU may reclaim nothing.
+    lent.retain(|task| part(task) != Resources::default());
     let lends = revocable.offered_by(&agent_host.agent);
     let held = lent.iter().map(part);
     let mut held = held.fold(Resources::default(), Resources::plus);

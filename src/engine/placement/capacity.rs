@@ -10,7 +10,7 @@ use aurora_storage::Tables;
 pub(crate) fn free(tables: &Tables, host: &AgentHost, overhead: Resources) -> Resources {
     let used = tables
         .load(&host.agent)
-        .map(|load| load.used().plus(overhead.times(load.executors())));
+        .map(|load| load.used().plus(load.overhead(overhead)));
     host.total.minus(used.unwrap_or_default())
 }
 

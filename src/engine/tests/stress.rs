@@ -121,9 +121,10 @@ fn check_tables(tables: &Tables) {
     }
     for (agent, (sum, ports, count)) in used {
         let load = tables.load(&agent).unwrap();
-        assert_eq!((load.used(), load.executors()), (sum, count));
         assert!(load.ports().eq(ports.iter().copied()));
-        let executors = EngineOptions::default().executor_overhead.times(count);
+        let each = EngineOptions::default().executor_overhead;
+        let executors = each.times(count);
+        assert_eq!((load.used(), load.overhead(each)), (sum, executors));
         let sum = sum.plus(executors);
         assert!(total().fits(&sum), "{agent} is overcommitted: {sum:?}");
     }

@@ -381,6 +381,9 @@ impl Tables {
             let (resources, executors) = aurora_domain::temporary::reservation(&task.config);
             load.used = load.used.minus(resources);
             load.executors -= executors;
+            if resources.cpus.0 != 0 {
+                load.executors_with_cpu -= executors;
+            }
             for port in task.ports.values() {
                 load.ports.remove(port);
             }

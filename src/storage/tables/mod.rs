@@ -221,6 +221,8 @@ pub struct AgentLoad {
     ended: TaskSet,
     used: Resources,
     executors: u32,
+    /// The executors of tasks that reserve CPU.
+    executors_with_cpu: u32,
     ports: OrdSet<u16>,
 }
 
@@ -234,6 +236,7 @@ impl AgentLoad {
             ended: TaskSet::default(),
             used: Resources::default(),
             executors: 0,
+            executors_with_cpu: 0,
             ports: OrdSet::new(),
         }
     }
@@ -243,9 +246,12 @@ impl AgentLoad {
         self.used
     }
 
-    /// Returns the number of tasks that have an executor.
-    pub fn executors(&self) -> u32 {
-        self.executors
+    /// Returns the overhead of all executors, given that of one.
+    pub fn overhead(&self, each: Resources) -> Resources {
+        Resources {
+            cpus: each.times(self.executors_with_cpu).cpus,
+            ..each.times(self.executors)
+        }
     }
 
     /// Returns whether this port is assigned to one of the agent's tasks.
@@ -277,6 +283,9 @@ impl AgentLoad {
             let (resources, executors) = temporary::reservation(&task.config);
             self.used = self.used.plus(resources);
             self.executors += executors;
+            if resources.cpus.0 != 0 {
+                self.executors_with_cpu += executors;
+            }
             self.ports.extend(task.ports.values().copied());
         } else {
             self.ended.insert(&task.id);

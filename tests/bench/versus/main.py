@@ -46,7 +46,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--systems", default=",".join(SYSTEMS), help="default: %(default)s")
     add("--rows", default="idle,start,edit,broken,crash", help="default: %(default)s")
     add("--tasks", type=int, default=200, help="default: %(default)s")
-    add("--sizes", default="250,500,1000,2000", help="tasks of the row scale; default: %(default)s")
+    add("--sizes", default="50,100,200,400", help="tasks of the row scale; default: %(default)s")
     add("--runs", type=int, default=5, help="samples of each median; default: %(default)s")
     add("--idle-secs", type=float, default=60, help="window for idle CPU; default: %(default)s")
     add("--instances", type=int, default=3, help="instances of the web service; default: %(default)s")

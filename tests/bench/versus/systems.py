@@ -1,6 +1,6 @@
 """The systems under comparison, behind one interface.
 
-Only addresses, directories and capacities are configured. Every timing setting has its default.
+Only addresses and directories are configured. Capacities are detected, and every timing setting has its default.
 """
 
 import json
@@ -200,7 +200,6 @@ class Aurora(System):
             f"-agent_key_file={self.directory}/agent.key",
             f"-cgroup_root={self.cgroup}",
             f"-docker_socket={self.directory.parent}/none",
-            "-resources=cpus:256;mem:262144;disk:262144;ports:[31000-32000]",
         ]
         self.spawn([program, "agent", *agent, *address])
         wait_until(lambda: self.spawn([program, "admin", "host_status", "local", "--hosts=127.0.0.1"]).wait() == 0
@@ -306,8 +305,6 @@ class Nomad(System):
                 "enabled": True,
                 "network_interface": "lo",
                 "cgroup_parent": f"{self.cgroup}.slice",
-                "cpu_total_compute": 256_000,
-                "memory_total_mb": 262_144,
                 "options": options,
             },
             "consul": dict.fromkeys(["auto_advertise", "server_auto_join", "client_auto_join"], False),

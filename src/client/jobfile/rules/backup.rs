@@ -92,6 +92,10 @@ fn cron_job(owner: &Value, key: &LoadedKey, data: &Value) -> Value {
     for field in ["paths", "cpu", "ram", "disk"] {
         job[field] = backup[field].clone();
     }
+    // A backup must run on the host of its data, even if all cores there are reserved.
+    if job["cpu"].is_null() {
+        job["cpu"] = 0.into();
+    }
     for (part, value) in KEY_PARTS
         .into_iter()
         .zip([&key.cluster, &key.role, &key.environment])

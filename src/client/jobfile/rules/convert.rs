@@ -93,7 +93,7 @@ pub(super) fn config(
             production: job["production"] == true,
             tier: text(&job["tier"]),
             contact_email: text(&job["contact"]),
-            resources: resources(&job["task"]["resources"], ports)?,
+            resources: resources(job, ports)?,
             constraints: constraints(&job["constraints"])?,
             metadata: metadata(&job["metadata"]),
             partition_policy: job.get("partition_policy").map(|policy| PartitionPolicy {
@@ -157,7 +157,8 @@ fn collision_policy(value: &Value) -> Result<CronCollisionPolicy, ValidationErro
     }
 }
 
-fn resources(got: &Value, ports: &[String]) -> Result<Vec<Resource>, ValidationError> {
+fn resources(job: &Value, ports: &[String]) -> Result<Vec<Resource>, ValidationError> {
+    let got = &job["task"]["resources"];
     if got.is_null() {
         return Err(ValidationError::new(
             ".task.resources",
@@ -166,8 +167,9 @@ fn resources(got: &Value, ports: &[String]) -> Result<Vec<Resource>, ValidationE
     }
     let cpu = got["cpu"].as_f64().unwrap_or_default();
     let (ram, disk) = (integer(&got["ram"]) / MIB, integer(&got["disk"]) / MIB);
+    let is_unreserved = cpu == 0.0 && super::short::burst(job)?.cpu;
     for (name, enough, least) in [
-        ("cpu", cpu > 0.0, "more than 0"),
+        ("cpu", cpu > 0.0 || is_unreserved, "more than 0"),
         ("ram", ram > 0, "at least 1 MB"),
         ("disk", disk > 0, "at least 1 MB"),
     ] {

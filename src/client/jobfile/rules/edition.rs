@@ -17,6 +17,8 @@ pub(super) struct Edition {
     pub(super) isolates: bool,
     /// Whether `network_allow` is empty, for a job with an image.
     pub(super) blocks_traffic: bool,
+    /// Whether `cpu` is more than 0.
+    pub(super) reserves_cpu: bool,
 }
 
 /// The editions from 1 on. A file without one has the first.
@@ -28,6 +30,7 @@ const EDITIONS: [Edition; 2] = [
         builds_once: false,
         isolates: false,
         blocks_traffic: false,
+        reserves_cpu: true,
     },
     Edition {
         switches: true,
@@ -36,6 +39,7 @@ const EDITIONS: [Edition; 2] = [
         builds_once: true,
         isolates: true,
         blocks_traffic: true,
+        reserves_cpu: false,
     },
 ];
 

@@ -62,9 +62,9 @@ pub(super) fn apply_defaults(
     if edition.blocks_traffic && super::image::has_image(job) && job["network"] != "host" {
         set_default(job, "network_allow", json!([]));
     }
-    // An image job that needs nothing of the short form keeps its earlier, limited default.
+    // Without an edition, an image job that needs nothing of the short form keeps its earlier, limited default.
     let is_short = has_command(job)
-        || (omits_key || lists(job) != given) && runs_as_built(job)
+        || (omits_key || lists(job) != given || !edition.reserves_cpu) && runs_as_built(job)
         || RESOURCES.iter().any(|it| !job[it].is_null());
     if has_command(job) {
         apply_command_defaults(job)?;
@@ -74,7 +74,7 @@ pub(super) fn apply_defaults(
         apply_domain_defaults(job);
     }
     if is_short {
-        reserve(job)?;
+        reserve(job, edition)?;
     }
     Ok(())
 }
@@ -227,8 +227,8 @@ fn has_writable_volume(job: &Value) -> bool {
 }
 
 /// Reserves little of each resource, and removes the limit of those that the job omits.
-fn reserve(job: &mut Value) -> Result<(), ValidationError> {
-    let (omitted, given): (Vec<_>, Vec<_>) =
+fn reserve(job: &mut Value, edition: Edition) -> Result<(), ValidationError> {
+    let (mut unlimited, given): (Vec<_>, Vec<_>) =
         RESOURCES.into_iter().partition(|it| job[it].is_null());
     if !job["task"]["resources"].is_null() {
         let message = "cannot be combined with the resources of a task; remove one of them";
@@ -237,14 +237,20 @@ fn reserve(job: &mut Value) -> Result<(), ValidationError> {
             .map(|it| ValidationError::new(format!(".{it}"), message));
         return conflict.map_or(Ok(()), Err);
     }
+    if job["cpu"].as_f64() == Some(0.0) {
+        unlimited.insert(0, "cpu");
+    }
     let (cpu, ram, disk) = RESERVED;
+    let cpu = if edition.reserves_cpu { cpu } else { 0.0 };
     set_default(
         &mut job["task"],
         "resources",
         json!({"cpu": cpu, "ram": ram, "disk": disk}),
     );
     let listed = items(&job["burst"]).cloned();
-    job["burst"] = listed.chain(omitted.into_iter().map(Value::from)).collect();
+    job["burst"] = listed
+        .chain(unlimited.into_iter().map(Value::from))
+        .collect();
     Ok(())
 }
 
@@ -294,8 +300,10 @@ pub(super) fn fixed_port_warning(job: &Value) -> Option<String> {
 /// Converts a number of cores, or a size, which the schema has as a string.
 fn amount(given: Value) -> Result<Value, String> {
     let Some(size) = given.as_str() else {
-        let problem = format!("must be more than 0, got {given}");
-        return (given.as_f64() > Some(0.0)).then_some(given).ok_or(problem);
+        let problem = format!("must not be negative, got {given}");
+        return (given.as_f64() >= Some(0.0))
+            .then_some(given)
+            .ok_or(problem);
     };
     let (number, unit) = size.split_at(size.find(char::is_alphabetic).unwrap_or(size.len()));
     let unit = parse_size(&format!("1{}", if unit.is_empty() { "B" } else { unit }));
