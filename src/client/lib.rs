@@ -89,8 +89,7 @@ fn command(args: &[String], context: &mut Context<'_>, connect: Connect<'_>) -> 
         && option == complete::WORD
     {
         transport::tunnel::disable_prompts();
-        let word = rest.last().map_or("", String::as_str);
-        for word in complete::words(word, context.settings.clone()) {
+        for word in complete::words(rest, context.settings.clone()) {
             context.print(&word);
         }
         return Ok(exit::Exit::Ok);

@@ -150,6 +150,12 @@ completes() {
 --wait-until=" ] || { echo "$said"; return 1; }
 }
 check "bash completes" completes
+completes_names() {
+    said=$(bash -c '. "$1"; COMP_WORDS=("$2" setting set --cluster = a allow_b); COMP_CWORD=6; _aurora_complete
+        echo "${COMPREPLY[@]}"' sh "$generated/bash/aurora" "$programs/aurora" 2>/dev/null)
+    [ "$said" = allow_burst ] || { echo "$said"; return 1; }
+}
+check "bash completes names" completes_names
 if lacks zsh; then skip "zsh completion" "zsh is not installed"; else
     check "zsh reads its completion" zsh -n "$generated/zsh/_aurora"
     # zsh discovers a completion file by its first line.

@@ -413,20 +413,29 @@ pub(super) fn read(args: &[String]) -> Result<Invocation, CommandError> {
     given(command, &rest)
 }
 
-fn given(command: &'static Command, args: &[String]) -> Result<Invocation, CommandError> {
-    let all: Vec<&Opt> = SHARED.iter().chain(command.options).collect();
-    let table = Table {
-        flags: all
-            .iter()
-            .map(|(name, short, takes, _)| Flag {
-                short: *short,
-                ..Flag::new(name, *takes)
-            })
-            .collect(),
+fn table_of(command: &Command) -> Table {
+    let all = SHARED.iter().chain(command.options);
+    let flags = all.map(|(name, short, takes, _)| Flag {
+        short: *short,
+        ..Flag::new(name, *takes)
+    });
+    Table {
+        flags: flags.collect(),
         prefixes: true,
         switch_words: false,
-    };
-    let parsed = table.parse(args);
+    }
+}
+
+/// Returns the options of a command, and the names of its positional arguments.
+pub(crate) fn syntax(name: &str) -> Option<(Table, Vec<&'static str>)> {
+    let command = find(name)?;
+    let words = command.words.iter().map(|it| it.trim_matches(['[', ']']));
+    Some((table_of(command), words.collect()))
+}
+
+fn given(command: &'static Command, args: &[String]) -> Result<Invocation, CommandError> {
+    let all: Vec<&Opt> = SHARED.iter().chain(command.options).collect();
+    let parsed = table_of(command).parse(args);
     let parsed = parsed.map_err(|error| fail(format!("{}: {error}", command.name)))?;
     let (mut words, mut options) = (Vec::new(), BTreeMap::new());
     for arg in parsed {

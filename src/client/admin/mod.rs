@@ -15,6 +15,8 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use command::syntax;
+
 use super::context::{Context, RealTime, Settings};
 use super::exit::{CommandError, Exit};
 use super::session::{Connect, Session};

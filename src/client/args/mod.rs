@@ -41,7 +41,7 @@ pub(crate) use run::Run;
 pub(crate) use secret::{SecretImport, SecretList, SecretRemove, SecretSet, SecretVerb};
 pub(crate) use setting::{SettingList, SettingSet, SettingUnset, SettingVerb};
 pub(crate) use sla::{JobUptime, SlaVerb, TaskUpCount};
-pub(crate) use spelling::{Invocation, long_form, read};
+pub(crate) use spelling::{Invocation, commands, long_form, long_path, read, table_of};
 pub(crate) use ssh::{TaskRun, TaskScp, TaskSsh};
 pub(crate) use task::{CopyLocation, Lines, Since, TaskCp, TaskExec, TaskLogs, TaskVerb};
 pub(crate) use ui::Ui;

@@ -47,7 +47,7 @@ const TOP_LEVEL_VERBS: [[&str; 2]; 8] = [
 ];
 
 /// Returns the path of a command with the noun that a top-level verb omits.
-pub(super) fn long_path<'p>(path: &[&'p str]) -> Vec<&'p str> {
+pub(crate) fn long_path<'p>(path: &[&'p str]) -> Vec<&'p str> {
     let found = TOP_LEVEL_VERBS.iter().find(|[_, verb]| path == [*verb]);
     found.map_or_else(|| path.to_vec(), |it| it.to_vec())
 }
@@ -65,7 +65,7 @@ pub(crate) fn long_form(args: &[String]) -> Vec<String> {
 }
 
 /// Returns the tree of commands, including the top-level verbs.
-pub(super) fn commands() -> CommandInfoWithArgs {
+pub(crate) fn commands() -> CommandInfoWithArgs {
     let mut root = Aurora::get_args_info();
     for [noun, verb] in TOP_LEVEL_VERBS {
         let nouns = root.commands.iter().filter(|it| it.name == noun);
@@ -211,7 +211,7 @@ fn missing(level: &CommandInfoWithArgs, path: &[&str]) -> String {
     )
 }
 
-fn table_of(command: &CommandInfoWithArgs, extra: &[Flag]) -> Table {
+pub(crate) fn table_of(command: &CommandInfoWithArgs, extra: &[Flag]) -> Table {
     let mut flags = shared_flags();
     for flag in command.flags {
         let name = flag.long.trim_start_matches('-');
