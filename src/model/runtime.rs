@@ -180,7 +180,7 @@ impl Temporary {
     /// The feature level that introduced `targets`.
     pub const TARGETS_LEVEL: u32 = 7;
 
-    /// The word for such a task in names and listings.
+    /// The word for such a task in names.
     pub fn kind(is_build: bool) -> &'static str {
         if is_build { "build" } else { "run" }
     }
@@ -261,6 +261,14 @@ impl RuntimeConfig {
     /// Whether the task only shows that its host has the user, the image and the files of a job without a build.
     pub fn is_probe(&self) -> bool {
         self.temporary.as_ref().is_some_and(|it| it.is_build) && !self.has_build()
+    }
+
+    /// The word for a temporary task in listings.
+    pub fn temporary_kind(&self) -> Option<&'static str> {
+        if self.is_probe() {
+            return Some("probe");
+        }
+        Some(Temporary::kind(self.temporary.as_ref()?.is_build))
     }
 
     /// Whether the sandbox consists of layers, and has the same path in all tasks and steps.

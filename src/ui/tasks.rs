@@ -54,8 +54,7 @@ pub(super) fn is_build(task: &ScheduledTask) -> bool {
 }
 
 fn temporary_kind(task: &ScheduledTask) -> Option<&'static str> {
-    let temporary = task.config.runtime.temporary.as_ref()?;
-    Some(aurora_model::Temporary::kind(temporary.is_build))
+    task.config.runtime.temporary_kind()
 }
 
 /// Renders the builds and runs of a job: the active ones, then the latest.

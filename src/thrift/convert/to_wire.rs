@@ -51,7 +51,6 @@ pub fn quota_to_wire(quota: aurora_model::Quota) -> api::ResourceAggregate {
 /// Converts a task with its placement and events.
 pub fn scheduled_task_to_wire(task: &aurora_model::ScheduledTask) -> api::ScheduledTask {
     let ports = task.listening_ports().into_iter();
-    let temporary = task.config.runtime.temporary.as_ref();
     api::ScheduledTask {
         last_probe: None,
         assigned_task: Some(api::AssignedTask {
@@ -70,7 +69,7 @@ pub fn scheduled_task_to_wire(task: &aurora_model::ScheduledTask) -> api::Schedu
         task_events: task.events.iter().map(task_event).collect(),
         ancestor_id: task.ancestor.as_ref().map(|id| id.as_str().to_owned()),
         is_secondary: task.is_secondary.then_some(true),
-        temporary_kind: temporary.map(|it| aurora_model::Temporary::kind(it.is_build).to_owned()),
+        temporary_kind: task.config.runtime.temporary_kind().map(str::to_owned),
     }
 }
 
