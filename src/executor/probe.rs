@@ -243,8 +243,47 @@ fn port_error(port: &PortProbe, reason: &str) -> String {
     }
 }
 
+/// Returns the title of an HTML page, or else its visible text. Returns `None` for other content.
+fn page_text(body: &str) -> Option<String> {
+    if !body.trim_start().starts_with('<') && !body.contains("</") {
+        return None;
+    }
+    let mut parts = body.split('<');
+    let mut text = parts.next()?.to_owned();
+    let mut is_code = false;
+    for (tag, content) in parts.filter_map(|it| it.split_once('>')) {
+        let name = tag.split_whitespace().next().unwrap_or_default();
+        match name.to_ascii_lowercase().as_str() {
+            "title" if !content.trim().is_empty() => {
+                content.clone_into(&mut text);
+                break;
+            }
+            "script" | "style" => is_code = true,
+            "/script" | "/style" => is_code = false,
+            _ => {}
+        }
+        if !is_code {
+            text.extend([" ", content]);
+        }
+    }
+    for (entity, plain) in [
+        ("&#39;", "'"),
+        ("&#x27;", "'"),
+        ("&quot;", "\""),
+        ("&nbsp;", " "),
+        ("&lt;", "<"),
+        ("&gt;", ">"),
+        ("&amp;", "&"),
+    ] {
+        text = text.replace(entity, plain);
+    }
+    Some(text)
+}
+
 pub(super) fn describe(url: &str, response: &Response, mask: &Mask) -> String {
     let text = mask.text(&response.text());
+    // Decoding may have restored a secret.
+    let text = page_text(&text).map_or(text, |it| mask.text(&it));
     let words: Vec<&str> = text.split_whitespace().collect();
     let body = words.join(" ").replace(char::is_control, "");
     let status = response.status;
@@ -266,6 +305,25 @@ mod tests {
             status,
             location: None,
             body: body.into(),
+        }
+    }
+
+    #[test]
+    fn pages_are_quoted_without_markup() {
+        for (body, quoted) in [
+            (
+                "<!DOCTYPE html>\n<TITLE>We&#39;re\n sorry</TITLE><p>More",
+                "We're sorry",
+            ),
+            (
+                "<style a=b>p > a {}</style><h1>No</h1>database<a hre",
+                "No database",
+            ),
+            ("Error: <b>full</b>", "Error: full"),
+            ("1 < 2 > <nil>", "1 < 2 > <nil>"),
+        ] {
+            let summary = describe("U", &response(500, body), &Mask::default());
+            assert_eq!(summary, format!("U returned status 500: {quoted}"));
         }
     }
 
