@@ -7,7 +7,8 @@ use super::respond::{self, ReadResult};
 use aurora_access::Caller;
 use aurora_base::clock::{self, Timestamp};
 use aurora_domain::cron;
-use aurora_model::{InstanceId, JobKey, Problem, ScheduledTask};
+use aurora_engine::view::View;
+use aurora_model::{AgentId, Capability, InstanceId, JobKey, Problem, ScheduledTask};
 use aurora_scheduler::usage::Usage;
 use aurora_storage::{JobKind, JobRecord, Tables};
 use aurora_thrift::api::{self, GetJobStatuses, GetJobStatusesResult, JobProblem, JobProblemKind};
@@ -45,6 +46,7 @@ impl Api {
             states,
             now,
             usage,
+            cpu_limiting_agents: cpu_limiting_agents(&tables, &view),
             is_polled: args.name.is_some(),
         };
         let statuses = keys
@@ -65,8 +67,23 @@ struct Context<'a> {
     now: Timestamp,
     hidden: Hidden,
     usage: &'a Usage,
+    cpu_limiting_agents: BTreeSet<&'a AgentId>,
     /// Whether one job is requested, as by a command that waits for it.
     is_polled: bool,
+}
+
+/// Returns the agents that enforce CPU reservations as limits.
+fn cpu_limiting_agents<'a>(tables: &Tables, view: &'a View) -> BTreeSet<&'a AgentId> {
+    const FLAG: &str = "cgroup_cpu_quota";
+    let setting = tables.settings().get(FLAG).and_then(|it| it.open(None));
+    let limiting = view.agents.iter().filter(|agent| {
+        let profile = &agent.profile;
+        let value = profile.own_flags.get(FLAG).or(setting.as_ref());
+        value.is_some_and(|it| it == "true")
+            && profile.capabilities.has(Capability::Settings)
+            && profile.cgroup_error.is_none()
+    });
+    limiting.map(|it| &it.agent).collect()
 }
 
 fn count(number: usize) -> i32 {
@@ -169,11 +186,21 @@ impl Context<'_> {
 
     fn usage(&self, job: &JobKey) -> Option<api::JobUsage> {
         let totals = self.usage.read(|it| it.job(job).copied())?.totals;
+        let (mut is_cpu_limited, mut is_memory_limited) = (true, true);
+        for task in self.tables.active_tasks_of_job(job) {
+            if let Some(agent) = &task.agent {
+                let burst = task.config.runtime.burst;
+                is_cpu_limited &= !burst.cpu && self.cpu_limiting_agents.contains(agent);
+                is_memory_limited &= !burst.ram;
+            }
+        }
         (totals.task_count > 0).then(|| api::JobUsage {
             cpus: totals.used.cpu_milli as f64 / 1000.0,
             reserved_cpus: totals.reserved.cpu_milli as f64 / 1000.0,
             memory_bytes: totals.used.memory_bytes.cast_signed(),
             reserved_memory_bytes: totals.reserved.memory_bytes.cast_signed(),
+            is_cpu_limited: Some(is_cpu_limited),
+            is_memory_limited: Some(is_memory_limited),
         })
     }
 

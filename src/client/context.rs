@@ -1,10 +1,12 @@
 //! The environment of a command, excluding the scheduler: output streams, clock and settings.
 
+use super::render::layout::{self, Line};
 use super::transport::local;
+use super::tty;
 use aurora_base::clock::{self, Instant, Timestamp};
 use aurora_base::terminal;
 use serde_json::{Map, Value};
-use std::io::{BufRead, Write};
+use std::io::{BufRead, IsTerminal, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -63,6 +65,10 @@ pub struct Settings {
     pub is_kerberos: bool,
     /// Whether stderr is a terminal, so that progress can be drawn.
     pub interactive: bool,
+    /// Whether stdout is a terminal on which colors are wanted.
+    pub is_colored: bool,
+    /// The width that stdout should fit.
+    pub columns: usize,
     /// Whether to send requests to a follower instead of being redirected to the leader.
     pub bypass_leader_redirect: bool,
 }
@@ -87,6 +93,8 @@ impl Settings {
             let quickstart = quickstart_dir().map(|dir| dir.join("clusters.json"));
             cluster_files.extend(quickstart.filter(|file| file.exists()));
         }
+        let is_terminal = std::io::stdout().is_terminal();
+        let size = tty::size().filter(|_| is_terminal);
         Self {
             cluster_files,
             user: user_name(var).unwrap_or_default(),
@@ -106,7 +114,9 @@ impl Settings {
             netrc_alias: None,
             is_kerberos: false,
             bypass_leader_redirect: false,
-            interactive: std::io::IsTerminal::is_terminal(&std::io::stderr()),
+            interactive: std::io::stderr().is_terminal(),
+            is_colored: is_terminal && tty::allows_color(),
+            columns: layout::COLUMNS.max(size.map_or(0, |(_, columns)| columns.into())),
         }
     }
 }
@@ -230,6 +240,15 @@ impl<'a> Context<'a> {
         };
         let lines = Vec::from_iter(lines.into_iter().map(|it| convert(it.as_ref())));
         self.print_raw(&lines.join("\n"));
+    }
+
+    /// Like [`Self::print_lines`], with colors on a terminal.
+    pub(crate) fn print_colored(&mut self, lines: &[Line]) {
+        if self.settings.is_colored && !self.json {
+            self.print_raw(&Vec::from_iter(lines.iter().map(layout::paint)).join("\n"));
+        } else {
+            self.print_lines(lines.iter().map(|(_, text)| text));
+        }
     }
 
     /// Like [`Self::print`], but keeps newlines. Any part that comes from a job must already be escaped.

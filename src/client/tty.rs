@@ -56,6 +56,11 @@ fn set_of(fd: BorrowedFd<'_>) -> FdSet<'_> {
     set
 }
 
+/// Whether the environment permits colors on a terminal.
+pub(crate) fn allows_color() -> bool {
+    std::env::var_os("NO_COLOR").is_none_or(|it| it.is_empty())
+}
+
 /// Returns the height and width of the terminal.
 pub(crate) fn size() -> Option<(u16, u16)> {
     let (Width(columns), Height(rows)) = terminal_size()?;

@@ -169,6 +169,8 @@ fn run_over(dir: impl AsRef<Path>, line: &str, connect: Connect<'_>) -> CommandR
         scheduler_socket: dir.join("scheduler.sock"),
         is_kerberos: false,
         interactive: false,
+        is_colored: false,
+        columns: 80,
     };
     let mut world = Context::new(&mut out, &mut err, &time, settings);
     let status = aurora_client::run(&args, &mut world, connect);

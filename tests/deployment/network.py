@@ -228,7 +228,8 @@ def check_beside_other_rules(cluster, expected_ports):
 def firewall_that_blocks_links_is_reported(cluster):
     three = cluster.hosts[2]
     three.run("ufw insert 1 deny 32000/tcp")
-    wait_for("the report", lambda: f"cannot connect to {three.address}:32000" in three.run("aurora status", "shop"))
+    report = f"cannot connect to {three.address}:32000"
+    wait_for("the report", lambda: report in " ".join(three.run("aurora status", "shop").split()))
     three.run("ufw delete deny 32000/tcp")
     wait_for("the recovery", lambda: "32000" not in three.run("aurora status", "shop"))
 

@@ -100,7 +100,7 @@ def application_is_deployed(cluster):
     assert "ordered" in shop(cluster, documented(PAGE, "curl -d"))
     check_greeting(cluster, "Welcome to the shop")
     wait_for("the worker", lambda: "shipped" in get(cluster.hosts[0], "/orders"))
-    assert len(shop(cluster, "aurora status shop").splitlines()) == 6
+    assert shop(cluster, "aurora status shop").count("\nshop/") == 5
     assert host_of(cluster, "db").run("ps -o user= -C postgres | sort -u") == "shop"
 
 
@@ -174,7 +174,7 @@ def web_host_is_drained(cluster):
     activate(second)
     # The database waits for its host instead of starting empty on another.
     assert "shop/prod/db" in drain(database)
-    wait_for("the reason", lambda: re.search(f"db .*{database.name}", shop(cluster, "aurora status")))
+    wait_for("the reason", lambda: re.search(rf"/db.*(\n .*)+{database.name}", shop(cluster, "aurora status")))
     activate(database)
     check_orders(cluster)
     assert host_of(cluster, "db") is database

@@ -128,9 +128,7 @@ fn show(
     }
     if !change.schedule.is_empty() {
         ctx.print("change the schedule:");
-        for line in fields::text(&change.schedule) {
-            ctx.print(&format!("  {line}"));
-        }
+        ctx.print_colored(&fields::lines(&change.schedule, 2));
     }
     let change = &change.instances;
     if !change.add.is_empty() {
@@ -150,7 +148,10 @@ fn show(
         match &viewer {
             // The viewer may add colors; its input is already escaped.
             Some(viewer) => ctx.print_raw(&compare(viewer, &dump(&replaced.config), &dump(local))?),
-            None => ctx.print_lines([fields::text(&replaced.fields), vec![String::new()]].concat()),
+            None => {
+                ctx.print_colored(&fields::lines(&replaced.fields, 0));
+                ctx.print("");
+            }
         }
     }
     if !change.unchanged.is_empty() {

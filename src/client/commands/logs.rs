@@ -129,7 +129,7 @@ impl<'a> Reader<'a> {
         } else {
             names(session, args, spec, &tasks)?
         };
-        let allows_color = std::env::var_os("NO_COLOR").is_none_or(|it| it.is_empty());
+        let allows_color = crate::tty::allows_color();
         let is_dim = session.ctx.settings.interactive && allows_color;
         let is_terminal = std::io::stdout().is_terminal();
         let format = Format {

@@ -1,16 +1,23 @@
-//! `aurora status`: one line per job.
+//! `aurora status`: one row per job, with its problems below it.
 
 use crate::args::Overview;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::{ClusterJob, glob};
 use crate::names;
 use crate::render::history::time;
+use crate::render::layout::wrap;
 use crate::session::Session;
 use crate::temporary::TemporaryTask;
 use aurora_base::{argv, format};
 use aurora_thrift::api::{GetJobStatuses, JobKind, JobState, JobStatus, JobUsage};
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
+
+const HEADER: [&str; 7] = [
+    "STATE", "UP", "VERSION", "RESTARTS", "CPU", "MEMORY", "PORT",
+];
+/// A longer list of ports goes below the row.
+const PORTS_WIDTH: usize = 9;
 
 pub(crate) fn status(session: &mut Session<'_, '_>, args: &Overview) -> Outcome {
     let filter = args.filter.as_deref().unwrap_or("*").trim_end_matches('/');
@@ -31,6 +38,7 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Overview) -> Outcome 
         return Err(CommandError::parameter(message));
     }
     let zone = session.ctx.settings.zone.clone();
+    let columns = session.ctx.settings.columns;
     if session.ctx.json {
         let jobs = jobs.iter().map(|(key, status)| to_json(key, status, &zone));
         session
@@ -41,22 +49,14 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Overview) -> Outcome 
             .ctx
             .print(&format!("Cluster {cluster} has no jobs."));
     } else {
-        let header = [
-            "JOB", "STATE", "RUNNING", "VERSION", "RESTARTS", "CPU", "MEMORY", "PORT", "NEXT RUN",
-            "PROBLEM",
-        ];
-        let mut rows = vec![header.map(str::to_owned)];
-        rows.extend(jobs.iter().map(|(key, status)| row(key, status, &zone)));
-        for line in format::table(&rows) {
-            session.ctx.print(&line);
-        }
+        session.ctx.print_lines(table(&jobs, &zone, columns));
         print_builds_and_runs(session, &jobs);
     }
     if !problems.is_empty() && !session.ctx.json {
         session.ctx.print("");
-        session
-            .ctx
-            .print_lines(problems.iter().map(super::doctor::headline));
+        for headline in problems.iter().map(super::doctor::headline) {
+            session.ctx.print_lines(wrap(&headline, "", columns));
+        }
         session.ctx.print("Run 'aurora doctor' for remedies.");
     }
     Ok(Exit::Ok)
@@ -66,12 +66,8 @@ fn print_builds_and_runs(session: &mut Session<'_, '_>, jobs: &[(ClusterJob, Job
     let (now, mut lines) = (session.ctx.time().wall(), Vec::new());
     for (key, status) in jobs {
         for task in TemporaryTask::among(key, &status.temporary_tasks) {
-            lines.push(format!(
-                "{} of {}: {}",
-                task.kind,
-                key.job,
-                task.summary(now)
-            ));
+            let text = format!("{} of {}: {}", task.kind, key.job, task.summary(now));
+            lines.extend(wrap(&text, "", session.ctx.settings.columns));
         }
     }
     if !lines.is_empty() {
@@ -114,56 +110,84 @@ pub(crate) fn state(status: &JobStatus) -> &'static str {
     }
 }
 
-fn row(key: &ClusterJob, status: &JobStatus, zone: &TimeZone) -> [String; 10] {
-    let or_dash = |text: String| {
-        if text.is_empty() {
-            "-".to_owned()
-        } else {
-            text
+/// Formats the jobs. A name that leaves no room for its row gets a line of its own, as in `df`.
+fn table(jobs: &[(ClusterJob, JobStatus)], zone: &TimeZone, columns: usize) -> Vec<String> {
+    let mut rows = vec![HEADER.map(str::to_owned)];
+    rows.extend(jobs.iter().map(|(_, status)| row(status)));
+    let rows = format::table(&rows);
+    let room = columns.saturating_sub(rows.iter().map(|it| it.len() + 2).max().unwrap_or(0));
+    let lengths = jobs.iter().map(|(key, _)| key.job.to_string().len());
+    let width = lengths
+        .filter(|it| *it <= room)
+        .fold("JOB".len(), usize::max);
+    let mut lines = vec![format!("{:width$}  {}", "JOB", rows[0])];
+    for ((key, status), row) in jobs.iter().zip(&rows[1..]) {
+        let mut name = key.job.to_string();
+        if name.len() > width {
+            lines.extend(wrap(&name, "", columns));
+            name.clear();
         }
-    };
-    let ports: Vec<String> = status.exposed_ports.iter().map(i32::to_string).collect();
-    let next_run = status
-        .next_cron_run_ms
-        .map(|at| time(at, zone).strftime("%Y-%m-%d %H:%M %Z").to_string());
-    let problems: Vec<&str> = status
-        .problems
-        .iter()
-        .filter_map(|it| it.message.as_deref())
-        .collect();
+        lines.push(format!("{name:width$}  {row}"));
+        for detail in details(status, zone) {
+            lines.extend(wrap(&detail, "  ", columns));
+        }
+    }
+    lines
+}
+
+fn row(status: &JobStatus) -> [String; 7] {
+    let usage = |cell: fn(&JobUsage) -> String| status.usage.as_ref().map_or("-".to_owned(), cell);
+    let ports = ports(status);
     [
-        key.job.to_string(),
         health(status).to_owned(),
         format!("{}/{}", status.running, status.desired),
         status.version.to_string(),
         status.restarts.to_string(),
-        or_dash(status.usage.as_ref().map(cpu).unwrap_or_default()),
-        or_dash(status.usage.as_ref().map(memory).unwrap_or_default()),
-        or_dash(ports.join(",")),
-        or_dash(next_run.unwrap_or_default()),
-        or_dash(join_causes(&problems)),
+        usage(cpu),
+        usage(memory),
+        match status.exposed_ports.first() {
+            None => "-".to_owned(),
+            Some(first) if ports.len() > PORTS_WIDTH => format!("{first},..."),
+            Some(_) => ports,
+        },
     ]
 }
 
-/// Joins causes, some of which end by quoting a sentence.
-fn join_causes(causes: &[&str]) -> String {
-    let causes = causes.iter().map(|it| (*it).to_owned());
-    let joined = causes.reduce(|all, next| format!("{}; {next}", all.trim_end_matches('.')));
-    joined.unwrap_or_default()
+/// Returns what is too long for a column.
+fn details(status: &JobStatus, zone: &TimeZone) -> Vec<String> {
+    let mut all = Vec::from_iter(status.problems.iter().filter_map(|it| it.message.clone()));
+    if let Some(at) = status.next_cron_run_ms {
+        all.push(format!(
+            "next run: {}",
+            time(at, zone).strftime("%Y-%m-%d %H:%M %Z")
+        ));
+    }
+    let ports = ports(status);
+    if ports.len() > PORTS_WIDTH {
+        all.push(format!("ports: {}", ports.replace(',', ", ")));
+    }
+    all
+}
+
+fn ports(status: &JobStatus) -> String {
+    Vec::from_iter(status.exposed_ports.iter().map(i32::to_string)).join(",")
 }
 
 fn cpu(usage: &JobUsage) -> String {
+    if usage.is_cpu_limited != Some(true) {
+        return format!("{:.2}", usage.cpus);
+    }
     format!("{:.2}/{}", usage.cpus, format::decimal(usage.reserved_cpus))
 }
 
 /// Formats memory usage without spaces, so that scripts can split the columns.
 fn memory(usage: &JobUsage) -> String {
     let size = |bytes: i64| format::bytes(bytes.unsigned_abs()).replace(' ', "");
-    format!(
-        "{}/{}",
-        size(usage.memory_bytes),
-        size(usage.reserved_memory_bytes)
-    )
+    let used = size(usage.memory_bytes);
+    if usage.is_memory_limited != Some(true) {
+        return used;
+    }
+    format!("{used}/{}", size(usage.reserved_memory_bytes))
 }
 
 fn to_json(key: &ClusterJob, status: &JobStatus, zone: &TimeZone) -> Value {
@@ -189,6 +213,8 @@ fn to_json(key: &ClusterJob, status: &JobStatus, zone: &TimeZone) -> Value {
             "reserved_cpus": it.reserved_cpus,
             "memory_bytes": it.memory_bytes,
             "reserved_memory_bytes": it.reserved_memory_bytes,
+            "cpu_limited": it.is_cpu_limited,
+            "memory_limited": it.is_memory_limited,
         })),
         "ports": status.exposed_ports,
         "next_run": next_run,
@@ -202,11 +228,40 @@ mod tests {
     use super::*;
 
     #[test]
-    fn causes_are_joined_without_a_period() {
-        assert_eq!(
-            join_causes(&["failed with status 1.", "1 starting"]),
-            "failed with status 1; 1 starting"
-        );
+    fn table_fits_and_shows_only_enforced_limits() {
+        let job = |name: &str, is_limited| {
+            let status = JobStatus {
+                health: Some("crash_loop".into()),
+                exposed_ports: [80, 443, 8443].into(),
+                next_cron_run_ms: Some(0),
+                problems: vec![aurora_thrift::api::JobProblem {
+                    message: Some("failed ".repeat(30)),
+                    ..Default::default()
+                }],
+                usage: Some(JobUsage {
+                    cpus: 0.25,
+                    reserved_cpus: 0.5,
+                    memory_bytes: 50 << 20,
+                    reserved_memory_bytes: 64 << 20,
+                    is_cpu_limited: Some(is_limited),
+                    is_memory_limited: Some(is_limited),
+                }),
+                ..JobStatus::default()
+            };
+            (format!("local/shop/prod/{name}").parse().unwrap(), status)
+        };
+        let jobs = [job("web", false), job(&"long".repeat(20), true)];
+        let lines = table(&jobs, &TimeZone::UTC, 80);
+        assert!(lines.iter().all(|it| it.len() <= 80), "{lines:#?}");
+        let words = Vec::from_iter(lines.iter().flat_map(|it| it.split_whitespace())).join(" ");
+        for part in [
+            "shop/prod/web crash_loop 0/0 0 0 0.25 50MB 80,... failed",
+            "0.25/0.5 50MB/64MB",
+            "next run: 1970-01-01 00:00 UTC ports: 80, 443, 8443",
+        ] {
+            assert!(words.contains(part), "{lines:#?}");
+        }
+        assert_eq!(words.matches("failed").count(), 60);
     }
 
     #[test]

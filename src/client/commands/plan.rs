@@ -14,6 +14,7 @@ use crate::plan::request::{Update, populated, update_diff};
 use crate::plan::saved::{Plan, fingerprint};
 use crate::render::diff::ranges;
 use crate::render::fields;
+use crate::render::layout::{Color, Line};
 use crate::render::to_json;
 use crate::session::{JobSource, Session};
 use aurora_thrift::api::{GetJobUpdateDiffResult, JobConfiguration, JobUpdateRequest};
@@ -234,7 +235,7 @@ pub(crate) fn plan(session: &mut Session<'_, '_>, args: &JobPlan) -> Outcome {
             continue;
         }
         session.ctx.print(&format!("{}:", intent.spec.key));
-        session.ctx.print_lines(changes.text());
+        session.ctx.print_colored(&changes.lines());
         if let Some(command) = command {
             let text = format!("\nTo apply it: {command}\n");
             session.ctx.print_block(&text);
@@ -326,16 +327,24 @@ impl Rows {
         self.0.iter().any(|change| change.rule != "unchanged")
     }
 
-    fn text(&self) -> Vec<String> {
+    fn lines(&self) -> Vec<Line> {
         if self.0.is_empty() {
-            return vec!["  no instances".to_owned()];
+            return vec![(Color::Dim, "  no instances".to_owned())];
         }
         let mut lines = Vec::new();
         for change in &self.0 {
-            lines.push(format!("  {} {}", change.rule, ranges(&change.instances)));
+            let color = match change.rule {
+                "changed" => Color::Cyan,
+                "removed" => Color::Red,
+                "unchanged" => Color::Dim,
+                _ => Color::Green,
+            };
+            lines.push((
+                color,
+                format!("  {} {}", change.rule, ranges(&change.instances)),
+            ));
             if change.rule == "changed" || !change.fields.is_empty() {
-                let fields = fields::text(&change.fields);
-                lines.extend(fields.iter().map(|line| format!("      {line}")));
+                lines.extend(fields::lines(&change.fields, 6));
             }
         }
         lines

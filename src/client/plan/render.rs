@@ -5,12 +5,13 @@ use super::load::exposed_ports;
 use super::pin;
 use super::step::{Action, Kind, Step};
 use crate::render::fields;
+use crate::render::layout::{Color, Line};
 use aurora_base::format;
 use aurora_thrift::api::ExposedPort;
 use serde_json::{Value, json};
 
 /// Formats the plan: one line per job, followed by its changed fields and its warnings.
-pub(crate) fn plan(steps: &[Step], leftovers: &[Leftover], prune: bool) -> Vec<String> {
+pub(crate) fn plan(steps: &[Step], leftovers: &[Leftover], prune: bool) -> Vec<Line> {
     let row = |step: &Step| {
         [
             step.action.name().to_owned(),
@@ -23,22 +24,36 @@ pub(crate) fn plan(steps: &[Step], leftovers: &[Leftover], prune: bool) -> Vec<S
         .map(row)
         .chain(leftovers.iter().map(|it| leftover_row(it, prune)));
     let mut table = format::table(&rows.collect::<Vec<_>>()).into_iter();
-    let mut lines = vec!["Plan:".to_owned()];
+    let mut lines = vec![(Color::Plain, "Plan:".to_owned())];
     for (step, line) in steps.iter().zip(&mut table) {
-        lines.push(format!("  {line}"));
+        lines.push((color(&step.action), format!("  {line}")));
         if step.action.is_change() && !step.fields.is_empty() {
-            let changed = fields::text(&step.fields);
-            lines.extend(changed.iter().map(|line| format!("      {line}")));
+            lines.extend(fields::lines(&step.fields, 6));
         }
-        lines.extend(
-            step.warnings
-                .iter()
-                .map(|it| format!("      Warning: {it}")),
-        );
-        lines.extend(step.hints.iter().map(|it| format!("      Note: {it}")));
+        for warning in &step.warnings {
+            lines.push((Color::Yellow, format!("      Warning: {warning}")));
+        }
+        if step.action.is_change() {
+            for hint in &step.hints {
+                lines.push((Color::Plain, format!("      Note: {hint}")));
+            }
+        }
     }
-    lines.extend(table.map(|line| format!("  {line}")));
+    for (leftover, line) in leftovers.iter().zip(table) {
+        let is_removed = prune && leftover.is_prunable;
+        let color = if is_removed { Color::Red } else { Color::Plain };
+        lines.push((color, format!("  {line}")));
+    }
     lines
+}
+
+fn color(action: &Action) -> Color {
+    match action {
+        Action::Create | Action::Start | Action::Run | Action::Schedule => Color::Green,
+        Action::Update | Action::Scale => Color::Cyan,
+        Action::AwaitUpdate(_) | Action::AwaitRun(_) => Color::Plain,
+        Action::Unchanged => Color::Dim,
+    }
 }
 
 fn leftover_row(leftover: &Leftover, prune: bool) -> [String; 3] {

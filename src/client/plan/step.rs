@@ -204,6 +204,15 @@ impl Step {
         self.per_host_count.unwrap_or(fixed)
     }
 
+    /// Whether the step changes a service that would switch its traffic with edition 2.
+    pub(crate) fn could_switch(&self) -> bool {
+        let update = &self.job.job["update_config"];
+        matches!(self.action, Action::Create | Action::Update)
+            && update["overlap"] == true
+            && update["guarded"] != false
+            && update["switch"].is_null()
+    }
+
     /// Returns the request that updates a service.
     pub(crate) fn update(&self) -> Result<Update, CommandError> {
         Ok(Update {

@@ -1,5 +1,6 @@
 //! Field-by-field comparison of two task configurations.
 
+use super::layout::{Color, Line};
 use super::to_json;
 use aurora_thrift::api::{NotifyUrl, TaskConfig};
 use serde_json::{Value, json};
@@ -142,7 +143,7 @@ fn step(item: &Value, at: usize) -> String {
 }
 
 /// Formats differences one per line. Long values are shown as a line diff.
-pub(crate) fn text(differences: &[Difference]) -> Vec<String> {
+fn text(differences: &[Difference]) -> Vec<String> {
     if differences.is_empty() {
         return vec!["only the order of lists".to_owned()];
     }
@@ -157,6 +158,19 @@ pub(crate) fn text(differences: &[Difference]) -> Vec<String> {
         }
     }
     lines
+}
+
+/// Formats differences as indented lines, with the colors of a diff.
+pub(crate) fn lines(differences: &[Difference], indent: usize) -> Vec<Line> {
+    let line = |text: String| {
+        let color = match text.get(..3) {
+            Some("  -") => Color::Red,
+            Some("  +") => Color::Green,
+            _ => Color::Plain,
+        };
+        (color, format!("{:indent$}{text}", ""))
+    };
+    text(differences).into_iter().map(line).collect()
 }
 
 /// Formats differences as JSON.

@@ -4,6 +4,7 @@ pub(crate) mod diff;
 pub(crate) mod fields;
 pub(crate) mod history;
 pub(crate) mod inspect;
+pub(crate) mod layout;
 pub(crate) mod logs;
 pub(crate) mod quota;
 pub(crate) mod status;

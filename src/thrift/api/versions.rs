@@ -98,6 +98,9 @@ thrift_struct! {
         2 reserved_cpus "reservedCpus": plain f64,
         3 memory_bytes "memoryBytes": plain i64,
         4 reserved_memory_bytes "reservedMemoryBytes": plain i64,
+        // Whether the reservation is enforced for every task.
+        5 is_cpu_limited "isCpuLimited": opt bool,
+        6 is_memory_limited "isMemoryLimited": opt bool,
     }
 
     /// The status of a job. `active` includes tasks that are pending or being killed.

@@ -81,6 +81,19 @@ fn short_names_resolve_for_commands_and_hooks() {
         &["unknown cluster"],
     );
     assert_eq!(run(&world, "--complete rep", 0).trim(), "report");
+    run(&world, "secret set token < app.aurora", 0);
+    for (line, expected) in [
+        ("cron start r", "report"),
+        ("deploy ''", "app.aurora mail report"),
+        ("secret remove ''", "token"),
+        ("secret remove --environment ''", "prod test"),
+        ("revert report ''", "1"),
+        ("host drain r", ""),
+        ("backup save r", ":files"),
+    ] {
+        let found = run(&world, &format!("--complete {line}"), 0);
+        assert_eq!(found.trim().replace('\n', " "), expected, "{line}");
+    }
 
     fs::create_dir(world.path("plugins")).unwrap();
     fs::write(world.path("plugins/veto.py"), PLUGIN).unwrap();
@@ -90,6 +103,59 @@ fn short_names_resolve_for_commands_and_hooks() {
         &run(&world, "job diff report app.aurora $BIND", 9),
         &["in prod"],
     );
+}
+
+#[test]
+fn edition_2_fits_200_instances_on_two_cores_and_plan_suits_its_reader() {
+    let mut world = scheduler("no-cpu");
+    let mut args = world.agent_args();
+    args.push("-resources=cpus:2;mem:9000;disk:16000".to_owned());
+    world.start_agent_as(args);
+    let write = |edition: &str, fields: &str| {
+        let job = format!("Service(command='exec sleep 600', isolate=False, {fields})");
+        fs::write(
+            world.path("app.aurora"),
+            format!("{edition}\njobs = [{job}]"),
+        )
+        .unwrap();
+    };
+    // With its executor, it reserves both cores.
+    write("", "name='busy', cpu=1.99");
+    let plan = run(&world, "deploy", 0);
+    assert!(
+        !plan.contains("edition") && !plan.contains('\x1b'),
+        "{plan}"
+    );
+    write("", "name='free', cpu=0");
+    run(&world, "deploy", 0);
+    write("", "name='many', instances=200");
+    assert_has(&run(&world, "deploy --dry-run", 4), &["Insufficient: CPU"]);
+    write("edition = 2", "name='many', instances=200");
+    for no_color in ["", "1"] {
+        let output = Command::new("python3")
+            .args([
+                "-c",
+                "import pty, sys; pty.spawn(sys.argv[1:])",
+                AURORA,
+                "deploy",
+                "--dry-run",
+            ])
+            .current_dir(&world.dir)
+            .envs([("AURORA_CONFIG_ROOT", &world.dir), ("HOME", &world.dir)])
+            .env("LOGNAME", role())
+            .env("NO_COLOR", no_color)
+            .output();
+        let plan = text(&output.unwrap());
+        assert!(
+            plan.contains("200 instances") && !plan.contains("Insufficient"),
+            "{plan}"
+        );
+        assert_eq!(
+            plan.contains("\x1b[32m  create"),
+            no_color.is_empty(),
+            "{plan}"
+        );
+    }
 }
 
 #[test]

@@ -97,7 +97,10 @@ fn service_is_scaled_reverted_stopped_and_started_by_name() {
         "{status}"
     );
     assert_eq!(
-        (status.lines().count(), &fixture.status("web")["version"]),
+        (
+            status.lines().filter(|it| !it.starts_with(' ')).count(),
+            &fixture.status("web")["version"]
+        ),
         (2, &json!(2))
     );
     assert_eq!(
@@ -188,7 +191,9 @@ fn status_reports_schedules_and_problems() {
     assert_eq!(fixture.status("nightly")["next_run"], Value::Null);
     assert_eq!(fixture.change("job start nightly")[0], "scheduled");
     assert!(fixture.status("nightly")["next_run"].is_string());
-    assert_eq!(fixture.expect(0, "status devel").lines().count(), 5);
+    let table = fixture.expect(0, "status devel");
+    assert_eq!(table.lines().filter(|it| !it.starts_with(' ')).count(), 5);
+    assert!(table.lines().all(|it| it.len() <= 80), "{table}");
     fixture.expect(6, "status prod");
     let typo = fixture.expect(6, "status nihgtly");
     assert!(typo.contains("did you mean 'nightly'?"), "{typo}");
@@ -224,7 +229,7 @@ fn starting_instance_shows_its_last_probe_without_log_entries() {
     );
     assert!(fixture.submit("job create", "exposed", &serve));
     let (key, result) = (format!("{}/devel/exposed", role()), "returned status 404");
-    wait("the probe", || fixture.expect(0, "status").contains(result));
+    super::plans::await_status(&fixture.0, &format!("{result}: Error response"));
     assert_eq!(fixture.status("exposed")["health"], "starting");
     let tasks = fixture.expect(0, &format!("job status local/{key}"));
     let lines = Vec::from_iter(tasks.lines().filter(|it| it.contains(result)));

@@ -309,8 +309,13 @@ fn explicit_timeout_overrides_the_deadline_of_the_file() {
     );
 }
 
+/// Returns the output of `aurora status` without its line breaks and alignment.
+pub(crate) fn status_text(world: &World) -> String {
+    Vec::from_iter(text(&world.client(&["status"])).split_whitespace()).join(" ")
+}
+
 pub(crate) fn await_status(world: &World, part: &str) {
-    wait(part, || text(&world.client(&["status"])).contains(part));
+    wait(part, || status_text(world).contains(part));
 }
 
 #[test]

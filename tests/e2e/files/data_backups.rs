@@ -79,8 +79,8 @@ fn await_run(world: &World) -> String {
             )
         })
     });
-    text(&world.client(&["logs", "app-backup-d"]))
-        + &text(&world.client(&["status", "app-backup-d"]))
+    let status = text(&world.client(&["status", "app-backup-d"]));
+    text(&world.client(&["logs", "app-backup-d"])) + &status.replace("\n    ", " ")
 }
 
 /// Returns the output of the run.

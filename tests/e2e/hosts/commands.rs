@@ -193,7 +193,11 @@ fn dead_host_confirms_no_stop_and_releases_its_data() {
             "{moved}"
         );
     });
-    assert!(status().contains(unconfirmed), "{}", status());
+    assert!(
+        crate::deploy::plans::status_text(&world).contains(unconfirmed),
+        "{}",
+        status()
+    );
 
     let _one = agent(&world, "one", world.peer_port);
     wait("the exit", || status().contains(" stopped "));

@@ -70,7 +70,7 @@ fn check_status(world: &World) {
     });
     let table = succeed(world, &["status", "busy"]);
     assert!(
-        table.contains("/0.5 ") && table.contains("MB/128MB "),
+        !table.contains("/0.5 ") && table.contains("MB/128MB "),
         "{table}"
     );
 }

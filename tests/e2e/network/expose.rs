@@ -473,7 +473,7 @@ fn second_agent_on_host_takes_over_port() {
     wait("the first forwarder", || forwarders(&work_dir).len() == 1);
     world.start_agent();
     wait("the blocked port", || {
-        succeed(&world, &["status"]).contains("is not forwarded")
+        crate::deploy::plans::status_text(&world).contains("is not forwarded")
     });
     assert!(succeed(&world, &["deploy", &file]).contains("is not forwarded"));
     let mut client = Client::connect("127.0.0.1", port).unwrap();

@@ -134,7 +134,10 @@ fn permissions_are_those_of_the_job() {
     assert_has(&denied, &[&format!("startRun:{}:prod:b", role())]);
     wait("the agent", || run(&world, "host list", 0).contains("256"));
     let console = attach(&world, "a");
-    assert_has(&run(&world, "status a", 0), &["run of", "ago by dev"]);
+    assert_has(
+        &crate::deploy::plans::status_text(&world),
+        &["run of", "ago by dev"],
+    );
     let temporary = key(&running(&world)[0]);
     run(&world, &format!("task logs {temporary}"), 0);
     run(&world, &format!("job killall {temporary}"), 0);

@@ -16,6 +16,7 @@ use crate::plan::application::Leftover;
 use crate::plan::cron_job;
 use crate::plan::step::{Action, Kind, Step};
 use crate::plan::{application, data, fit, image_users, load, render, uploads};
+use crate::render::layout::Color;
 use crate::session::Session;
 use crate::transport::scheduler::Retry;
 use crate::tty::InterruptNotice;
@@ -49,10 +50,10 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         render::leftovers_json(&leftovers, args.prune, 0),
     );
     let mut plan = render::plan(&steps, &leftovers, args.prune);
-    if lacks_edition {
-        plan.push(format!("  Note: {EDITION_HINT}"));
+    if lacks_edition && steps.iter().any(Step::could_switch) {
+        plan.push((Color::Plain, format!("  Note: {EDITION_HINT}")));
     }
-    session.ctx.print_lines(&plan);
+    session.ctx.print_colored(&plan);
     if args.list_files {
         uploads::list(session, &steps)?;
     }
@@ -66,7 +67,8 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     }
     if has_changes && !args.yes {
         if is_interactive(session) && (!std::io::stdout().is_terminal() || session.ctx.json) {
-            plan.iter().for_each(|line| session.ctx.print_error(line));
+            plan.iter()
+                .for_each(|(_, line)| session.ctx.print_error(line));
         }
         confirm(session, "Apply this plan?")?;
     }
