@@ -113,10 +113,9 @@ def use_pebble(cluster):
 def tutorial_adds_https(cluster):
     [host] = cluster.hosts
     use_pebble(cluster)
-    tutorial.edit(cluster, f"sed -i \"s/public=True, //; s/name='web',/& domain='{SHOP}',/\" shop.aurora")
-    enable, deploy = documented("packaging/manual/tutorial.md", "edge enable").splitlines()
-    host.run(enable)
-    tutorial.shop(cluster, deploy)
+    page = "packaging/manual/tutorial.md"
+    host.run(documented(page, "edge enable"))
+    tutorial.shop(cluster, documented(page, "domain="))
     assert fetch(cluster, host, SHOP, "/up") == (200, "ok\n")
 
 
@@ -190,7 +189,7 @@ def check_shop(cluster, hosts, version):
 def second_domain_interrupts_nothing(cluster):
     write(cluster, "shop", "app.py", APP)
     job = documented(PAGE, "domain=").replace("instances=3,", "instances=3, constraints={'host': 'limit:2'},")
-    write(cluster, "shop", "shop.aurora", job)
+    write(cluster, "shop", "shop.aurora", job.replace("wiki.example.com", SHOP))
     with load(cluster, cluster.hosts, BLOG), websocket(cluster, cluster.hosts[1]):
         output = deploy(cluster, "shop")
         assert f"https://{SHOP}" in output and "edge enable" not in output, output
@@ -222,7 +221,7 @@ def role_cannot_take_the_name_of_another(cluster):
 
 def deploy_fails_no_request_and_a_broken_one_is_rolled_back(cluster):
     with load(cluster, cluster.hosts, SHOP):
-        deploy(cluster, "shop", "sed -i s/first/second/ app.py; sed -i s/8000/8002/ shop.aurora")
+        deploy(cluster, "shop", "sed -i s/first/second/ app.py; sed -i s/8004/8002/ shop.aurora")
     check_shop(cluster, cluster.hosts, "second")
     write(cluster, "shop", "app.py", APP.replace("'200 OK'", "'200 OK' if environ['PATH_INFO'] == '/' else '500 Bug'"))
     with ThreadPoolExecutor() as pool:
@@ -292,7 +291,7 @@ def later_host_pulls_a_private_image_and_serves_both_names(cluster):
 
 
 def power_cut_fails_no_request_and_keeps_the_certificates(cluster):
-    placed = {it["assignedTask"]["slaveHost"] for it in cluster.tasks("web", "RUNNING").values()}
+    placed = {it["assignedTask"]["slaveHost"] for it in cluster.tasks("wiki", "RUNNING").values()}
     victim = next(it for it in [cluster.leader(), *cluster.hosts] if it.name in placed)
     others = [it for it in cluster.hosts if it is not victim]
     before = serial_number(cluster, victim, SHOP)

@@ -88,12 +88,10 @@ def storage_is_prepared(cluster):
 
 def files_are_backed_up_to_sftp(cluster):
     host = cluster.follower()
-    source = documented(PAGE, "edition = 2")
-    host.write("/home/dba/app/app.aurora", source.replace("'web'", "'media'"))
-    host.write("/home/dba/app/serve", "exec sleep infinity\n")
+    host.write("/home/dba/app/media.aurora", documented(PAGE, "edition = 2"))
     host.write("/home/dba/backups.env", cluster.sftp)
-    host.run("chown -R dba: /home/dba/app; chmod +x /home/dba/app/serve")
-    commands = documented(PAGE, "aurora secret set").replace("web", "media")
+    host.run("chown -R dba: /home/dba/app")
+    commands = documented(PAGE, "aurora secret set")
     back_up(cluster, "media-backup-uploads", "dba", lambda: host.run(f"cd app; {commands}", "dba"))
     fill = f"cd {INSTANCE}/uploads; head -c 100M /dev/urandom | split -b 1M; sync -f ."
     cluster.files = tutorial.host_of(cluster, "media").run(f"{fill}; {CHECKSUM}", "dba")
@@ -139,7 +137,7 @@ def power_cut_during_a_backup_loses_nothing(cluster):
 
 def power_cuts_during_and_after_a_restore_lose_nothing(cluster):
     host = tutorial.host_of(cluster, "media")
-    restore = documented(PAGE, "aurora data restore").replace("web\n", "media --yes")
+    restore = documented(PAGE, "aurora data restore").strip() + " --yes"
     interrupt(cluster, restore, host)
     check_files(cluster)
     cluster.client(restore, "dba")
@@ -181,7 +179,7 @@ def host_that_is_down_does_not_stop_the_other_backups(cluster):
 
 def shop_and_cluster_are_backed_up_to_s3_under_writes(cluster):
     tutorial.edit(cluster, f"echo 'RESTIC_REPOSITORY={s3(cluster, 'shop')}\nRESTIC_PASSWORD=x\n{S3_KEYS}' >backups.env")
-    commands, database = documented("packaging/manual/tutorial.md", "offsite"), set(cluster.tasks("db", "RUNNING"))
+    commands, database = documented(tutorial.PAGE, "secret set backups"), set(cluster.tasks("db", "RUNNING"))
     with load(cluster):
         wait_for("orders", lambda: len(cluster.orders) > 30)
         saved = set(cluster.orders)

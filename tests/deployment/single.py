@@ -90,10 +90,10 @@ def reboot_stops_tasks_of_a_stopped_agent(cluster):
 def readme_example_works_for_an_ordinary_user(cluster):
     [host] = cluster.hosts
     host.run("useradd --create-home reader")
-    host.write("/srv/web.aurora", documented("README.md", "jobs = "))
+    host.write("/srv/welcome.aurora", documented("README.md", "jobs = "))
     session = documented("README.md", "$ aurora deploy").splitlines()
     commands = [line.removeprefix("$ ") for line in session if line.startswith("$ ")]
-    output = host.run("\n".join(["cp /srv/web.aurora .", *commands]), "reader")
+    output = host.run("\n".join(["cp /srv/welcome.aurora .", *commands]), "reader")
     # The README shows real output, apart from the user name and the duration.
     for line in session:
         expected = line.replace("alice", "reader").split(" (")[0]
@@ -124,16 +124,25 @@ def agent_moves_to_another_disk(cluster):
     assert all(it in warnings for it in ("would stay behind", "has no job data", "deletes files in /tmp")), warnings
     host.run("rm /etc/aurora/agent.d/disk.flags; mkdir /srv/aurora-agent")
     assert "config_changed" in doctor_notes(host)
-    move = documented("packaging/manual/install.md", "/srv/aurora-agent").replace("sudo ", "")
-    host.run(move)
+    stop, find_mounts, copy, set_aside, start, delete = (
+        documented("packaging/manual/install.md", text).replace("sudo ", "")
+        for text in ("end-tasks", "/proc/mounts", "wc -l", "none bind", "findmnt", "rm -rf")
+    )
+    host.run(stop)
+    assert host.attempt(find_mounts).stdout == ""
+    originals, copies = host.run(copy).split()
+    assert originals == copies
+    host.run(set_aside)
+    assert "aurora-agent]" in host.run(start)
     cluster.wait_for_members()
     host.run("aurora host activate one")
     wait_for("the data of both starts", lambda: host.run("curl -fsS -m 5 localhost:8001") == "x\nx")
+    host.run(delete)
     host.shut_down()
     host.boot()
     cluster.wait_for_members()
     assert "config_changed" not in doctor_notes(host)
-    assert host.attempt(move).returncode != 0
+    assert "/srv/aurora-agent" in host.run(find_mounts)
     host.run("systemctl is-active aurora-agent")
     # As after an interruption before the mount.
     host.run("systemctl stop aurora-agent; /usr/lib/aurora/end-tasks; umount /var/lib/aurora/agent")

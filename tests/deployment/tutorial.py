@@ -1,6 +1,7 @@
 """Steps that deploy the example application as the tutorial describes, and operate it under load."""
 
 import re
+import shutil
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
@@ -280,6 +281,18 @@ def orders_survive_a_restore(cluster):
     shop(cluster, "aurora job stop db; aurora job start db; aurora job stop web; aurora job start web")
     check_orders(cluster)
     assert host_of(cluster, "db") is database
+
+
+def database_is_backed_up_and_restored(cluster):
+    [host] = cluster.hosts
+    shutil.copy(shutil.which("restic"), host.path("/usr/bin"))
+    host.run(documented(PAGE, "install -d"))
+    shop(cluster, documented(PAGE, "RESTIC_REPOSITORY") + documented(PAGE, "secret set backups"))
+    wait_for("the backup", lambda: " ago" in shop(cluster, documented(PAGE, "data list db")))
+    shop(cluster, documented(PAGE, "DELETE FROM"))
+    assert host.run(f"curl -fsS localhost:{PORT}/orders") == ""
+    output = shop(cluster, documented(PAGE, "data restore"))
+    assert {"hat", *cluster.orders} <= set(output.split()), output
 
 
 def purge_keeps_the_data(cluster):

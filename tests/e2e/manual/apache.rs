@@ -92,8 +92,8 @@ fn operations_page_drains_and_activates_a_host() {
     maintain(&mut reader, "sla_host_drain", 0);
     maintain(&mut reader, "host_status", 0);
     maintain(&mut reader, "host_activate", 2);
-    let before = running(&reader, "web");
+    let before = running(&reader, "blog");
     maintain(&mut reader, "host_drain", 2);
-    assert!(running(&reader, "web").is_disjoint(&before));
+    assert!(running(&reader, "blog").is_disjoint(&before));
     reader.finish();
 }

@@ -4,6 +4,7 @@
 
 mod apache;
 mod reader;
+mod sequence;
 
 use aurora_harness::job::{id_of, job_of, status_of, tasks_with_retries};
 use aurora_harness::world::{exchange, role, wait};
@@ -32,7 +33,7 @@ fn fetch(reader: &Reader, path: &str) -> String {
     String::from_utf8(body).unwrap()
 }
 
-/// Deploys the example of `deploy.md`, which several guides build on, and opens `page`.
+/// Deploys the example of `deploy.md`, and opens `page`.
 fn with_example(page: &str) -> Reader {
     let mut reader = Reader::with_cluster("deploy.md");
     reader.step("aurora deploy");
@@ -48,7 +49,7 @@ fn readme_example_serves_requests() {
     let mut reader = Reader::with_cluster("../../README.md");
     reader.skip("quickstart");
     assert!(reader.step("aurora deploy").ends_with("\nHello\n"));
-    assert_eq!(running(&reader, "web").len(), 2);
+    assert_eq!(running(&reader, "welcome").len(), 2);
 }
 
 #[test]
@@ -56,21 +57,21 @@ fn deploy_guide_changes_reverts_and_removes_an_application() {
     let mut reader = Reader::with_cluster("deploy.md");
     reader.step("aurora deploy");
     assert_eq!(fetch(&reader, "/"), "Hello\n");
-    let before = running(&reader, "web");
+    let before = running(&reader, "blog");
     reader.step("--dry-run");
-    assert_eq!(running(&reader, "web"), before);
+    assert_eq!(running(&reader, "blog"), before);
     reader.step("aurora deploy");
     assert_eq!(fetch(&reader, "/"), "Welcome\n");
-    assert_eq!(running(&reader, "web").len(), 3);
-    assert_eq!(tasks(&reader, "migrate", ScheduleStatus::Finished).len(), 1);
+    assert_eq!(running(&reader, "blog").len(), 3);
+    assert_eq!(tasks(&reader, "prepare", ScheduleStatus::Finished).len(), 1);
     assert!(reader.step("aurora status").contains("2 (current)"));
     reader.step("aurora revert");
     assert_eq!(fetch(&reader, "/"), "Hello\n");
     reader.step("aurora scale");
-    assert_eq!(running(&reader, "web").len(), 1);
+    assert_eq!(running(&reader, "blog").len(), 1);
     reader.step("aurora remove");
-    assert!(running(&reader, "web").is_empty());
-    assert!(!reader.run("aurora status").contains("web"));
+    assert!(running(&reader, "blog").is_empty());
+    assert!(!reader.run("aurora status").contains("blog"));
     reader.finish();
 }
 
@@ -158,7 +159,7 @@ fn secrets_guide_injects_and_rotates_a_secret() {
     for block in ["secret set", "secret list"] {
         let output = reader.step(block);
         let value = reader.run("aurora task exec login -- printenv PGPASSWORD");
-        assert_eq!(value, reader.read("password"));
+        assert_eq!(value, reader.read("login-password"));
         assert!(!output.contains(value.trim()));
         assert!(values.insert(value));
     }
@@ -198,17 +199,18 @@ fn expose_guide_balances_across_instances() {
 
 #[test]
 fn tasks_guide_reads_logs_runs_commands_and_copies_files() {
-    let mut reader = with_example("tasks.md");
+    let mut reader = Reader::with_cluster("tasks.md");
+    reader.step("aurora deploy");
     let lines = |output: String| output.matches("Serving HTTP").count();
-    assert_eq!(lines(reader.step("logs web")), 2);
+    assert_eq!(lines(reader.step("logs demo")), 2);
     assert_eq!(lines(reader.step("--timestamps")), 1);
     assert_eq!(reader.step("aurora exec"), "Hello\nBack soon\n");
     assert!(reader.step("aurora run").contains("instance 0\n"));
     reader.step("task cp");
     assert_eq!(reader.read("sandbox/notice.txt"), "Back soon\n");
-    assert_eq!(reader.run("aurora exec web/1 -- cat copy.html"), "Hello\n");
+    assert_eq!(reader.run("aurora exec demo/1 -- cat copy.html"), "Hello\n");
     assert!(reader.run("tar tzf logs.tar.gz").contains("main/0/stdout"));
-    assert!(reader.step("job history").contains("FINISHED"));
+    assert!(reader.step("job history").contains("KILLED"));
     reader.finish();
 }
 
@@ -216,7 +218,7 @@ fn tasks_guide_reads_logs_runs_commands_and_copies_files() {
 fn maintain(reader: &mut Reader, command: &str, instances: usize) {
     let block = reader.skip(command);
     reader.run(&format!("HOST=127.0.0.1\n{block}"));
-    wait(command, || running(reader, "web").len() == instances);
+    wait(command, || running(reader, "blog").len() == instances);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Executes a page of the manual block by block.
 
 use aurora_harness::world::{AURORA, World, role, text, wait};
+use regex_lite::Regex;
 use serde_json::Value;
 use std::collections::VecDeque;
 use std::fs;
@@ -58,7 +59,7 @@ fn parse(page: &str) -> VecDeque<Block> {
 pub(super) struct Reader {
     pub world: World,
     pub home: PathBuf,
-    /// Replaces the pages' port 8000, so that tests can run concurrently.
+    /// Replaces the pages' ports 8000 to 8009, so that tests can run concurrently.
     pub exposed_port: u16,
     blocks: VecDeque<Block>,
 }
@@ -74,6 +75,7 @@ impl Reader {
             ("aurora", WRAPPER),
             ("aurora_admin", admin),
             ("thermos", &thermos),
+            ("sudo", "#!/bin/sh\nexec \"$@\"\n"),
         ] {
             fs::write(world.path(name), script).unwrap();
             fs::set_permissions(world.path(name), fs::Permissions::from_mode(0o755)).unwrap();
@@ -130,9 +132,10 @@ impl Reader {
     /// Opens a page, by its path relative to the manual. Drops the rest of the current one.
     pub(super) fn open(&mut self, page: &str) {
         let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/manual");
-        let page = fs::read_to_string(manual.join(page))
+        let page = fs::read_to_string(manual.join(page)).unwrap();
+        let page = Regex::new(r"\b800\d\b")
             .unwrap()
-            .replace("8000", &self.exposed_port.to_string())
+            .replace_all(&page, self.exposed_port.to_string())
             .replace(
                 "localhost:8081",
                 &format!("127.0.0.1:{}", self.world.http_port),
