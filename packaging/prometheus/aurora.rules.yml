@@ -146,6 +146,11 @@ groups:
         annotations:
           summary: "A host lacks the container runtime or the build of {{ $labels.subject }}"
           description: *doctor
+      - alert: AuroraCannotStart
+        expr: max without (instance) (aurora_problem{kind="cannot_start"})
+        annotations:
+          summary: "{{ $labels.subject }} could not be started or deployed again"
+          description: *doctor
       - alert: AuroraBuildsDiffer
         expr: max without (instance) (aurora_problem{kind="builds_differ"})
         annotations:

@@ -50,6 +50,23 @@ impl ExposeRules {
             .collect()
     }
 
+    /// Checks that a job may use each of its exposed and fixed ports.
+    pub(crate) fn check_job(
+        &self,
+        config: &TaskConfig,
+        agents: &[AgentView],
+    ) -> Result<(), Invalid> {
+        let exposed = config.runtime.expose.iter().map(|it| it.port);
+        for port in exposed.chain(config.runtime.fixed_ports()) {
+            // Enabling the edge is the operator's permission.
+            if edge::is_edge(&config.job) && [edge::HTTP_PORT, edge::HTTPS_PORT].contains(&port) {
+                continue;
+            }
+            self.check(config.job.role(), port, agents)?;
+        }
+        Ok(())
+    }
+
     fn check(&self, role: &str, port: u16, agents: &[AgentView]) -> Result<(), Invalid> {
         if port < FIRST_UNPRIVILEGED_PORT && !self.privileged.contains(&(role.to_owned(), port)) {
             // The setting replaces its earlier value, so it must repeat the other entries.
@@ -152,18 +169,8 @@ impl Api {
                 "The Docker parameters network and publish need network='host'. In a private network, use Expose.",
             );
         }
-        let exposed = config.runtime.expose.iter().map(|it| it.port);
-        for port in exposed.chain(config.runtime.fixed_ports()) {
-            // Enabling the edge is the operator's permission.
-            if edge::is_edge(&config.job) && [edge::HTTP_PORT, edge::HTTPS_PORT].contains(&port) {
-                continue;
-            }
-            let view = self.scheduler.view();
-            self.config
-                .get()
-                .expose
-                .check(config.job.role(), port, &view.agents)?;
-        }
+        let view = self.scheduler.view();
+        self.config.get().expose.check_job(config, &view.agents)?;
         check_port_conflicts(&self.scheduler.tables(), config)
             .map_err(|it| Invalid::new(it.to_string()))
     }

@@ -99,6 +99,8 @@ pub enum ProblemKind {
     SecretsUnreadable,
     /// Hosts lack what they need to start a job's container again.
     RuntimeMissing,
+    /// A deployed job no longer passes the checks of a plan or of a launch.
+    CannotStart,
     /// Instances of one version run different results of its build.
     BuildsDiffer,
     /// A drain keeps a task because no other host could start its replacement.
@@ -155,7 +157,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 40] = [
+    pub const ALL: [Self; 41] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -170,6 +172,7 @@ impl ProblemKind {
         Self::FilesCopiesMissing,
         Self::SecretsUnreadable,
         Self::RuntimeMissing,
+        Self::CannotStart,
         Self::BuildsDiffer,
         Self::DrainBlocked,
         Self::NotIsolated,
@@ -215,6 +218,7 @@ impl ProblemKind {
             Self::FilesCopiesMissing => "files_copies_missing",
             Self::SecretsUnreadable => "secrets_unreadable",
             Self::RuntimeMissing => "runtime_missing",
+            Self::CannotStart => "cannot_start",
             Self::BuildsDiffer => "builds_differ",
             Self::DrainBlocked => "drain_blocked",
             Self::NotIsolated => "not_isolated",
@@ -348,6 +352,7 @@ tagged_enum! {
         59 AddressUnreachable since 7,
         60 FormerScheduler since 7,
         64 ClusterBackup since 7,
+        65 CannotStart since 7,
     }
     Severity { 0 Critical, 1 Warning }
     Subject { 0 Cluster, 1 Member(address), 2 Host(name), 3 Job(job) }

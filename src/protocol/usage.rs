@@ -57,6 +57,8 @@ pub struct UsageReport {
     pub available_memory_bytes: Option<u64>,
     /// The domains whose certificate on this host is missing or about to expire.
     pub certificate_faults: BTreeMap<String, CertificateFault>,
+    /// The roles that have run tasks on the host but could no longer do so, each with the reason.
+    pub rejected_roles: BTreeMap<String, String>,
 }
 
 /// What is wrong with the certificate of a domain.
@@ -171,7 +173,9 @@ impl ProcessFailure {
 }
 
 tagged_struct! {
-    UsageReport { 0 at, 1 disks, 2 certificate_expiry, 3 tasks, 4 available_memory_bytes, 5 certificate_faults }
+    UsageReport {
+        0 at, 1 disks, 2 certificate_expiry, 3 tasks, 4 available_memory_bytes, 5 certificate_faults, 6 rejected_roles,
+    }
     CertificateFault { 0 expiry, 1 reason }
     DiskSpace { 0 path, 1 free_bytes, 2 total_bytes }
     TaskSample {

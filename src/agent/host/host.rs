@@ -12,7 +12,7 @@ use super::ports::{PortMonitor, host_ports};
 use super::sandboxes;
 use super::shared::{RetainedSandboxes, Shared};
 use super::watch::Watch;
-use super::{container, data_access, launch, limits, lingering};
+use super::{container, data_access, launch, limits, lingering, roles};
 use crate::settings::Settings;
 use async_channel::Receiver;
 use aurora_base::clock::{self, Timestamp};
@@ -66,6 +66,7 @@ impl TaskHost {
         let weak = Arc::downgrade(&host.shared);
         rt::spawn("sandboxes", sandboxes::run(weak, swept, kept)).detach();
         rt::spawn("lingering", check_lingering(Arc::downgrade(&host.shared))).detach();
+        rt::spawn("roles", roles::watch(Arc::downgrade(&host.shared))).detach();
         host.watch_limits();
         Ok((host, reports))
     }
@@ -135,7 +136,8 @@ impl TaskHost {
         let began = history.header.as_ref().map(|header| header.task.as_str());
         let ordered = order.as_ref().map(|order| order.task.as_str());
         let task = TaskId::new(ordered.or(began).unwrap_or(name));
-        if order.is_some() {
+        if let Some(order) = &order {
+            self.shared.roles.add(&order.role, &order.flags);
             self.shared.layout.add(&directory);
         }
         if let Some(at) = self.shared.ended.lock().ended_at(&task) {

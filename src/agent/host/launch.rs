@@ -50,6 +50,7 @@ pub(super) fn store(
                 let sandbox = directory.sandbox();
                 shared.limiter.begin(task, &order, &sandbox);
                 shared.layout.add(directory);
+                shared.roles.add(&order.role, &order.flags);
                 None
             })
         }
@@ -68,8 +69,7 @@ pub(super) fn store(
 
 /// Returns the user of the task's processes, or the reason the task cannot run on this host.
 fn permitted(shared: &Shared, order: &LaunchOrder) -> Result<Identity, String> {
-    let identity = identity(shared, order)?;
-    access_check::check_keys(&shared.policy.get().protected_keys, &identity)?;
+    let identity = identity(shared, order.job.role(), &order.setup.flags)?;
     let mut identity = containers::user_of(&order.container, identity);
     if order.runtime.is_isolated() && nix::unistd::Uid::effective().is_root() {
         identity.groups.push(aurora_net::os::ISOLATED_GID);
@@ -81,22 +81,24 @@ fn permitted(shared: &Shared, order: &LaunchOrder) -> Result<Identity, String> {
     }
 }
 
-/// Returns the user of the task's processes: the role, unless the executor's flags specify another.
-fn identity(shared: &Shared, order: &LaunchOrder) -> Result<Identity, String> {
-    let flags = ExecutorFlags::of_text(&order.setup.flags).map_err(|error| error.to_string())?;
+/// Returns the user of a role's processes, which the executor's `flags` may override, or why it may not run any.
+pub(super) fn identity(shared: &Shared, role: &str, flags: &str) -> Result<Identity, String> {
+    let flags = ExecutorFlags::of_text(flags).map_err(|error| error.to_string())?;
     let of = |user: &str| {
         let identity = identity_of(user, shared.policy.get().allow_root_tasks);
         identity.map_err(|error| error.to_string())
     };
-    match (flags.execute_as_user, flags.nosetuid) {
+    let identity = match (flags.execute_as_user, flags.nosetuid) {
         (Some(user), _) => of(&user),
         // If the agent is root, this means root, which the agent's flags must allow.
         (None, true) => of("root").map(|identity| Identity {
             is_switched: false,
             ..identity
         }),
-        (None, false) => of(order.job.role()),
-    }
+        (None, false) => of(role),
+    }?;
+    access_check::check_keys(&shared.policy.get().protected_keys, &identity)?;
+    Ok(identity)
 }
 
 /// Whether the task would run as its role's user, that user does not exist, and the scheduler can skip this host.

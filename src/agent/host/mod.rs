@@ -66,6 +66,7 @@ mod missing_users;
 mod ports;
 mod prepare;
 mod restarts;
+mod roles;
 mod sandboxes;
 mod shared;
 mod standalone;

@@ -15,6 +15,7 @@ use super::lingering::Lingering;
 use super::masks::Masks;
 use super::missing_users::MissingUsers;
 use super::ports::PortMonitor;
+use super::roles::KnownRoles;
 use super::usage::UsageTracker;
 use crate::containers::{Docker, ImageStore};
 use crate::fetch::Cache;
@@ -76,6 +77,7 @@ pub(super) struct Shared {
     pub(super) lingering: Lingering,
     pub(super) masks: Arc<Masks>,
     pub(super) missing_users: MissingUsers,
+    pub(super) roles: KnownRoles,
     pub(super) ports: PortMonitor,
     pub(super) exposed: ExposedTasks,
     pub(super) limiter: Limiter,
@@ -179,6 +181,7 @@ impl Shared {
             usage,
             masks: Arc::default(),
             missing_users: MissingUsers::default(),
+            roles: KnownRoles::default(),
             ports: PortMonitor::default(),
             exposed: ExposedTasks::default(),
             fetches: WaitingPool::new(FETCHES_COMMON),

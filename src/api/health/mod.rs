@@ -4,6 +4,7 @@
 //! findings. The [`Tracker`] promotes each persistent finding to a problem, and decides which notifications are due.
 //! None performs I/O or reads a clock; the daemon's monitor drives them.
 
+mod admission;
 pub(crate) mod cluster;
 mod cluster_backup;
 mod data;
@@ -82,7 +83,8 @@ pub struct Leader {
     pub version: String,
     /// Whether tasks run on Mesos.
     pub uses_mesos: bool,
-    pub isolation: aurora_domain::validate::IsolationPolicy,
+    /// The rules that a plan applies.
+    pub config: Arc<crate::ApiConfig>,
     /// Whether the replica key with which it started came in a disk image.
     pub had_image_key: bool,
     /// The name under which clients are sent to it, if its TLS certificate is not valid for that.
@@ -125,6 +127,8 @@ pub struct HostReport {
     pub certificate_expiry: Option<Timestamp>,
     /// By domain.
     pub certificate_faults: BTreeMap<String, CertificateFault>,
+    /// The roles that have run tasks on the host but could no longer do so, each with the reason.
+    pub rejected_roles: BTreeMap<String, String>,
     /// Jobs with a task whose shared memory logind may have deleted, or may delete.
     pub shared_memory_at_risk: BTreeSet<JobKey>,
 }
@@ -195,6 +199,7 @@ pub struct Evaluation {
 pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
     let mut findings = cluster::findings(facts);
     findings.extend(restart::findings(facts));
+    findings.extend(admission::findings(facts));
     findings.extend(restore::findings(facts));
     findings.extend(settings::findings(facts));
     findings.extend(jobs::findings(facts));
@@ -235,7 +240,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
         K::DuplicateHost | K::FlagsDiffer | K::FormerScheduler => is_new_leader,
         // The grace periods of untracked findings restart with the leader.
         K::ProblemsOmitted => facts.leader.leading_for < 4 * WARM_UP,
-        K::AddressUnreachable => is_new_leader,
+        K::AddressUnreachable | K::CannotStart => is_new_leader,
         K::KeysNotRevoked | K::KeyNotSaved | K::KeysFromImage => false,
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,
         K::FilesLost | K::FilesCopiesMissing | K::RuntimeMissing | K::BuildsDiffer => is_new_leader,

@@ -4,7 +4,7 @@ use super::cluster::{list, voters};
 use super::{Facts, Finding};
 use crate::hosts::live_agent;
 use aurora_model::{Capabilities, Capability, ProblemKind, Subject};
-use aurora_storage::{JobRecord, JobState};
+use aurora_storage::JobRecord;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -52,7 +52,6 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     );
     for record in facts.tables.stored_records() {
         found.extend(differing_builds(facts, record));
-        found.extend(missing_isolation(facts, record));
     }
     found
 }
@@ -137,29 +136,6 @@ fn failed_build(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
     let finding = Finding::new(kind, subject, &summary, remedy.to_owned());
     let grace = if is_interrupted { BUILD_GRACE } else { GRACE };
     Some(finding.with_detail(Some(&failure)).after(grace))
-}
-
-/// Finds a job from before `-require_isolation`. It keeps running, because a flag must not stop a service.
-fn missing_isolation(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
-    let (job, policy) = (record.key(), &facts.leader.isolation);
-    if !policy.is_required(job.role()) {
-        return None;
-    }
-    let running = facts.tables.active_tasks_of_job(job).map(|it| &it.config);
-    // A stopped job could not be started again.
-    let may_start =
-        facts.tables.cron_job(job).is_some() || matches!(record.state(), JobState::Stopped { .. });
-    let mut configs = running.chain(may_start.then(|| &record.current().job.task));
-    let error = configs.find_map(|it| policy.check(it).err())?;
-    let summary = format!("{job} is not isolated as the cluster requires");
-    let remedy = "Correct its job file and run 'aurora deploy', or remove it.".to_owned();
-    let finding = Finding::new(
-        ProblemKind::NotIsolated,
-        Subject::Job(job.clone()),
-        &summary,
-        remedy,
-    );
-    Some(finding.with_detail(Some(&error.message)))
 }
 
 /// Finds instances that kept running while their build was deleted, or repeated because no connected host had it.

@@ -19,6 +19,16 @@ use std::io::{self, IsTerminal};
 const OWN_FLAG: &str = "A host's own flag takes precedence. To follow the setting, remove the flag from the file that \
     'sudo aurora host config' names on that host, and restart its daemon.";
 
+/// Only a pull shows whether a job depends on these, so `aurora doctor` cannot report it.
+const REGISTRY_ACCESS: [&str; 4] = [
+    "docker_config",
+    "insecure_registries",
+    "registry_ca_file",
+    "registry_mirrors",
+];
+const PULLS_MAY_FAIL: &str = "A job that needed the previous value keeps running, but cannot start on a host that has \
+    to pull its image.";
+
 pub(super) fn run(session: &mut Session<'_, '_>, verb: &SettingVerb) -> Outcome {
     match verb {
         SettingVerb::Set(args) => set(session, args),
@@ -137,6 +147,9 @@ fn change(session: &mut Session<'_, '_>, cluster: &str, name: &str, request: &Re
     }
     if has_own_flags(&new) {
         ctx.warn(OWN_FLAG);
+    }
+    if REGISTRY_ACCESS.contains(&name) && old.is_set && (!new.is_set || new.value != old.value) {
+        ctx.warn(PULLS_MAY_FAIL);
     }
     ctx.report("setting", to_json(&new));
     Ok(Exit::Ok)

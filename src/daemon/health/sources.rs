@@ -95,7 +95,7 @@ impl Sources {
             cluster: self.cluster.clone(),
             version: version::version().to_owned(),
             uses_mesos: self.uses_mesos,
-            isolation: self.settings.api.get().rules.isolation.clone(),
+            config: self.settings.api.get(),
             settings: self.settings.summaries(tables, &self.scheduler.view()),
             had_image_key: self.had_image_key,
             uncertified_name: self.uncertified_name(),
@@ -169,6 +169,7 @@ fn report(host: &HostUsage) -> HostReport {
         disks: disks.collect(),
         certificate_expiry: host.certificate_expiry,
         certificate_faults: host.certificate_faults.clone(),
+        rejected_roles: host.rejected_roles.clone(),
         shared_memory_at_risk: at_risk.map(|it| it.job.clone()).collect(),
     }
 }

@@ -73,9 +73,11 @@ impl Rules {
         // Nobody could add limits to the edge, which has no job file.
         let allows_burst = self.allow_burst || edge::is_edge(&config.job);
         if !allows_burst && config.runtime.burst != aurora_model::Burst::default() {
-            return reject(
+            return Err(Invalid::lifted_by(
+                "allow_burst",
+                true,
                 "This cluster requires resource limits. Set cpu, ram and disk on the job, and no burst.",
-            );
+            ));
         }
         check_env(&config.runtime)?;
         check_files(&config.runtime.files)?;

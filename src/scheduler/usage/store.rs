@@ -118,6 +118,8 @@ pub struct HostUsage {
     pub certificate_expiry: Option<Timestamp>,
     /// By domain.
     pub certificate_faults: BTreeMap<String, CertificateFault>,
+    /// The roles that have run tasks on the host but could no longer do so, each with the reason.
+    pub rejected_roles: BTreeMap<String, String>,
     /// The host's tasks, sorted by id.
     pub tasks: Vec<TaskUsage>,
     /// The sum over `tasks`.
@@ -211,6 +213,7 @@ impl UsageStore {
             disks: report.disks,
             certificate_expiry: report.certificate_expiry,
             certificate_faults: report.certificate_faults,
+            rejected_roles: report.rejected_roles,
             totals: Totals::default(),
         };
         for task in &usage.tasks {

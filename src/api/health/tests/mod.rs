@@ -1,5 +1,6 @@
 //! A cluster to evaluate, and the findings about its hosts and schedulers.
 
+mod admission;
 mod jobs;
 mod notifications;
 mod shares;

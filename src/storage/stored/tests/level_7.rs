@@ -253,3 +253,11 @@ fn address_problem_is_frozen() {
     assert_eq!(required_level(&ops), 7);
     assert!(hex::encode(encode(&batch(ops), 7)).ends_with("3103033b00"));
 }
+
+#[test]
+fn problem_of_a_job_that_cannot_start_is_frozen() {
+    let (kind, subject) = (ProblemKind::CannotStart, Subject::Cluster);
+    let ops = vec![Op::RemoveAlert { kind, subject }];
+    assert_eq!(required_level(&ops), 7);
+    assert!(hex::encode(encode(&batch(ops), 7)).ends_with("3103034100"));
+}

@@ -1,0 +1,172 @@
+//! Repeats the checks of a plan and of a launch for deployed jobs, because settings, users and hosts change later.
+
+use super::cluster::list;
+use super::{Facts, Finding};
+use aurora_domain::placement::satisfies;
+use aurora_domain::validate::{Invalid, Rules};
+use aurora_engine::view::{AgentView, Remedy};
+use aurora_model::{Container, JobConfiguration, ProblemKind, ScheduleStatus, Subject, TaskConfig};
+use aurora_storage::{JobRecord, JobState};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A scheduler that has just started may not have applied the settings yet.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// Why hosts reject a role, by role and host.
+type Rejections<'a> = BTreeMap<&'a str, BTreeMap<&'a str, &'a str>>;
+
+pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
+    let mut rejections = Rejections::new();
+    for report in facts.reports {
+        for (role, reason) in &report.rejected_roles {
+            let hosts = rejections.entry(role).or_default();
+            hosts.insert(&report.host, reason);
+        }
+    }
+    let mut found = Vec::new();
+    for record in facts
+        .tables
+        .stored_records()
+        .filter(|it| may_start(facts, it))
+    {
+        let job = &record.current().job;
+        found.extend(rejected_role(facts, &job.task, &rejections));
+        found.extend(missing_isolation(facts, &job.task).or_else(|| forbidden(facts, job)));
+        found.extend(misfit(facts, &job.task));
+    }
+    found
+}
+
+fn may_start(facts: &Facts<'_>, record: &JobRecord) -> bool {
+    let (tables, job) = (facts.tables, record.key());
+    matches!(
+        record.state(),
+        JobState::Stopped { .. } | JobState::ScaledToZero
+    ) || tables.cron_job(job).is_some()
+        || tables.active_tasks_of_job(job).next().is_some()
+}
+
+fn finding(config: &TaskConfig, what: &str, detail: &str, remedy: &str) -> Finding {
+    let (summary, subject) = (
+        format!("{} {what}", config.job),
+        Subject::Job(config.job.clone()),
+    );
+    let finding = Finding::new(
+        ProblemKind::CannotStart,
+        subject,
+        &summary,
+        remedy.to_owned(),
+    );
+    finding.with_detail(Some(detail)).after(GRACE)
+}
+
+/// A host needs the role's user only if it runs the job, or if no other host could.
+fn rejected_role(
+    facts: &Facts<'_>,
+    config: &TaskConfig,
+    rejections: &Rejections<'_>,
+) -> Option<Finding> {
+    let reasons = rejections.get(config.job.role())?;
+    let agents = facts.view.agents.iter();
+    let eligible = agents.filter(|it| it.connected && satisfies(config, &it.attributes));
+    let mut hosts = BTreeSet::from_iter(eligible.map(|it| it.host.as_str()));
+    if hosts.iter().any(|it| !reasons.contains_key(it)) {
+        let tasks = facts.tables.active_tasks_of_job(&config.job);
+        hosts = tasks.filter_map(|it| it.host.as_deref()).collect();
+        hosts.extend(facts.tables.pin_for(config, 0).map(|it| it.host.as_str()));
+        hosts.retain(|it| reasons.contains_key(it));
+    }
+    let reason = reasons.get(hosts.first()?)?;
+    let what = format!(
+        "cannot start again on {}: its user is missing or not allowed",
+        list(hosts.into_iter())
+    );
+    let remedy = "Fix the cause before the job's next start. Running tasks continue.";
+    Some(finding(config, &what, reason, remedy))
+}
+
+/// Finds a job from before `-require_isolation`. It keeps running, because a flag must not stop a service.
+fn missing_isolation(facts: &Facts<'_>, config: &TaskConfig) -> Option<Finding> {
+    let (job, policy) = (&config.job, &facts.leader.config.rules.isolation);
+    if !policy.is_required(job.role()) {
+        return None;
+    }
+    let running = facts.tables.active_tasks_of_job(job).map(|it| &*it.config);
+    let error = running
+        .chain([config])
+        .find_map(|it| policy.check(it).err())?;
+    let summary = format!("{job} is not isolated as the cluster requires");
+    let remedy =
+        "Correct its job file and run 'aurora deploy'. Until then, 'aurora start' rejects it.";
+    let (kind, subject) = (ProblemKind::NotIsolated, Subject::Job(job.clone()));
+    Some(
+        Finding::new(kind, subject, &summary, remedy.to_owned())
+            .with_detail(Some(&describe(error))),
+    )
+}
+
+fn forbidden(facts: &Facts<'_>, job: &JobConfiguration) -> Option<Finding> {
+    let cluster = &facts.leader.config;
+    let (what, error) = match cluster.expose.check_job(&job.task, &facts.view.agents) {
+        Err(error) => (
+            "cannot be started or deployed again: one of its ports is no longer allowed",
+            error,
+        ),
+        Ok(()) => (
+            "cannot be deployed again: a setting no longer allows it",
+            violated_setting(&cluster.rules, job)?,
+        ),
+    };
+    let remedy =
+        "Allow it again, or change its job file and run 'aurora deploy'. Running tasks continue.";
+    Some(finding(&job.task, what, &describe(error), remedy))
+}
+
+/// Ignores the fixed rules, which apply to a job as it is submitted and not as it is stored.
+fn violated_setting(rules: &Rules, job: &JobConfiguration) -> Option<Invalid> {
+    let mut config = TaskConfig::clone(&job.task);
+    // The scheduler has added these itself.
+    if let Container::Docker { parameters, .. } = &mut config.container
+        && *parameters == rules.default_docker_parameters
+    {
+        parameters.clear();
+    }
+    let checked = rules.check_key(&job.key);
+    let checked =
+        checked.and_then(|()| rules.populate(&mut config, job.instance_count, &BTreeSet::new()));
+    checked.err().filter(|it| it.remedy.is_some())
+}
+
+/// The remedy may quote the job, so it belongs to the detail, to which the read policy applies.
+fn describe(error: Invalid) -> String {
+    match error.remedy {
+        Some(remedy) => format!("{}. {remedy}", error.message.trim_end_matches('.')),
+        None => error.message,
+    }
+}
+
+/// Finds a job whose last suitable host was removed or changed.
+fn misfit(facts: &Facts<'_>, config: &TaskConfig) -> Option<Finding> {
+    // A forecast visits tasks, so it runs only for a job that fails this cheaper test.
+    let is_suitable =
+        |it: &AgentView| satisfies(config, &it.attributes) && it.total.fits(&config.resources);
+    if facts.leader.uses_mesos || facts.view.agents.iter().any(is_suitable) {
+        return None;
+    }
+    // A pending task shows its own reason.
+    let mut tasks = facts.tables.active_tasks_of_job(&config.job);
+    if tasks.any(|it| it.status == ScheduleStatus::Pending) {
+        return None;
+    }
+    let (needed, reason) = facts.view.forecast.as_ref()?.misfit(config, 1)?;
+    let remedy = "Add a suitable host, or change the job's constraints or resources and run 'aurora deploy'.";
+    (needed == Remedy::OtherHosts).then(|| {
+        finding(
+            config,
+            "cannot start again: no host is suitable",
+            &format!("it {reason}"),
+            remedy,
+        )
+    })
+}
