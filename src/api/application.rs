@@ -101,6 +101,7 @@ fn deploy(
         is_explicit: it.is_explicit,
         replaced_data: BTreeSet::new(),
         confirmations: 0,
+        confirmed_at: None,
         last_change: None,
     });
     if application.iter().any(|it| !is_identifier(&it.name)) {

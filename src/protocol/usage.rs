@@ -140,6 +140,8 @@ pub struct ProcessFailure {
     pub exit: Option<Exit>,
     /// Start time of the current run, on the same clock; `None` until the process is restarted.
     pub restarted_at: Option<Timestamp>,
+    /// The longest repeated run among those failures; `None` for the first failure, and before release 0.7.0.
+    pub ran_secs: Option<u64>,
 }
 
 impl ProcessFailure {
@@ -182,7 +184,7 @@ tagged_struct! {
         0 task, 1 cpu_milli, 2 memory_bytes, 3 disk_bytes, 4 process_restarts, 5 failure, 6 is_shared_memory_at_risk,
         7 last_probe, 8 build,
     }
-    ProcessFailure { 0 process, 1 streak, 2 at, 3 exit, 4 restarted_at }
+    ProcessFailure { 0 process, 1 streak, 2 at, 3 exit, 4 restarted_at, 5 ran_secs }
 }
 
 /// Receives reports from a driver. Its methods do not block.

@@ -44,12 +44,14 @@ impl Restarts {
         };
         let previous = self.failures.get(&record.process);
         let unstable = previous.filter(|it| at.since(it.restarted_at.unwrap_or(at)) < STABLE_RUN);
+        let ran = unstable.and_then(|it| Some(at.since(it.restarted_at?).as_secs()));
         let failure = ProcessFailure {
             process: record.process.clone(),
             streak: unstable.map_or(0, |it| it.streak).saturating_add(1),
             at,
             exit,
             restarted_at: None,
+            ran_secs: ran.max(unstable.and_then(|it| it.ran_secs)),
         };
         self.failures.insert(record.process.clone(), failure);
     }

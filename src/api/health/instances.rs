@@ -18,6 +18,8 @@ use std::time::Duration;
 
 /// One fewer failure makes a crash loop once the replacement has been throttled for this long.
 const LONG_THROTTLE: Duration = Duration::from_secs(5);
+/// The least uptime that ends a crash loop. The instance then counts as recovering until it is stable.
+const RECOVERED_RUN: Duration = Duration::from_secs(10);
 /// Time for a task to pull its image and pass its first health check.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 /// An update during which no instance serves for this long is an outage.
@@ -243,6 +245,18 @@ fn availability(
     Some(JobCause::new(kind, &summary).with_detail(probe.or(progress)))
 }
 
+/// Returns how long a terminal task was running, if it ever was.
+fn run_time(task: &ScheduledTask) -> Option<Duration> {
+    let mut events = task.events.iter();
+    let started = events.find(|it| it.status == ScheduleStatus::Running)?;
+    Some(task.last_event_at()?.since(started.at))
+}
+
+/// Whether a run has clearly outlasted those that failed.
+fn outlasts(uptime: Duration, failed_after: Duration) -> bool {
+    uptime >= RECOVERED_RUN.max(failed_after.saturating_mul(2))
+}
+
 /// Judges the predecessors of a task. An update or a restart resets the count, because it ends the chain of failures.
 fn task_failure(states: &JobStates<'_>, task: &ScheduledTask) -> Option<JobCause> {
     let ancestor = |it: &ScheduledTask| states.tables.task(it.ancestor.as_ref()?);
@@ -252,20 +266,21 @@ fn task_failure(states: &JobStates<'_>, task: &ScheduledTask) -> Option<JobCause
         // A lost task is the fault of its host.
         .filter(|it| it.status != ScheduleStatus::Lost && it.config == task.config);
     let last = failures.next()?;
-    let (mut events, end) = (last.events.iter(), last.events.last()?);
-    let started = events.find(|it| it.status == ScheduleStatus::Running);
-    let ran = started.map_or(Duration::ZERO, |it| end.at.since(it.at));
+    let (ran, end) = (run_time(last), last.events.last()?);
     let is_running = task.status == ScheduleStatus::Running;
-    if is_running && age(states, task) >= stable_uptime(ran) {
+    if is_running && age(states, task) >= stable_uptime(ran.unwrap_or_default()) {
         return None;
     }
     let is_throttled =
         task.status == ScheduleStatus::Throttled && age(states, task) >= LONG_THROTTLE;
     let is_open = states.is_open(ProblemKind::CrashLoop, task.job());
     let needed = LOOP_FAILURES - usize::from(is_throttled || is_open);
-    let is_loop = 1 + failures.take(needed).count() >= needed;
+    let earlier = Vec::from_iter(failures.take(LOOP_FAILURES).map(|it| run_time(it)));
+    let longest = earlier.iter().copied().fold(ran, Option::max);
+    let has_recovered = is_running && outlasts(age(states, task), longest.unwrap_or_default());
+    let is_loop = 1 + earlier.len() >= needed && !has_recovered;
     // No process exited, so a check or the preparation of the task failed.
-    let was_never_ready = started.is_none() && end.exit.is_none();
+    let was_never_ready = ran.is_none() && end.exit.is_none();
     let (kind, summary) = match (was_never_ready, is_loop) {
         (true, _) if !is_running => (CauseKind::NeverReady, "never ready"),
         (false, true) => (CauseKind::CrashLoop, "crash loop"),
@@ -293,7 +308,10 @@ fn process_failure(
         cause.task = Some(task);
         return repeats.then_some(cause);
     };
-    let is_loop = failure.is_loop();
+    let run = failure.restarted_at.zip(failure.ran_secs);
+    let has_recovered =
+        run.is_some_and(|(at, secs)| outlasts(states.now.since(at), Duration::from_secs(secs)));
+    let is_loop = failure.is_loop() && !has_recovered;
     let cause = if is_loop {
         JobCause::new(CauseKind::CrashLoop, "crash loop")
     } else {

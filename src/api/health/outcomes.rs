@@ -117,6 +117,11 @@ pub(super) fn of_update(
     if *record.state() == JobState::Killed || !is_own && update.created() < newest.created {
         return None;
     }
+    // A later deploy found that the job runs what its file says.
+    let confirmed_at = record.application().and_then(|it| it.confirmed_at);
+    if !is_mixed && confirmed_at > Some(update.modified()) {
+        return None;
+    }
     let is_in_effect = is_mixed || is_own && newest.number == record.current().number;
     let is_recent = states.now.since(update.modified()) < UPDATE_SHOWN;
     let what = match status {

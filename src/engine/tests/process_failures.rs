@@ -30,6 +30,7 @@ fn fail(world: &mut World, instance: u32, process: &str, streak: u32) {
         at: world.now.wall,
         exit: None,
         restarted_at: None,
+        ran_secs: None,
     };
     let (agent, failures) = (
         task.agent.clone().unwrap(),

@@ -385,6 +385,7 @@ fn planned(world: &World, change: Option<Command>) -> Command {
             is_explicit: true,
             replaced_data: Default::default(),
             confirmations: 0,
+            confirmed_at: None,
             last_change: None,
         }),
         replaces_data: false,

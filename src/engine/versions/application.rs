@@ -31,6 +31,10 @@ pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
             application.replaced_data.clone_from(&old.replaced_data);
             application.confirmations = old.confirmations.wrapping_add(change.is_none().into());
             application.last_change.clone_from(&old.last_change);
+            application.confirmed_at = old.confirmed_at;
+        }
+        if change.is_none() && step.context.level >= DeployedChange::LEVEL {
+            application.confirmed_at = Some(step.now.wall);
         }
         let is_tracked = command.id.is_some() || application.last_change.is_some();
         if change.is_some() && is_tracked && step.context.level >= DeployedChange::LEVEL {

@@ -158,6 +158,8 @@ pub struct Application {
     pub replaced_data: BTreeSet<JobKey>,
     /// Counts the deploys that found the job unchanged, so that they too invalidate older plans.
     pub confirmations: u32,
+    /// Time of the last of those deploys.
+    pub confirmed_at: Option<Timestamp>,
     /// The last deploy that has changed the job, once one of them had an ID.
     pub last_change: Option<DeployedChange>,
 }
@@ -346,7 +348,9 @@ tagged_struct! {
         0 number, 1 created, 2 user, 3 job, 4 settings, 5 update, 6 replaces, 7 reverts_to,
         8 outcome, 9 is_good,
     }
-    Application { 0 name, 1 is_explicit, 2 replaced_data, 3 confirmations, 4 last_change since 7 }
+    Application {
+        0 name, 1 is_explicit, 2 replaced_data, 3 confirmations, 4 last_change since 7, 5 confirmed_at since 7,
+    }
     DeployedChange { 0 deploy, 1 at, 2 version }
 }
 tagged_enum! {

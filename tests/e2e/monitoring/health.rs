@@ -321,7 +321,7 @@ fn rollback_and_failed_cron_run_clear_with_a_fix() {
     await_doctor(&world, "cron_failed", 1);
     succeed(&world, &format!("update info local/{}", job("web")));
     run_cron("true");
-    assert!(deploy("exec sleep 1001"));
+    assert!(deploy("exec sleep 1000"));
     await_doctor(&world, "rollback", 0);
     await_doctor(&world, "cron_failed", 0);
 }

@@ -32,18 +32,22 @@ fn task_crash_loop_needs_repeated_failures_and_clears_with_uptime() {
         assert_eq!(cluster.kinds(0) == [K::CrashLoop], is_found, "{history:?}");
         assert_eq!(cluster.health(0).condition == C::CrashLoop, is_found);
         if history.last().unwrap().0 == S::Running {
-            assert_eq!(cluster.kinds(60), [], "{history:?}");
+            assert_eq!(cluster.kinds(10), [], "{history:?}");
+            assert_eq!(cluster.health(10).condition, C::Recovering);
         }
     }
 }
 
 #[test]
 fn process_crash_loop_is_detected_in_running_task() {
-    for (status, streak, secs, is_found) in [
-        (S::Running, 2, 0, false),
-        (S::Running, 3, 59, true),
-        (S::Running, 3, 60, false),
-        (S::Killed, 3, 0, false),
+    for (status, streak, ran_secs, secs, is_found) in [
+        (S::Running, 2, None, 0, false),
+        (S::Running, 3, None, 59, true),
+        (S::Running, 3, Some(0), 9, true),
+        (S::Running, 3, Some(0), 10, false),
+        (S::Running, 3, Some(20), 39, true),
+        (S::Running, 3, None, 60, false),
+        (S::Killed, 3, None, 0, false),
     ] {
         let mut cluster = Cluster::new();
         cluster.add_tasks(&[(status, -100, None)]);
@@ -54,6 +58,7 @@ fn process_crash_loop_is_detected_in_running_task() {
                 exit: Some(Exit::Status(1)),
                 at: at(0),
                 restarted_at: Some(at(0)),
+                ran_secs,
             });
         });
         assert_eq!(cluster.health(secs).condition == C::CrashLoop, is_found);

@@ -117,6 +117,7 @@ fn application_ops() -> Vec<Op> {
         is_explicit: true,
         replaced_data: [update_key().job].into(),
         confirmations: 3,
+        confirmed_at: None,
         last_change: None,
     };
     let set = |application| crate::VersionOp::SetApplication {

@@ -40,6 +40,7 @@ fn last_change() -> Op {
         is_explicit: true,
         replaced_data: BTreeSet::new(),
         confirmations: 0,
+        confirmed_at: None,
         last_change: Some(DeployedChange {
             deploy: Some("id".to_owned()),
             at: Timestamp(1),
@@ -260,4 +261,18 @@ fn problem_of_a_job_that_cannot_start_is_frozen() {
     let ops = vec![Op::RemoveAlert { kind, subject }];
     assert_eq!(required_level(&ops), 7);
     assert!(hex::encode(encode(&batch(ops), 7)).ends_with("3103034100"));
+}
+
+#[test]
+fn time_of_an_unchanged_deploy_is_frozen() {
+    let mut op = last_change();
+    if let Op::Version(VersionOp::SetApplication {
+        application: Some(it),
+        ..
+    }) = &mut op
+    {
+        (it.last_change, it.confirmed_at) = (None, Some(Timestamp(1)));
+    }
+    assert_eq!(required_level(std::slice::from_ref(&op)), 7);
+    assert_eq!(hex::encode(encode(&batch(vec![op]), 7)), "GOLDEN");
 }
