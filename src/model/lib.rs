@@ -50,7 +50,9 @@ pub use job::{CronCollisionPolicy, JobConfiguration, JobKey};
 pub use job_build::{Build, BuildIdentity, Platform};
 pub use launch::{ExecutorSetup, LaunchOrder, TaskReport, TaskState};
 pub use notify::{InvalidNotify, NotifyFormat, NotifyUrl};
-pub use problem::{JobCondition, Problem, ProblemKey, ProblemKind, Severity, Subject};
+pub use problem::{
+    JobCondition, Problem, ProblemKey, ProblemKind, Severity, Subject, quorum_remedy,
+};
 pub use quota::Quota;
 pub use read_policy::ReadPolicy;
 pub use resources::{MilliCpus, NamedPorts, PortRange, Ports, Resources};

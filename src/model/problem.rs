@@ -338,6 +338,16 @@ impl Problem {
     }
 }
 
+/// The advice for a scheduler that reaches no quorum. It cannot tell a partition from an outage, and forcing a new
+/// ensemble during a partition would split the cluster.
+pub fn quorum_remedy(unreachable: &str) -> String {
+    format!(
+        "Run 'aurora doctor' on the hosts of {unreachable}, and start the schedulers that are down. If they are \
+         running, check the network and the firewall for the peer ports. Running tasks continue meanwhile. Only if \
+         their disks are lost, see ensemble.md in the manual."
+    )
+}
+
 tagged_enum! {
     ProblemKind {
         0 NoLeader, 1 QuorumAtRisk, 2 MemberDown, 3 HostDown, 4 LowDisk, 5 CrashLoop, 6 InstancesMissing,

@@ -304,7 +304,7 @@ fn client_waits_for_scheduler_readiness() {
     let done = fixture.run("job list west");
     let at = format!("at http://{}/", fixture.fake.address);
     let err = format!(
-        " WARN] The scheduler {at} is not ready: Storage is not READY; waiting for it to start or for another leader, \
+        " WARN] The scheduler {at} deferred the request: Storage is not READY; retrying, \
          for up to 10 minutes\n WARN] The scheduler {at} is unavailable: HTTP status 503 Service Unavailable; \
          waiting for an election or for capacity, for up to 10 minutes\n"
     );

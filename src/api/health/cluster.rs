@@ -137,25 +137,24 @@ pub fn no_leader(members: &[MemberSummary], quorum: usize, view: &View) -> Findi
         return super::restore::stood_down(view);
     }
     let (up, down) = voters(members);
+    let reachable = Vec::from_iter(members.iter().filter(|it| it.is_reachable).map(address));
     let (summary, remedy) = if view.replica == crate::EMPTY {
         (
-            "the cluster has no leader: this scheduler's log is not initialized".to_owned(),
-            "For a new cluster, run 'aurora-log initialize' on each scheduler. Otherwise start the other \
-             schedulers, so that this one can join them."
+            "this scheduler has no leader: its log is not initialized".to_owned(),
+            "If this is the first host of a new cluster, stop the scheduler, run 'sudo -u aurora aurora-log \
+             initialize', and start it. If the cluster exists, that would create a second one: start its other \
+             schedulers, or add this host with 'aurora host invite --scheduler'."
                 .to_owned(),
         )
     } else if up.len() < quorum && !down.is_empty() {
         (
             format!(
-                "the cluster has no leader: {} of {} voting members are reachable, and {quorum} are needed",
+                "no leader is known at {}: {} of {} voting members are reachable, and {quorum} are needed",
+                list(reachable.into_iter()),
                 up.len(),
                 up.len() + down.len()
             ),
-            format!(
-                "Start the scheduler at {}. Running tasks continue meanwhile. If these members are permanently \
-                 lost, recover with 'aurora-log force-new-ensemble' (see ensemble.md in the manual).",
-                list(down.iter().map(|it| address(it)))
-            ),
+            aurora_model::quorum_remedy(&list(down.iter().map(|it| address(it)))),
         )
     } else {
         (
@@ -373,7 +372,7 @@ fn shared_memory(job: &JobKey, host: &str) -> Finding {
     );
     let remedy = format!(
         "Its user did not linger while it ran. Run 'sudo loginctl enable-linger {}' on that host (with the agent's \
-         user instead, if the agent is not root), and restart the job.",
+         user instead, if the agent is not root), and then 'aurora restart {job}'.",
         job.role()
     );
     let subject = Subject::Job(job.clone());

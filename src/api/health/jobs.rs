@@ -63,16 +63,17 @@ impl Job<'_> {
         }
         if self.health.cause(CauseKind::Updating).is_some() {
             return format!(
-                "Read 'aurora task logs {key}'. If the update is not yet rolling back, run \
+                "Read 'aurora logs {key}'. If the update is not yet rolling back, run \
                  'aurora update rollback {key}'."
             );
         }
         let revert = self
             .record
             .previous_good()
-            .map(|_| format!(", or run 'aurora job revert {key}'"));
+            .map(|_| format!(", or run 'aurora revert {key}'"));
         format!(
-            "Read 'aurora task logs {key}'. Then deploy a fix{}.",
+            "Read 'aurora logs {key}'. Then deploy a fix{}. If the cause was outside the job, \
+             'aurora restart {key}' retries at once.",
             revert.unwrap_or_default()
         )
     }
@@ -111,12 +112,12 @@ impl Job<'_> {
             let remedy = match cause.kind {
                 CauseKind::Unready => self.failure_remedy(),
                 _ if !current.job.task.runtime.data.is_empty() => format!(
-                    "'aurora job status {}' shows what they are waiting for. If the host of their data is gone for \
+                    "'aurora status {}' shows what they are waiting for. If the host of their data is gone for \
                      good, 'aurora data restore --all' brings back what has a backup.",
                     self.key
                 ),
                 _ => format!(
-                    "'aurora job status {}' shows what they are waiting for. Restore or add a host, or reduce the \
+                    "'aurora status {}' shows what they are waiting for. Restore or add a host, or reduce the \
                      job's resources or instances.",
                     self.key
                 ),
@@ -135,15 +136,17 @@ impl Job<'_> {
         let found = match cause.kind {
             K::PortUnavailable(port) | K::PortBlocked(port) if is_active => {
                 let what = format!("cannot expose port {port}");
-                let remedy = "Stop the program that uses the port on that host and restart the job, or expose \
-                     another port. If the host cannot connect to another, open that one's firewall.";
-                let found = self.finding(ProblemKind::PortBlocked, &what, remedy.to_owned());
+                let remedy = format!(
+                    "Stop the program that uses the port on that host and run 'aurora restart {key}', or expose \
+                     another port. If the host cannot connect to another, open that one's firewall."
+                );
+                let found = self.finding(ProblemKind::PortBlocked, &what, remedy);
                 let found = found.with_detail(Some(&cause.summary)).after(MISSING_GRACE);
                 return Some(found.critical_if(cause.kind == K::PortUnavailable(port)));
             }
             K::CronFailed => {
                 let remedy = format!(
-                    "Read 'aurora task logs {key}', fix the cause, and run 'aurora cron start {key}'."
+                    "Read 'aurora logs {key}', fix the cause, and run 'aurora cron start {key}'."
                 );
                 self.finding(
                     ProblemKind::CronFailed,
@@ -160,8 +163,8 @@ impl Job<'_> {
                 let ended = cause.task.as_ref()?.last_event_at();
                 ended.filter(|at| self.now.since(*at) < RUN_REPORTED)?;
                 let remedy = format!(
-                    "Read 'aurora task logs {key}' and run the job again, or dismiss the failure with \
-                     'aurora job killall --no-batching {key}'."
+                    "Read 'aurora logs {key}' and run the job again, or dismiss the failure with \
+                     'aurora remove {key}'."
                 );
                 self.finding(ProblemKind::RunFailed, "failed", remedy)
             }
@@ -193,10 +196,10 @@ impl Job<'_> {
         };
         let mixed = self.health.cause(CauseKind::MixedVersions);
         let revert = mixed
-            .map(|_| format!(", or run 'aurora job revert {key}'"))
+            .map(|_| format!(", or run 'aurora revert {key}'"))
             .unwrap_or_default();
         let remedy = format!(
-            "'aurora update info {key}' shows which instances failed. Deploy a fix{revert}."
+            "Read 'aurora logs --history {key}'. Then deploy a fix or the previous version{revert}."
         );
         let found = self.finding(ProblemKind::Rollback, &what, remedy);
         Some(found.critical_if(has_failed))

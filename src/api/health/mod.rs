@@ -32,7 +32,7 @@ pub use state::{CauseKind, JobCause, JobHealth, JobStates};
 pub use tracker::{DeliveryError, Tracker};
 
 use aurora_base::clock::Timestamp;
-use aurora_base::terminal;
+use aurora_base::{format, terminal};
 use aurora_engine::view::View;
 use aurora_model::{JobKey, Problem, ProblemKey, ProblemKind, Severity, Subject};
 use aurora_protocol::usage::CertificateFault;
@@ -47,8 +47,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Maximum length of a summary or detail, in characters.
-const LINE_MAX: usize = 300;
+/// Maximum length of a summary or detail, in characters. The error of a pull is long, and ends with its remedy.
+const LINE_MAX: usize = 1_500;
 
 /// How long a new leader waits for the agents to reconnect and report.
 const WARM_UP: Duration = Duration::from_secs(15);
@@ -254,5 +254,5 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
 fn one_line(text: &str) -> String {
     let line = text.trim().lines().next().unwrap_or_default().chars();
     let printable = line.map(|c| if terminal::is_control(c) { ' ' } else { c });
-    printable.take(LINE_MAX).collect()
+    format::shorten(&String::from_iter(printable), LINE_MAX)
 }

@@ -456,7 +456,7 @@ impl Scheduler {
         }
     }
 
-    /// Handles a scheduler that responds but is not ready.
+    /// Handles a scheduler that defers a call. It may be starting, or only waiting for an agent.
     fn not_ready(&self, reply: &Reply) -> Result<TransientError, CommandError> {
         let (uri, detail) = (&self.uri, details(&reply.response));
         let fallback = || !detail.contains(UNINITIALIZED_0_1);
@@ -466,8 +466,8 @@ impl Scheduler {
             return Err(CommandError::new(Exit::Api, message));
         }
         Ok(TransientError {
-            description: format!("The scheduler at {uri} is not ready: {detail}"),
-            action: "waiting for it to start or for another leader",
+            description: format!("The scheduler at {uri} deferred the request: {detail}"),
+            action: "retrying",
             limit: RETRY_TIMEOUT,
         })
     }

@@ -170,7 +170,7 @@ fn crash_loop_is_notified_once_across_a_restart_and_urls_stay_secret() {
 
     let (exit, before) = await_doctor(&world, "crash_loop", 1);
     assert_eq!((exit, &before[0]["subject"]), (2, &job("loop").into()));
-    assert!(text(&world.client(&["doctor"])).contains("Remedy: Read 'aurora task logs local/"));
+    assert!(text(&world.client(&["doctor"])).contains("Remedy: Read 'aurora logs local/"));
     assert!(succeed(&world, "status").contains("crash loop: process main failed"));
     let page = world.get("/scheduler").unwrap().1;
     assert!(page.contains("1 job is broken") && page.contains("data-kind=\"crash_loop\""));

@@ -498,3 +498,22 @@ fn missing_copies_are_critical_below_a_quorum() {
         );
     }
 }
+
+#[test]
+fn scheduler_without_a_leader_does_not_advise_a_second_cluster() {
+    let mut cluster = Cluster::new();
+    cluster.set_members(&[true, false, false]);
+    let problem = no_leader(&cluster.members, 2, &cluster.view).problem;
+    assert!(problem.summary.starts_with("no leader is known at a:8083"));
+    assert!(problem.remedy.contains("firewall") && !problem.remedy.contains("force"));
+    cluster.view.replica = crate::EMPTY;
+    let problem = no_leader(&[], 1, &cluster.view).problem;
+    assert!(problem.remedy.starts_with("If this is the first host"));
+}
+
+#[test]
+fn long_cause_keeps_its_remedy() {
+    let cause = "x".repeat(800) + "; run this";
+    assert_eq!(one_line(&cause), cause);
+    assert!(one_line(&cause.repeat(2)).ends_with("x..."));
+}

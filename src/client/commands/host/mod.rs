@@ -121,13 +121,12 @@ fn no_leader(found: &ListHostsResult) -> CommandError {
     let message = if usize::try_from(found.quorum).is_ok_and(|quorum| up.len() < quorum) {
         let missing: Vec<&str> = down.iter().filter_map(|it| it.address.as_deref()).collect();
         format!(
-            "The cluster has no quorum: {} of {} voting members are reachable, and {} are needed. Running tasks \
-             continue, but nothing can be changed, including the membership. Bring back: {}. If they are \
-             permanently lost, recover with 'aurora-log force-new-ensemble' (see ensemble.md in the manual).",
+            "This scheduler has no quorum: {} of {} voting members are reachable, and {} are needed. It can change \
+             nothing, including the membership. {}",
             up.len(),
             up.len() + down.len(),
             found.quorum,
-            missing.join(", ")
+            aurora_model::quorum_remedy(&missing.join(", "))
         )
     } else {
         "The cluster has no leader, although a quorum is reachable. Check 'systemctl status aurora-scheduler' on \
