@@ -176,6 +176,11 @@ impl<'w, 'a> Session<'w, 'a> {
         Scheduler::new(transport, uri, Rng::from_seed(self.rng.next_u64()))
     }
 
+    /// Sends all further calls for `cluster` to this scheduler.
+    pub(crate) fn set_connection(&mut self, cluster: &str, scheduler: Scheduler) {
+        self.open.insert(cluster.to_owned(), scheduler);
+    }
+
     /// Returns the connection to the scheduler of `cluster`.
     pub(crate) fn connect(
         &mut self,

@@ -214,7 +214,7 @@ pub(super) fn is_cut_off(states: &JobStates<'_>, task: &ScheduledTask) -> bool {
 /// Returns why a task is not running and ready.
 fn availability(
     states: &JobStates<'_>,
-    task: &ScheduledTask,
+    task: &Arc<ScheduledTask>,
     sample: Option<&TaskUsage>,
 ) -> Option<JobCause> {
     let readiness = &states.view.readiness;
@@ -242,7 +242,11 @@ fn availability(
     };
     let progress = task.events.last().and_then(|it| it.message.as_deref());
     let progress = progress.filter(|_| task.status == ScheduleStatus::Starting);
-    Some(JobCause::new(kind, &summary).with_detail(probe.or(progress)))
+    let mut cause = JobCause::new(kind, &summary).with_detail(probe.or(progress));
+    if matches!(kind, CauseKind::Unready | CauseKind::NeverReady) {
+        cause.task = Some(Arc::clone(task));
+    }
+    Some(cause)
 }
 
 /// Returns how long a terminal task was running, if it ever was.

@@ -169,6 +169,8 @@ fn explain(states: &JobStates<'_>, update: &Arc<UpdateRecord>, summary: &str) ->
         detail = exit.or(detail);
     }
     let mut cause = JobCause::new(CauseKind::UpdateFailed, &summary).with_detail(detail);
+    let failed = end.and_then(|it| it.failure.as_ref()?.task.as_ref());
+    cause.task = failed.and_then(|id| states.tables.task(id)).cloned();
     cause.update = Some(Arc::clone(update));
     cause
 }

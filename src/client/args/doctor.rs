@@ -14,4 +14,7 @@ pub(crate) struct Doctor {
     /// the cluster, if several are configured
     #[argh(option, arg_name = "name")]
     pub cluster: Option<String>,
+    /// do not quote the output of failing processes; implied by --json, and under monit
+    #[argh(switch)]
+    pub no_logs: bool,
 }

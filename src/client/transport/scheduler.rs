@@ -219,6 +219,7 @@ pub(crate) struct Scheduler {
     keeps_ids: bool,
     /// Whether the scheduler has ever responded.
     has_responded: bool,
+    retries: bool,
 }
 
 impl Scheduler {
@@ -230,7 +231,15 @@ impl Scheduler {
             rng,
             keeps_ids: false,
             has_responded: false,
+            retries: true,
         }
+    }
+
+    /// Limits every further call to one attempt with this timeout.
+    pub(crate) fn without_retries(mut self, timeout: Duration) -> Self {
+        self.transport.set_response_timeout(timeout);
+        self.retries = false;
+        self
     }
 
     /// Sends a call, retries it as `repeat` allows, and returns the response regardless of its code.
@@ -438,6 +447,9 @@ impl Scheduler {
                 action,
                 limit,
             } = transient;
+            if !self.retries {
+                return Err(CommandError::new(Exit::Timeout, description));
+            }
             let minutes = limit.as_secs() / 60;
             if ctx.time().now().since(start) >= limit {
                 let message = format!("{description}; timed out after {minutes} minutes");

@@ -3,6 +3,8 @@
 use crate::ensemble::failover::Ensemble;
 use aurora_harness::world::{AURORA, World, client_program, role, text, wait};
 use aurora_testkit::{repository, require_program};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::Value;
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -128,6 +130,10 @@ pub(crate) fn await_doctor(world: &World, kind: &str, count: usize) -> (i32, Vec
     found
 }
 
+fn await_report(world: &World, part: &str) {
+    wait(part, || text(&world.client(&["doctor"])).contains(part));
+}
+
 pub(crate) fn set_secret(world: &World, name: &str, value: &str) {
     let mut command = Command::new(client_program());
     command.args(["secret", "set", &format!("local/{}", job(name))]);
@@ -153,13 +159,14 @@ fn crash_loop_is_notified_once_across_a_restart_and_urls_stay_secret() {
         "-log_level=trace".to_owned(),
     ];
     world.start_all();
-    let process = "cmdline='exit 3', max_failures=0, min_duration=1";
+    let process = "cmdline='echo $((6*7))nd $KEY; exit 3', max_failures=0, min_duration=1";
     let target = write_job(
         &world,
         "loop",
         process,
-        "service=True, notify=Notify(url=Secret('hook'))",
+        "service=True, notify=Notify(url=Secret('hook')), env={'KEY': Secret('key')}",
     );
+    set_secret(&world, "key", "a-long-password");
     let create = Vec::from_iter(["job", "create"].into_iter().chain(target.split(' ')));
     assert!(text(&world.client(&create)).contains("/hook is not set"));
     set_secret(&world, "hook", TOKEN);
@@ -171,6 +178,7 @@ fn crash_loop_is_notified_once_across_a_restart_and_urls_stay_secret() {
     let (exit, before) = await_doctor(&world, "crash_loop", 1);
     assert_eq!((exit, &before[0]["subject"]), (2, &job("loop").into()));
     assert!(text(&world.client(&["doctor"])).contains("Remedy: Read 'aurora logs local/"));
+    await_report(&world, "| 42nd ***");
     assert!(succeed(&world, "status").contains("crash loop: process main failed"));
     let page = world.get("/scheduler").unwrap().1;
     assert!(page.contains("1 job is broken") && page.contains("data-kind=\"crash_loop\""));
@@ -187,6 +195,7 @@ fn crash_loop_is_notified_once_across_a_restart_and_urls_stay_secret() {
     seen += &fs::read_to_string(format!("/proc/{}/cmdline", world.scheduler_pid())).unwrap();
     job_hook.await_start("crash_loop", &job("loop"));
     cluster_hook.await_start("crash_loop", &job("loop"));
+    assert!(!format!("{:?}{:?}", cluster_hook.bodies, world.get("/metrics")).contains("42nd"));
 
     // Also commits the deliveries, which precede it in the log.
     succeed(&world, "admin scheduler_backup_now local");
@@ -315,15 +324,30 @@ fn rollback_and_failed_cron_run_clear_with_a_fix() {
         succeed(&world, &format!("cron schedule {target}"));
         succeed(&world, &format!("cron start local/{}", job("cron")));
     };
-    run_cron("exit 1");
-    assert!(deploy("exec sleep 1000") && !deploy("exit 1"));
+    run_cron("echo no table; exit 1");
+    assert!(deploy("exec sleep 1000") && !deploy("echo no module; exit 1"));
     await_doctor(&world, "rollback", 1);
     await_doctor(&world, "cron_failed", 1);
-    succeed(&world, &format!("update info local/{}", job("web")));
+    await_report(&world, "| no table");
+    await_report(&world, "| no module");
+    for option in ["--json", "--no-logs"] {
+        assert!(!text(&world.client(&["doctor", option])).contains("no table"));
+    }
     run_cron("true");
     assert!(deploy("exec sleep 1000"));
     await_doctor(&world, "rollback", 0);
     await_doctor(&world, "cron_failed", 0);
+}
+
+#[test]
+fn hung_scheduler_is_recognized_on_its_own_host() {
+    let mut world = World::new("health-hung");
+    world.start_scheduler();
+    world.wait_for_leader();
+    let pid = Pid::from_raw(world.scheduler_pid().cast_signed());
+    kill(pid, Signal::SIGSTOP).unwrap();
+    await_report(&world, "CRITICAL: aurora-scheduler on this host is hung");
+    world.kill_scheduler();
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Finds packaged daemons that should be running on this host but are not.
 
-use super::{DAEMON_DOWN, critical};
+use super::{DAEMON_DOWN, UNREACHABLE, critical};
 use aurora_base::init_script::{self, has_systemd};
 use aurora_thrift::api::Problem;
 use std::fs;
@@ -42,6 +42,23 @@ pub(super) fn down(name: &str, detail: &str) -> Problem {
         subject: Some(name.to_owned()),
         ..critical(DAEMON_DOWN, &summary, detail, &remedy)
     }
+}
+
+pub(super) fn hung(address: &str) -> Problem {
+    let restart = if has_systemd() {
+        format!("systemctl restart {SCHEDULER}")
+    } else {
+        format!("{} restart", init_script::path(SCHEDULER).display())
+    };
+    critical(
+        UNREACHABLE,
+        &format!("{SCHEDULER} on this host is hung"),
+        &format!("it listens at {address}, but does not respond"),
+        &format!(
+            "Run 'sudo {restart}'; running tasks continue. If it hangs again, look for a stalled disk or a lack \
+             of memory in 'sudo dmesg'."
+        ),
+    )
 }
 
 fn check_unit(name: &str) -> Option<String> {

@@ -2,23 +2,26 @@
 
 mod configuration;
 mod daemons;
+mod quotes;
 
 use super::host::cluster;
 use crate::args::Doctor;
+use crate::context::Settings;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::render::history::time;
 use crate::session::Session;
 use crate::transport::local;
 use crate::transport::scheduler;
-use crate::transport::scheduler::TransportError;
+use crate::transport::scheduler::{Scheduler, TransportError};
 use aurora_base::clock::Timestamp;
 use aurora_base::format;
 use aurora_base::secret::hide;
 use aurora_model::{ProblemKind, Severity};
-use aurora_thrift::api::{Problem, ResponseCode, ResponseResult};
+use aurora_thrift::api::{GetProblemsResult, Problem, ResponseCode, ResponseResult};
 use aurora_thrift::service::{NoArguments, Request};
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The exit status for a critical problem, and for every failure of the command itself.
@@ -27,6 +30,8 @@ pub(crate) const WARNING: Exit = Exit::Child(1);
 
 /// Must exceed the time that a follower waits for a leader.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+/// For a request that a scheduler answers by itself.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Covers an election, and a restart by systemd.
 const RETRY_PERIOD: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -77,22 +82,48 @@ pub(crate) fn doctor(session: &mut Session<'_, '_>, args: &Doctor) -> Outcome {
         true => (Severity::Warning.name(), WARNING),
         false => (Severity::Critical.name(), CRITICAL),
     };
-    let (cluster, ctx) = (cluster.ok(), &mut *session.ctx);
-    if ctx.json {
+    if session.ctx.json {
         let problems = Value::from_iter(problems.iter().map(to_json));
         let notes = Value::from_iter(notes.iter().map(to_json));
-        let report =
-            json!({"cluster": cluster, "status": status, "problems": problems, "notes": notes});
-        ctx.print_json(&format!("{report:#}"));
+        let report = json!({"cluster": cluster.ok(), "status": status, "problems": problems, "notes": notes});
+        session.ctx.print_json(&format!("{report:#}"));
     } else {
-        let (now, cluster) = (ctx.time().wall(), cluster.unwrap_or_default());
-        let ok = problems
-            .is_empty()
-            .then(|| vec![format!("OK: cluster {cluster} has no problems.")]);
-        let texts = problems.iter().chain(&notes).map(|it| describe(it, now));
-        ctx.print_lines(Vec::from_iter(ok.into_iter().chain(texts)).join(&String::new()));
+        print(
+            session,
+            args,
+            &cluster.unwrap_or_default(),
+            &problems,
+            &notes,
+        );
     }
     Ok(exit)
+}
+
+fn print(
+    session: &mut Session<'_, '_>,
+    args: &Doctor,
+    cluster: &str,
+    problems: &[Problem],
+    notes: &[Problem],
+) {
+    // monit runs this as root, and mails the output.
+    let quotes = if args.no_logs || std::env::var_os("MONIT_SERVICE").is_some() {
+        BTreeMap::new()
+    } else {
+        quotes::fetch(session, cluster, problems)
+    };
+    let (now, mut texts) = (session.ctx.time().wall(), Vec::new());
+    if problems.is_empty() {
+        texts.push(vec![format!("OK: cluster {cluster} has no problems.")]);
+    }
+    for (index, problem) in problems.iter().chain(notes).enumerate() {
+        texts.push(describe(
+            problem,
+            quotes.get(&index).map_or("", String::as_str),
+            now,
+        ));
+    }
+    session.ctx.print_lines(texts.join(&String::new()));
 }
 
 fn critical(kind: &str, summary: &str, detail: &str, remedy: &str) -> Problem {
@@ -117,38 +148,110 @@ fn fetch(
 ) -> Result<(Vec<Problem>, Vec<Problem>), CommandError> {
     let (uri, settings) = session.address(cluster)?;
     let uri = url.map_or(uri, str::to_owned);
-    let (mut scheduler, ctx) = (session.connect_to(uri.clone(), &settings), &session.ctx);
-    let (time, request) = (ctx.time(), Request::GetProblems(Box::new(NoArguments)));
-    let deadline = time.now() + RETRY_PERIOD;
-    let mut notes = Vec::new();
-    loop {
-        let (problems, is_final) = match scheduler.call_once(&request, RESPONSE_TIMEOUT) {
-            Ok(response) => match response.result {
-                Some(ResponseResult::GetProblemsResult(it)) => {
-                    let no_leader = Some(ProblemKind::NoLeader.name());
-                    let has_leader = it.problems.iter().all(|it| it.kind.as_deref() != no_leader);
-                    notes = it.notes;
-                    (it.problems, has_leader)
-                }
-                _ if response.response_code == Some(ResponseCode::ErrorTransient) => {
-                    let error = TransportError::Unavailable(scheduler::details(&response));
-                    (vec![diagnose(&uri, &error)], false)
-                }
-                _ => {
-                    let error = TransportError::Denied(scheduler::details(&response));
-                    (vec![diagnose(&uri, &error)], true)
-                }
-            },
-            Err(error) => {
-                let is_final = error.is_permanent() || error == TransportError::UnknownMethod;
-                (vec![diagnose(&uri, &error)], is_final)
+    let mut report = query(session, cluster, &uri, &settings);
+    let is_last = |it: &&str| report.last_url.starts_with(it);
+    let (last, others): (Vec<_>, Vec<_>) = uri.split(',').partition(is_last);
+    let Some(last) = last.first().filter(|_| report.is_one_sided) else {
+        return Ok((report.problems, report.notes));
+    };
+    if local::is_local(last) && is_hung(session, last, &settings) {
+        report.problems = vec![daemons::hung(&hide(last))];
+    }
+    if !others.is_empty() {
+        let rest = query(session, cluster, &others.join(","), &settings);
+        if rest.has_leader {
+            for summary in report.problems.iter_mut().flat_map(|it| &mut it.summary) {
+                summary.push_str("; the other schedulers have a leader");
             }
+            report.problems.extend(rest.problems);
+            report.notes = rest.notes;
+        }
+    }
+    Ok((report.problems, report.notes))
+}
+
+/// The result of querying a list of schedulers.
+#[derive(Default)]
+struct Report {
+    problems: Vec<Problem>,
+    notes: Vec<Problem>,
+    has_leader: bool,
+    /// Whether the scheduler at `last_url` ended the search without a leader. It may only be hung or cut off.
+    is_one_sided: bool,
+    last_url: String,
+}
+
+fn query(session: &mut Session<'_, '_>, cluster: &str, uri: &str, settings: &Settings) -> Report {
+    let mut scheduler = session.connect_to(uri.to_owned(), settings);
+    let time = session.ctx.time();
+    let deadline = time.now() + RETRY_PERIOD;
+    loop {
+        let started = time.now();
+        let result = get_problems(&mut scheduler, RESPONSE_TIMEOUT);
+        let last_url = scheduler.last_url().unwrap_or_default().to_owned();
+        let mut report = Report {
+            last_url,
+            ..Report::default()
         };
-        if is_final || time.now() >= deadline {
-            return Ok((problems, notes));
+        match result {
+            Ok(found) => {
+                let no_leader = Some(ProblemKind::NoLeader.name());
+                report.has_leader = found
+                    .problems
+                    .iter()
+                    .all(|it| it.kind.as_deref() != no_leader);
+                report.is_one_sided = !report.has_leader;
+                (report.problems, report.notes) = (found.problems, found.notes);
+            }
+            Err(error) => {
+                // The transport tries no other scheduler after a broken call.
+                let is_broken = matches!(error, TransportError::Broken(_));
+                let last = uri
+                    .split(',')
+                    .find(|it| is_broken && report.last_url.starts_with(it));
+                report.problems.push(diagnose(last.unwrap_or(uri), &error));
+                if error.is_permanent() || error == TransportError::UnknownMethod {
+                    return report;
+                }
+                // A hung scheduler whose backlog is full no longer accepts connections.
+                report.is_one_sided =
+                    is_broken || !uri.contains(',') && time.now() >= started + PROBE_TIMEOUT;
+            }
+        }
+        if report.has_leader || time.now() >= deadline {
+            session.set_connection(cluster, scheduler.without_retries(quotes::TIMEOUT));
+            return report;
         }
         time.sleep(RETRY_INTERVAL);
     }
+}
+
+fn get_problems(
+    scheduler: &mut Scheduler,
+    timeout: Duration,
+) -> Result<GetProblemsResult, TransportError> {
+    let response = scheduler.call_once(&Request::GetProblems(Box::new(NoArguments)), timeout)?;
+    match response.result {
+        Some(ResponseResult::GetProblemsResult(it)) => Ok(it),
+        _ if response.response_code == Some(ResponseCode::ErrorTransient) => {
+            Err(TransportError::Unavailable(scheduler::details(&response)))
+        }
+        _ => Err(TransportError::Denied(scheduler::details(&response))),
+    }
+}
+
+/// Whether a request to a scheduler times out even though it need not wait for a leader.
+fn is_hung(session: &mut Session<'_, '_>, uri: &str, settings: &Settings) -> bool {
+    let settings = Settings {
+        bypass_leader_redirect: true,
+        ..settings.clone()
+    };
+    let mut scheduler = session.connect_to(uri.to_owned(), &settings);
+    let time = session.ctx.time();
+    let started = time.now();
+    // A timer may fire slightly early.
+    get_problems(&mut scheduler, PROBE_TIMEOUT).is_err()
+        && time.now() >= started + PROBE_TIMEOUT / 2
 }
 
 fn diagnose(uri: &str, error: &TransportError) -> Problem {
@@ -205,7 +308,7 @@ pub(super) fn headline(problem: &Problem) -> String {
     )
 }
 
-fn describe(problem: &Problem, now: Timestamp) -> Vec<String> {
+fn describe(problem: &Problem, quote: &str, now: Timestamp) -> Vec<String> {
     let age = format::duration(now.since(Timestamp(problem.since_ms)));
     let age = if problem.since_ms > 0 {
         format!(", for {age}")
@@ -216,6 +319,7 @@ fn describe(problem: &Problem, now: Timestamp) -> Vec<String> {
     let remedy = problem.remedy.as_deref().unwrap_or_default();
     let mut lines = vec![format!("{} [{kind}{age}]", headline(problem))];
     lines.extend(problem.detail.iter().map(|it| format!("  Cause: {it}")));
+    lines.extend(quote.trim_start().lines().map(|it| format!("  {it}")));
     lines.push(format!("  Remedy: {remedy}"));
     lines
 }

@@ -141,7 +141,7 @@ impl Failure {
 
 /// Formats the tail of each process's stderr, or of its stdout if stderr is empty. Uses the `culprit` process if it has
 /// output, otherwise all processes.
-pub(super) fn output(
+pub(crate) fn output(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     task: &ScheduledTask,
@@ -174,7 +174,7 @@ pub(super) fn output(
         if !quotes.is_empty() {
             let text = String::from_iter(quotes.into_values());
             let instance = instance_of(task).unwrap_or_default();
-            return format!("{text}\nFull logs: aurora task logs --history {key}/{instance}");
+            return format!("{text}\nFull logs: aurora logs --history {key}/{instance}");
         }
     }
     String::new()

@@ -4,7 +4,7 @@
 //! second client can attach to a change that the first one started.
 
 pub(crate) mod batch;
-mod failure;
+pub(crate) mod failure;
 pub(crate) mod job_build;
 pub(crate) mod restarts;
 mod running;

@@ -9,7 +9,7 @@ use crate::names;
 use crate::session::{Session, instance_of, wire_instances};
 use crate::task::{ended_ids, expected, has_exited, id_of};
 use crate::transport::scheduler::Retry;
-use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
+use aurora_thrift::api::{JobProblemKind, ScheduleStatus, ScheduledTask};
 use aurora_thrift::service::{Request, RestartShards};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -74,7 +74,8 @@ fn warn_if_failing(session: &mut Session<'_, '_>, key: &ClusterJob, tasks: &[Sch
         return;
     };
     let has_failed = |id: &str| tasks.iter().any(|it| id_of(it) == id && has_exited(it));
-    let mut problems = status.problems.into_iter();
+    let problems = status.problems.into_iter();
+    let mut problems = problems.filter(|it| it.kind != Some(JobProblemKind::UpdateFailed));
     let problem = problems.find(|it| it.task_id.as_deref().is_some_and(has_failed));
     if let Some(message) = problem.and_then(|it| it.message) {
         let name = key.job.name();
