@@ -57,5 +57,6 @@ pub mod states;
 pub mod supervise;
 pub mod task_files;
 mod terminate;
+mod wrong_port;
 
 pub use startup::main;

@@ -26,6 +26,7 @@ use super::readiness::{ReadinessRecord, ReadinessWriter};
 use super::recent_runs::RecentRuns;
 use super::states;
 use super::terminate::{Terminator, is_draining_output};
+use super::wrong_port::TaskSockets;
 use crate::supervise::{CheckId, Effect, Endpoint, Exit, KillReason, Run, Supervisor};
 use aurora_base::clock::{self, Instant};
 use aurora_model::TaskState;
@@ -96,6 +97,7 @@ pub(super) struct Runner {
     probes: BTreeMap<CheckId, Probe>,
     /// The HTTP ports that have never been ready, between their probes.
     home_pages: BTreeMap<CheckId, Box<HomePage>>,
+    sockets: TaskSockets,
     /// Set if the task can become unready and runs under the native agent.
     readiness: Option<ReadinessWriter>,
     /// Set if the task has a daemon process.
@@ -128,6 +130,7 @@ impl Runner {
             logs: Logs::new(&directory, &start.order, definition)?,
             disk_limit: None,
             home_pages: HomePage::all(definition, &start.order),
+            sockets: TaskSockets::default(),
             held_announcer: start.announcer.take_if(|_| start.order.is_secondary),
             sequence: start.order.reserved_sequence,
             start,
@@ -461,11 +464,15 @@ impl Runner {
         }
     }
 
-    fn handle_checked(&mut self, now: Instant, check: CheckId, failure: Option<String>) {
+    fn handle_checked(&mut self, now: Instant, check: CheckId, mut failure: Option<String>) {
         // Later, only changes of readiness are recorded: a response that varies would cause reports forever.
-        if let Some(failure) = &failure
+        if let Some(failure) = &mut failure
             && !self.start.supervisor.has_started()
         {
+            let (definition, exposed) = (&self.start.definition, &self.start.order.runtime.expose);
+            if let Some(cause) = self.sockets.explain(now, check, definition, exposed) {
+                *failure = cause;
+            }
             self.record_probe(failure);
         }
         self.start.supervisor.handle_checked(now, check, failure);

@@ -3,7 +3,7 @@
 use crate::fixture::{Directory, Task, until};
 use aurora_executor::checkpoint::TaskStateRecord;
 use aurora_executor::paths;
-use aurora_executor::readiness::ReadinessRecord;
+use aurora_executor::readiness::{ReadinessRecord, last_probe};
 use aurora_model::ExposedPort;
 use serde_json::{Value, json};
 use std::fs;
@@ -117,6 +117,41 @@ fn closed_port_fails_the_task_with_the_probe_error() {
     let message = task.wait_for(TaskStateRecord::Failed).message.unwrap();
     assert!(message.contains("Connection refused"), "{message}");
     assert_eq!(task.states().len(), 2);
+}
+
+#[test]
+fn wrong_port_and_address_are_named_without_failing_the_task() {
+    const SERVER: &str = "exec python3 -c \"
+import os, socket, time
+port, sockets = int(os.environ['PORT']), []
+for step, address in enumerate([('127.0.0.1', 0), ('127.0.0.2', port), ('127.0.0.1', port)]):
+    sockets.append(socket.create_server(address))
+    while not os.path.exists(os.environ['STEPS'] + '/step%d' % step):
+        time.sleep(0.05)
+\"";
+    let directory = Directory::new("wrong-port");
+    // Keeps the number from being assigned to a socket on all addresses.
+    let reserved = TcpListener::bind("127.0.0.3:0").unwrap();
+    let port = reserved.local_addr().unwrap().port();
+    let mut task = Task::run(&directory.0, &job(SERVER, None).to_string(), |order| {
+        order.ports = vec![("http".to_owned(), port)];
+        order.runtime.expose = vec![exposed(None)];
+        order.runtime.env.extend([
+            ("PORT".to_owned(), port.to_string()),
+            ("STEPS".to_owned(), directory.0.display().to_string()),
+        ]);
+    });
+    for (step, expected) in [
+        ("step0", format!("but not on $PORT ({port})")),
+        ("step1", format!("listens on 127.0.0.2:{port}")),
+    ] {
+        until(&expected, || {
+            let bytes = fs::read(task.directory.join(paths::READINESS)).ok()?;
+            last_probe(&bytes).filter(|it| it.contains(&expected))
+        });
+        fs::write(directory.0.join(step), "").unwrap();
+    }
+    task.wait_for(TaskStateRecord::Running);
 }
 
 #[test]

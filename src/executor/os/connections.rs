@@ -1,4 +1,4 @@
-//! Open TCP connections in this network namespace.
+//! Open TCP connections and listening sockets in this network namespace.
 //!
 //! sock_diag(7) filters in the kernel. `/proc/net` is only the fallback for kernels without it: it formats every
 //! TIME_WAIT socket of a busy host, which takes seconds under a task's CPU limit.
@@ -7,6 +7,7 @@ use nix::libc;
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{IpAddr, SocketAddr};
 
 /// ESTABLISHED, SYN_RECV and CLOSE_WAIT. In CLOSE_WAIT, a client that has finished sending may await its response.
 const OPEN_STATES: [u8; 3] = [1, 3, 8];
@@ -65,6 +66,44 @@ fn search_proc(port: u16) -> Option<bool> {
     };
     // The second file is missing without IPv6.
     Some(search("/proc/net/tcp")? || search("/proc/net/tcp6").unwrap_or(false))
+}
+
+/// A TCP socket in the state LISTEN.
+pub(crate) struct ListeningSocket {
+    pub(crate) address: SocketAddr,
+    pub(crate) inode: u64,
+}
+
+/// Returns all listening sockets. The kernel lists them first, so the expensive rest of each file is never read.
+pub(crate) fn listening_sockets() -> impl Iterator<Item = ListeningSocket> {
+    let files = ["/proc/net/tcp", "/proc/net/tcp6"].map(File::open);
+    files.into_iter().flatten().flat_map(|file| {
+        let lines = BufReader::new(file).lines().skip(1);
+        lines.map_while(|line| parse_listening(&line.ok()?))
+    })
+}
+
+fn parse_listening(line: &str) -> Option<ListeningSocket> {
+    const LISTEN: &str = "0A";
+    let fields = Vec::from_iter(line.split_ascii_whitespace());
+    let [_, local, _, LISTEN, _, _, _, _, _, inode, ..] = fields[..] else {
+        return None;
+    };
+    let (hex, port) = local.split_once(':')?;
+    // The address is printed as 32-bit words in the host's byte order.
+    let mut bytes = Vec::new();
+    for at in (0..hex.len()).step_by(8) {
+        let word = u32::from_str_radix(hex.get(at..at + 8)?, 16).ok()?;
+        bytes.extend(word.to_ne_bytes());
+    }
+    let ip = match <[u8; 4]>::try_from(bytes) {
+        Ok(v4) => IpAddr::from(v4),
+        Err(bytes) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?),
+    };
+    Some(ListeningSocket {
+        address: SocketAddr::new(ip.to_canonical(), u16::from_str_radix(port, 16).ok()?),
+        inode: inode.parse().ok()?,
+    })
 }
 
 #[cfg(test)]

@@ -211,6 +211,18 @@ pub(crate) fn pipe_of(pid: i32, descriptor: u32) -> Option<PathBuf> {
     target.to_str()?.starts_with("pipe:").then_some(target)
 }
 
+/// Returns the inodes of a process's sockets, if they are accessible.
+pub(crate) fn sockets_of(pid: i32) -> impl Iterator<Item = u64> {
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd"))
+        .into_iter()
+        .flatten();
+    descriptors.map_while(Result::ok).filter_map(|entry| {
+        let target = fs::read_link(entry.path()).ok()?;
+        let inode = target.to_str()?.strip_prefix("socket:[")?;
+        inode.strip_suffix(']')?.parse().ok()
+    })
+}
+
 /// Signals a process unless its PID has been reused. Returns whether the signal was sent.
 pub fn signal(seen: &ProcessStat, signal: Signal) -> bool {
     signal_in_order(seen, &[signal])
