@@ -128,6 +128,18 @@ pub(super) fn inspect() -> Vec<DaemonConfig> {
     configs
 }
 
+/// Returns the log directory of the packaged scheduler, if this host runs one and its configuration is readable.
+pub(super) fn scheduler_log() -> Option<PathBuf> {
+    let [scheduler, _] = &DAEMONS;
+    let config = scheduler.inspect()?;
+    if join::is_worker() || !config.unreadable.is_empty() {
+        return None;
+    }
+    let mut flags = config.flags.iter();
+    let flag = flags.find(|it| it.name == "native_log_file_path")?;
+    Some(Path::new("/").join(&flag.value))
+}
+
 fn port_conflict(scheduler: &DaemonConfig, agent: &DaemonConfig) -> Option<String> {
     let port = &agent
         .flags

@@ -1,6 +1,6 @@
 //! `aurora-log`: the log administration tool, plus key generation for a newly initialized host.
 
-use super::{exit, logging};
+use super::{configuration, exit, logging};
 use aurora_net::keys::{self, KeyKind};
 use aurora_replog::tool;
 use aurora_scheduler::bundles::Bundles;
@@ -27,6 +27,43 @@ pub(crate) fn agent_key_beside(log: &Path) -> PathBuf {
     log.parent()
         .unwrap_or_else(|| Path::new("/"))
         .join(AGENT_KEY)
+}
+
+/// Runs the tool for an operator, and returns its exit status.
+pub(crate) fn main(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
+    if args.first().is_some_and(|it| it == "initialize")
+        && let Some(configured) = configuration::scheduler_log()
+    {
+        return initialize_for(&configured, args, out, err);
+    }
+    run(args, out, err)
+}
+
+/// Runs `initialize` on a host whose scheduler has its log at `configured`.
+fn initialize_for(
+    configured: &Path,
+    args: &[String],
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> u8 {
+    let Some(path) = path_of(args) else {
+        let mut args = args.to_vec();
+        // Not last, where it would become the value of an incomplete option.
+        args.insert(1, format!("--path={}", configured.display()));
+        return run(&args, out, err);
+    };
+    let status = run(args, out, err);
+    if status == exit::OK && path.canonicalize().ok() != configured.canonicalize().ok() {
+        writeln!(
+            err,
+            "Warning: this host's scheduler does not use {}: its -native_log_file_path is {}. To initialize that \
+             log, omit --path.",
+            path.display(),
+            configured.display()
+        )
+        .unwrap_or_default();
+    }
+    status
 }
 
 /// Runs the tool and returns its exit status. A successful `initialize` also generates missing keys.
@@ -106,4 +143,30 @@ fn ensure_key(path: &Path, key: &Path, kind: KeyKind) -> Result<bool, String> {
     let owner = is_root.then(|| (owner.uid(), owner.gid()));
     keys::generate_for(key, kind, owner).map_err(|e| e.to_string())?;
     Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn initialize_defaults_to_the_configured_log_and_warns_about_another() {
+        let directory = aurora_testkit::temp_dir("initialize");
+        let [first, second, other] =
+            ["first", "second", "other"].map(|it| directory.path().join(it));
+        let warnings = |configured: &Path, given: Option<&Path>| {
+            let mut args = vec!["initialize".to_owned()];
+            args.extend(given.map(|it| format!("--path={}/", it.display())));
+            let mut err = Vec::new();
+            assert_eq!(
+                initialize_for(configured, &args, &mut Vec::new(), &mut err),
+                exit::OK
+            );
+            String::from_utf8(err).unwrap()
+        };
+        assert!(warnings(&first, Some(&other)).contains("omit --path"));
+        assert_eq!(warnings(&first, None), "");
+        assert!(aurora_replog::is_initialized(&first));
+        assert_eq!(warnings(&second, Some(&second)), "");
+    }
 }

@@ -179,7 +179,7 @@ fn run(program: Program, args: &[String], out: &mut dyn Write, err: &mut dyn Wri
         }
         // Only their version is printed here.
         Program::CopyHelper | Program::Executor => Ok(()),
-        Program::Log => return log_tool::run(args, out, err),
+        Program::Log => return log_tool::main(args, out, err),
         Program::Observer => observer::run(args, out),
         Program::Quickstart => signals::listen()
             .map_err(Failure::from)

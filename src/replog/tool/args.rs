@@ -1,7 +1,7 @@
 //! The tool's command line: `--name=value`, `-name=value` or `--name value`, with `_` or `-`.
 
 use super::Failure;
-use argh::{EarlyExit, FromArgs};
+use argh::{EarlyExit, FromArgs, SubCommands};
 use aurora_base::units;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -45,7 +45,7 @@ pub(super) enum Command {
     example = "aurora-log initialize --path=/var/lib/aurora/scheduler/db"
 )]
 pub(super) struct Initialize {
-    /// directory of the replica; created if missing
+    /// directory of the replica; created if missing (default: that of the packaged scheduler, if it is installed)
     #[argh(option)]
     pub(super) path: Option<String>,
     /// timeout, such as 500ms or 10secs
@@ -386,8 +386,16 @@ pub(super) fn parse(args: Vec<String>) -> Parsed {
     match TopLevel::from_args(&[PROGRAM], &given) {
         Ok(TopLevel { command }) => Parsed::Run(Box::new(command)),
         Err(EarlyExit { output, .. }) if requests_help => Parsed::Help(output),
+        // `aurora log web` is a typo of `aurora logs web`.
+        Err(EarlyExit { output, .. }) if !is_command(given[0]) => Parsed::Usage(format!(
+            "{output}This tool manages the scheduler's replicated log. For the output of a job, run: aurora logs JOB"
+        )),
         Err(EarlyExit { output, .. }) => Parsed::Usage(output),
     }
+}
+
+fn is_command(word: &str) -> bool {
+    word == "--help" || Command::COMMANDS.iter().any(|it| it.name == word)
 }
 
 /// Normalizes flags to the only form that argh accepts.
