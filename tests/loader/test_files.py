@@ -181,6 +181,15 @@ class Places(LoaderTest):
         self.assert_place(self.error("\nundefined_name"), "exception", 2, "NameError")
         self.assert_place(self.error("\n{}.iteritems()"), "exception", 2, "use items")
 
+    def test_string_annotations_resolve_in_the_file(self) -> None:
+        self.job(
+            "import dataclasses, typing\n"
+            "@dataclasses.dataclass\n"
+            "class Site:\n"
+            "  task: 'Task'\n"
+            "assert typing.get_type_hints(Site) == {'task': Task}\n" + JOB
+        )
+
     def test_job_file_cannot_exit_loader(self):
         self.assert_place(self.error("import sys\nsys.exit(0)"), "exception", 2, "SystemExit")
 

@@ -17,9 +17,11 @@ def read(name):
 
 
 def modules():
-    named = {"aurora_loader": read("__init__.py"), "schema.json": read("schema.json")}
+    named = {"aurora_loader": read("__init__.py")}
     for name in os.listdir(LOADER):
-        if name.endswith(".py") and name not in ("__init__.py", "boot.py"):
+        if name.endswith(".json"):
+            named[name] = read(name)
+        elif name.endswith(".py") and name not in ("__init__.py", "boot.py"):
             named["aurora_loader." + name[:-3]] = read(name)
     return json.dumps(named).encode()
 

@@ -31,6 +31,13 @@ class ShortForm(LoaderTest):
             burst=['cpu', 'disk'], setuid=False, rerun=True, update_config=UpdateConfig(overlap=True)""",
         )
 
+    def test_processes_keep_the_defaults_in_edition_2(self) -> None:
+        task = "task=Task(processes=[Process(name='main', cmdline='a'), Process(name='b', cmdline='b')])"
+        one, two = (self.job("edition = 2\n" + source("expose=80, " + it))["job"] for it in ("command='a'", task))
+        del two["task"]["processes"][1]
+        self.assertEqual(one, two)
+        self.assertFalse({"env", "setuid", "rerun"} & set(self.short("expose=80, cpu=1, " + task)["job"]))
+
     def test_single_values_stand_for_lists(self) -> None:
         self.assert_same(
             "image='i', files='.', data=Data('d'), expose=5432, build=Build('make', 'in', 'out')",

@@ -27,7 +27,7 @@ macro_rules! modules {
 }
 
 const PACKAGE: (&str, &str) = ("aurora_loader", include_str!("../loader/__init__.py"));
-const MODULES: [(&str, &str); 17] = modules![
+const MODULES: [(&str, &str); 18] = modules![
     "api_types",
     "config",
     "containers",
@@ -36,6 +36,7 @@ const MODULES: [(&str, &str); 17] = modules![
     "given",
     "handover",
     "helpers",
+    "hints",
     "hooks",
     "main",
     "place",
@@ -46,7 +47,13 @@ const MODULES: [(&str, &str); 17] = modules![
     "structs",
     "values",
 ];
-const SCHEMA: (&str, &str) = ("schema.json", include_str!("../loader/schema.json"));
+const DATA: [(&str, &str); 2] = [
+    (
+        "equivalents.json",
+        include_str!("../loader/equivalents.json"),
+    ),
+    ("schema.json", include_str!("../loader/schema.json")),
+];
 
 /// Handle to the loader. Starts Python on the first request and stops it on drop.
 #[derive(Default)]
@@ -249,7 +256,7 @@ impl Drop for LoaderProcess {
 fn modules() -> String {
     let modules: Map<String, Value> = std::iter::once(PACKAGE)
         .chain(MODULES)
-        .chain([SCHEMA])
+        .chain(DATA)
         .map(|(name, source)| (name.to_owned(), Value::from(source)))
         .collect();
     let modules = json!(modules).to_string();

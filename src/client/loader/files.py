@@ -11,8 +11,10 @@ import sys
 import types
 import warnings
 
-from . import containers, helpers, place, quotient, refs, schema, structs, values
+from . import containers, helpers, hints, place, quotient, refs, schema, structs, values
 from .errors import FieldError, LoadError
+
+_MODULE = "__aurora__"
 
 _PYTHON_2 = re.compile(
     r"^\s*(print\s+[^\s(=]|exec\s+[^\s(=]|raise\s+\w+\s*,|except\s+[\w.]+\s*,|.*<>|.*`|.*\b0\d)"
@@ -83,7 +85,7 @@ def _print(*words, **how):
 
 def namespace():
     """The globals a job file starts with."""
-    names = {"__name__": "__aurora__"}
+    names = {"__name__": _MODULE}
     names.update(_python_2_names())
     names.update(_type_names())
     names.update(schema.names())
@@ -140,7 +142,10 @@ class Runner(object):
     """Runs one job file and what it includes, all in one namespace."""
 
     def __init__(self):
-        self.names = namespace()
+        # dataclasses and typing look up the module of a class to resolve its string annotations.
+        module = sys.modules[_MODULE] = types.ModuleType(_MODULE)
+        self.names = vars(module)
+        self.names.update(namespace())
         # As builtins, they cannot replace a file's own definitions by `import *`, and are not in globals().
         vars(builtins).update(schema.extension_types())
         self.names["include"] = self.include
@@ -236,6 +241,8 @@ def _read(file, included):
     except (IOError, OSError) as error:
         if error.errno == errno.ENOENT:
             reason = "there is no such file"
+        elif error.errno == errno.EISDIR:
+            reason = "cannot be read: it is a directory; name the .aurora file in it"
         else:
             reason = "cannot be read: %s" % (error.strerror or error)
         if included:
@@ -304,7 +311,7 @@ def located(error):
         kind, message = "exception", "the file ended the program: SystemExit(%s)" % error.code
     else:
         kind, message = "exception", "%s: %s" % (type(error).__name__, error)
-        message += _python_2_hint(error)
+        message += _hint(error)
     innermost = lines[-1] if lines else (None, None)
     if isinstance(error, FieldError) and error.path:
         innermost = place.narrowed(innermost, error.path[0].lstrip(".")) if lines else innermost
@@ -330,16 +337,23 @@ def _syntax_message(error):
             " (save the file as UTF-8, or name its encoding in the first line: "
             "# -*- coding: cp1252 -*-)"
         )
+    remedy = hints.for_syntax(text)
+    if remedy:
+        message += " (%s)" % remedy
     if text.strip():
         message += "\n    %s" % text.strip()
     return message
 
 
-def _python_2_hint(error):
+def _hint(error: BaseException) -> str:
     text = str(error)
     for old, new in (("iteritems", "items"), ("itervalues", "values"), ("has_key", "in")):
         if isinstance(error, AttributeError) and old in text:
             return " (job files are run by Python 3: use %s)" % new
-    if isinstance(error, NameError) and re.search("'(true|false|null)'", text):
-        return " (is this JSON? then say so by --read-json)"
+    undefined = re.match(r"name '(\w+)' is not defined", text)
+    if isinstance(error, NameError) and undefined:
+        known = [*vars(sys.modules[_MODULE]), *schema.extension_types()]
+        return " (%s)" % hints.for_name(undefined.group(1), known)
+    if isinstance(error, ImportError) and error.name == "aurora":
+        return " (remove the import: Service, Job and the other types are predefined)"
     return ""

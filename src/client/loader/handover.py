@@ -73,6 +73,8 @@ def of_job(job):
 def _listed(jobs, file):
     if isinstance(jobs, Job):
         raise LoadError("selection", "`jobs` is a single Job; write jobs = [...]", file)
+    if isinstance(jobs, dict) and any(isinstance(key, str) for key in jobs):
+        raise LoadError("selection", "`jobs` is a dictionary; write jobs = [Service(name='web', ...)]", file)
     try:
         return list(jobs)
     except TypeError:

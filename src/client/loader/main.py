@@ -49,7 +49,7 @@ import os
 import sys
 from typing import Any, Dict, Optional
 
-from . import config, files, given, handover, hooks, place, plugins
+from . import config, files, given, handover, hints, hooks, place, plugins
 from .errors import LoadError
 
 VERSION = 1
@@ -78,7 +78,12 @@ class Loader(object):
         exported = []  # type: list
         if request.get("exports"):
             runner.names["export"] = exported.append
-        names = runner.run(file, request.get("source"))
+        try:
+            names = runner.run(file, request.get("source"))
+        finally:
+            # Depending on its content, a file in another format fails in any way, or not at all.
+            if runner.names.get("jobs") is None and not exported:
+                _reject_other_format(file)
         if exported and names.get("jobs") is None:
             names["jobs"] = handover.jobs_around(exported, request["exports"], file)
         self._hooks = hooks.listed(names.get("hooks"), file)
@@ -194,6 +199,12 @@ _DEEDS = {
     "hook": Loader.hook,
     "finish": Loader.finish,
 }
+
+
+def _reject_other_format(file: str) -> None:
+    message = hints.for_format(place.source_of(file))
+    if message:
+        raise LoadError("syntax", message, file)
 
 
 def _read_nothing():

@@ -20,6 +20,12 @@ def forget_all():
     _narrowed.clear()
 
 
+def source_of(file: str) -> str:
+    """Returns the text of a user file, which is empty if it could not be read."""
+    source = _files.get(file, ("", None))[0]
+    return source.decode("utf-8-sig", "replace") if isinstance(source, bytes) else str(source)
+
+
 def is_users(file):
     return file in _files
 

@@ -9,11 +9,10 @@ own bindings and attributes, so references never resolve to an extension. A stru
 positional arguments, and an extension that is a list also takes a single value.
 """
 
-import json
-import os
 from typing import Dict
 
 from .containers import Choice, List, Map, ShortList
+from .hints import read_data
 from .structs import Default, ExtensionStruct, Field, Required, Struct, StructMeta
 from .values import Boolean, Empty, Enum, Float, Integer, String
 
@@ -24,12 +23,6 @@ GB = 1024 * MB
 TB = 1024 * GB
 
 AURORA_EXECUTOR_NAME = "AuroraExecutor"
-
-
-def _table():
-    """Reads schema.json through this module's import loader."""
-    directory = os.path.dirname(globals().get("__file__") or "")
-    return json.loads(__spec__.loader.get_data(os.path.join(directory, "schema.json")).decode("utf-8"))
 
 
 def _build_types(table):
@@ -67,7 +60,7 @@ def _build_types(table):
     return types
 
 
-_TYPES = _build_types(_table())
+_TYPES = _build_types(read_data("schema.json"))
 Announcer = _TYPES["Announcer"]
 Constraint = _TYPES["Constraint"]
 HealthCheckConfig = _TYPES["HealthCheckConfig"]

@@ -1,10 +1,9 @@
 """Struct: values with named attributes. Users declare their own the way the schema does."""
 
-import difflib
 import sys
 from typing import Any, Dict, List, Sequence, Tuple
 
-from . import place, refs
+from . import hints, place, refs
 from .errors import FieldError, UnknownAttribute
 from .values import Empty, Object, described
 
@@ -71,9 +70,9 @@ class Struct(Object, metaclass=StructMeta):
             if isinstance(arg, Struct):
                 arg = {name: value for name, value in arg._values.items() if value is not Empty}
             if not isinstance(arg, dict):
-                raise FieldError(
-                    "expected a dictionary, got %s" % described(arg), (), type(self).__name__
-                )
+                reason = "expected a dictionary, got %s; pass each attribute by name, as in %s=..."
+                first = next(iter(type(self)._fields), "name")
+                raise FieldError(reason % (described(arg), first), (), type(self).__name__)
             self._set_all(arg)
         self._set_all(kw)
 
@@ -89,15 +88,21 @@ class Struct(Object, metaclass=StructMeta):
                 try:
                     value = field.type._coerce(value)
                 except FieldError as error:
+                    remedy = None if error.path else hints.equivalent(cls.__name__, name)
+                    if remedy:
+                        error.reason += "; " + remedy
                     raise error.inside("." + name, cls.__name__)
             self._values[name] = value
             self._places[name] = self._place
 
     @classmethod
     def _unknown(cls, name):
-        close = difflib.get_close_matches(str(name), list(cls._fields), 1)
-        hint = " (did you mean %r?)" % close[0] if close else ""
-        return "%s has no attribute %r%s" % (cls.__name__, name, hint)
+        remedy = (
+            hints.equivalent(cls.__name__, str(name))
+            or hints.nearest(str(name), cls._fields)
+            or "remove it, or choose from " + ", ".join(sorted(cls._fields))
+        )
+        return "%s has no attribute %r; %s" % (cls.__name__, name, remedy)
 
     @classmethod
     def _coerce(cls, value):

@@ -5,8 +5,9 @@ use super::ports::PortTarget;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) const LIST_COMMAND: &str =
-    "as a list applies only to a job with an image and no processes; a string needs no image";
+pub(super) const LIST_COMMAND: &str = "as a list applies only to a job with an image and no processes; write one \
+    string, such as 'python3 app.py', or task=Task(processes=[Process(name='a', cmdline='...'), ...]) for several \
+    processes";
 
 /// Checks the fields that all other checks depend on.
 pub(super) fn check_basics(job: &Node) -> Result<(), ValidationError> {
@@ -115,6 +116,13 @@ pub(super) fn check_rules(job: &Value, warnings: &mut Vec<String>) -> Result<(),
     if job["production"] == true && job.get("tier").is_none() {
         warnings.push(format!(
             "{key}: `production` is deprecated; set `tier` instead, for example tier = 'preferred'"
+        ));
+    }
+    let has_end = job.get("timeout_secs").is_some() || job.get("cron_schedule").is_some();
+    if job["service"] != true && !job["expose"][0].is_null() && !has_end {
+        warnings.push(format!(
+            "Warning: {key} exposes a port, but a Job runs once, and a deploy waits for it to exit. For a server, \
+             write Service instead of Job; otherwise set timeout_secs."
         ));
     }
     warnings.extend(

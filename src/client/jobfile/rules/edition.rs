@@ -7,7 +7,9 @@ use serde_json::Value;
 pub(super) struct Edition {
     /// `switch` in `update_config`, for a job that overlaps.
     pub(super) switches: bool,
-    /// `http` of a bare port number, for a job with a string `command` and no image.
+    /// Whether a task with processes gets the defaults of a string `command`.
+    pub(super) has_short_tasks: bool,
+    /// `http` of a bare port number, for a job without an image.
     pub(super) has_http_ports: bool,
     /// `rollback_together` in `update_config`.
     pub(super) rolls_back_together: bool,
@@ -25,6 +27,7 @@ pub(super) struct Edition {
 const EDITIONS: [Edition; 2] = [
     Edition {
         switches: false,
+        has_short_tasks: false,
         has_http_ports: false,
         rolls_back_together: false,
         builds_once: false,
@@ -34,6 +37,7 @@ const EDITIONS: [Edition; 2] = [
     },
     Edition {
         switches: true,
+        has_short_tasks: true,
         has_http_ports: true,
         rolls_back_together: true,
         builds_once: true,

@@ -100,10 +100,17 @@ pub(super) fn process(job: &Value) -> Result<Option<ImageProcess>, ValidationErr
                 ".command",
                 super::checks::LIST_COMMAND,
             )),
-            Some(name) => Err(ValidationError::new(
-                format!(".{name}"),
-                "applies only to a job with an image and no processes",
-            )),
+            Some(name) => {
+                let remedy = match *name {
+                    "user" => "a task runs as the user that `role` names",
+                    "workdir" => "start the command with 'cd DIRECTORY && '",
+                    "stop_signal" => "set it in each Process",
+                    _ => "remove it",
+                };
+                let message =
+                    format!("applies only to a job with an image and no processes; {remedy}");
+                Err(ValidationError::new(format!(".{name}"), message))
+            }
         };
     }
     let words = |list: &Value| items(list).filter_map(text).collect();

@@ -7,6 +7,7 @@ mod backup;
 mod checks;
 mod convert;
 mod edition;
+mod equivalents;
 mod image;
 mod isolation;
 mod node;

@@ -97,10 +97,11 @@ impl Node {
             return Err(unexpected(Kind::Struct(schema), value));
         };
         if let Some(name) = given.keys().find(|name| !schema.has(name)) {
-            return Err(ValidationError::new(
-                format!(".{name}"),
-                format!("{} has no attribute '{name}'", schema.name),
-            ));
+            let mut message = format!("{} has no attribute '{name}'", schema.name);
+            if let Some(remedy) = super::equivalents::of_field(&schema.name, name) {
+                message += &format!("; in a .aurora file, {remedy}");
+            }
+            return Err(ValidationError::new(format!(".{name}"), message));
         }
         let mut members = BTreeMap::new();
         for field in &schema.fields {

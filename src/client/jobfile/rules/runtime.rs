@@ -244,7 +244,8 @@ pub(super) fn overwrite_warnings(job: &Value) -> impl Iterator<Item = String> {
 fn unused_port_warning(ExposedPort { name, port, .. }: &ExposedPort) -> String {
     format!(
         "port {port} is forwarded to {{{{thermos.ports[{name}]}}}}, which no cmdline or env uses. \
-         The task becomes ready only if it listens there, not on {port}; for a fixed port, set `target`."
+         The task becomes ready only if it listens there, not on {port}; for a fixed port, set `target`. \
+         With edition = 2, $PORT is that port, unless `env` sets it."
     )
 }
 

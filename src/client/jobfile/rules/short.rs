@@ -29,6 +29,15 @@ fn has_command(job: &Value) -> bool {
     is_scalar(&job["command"])
 }
 
+fn has_processes(job: &Value) -> bool {
+    items(&job["task"]["processes"]).next().is_some()
+}
+
+/// Whether a job gets the defaults of a string `command`, which a second process should not take away.
+fn has_command_defaults(job: &Value, edition: Edition) -> bool {
+    has_command(job) || edition.has_short_tasks && has_processes(job)
+}
+
 /// Sets an unset member. A parent of the wrong type is left for the schema to report.
 fn set_default(parent: &mut Value, name: &str, value: impl Into<Value>) {
     if (parent.is_object() || parent.is_null()) && parent[name].is_null() {
@@ -52,6 +61,7 @@ pub(super) fn apply_defaults(
     let lists = |job: &Value| ["files", "data", "expose"].map(|it| job[it].clone());
     let given = lists(job);
     wrap_single_values(job, schema::job());
+    super::equivalents::check_notation(job)?;
     expand_items(job, edition);
     if edition.builds_once && !job["build"].is_null() {
         set_default(job, "build_once", true);
@@ -63,10 +73,10 @@ pub(super) fn apply_defaults(
         set_default(job, "network_allow", json!([]));
     }
     // Without an edition, an image job that needs nothing of the short form keeps its earlier, limited default.
-    let is_short = has_command(job)
+    let is_short = has_command_defaults(job, edition)
         || (omits_key || lists(job) != given || !edition.reserves_cpu) && runs_as_built(job)
         || RESOURCES.iter().any(|it| !job[it].is_null());
-    if has_command(job) {
+    if has_command_defaults(job, edition) {
         apply_command_defaults(job)?;
     }
     apply_update_defaults(job, edition);
@@ -128,7 +138,7 @@ fn expand_items(job: &mut Value, edition: Edition) {
     }
     // Nothing passes an assigned port to the image's own command.
     let is_fixed = runs_as_built(job) && !has_command(job);
-    let speaks_http = edition.has_http_ports && has_command(job) && !runs_as_built(job);
+    let speaks_http = edition.has_http_ports && !super::image::has_image(job);
     let mut is_http = !is_fixed && items(&job["expose"]).all(|it| it["name"] != "http");
     for port in scalars(job, "expose") {
         let name = if std::mem::take(&mut is_http) {
@@ -144,7 +154,7 @@ fn expand_items(job: &mut Value, edition: Edition) {
 }
 
 fn apply_command_defaults(job: &mut Value) -> Result<(), ValidationError> {
-    if items(&job["task"]["processes"]).next().is_some() {
+    if has_command(job) && has_processes(job) {
         let message = "cannot be combined with the processes of a task; remove one of them";
         return Err(ValidationError::new(".command", message));
     }
@@ -180,7 +190,8 @@ fn apply_update_defaults(job: &mut Value, edition: Edition) {
     let is_exposed = text(&job["expose"][0]["name"]).is_some();
     // The plan would warn at every update that such a job cannot overlap.
     let can_overlap = !is_exclusive(job);
-    if has_command(job) && is_exposed && can_overlap && !has_writable_volume(job) {
+    if has_command_defaults(job, edition) && is_exposed && can_overlap && !has_writable_volume(job)
+    {
         set_default(&mut job["update_config"], "overlap", true);
     }
     let update = &job["update_config"];
@@ -195,7 +206,7 @@ fn apply_update_defaults(job: &mut Value, edition: Edition) {
             set_default(update, "batch_size", instances);
         }
     }
-    if has_command(job) {
+    if has_command_defaults(job, edition) {
         set_default(&mut job["update_config"], "watch_secs", SHORT_WATCH_SECS);
     }
     if edition.rolls_back_together {

@@ -1,0 +1,57 @@
+//! Remedies for the fields and notations of other tools. `loader/hints.py` explains the table.
+
+use super::convert::items;
+use super::node::ValidationError;
+use crate::jobfile::build_steps;
+use serde_json::Value;
+
+/// Returns what to write instead of an unknown attribute of a struct.
+pub(super) fn of_field(schema: &str, name: &str) -> Option<String> {
+    let table: Value = serde_json::from_str(include_str!("../../loader/equivalents.json")).ok()?;
+    let normalize = |word: &str| word.replace(['_', '-'], "").to_lowercase();
+    let wanted = normalize(name);
+    let mut rows = table[schema].as_object()?.iter();
+    let (_, remedy) = rows.find(|(words, _)| words.split(' ').any(|it| normalize(it) == wanted))?;
+    remedy.as_str().map(str::to_owned)
+}
+
+/// Rejects values in the notation of Docker, none of which could work. Single values must already be in lists.
+pub(super) fn check_notation(job: &Value) -> Result<(), ValidationError> {
+    let texts = |name: &str| {
+        let all = items(&job[name]).filter_map(Value::as_str);
+        all.filter(|it| !it.contains("{{"))
+    };
+    for given in texts("expose") {
+        if let [.., port, target] = Vec::from_iter(given.split(':'))[..]
+            && let (Ok(port), Ok(target)) = (port.parse::<u16>(), target.parse::<u16>())
+        {
+            let message = format!(
+                "instead of '{given}', write Expose('http', {port}, target={target}); add public=True to accept \
+                 connections from other machines"
+            );
+            return Err(ValidationError::new(".expose", message));
+        }
+    }
+    if let Some(given) = texts("data").find(|it| it.contains([':', '/'])) {
+        let path = given.split(':').nth(1).unwrap_or(given);
+        let remedy = if super::image::has_image(job) {
+            format!("write Data('db', path='{path}')")
+        } else {
+            "write data='db', and pass its path to the program as {{data[db]}}".to_owned()
+        };
+        let message = format!("expected a name, got '{given}'; {remedy}");
+        return Err(ValidationError::new(".data", message));
+    }
+    let is_context = |it: &Value| matches!(it["command"].as_str(), Some("." | "./" | "Dockerfile"));
+    if build_steps(job).iter().any(is_context) {
+        let remedy = of_field("Job", "dockerfile").unwrap_or_default();
+        let message = format!("expected a shell command; {remedy}");
+        return Err(ValidationError::new(".build", message));
+    }
+    let mut names = job["env"].as_object().into_iter().flat_map(|it| it.keys());
+    if names.any(|it| it.contains('=')) {
+        let message = "a name cannot contain '='; write env={'NAME': 'value'}";
+        return Err(ValidationError::new(".env", message));
+    }
+    Ok(())
+}
