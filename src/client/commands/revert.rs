@@ -180,7 +180,7 @@ fn build_version(
             // Otherwise it would inherit that of the current version.
             runtime.rebuild_id.get_or_insert(0);
         }
-        job_build::provide(session, key, &config, DEFAULT_TIMEOUT)
+        job_build::provide(session, key, &config, None)
             .map_err(|it| CommandError::new(it.exit, it.message + remedy))?;
     }
     Ok(())

@@ -14,7 +14,9 @@ use super::wait::progress::Progress;
 use aurora_base::backoff::Backoff;
 use aurora_base::clock::Instant;
 use aurora_base::terminal::escape_line;
-use aurora_thrift::api::{LIVE_STATES, ScheduleStatus, ScheduledTask, TERMINAL_STATES};
+use aurora_thrift::api::{
+    JobProblemKind, LIVE_STATES, ScheduleStatus, ScheduledTask, TERMINAL_STATES,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -250,12 +252,26 @@ pub(crate) fn await_kills(
         if waiter.elapsed(session) >= limit {
             return Ok(Some(Some((instances, limit))));
         }
-        waiter.show(
-            session,
-            &format!("{}: {}", key.job.name(), status(&instances)),
-        );
+        let mut text = format!("{}: {}", key.job.name(), status(&instances));
+        if waiter.elapsed(session) >= REASON_DELAY
+            && let Some(problem) = unreachable_hosts(session, key)
+        {
+            text.push_str(&format!(" ({problem})"));
+        }
+        waiter.show(session, &text);
         Ok(None)
     })
+}
+
+/// Returns the scheduler's message about the unreachable hosts of a job, if it has any.
+fn unreachable_hosts(session: &mut Session<'_, '_>, key: &ClusterJob) -> Option<String> {
+    let mut problems = crate::names::status(session, key)
+        .ok()?
+        .problems
+        .into_iter();
+    problems
+        .find(|it| it.kind == Some(JobProblemKind::Unreachable))?
+        .message
 }
 
 /// Waits until the builds and runs of a job that are being killed have exited. Fails when `limit` expires.

@@ -307,6 +307,18 @@ fn explicit_timeout_overrides_the_deadline_of_the_file() {
         &deploy(&world, &web(20), &["--timeout=3s"], 9),
         &["not ready after 3s"],
     );
+    // The run is started first, so that a slow start cannot be what times out.
+    let endless = "job('endless', 'exec sleep 600')";
+    let mut first = spawn_deploy(&world, endless);
+    await_status(&world, "endless");
+    wait("the run", || active(&world, "endless") == ["RUNNING"]);
+    first.kill().unwrap();
+    first.wait().unwrap();
+    assert_has(
+        &deploy(&world, endless, &["--timeout=1s"], 9),
+        &["has not finished after 1s", "Service instead of Job"],
+    );
+    assert_eq!(active(&world, "endless"), ["RUNNING"]);
 }
 
 /// Returns the output of `aurora status` without its line breaks and alignment.

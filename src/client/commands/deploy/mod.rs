@@ -33,14 +33,7 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     let timeout = args
         .timeout
         .map_or(DEFAULT_TIMEOUT, |it| Duration::from_secs(it.0));
-    if timeout.is_zero() {
-        return Err(CommandError::parameter("--timeout must be at least 1s"));
-    }
-    if args.prune && args.no_watch {
-        return Err(CommandError::parameter(
-            "--prune removes jobs only once all others have passed, so it cannot be combined with --no-watch",
-        ));
-    }
+    check_options(args, timeout)?;
     let file = load::jobs(session, args)?;
     let lacks_edition = file.lacks_edition;
     let (mut steps, leftovers) = plan_all(session, args, file, timeout)?;
@@ -80,7 +73,8 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         }
         error
     };
-    let reused = build_all(session, &steps, timeout, &notice).map_err(remind)?;
+    let reused =
+        build_all(session, &steps, args.timeout.map(|_| timeout), &notice).map_err(remind)?;
     for step in &steps {
         application::record(session, step);
     }
@@ -96,12 +90,30 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     Ok(Exit::Ok)
 }
 
+fn check_options(args: &Deploy, timeout: Duration) -> Result<(), CommandError> {
+    if timeout.is_zero() {
+        return Err(CommandError::parameter("--timeout must be at least 1s"));
+    }
+    // `--env` is a prefix of the option.
+    if args.environment.as_ref().is_some_and(|it| it.contains('=')) {
+        return Err(CommandError::parameter(
+            "--environment takes a name such as staging. For variables, write env={'NAME': 'value'} in the job file.",
+        ));
+    }
+    if args.prune && args.no_watch {
+        return Err(CommandError::parameter(
+            "--prune removes jobs only once all others have passed, so it cannot be combined with --no-watch",
+        ));
+    }
+    Ok(())
+}
+
 /// Runs the builds of all jobs, so that a failure stops the deploy before its first change. Returns the jobs that
 /// may use a result from before this deploy.
 fn build_all(
     session: &mut Session<'_, '_>,
     steps: &[Step],
-    timeout: Duration,
+    timeout: Option<Duration>,
     notice: &InterruptNotice,
 ) -> Result<Vec<ClusterJob>, CommandError> {
     notice.set(
@@ -378,6 +390,7 @@ fn apply(
         // The job could not be validated during the rollback.
         replan(session, step, timeout)?;
     }
+    let given_timeout = args.timeout.map(|_| timeout);
     match &step.action {
         Action::Create | Action::Start | Action::Update | Action::Scale => {
             let message = args.message.as_deref();
@@ -390,8 +403,8 @@ fn apply(
         }
         Action::AwaitUpdate(update) => step.started_update = Some(update.clone()),
         Action::Unchanged => {}
-        Action::Run => batch::run(session, key, config, step.deployment(), timeout)?,
-        Action::AwaitRun(tasks) => batch::attach(session, key, step.count(), tasks, timeout)?,
+        Action::Run => batch::run(session, key, config, step.deployment(), given_timeout)?,
+        Action::AwaitRun(tasks) => batch::attach(session, key, step.count(), tasks, given_timeout)?,
         Action::Schedule => {
             let request = Request::ScheduleCronJob(Box::new(ScheduleCronJob {
                 deployment: Some(step.deployment()),

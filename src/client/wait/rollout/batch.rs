@@ -1,5 +1,6 @@
 //! Runs a batch job and waits until it has succeeded.
 
+use super::DEFAULT_TIMEOUT;
 use super::failure::Failure;
 use super::watch::{Obstacle, Watch};
 use crate::convert;
@@ -32,9 +33,9 @@ pub(crate) fn run(
     key: &ClusterJob,
     config: &JobConfiguration,
     deployment: Deployment,
-    timeout: Duration,
+    timeout: Option<Duration>,
 ) -> Result<(), CommandError> {
-    let mut watch = Watch::new(session, key, timeout);
+    let mut watch = Watch::new(session, key, timeout.unwrap_or(DEFAULT_TIMEOUT));
     let earlier = ended_ids(&watch.poll(session)?);
     let mut request = Request::CreateJob(Box::new(CreateJob {
         deployment: Some(deployment),
@@ -55,7 +56,7 @@ pub(crate) fn run(
         _ => None,
     };
     let count = u32::try_from(submitted.unwrap_or(config).instance_count).unwrap_or(0);
-    await_finished(session, key, watch, count, &earlier)
+    await_finished(session, key, watch, count, &earlier, timeout)
 }
 
 /// Waits until the active run of a batch job with `count` instances has finished. `seen` is a snapshot of the job's
@@ -63,21 +64,21 @@ pub(crate) fn run(
 ///
 /// # Errors
 ///
-/// Fails if an instance fails, cannot be scheduled, or does not start within `timeout`. Instances that are not running
-/// are then killed, so that none starts later.
+/// Fails if an instance fails, cannot be scheduled, or does not start or finish within `timeout`. Instances that are
+/// not running are then killed, so that none starts later.
 pub(crate) fn attach(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     count: u32,
     seen: &[ScheduledTask],
-    timeout: Duration,
+    timeout: Option<Duration>,
 ) -> Result<(), CommandError> {
     let mut earlier = ended_ids(seen);
     for task in newest(seen).values() {
         earlier.remove(id_of(task));
     }
-    let watch = Watch::new(session, key, timeout);
-    await_finished(session, key, watch, count, &earlier)
+    let watch = Watch::new(session, key, timeout.unwrap_or(DEFAULT_TIMEOUT));
+    await_finished(session, key, watch, count, &earlier, timeout)
 }
 
 /// Describes those of `instances` that terminated unsuccessfully, if any.
@@ -114,6 +115,7 @@ fn await_finished(
     mut watch: Watch<'_>,
     count: u32,
     earlier: &BTreeSet<String>,
+    timeout: Option<Duration>,
 ) -> Result<(), CommandError> {
     loop {
         let mut tasks = watch.poll(session)?;
@@ -124,6 +126,11 @@ fn await_finished(
             .copied()
             .filter(|it| is_active(it))
             .collect();
+        let now = session.ctx.time().now();
+        let overdue = awaited.iter().find_map(|task| {
+            let limit = run_timeout(task, timeout)?;
+            (watch.age(now, task) >= limit).then_some((task, limit))
+        });
         let mut culprit = None;
         let failure = if let Some(task) = failed(&tasks) {
             culprit = instance_of(task);
@@ -132,6 +139,8 @@ fn await_finished(
             Failure::new(format!("instance {instance} was killed before it started"))
         } else if awaited.is_empty() {
             return Ok(());
+        } else if let Some((task, limit)) = overdue {
+            Failure::of_long_run(session, key, task, limit)
         } else {
             let heading = format!(
                 "{}/{} finished",
@@ -149,6 +158,16 @@ fn await_finished(
         let state = cancel(session, key, &awaited, culprit, &failure.cause)?;
         return Err(failure.into_error(key, &state));
     }
+}
+
+/// Returns how long to wait for a running task. By default, only one that looks like a server has a limit.
+fn run_timeout(task: &ScheduledTask, given: Option<Duration>) -> Option<Duration> {
+    if task.status != Some(ScheduleStatus::Running) {
+        return None;
+    }
+    let runtime = config_of(task).and_then(|it| it.runtime.as_ref());
+    let is_server = runtime.is_some_and(|it| !it.expose.is_empty() && it.timeout_secs == 0);
+    given.or(is_server.then_some(DEFAULT_TIMEOUT))
 }
 
 /// Returns the last terminal task of an instance that has failed permanently or too often.

@@ -13,6 +13,7 @@ use aurora_protocol::task_calls::{
 };
 use aurora_thrift::api::{JobUpdateEvent, JobUpdateFailureCause, ScheduleStatus, ScheduledTask};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Number of lines shown per process.
 const TAIL_LINES: u32 = 15;
@@ -64,13 +65,36 @@ impl Failure {
             .task_events
             .last()
             .and_then(|it| it.failed_process.as_deref());
+        let mut output = output(session, key, task, process);
+        if let Some(remedy) = super::advice::for_exit(task, &output) {
+            output += &format!("\n{}", escape_line(&remedy));
+        }
         Self {
-            output: output(session, key, task, process),
+            output,
             ..Self::new(format!(
                 "{} {what}{}",
                 label(task),
                 detail.unwrap_or_default()
             ))
+        }
+    }
+
+    /// Describes a task of a batch job that is still running after `timeout`.
+    pub(super) fn of_long_run(
+        session: &mut Session<'_, '_>,
+        key: &ClusterJob,
+        task: &ScheduledTask,
+        timeout: Duration,
+    ) -> Self {
+        let remedy = format!(
+            "\nIf it only needs longer, deploy again with a higher --timeout. If it is meant to keep running, run \
+             \"aurora remove {key}\" and write Service instead of Job."
+        );
+        let timeout = format::duration(timeout);
+        Self {
+            exit: Exit::Timeout,
+            output: output(session, key, task, None) + &remedy,
+            ..Self::new(format!("{} has not finished after {timeout}", label(task)))
         }
     }
 

@@ -3,6 +3,7 @@
 //! Everything is derived from what the scheduler reports in each poll, so a wait survives a failover, and a
 //! second client can attach to a change that the first one started.
 
+mod advice;
 pub(crate) mod batch;
 pub(crate) mod failure;
 pub(crate) mod job_build;

@@ -133,7 +133,9 @@ pub(crate) fn follow(
             S::RolledBack | S::Aborted | S::Error | S::Failed => {
                 let failure = failure.unwrap_or_else(|| cause(session, key, &details, &tasks));
                 let state = final_state(&details, &tasks, rollback_failure);
-                let state = state + batch_size_hint(&details);
+                let state = last_probe(&details, &watch).unwrap_or_default()
+                    + &state
+                    + batch_size_hint(&details);
                 return Ok(Err(failure.into_error(key, &state)));
             }
             S::RollForwardPaused | S::RollBackPaused => return Err(paused(key)),
@@ -182,6 +184,15 @@ pub(crate) fn explain(
     let state = is_latest.then(|| final_state(details, &tasks, None));
     let failure = cause(session, key, details, &tasks);
     Some(failure.into_error(key, &state.unwrap_or_default()).message)
+}
+
+/// Returns a line with the last probe of the task that has missed the update's deadline.
+fn last_probe(details: &JobUpdateDetails, watch: &Watch<'_>) -> Option<String> {
+    let mut events = details.update_events.iter();
+    let failure = events.find_map(|it| it.failure.as_ref())?;
+    let probe = watch.last_probe(failure.task_id.as_deref()?)?;
+    let is_late = failure.cause == Some(JobUpdateFailureCause::NotReady);
+    is_late.then(|| format!("Last probe: {}\n", escape_line(probe)))
 }
 
 fn without_pulse(key: &ClusterJob) -> CommandError {

@@ -45,6 +45,8 @@ pub(super) struct Watch<'k> {
     /// Tasks that had terminated before the wait, or whose skipped host has been reported.
     reported: Option<BTreeSet<String>>,
     skipped_hosts: BTreeSet<String>,
+    /// The last failed probe of each task. The scheduler drops it when the task is stopped.
+    probes: BTreeMap<String, String>,
     waiter: Waiter,
 }
 
@@ -56,6 +58,7 @@ impl<'k> Watch<'k> {
             observed: BTreeMap::new(),
             reported: None,
             skipped_hosts: BTreeSet::new(),
+            probes: BTreeMap::new(),
             waiter: Waiter::new(session, Pace::Adaptive, true),
         }
     }
@@ -78,7 +81,16 @@ impl<'k> Watch<'k> {
                     .warn(&format!("{name}: skipping a host. {message}"));
             }
         }
+        for task in &tasks {
+            if let Some(probe) = &task.last_probe {
+                self.probes.insert(id_of(task).to_owned(), probe.clone());
+            }
+        }
         Ok(tasks)
+    }
+
+    pub(super) fn last_probe(&self, task: &str) -> Option<&str> {
+        self.probes.get(task).map(String::as_str)
     }
 
     /// Shows `heading` with the states of the `awaited` tasks. Returns the first one that will not start.
@@ -126,6 +138,7 @@ impl<'k> Watch<'k> {
     /// Returns how long the task has been observed in its current state.
     pub(super) fn age(&self, now: Instant, task: &ScheduledTask) -> Duration {
         let observed = self.observed.get(id_of(task));
+        let observed = observed.filter(|it| it.event_count == task.task_events.len());
         observed.map_or(Duration::ZERO, |it| now.since(it.since))
     }
 

@@ -1,0 +1,41 @@
+//! Remedies for the most common reasons why the first task of a job exits.
+
+use crate::task::{config_of, has_private_network};
+use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
+
+/// Returns a remedy if both the task's `output` and its configuration point to the same mistake.
+pub(super) fn for_exit(task: &ScheduledTask, output: &str) -> Option<String> {
+    let config = config_of(task)?;
+    let runtime = config.runtime.as_ref()?;
+    if task.status == Some(ScheduleStatus::Finished) {
+        let remedy = "Keep a server in the foreground, without & or a daemon option. For a command that runs once, \
+                      write Job instead of Service.";
+        return Some(remedy.to_owned());
+    }
+    let output = output.to_lowercase();
+    let mentions = |phrases: &[&str]| phrases.iter().any(|it| output.contains(it));
+    if let Some(exposed) = runtime.expose.first()
+        && exposed.target.is_none()
+        && !has_private_network(config)
+        && mentions(&["already in use", "eaddrinuse", "connection in use"])
+    {
+        return Some(format!(
+            "aurora itself listens on port {}, and forwards it to a port that it assigns to each task. Make the \
+             server listen on that one: $PORT in a string command, or {{{{thermos.ports[{}]}}}}.",
+            exposed.port,
+            exposed.name.as_deref().unwrap_or_default()
+        ));
+    }
+    if runtime.image_process.is_some() || runtime.builds().next().is_some() {
+        return None;
+    }
+    let lacks_module = mentions(&["no module named", "cannot find module"]);
+    let remedy = if runtime.files.is_empty() && (lacks_module || mentions(&["no such file"])) {
+        "The job uploads no files. If it needs those of your project, add files='.' to it."
+    } else if lacks_module || mentions(&["command not found"]) {
+        "The job has no build. If a dependency is missing, install it on the host, or with build='COMMAND' in the job."
+    } else {
+        return None;
+    };
+    Some(remedy.to_owned())
+}
