@@ -7,6 +7,7 @@ pub(crate) mod default_file;
 mod deploy;
 mod doctor;
 mod edge;
+mod equivalents;
 mod help;
 mod host;
 mod job;

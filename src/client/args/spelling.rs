@@ -3,10 +3,10 @@
 
 use super::noun::{Aurora, Noun};
 use super::task::separate_command;
-use super::{default_file, help};
+use super::{default_file, equivalents, help};
 use crate::exit::CommandError;
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfo, FlagInfoKind, FromArgs, Optionality};
-use aurora_base::argv::{self, Arg, Arity, Flag, Table};
+use aurora_base::argv::{self, Arg, ArgvError, Arity, Flag, Table};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
@@ -133,12 +133,15 @@ pub(crate) fn read(args: &[String], extra: &[Flag]) -> Result<Invocation, Comman
     } else {
         rest.to_vec()
     };
-    let parsed = table.parse(&rest).map_err(|error| {
-        let command = path.join(" ");
-        CommandError::usage(format!(
-            "aurora {command}: {error} (see aurora {command} --help)"
-        ))
-    });
+    let advise = |mut error: CommandError| {
+        if let Some(remedy) = equivalents::of_arguments(&path, &rest) {
+            error.message += &format!("\n{remedy}");
+        }
+        error
+    };
+    let parsed = table
+        .parse(&rest)
+        .map_err(|error| advise(option_error(&path, &error)));
     let mut parsed = deduplicate(level, &table, parsed?);
     if requests_help(&parsed) {
         return Ok(help(&path));
@@ -151,7 +154,21 @@ pub(crate) fn read(args: &[String], extra: &[Flag]) -> Result<Invocation, Comman
         let file = default_file::find("Specify the job to revert, or a job file.")?;
         parsed.insert(0, Arg::Word(file));
     }
-    run(&path, level, &table, &parsed, verbose)
+    run(&path, level, &table, &parsed, verbose).map_err(advise)
+}
+
+fn option_error(path: &[&str], error: &ArgvError) -> CommandError {
+    if let ArgvError::Unknown { typed, .. } = error
+        && let Some(remedy) = equivalents::of_word(path, typed)
+    {
+        return usage_error(path, &format!("unknown option '{typed}'; {remedy}"));
+    }
+    usage_error(path, &error.to_string())
+}
+
+fn usage_error(path: &[&str], message: &str) -> CommandError {
+    let command = program(path);
+    CommandError::usage(format!("{command}: {message} (see {command} --help)"))
 }
 
 fn requests_help(args: &[Arg]) -> bool {
@@ -182,10 +199,12 @@ fn descend<'i>(
         // The noun may be missing, as in `aurora create`.
         let mut nouns = level.commands.iter();
         let noun = nouns.find(|noun| noun.command.commands.iter().any(|verb| verb.name == word));
-        let hint = match (noun, argv::nearest(word, names.clone())) {
-            (Some(noun), _) => format!("did you mean 'aurora {} {word}'?", noun.name),
-            (None, Some(near)) => format!("did you mean '{near}'?"),
-            (None, None) => format!("choose from {}", names.collect::<Vec<_>>().join(", ")),
+        let near = argv::nearest(word, names.clone());
+        let hint = match (equivalents::of_word(path, word), noun, near) {
+            (Some(remedy), ..) => remedy.to_owned(),
+            (None, Some(noun), _) => format!("did you mean 'aurora {} {word}'?", noun.name),
+            (None, None, Some(near)) => format!("did you mean '{near}'?"),
+            (None, None, None) => format!("choose from {}", names.collect::<Vec<_>>().join(", ")),
         };
         CommandError::usage(format!(
             "{}: unknown {kind} '{word}'; {hint}",
@@ -314,13 +333,7 @@ fn run(
             given: given(level, table, parsed),
         }),
         Ok(_) => Ok(help(path)),
-        Err(exit) => {
-            let command = path.join(" ");
-            let message = help::parse_error(&exit.output, level);
-            Err(CommandError::usage(format!(
-                "aurora {command}: {message} (see aurora {command} --help)"
-            )))
-        }
+        Err(exit) => Err(usage_error(path, &help::parse_error(&exit.output, level))),
     }
 }
 
