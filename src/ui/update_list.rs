@@ -183,7 +183,9 @@ pub(super) fn phase(context: &Context, record: &UpdateRecord) -> Option<Markup> 
     let ready = running().filter(|it| record.is_replacement(it)).count();
     let awaits_switch =
         update.settings.switch && record.status() == UpdateStatus::RollingForward && new > 0;
-    awaits_switch.then(|| html! { "Traffic will switch when the new tasks are ready: " (ready) " of " (new) " so far." })
+    awaits_switch.then(|| {
+        html! { "Traffic will switch when the new tasks are ready: " (ready) " of " (new) " so far." }
+    })
 }
 
 pub(super) fn newest<'a>(

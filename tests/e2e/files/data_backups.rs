@@ -139,6 +139,8 @@ fn each_instance_is_restored_and_keeps_what_it_replaces() {
         &["Saved nobody/devel/app/1/d.", "Checked"],
     );
     assert_eq!(run(&world, "data list", 0).matches(" ago").count(), 2);
+    let page = world.get("/scheduler/nobody/devel/app").unwrap().1;
+    assert_has(&page, &["Backup of d</dt><dd><time", ">app-backup-d</a>"]);
     assert_eq!(snapshots(&world).len(), 2);
     inside(&world, 1, "echo later > row");
     assert_has(
