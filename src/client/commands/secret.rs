@@ -98,7 +98,7 @@ fn full_name(cluster: &str, key: Option<&SecretKey>) -> String {
 }
 
 fn set(session: &mut Session<'_, '_>, args: &SecretSet) -> Outcome {
-    if !args.value.is_empty() {
+    if !args.value.is_empty() || args.key.contains('=') {
         return Err(CommandError::usage(
             "The value is read from stdin, because other users can see a command line: aurora secret set SECRET < FILE",
         ));

@@ -73,7 +73,8 @@ pub(crate) fn pack(
             continue;
         };
         let failed = |reason: String| invalid(&key, &format!("Files('{given}'): {reason}"));
-        let archive = packed(given, item["to"].as_str()).map_err(failed)?;
+        let archive = packed(given, item["to"].as_str())
+            .map_err(|it| failed(it + notation_hint(base, given)))?;
         let is_rendered = item["render"] == true;
         if is_rendered {
             scan_templates(job, &archive).map_err(|it| failed(it.to_string()))?;
@@ -285,6 +286,19 @@ fn route(key: &LoadedKey, digest: &str) -> String {
         "bundles/{}/{}/{}/{digest}",
         key.role, key.environment, key.name
     )
+}
+
+/// Returns the end of the error for a missing path that is written as for another tool.
+fn notation_hint(base: &Path, given: &str) -> &'static str {
+    if base.join(given).exists() {
+        ""
+    } else if given.contains(':') {
+        "; to choose the destination, write Files('SOURCE', to='DESTINATION')"
+    } else if given.contains('*') {
+        "; patterns are not expanded: write files='.', and list what to omit in .auroraignore"
+    } else {
+        ""
+    }
 }
 
 fn invalid(key: &LoadedKey, reason: &str) -> CommandError {

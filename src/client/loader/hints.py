@@ -50,6 +50,8 @@ def read_data(name: str) -> Any:
 def equivalent(struct: str, name: str) -> Optional[str]:
     """Looks up an attribute in any spelling: env_file, envFile or EnvFile."""
     wanted = re.sub("[-_]", "", name).lower()
+    if struct == "Expose" and wanted.isdigit():
+        return equivalent("Job", "expose")
     for words, remedy in read_data("equivalents.json").get(struct, {}).items():
         if wanted in words.replace("_", "").split():
             return str(remedy)

@@ -118,12 +118,8 @@ pub(super) fn check_rules(job: &Value, warnings: &mut Vec<String>) -> Result<(),
             "{key}: `production` is deprecated; set `tier` instead, for example tier = 'preferred'"
         ));
     }
-    let has_end = job.get("timeout_secs").is_some() || job.get("cron_schedule").is_some();
-    if job["service"] != true && !job["expose"][0].is_null() && !has_end {
-        warnings.push(format!(
-            "Warning: {key} exposes a port, but a Job runs once, and a deploy waits for it to exit. For a server, \
-             write Service instead of Job; otherwise set timeout_secs."
-        ));
+    for text in super::equivalents::warnings(job) {
+        warnings.push(format!("Warning: {key} {text}"));
     }
     warnings.extend(
         super::isolation::warnings(job)

@@ -1,6 +1,6 @@
 //! Remedies for the fields and notations of other tools. `loader/hints.py` explains the table.
 
-use super::convert::items;
+use super::convert::{items, text};
 use super::node::ValidationError;
 use crate::jobfile::build_steps;
 use serde_json::Value;
@@ -15,7 +15,7 @@ pub(super) fn of_field(schema: &str, name: &str) -> Option<String> {
     remedy.as_str().map(str::to_owned)
 }
 
-/// Rejects values in the notation of Docker, none of which could work. Single values must already be in lists.
+/// Rejects values in the notation of other tools, none of which could work. Single values must already be in lists.
 pub(super) fn check_notation(job: &Value) -> Result<(), ValidationError> {
     let texts = |name: &str| {
         let all = items(&job[name]).filter_map(Value::as_str);
@@ -31,6 +31,17 @@ pub(super) fn check_notation(job: &Value) -> Result<(), ValidationError> {
             );
             return Err(ValidationError::new(".expose", message));
         }
+    }
+    for given in items(&job["expose"]).filter(|it| it["port"].is_null()) {
+        if let Some(Ok(port)) = text(&given["name"]).map(|it| it.parse::<u16>()) {
+            let message = format!("the name comes before the port: write Expose('http', {port})");
+            return Err(ValidationError::new(".expose", message));
+        }
+    }
+    let millicores = job["cpu"].as_str().and_then(|it| it.strip_suffix('m'));
+    if let Some(Ok(millicores)) = millicores.map(str::parse::<f64>) {
+        let message = format!("expected a number of cores: write cpu={}", millicores / 1e3);
+        return Err(ValidationError::new(".cpu", message));
     }
     if let Some(given) = texts("data").find(|it| it.contains([':', '/'])) {
         let path = given.split(':').nth(1).unwrap_or(given);
@@ -54,4 +65,30 @@ pub(super) fn check_notation(job: &Value) -> Result<(), ValidationError> {
         return Err(ValidationError::new(".env", message));
     }
     Ok(())
+}
+
+/// Returns warnings for a rendered job that is probably meant differently.
+pub(super) fn warnings(job: &Value) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let (is_service, is_cron) = (job["service"] == true, !job["cron_schedule"].is_null());
+    if is_service && is_cron {
+        warnings.push(
+            "has a cron_schedule, but a Service runs all the time. Write Job instead.".to_owned(),
+        );
+    }
+    if !is_service && !is_cron && !job["expose"][0].is_null() && job["timeout_secs"].is_null() {
+        let warning = "exposes a port, but a Job runs once, and a deploy waits for it to exit. For a server, write \
+                       Service instead of Job; otherwise set timeout_secs.";
+        warnings.push(warning.to_owned());
+    }
+    for exposed in items(&job["expose"]) {
+        if let Some(Ok(name)) = text(&exposed["name"]).map(|it| it.parse::<u16>()) {
+            let port = &exposed["port"];
+            warnings.push(format!(
+                "exposes port {port} under the name '{name}'. To forward port {name} to {port}, write \
+                 Expose('http', {name}, target={port})."
+            ));
+        }
+    }
+    warnings
 }

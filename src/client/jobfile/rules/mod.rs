@@ -369,7 +369,10 @@ impl JobFile {
         };
         let reject = |open: &UnboundRef| {
             let reference = &open.reference;
-            let message = format!("{{{{{reference}}}}} has no value; bind it with {means}");
+            let mut message = format!("{{{{{reference}}}}} has no value; bind it with {means}");
+            if reference.to_string().eq_ignore_ascii_case("port") {
+                message += ", or write $PORT for the port on which a `command` must listen";
+            }
             let error = ValidationError::new(open.field.clone(), message);
             Err(self.load_error(FileErrorKind::Unbound, job, error))
         };
