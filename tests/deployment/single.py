@@ -23,7 +23,7 @@ def readme_commands_work_for_root(cluster):
     host.run("mkdir target; mv /srv/packages/current target/packages")
     host.run(documented("README.md", "apt install"))
     # Later steps stop the daemons.
-    host.run("monit -t; test -e /etc/monit/conf.d/aurora-scheduler; systemctl disable --now monit")
+    host.run("monit summary; monit unmonitor aurora-scheduler; systemctl disable --now monit")
     example = "local/nobody/devel/hello_world /usr/share/doc/aurora-tools/examples/hello_world.aurora"
     host.run(f"runuser -u nobody -- aurora job create --wait-until=RUNNING {example}")
     wait_for("its output", lambda: "Hello world" in host.run("aurora task logs local/nobody/devel/hello_world"))
