@@ -52,7 +52,7 @@ pub(crate) struct Deploy {
     /// run all builds again, with empty caches, and deploy the results as a new version
     #[argh(switch)]
     pub rebuild: bool,
-    /// timeout for a task to be scheduled or to become ready (default: 5m); if given, also for each build and batch job
+    /// timeout for a task to be scheduled or to become ready (default: 5m)
     #[argh(option, arg_name = "duration")]
     pub timeout: Option<Span>,
     /// message to record in the update history

@@ -9,7 +9,7 @@ use crate::plan::cron_job::{CronJob, CronStatus, warn_about_time_zone};
 use crate::render::history::time;
 use crate::session::{JobSource, Session};
 use crate::transport::scheduler::Retry;
-use crate::wait::rollout::job_build;
+use crate::wait::rollout::{DEFAULT_TIMEOUT, job_build};
 use aurora_base::clock::Timestamp;
 use aurora_base::format;
 use aurora_thrift::service::{DescheduleCronJob, Request, ScheduleCronJob, StartCronJob};
@@ -28,7 +28,7 @@ pub(crate) fn schedule(session: &mut Session<'_, '_>, args: &CronSchedule) -> Ou
         )));
     }
     files::upload(session, &job)?;
-    job_build::provide(session, key, &job.config, None)?;
+    job_build::provide(session, key, &job.config, DEFAULT_TIMEOUT)?;
     let request = Request::ScheduleCronJob(Box::new(ScheduleCronJob {
         deployment: None,
         description: Some(job.config.clone()),

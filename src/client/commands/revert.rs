@@ -180,7 +180,7 @@ fn build_version(
             // Otherwise it would inherit that of the current version.
             runtime.rebuild_id.get_or_insert(0);
         }
-        job_build::provide(session, key, &config, None)
+        job_build::provide(session, key, &config, DEFAULT_TIMEOUT)
             .map_err(|it| CommandError::new(it.exit, it.message + remedy))?;
     }
     Ok(())

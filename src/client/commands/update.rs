@@ -14,8 +14,8 @@ use crate::render::update as render;
 use crate::session::Session;
 use crate::transport::scheduler::Retry;
 use crate::wait::pending;
-use crate::wait::rollout::job_build;
 use crate::wait::rollout::service::explain;
+use crate::wait::rollout::{DEFAULT_TIMEOUT, job_build};
 use crate::wait::{Pace, Waiter};
 use aurora_thrift::api::{
     ACTIVE_JOB_UPDATE_STATES, GetJobUpdateDiffResult, JobUpdateKey, JobUpdateQuery,
@@ -39,7 +39,7 @@ pub(crate) fn start(session: &mut Session<'_, '_>, args: &UpdateStart) -> Outcom
     agree_on_switch(update.request.settings.get_or_insert_default(), &diff, key)?;
     show_diff(session, &diff);
     files::upload(session, &job)?;
-    job_build::provide(session, key, &job.config, None)?;
+    job_build::provide(session, key, &job.config, DEFAULT_TIMEOUT)?;
     session
         .ctx
         .info(&format!("Starting update for: {}", key.job.name()));

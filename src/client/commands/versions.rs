@@ -261,7 +261,7 @@ fn await_batch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), Co
     if status(session, key)?.state != Some(JobState::Succeeded) {
         let tasks = session.tasks(key, &[], None, Exit::Api)?;
         // The count is 0 because instances that finished before a stop may have been pruned.
-        batch::attach(session, key, 0, &tasks, None)?;
+        batch::attach(session, key, 0, &tasks, DEFAULT_TIMEOUT)?;
     }
     match status(session, key)?.state {
         Some(JobState::Succeeded) => Ok(()),

@@ -307,15 +307,23 @@ fn explicit_timeout_overrides_the_deadline_of_the_file() {
         &deploy(&world, &web(20), &["--timeout=3s"], 9),
         &["not ready after 3s"],
     );
-    // The run is started first, so that a slow start cannot be what times out.
-    let endless = "job('endless', 'exec sleep 600')";
-    let mut first = spawn_deploy(&world, endless);
-    await_status(&world, "endless");
-    wait("the run", || active(&world, "endless") == ["RUNNING"]);
-    first.kill().unwrap();
-    first.wait().unwrap();
+    // Each run is started first, so that a slow start cannot be what times out.
+    let attach = |name: &str, job: &str, status| {
+        let mut first = spawn_deploy(&world, job);
+        await_status(&world, name);
+        wait("the run", || active(&world, name) == ["RUNNING"]);
+        first.kill().unwrap();
+        first.wait().unwrap();
+        deploy(&world, job, &["--timeout=1s"], status)
+    };
+    attach("migrate", "job('migrate', 'sleep 12')", 0);
+    let server = "exec python3 -m http.server {{thermos.ports[p]}}";
+    let endless = format!(
+        "job('endless', '{server}', expose=[Expose('p', {})])",
+        free_port()
+    );
     assert_has(
-        &deploy(&world, endless, &["--timeout=1s"], 9),
+        &attach("endless", &endless, 9),
         &["has not finished after 1s", "Service instead of Job"],
     );
     assert_eq!(active(&world, "endless"), ["RUNNING"]);

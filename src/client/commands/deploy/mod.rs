@@ -73,8 +73,7 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         }
         error
     };
-    let reused =
-        build_all(session, &steps, args.timeout.map(|_| timeout), &notice).map_err(remind)?;
+    let reused = build_all(session, &steps, timeout, &notice).map_err(remind)?;
     for step in &steps {
         application::record(session, step);
     }
@@ -113,7 +112,7 @@ fn check_options(args: &Deploy, timeout: Duration) -> Result<(), CommandError> {
 fn build_all(
     session: &mut Session<'_, '_>,
     steps: &[Step],
-    timeout: Option<Duration>,
+    timeout: Duration,
     notice: &InterruptNotice,
 ) -> Result<Vec<ClusterJob>, CommandError> {
     notice.set(
@@ -390,7 +389,6 @@ fn apply(
         // The job could not be validated during the rollback.
         replan(session, step, timeout)?;
     }
-    let given_timeout = args.timeout.map(|_| timeout);
     match &step.action {
         Action::Create | Action::Start | Action::Update | Action::Scale => {
             let message = args.message.as_deref();
@@ -403,8 +401,8 @@ fn apply(
         }
         Action::AwaitUpdate(update) => step.started_update = Some(update.clone()),
         Action::Unchanged => {}
-        Action::Run => batch::run(session, key, config, step.deployment(), given_timeout)?,
-        Action::AwaitRun(tasks) => batch::attach(session, key, step.count(), tasks, given_timeout)?,
+        Action::Run => batch::run(session, key, config, step.deployment(), timeout)?,
+        Action::AwaitRun(tasks) => batch::attach(session, key, step.count(), tasks, timeout)?,
         Action::Schedule => {
             let request = Request::ScheduleCronJob(Box::new(ScheduleCronJob {
                 deployment: Some(step.deployment()),

@@ -1,6 +1,5 @@
 //! Runs a batch job and waits until it has succeeded.
 
-use super::DEFAULT_TIMEOUT;
 use super::failure::Failure;
 use super::watch::{Obstacle, Watch};
 use crate::convert;
@@ -33,9 +32,9 @@ pub(crate) fn run(
     key: &ClusterJob,
     config: &JobConfiguration,
     deployment: Deployment,
-    timeout: Option<Duration>,
+    timeout: Duration,
 ) -> Result<(), CommandError> {
-    let mut watch = Watch::new(session, key, timeout.unwrap_or(DEFAULT_TIMEOUT));
+    let mut watch = Watch::new(session, key, timeout);
     let earlier = ended_ids(&watch.poll(session)?);
     let mut request = Request::CreateJob(Box::new(CreateJob {
         deployment: Some(deployment),
@@ -64,20 +63,20 @@ pub(crate) fn run(
 ///
 /// # Errors
 ///
-/// Fails if an instance fails, cannot be scheduled, or does not start or finish within `timeout`. Instances that are
-/// not running are then killed, so that none starts later.
+/// Fails if an instance fails, cannot be scheduled, does not start within `timeout`, or serves a port for longer than
+/// that. Instances that are not running are then killed, so that none starts later.
 pub(crate) fn attach(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     count: u32,
     seen: &[ScheduledTask],
-    timeout: Option<Duration>,
+    timeout: Duration,
 ) -> Result<(), CommandError> {
     let mut earlier = ended_ids(seen);
     for task in newest(seen).values() {
         earlier.remove(id_of(task));
     }
-    let watch = Watch::new(session, key, timeout.unwrap_or(DEFAULT_TIMEOUT));
+    let watch = Watch::new(session, key, timeout);
     await_finished(session, key, watch, count, &earlier, timeout)
 }
 
@@ -115,7 +114,7 @@ fn await_finished(
     mut watch: Watch<'_>,
     count: u32,
     earlier: &BTreeSet<String>,
-    timeout: Option<Duration>,
+    timeout: Duration,
 ) -> Result<(), CommandError> {
     loop {
         let mut tasks = watch.poll(session)?;
@@ -127,10 +126,9 @@ fn await_finished(
             .filter(|it| is_active(it))
             .collect();
         let now = session.ctx.time().now();
-        let overdue = awaited.iter().find_map(|task| {
-            let limit = run_timeout(task, timeout)?;
-            (watch.age(now, task) >= limit).then_some((task, limit))
-        });
+        let overdue = awaited
+            .iter()
+            .find(|task| runs_like_a_server(task) && watch.age(now, task) >= timeout);
         let mut culprit = None;
         let failure = if let Some(task) = failed(&tasks) {
             culprit = instance_of(task);
@@ -139,8 +137,8 @@ fn await_finished(
             Failure::new(format!("instance {instance} was killed before it started"))
         } else if awaited.is_empty() {
             return Ok(());
-        } else if let Some((task, limit)) = overdue {
-            Failure::of_long_run(session, key, task, limit)
+        } else if let Some(task) = overdue {
+            Failure::of_long_run(session, key, task, timeout)
         } else {
             let heading = format!(
                 "{}/{} finished",
@@ -160,14 +158,11 @@ fn await_finished(
     }
 }
 
-/// Returns how long to wait for a running task. By default, only one that looks like a server has a limit.
-fn run_timeout(task: &ScheduledTask, given: Option<Duration>) -> Option<Duration> {
-    if task.status != Some(ScheduleStatus::Running) {
-        return None;
-    }
+/// Whether a task was probably meant as a service. Any other, such as a migration, may run for as long as it needs.
+fn runs_like_a_server(task: &ScheduledTask) -> bool {
     let runtime = config_of(task).and_then(|it| it.runtime.as_ref());
-    let is_server = runtime.is_some_and(|it| !it.expose.is_empty() && it.timeout_secs == 0);
-    given.or(is_server.then_some(DEFAULT_TIMEOUT))
+    task.status == Some(ScheduleStatus::Running)
+        && runtime.is_some_and(|it| !it.expose.is_empty() && it.timeout_secs == 0)
 }
 
 /// Returns the last terminal task of an instance that has failed permanently or too often.

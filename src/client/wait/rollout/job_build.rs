@@ -4,12 +4,11 @@
 
 use super::failure::{Failure, quote};
 use super::watch::Watch;
-use crate::exit::{CommandError, Exit};
+use crate::exit::CommandError;
 use crate::key::ClusterJob;
 use crate::session::Session;
 use crate::task::{host_of, id_of, is_active, message_of, was_skipped};
 use crate::temporary;
-use aurora_base::format;
 use aurora_base::terminal::escape_line;
 use aurora_protocol::log_details::LogOptions;
 use aurora_protocol::task_calls::{
@@ -37,20 +36,19 @@ pub(crate) fn step_count(config: &JobConfiguration) -> usize {
 ///
 /// # Errors
 ///
-/// Fails if the build fails or is interrupted on any host, a host reports no progress, or `timeout` expires.
+/// Fails if the build fails or is interrupted on any host, or a host reports no progress within `timeout`.
 pub(crate) fn provide(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     config: &JobConfiguration,
-    timeout: Option<Duration>,
+    timeout: Duration,
 ) -> Result<bool, CommandError> {
     if !has_build(config) {
         return Ok(false);
     }
     let has_steps = step_count(config) > 0;
     let (builder, mut heartbeat) = temporary::start_build(session, key, config)?;
-    let mut watch = Watch::new(session, &builder, timeout.unwrap_or(super::DEFAULT_TIMEOUT));
-    let start = session.ctx.time().now();
+    let mut watch = Watch::new(session, &builder, timeout.max(super::DEFAULT_TIMEOUT));
     let mut output = BuildOutput::default();
     loop {
         let tasks = watch.poll(session)?;
@@ -91,14 +89,6 @@ pub(crate) fn provide(
         }
         if active.is_empty() {
             return Ok(output.0.values().any(|(printed, _)| *printed > 0));
-        }
-        if let Some(timeout) = timeout.filter(|it| session.ctx.time().now().since(start) >= *it) {
-            let message = format!(
-                "{key}: its build has not finished after {}. If it needs longer, raise --timeout. A server belongs \
-                 in `command`, not in `build`.",
-                format::duration(timeout)
-            );
-            return Err(CommandError::new(Exit::Timeout, message));
         }
         if let Some(obstacle) = watch.check_silently(session, &active) {
             return Err(Failure::of_obstacle(session, &builder, &obstacle).into_error(key, ""));
