@@ -189,8 +189,9 @@ impl JobChange {
                 "The updated instances of {job} will be rolled back to their previous configuration."
             ),
             JobAction::RollingRestart => format!(
-                "The tasks of {job} will be replaced one at a time, or with a switch if its deploys use one. The \
-                 restart ends if a new task fails. The version and secret values are not changed."
+                "The tasks of {job} will be replaced. If its deploys switch traffic, the old tasks serve until the new \
+                 ones are ready. Otherwise one instance is down at a time. The restart ends if a new task fails. The \
+                 version and secret values are not changed."
             ),
             JobAction::Run => {
                 format!("A run of {job} will start now, in addition to its scheduled runs.")

@@ -82,14 +82,16 @@ fn job_page(context: &Context, key: &JobKey, logs: &JobLogs) -> Page {
     let health = context.job_states().of_key(key);
     let (broken, kind) = (health.failing(), Kind::of(tables, key));
     let update = tables.updates().active_of(key);
+    let logs = logs.section(context, key);
+    let problems = super::problems::section(context, Some(key));
     let body = html! {
         h1 { (key.name()) @if tables.job_record(key).is_some() { small { (kind.name()) } } }
         p.lead { (state_chip(&health)) " " (task_counts(&active, &broken)) }
         (causes(context, key, &health))
         (actions::for_job(context, key, &available_actions(context, key, &health), None))
         @if let Some(update) = update { (update_banner(context, update)) }
-        (logs.section(context, key))
-        (super::problems::section(context, Some(key)))
+        // The logs explain a failed task. For anything else, the remedy matters more.
+        @if health.failures().next().is_some() { (logs) (problems) } @else { (problems) (logs) }
         (job_facts::section(context, key))
         @if update.is_none() && let Some(latest) = update_list::latest_of(context, key) {
             (update_banner(context, &latest))
@@ -228,7 +230,10 @@ fn update_banner(context: &Context, record: &UpdateRecord) -> Markup {
                 None => { (progress.summary(is_active)) "." },
             }
             " " a href={ (path) "#changes" } { "View changes" }
-            @if is_active { (progress.bar()) (actions::for_update(context, record.key(), record.status())) }
+            @if is_active { (progress.bar()) }
+            @if actions::offers(context, &record.key().job, JobAction::Pause) {
+                (actions::for_update(context, record.key(), record.status()))
+            }
         }
     }
 }

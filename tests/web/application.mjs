@@ -89,6 +89,10 @@ async function failureStories() {
         }
       });
     }
+    rmSync(cluster.path("signals/crash"));
+    await click(page, "Restart");
+    await click(page, "Restart");
+    await shows(page, "#update", "deployed Rolling restart");
   });
 
   await story("jobs are grouped by application, and removed ones are hidden", "db", async (page) => {
