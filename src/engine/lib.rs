@@ -41,6 +41,7 @@ pub use jobs::expose::check_port_conflicts;
 pub use options::{EngineOptions, RevocableRules};
 pub use tasks::readiness::Readiness;
 pub use updates::replaced_update;
+pub use versions::unfinished_rollback;
 
 use crate::command::{AdminCommand, SlaRequest};
 use crate::command::{Command, SubmitError, id_of};

@@ -35,8 +35,16 @@ fn is_revertible(context: &Context, record: &JobRecord) -> bool {
 /// Returns the last version that worked. After a revert there is none, because it would be the one that was undone.
 pub(super) fn revert_target(context: &Context, key: &JobKey) -> Option<u32> {
     let record = context.tables.job_record(key)?;
-    let number = record.previous_good()?.number;
-    (record.current().reverts_to == 0 && is_revertible(context, &record)).then_some(number)
+    if !is_revertible(context, &record) {
+        return None;
+    }
+    if let Some(number) = aurora_engine::unfinished_rollback(&context.tables, &record) {
+        return Some(number);
+    }
+    if record.current().reverts_to != 0 {
+        return None;
+    }
+    Some(record.previous_good()?.number)
 }
 
 fn row(context: &Context, record: &JobRecord, version: &JobVersion, can_revert: bool) -> Markup {

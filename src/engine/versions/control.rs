@@ -14,7 +14,7 @@ use aurora_model::{
     ScheduleStatus, TaskConfig, UpdateKey, UpdateSettings, UpdateStrategy,
 };
 use aurora_storage::{
-    JobKind, JobRecord, JobState, JobVersion, Op, Reply, ReplyCode, ReplyResult, VersionOp,
+    JobKind, JobRecord, JobState, JobVersion, Op, Reply, ReplyCode, ReplyResult, Tables, VersionOp,
     VersionOutcome,
 };
 use std::collections::BTreeSet;
@@ -87,7 +87,7 @@ fn revert(
             "Job {key} is a batch job. Only services and cron jobs can be reverted."
         )));
     }
-    let number = number.or_else(|| unfinished_rollback(step, record));
+    let number = number.or_else(|| unfinished_rollback(&step.tables, record));
     let is_repeat = current.reverts_to != 0 && number.is_none_or(|it| it == current.reverts_to);
     if let Some(update) = step.tables.updates().active_of(key)
         && is_repeat
@@ -196,10 +196,10 @@ fn revert_target(record: &JobRecord, number: Option<u32>) -> Result<&JobVersion,
 }
 
 /// Returns the current version if it is good, but a rollback to it has left instances on a newer one.
-fn unfinished_rollback(step: &Step<'_>, record: &JobRecord) -> Option<u32> {
+pub fn unfinished_rollback(tables: &Tables, record: &JobRecord) -> Option<u32> {
     let current = record.current();
     let is_running = |version: &JobVersion| {
-        let mut tasks = step.tables.active_tasks_of_job(record.key());
+        let mut tasks = tables.active_tasks_of_job(record.key());
         tasks.any(|task| is_same_config(&version.job.task, &task.config))
     };
     let versions = record.versions().iter();

@@ -9,6 +9,7 @@ mod failures;
 mod prune;
 
 pub(super) use application::{deploy, follow_data_removal};
+pub use control::unfinished_rollback;
 pub(super) use control::{run, stop_all};
 
 use super::step::Step;
