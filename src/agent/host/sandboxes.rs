@@ -41,12 +41,19 @@ fn instance_of(directory: &Path) -> (&str, &str) {
         .unwrap_or_default()
 }
 
-/// A task whose end is unknown counts as failed. Blocks.
+fn is_service(directory: &TaskDirectory) -> bool {
+    let Ok(Some(order)) = directory.read_order() else {
+        return false;
+    };
+    serde_json::from_str::<serde_json::Value>(&order.data).is_ok_and(|job| job["service"] == true)
+}
+
+/// A task whose end is unknown counts as failed, and so does a service that exits. Blocks.
 fn read_outcome(directory: &TaskDirectory) -> Outcome {
     let verdict = directory.read_verdict().ok().flatten();
     let end = verdict.or_else(|| directory.read_history(&mut History::default()).ok()?.pop());
     match end.map(|it| it.state) {
-        Some(TaskStateRecord::Finished) => Outcome::Succeeded,
+        Some(TaskStateRecord::Finished) if !is_service(directory) => Outcome::Succeeded,
         Some(TaskStateRecord::Killed) => Outcome::Killed,
         _ => Outcome::Failed,
     }

@@ -8,7 +8,7 @@ use aurora_base::clock::{Now, Timestamp};
 use aurora_domain::age::{JUMP_TOLERANCE, is_ahead};
 use aurora_model::history::{Outcome, eviction_order};
 use aurora_model::{JobKey, ScheduleStatus, ScheduledTask, TaskId};
-use aurora_storage::{CachedReply, Op};
+use aurora_storage::{CachedReply, Op, Tables};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,16 @@ const SCAN_BATCH_SIZE: usize = 10_000;
 /// Upstream's retention period, for which large clusters are sized. Only a limited number of tasks outlive it.
 const OLD_AGE: Duration = Duration::from_secs(2 * 86_400);
 
-fn outcome(task: &ScheduledTask) -> Outcome {
+fn outcome(tables: &Tables, task: &ScheduledTask) -> Outcome {
+    // Without its retry, a failed attempt would appear to be the result of its run.
+    if !task.config.is_service
+        && task
+            .ancestor
+            .as_ref()
+            .is_some_and(|id| tables.task(id).is_some())
+    {
+        return Outcome::Failed;
+    }
     if task.status == ScheduleStatus::Killed {
         Outcome::Killed
     } else if task.status == ScheduleStatus::Finished && !task.config.is_service {
@@ -117,7 +126,11 @@ impl Engine {
             .take(limit.saturating_add(PRUNE_BATCH_SIZE + 1))
             .filter_map(|(at, id)| {
                 let task = self.head.task(id)?;
-                Some(((*at, task), (task.job(), task.instance), outcome(task)))
+                Some((
+                    (*at, task),
+                    (task.job(), task.instance),
+                    outcome(&self.head, task),
+                ))
             });
         let mut order = eviction_order(candidates.collect());
         order.truncate(order.len().saturating_sub(limit));

@@ -152,3 +152,26 @@ fn old_history_of_many_jobs_is_bounded() {
         [S::Failed, S::Finished]
     );
 }
+
+#[test]
+fn successful_retry_is_kept_with_its_failed_attempt() {
+    let mut world = World::with(35, |options| options.history_per_job = 3);
+    world.agent_up("a");
+    let retried = config("j", |c| (c.is_service, c.max_task_failures) = (false, 2));
+    world.command(None, &create(retried, 1));
+    for end in [TaskState::Failed, TaskState::Finished] {
+        history_after(&mut world, Duration::from_secs(60));
+        world.transition_all(TaskState::Starting, end);
+    }
+    history_after(&mut world, Duration::from_secs(1));
+    for _ in 0..3 {
+        run_once(&mut world, "j", TaskState::Finished);
+    }
+    assert_eq!(
+        history_after(&mut world, 2 * HOUR),
+        [S::Failed, S::Finished, S::Finished]
+    );
+    let tables = world.tables();
+    let (_, second) = tables.ended().nth(1).unwrap();
+    assert!(tables.task(second).unwrap().ancestor.is_some());
+}
