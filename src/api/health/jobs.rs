@@ -162,9 +162,10 @@ impl Job<'_> {
             K::RunFailed if is_active => {
                 let ended = cause.task.as_ref()?.last_event_at();
                 ended.filter(|at| self.now.since(*at) < RUN_REPORTED)?;
+                // `aurora remove` would also forget earlier successes, so that a deploy could repeat a migration.
                 let remedy = format!(
                     "Read 'aurora logs {key}' and run the job again, or dismiss the failure with \
-                     'aurora remove {key}'."
+                     'aurora job killall --no-batching {key}'."
                 );
                 self.finding(ProblemKind::RunFailed, "failed", remedy)
             }

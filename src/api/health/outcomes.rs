@@ -117,6 +117,11 @@ pub(super) fn of_update(
     if *record.state() == JobState::Killed || !is_own && update.created() < newest.created {
         return None;
     }
+    // A failed restart leaves no other version behind, and its instances report their own failures.
+    let desired = update.update().desired.as_ref();
+    if status == UpdateStatus::Failed && desired.is_some_and(|it| it.config.restart_id != 0) {
+        return None;
+    }
     // A later deploy found that the job runs what its file says.
     let confirmed_at = record.application().and_then(|it| it.confirmed_at);
     if !is_mixed && confirmed_at > Some(update.modified()) {
