@@ -10,7 +10,7 @@ use super::links::{crumbs, job_of, job_path, update_path};
 use super::parts::pager;
 use super::update_list::{self, Progress};
 use super::{actions, changes, config, history, job_facts, job_versions, tasks, text, usage};
-use aurora_api::health::JobHealth;
+use aurora_api::health::{CauseKind, JobHealth};
 use aurora_model::{InstanceId, JobCondition, JobKey, ScheduledTask, TaskConfig};
 use aurora_site::access::caller;
 use aurora_site::path::parameter;
@@ -160,7 +160,8 @@ fn controls(context: &Context, key: &JobKey, kind: Kind, health: &JobHealth) -> 
 
 /// Renders the causes of the job's state, and the last error output of a failed task.
 fn causes(context: &Context, key: &JobKey, health: &JobHealth) -> Markup {
-    let stderr = health.failures().find_map(|cause| {
+    let rollback = health.cause(CauseKind::UpdateFailed);
+    let stderr = health.failures().chain(rollback).find_map(|cause| {
         let task = cause.task.as_ref()?;
         let stderr = match &cause.process {
             Some(name) => {

@@ -4,7 +4,7 @@
 //! refresh.
 
 use super::layout::Context;
-use super::stderr::{FETCH_TIMEOUT, LINE_CHARS_MAX, PAGE_WAIT, colored, tail_query};
+use super::stderr::{FETCH_TIMEOUT, LIFETIME, LINE_CHARS_MAX, PAGE_WAIT, colored, tail_query};
 use super::tasks::is_build;
 use super::{relay, text};
 use aurora_access::Caller;
@@ -20,13 +20,10 @@ use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
 
 const LINES: usize = 50;
 const ACTIVE_TASKS_MAX: usize = 10;
 const ENDED_TASKS_MAX: usize = 3;
-/// Minimum interval between two reads of a task, however many pages are open.
-const LIFETIME: Duration = Duration::from_secs(1);
 
 /// The tasks whose output a page shows.
 #[derive(Default)]

@@ -27,6 +27,8 @@ pub(super) const LINE_CHARS_MAX: usize = 300;
 const FETCH_BYTES_MAX: u32 = 256 << 10;
 /// Longer than the agent's own timeout, because expiry closes its link.
 pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
+/// Minimum interval between two reads of a task, however many pages are open.
+pub(super) const LIFETIME: Duration = Duration::from_secs(1);
 const EXCERPTS_PER_PAGE: usize = 10;
 /// The total time that a page waits for agents.
 pub(super) const PAGE_WAIT: Duration = Duration::from_millis(500);
@@ -38,7 +40,7 @@ pub(super) struct StderrBudget {
 }
 
 impl Context {
-    /// Renders the last stderr lines of a terminal task. Renders nothing if there are none, if the page already shows
+    /// Renders the last stderr lines of a task. Renders nothing if there are none, if the page already shows
     /// them, or if the caller lacks the output permission.
     pub(super) fn stderr(&self, task: &ScheduledTask) -> Markup {
         self.excerpt(task, None).unwrap_or_default()
@@ -62,6 +64,8 @@ impl Context {
             return None;
         }
         budget.shown.push(task.id.clone());
+        // A task that is still starting may print its error later.
+        let lifetime = (process.is_none() && task.status.is_active()).then_some(LIFETIME);
         let task = task.id.clone();
         let source = Source { task, process };
         if self.app.stderr.claim(&source) {
@@ -71,6 +75,7 @@ impl Context {
                 agent.clone(),
                 source.clone(),
                 self.caller.clone(),
+                lifetime,
             );
             rt::spawn(
                 "stderr excerpt",
@@ -117,7 +122,13 @@ pub(super) fn tail_query(task: &TaskId, lines: usize) -> LogQuery {
     }
 }
 
-async fn fetch(app: Shared, agent: AgentId, source: Source, caller: aurora_access::Caller) {
+async fn fetch(
+    app: Shared,
+    agent: AgentId,
+    source: Source,
+    caller: aurora_access::Caller,
+    lifetime: Option<Duration>,
+) {
     let query = LogQuery {
         process: source.process.as_ref().map(|it| it.0.clone()),
         output: Some(Output::Stderr),
@@ -129,12 +140,15 @@ async fn fetch(app: Shared, agent: AgentId, source: Source, caller: aurora_acces
         if let Some(LogState::Missing(reason)) = logs.first().map(|it| &it.state) {
             return app
                 .stderr
-                .store(&source, format!("Logs are unavailable: {reason}"), None);
+                .store(&source, format!("Logs are unavailable: {reason}"), lifetime);
         }
         let parts = logs.iter().flat_map(|it| &it.parts);
         let bytes: Vec<u8> = parts.flat_map(|it| it.bytes.iter().copied()).collect();
-        app.stderr
-            .store(&source, last_lines(&String::from_utf8_lossy(&bytes)), None);
+        app.stderr.store(
+            &source,
+            last_lines(&String::from_utf8_lossy(&bytes)),
+            lifetime,
+        );
     }
 }
 
