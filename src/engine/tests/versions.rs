@@ -108,6 +108,7 @@ fn restart_replaces_one_task_at_a_time_and_keeps_the_version() {
         let repeated = request(&mut world, JobAction::Restart);
         assert_eq!(repeated.code, ReplyCode::JobUpdatingError);
         world.crash(0);
+        world.agent_up("a");
         settle(&mut world);
         assert_eq!(survivors(&world), 0);
     }

@@ -244,7 +244,11 @@ fn every_operation_requires_level_7() {
 fn restart_id_is_frozen() {
     let ops = vec![version(|it| Arc::make_mut(&mut it.job.task).restart_id = 5)];
     assert_eq!(required_level(&ops), 7);
-    assert_eq!(hex::encode(encode(&batch(ops), 7)), "GOLDEN");
+    assert_eq!(
+        hex::encode(encode(&batch(ops), 7)),
+        "3f00000041568e8506003c0601011800368e060204757365722b3904726f6c650470726f64036a6f\
+         620000188181900204726f6c650470726f64036a6f62010001010005010101"
+    );
 }
 
 #[test]
