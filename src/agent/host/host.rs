@@ -66,7 +66,7 @@ impl TaskHost {
         let weak = Arc::downgrade(&host.shared);
         rt::spawn("sandboxes", sandboxes::run(weak, swept, kept)).detach();
         rt::spawn("lingering", check_lingering(Arc::downgrade(&host.shared))).detach();
-        rt::spawn("roles", roles::watch(Arc::downgrade(&host.shared))).detach();
+        rt::spawn("roles", check_roles(Arc::downgrade(&host.shared))).detach();
         host.watch_limits();
         Ok((host, reports))
     }
@@ -494,5 +494,23 @@ async fn check_lingering(shared: std::sync::Weak<Shared>) {
         lingering::check(&host.lingering).await;
         drop(host);
         rt::tick(lingering::CHECK_INTERVAL).await;
+    }
+}
+
+/// Repeats the user checks of a launch, until the host is closed.
+async fn check_roles(shared: std::sync::Weak<Shared>) {
+    loop {
+        rt::tick(roles::CHECK_INTERVAL).await;
+        let Some(host) = shared.upgrade() else { return };
+        if host.roles.is_empty() {
+            continue;
+        }
+        let check = move || {
+            let rejection = |role: &str, flags: &str| launch::identity(&host, role, flags).err();
+            if host.roles.check(rejection) {
+                host.usage.signal_change();
+            }
+        };
+        rt::unblock(check).await;
     }
 }

@@ -1,16 +1,12 @@
 //! Repeats the user checks of a launch for the roles that have run here. A running task hides a deleted user.
 
-use super::launch;
-use super::shared::Shared;
 use crate::os::is_missing;
 use aurora_base::sync::Mutex;
-use aurora_net::rt;
 use std::collections::BTreeMap;
-use std::sync::Weak;
 use std::time::Duration;
 
 /// A lookup may be a request to a directory server.
-const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 /// Bounds the lookups and the size of a report.
 const ROLES_MAX: usize = 256;
 
@@ -34,33 +30,26 @@ impl KnownRoles {
     pub(super) fn rejected(&self) -> BTreeMap<String, String> {
         self.rejected.lock().clone()
     }
-}
 
-/// Checks the roles periodically, until the host is closed.
-pub(super) async fn watch(host: Weak<Shared>) {
-    loop {
-        rt::tick(CHECK_INTERVAL).await;
-        let Some(shared) = host.upgrade() else { return };
-        let roles = shared.roles.flags.lock().clone();
-        if !roles.is_empty() {
-            rt::unblock(move || check(&shared, roles)).await;
-        }
+    pub(super) fn is_empty(&self) -> bool {
+        self.flags.lock().is_empty()
     }
-}
 
-fn check(shared: &Shared, roles: BTreeMap<String, String>) {
-    let mut rejected = BTreeMap::new();
-    for (role, flags) in roles {
-        if let Err(mut reason) = launch::identity(shared, &role, &flags) {
-            if is_missing(&role) {
-                reason += &format!(". To create it, run: sudo useradd --create-home {role}");
+    /// Calls `rejection` with each role and its flags. Returns whether the result has changed. Blocks.
+    pub(super) fn check(&self, rejection: impl Fn(&str, &str) -> Option<String>) -> bool {
+        let roles = self.flags.lock().clone();
+        let mut rejected = BTreeMap::new();
+        for (role, flags) in roles {
+            if let Some(mut reason) = rejection(&role, &flags) {
+                if is_missing(&role) {
+                    reason += &format!(". To create it, run: sudo useradd --create-home {role}");
+                }
+                rejected.insert(role, reason);
             }
-            rejected.insert(role, reason);
         }
-    }
-    let mut reported = shared.roles.rejected.lock();
-    if *reported != rejected {
+        let mut reported = self.rejected.lock();
+        let has_changed = *reported != rejected;
         *reported = rejected;
-        shared.usage.signal_change();
+        has_changed
     }
 }
