@@ -132,9 +132,7 @@ fn violated_setting(rules: &Rules, job: &JobConfiguration) -> Option<Invalid> {
     {
         parameters.clear();
     }
-    let checked = rules.check_key(&job.key);
-    let checked =
-        checked.and_then(|()| rules.populate(&mut config, job.instance_count, &BTreeSet::new()));
+    let checked = rules.populate(&mut config, job.instance_count, &BTreeSet::new());
     checked.err().filter(|it| it.remedy.is_some())
 }
 

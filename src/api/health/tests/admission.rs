@@ -14,6 +14,8 @@ fn with_job(state: JobState, change: impl FnOnce(&mut TaskConfig)) -> Cluster {
         name: Some("AuroraExecutor".into()),
         data: Some("{}".into()),
     });
+    let needs = &mut config.resources;
+    (needs.cpus.0, needs.ram_mb, needs.disk_mb) = (100, 32, 32);
     change(&mut config);
     let config = JobVersion::configuration(&Arc::new(config), 1);
     let version = JobVersion::new(config, "ann", at(0), VersionOutcome::Deployed);

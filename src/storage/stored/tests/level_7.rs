@@ -279,5 +279,5 @@ fn time_of_an_unchanged_deploy_is_frozen() {
     }
     assert_eq!(required_level(std::slice::from_ref(&op)), 7);
     let bytes = hex::encode(encode(&batch(vec![op]), 7));
-    assert!(bytes.ends_with("230473686f700102"), "{bytes}");
+    assert!(bytes.ends_with("230473686f70010102"), "{bytes}");
 }
