@@ -115,7 +115,7 @@ def tutorial_adds_https(cluster):
     use_pebble(cluster)
     page = "packaging/manual/tutorial.md"
     host.run(documented(page, "edge enable"))
-    tutorial.shop(cluster, documented(page, "domain="))
+    tutorial.check_shown("https://", tutorial.shop(cluster, documented(page, "domain=")))
     assert fetch(cluster, host, SHOP, "/up") == (200, "ok\n")
 
 

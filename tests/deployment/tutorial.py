@@ -27,6 +27,13 @@ def edit(cluster, script):
         host.run(f"cd shop; {script}", "shop")
 
 
+def check_shown(text, output, words=2):
+    """Compares the tutorial's output that contains `text`. Only the first words of a line are the same in every run."""
+    actual = [line.split()[:words] for line in output.splitlines()]
+    for line in documented(PAGE, text).splitlines():
+        assert line == "..." or line.split()[:words] in actual, (line, output)
+
+
 def write_password(cluster, password):
     """Write the file directly, because the journal records the command line of each login session."""
     cluster.secrets.append(password)
@@ -96,9 +103,9 @@ def application_is_deployed(cluster):
     for host in cluster.hosts:
         host.run(documented(PAGE, "cp -r"), "shop")
     write_password(cluster, shop(cluster, "cat password"))
-    shop(cluster, documented(PAGE, "aurora secret set"))
+    check_shown("Plan:", shop(cluster, documented(PAGE, "aurora secret set")))
     # No waiting: the deploy has returned, so the application serves.
-    assert "ordered" in shop(cluster, documented(PAGE, "curl -d"))
+    check_shown("ordered", shop(cluster, documented(PAGE, "curl -d")), words=1)
     check_greeting(cluster, "Welcome to the shop")
     wait_for("the worker", lambda: "shipped" in get(cluster.hosts[0], "/orders"))
     assert shop(cluster, "aurora status shop").count("\nshop/") == 5
@@ -120,7 +127,7 @@ def deploy_fails_no_request(cluster):
         shop(cluster, "aurora deploy shop.aurora web")
     edit(cluster, documented(PAGE, "sed -i").splitlines()[0])
     with load(cluster) as clients:
-        shop(cluster, "aurora deploy shop.aurora")
+        check_shown("unchanged", shop(cluster, "aurora deploy shop.aurora"), words=1)
     assert all(client.reused > client.requests / 2 for client in clients if client.keep_alive)
     check_greeting(cluster, "Hello again")
     assert set(cluster.tasks("db", "RUNNING")) == database
@@ -289,9 +296,11 @@ def database_is_backed_up_and_restored(cluster):
     host.run(documented(PAGE, "install -d"))
     shop(cluster, documented(PAGE, "RESTIC_REPOSITORY") + documented(PAGE, "secret set backups"))
     wait_for("the backup", lambda: " ago" in shop(cluster, documented(PAGE, "data list db")))
+    check_shown("BACKUP", shop(cluster, documented(PAGE, "data list db")))
     shop(cluster, documented(PAGE, "DELETE FROM"))
     assert host.run(f"curl -fsS localhost:{PORT}/orders") == ""
     output = shop(cluster, documented(PAGE, "data restore"))
+    check_shown("Restored", output, words=1)
     assert {"hat", *cluster.orders} <= set(output.split()), output
 
 
