@@ -5,7 +5,7 @@ import json
 import shutil
 
 import setup
-from hosts import PROJECT, documented, wait_for
+from hosts import PROJECT, wait_for
 from monitors import Monitors
 
 DEPLOY = "aurora deploy faults.aurora"
