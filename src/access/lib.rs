@@ -492,8 +492,11 @@ impl Access {
         } else {
             format!("Subject {user} lacks permission {required}")
         };
-        if self.mechanism == Mechanism::Local {
-            text.push_str(" (Local users can only change jobs of the role with their own name; root can change all jobs.)");
+        if self.mechanism == Mechanism::Local && role.is_none() {
+            text.push_str(" (Only root can do this. Run the command with sudo.)");
+        } else if self.mechanism == Mechanism::Local {
+            text.push_str(" (Local users can only change jobs of the role with their own name; root can change all jobs. \
+                 Use your own role, or sudo.)");
         } else if role == Some(user) && caller.peer().uid.is_some() {
             text.push_str(
                 " (Authentication is enabled. Grant this permission in the security file, or restart the schedulers \

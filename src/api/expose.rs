@@ -118,7 +118,7 @@ impl Api {
         description: &JobConfiguration,
     ) -> Result<aurora_model::JobConfiguration, Invalid> {
         let mut job = validate::job(&self.config.get().rules, description)?;
-        validate::check_level(&job.task, self.scheduler.tables().level())?;
+        validate::check_level(&job.task, &self.scheduler.tables())?;
         self.choose_network(Arc::make_mut(&mut job.task));
         self.inherit_rebuild(
             description.task_config.as_ref(),

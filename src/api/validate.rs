@@ -9,8 +9,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Rejects a task that an earlier release could read from the log, but would refuse to scale or update.
-pub(crate) fn check_level(config: &aurora_model::TaskConfig, level: u32) -> Result<(), Invalid> {
+pub(crate) fn check_level(
+    config: &aurora_model::TaskConfig,
+    tables: &aurora_storage::Tables,
+) -> Result<(), Invalid> {
     const NO_CPU_LEVEL: u32 = 7;
+    // The level is unknown until the log has been read, and any change is rejected for that reason.
+    if tables.leader().is_none() {
+        return Ok(());
+    }
+    let level = tables.level();
     if config.resources.cpus.0 > 0 || level >= NO_CPU_LEVEL {
         return Ok(());
     }

@@ -140,6 +140,10 @@ impl JobName {
                 listed(&matching)
             ),
             None if candidates.is_empty() => format!("No job '{self}': {place} has no jobs"),
+            None if self.name().ends_with(".aurora") => format!(
+                "No job '{self}' in {place}. Name a job instead of its file:{}",
+                listed(&candidates.iter().collect())
+            ),
             None => {
                 let names = candidates.iter().map(|key| key.job.name());
                 match argv::nearest(self.name(), names).filter(|near| *near != self.name()) {

@@ -172,6 +172,10 @@ impl Probe {
                 Ok(response) if port.check.is_none() || (200..300).contains(&response.status) => {
                     None
                 }
+                Ok(response) if response.status == 404 => Some(format!(
+                    "{}. Set `check` to a path that the server has, or remove it",
+                    describe(&call.url(mask), &response, mask).trim_end_matches('.')
+                )),
                 Ok(response) => Some(describe(&call.url(mask), &response, mask)),
             }),
             Self::Shell {

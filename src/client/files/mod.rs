@@ -74,7 +74,7 @@ pub(crate) fn pack(
         };
         let failed = |reason: String| invalid(&key, &format!("Files('{given}'): {reason}"));
         let archive = packed(given, item["to"].as_str())
-            .map_err(|it| failed(it + notation_hint(base, given)))?;
+            .map_err(|it| failed(it + &missing_path_hint(base, given)))?;
         let is_rendered = item["render"] == true;
         if is_rendered {
             scan_templates(job, &archive).map_err(|it| failed(it.to_string()))?;
@@ -288,16 +288,25 @@ fn route(key: &LoadedKey, digest: &str) -> String {
     )
 }
 
-/// Returns the end of the error for a missing path that is written as for another tool.
-fn notation_hint(base: &Path, given: &str) -> &'static str {
-    if base.join(given).exists() {
-        ""
-    } else if given.contains(':') {
-        "; to choose the destination, write Files('SOURCE', to='DESTINATION')"
-    } else if given.contains('*') {
-        "; patterns are not expanded: write files='.', and list what to omit in .auroraignore"
-    } else {
-        ""
+/// Returns the end of the error for a path that does not exist.
+fn missing_path_hint(base: &Path, given: &str) -> String {
+    let path = base.join(given);
+    if path.symlink_metadata().is_ok() {
+        return String::new();
+    }
+    if given.contains(':') {
+        return "; to choose the destination, write Files('SOURCE', to='DESTINATION')".to_owned();
+    }
+    if given.contains('*') {
+        return "; patterns are not expanded: write files='.', and list what to omit in .auroraignore".to_owned();
+    }
+    let siblings = crate::args::default_file::visible_entries(
+        &path.parent().unwrap_or(base).to_string_lossy(),
+    );
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    match aurora_base::argv::nearest(&name, siblings.iter().map(String::as_str)) {
+        Some(near) => format!("; did you mean '{near}'?"),
+        None => "; create it, or correct the path, which is relative to the job file".to_owned(),
     }
 }
 

@@ -269,9 +269,11 @@ fn unreachable_hosts(session: &mut Session<'_, '_>, key: &ClusterJob) -> Option<
         .ok()?
         .problems
         .into_iter();
-    problems
-        .find(|it| it.kind == Some(JobProblemKind::Unreachable))?
-        .message
+    let problem = problems.find(|it| it.kind == Some(JobProblemKind::Unreachable))?;
+    Some(format!(
+        "{}; start its agent, or run 'aurora doctor' there",
+        problem.message?
+    ))
 }
 
 /// Waits until the builds and runs of a job that are being killed have exited. Fails when `limit` expires.

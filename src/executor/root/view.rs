@@ -154,7 +154,8 @@ impl HostView {
         } else if text.contains("/etc/aurora/") {
             "The task is isolated: a job that runs aurora needs isolate=False."
         } else if text.contains("required file not found") {
-            "The task is isolated: if the script's interpreter is outside /usr and /opt, add it to the job's paths."
+            "The interpreter in the script's first line was not found. Convert CRLF line endings to LF. An isolated \
+             task sees an interpreter outside /usr and /opt only if it is in the job's paths."
         } else {
             return None;
         };

@@ -229,7 +229,10 @@ fn starting_instance_shows_its_last_probe_without_log_entries() {
     );
     assert!(fixture.submit("job create", "exposed", &serve));
     let (key, result) = (format!("{}/devel/exposed", role()), "returned status 404");
-    super::plans::await_status(&fixture.0, &format!("{result}: Error response"));
+    super::plans::await_status(
+        &fixture.0,
+        &format!("{result}: Error response. Set `check`"),
+    );
     assert_eq!(fixture.status("exposed")["health"], "starting");
     let tasks = fixture.expect(0, &format!("job status local/{key}"));
     let lines = Vec::from_iter(tasks.lines().filter(|it| it.contains(result)));

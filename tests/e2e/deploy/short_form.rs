@@ -1,7 +1,7 @@
 //! Jobs without a key, a task or resources.
 
 use super::plans::{assert_has, key, read, run, started};
-use aurora_harness::world::{World, create_shared_dir, free_port, role, wait};
+use aurora_harness::world::{World, create_shared_dir, free_port, role, text, wait};
 use std::fs;
 
 /// Returns the path of a new job file.
@@ -114,4 +114,53 @@ fn batch_job_runs_again_after_another_version() {
     deploy("b");
     assert_has(&deploy("a"), &["runs again, because", "migrate: succeeded"]);
     assert_has(&deploy("a"), &["migrate: already succeeded"]);
+}
+
+/// Deploys a service of edition 2 that fails, and returns the output.
+fn failed_deploy(world: &World, fields: &str) -> String {
+    let file = write(
+        world,
+        &format!("edition = 2\njobs = [Service(name='web', isolate=False, {fields})]"),
+    );
+    let output = world.client(&["deploy", &file]);
+    assert!(!output.status.success(), "{fields}");
+    text(&output)
+}
+
+#[test]
+fn first_mistakes_name_their_fix() {
+    let world = started("short-mistakes");
+    fs::write(world.path("run.sh"), "sleep 600\n").unwrap();
+    for (fields, fix) in [
+        ("files='run.s', command='true'", "did you mean 'run.sh'?"),
+        ("files='run.sh', command='./run.sh'", "chmod +x"),
+        ("command='set -u; echo $TOKEN'", "write env="),
+        (
+            "command='echo getaddrinfo ENOTFOUND db; exit 1'",
+            "localhost:PORT",
+        ),
+    ] {
+        // Under load, a failure can take longer than the default watch.
+        let fields = format!("{fields}, update_config=UpdateConfig(watch_secs=60)");
+        assert_has(&failed_deploy(&world, &fields), &[fix]);
+    }
+    assert_has(
+        &run(&world, "stop short.aurora", 6),
+        &["instead of its file"],
+    );
+}
+
+#[test]
+fn deploy_before_initialize_names_that_step() {
+    let mut world = World::uninitialized("short-uninitialized");
+    world.start_scheduler();
+    wait("the port", || {
+        world
+            .get("/health")
+            .is_some_and(|(status, _)| status == 200)
+    });
+    assert_has(
+        &failed_deploy(&world, "command='true'"),
+        &["aurora-log initialize"],
+    );
 }

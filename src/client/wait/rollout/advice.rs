@@ -3,6 +3,31 @@
 use crate::task::{config_of, has_private_network};
 use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
 
+/// The shell's exit status for a file that it cannot run.
+const NOT_EXECUTABLE: i32 = 126;
+
+/// Phrases of common programs, in lowercase, each with a remedy that applies to any job.
+const REMEDIES: [(&[&str], &str); 3] = [
+    (
+        &[
+            "could not translate host name",
+            "name or service not known",
+            "failure in name resolution",
+            "enotfound",
+        ],
+        "If that host name is meant to be another job, give that job expose=PORT, and connect to localhost:PORT.",
+    ),
+    (
+        &["os.environ[", "unbound variable"],
+        "A task does not inherit the variables of your shell. If one is missing, write env={'NAME': 'value'} in \
+         the job.",
+    ),
+    (
+        &["sudo: "],
+        "Remove sudo from the command, and install packages on the host.",
+    ),
+];
+
 /// Returns a remedy if both the task's `output` and its configuration point to the same mistake.
 pub(super) fn for_exit(task: &ScheduledTask, output: &str) -> Option<String> {
     let config = config_of(task)?;
@@ -25,6 +50,13 @@ pub(super) fn for_exit(task: &ScheduledTask, output: &str) -> Option<String> {
             exposed.port,
             exposed.name.as_deref().unwrap_or_default()
         ));
+    }
+    let exit = task.task_events.last().and_then(|it| it.exit_status);
+    if exit == Some(NOT_EXECUTABLE) && mentions(&["permission denied"]) {
+        return Some("Make the program executable with 'chmod +x', and deploy again.".to_owned());
+    }
+    if let Some((_, remedy)) = REMEDIES.iter().find(|(phrases, _)| mentions(phrases)) {
+        return Some((*remedy).to_owned());
     }
     if runtime.image_process.is_some() || runtime.builds().next().is_some() {
         return None;

@@ -6,7 +6,7 @@ use crate::render::diff::ranges;
 use crate::session::{Session, instance_of, task_query};
 use crate::task::{ended_ids, id_of, label, message_of, was_skipped};
 use crate::wait::pending;
-use crate::wait::{Pace, Waiter};
+use crate::wait::{Pace, Waiter, unreachable_hosts};
 use aurora_base::clock::Instant;
 use aurora_thrift::api::{GetPendingReasonResult, PendingReason, ScheduleStatus, ScheduledTask};
 use aurora_thrift::service::{GetPendingReason, Request};
@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// Delay before querying the scheduler for a task's pending reason.
 const REASON_DELAY: Duration = Duration::from_secs(1);
+/// Delay before checking whether the host of a task is reachable.
+const HOST_CHECK_DELAY: Duration = Duration::from_secs(3);
 /// Time for which a permanent reason must persist. Covers the lag of the scheduler's view and of agents' user lookups.
 const UNPLACEABLE_GRACE: Duration = Duration::from_secs(3);
 /// The same for schedulers before 0.3.0, which do not report whether a reason is temporary.
@@ -110,11 +112,21 @@ impl<'k> Watch<'k> {
         } else {
             BTreeMap::new()
         };
-        let text = format!(
+        let mut text = format!(
             "{}: {heading}{}",
             self.key.job.name(),
             states(awaited, &reasons)
         );
+        let awaits_its_host = |task: &&ScheduledTask| {
+            use ScheduleStatus::{Assigned, Killing, Partitioned};
+            matches!(task.status, Some(Assigned | Killing | Partitioned))
+                && self.age(now, task) >= HOST_CHECK_DELAY
+        };
+        if awaited.iter().any(awaits_its_host)
+            && let Some(problem) = unreachable_hosts(session, self.key)
+        {
+            text += &format!(" ({problem})");
+        }
         self.waiter.show(session, &text);
         let mut obstacles = awaited
             .iter()
