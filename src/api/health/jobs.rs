@@ -200,7 +200,7 @@ impl Job<'_> {
             .map(|_| format!(", or run 'aurora revert {key}'"))
             .unwrap_or_default();
         let remedy = format!(
-            "Read 'aurora logs --history {key}'. Then deploy a fix or the previous version{revert}."
+            "Read 'aurora logs --history {key}'. Then fix the cause or undo the change, and deploy again{revert}."
         );
         let found = self.finding(ProblemKind::Rollback, &what, remedy);
         Some(found.critical_if(has_failed))

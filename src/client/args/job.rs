@@ -270,11 +270,23 @@ pub(crate) struct Restart {
     #[argh(switch)]
     pub strict: bool,
     /// seconds that a restarted instance must stay up (default: 30)
-    #[argh(option, default = "30")]
+    #[argh(option, default = "Restart::WATCH_SECS")]
     pub watch_secs: u32,
     /// maximum number of failures per instance (default: 0)
     #[argh(option, default = "0")]
     pub max_per_instance_failures: u32,
+}
+
+impl Restart {
+    const WATCH_SECS: u32 = 30;
+
+    /// Whether no option changes the batches or their watch.
+    pub(crate) fn has_default_pace(&self) -> bool {
+        self.batch_size == 1
+            && self.watch_secs == Self::WATCH_SECS
+            && self.max_total_failures == 0
+            && self.max_per_instance_failures == 0
+    }
 }
 
 /// Add instances with the configuration of an active instance.

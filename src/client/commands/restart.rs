@@ -1,17 +1,20 @@
-//! `aurora job restart`: a client-driven rolling restart.
+//! `aurora job restart`: a switch for a service whose deploys use one, and otherwise upstream's client-driven batches.
 
+use super::versions::{arguments, submit};
 use super::{check_limits, instances_of, warn_about_sla_policy};
 use crate::args::Restart;
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
+use crate::plan::current::versions;
 use crate::session::{Session, instance_of, show_instances, wire_instances};
-use crate::task::{expected, id_of};
+use crate::task::{config_of, expected, id_of};
 use crate::transport::scheduler::Retry;
+use crate::wait::rollout::{DEFAULT_TIMEOUT, service};
 use crate::wait::{Pace, Waiter};
 use aurora_base::clock::Instant;
-use aurora_thrift::api::{Response, ResponseCode, ScheduleStatus, ScheduledTask};
+use aurora_thrift::api::{Response, ResponseCode, ResponseResult, ScheduleStatus, ScheduledTask};
 use aurora_thrift::service::{Request, RestartShards};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -54,7 +57,12 @@ pub(crate) fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome 
         },
     });
     session.hooked(&HookedCall::on_job("restart", key, values), |session| {
-        rolling(session, args, key, &wanted)?;
+        if spec.instances.is_none() && args.has_default_pace() && can_switch(session, key, &tasks)?
+        {
+            switch(session, key)?;
+        } else {
+            rolling(session, args, key, &wanted)?;
+        }
         Ok(Response {
             response_code: Some(ResponseCode::Ok),
             ..Response::default()
@@ -67,6 +75,37 @@ pub(crate) fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome 
         .ctx
         .print(&format!("Job {key} restarted successfully"));
     Ok(Exit::Ok)
+}
+
+fn can_switch(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    tasks: &[ScheduledTask],
+) -> Result<bool, CommandError> {
+    let config = tasks.first().and_then(config_of);
+    let runtime = config.and_then(|it| it.runtime.as_ref());
+    if runtime.is_none_or(|it| it.expose.is_empty()) {
+        return Ok(false);
+    }
+    // A switch would move a canary, or the instances beside it, to another version.
+    if tasks.iter().any(|it| config_of(it) != config) {
+        return Ok(false);
+    }
+    let found = versions(session, key)?.unwrap_or_default();
+    let current = found
+        .versions
+        .iter()
+        .find(|it| it.number == found.current_version);
+    Ok(current.and_then(|it| it.settings.as_ref()?.switch) == Some(true))
+}
+
+fn switch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
+    let update = match submit(session, key, &Request::RestartJob(arguments(key)))? {
+        Some(ResponseResult::StartJobUpdateResult(started)) => started.key,
+        _ => None,
+    };
+    let update = update.ok_or_else(|| CommandError::missing("update key"))?;
+    service::await_update(session, key, &update, DEFAULT_TIMEOUT)
 }
 
 fn rolling(

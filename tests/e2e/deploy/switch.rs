@@ -335,3 +335,16 @@ fn only_a_client_that_knows_editions_may_drop_their_fields() {
         &["unknown edition 3"],
     );
 }
+
+#[test]
+fn restart_keeps_the_old_tasks_if_new_ones_cannot_start() {
+    let app = App::new("switch-restart");
+    app.deploy("web('one')", "", 0);
+    assert_has(
+        &run(&app.world, "restart web", 0),
+        &["restarted successfully"],
+    );
+    fs::remove_file(app.world.path("server.py")).unwrap();
+    assert_has(&run(&app.world, "restart web", 4), &["rolled back"]);
+    assert_eq!(get(app.ports[0], "/work").unwrap(), "one");
+}
