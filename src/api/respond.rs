@@ -76,7 +76,7 @@ pub(super) fn required<T>(value: Option<T>, name: &str) -> Result<T, Rejection> 
 pub(super) fn never_initialized() -> Response {
     let message = "Storage is not READY: Replica in EMPTY status. The log was never initialized: stop the \
                    scheduler, run \"aurora-log initialize --path=DIR\" for its -native_log_file_path, and start it \
-                   again.";
+                   again. To add this host to an existing cluster instead, run 'aurora host invite' there.";
     with(ResponseCode::ErrorTransient, [message.to_owned()])
 }
 

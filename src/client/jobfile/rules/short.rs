@@ -293,18 +293,31 @@ pub(super) fn expand(job: &mut Value) -> Result<(), ValidationError> {
     Ok(())
 }
 
-/// Warns if a string `command` seems to listen on its exposed port, which the forwarder holds.
+/// Warns if a string `command` uses an unset `$PORT`, or seems to listen on the port that the forwarder holds.
 pub(super) fn fixed_port_warning(job: &Value) -> Option<String> {
     let (command, exposed) = (job["command"].as_str()?, &job["expose"][0]);
+    let name = text(&job["name"]).unwrap_or_default();
+    let mut words = command.split(|it: char| !it.is_alphanumeric() && !"$_{}".contains(it));
+    let reads_port = words.any(|it| it == "$PORT" || it == "${PORT}");
+    // An image may define the variable itself.
+    if reads_port
+        && job["env"]["PORT"].is_null()
+        && !command.contains("PORT=")
+        && !runs_as_built(job)
+    {
+        return Some(format!(
+            "{name}: $PORT is empty, because the job exposes no port, so a server may open its default port to the \
+             network. Add expose=8000, or another port."
+        ));
+    }
     let port = exposed["port"].as_u64()?.to_string();
     let is_fixed = command
         .split(|it: char| !it.is_ascii_digit())
         .any(|it| it == port);
     let is_assigned = command.contains("PORT") || command.contains("thermos.ports[");
     (is_fixed && !is_assigned && exposed["target"].is_null()).then(|| format!(
-        "{}: port {port} is forwarded to $PORT, and the task becomes ready only if it listens there. Replace {port} \
-         with $PORT in its command.",
-        text(&job["name"]).unwrap_or_default()
+        "{name}: port {port} is forwarded to $PORT, and the task becomes ready only if it listens there. Replace {port} \
+         with $PORT in its command."
     ))
 }
 
