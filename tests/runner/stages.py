@@ -228,7 +228,9 @@ def web() -> Iterator[Job]:
     require_download(modules / "html-validate", "npm packages")
     require("node", "chromium", "openssl", "nginx")
     variables = [f"AURORA_NODE_MODULES={modules}", f"AURORA_WEB_CLUSTER={build.find('example', 'web-cluster').path}"]
-    yield isolated(Job("web", "stories", ["env", *variables, "node", "tests/web/stories.mjs"], "lines"))
+    command = ["env", *variables, "node", "tests/web/stories.mjs"]
+    # Chromium needs a whole processor, so it slows down more than other tests on a busy host.
+    yield isolated(Job("web", "stories", command, "lines", timeout_secs=3000))
 
 
 @functools.cache
