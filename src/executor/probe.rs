@@ -172,11 +172,7 @@ impl Probe {
                 Ok(response) if port.check.is_none() || (200..300).contains(&response.status) => {
                     None
                 }
-                Ok(response) if response.status == 404 => Some(format!(
-                    "{}. Set `check` to a path that the server has, or remove it",
-                    describe(&call.url(mask), &response, mask).trim_end_matches('.')
-                )),
-                Ok(response) => Some(describe(&call.url(mask), &response, mask)),
+                Ok(response) => Some(failed_check(&call.url(mask), &response, mask)),
             }),
             Self::Shell {
                 command, deadline, ..
@@ -238,6 +234,17 @@ impl Expected {
         }
         None
     }
+}
+
+fn failed_check(url: &str, response: &Response, mask: &Mask) -> String {
+    let text = describe(url, response, mask);
+    if response.status != 404 {
+        return text;
+    }
+    format!(
+        "{}. Set `check` to a path that the server has, or remove it",
+        text.trim_end_matches('.')
+    )
 }
 
 fn port_error(port: &PortProbe, reason: &str) -> String {

@@ -217,7 +217,7 @@ fn oom_kill_reports_limit_and_peak() {
         end.message.as_deref(),
         Some(
             "Task used more memory than requested. \
-             Memory limit exceeded: limit 24 MB, peak 24 MB."
+             Memory limit exceeded: limit 24 MB, peak 24 MB. Raise `ram`."
         )
     );
     assert_eq!(world.groups(), Vec::<PathBuf>::new());

@@ -125,11 +125,8 @@ impl TaskHost {
     fn adopt(&self, directory: TaskDirectory) -> io::Result<Option<Timestamp>> {
         let path = directory.path();
         let order = directory.read_order()?;
-        let name = directory
-            .entry()
-            .file_name()
-            .and_then(|name| name.to_str())
-            .unwrap_or_default();
+        let name = directory.entry().file_name().unwrap_or_default();
+        let name = name.to_str().unwrap_or_default();
         let mut history = History::default();
         let states = directory.read_history(&mut history)?;
         // An executor that wrote the header has already read its order, so the agent does not need it.

@@ -12,6 +12,7 @@ use crate::transport::scheduler::Retry;
 use crate::wait::rollout::{DEFAULT_TIMEOUT, job_build};
 use aurora_base::clock::Timestamp;
 use aurora_base::format;
+use aurora_thrift::api::JobKind;
 use aurora_thrift::service::{DescheduleCronJob, Request, ScheduleCronJob, StartCronJob};
 use jiff::tz::TimeZone;
 use serde_json::json;
@@ -69,7 +70,18 @@ pub(crate) fn start(session: &mut Session<'_, '_>, args: &CronStart) -> Outcome 
     let heading = format!("Error starting cron job {key}:");
     let heading = (Exit::Api, heading.as_str());
     let hooked = HookedCall::on_job("start_cronjob", key, json!({}));
-    session.call_hooked_ok(&key.cluster, &request, Retry::ById, heading, &hooked)?;
+    if let Err(mut error) =
+        session.call_hooked_ok(&key.cluster, &request, Retry::ById, heading, &hooked)
+    {
+        if error.exit == Exit::Api
+            && let Ok(status) = crate::names::status(session, key)
+            && matches!(status.kind, Some(JobKind::Service | JobKind::Batch))
+        {
+            error.message +=
+                &format!("\nThe job has no cron_schedule. Add one, or run 'aurora start {key}'.");
+        }
+        return Err(error);
+    }
     session.ctx.report("job", key.to_string());
     session.open_job_page(key, args.open_browser)?;
     Ok(Exit::Ok)

@@ -453,7 +453,10 @@ fn no_logs(
         format!("its tasks are not scheduled yet; see 'aurora status {key}'")
     } else if let Some(wanted) = instances {
         let wanted = show_instances(wanted);
-        format!("instances {wanted} have not run, or their tasks have expired; {RETENTION}")
+        format!(
+            "instances {wanted} have not run, or their tasks have expired. Instances are numbered from 0; omit the \
+             number to read all of them"
+        )
     } else if let Some(gaps) = history::gaps(session, key, tasks) {
         format!("{gaps}; {RETENTION}")
     } else {

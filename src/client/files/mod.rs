@@ -300,6 +300,9 @@ fn missing_path_hint(base: &Path, given: &str) -> String {
     if given.contains('*') {
         return "; patterns are not expanded: write files='.', and list what to omit in .auroraignore".to_owned();
     }
+    if given.split([' ', ',']).all(|it| base.join(it).exists()) {
+        return "; for several files, write a list: files=['FIRST', 'SECOND']".to_owned();
+    }
     let siblings = crate::args::default_file::visible_entries(
         &path.parent().unwrap_or(base).to_string_lossy(),
     );

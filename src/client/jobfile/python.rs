@@ -111,7 +111,8 @@ pub(super) fn from_response(request: &LoadRequest, response: Value) -> Result<Jo
     file.hooks = hooks;
     file.application = application;
     if !sets_jobs {
-        file.empty_message = "the file does not define `jobs`; it must end with jobs = [...]";
+        file.empty_message = "the file does not define `jobs`; it must end with jobs = [...]. If this is your \
+                              program, run 'aurora init' instead, which writes a job file for it";
     }
     Ok(file)
 }

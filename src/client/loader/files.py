@@ -354,6 +354,8 @@ def _hint(error: BaseException) -> str:
     if isinstance(error, NameError) and undefined:
         known = [*vars(sys.modules[_MODULE]), *schema.extension_types()]
         return " (%s)" % hints.for_name(undefined.group(1), known)
+    if isinstance(error, KeyError) and re.fullmatch("'[A-Z][A-Z0-9_]+'", text):
+        return " (if this is an environment variable, set it in your shell: export %s=...)" % text.strip("'")
     if isinstance(error, ImportError) and error.name == "aurora":
         return " (remove the import: Service, Job and the other types are predefined)"
     return ""

@@ -12,9 +12,10 @@ import sys
 from typing import Any, Iterable, Optional
 
 _EXAMPLE = "jobs = [Service(name='web', files='.', command='./serve --port $PORT', expose=8000)]"
-_INIT = 'Run "aurora init" to create one, or write app.aurora like this:\n    ' + _EXAMPLE
+_INIT = 'Run "aurora init" to create one, or write app.aurora like this:\n    edition = 2\n    ' + _EXAMPLE
 _IMAGE = (
     "Write app.aurora like this:\n"
+    "    edition = 2\n"
     "    jobs = [Service(name='web', image='nginx:1.27', expose=Expose('http', 8000, target=80))]"
 )
 

@@ -202,6 +202,11 @@ impl ExecTarget {
             Err(error) => {
                 report(format_args!("cannot run '{}': {error}", program.display()));
                 let is_missing = error.kind() == io::ErrorKind::NotFound;
+                if is_missing && program.to_string_lossy().contains(' ') {
+                    report(format_args!(
+                        "omit the quotes, or use a shell: -- sh -c 'COMMAND'"
+                    ));
+                }
                 if is_missing { NOT_FOUND } else { NOT_RUNNABLE }
             }
         };

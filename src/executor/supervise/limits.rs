@@ -33,7 +33,7 @@ impl fmt::Display for Exceeded {
             ),
             Self::Memory { limit, peak } => write!(
                 f,
-                "Task used more memory than requested. Memory limit exceeded: limit {} MB, peak {} MB.",
+                "Task used more memory than requested. Memory limit exceeded: limit {} MB, peak {} MB. Raise `ram`.",
                 limit.div_ceil(MB),
                 peak.div_ceil(MB)
             ),
@@ -141,7 +141,10 @@ mod tests {
         let text = "Disk limit exceeded.  Reserved 1048576 bytes vs used 1048577 bytes.";
         assert_eq!(disk, text);
         let memory = check_memory(16 * MB, 16 * MB + 1).unwrap().to_string();
-        assert!(memory.ends_with("limit 16 MB, peak 17 MB."), "{memory}");
+        assert!(
+            memory.ends_with("limit 16 MB, peak 17 MB. Raise `ram`."),
+            "{memory}"
+        );
         assert_eq!(check_disk(1, MB), None);
         assert_eq!(check_disk(0, MB), None);
         assert_eq!(check_disk(-1, u64::MAX), None);

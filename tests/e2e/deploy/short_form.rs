@@ -136,6 +136,13 @@ fn first_mistakes_name_their_fix() {
     for (fields, fix) in [
         ("files='run.s', command='true'", "did you mean 'run.sh'?"),
         ("files='run.sh', command='./run.sh'", "chmod +x"),
+        ("files='run.sh run.sh', command='true'", "write a list"),
+        (
+            "files='run.sh', command='echo import absent | python3'",
+            "build='COMMAND'",
+        ),
+        ("command='true', build='false apt-get'", "system packages"),
+        ("command='false --port=$port'", "in uppercase"),
         ("command='set -u; echo $TOKEN'", "write env="),
         (
             "command='echo getaddrinfo ENOTFOUND db; exit 1'",

@@ -293,18 +293,27 @@ pub(super) fn expand(job: &mut Value) -> Result<(), ValidationError> {
     Ok(())
 }
 
+/// Whether a command expands a variable that neither it nor its job sets. An image may set any variable.
+fn reads_unset(job: &Value, command: &str, variable: &str) -> bool {
+    if runs_as_built(job) || !job["env"][variable].is_null() {
+        return false;
+    }
+    let words =
+        Vec::from_iter(command.split(|it: char| !it.is_alphanumeric() && !"$_{}-".contains(it)));
+    let uses = [format!("${variable}"), format!("${{{variable}}}")];
+    uses.iter().any(|it| words.contains(&it.as_str())) && !words.contains(&variable)
+}
+
 /// Warns if a string `command` uses an unset `$PORT`, or seems to listen on the port that the forwarder holds.
 pub(super) fn fixed_port_warning(job: &Value) -> Option<String> {
     let (command, exposed) = (job["command"].as_str()?, &job["expose"][0]);
     let name = text(&job["name"]).unwrap_or_default();
-    let mut words = command.split(|it: char| !it.is_alphanumeric() && !"$_{}".contains(it));
-    let reads_port = words.any(|it| it == "$PORT" || it == "${PORT}");
-    // An image may define the variable itself.
-    if reads_port
-        && job["env"]["PORT"].is_null()
-        && !command.contains("PORT=")
-        && !runs_as_built(job)
-    {
+    if reads_unset(job, command, "port") {
+        return Some(format!(
+            "{name}: $port is empty. Write $PORT, in uppercase."
+        ));
+    }
+    if reads_unset(job, command, "PORT") {
         return Some(format!(
             "{name}: $PORT is empty, because the job exposes no port, so a server may open its default port to the \
              network. Add expose=8000, or another port."

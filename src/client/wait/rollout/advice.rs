@@ -1,7 +1,7 @@
 //! Remedies for the most common reasons why the first task of a job exits.
 
 use crate::task::{config_of, has_private_network};
-use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
+use aurora_thrift::api::{JobConfiguration, ScheduleStatus, ScheduledTask};
 
 /// The shell's exit status for a file that it cannot run.
 const NOT_EXECUTABLE: i32 = 126;
@@ -13,7 +13,7 @@ const REMEDIES: [(&[&str], &str); 3] = [
             "could not translate host name",
             "name or service not known",
             "failure in name resolution",
-            "enotfound",
+            "getaddrinfo enotfound",
         ],
         "If that host name is meant to be another job, give that job expose=PORT, and connect to localhost:PORT.",
     ),
@@ -70,4 +70,19 @@ pub(super) fn for_exit(task: &ScheduledTask, output: &str) -> Option<String> {
         return None;
     };
     Some(remedy.to_owned())
+}
+
+/// Returns a remedy for a failed build on the host whose command needs root.
+pub(super) fn for_build(job: &JobConfiguration) -> Option<&'static str> {
+    let runtime = job.task_config.as_ref()?.runtime.as_ref()?;
+    let commands = runtime.builds().filter_map(|it| it.command.as_deref());
+    let mut words = commands.flat_map(str::split_whitespace);
+    if runtime.image_process.is_some()
+        || !words.any(|it| ["sudo", "apt", "apt-get", "dnf", "yum"].contains(&it))
+    {
+        return None;
+    }
+    Some(
+        "A build runs as the job's user. Install system packages on each host yourself, or use an image.",
+    )
 }

@@ -82,8 +82,9 @@ pub(crate) fn provide(
                 escape_line(message.unwrap_or("Build interrupted."))
             ))
         });
-        let causes = Vec::from_iter(causes);
+        let mut causes = Vec::from_iter(causes);
         if !causes.is_empty() {
+            causes.extend(super::advice::for_build(config).map(str::to_owned));
             let message = format!("{key}: {}", causes.join("\n"));
             return Err(CommandError::failure(message));
         }
