@@ -1,5 +1,6 @@
 //! Job names on the command line. Every argument that names a job is built on [`JobName`].
 
+use super::args::default_file::is_job_file;
 use super::convert;
 use super::defaults::KeyDefaults;
 use super::exit::{CommandError, Exit};
@@ -139,6 +140,11 @@ impl JobName {
                 "'{self}' is ambiguous in {place}; use one of:{}",
                 listed(&matching)
             ),
+            None if is_job_file(&format!("{self}.aurora")) && !is_job_file(place) => {
+                format!(
+                    "No job '{self}' in {place}. To deploy the file of that name, run: aurora deploy {self}.aurora"
+                )
+            }
             None if candidates.is_empty() => format!("No job '{self}': {place} has no jobs"),
             None if self.name().ends_with(".aurora") => format!(
                 "No job '{self}' in {place}. Name a job instead of its file:{}",

@@ -30,6 +30,9 @@ pub(super) fn of_arguments(path: &[&str], args: &[String]) -> Option<&'static st
         {
             Some("Separate the job and the count with a space: aurora scale web 3")
         }
+        "scale" if args.first().is_some_and(is_count) => {
+            Some("The job comes first: aurora scale web 3")
+        }
         "logs" if from_tail.next().is_some() && !from_tail.next().is_some_and(is_count) => {
             Some("To stream new output, use --follow.")
         }
@@ -60,6 +63,7 @@ mod tests {
             ("task logs --previous web", "--history"),
             ("logs web --tail", "--follow"),
             ("logs --tail web", "--follow"),
+            ("scale 2 web", "aurora scale web 3"),
             ("scale web=2", "aurora scale web 3"),
         ] {
             let message = error(line).unwrap();

@@ -33,7 +33,10 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Overview) -> Outcome 
     if jobs.is_empty() && args.filter.is_some() && filter != cluster {
         let names = others.iter().map(|(key, _)| key.job.name());
         let name = filter.rsplit('/').next().unwrap_or_default();
-        let hint = argv::did_you_mean(argv::nearest(name, names).filter(|it| *it != name));
+        let hint = match argv::nearest(name, names) {
+            None => "; omit the argument to list all jobs".to_owned(),
+            near => argv::did_you_mean(near),
+        };
         let message = format!("No job in cluster {cluster} matches '{filter}'{hint}");
         return Err(CommandError::parameter(message));
     }

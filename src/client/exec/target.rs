@@ -97,7 +97,10 @@ impl InstanceName {
             None => format!("Job {key}"),
         };
         CommandError::parameter(match selection {
-            Selection::Active => format!("{subject} is not running"),
+            Selection::Active => format!(
+                "{subject} is not running; 'aurora status' shows why. Start a stopped job with 'aurora start', or use \
+                 'aurora run'"
+            ),
             Selection::Latest => format!("{subject} is not running and has no earlier task"),
             Selection::Previous => format!("{subject} has no terminated task"),
             Selection::Id(id) => format!("{subject} has no task {id}; see aurora job history"),

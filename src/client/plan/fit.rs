@@ -37,7 +37,7 @@ pub(crate) fn check(mut step: Step, earlier: &[Step]) -> Result<Step, CommandErr
     };
     if is_rejected {
         return Err(CommandError::failure(format!(
-            "{} {}",
+            "{} {}\nCompare the job's instances, resources and constraints with 'aurora host list'.",
             step.key,
             escape_line(&reason)
         )));

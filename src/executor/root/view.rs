@@ -136,6 +136,8 @@ impl HostView {
             let (seen, needed) = (path.display(), self.directory_for(&path));
             let remedy = if path.ends_with("docker.sock") {
                 "A job that uses a container engine needs isolate=False".to_owned()
+            } else if needed == Path::new("/var/log") {
+                "Log to stdout instead, which aurora keeps, or list a subdirectory in the job's paths".to_owned()
             } else if self.is_too_broad(needed) {
                 "If it needs files there, move them to a directory of their own, and list that in the job's paths".to_owned()
             } else {

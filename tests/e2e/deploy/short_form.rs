@@ -143,6 +143,14 @@ fn first_mistakes_name_their_fix() {
         ),
         ("command='true', build='false apt-get'", "system packages"),
         ("command='false --port=$port'", "in uppercase"),
+        ("files='run.sh', command='python3 main.py'", "--list-files"),
+        ("command='. .venv/bin/activate'", "virtual environment"),
+        ("command='python3 -c \"input()\"'", "no terminal"),
+        ("command='echo listen EADDRINUSE; exit 1'", "expose=8000"),
+        (
+            "command='true', constraints={'host': 'other'}",
+            "aurora host list",
+        ),
         ("command='set -u; echo $TOKEN'", "write env="),
         (
             "command='echo getaddrinfo ENOTFOUND db; exit 1'",

@@ -7,7 +7,15 @@ use aurora_thrift::api::{JobConfiguration, ScheduleStatus, ScheduledTask};
 const NOT_EXECUTABLE: i32 = 126;
 
 /// Phrases of common programs, in lowercase, each with a remedy that applies to any job.
-const REMEDIES: [(&[&str], &str); 3] = [
+const REMEDIES: [(&[&str], &str); 5] = [
+    (
+        &["eof when reading a line", "is not a tty"],
+        "A task has no terminal. Turn off the program's prompts, or use 'aurora run' for an interactive command.",
+    ),
+    (
+        &["bin/activate: no such file"],
+        "Create the virtual environment in the job's build, as 'aurora init' does. Yours works only on your machine.",
+    ),
     (
         &[
             "could not translate host name",
@@ -39,10 +47,19 @@ pub(super) fn for_exit(task: &ScheduledTask, output: &str) -> Option<String> {
     }
     let output = output.to_lowercase();
     let mentions = |phrases: &[&str]| phrases.iter().any(|it| output.contains(it));
+    let is_in_use = mentions(&["already in use", "eaddrinuse", "connection in use"]);
+    let is_privileged =
+        mentions(&["bind(", "bind:", "listen eacces"]) && mentions(&["permission denied"]);
+    if runtime.expose.is_empty() && (is_in_use || is_privileged) {
+        return Some(
+            "Give the job expose=8000, or another port, and make the server listen on $PORT."
+                .to_owned(),
+        );
+    }
     if let Some(exposed) = runtime.expose.first()
         && exposed.target.is_none()
         && !has_private_network(config)
-        && mentions(&["already in use", "eaddrinuse", "connection in use"])
+        && (is_in_use || is_privileged)
     {
         return Some(format!(
             "aurora itself listens on port {}, and forwards it to a port that it assigns to each task. Make the \
@@ -66,23 +83,28 @@ pub(super) fn for_exit(task: &ScheduledTask, output: &str) -> Option<String> {
         "The job uploads no files. If it needs those of your project, add files='.' to it."
     } else if lacks_module || mentions(&["command not found"]) {
         "The job has no build. If a dependency is missing, install it on the host, or with build='COMMAND' in the job."
+    } else if mentions(&["no such file"]) {
+        "If that file belongs to your project, check its path and the job's files: 'aurora deploy --dry-run \
+         --list-files' lists them."
     } else {
         return None;
     };
     Some(remedy.to_owned())
 }
 
-/// Returns a remedy for a failed build on the host whose command needs root.
+/// Returns a remedy for a failed build that runs with the programs of the host.
 pub(super) fn for_build(job: &JobConfiguration) -> Option<&'static str> {
     let runtime = job.task_config.as_ref()?.runtime.as_ref()?;
     let commands = runtime.builds().filter_map(|it| it.command.as_deref());
     let mut words = commands.flat_map(str::split_whitespace);
-    if runtime.image_process.is_some()
-        || !words.any(|it| ["sudo", "apt", "apt-get", "dnf", "yum"].contains(&it))
-    {
+    if runtime.image_process.is_some() {
         return None;
     }
     Some(
-        "A build runs as the job's user. Install system packages on each host yourself, or use an image.",
+        if words.any(|it| ["sudo", "apt", "apt-get", "dnf", "yum"].contains(&it)) {
+            "A build runs as the job's user. Install system packages on each host yourself, or use an image."
+        } else {
+            "If the build lacks a tool, install it on each host. If it lacks a file, add that to the job's files."
+        },
     )
 }
