@@ -222,7 +222,17 @@ fn find_bugs(mode: Mode, bugs: &[(InjectedBug, Violation)]) {
     let run = |seed| run(seed, mode);
     for &(bug, expected) in bugs {
         InjectedBug::set(Some(bug));
-        let seed = (0..300).find(|seed| run(*seed) == Err(expected));
+        // The rare bugs start at a seed that has found them. All seeds are tried if it no longer does.
+        let first = match bug {
+            InjectedBug::KeepReplacements => 47,
+            InjectedBug::BlameLostHosts => 87,
+            InjectedBug::StopAfterOthers => 95,
+            InjectedBug::AbandonInstances => 134,
+            _ => 0,
+        };
+        let seed = (first..300)
+            .chain(0..first)
+            .find(|seed| run(*seed) == Err(expected));
         InjectedBug::set(None);
         let seed = seed.unwrap_or_else(|| panic!("{bug:?} was not found"));
         assert_eq!(run(seed).err(), None, "seed {seed} fails without {bug:?}");
