@@ -7,7 +7,7 @@ use aurora_thrift::api::{JobConfiguration, ScheduleStatus, ScheduledTask};
 const NOT_EXECUTABLE: i32 = 126;
 
 /// Phrases of common programs, in lowercase, each with a remedy that applies to any job.
-const REMEDIES: [(&[&str], &str); 5] = [
+const REMEDIES: [(&[&str], &str); 4] = [
     (
         &["eof when reading a line", "is not a tty"],
         "A task has no terminal. Turn off the program's prompts, or use 'aurora run' for an interactive command.",
@@ -24,11 +24,6 @@ const REMEDIES: [(&[&str], &str); 5] = [
             "getaddrinfo enotfound",
         ],
         "If that host name is meant to be another job, give that job expose=PORT, and connect to localhost:PORT.",
-    ),
-    (
-        &["os.environ[", "unbound variable"],
-        "A task does not inherit the variables of your shell. If one is missing, write env={'NAME': 'value'} in \
-         the job.",
     ),
     (
         &["sudo: "],
@@ -71,6 +66,11 @@ pub(super) fn for_exit(task: &ScheduledTask, output: &str) -> Option<String> {
     let exit = task.task_events.last().and_then(|it| it.exit_status);
     if exit == Some(NOT_EXECUTABLE) && mentions(&["permission denied"]) {
         return Some("Make the program executable with 'chmod +x', and deploy again.".to_owned());
+    }
+    if mentions(&["unbound variable"]) || mentions(&["os.environ["]) && mentions(&["keyerror"]) {
+        let remedy = "A task does not inherit the variables of your shell. If one is missing, write \
+                      env={'NAME': 'value'} in the job.";
+        return Some(remedy.to_owned());
     }
     if let Some((_, remedy)) = REMEDIES.iter().find(|(phrases, _)| mentions(phrases)) {
         return Some((*remedy).to_owned());
