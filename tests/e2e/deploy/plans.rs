@@ -308,22 +308,33 @@ fn explicit_timeout_overrides_the_deadline_of_the_file() {
         &["not ready after 3s"],
     );
     // Each run is started first, so that a slow start cannot be what times out.
-    let attach = |name: &str, job: &str, status| {
+    let start = |name: &str, job: &str| {
         let mut first = spawn_deploy(&world, job);
         await_status(&world, name);
         wait("the run", || active(&world, name) == ["RUNNING"]);
         first.kill().unwrap();
         first.wait().unwrap();
-        deploy(&world, job, &["--timeout=1s"], status)
     };
-    attach("migrate", "job('migrate', 'sleep 12')", 0);
+    let migration = "job('migrate', 'until [ -e {{dir}}/go ]; do sleep 0.2; done; sleep 4')";
+    start("migrate", migration);
+    let output = fs::File::create(world.path("attached")).unwrap();
+    let mut second = command(&world, migration, &["--timeout=1s"])
+        .stderr(output)
+        .spawn()
+        .unwrap();
+    wait("the second deploy", || {
+        read(&world, "attached").contains("RUNNING")
+    });
+    fs::write(world.path("go"), "").unwrap();
+    assert!(second.wait().unwrap().success());
     let server = "exec python3 -m http.server {{thermos.ports[p]}}";
     let endless = format!(
         "job('endless', '{server}', expose=[Expose('p', {})])",
         free_port()
     );
+    start("endless", &endless);
     assert_has(
-        &attach("endless", &endless, 9),
+        &deploy(&world, &endless, &["--timeout=1s"], 9),
         &["has not finished after 1s", "Service instead of Job"],
     );
     assert_eq!(active(&world, "endless"), ["RUNNING"]);

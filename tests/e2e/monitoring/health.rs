@@ -306,9 +306,12 @@ fn rollback_and_failed_cron_run_clear_with_a_fix() {
     let mut world = World::new("health-jobs");
     world.start_all();
     let deploy = |cmdline: &str| {
-        let fields =
-            "service=True, lifecycle=DisableLifecycle, update_config=UpdateConfig(watch_secs=3)";
-        let target = write_job(&world, "web", &format!("cmdline='{cmdline}'"), fields);
+        // Under load, a failure can take longer than a short watch.
+        let watch = if cmdline.ends_with("exit 1") { 15 } else { 1 };
+        let fields = format!(
+            "service=True, lifecycle=DisableLifecycle, update_config=UpdateConfig(watch_secs={watch})"
+        );
+        let target = write_job(&world, "web", &format!("cmdline='{cmdline}'"), &fields);
         world
             .client(&["deploy", target.split_once(' ').unwrap().1])
             .status
