@@ -134,17 +134,12 @@ impl JobName {
         place: &str,
     ) -> Result<&'k ClusterJob, CommandError> {
         let matching: BTreeSet<_> = candidates.iter().filter(|key| self.matches(key)).collect();
-        let message = match matching.first() {
+        let mut message = match matching.first() {
             Some(key) if matching.len() == 1 => return Ok(key),
             Some(_) => format!(
                 "'{self}' is ambiguous in {place}; use one of:{}",
                 listed(&matching)
             ),
-            None if is_job_file(&format!("{self}.aurora")) && !is_job_file(place) => {
-                format!(
-                    "No job '{self}' in {place}. To deploy the file of that name, run: aurora deploy {self}.aurora"
-                )
-            }
             None if candidates.is_empty() => format!("No job '{self}': {place} has no jobs"),
             None if self.name().ends_with(".aurora") => format!(
                 "No job '{self}' in {place}. Name a job instead of its file:{}",
@@ -161,6 +156,11 @@ impl JobName {
                 }
             }
         };
+        let file = format!("{self}.aurora");
+        if matching.is_empty() && is_job_file(&file) {
+            message +=
+                &format!("\nIf the jobs of {file} are not deployed yet, run: aurora deploy {file}");
+        }
         Err(CommandError::parameter(message))
     }
 

@@ -185,6 +185,12 @@ impl UpdateRecord {
         self.update.settings.switch && self.status == UpdateStatus::RollingForward
     }
 
+    /// Whether the update only replaces tasks with equal ones.
+    pub fn is_restart(&self) -> bool {
+        let desired = self.update().desired.as_ref();
+        desired.is_some_and(|it| it.config.restart_id != 0)
+    }
+
     fn push(&mut self, event: &UpdateEvent) {
         self.status = event.status;
         self.modified = self.modified.max(event.at);

@@ -145,9 +145,10 @@ pub(super) fn chip(context: &Context, record: &UpdateRecord) -> Markup {
 }
 
 pub(super) fn title(record: &UpdateRecord) -> &'static str {
-    match &record.update().desired {
-        Some(desired) if desired.config.restart_id != 0 => "Rolling restart",
-        _ => "Update",
+    if record.is_restart() {
+        "Rolling restart"
+    } else {
+        "Update"
     }
 }
 

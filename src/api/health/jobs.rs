@@ -162,11 +162,9 @@ impl Job<'_> {
             K::RunFailed if is_active => {
                 let ended = cause.task.as_ref()?.last_event_at();
                 ended.filter(|at| self.now.since(*at) < RUN_REPORTED)?;
-                // `aurora remove` would also forget earlier successes, so that a deploy could repeat a migration.
-                let remedy = format!(
-                    "Read 'aurora logs {key}' and run the job again, or dismiss the failure with \
-                     'aurora job killall --no-batching {key}'."
-                );
+                // Killing or removing the job would forget its successes, so that a deploy could repeat a migration.
+                let remedy =
+                    format!("Read 'aurora logs {key}', fix the cause, and deploy it again.");
                 self.finding(ProblemKind::RunFailed, "failed", remedy)
             }
             K::UpdateFailed if is_active => self.rollback(cause)?,
@@ -181,6 +179,16 @@ impl Job<'_> {
         let mut events = update.events().iter();
         let rollback = events.find(|it| it.status == UpdateStatus::RollingBack);
         let was_requested = rollback.is_some_and(|it| it.user.is_some());
+        if update.is_restart() && !was_requested && age < ROLLBACK_REPORTED {
+            let remedy = format!(
+                "Read 'aurora logs --history {key}', fix the cause, and run 'aurora restart {key}'."
+            );
+            return Some(self.finding(
+                ProblemKind::Rollback,
+                "could not be restarted, and kept its old tasks",
+                remedy,
+            ));
+        }
         let has_failed = matches!(status, UpdateStatus::Failed | UpdateStatus::Error);
         let what = match (self.health.cause(CauseKind::MixedVersions), status) {
             (Some(mixed), _) => format!(

@@ -118,8 +118,7 @@ pub(super) fn of_update(
         return None;
     }
     // A failed restart leaves no other version behind, and its instances report their own failures.
-    let desired = update.update().desired.as_ref();
-    if status == UpdateStatus::Failed && desired.is_some_and(|it| it.config.restart_id != 0) {
+    if status == UpdateStatus::Failed && update.is_restart() {
         return None;
     }
     // A later deploy found that the job runs what its file says.

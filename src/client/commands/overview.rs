@@ -33,9 +33,11 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Overview) -> Outcome 
     if jobs.is_empty() && args.filter.is_some() && filter != cluster {
         let names = others.iter().map(|(key, _)| key.job.name());
         let name = filter.rsplit('/').next().unwrap_or_default();
-        let hint = match argv::nearest(name, names) {
-            None => "; omit the argument to list all jobs".to_owned(),
-            near => argv::did_you_mean(near),
+        let namesake = others.iter().find(|(key, _)| key.job.name() == name);
+        let hint = match (namesake, argv::nearest(name, names)) {
+            (Some((key, _)), _) => argv::did_you_mean(Some(&key.job.to_string())),
+            (None, None) => "; omit the argument to list all jobs".to_owned(),
+            (None, near) => argv::did_you_mean(near),
         };
         let message = format!("No job in cluster {cluster} matches '{filter}'{hint}");
         return Err(CommandError::parameter(message));

@@ -100,7 +100,15 @@ fn can_switch(
 }
 
 fn switch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
-    let update = match submit(session, key, &Request::RestartJob(arguments(key)))? {
+    // A switch needs its own permission, and room for all instances.
+    let result =
+        submit(session, key, &Request::RestartJob(arguments(key))).map_err(|mut error| {
+            error.message += &format!(
+                "\nTo stop and start single instances instead, name them: aurora restart {key}/0"
+            );
+            error
+        })?;
+    let update = match result {
         Some(ResponseResult::StartJobUpdateResult(started)) => started.key,
         _ => None,
     };

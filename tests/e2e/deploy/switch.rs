@@ -347,4 +347,7 @@ fn restart_keeps_the_old_tasks_if_new_ones_cannot_start() {
     fs::remove_file(app.world.path("server.py")).unwrap();
     assert_has(&run(&app.world, "restart web", 4), &["rolled back"]);
     assert_eq!(get(app.ports[0], "/work").unwrap(), "one");
+    wait("the problem", || {
+        text(&app.world.client(&["doctor"])).contains("could not be restarted")
+    });
 }

@@ -315,7 +315,7 @@ pub(super) fn fixed_port_warning(job: &Value) -> Option<String> {
     }
     if reads_unset(job, command, "PORT") {
         return Some(format!(
-            "{name}: $PORT is empty, because the job exposes no port, so a server may open its default port to the \
+            "{name}: aurora sets $PORT only with expose. Without it, a server may open its default port to the \
              network. Add expose=8000, or another port."
         ));
     }

@@ -45,7 +45,8 @@ pub(super) fn for_exit(task: &ScheduledTask, output: &str) -> Option<String> {
     let is_in_use = mentions(&["already in use", "eaddrinuse", "connection in use"]);
     let is_privileged =
         mentions(&["bind(", "bind:", "listen eacces"]) && mentions(&["permission denied"]);
-    if runtime.expose.is_empty() && (is_in_use || is_privileged) {
+    let lacks_port = (is_in_use || is_privileged) && !mentions(&["unix:"]);
+    if runtime.expose.is_empty() && lacks_port {
         return Some(
             "Give the job expose=8000, or another port, and make the server listen on $PORT."
                 .to_owned(),
@@ -54,7 +55,7 @@ pub(super) fn for_exit(task: &ScheduledTask, output: &str) -> Option<String> {
     if let Some(exposed) = runtime.expose.first()
         && exposed.target.is_none()
         && !has_private_network(config)
-        && (is_in_use || is_privileged)
+        && lacks_port
     {
         return Some(format!(
             "aurora itself listens on port {}, and forwards it to a port that it assigns to each task. Make the \

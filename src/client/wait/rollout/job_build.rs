@@ -84,7 +84,12 @@ pub(crate) fn provide(
         });
         let mut causes = Vec::from_iter(causes);
         if !causes.is_empty() {
-            causes.extend(super::advice::for_build(config).map(str::to_owned));
+            if tasks
+                .iter()
+                .any(|it| it.status == Some(ScheduleStatus::Failed))
+            {
+                causes.extend(super::advice::for_build(config).map(str::to_owned));
+            }
             let message = format!("{key}: {}", causes.join("\n"));
             return Err(CommandError::failure(message));
         }
