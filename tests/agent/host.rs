@@ -1,7 +1,7 @@
 //! Tests of the task host: launch, adoption and termination.
 
 use crate::fixture::{Directory, TIMEOUT, executor_path, processes_of, until};
-use aurora_agent::host::{HostConfig, LaunchError, TaskHost};
+use aurora_agent::host::{HostConfig, HostError, LaunchError, TaskHost};
 use aurora_base::clock::{self, Instant};
 use aurora_executor::checkpoint::{Record, Tail};
 use aurora_executor::confined::as_user;
@@ -47,10 +47,20 @@ pub(crate) fn order(task: &str, data: &str) -> LaunchOrder {
     }
 }
 
+/// Opens a host. A dropped one keeps its lock until its blocking work has ended, which takes long under emulation.
+pub(crate) fn open_host(config: &HostConfig) -> (TaskHost, async_channel::Receiver<TaskReport>) {
+    until("the work directory is free", || {
+        match TaskHost::open(config.clone()) {
+            Err(HostError::InUse(_)) => None,
+            result => Some(result.unwrap()),
+        }
+    })
+}
+
 impl Agent {
     pub(crate) fn open(config: HostConfig) -> Self {
         let work_dir = config.work_dir.clone();
-        let (host, reports) = TaskHost::open(config).unwrap();
+        let (host, reports) = open_host(&config);
         Self {
             host,
             reports,

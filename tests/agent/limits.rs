@@ -56,7 +56,7 @@ fn has_cgroups() -> bool {
 impl World {
     fn open(config: HostConfig) -> Self {
         let work_dir = config.work_dir.clone();
-        let (host, reports) = TaskHost::open(config).unwrap();
+        let (host, reports) = crate::host::open_host(&config);
         Self {
             host: Some(host),
             reports,
@@ -71,7 +71,7 @@ impl World {
     /// Simulates an agent restart on the same work directory.
     fn reopen(&mut self, config: HostConfig) {
         self.host = None;
-        let (host, reports) = TaskHost::open(config).unwrap();
+        let (host, reports) = crate::host::open_host(&config);
         (self.host, self.reports) = (Some(host), reports);
     }
 
