@@ -87,5 +87,5 @@ fn quorum_error_lists_unreachable_voters() {
     };
     let message = no_leader(&found).message;
     assert!(message.contains("1 of 3 voting members"), "{message}");
-    assert!(message.contains("back: b:8083, c:8083."), "{message}");
+    assert!(message.contains("of b:8083, c:8083,"), "{message}");
 }
