@@ -59,11 +59,6 @@ pub(super) fn check_notation(job: &Value) -> Result<(), ValidationError> {
         let message = format!("expected a shell command; {remedy}");
         return Err(ValidationError::new(".build", message));
     }
-    let mut names = job["env"].as_object().into_iter().flat_map(|it| it.keys());
-    if names.any(|it| it.contains('=')) {
-        let message = "a name cannot contain '='; write env={'NAME': 'value'}";
-        return Err(ValidationError::new(".env", message));
-    }
     Ok(())
 }
 
