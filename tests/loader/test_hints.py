@@ -16,7 +16,6 @@ class Hints(LoaderTest):
             ("ExecStart='a'", "command="),
             ("environment={'A': 'b'}", "env={"),
             ("env=['A=b']", "env={"),
-            ("env=['A=b', 'C=d']", "env={"),
             ("expose='8080:80'", "Expose('http', 8080, target=80)"),
             ("image='i', data='pg:/pg'", "path='/pg'"),
             ("expose={8080: 80}", "target=80"),

@@ -102,6 +102,7 @@ fn scheduler_rejects_invalid_fields() {
     let project = start("job-fields", &[]);
     for (fields, expected) in [
         ("env={'A=B': ''}", "env variable 'A=B'"),
+        ("env=['A=b', 'C=d']", "Write env={"),
         (
             "service=True, timeout_secs=1",
             "timeout_secs applies to batch and cron jobs",

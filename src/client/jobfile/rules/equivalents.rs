@@ -76,6 +76,11 @@ pub(super) fn warnings(job: &Value) -> Vec<String> {
                        Service instead of Job; otherwise set timeout_secs.";
         warnings.push(warning.to_owned());
     }
+    // A list of two strings is read as one name and its value, which the scheduler then rejects.
+    let mut names = job["env"].as_object().into_iter().flat_map(|it| it.keys());
+    if names.any(|it| it.contains('=')) {
+        warnings.push("has '=' in a variable's name. Write env={'NAME': 'value'}.".to_owned());
+    }
     for exposed in items(&job["expose"]) {
         if let Some(Ok(name)) = text(&exposed["name"]).map(|it| it.parse::<u16>()) {
             let port = &exposed["port"];
