@@ -7,15 +7,18 @@ use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
-use crate::plan::current::versions;
-use crate::session::{Session, instance_of, show_instances, wire_instances};
+use crate::plan::current::{is_equivalent, versions};
+use crate::session::{Session, instance_of, show_instances, task_query, wire_instances};
 use crate::task::{config_of, expected, id_of};
 use crate::transport::scheduler::Retry;
 use crate::wait::rollout::{DEFAULT_TIMEOUT, service};
 use crate::wait::{Pace, Waiter};
 use aurora_base::clock::Instant;
-use aurora_thrift::api::{Response, ResponseCode, ResponseResult, ScheduleStatus, ScheduledTask};
-use aurora_thrift::service::{Request, RestartShards};
+use aurora_thrift::api::{
+    ACTIVE_STATES, Response, ResponseCode, ResponseResult, ScheduleStatus, ScheduleStatusResult,
+    ScheduledTask,
+};
+use aurora_thrift::service::{GetTasksStatus, Request, RestartShards};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -57,8 +60,7 @@ pub(crate) fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome 
         },
     });
     session.hooked(&HookedCall::on_job("restart", key, values), |session| {
-        if spec.instances.is_none() && args.has_default_pace() && can_switch(session, key, &tasks)?
-        {
+        if spec.instances.is_none() && should_switch(session, args, key, &tasks)? {
             switch(session, key)?;
         } else {
             rolling(session, args, key, &wanted)?;
@@ -77,7 +79,52 @@ pub(crate) fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome 
     Ok(Exit::Ok)
 }
 
-fn can_switch(
+/// Whether to restart the whole job with a switch. Warns if its deploys use one and this restart cannot.
+fn should_switch(
+    session: &mut Session<'_, '_>,
+    args: &Restart,
+    key: &ClusterJob,
+    tasks: &[ScheduledTask],
+) -> Result<bool, CommandError> {
+    if !deploys_switch(session, key, tasks)? {
+        return Ok(false);
+    }
+    // A switch would move a canary, or the instances beside it, to another version.
+    let remedy = if has_mixed_versions(session, key)? {
+        "first deploy or revert the job: its instances run different versions"
+    } else if args.has_default_pace() {
+        return Ok(true);
+    } else {
+        "omit --batch-size, --watch-secs, --max-total-failures and --max-per-instance-failures"
+    };
+    let cost = if instances_of(tasks).len() <= args.batch_size as usize {
+        "is unavailable"
+    } else {
+        "has fewer instances"
+    };
+    session.ctx.warn(&format!(
+        "This restart stops tasks first, so {} {cost} until their replacements are ready. To keep the old tasks \
+         serving, {remedy}.",
+        key.job.name()
+    ));
+    Ok(false)
+}
+
+fn has_mixed_versions(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+) -> Result<bool, CommandError> {
+    // `Session::tasks` omits the executor's configuration, which contains the command.
+    let query = Some(task_query(&key.job, ACTIVE_STATES, None));
+    let request = Request::GetTasksStatus(Box::new(GetTasksStatus { query }));
+    let found: ScheduleStatusResult = session.query(&key.cluster, &request)?.unwrap_or_default();
+    let kept = expected(&found.tasks).filter(|it| it.status != Some(ScheduleStatus::Killing));
+    let mut configs = Vec::from_iter(kept.filter_map(config_of));
+    configs.dedup_by(|a, b| is_equivalent(a, b));
+    Ok(configs.len() > 1)
+}
+
+fn deploys_switch(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     tasks: &[ScheduledTask],
@@ -85,10 +132,6 @@ fn can_switch(
     let config = tasks.first().and_then(config_of);
     let runtime = config.and_then(|it| it.runtime.as_ref());
     if runtime.is_none_or(|it| it.expose.is_empty()) {
-        return Ok(false);
-    }
-    // A switch would move a canary, or the instances beside it, to another version.
-    if tasks.iter().any(|it| config_of(it) != config) {
         return Ok(false);
     }
     let found = versions(session, key)?.unwrap_or_default();

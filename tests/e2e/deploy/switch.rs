@@ -351,3 +351,20 @@ fn restart_keeps_the_old_tasks_if_new_ones_cannot_start() {
         text(&app.world.client(&["doctor"])).contains("could not be restarted")
     });
 }
+
+#[test]
+fn restart_warns_if_it_cannot_switch() {
+    let app = App::new("switch-restart-warning");
+    app.deploy("web('one', instances=2)", "", 0);
+    let restart = "restart web --batch-size=2 --watch-secs=0 --healthcheck-interval-seconds=1";
+    assert_has(
+        &run(&app.world, restart, 0),
+        &["web is unavailable until", "omit --batch-size"],
+    );
+
+    // The canary differs only in its command.
+    let file = app.write("web('two', instances=2)");
+    let canary = format!("update start --wait local/{}/prod/web/0 {file}", role());
+    run(&app.world, &canary, 0);
+    assert_has(&run(&app.world, restart, 0), &["run different versions"]);
+}
