@@ -1,14 +1,15 @@
 //! A fake scheduler that serves real HTTP on loopback.
 
 use aurora_thrift::api::{
-    AssignedTask, ConfigGroup, ConfigSummary, ConfigSummaryResult, GetJobUpdateDetailsResult,
-    GetJobUpdateDiffResult, GetJobUpdateSummariesResult, GetJobsResult, GetPendingReasonResult,
-    GetQuotaResult, GetTierConfigResult, InstanceTaskConfig, JobConfiguration,
-    JobInstanceUpdateEvent, JobKey, JobUpdate, JobUpdateAction, JobUpdateDetails,
-    JobUpdateInstructions, JobUpdateKey, JobUpdateRequest, JobUpdateState, JobUpdateStatus,
-    JobUpdateSummary, PendingReason, PopulateJobResult, Range, Resource, ResourceAggregate,
-    Response, ResponseCode, ResponseDetail, ResponseResult, ScheduleStatus, ScheduleStatusResult,
-    ScheduledTask, StartJobUpdateResult, TaskConfig, TaskEvent, TaskQuery, TierConfig,
+    AssignedTask, ConfigGroup, ConfigSummary, ConfigSummaryResult, GetJobStatusesResult,
+    GetJobUpdateDetailsResult, GetJobUpdateDiffResult, GetJobUpdateSummariesResult, GetJobsResult,
+    GetPendingReasonResult, GetQuotaResult, GetTierConfigResult, InstanceTaskConfig,
+    JobConfiguration, JobInstanceUpdateEvent, JobKey, JobStatus, JobUpdate, JobUpdateAction,
+    JobUpdateDetails, JobUpdateInstructions, JobUpdateKey, JobUpdateRequest, JobUpdateState,
+    JobUpdateStatus, JobUpdateSummary, PendingReason, PopulateJobResult, Range, Resource,
+    ResourceAggregate, Response, ResponseCode, ResponseDetail, ResponseResult, ScheduleStatus,
+    ScheduleStatusResult, ScheduledTask, StartJobUpdateResult, TaskConfig, TaskEvent, TaskQuery,
+    TierConfig,
 };
 use aurora_thrift::message::{Protocol, decode_call, encode_reply};
 use aurora_thrift::service::Request;
@@ -32,6 +33,7 @@ pub(crate) enum Fault {
 #[derive(Default)]
 pub(crate) struct State {
     pub tasks: Vec<ScheduledTask>,
+    pub statuses: Vec<JobStatus>,
     /// Method names and request IDs of the calls received.
     pub calls: Vec<(String, Option<String>)>,
     /// The credentials of the last call.
@@ -310,6 +312,7 @@ impl State {
                 ok(Some(ResponseResult::ScheduleStatusResult(result)))
             }
             Request::GetJobs(args) => ok(Some(self.jobs(args.owner_role.as_deref()))),
+            Request::GetJobStatuses(_) => ok(Some(self.job_statuses())),
             Request::GetPendingReason(_) => ok(Some(self.reasons())),
             Request::GetJobUpdateSummaries(_) => {
                 let update_summaries = vec![self.update()];
@@ -339,17 +342,14 @@ impl State {
                 ok(None)
             }
             Request::AddInstances(args) => {
-                let config = self.tasks[0].assigned_task.clone().unwrap().task.unwrap();
-                let first = i32::try_from(self.tasks.len()).unwrap();
-                for instance in first..first + args.count {
-                    self.add(&config, instance, ScheduleStatus::Pending);
-                }
+                self.add_instances(args.count);
                 ok(None)
             }
             Request::AbortJobUpdate(_)
             | Request::DescheduleCronJob(_)
             | Request::PauseJobUpdate(_)
             | Request::ResumeJobUpdate(_)
+            | Request::RollbackJobUpdate(_)
             | Request::StartCronJob(_) => ok(None),
             Request::GetJobUpdateDiff(args) => {
                 let diff = self.diff(args.request.as_ref().unwrap());
@@ -367,7 +367,6 @@ impl State {
                 };
                 ok(Some(ResponseResult::StartJobUpdateResult(result)))
             }
-            Request::RollbackJobUpdate(_) => ok(None),
             other => panic!("unexpected call: {}", other.name()),
         }
     }
@@ -511,6 +510,21 @@ impl State {
             }
         }
         found
+    }
+
+    fn job_statuses(&self) -> ResponseResult {
+        ResponseResult::GetJobStatusesResult(GetJobStatusesResult {
+            statuses: self.statuses.clone(),
+            ..GetJobStatusesResult::default()
+        })
+    }
+
+    fn add_instances(&mut self, count: i32) {
+        let config = self.tasks[0].assigned_task.clone().unwrap().task.unwrap();
+        let first = i32::try_from(self.tasks.len()).unwrap();
+        for instance in first..first + count {
+            self.add(&config, instance, ScheduleStatus::Pending);
+        }
     }
 
     fn kill(&mut self, instances: &[i32]) {

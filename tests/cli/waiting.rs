@@ -1,7 +1,7 @@
-//! Pending reasons in every command that shows them.
+//! The reasons for a wait, in every command that shows them.
 
 use crate::Fixture;
-use aurora_thrift::api::ScheduleStatus;
+use aurora_thrift::api::{JobProblem, JobProblemKind, JobStatus, ScheduleStatus};
 
 /// Returns a fixture with two instances that stay pending for the given number of queries.
 fn with_pending(queries: u32) -> Fixture {
@@ -49,4 +49,29 @@ fn update_wait_shows_pending_reasons() {
     let out = "Current state ROLLING_FORWARD\nCurrent state ROLLED_FORWARD\n";
     let err = " INFO] Waiting: pending instances [1-2]: Insufficient: cpu\n";
     done.expect(0, out, err);
+}
+
+#[test]
+fn slow_stop_shows_an_unreachable_host_with_few_queries() {
+    let fixture = Fixture::new();
+    fixture.fake.put("www", "hello", 1);
+    let mut state = fixture.fake.state();
+    state.tasks[0].status = Some(ScheduleStatus::Killing);
+    let config = state.tasks[0].assigned_task.clone().unwrap().task.unwrap();
+    state.statuses.push(JobStatus {
+        key: config.job,
+        problems: vec![JobProblem {
+            kind: Some(JobProblemKind::Unreachable),
+            message: Some("host one is unreachable".to_owned()),
+            ..JobProblem::default()
+        }],
+        ..JobStatus::default()
+    });
+    drop(state);
+    let done = fixture.run("job start west/www/prod/hello");
+    let shown = done.err.matches("host one is unreachable").count();
+    assert_eq!((done.status, shown), (9, 1), "{}", done.err);
+    let calls = fixture.fake.calls();
+    let queries = calls.iter().filter(|it| *it == "getJobStatuses").count();
+    assert!(queries * 5 < calls.len(), "{queries} of {}", calls.len());
 }

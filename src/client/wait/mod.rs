@@ -35,6 +35,8 @@ pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(254);
 
 /// Delay before querying the scheduler for pending reasons.
 const REASON_DELAY: Duration = Duration::from_secs(3);
+/// Interval between checks for unreachable hosts, for which the scheduler computes the job's whole status.
+const HOST_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long the scheduler may take to try another host before a pending task counts as stuck.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(3);
@@ -61,6 +63,8 @@ pub(crate) struct Waiter {
     polled_at: Instant,
     changed_at: Instant,
     delay: Duration,
+    host_check_due: Instant,
+    host_problem: Option<String>,
 }
 
 impl Waiter {
@@ -74,6 +78,8 @@ impl Waiter {
             polled_at: now,
             changed_at: now,
             delay: Duration::ZERO,
+            host_check_due: now,
+            host_problem: None,
         }
     }
 
@@ -127,6 +133,16 @@ impl Waiter {
     /// Removes the status line, so that other output can be printed.
     pub(crate) fn clear(&mut self) {
         self.progress = None;
+    }
+
+    /// Returns a recent result of [`unreachable_hosts`].
+    fn host_problem(&mut self, session: &mut Session<'_, '_>, key: &ClusterJob) -> Option<&str> {
+        let now = session.ctx.time().now();
+        if now >= self.host_check_due {
+            self.host_check_due = now + HOST_CHECK_INTERVAL;
+            self.host_problem = unreachable_hosts(session, key);
+        }
+        self.host_problem.as_deref()
     }
 
     fn elapsed(&self, session: &Session<'_, '_>) -> Duration {
@@ -254,7 +270,7 @@ pub(crate) fn await_kills(
         }
         let mut text = format!("{}: {}", key.job.name(), status(&instances));
         if waiter.elapsed(session) >= REASON_DELAY
-            && let Some(problem) = unreachable_hosts(session, key)
+            && let Some(problem) = waiter.host_problem(session, key)
         {
             text.push_str(&format!(" ({problem})"));
         }

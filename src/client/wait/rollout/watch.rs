@@ -6,7 +6,7 @@ use crate::render::diff::ranges;
 use crate::session::{Session, instance_of, task_query};
 use crate::task::{ended_ids, id_of, label, message_of, was_skipped};
 use crate::wait::pending;
-use crate::wait::{Pace, Waiter, unreachable_hosts};
+use crate::wait::{Pace, Waiter};
 use aurora_base::clock::Instant;
 use aurora_thrift::api::{GetPendingReasonResult, PendingReason, ScheduleStatus, ScheduledTask};
 use aurora_thrift::service::{GetPendingReason, Request};
@@ -123,7 +123,7 @@ impl<'k> Watch<'k> {
                 && self.age(now, task) >= HOST_CHECK_DELAY
         };
         if awaited.iter().any(awaits_its_host)
-            && let Some(problem) = unreachable_hosts(session, self.key)
+            && let Some(problem) = self.waiter.host_problem(session, self.key)
         {
             text += &format!(" ({problem})");
         }
