@@ -28,6 +28,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         body = f'{os.getpid() if self.path == "/pid" else version}\n'.encode()
         self.wfile.write(b'HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s' % (500 if is_error else 200, len(body), body))
     def log_message(self, *_): pass
+if version in ('crashes', 'crowded'):
+    sys.exit('Too many connections' if version == 'crowded' else 'invalid setting')
 if version == 'redis':
     Handler.handle = lambda self: self.wfile.write(b'-ERR unknown command\r\n')
 if version == 'postgres':
@@ -367,4 +369,14 @@ fn restart_warns_if_it_cannot_switch() {
     let canary = format!("update start --wait local/{}/prod/web/0 {file}", role());
     run(&app.world, &canary, 0);
     assert_has(&run(&app.world, restart, 0), &["run different versions"]);
+}
+
+#[test]
+fn crash_suggests_smaller_batches_only_at_a_connection_limit() {
+    let app = App::new("switch-crash");
+    app.deploy("web('one', instances=2)", "", 0);
+    for (version, has_hint) in [("crashes", false), ("crowded", true)] {
+        let output = app.deploy(&format!("web('{version}', instances=2)"), "", 4);
+        assert_eq!(output.contains("batch_size=1"), has_hint, "{output}");
+    }
 }

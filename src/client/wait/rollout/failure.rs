@@ -21,6 +21,16 @@ const TAIL_LINES: u32 = 15;
 const LINE_CHARS_MAX: usize = 500;
 /// Maximum number of requests per tail. Each returns part of one run of each process.
 const READS_MAX: usize = 32;
+/// How common databases and connection pools report an exhausted limit, in lowercase.
+const LIMIT_PHRASES: [&str; 7] = [
+    "connection limit",
+    "connection slots",
+    "max number of clients",
+    "max_client_conn",
+    "max_user_connections",
+    "too many clients",
+    "too many connections",
+];
 
 /// The tail of one output stream of a process.
 #[derive(Default)]
@@ -154,6 +164,12 @@ impl Failure {
                 }
             }
         }
+    }
+
+    /// Whether the task's output reports that a server accepts no more connections.
+    pub(super) fn mentions_connection_limit(&self) -> bool {
+        let output = self.output.to_lowercase();
+        LIMIT_PHRASES.iter().any(|it| output.contains(it))
     }
 
     /// Converts the failure into an error. `state` describes the state in which the job was left.

@@ -135,7 +135,7 @@ pub(crate) fn follow(
                 let state = final_state(&details, &tasks, rollback_failure);
                 let state = last_probe(&details, &watch).unwrap_or_default()
                     + &state
-                    + batch_size_hint(&details);
+                    + batch_size_hint(&details, &failure);
                 return Ok(Err(failure.into_error(key, &state)));
             }
             S::RollForwardPaused | S::RollBackPaused => return Err(paused(key)),
@@ -203,8 +203,8 @@ fn without_pulse(key: &ClusterJob) -> CommandError {
     CommandError::new(Exit::Timeout, message)
 }
 
-/// Names `batch_size` if the tasks of a switch have failed while several replacements ran at once.
-fn batch_size_hint(details: &JobUpdateDetails) -> &'static str {
+/// Names `batch_size` if the tasks of a switch may have failed because several replacements ran at once.
+fn batch_size_hint(details: &JobUpdateDetails, failure: &Failure) -> &'static str {
     use JobUpdateFailureCause::{CrashLoop, FailedRequests, NotReady, TaskExited};
     let instructions = details
         .update
@@ -218,13 +218,13 @@ fn batch_size_hint(details: &JobUpdateDetails) -> &'static str {
         .update_events
         .iter()
         .filter_map(|it| it.failure.as_ref()?.cause);
-    if replaced < 2
-        || !is_batched
-        || !matches!(
-            causes.next(),
-            Some(CrashLoop | FailedRequests | NotReady | TaskExited)
-        )
-    {
+    let may_be_limit = match causes.next() {
+        Some(FailedRequests | NotReady) => true,
+        // A program that crashes prints the reason.
+        Some(CrashLoop | TaskExited) => failure.mentions_connection_limit(),
+        _ => false,
+    };
+    if replaced < 2 || !is_batched || !may_be_limit {
         return "";
     }
     "\nThe new tasks ran beside the old ones. If that exhausted a limit, such as the connections of a database, set \
