@@ -283,6 +283,8 @@ fn manual_kill_is_not_reported_as_oom() {
 fn without_cgroups_memory_is_sampled() {
     let root = Directory::new("sampled");
     let mut config = config(&root.0);
+    // A new task is sampled before the interval has passed.
+    config.limits.memory_interval = Duration::from_secs(3_600);
     config.limits.cgroup_root = None;
     let world = World::open(config);
     world.launch("(head -c 80000000 /dev/zero; sleep 1000) | tail", 16, 0);

@@ -96,7 +96,8 @@ impl TaskHost {
     fn watch_limits(&self) {
         let config = &self.shared.config.limits;
         let weak = || Arc::downgrade(&self.shared);
-        let memory = limits::watch_memory(weak(), config.memory_interval);
+        let starts = self.shared.limiter.sampled_starts();
+        let memory = limits::watch_memory(weak(), starts, config.memory_interval);
         rt::spawn("memory", memory).detach();
         rt::spawn("disk", limits::watch_disk(weak(), config.disk_interval)).detach();
         rt::spawn("room", limits::watch_disk_space(weak())).detach();

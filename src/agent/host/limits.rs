@@ -3,6 +3,7 @@
 use super::disk_space::DiskSpaceMonitor;
 use super::shared::Shared;
 use crate::limits::OomKills;
+use async_channel::Receiver;
 use aurora_base::clock;
 use aurora_model::TaskId;
 use aurora_net::rt;
@@ -11,6 +12,8 @@ use std::time::Duration;
 
 /// Minimum delay after a measurement, as a multiple of its duration.
 const IDLE_FACTOR: u32 = 20;
+/// Interval between the first memory samples of a task.
+const EARLY_MEMORY_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval between checks of free disk space.
 const DISK_SPACE_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval while space is ample. A failed write is detected immediately in any case.
@@ -34,11 +37,25 @@ fn fail(shared: &Shared, task: &TaskId, message: String) {
     }
 }
 
-/// Checks the memory of tasks until the host is closed.
-pub(super) async fn watch_memory(shared: Weak<Shared>, interval: Duration) {
+/// Checks the memory of tasks until the host is closed. Checks are more frequent after each of the `starts`, because a
+/// deploy may watch a new task for less than `interval`.
+pub(super) async fn watch_memory(shared: Weak<Shared>, starts: Receiver<()>, interval: Duration) {
     let mut kills = OomKills::default();
+    let mut last_start = None;
     loop {
-        rt::tick(interval).await;
+        let age = last_start.map_or(Duration::MAX, |it| clock::now().since(it));
+        let mut delay = memory_delay(age, interval);
+        let wait = if delay < interval {
+            delay
+        } else {
+            rt::next_tick(interval).since(clock::now())
+        };
+        if rt::timeout(wait, rt::next(&starts)).await.is_ok() {
+            last_start = Some(clock::now());
+            delay = memory_delay(Duration::ZERO, interval);
+            // Further starts must not postpone the check.
+            rt::sleep(delay).await;
+        }
         let Some(host) = shared.upgrade() else {
             return;
         };
@@ -53,10 +70,15 @@ pub(super) async fn watch_memory(shared: Weak<Shared>, interval: Duration) {
             fail(&host, &task, exceeded.to_string());
         }
         drop(host);
-        if let Some(rest) = (clock::now().since(began) * IDLE_FACTOR).checked_sub(interval) {
+        if let Some(rest) = (clock::now().since(began) * IDLE_FACTOR).checked_sub(delay) {
             rt::sleep(rest).await;
         }
     }
+}
+
+/// Returns the delay before the next memory check, given the `age` of the youngest sampled task.
+fn memory_delay(age: Duration, interval: Duration) -> Duration {
+    (age / 2).max(EARLY_MEMORY_INTERVAL).min(interval)
 }
 
 /// Checks free disk space until the host is closed.
@@ -123,5 +145,17 @@ pub(super) async fn remove_strays(shared: Arc<Shared>) {
         if let Err(error) = rt::unblock(move || stray.kill(STRAY_ROUNDS)).await {
             log::error!("cannot remove cgroup {name}: {error}");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_checks_slow_down_to_the_interval() {
+        let delay =
+            |secs| memory_delay(Duration::from_secs(secs), Duration::from_secs(5)).as_millis();
+        assert_eq!([0, 1, 10, u64::MAX].map(delay), [250, 500, 5_000, 5_000]);
     }
 }

@@ -120,6 +120,9 @@ impl LocalTask {
             .refresh(&self.id, &self.directory, &mut self.history);
         for record in records {
             let mut report = to_report(&self.id, &record);
+            if report.state == TaskState::Running {
+                self.shared.limiter.note_running(&self.id);
+            }
             if report.state.is_terminal() {
                 // No process of a task may survive its terminal report.
                 self.remove_cgroup_after_exit().await;

@@ -6,6 +6,7 @@ use super::meter::TaskMeter;
 use super::{disk, log_advice, memory};
 use crate::cgroup::{CgroupLimits, Cgroups, TaskCgroup};
 use crate::settings::TaskPolicy;
+use async_channel::{Receiver, Sender};
 use aurora_base::sync::{Live, Mutex};
 use aurora_executor::memory::{MemoryCgroup, OomCounter};
 use aurora_executor::os::proc;
@@ -150,6 +151,7 @@ pub(crate) struct Limiter {
     pub(crate) cgroup_error: Option<String>,
     commands: CommandCgroups,
     tasks: Mutex<BTreeMap<TaskId, LimitedTask>>,
+    sampled_starts: (Sender<()>, Receiver<()>),
 }
 
 impl Limiter {
@@ -186,6 +188,7 @@ impl Limiter {
             cgroup_error,
             commands: CommandCgroups::default(),
             tasks: Mutex::new(BTreeMap::new()),
+            sampled_starts: async_channel::bounded(1),
         }
     }
 
@@ -236,6 +239,22 @@ impl Limiter {
         if let Some(limited) = self.tasks.lock().get_mut(task) {
             limited.executor = Some((pid, start_ticks));
         }
+    }
+
+    /// Records that a task has become RUNNING.
+    pub(crate) fn note_running(&self, task: &TaskId) {
+        let is_sampled = |it: &LimitedTask| {
+            it.memory > 0 && it.cgroup.as_ref().and_then(TaskCgroup::memory).is_none()
+        };
+        if self.tasks.lock().get(task).is_some_and(is_sampled) {
+            // If the channel is full, a wakeup is pending.
+            self.sampled_starts.0.try_send(()).unwrap_or_default();
+        }
+    }
+
+    /// Signals each start of a task whose memory limit only [`Self::check_memory`] enforces.
+    pub(crate) fn sampled_starts(&self) -> Receiver<()> {
+        self.sampled_starts.1.clone()
     }
 
     /// Creates the cgroup of a task, and returns the confinement for its executor.
