@@ -362,12 +362,13 @@ impl<'a> Step<'a> {
     }
 
     /// Adds an event without a state change, such as startup progress. Skips it if the message repeats the last one.
+    /// An event without a message ends the step that the last one described.
     pub(super) fn note(&mut self, task: &Arc<ScheduledTask>, reason: Reason) {
         let last = task
             .events
             .last()
             .and_then(|event| event.message.as_deref());
-        if reason.message.is_some() && reason.message.as_deref() != last {
+        if reason.message.as_deref() != last {
             self.save(task, task.status, reason, false);
         }
     }

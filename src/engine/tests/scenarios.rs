@@ -6,7 +6,7 @@ use aurora_base::clock::Timestamp;
 use aurora_model::{
     AgentId, Attribute, Constraint, ConstraintKind, PartitionPolicy, ScheduleStatus as S, TaskState,
 };
-use aurora_protocol::driver::DriverCommand;
+use aurora_protocol::driver::{DriverCommand, DriverEvent};
 use aurora_storage::{Reply, ReplyCode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -551,4 +551,28 @@ fn reused_request_id_is_rejected() {
         2,
         "the rejected request must have no effect"
     );
+}
+
+#[test]
+fn start_of_the_executor_ends_the_progress_message() {
+    let mut world = World::new(1);
+    world.agent_up("a");
+    world.command(None, &create(config("j", |_| ()), 1));
+    world.run_until_idle();
+    let agent = AgentId::new("a");
+    let mut report = world.agents[&agent].tasks.values().next().unwrap().clone();
+    for message in [Some("Pulling image."), None, None] {
+        report.sequence += 1;
+        report.message = message.map(str::to_owned);
+        let (agent, report) = (agent.clone(), report.clone());
+        world
+            .engine
+            .handle_driver(world.now, DriverEvent::Status { agent, report });
+        world.run_until_idle();
+    }
+    let tables = world.tables();
+    let events = tables.task(&report.task).unwrap().events.iter();
+    let starting = events.filter(|it| it.status == S::Starting);
+    let messages = Vec::from_iter(starting.map(|it| it.message.as_deref()));
+    assert_eq!(messages, [None, Some("Pulling image."), None]);
 }
