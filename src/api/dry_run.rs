@@ -7,7 +7,7 @@ use aurora_domain::cron::Schedule;
 use aurora_engine::command::{Command, UpdateCommand};
 use aurora_engine::view::{Forecast, Remedy};
 use aurora_model::{JobKey, TaskConfig, UNSECURE};
-use aurora_storage::ReplyCode;
+use aurora_storage::{ReplyCode, Tables};
 use aurora_thrift::api::{JobConfiguration, JobUpdateRequest, Misfit, PopulateJobResult};
 use aurora_thrift::convert;
 use aurora_thrift::service::PopulateJobConfig;
@@ -21,7 +21,7 @@ impl Api {
         let (task, count) = (Arc::clone(&job.task), job.instance_count);
         let command = self.submission(job, description, args)?;
         let tables = self.scheduler.read().await?;
-        let forecast = self.forecast()?;
+        let forecast = self.forecast(&tables)?;
         let reply = forecast.dry_run(clock::both(), &tables, &command);
         if reply.code != ReplyCode::Ok {
             return Ok(respond::replied(reply));
@@ -55,8 +55,10 @@ impl Api {
         Some((misfit, reason))
     }
 
-    pub(super) fn forecast(&self) -> Result<Forecast, respond::Rejection> {
+    /// Returns a forecast for `tables`. Those of the view may predate the caller's previous command.
+    pub(super) fn forecast(&self, tables: &Tables) -> Result<Forecast, respond::Rejection> {
         let forecast = self.scheduler.view().forecast.clone();
+        let forecast = forecast.map(|it| it.with_tables(tables));
         forecast.ok_or_else(|| respond::transient("The scheduler is starting."))
     }
 

@@ -189,7 +189,7 @@ impl Api {
         };
         let overlap = if request.settings.overlap {
             Some(overlap::forecast(
-                &self.forecast()?,
+                &self.forecast(&tables)?,
                 &tables,
                 &request,
                 &diff,

@@ -95,7 +95,8 @@ impl Api {
         &self,
         command: &JobCommand,
     ) -> Result<Option<String>, Rejection> {
-        let (tables, forecast) = (self.scheduler.read().await?, self.forecast()?);
+        let tables = self.scheduler.read().await?;
+        let forecast = self.forecast(&tables)?;
         let configs =
             forecast.submitted_configs(clock::both(), &tables, &Command::Job(command.clone()));
         for config in &configs {

@@ -79,6 +79,13 @@ impl super::View {
 }
 
 impl Forecast {
+    /// Replaces the tables of the snapshot.
+    #[must_use]
+    pub fn with_tables(mut self, tables: &Tables) -> Self {
+        self.tables.clone_from(tables);
+        self
+    }
+
     /// Returns the default time zone of new cron jobs.
     pub fn cron_zone(&self) -> &str {
         &self.options.cron_zone
