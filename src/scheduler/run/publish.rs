@@ -7,7 +7,9 @@ use aurora_engine::EngineOptions;
 use aurora_engine::view::Lifecycle;
 use aurora_model::settings::SettingValues;
 use aurora_storage::Tables;
+use nix::time::ClockId;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Applies the cluster's settings to the parts of the daemon outside the loop.
 pub trait SettingsFollower: std::fmt::Debug + Send + Sync {
@@ -15,18 +17,49 @@ pub trait SettingsFollower: std::fmt::Debug + Send + Sync {
     fn follow(&self, tables: &Tables) -> Option<(EngineOptions, SettingValues)>;
 }
 
+/// Measures the work of this thread, without the time in which a busy host does not run it.
+pub(super) struct WorkTimer {
+    began: clock::Instant,
+    cpu_time: Option<Duration>,
+}
+
+impl WorkTimer {
+    pub(super) fn start() -> Self {
+        Self {
+            began: clock::now(),
+            cpu_time: thread_cpu_time(),
+        }
+    }
+
+    pub(super) fn elapsed(&self) -> Duration {
+        let real = clock::now().since(self.began);
+        match (self.cpu_time, thread_cpu_time()) {
+            // Some kernels count CPU time in whole ticks.
+            (Some(before), Some(after)) => after.saturating_sub(before).min(real),
+            _ => real,
+        }
+    }
+}
+
+fn thread_cpu_time() -> Option<Duration> {
+    ClockId::CLOCK_THREAD_CPUTIME_ID
+        .now()
+        .ok()
+        .map(Duration::from)
+}
+
 impl<L: LogPort> Loop<L> {
     /// Publishes the view and, while following, the tables replayed so far.
     ///
     /// The delay until the next publication grows with the time that this one takes.
     pub(super) fn publish(&mut self) {
-        let began = clock::now();
+        let timer = WorkTimer::start();
         self.publish_view();
         if let Some(tables) = self.engine.followed() {
             self.publish_tables(Arc::new(tables.clone()));
         }
         self.published_at = clock::now();
-        self.view_pause = VIEW_INTERVAL.max(self.published_at.since(began) * VIEW_SHARE);
+        self.view_pause = VIEW_INTERVAL.max(timer.elapsed() * VIEW_SHARE);
         self.stale = false;
     }
 

@@ -1,5 +1,6 @@
 //! Publishes readiness and sends route tables.
 
+use super::publish::WorkTimer;
 use super::{Loop, VIEW_SHARE};
 use crate::port::LogPort;
 use aurora_base::clock::{self, Instant};
@@ -20,10 +21,11 @@ impl<L: LogPort> Loop<L> {
         if began < self.routes_due {
             return;
         }
+        let timer = WorkTimer::start();
         if let Some(table) = self.engine.poll_routes() {
             self.driver.set_routes(table);
         }
-        let cost = clock::now().since(began);
+        let cost = timer.elapsed();
         if cost > CHEAP_BUILD {
             self.routes_due = began + (cost * VIEW_SHARE).min(DELAY_MAX);
         }
