@@ -21,8 +21,11 @@ use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);
-/// A host that has a result does not wait longer to learn whether the others prefer another one.
-const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
+/// A host that has a result waits until its task is this old to learn whether the others prefer another one. The delays
+/// that a silent host causes thus do not add up over steps and queued tasks.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
+/// The wait of a task that is older.
+const CONFIRM_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 /// A host that is connected, but answers no call for this long, no longer holds up a step.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 const TRANSFERS_MAX: u32 = 30;
@@ -235,7 +238,8 @@ impl<'a> Steps<'a> {
         if let Some(Pointer { result, .. }) = own
             && !is_damaged
         {
-            return match rt::timeout(CONFIRM_TIMEOUT, asking).await {
+            let left = CONFIRM_TIMEOUT.saturating_sub(Duration::from_millis(age_ms));
+            return match rt::timeout(left.max(CONFIRM_TIMEOUT_MIN), asking).await {
                 Ok(Ok((stored @ Location::Stored { .. }, _))) => (stored, None),
                 _ => (
                     Location::Stored {
