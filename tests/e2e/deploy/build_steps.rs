@@ -1,6 +1,6 @@
 //! The builds of edition 2 on one host: steps, their reuse, and the sandbox that they leave.
 
-use super::plans::{assert_has, read, run, started};
+use super::plans::{NEVER_READY, assert_has, read, run, started};
 use crate::images::containers;
 use crate::images::image_jobs::{exec, set_secret, succeed, write_jobs};
 use aurora_harness::engine;
@@ -200,7 +200,12 @@ fn rebuild_is_a_version_that_later_deploys_keep() {
     deploy(&world, STEPS, &[], 0);
     let first = inside(&world, 0, "tool");
     assert_has(
-        &deploy(&world, &format!("{STEPS}, command='false'"), &[], 4),
+        &deploy(
+            &world,
+            &format!("{STEPS}, command='false {NEVER_READY}'"),
+            &[],
+            4,
+        ),
         &["--rebuild"],
     );
     deploy(&world, STEPS, &["--rebuild"], 0);

@@ -61,13 +61,17 @@ fn hosts_with_and_without_overlayfs_share_one_result() {
 fn failure_is_shared_and_a_dead_builder_is_replaced() {
     let world = without_agent("steps-builder");
     let mut agents = vec![("one", join(&world, "one")), ("two", join(&world, "two"))];
-    let failed = deploy(
-        &world,
-        "build='echo failed >> {{dir}}/runs; sleep 3; exit 3'",
-        &[],
-        4,
-    );
-    assert_has(&failed, &["status 3"]);
+    let failing =
+        "build='echo failed >> {{dir}}/runs; until test -e {{dir}}/go; do sleep 0.2; done; exit 3'";
+    let errors = fs::File::create(world.path("errors")).unwrap();
+    let client = command(&world, failing).stderr(errors).spawn().unwrap();
+    // A host that gets its task only after the failure would try again.
+    wait("the other host", || {
+        read(&world, "errors").contains("Waiting for the build on")
+    });
+    fs::write(world.path("go"), "").unwrap();
+    assert_eq!(client.wait_with_output().unwrap().status.code(), Some(4));
+    assert_has(&read(&world, "errors"), &["status 3"]);
     assert_eq!(runs(&world), "failed");
 
     let build = "build='test -e {{dir}}/first || { echo $AURORA_SANDBOX > {{dir}}/first; sleep 600; }; touch done'";

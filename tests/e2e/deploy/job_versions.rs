@@ -1,5 +1,6 @@
 //! `aurora status` and the job verbs that need no file, and the length of sandbox paths.
 
+use super::plans::NEVER_READY;
 use aurora_harness::job::{id_of, tasks};
 use aurora_harness::world::{
     World, client_program, create_shared_dir, free_port, role, text, wait,
@@ -90,7 +91,8 @@ fn service_is_scaled_reverted_stopped_and_started_by_name() {
         fixture.change("job scale web 2"),
         json!(["active", 2, 2, 2])
     );
-    assert!(!fixture.submit("update start --wait", "web", "exit 1"));
+    let broken = format!("exit 1 {NEVER_READY}");
+    assert!(!fixture.submit("update start --wait", "web", &broken));
     let status = fixture.expect(0, "status");
     assert!(
         status.contains("update to version 3 was rolled back"),

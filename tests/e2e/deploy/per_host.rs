@@ -43,6 +43,7 @@ fn instances_follow_hosts_that_join_and_drain() {
         .flags
         .push("-unreachable_agent_grace=10mins".to_owned());
     world.start_all();
+    super::plans::await_agent(&world);
     let batch = job_file(&world, "v1", "False");
     assert!(run(&world, &["deploy", &batch], false).contains("a batch or cron job"));
     let direct = job_file(

@@ -26,8 +26,21 @@ def service(name, cmd='exec sleep 600', **more):
 pub(crate) fn started(name: &str) -> World {
     let mut world = World::new(name);
     world.start_all();
+    await_agent(&world);
     world
 }
+
+/// Waits for the first agent. Until then a plan checks no host, and a build has none to run on.
+pub(crate) fn await_agent(world: &World) {
+    wait("the agent", || {
+        world
+            .get("/offers")
+            .is_some_and(|(_, body)| body.contains("hostname"))
+    });
+}
+
+/// Ends a command line. The health check on this port fails, so a slow exit cannot outlast the watch of an update.
+pub(super) const NEVER_READY: &str = "# {{thermos.ports[health]}}";
 
 /// Writes a job file and returns the command that deploys it. `{{dir}}` is the world's directory.
 pub(crate) fn command(world: &World, jobs: &str, more: &[&str]) -> Command {
@@ -110,8 +123,11 @@ fn jobs_are_applied_in_order_and_only_when_they_differ() {
     assert_has(&plan, &["run migrate", "create web 1 instance", schedule]);
     assert!(world.client(&["job", "list", "local"]).stdout.is_empty());
 
+    // A running task may not have executed its first command yet.
+    let await_line = |line: &str| wait(line, || read(&world, "order").ends_with(line));
     deploy(&world, &app("a", 1), &[], 0);
     assert_eq!(active(&world, "web"), ["RUNNING"]);
+    await_line("web a\n");
     let again = deploy(&world, &app("a", 1), &[], 0);
     assert_has(
         &again,
@@ -119,6 +135,7 @@ fn jobs_are_applied_in_order_and_only_when_they_differ() {
     );
     let changed = deploy(&world, &app("b", 1), &[], 0);
     assert_has(&changed, &["update web", "task.processes[main].cmdline"]);
+    await_line("web b\n");
     let back = deploy(&world, &app("a", 1), &[], 0);
     assert_has(
         &back,
@@ -129,6 +146,7 @@ fn jobs_are_applied_in_order_and_only_when_they_differ() {
         ],
     );
     assert!(!again.contains("Warning"), "{again}");
+    await_line("web a\n");
     let expected = "migrate a\nweb a\nmigrate b\nweb b\nweb a\n";
     assert_eq!(read(&world, "order"), expected);
 

@@ -1,5 +1,6 @@
 //! Port conflicts, plans, and what the client and webhooks report.
 
+use super::plans::{NEVER_READY, started};
 use aurora_harness::world::{World, free_ports, program_for, role, text, wait};
 use serde_json::Value;
 use std::fs::{self, File};
@@ -50,12 +51,6 @@ fn command(world: &World, args: &[&str]) -> Command {
     command.env("AURORA_CONFIG_ROOT", &world.dir);
     command.env("HOME", &world.dir).stdin(Stdio::null());
     command
-}
-
-fn started(name: &str) -> World {
-    let mut world = World::new(name);
-    world.start_all();
-    world
 }
 
 fn scheduler_only(mut world: World) -> World {
@@ -262,8 +257,8 @@ fn history_shows_actor_and_updates_report_cause() {
     await_running(1);
     expect(&world, &["update", "info", &job], 6, &["no earlier update"]);
 
-    let attributes = "service=True, update_config=UpdateConfig(watch_secs=2)";
-    job_file(&world, "s", "'echo broken-build >&2; exit 3'", attributes);
+    let broken = format!("'echo broken-build >&2; exit 3 {NEVER_READY}'");
+    job_file(&world, "s", &broken, attributes);
     let cause = ["ROLLED_BACK", "failed with status 3", "| broken-build"];
     expect(
         &world,
@@ -394,7 +389,7 @@ fn rejections_name_their_remedy() {
 
 #[test]
 fn problem_is_reported_from_the_first_moment_after_a_restart() {
-    let mut world = super::plans::started("problem-restart");
+    let mut world = started("problem-restart");
     super::plans::deploy(&world, "job('broken', 'false')", &[], 4);
     let is_reported =
         |world: &World| text(&world.client(&["doctor", "--json"])).contains("run_failed");

@@ -37,9 +37,10 @@ fn scale_and_start_warn_about_tasks_that_stay_pending() {
 #[test]
 fn dry_run_does_not_wait_for_stopping_tasks() {
     let world = started("still-stopping");
-    let worker = "service('worker', 'trap \"\" TERM; until test -e {{dir}}/done; do sleep 0.1; done; rm {{dir}}/done', \
-                  watch=0, stop_timeout_secs=300)";
+    let worker = "service('worker', 'trap \"\" TERM; touch {{dir}}/trapped; \
+                  until test -e {{dir}}/done; do sleep 0.1; done; rm {{dir}}/done', watch=0, stop_timeout_secs=300)";
     deploy(&world, worker, &[], 0);
+    wait("the trap", || world.path("trapped").exists());
     std::thread::scope(|scope| {
         scope.spawn(|| run(&world, "job stop worker", 0));
         wait("the kill", || active(&world, "worker") == ["KILLING"]);

@@ -78,13 +78,14 @@ jobs = [{jobs}]",
         self.ports.map(|port| get(port, "/work").unwrap())
     }
 
-    /// Runs `action` while one keep-alive client requests `path`. Returns the replies, in which repeats are merged.
-    fn under_load<T>(&self, path: &str, action: impl FnOnce() -> T) -> (T, Vec<String>) {
+    /// Runs `action` while one keep-alive client sends requests, and goes on until the forwarder has switched to the
+    /// version `last`. Returns the replies, in which repeats are merged.
+    fn under_load<T>(&self, last: &str, action: impl FnOnce() -> T) -> (T, Vec<String>) {
         let is_done = AtomicBool::new(false);
         let mut client = connect(self.ports[0]);
         let mut next = || {
             thread::sleep(Duration::from_millis(10));
-            request(&mut client, path).unwrap_or_else(|_| {
+            request(&mut client, "/work").unwrap_or_else(|_| {
                 client = connect(self.ports[0]);
                 "closed".to_owned()
             })
@@ -95,7 +96,10 @@ jobs = [{jobs}]",
                 while !is_done.load(Ordering::Relaxed) {
                     replies.push(next());
                 }
-                replies.push(next());
+                wait(last, || {
+                    replies.push(next());
+                    replies.last().is_some_and(|it| it == last)
+                });
                 replies.dedup();
                 replies
             });
@@ -128,18 +132,15 @@ fn get(port: u16, path: &str) -> io::Result<String> {
 fn requests_decide_whether_a_release_stays() {
     let app = App::new("switch-requests");
     app.deploy("web('one', instances=2)", "", 0);
-    let (output, replies) =
-        app.under_load("/work", || app.deploy("web('two', instances=2)", "", 0));
+    let (output, replies) = app.under_load("two", || app.deploy("web('two', instances=2)", "", 0));
     assert_eq!(replies, ["one", "two"], "{output}");
-    let (serving, running) = (output.find("web: serving"), output.find("web: running"));
-    assert!(serving.is_some() && serving < running, "{output}");
 
     for (version, reply, figure) in [
         ("errors", "errors", "0 closed unanswered"),
         ("drops", "closed", "(0 with a 5xx"),
     ] {
         let jobs = format!("web('{version}', instances=2, watch=300)");
-        let (output, replies) = app.under_load("/work", || app.deploy(&jobs, "", 4));
+        let (output, replies) = app.under_load("two", || app.deploy(&jobs, "", 4));
         assert_has(
             &output,
             &[
@@ -169,7 +170,10 @@ fn long_polls_that_end_without_a_response_do_not_count() {
             scope.spawn(|| get(app.ports[0], "/poll").unwrap_err());
         }
     });
-    let output = app.deploy("web('two', watch=6)", "", 0);
+    app.deploy("web('two', watch=6)", "", 0);
+    assert_has(&run(&app.world, "job versions web", 0), &["2 (current)"]);
+    // The watch may have ended before that deploy began.
+    let output = run(&app.world, "update info web", 0);
     assert_has(&output, &["no request was answered during the watch"]);
 }
 
@@ -178,7 +182,9 @@ fn idle_host_is_not_taken_for_one_that_is_cut_off() {
     let app = App::new("switch-idle");
     app.deploy("web('one')", "", 0);
     wait("a response", || get(app.ports[0], "/").is_ok());
-    let output = app.deploy("web('two', watch=5)", "", 0);
+    let output = app.deploy("web('two', watch=8)", "", 0);
+    let (serving, running) = (output.find("web: serving"), output.find("web: running"));
+    assert!(serving.is_some() && serving < running, "{output}");
     assert!(!output.contains("stopped reporting"), "{output}");
     assert_has(&output, &["no request was answered during the watch"]);
 }
@@ -218,7 +224,7 @@ fn standby_serves_without_a_leader_and_is_the_way_back_for_later_deploys() {
 
     app.deploy("web('four', watch=300)", "--no-watch", 0);
     assert_has(&run(&app.world, "revert web", 0), &["to version 1."]);
-    assert_eq!(get(port, "/pid").unwrap(), standby);
+    wait("the way back", || get(port, "/pid").unwrap() == standby);
 }
 
 #[test]
@@ -276,7 +282,7 @@ fn application_goes_back_as_a_whole_unless_a_batch_job_has_run() {
         &output,
         &["because a batch job has run: api", "aurora revert"],
     );
-    assert_eq!(app.versions(), ["one", "three"]);
+    wait("the switch", || app.versions() == ["one", "three"]);
     let revert = format!("revert {}", app.world.path("app.aurora").display());
     let expected = [
         "migrate: left as it is",
@@ -285,7 +291,7 @@ fn application_goes_back_as_a_whole_unless_a_batch_job_has_run() {
         "api: reverted",
     ];
     assert_has(&run(&app.world, &revert, 0), &expected);
-    assert_eq!(app.versions(), ["one", "one"]);
+    wait("the revert", || app.versions() == ["one", "one"]);
     assert_has(&run(&app.world, &revert, 4), &["nothing to revert"]);
 
     app.deploy("api('four')", "", 0);
@@ -298,7 +304,7 @@ fn batch_job_waits_for_the_watch_of_an_earlier_service() {
     let app = App::new("switch-batch");
     app.deploy("web('one')", "", 0);
     let jobs = "web('errors', watch=300), base(name='cleanup', command='true')";
-    let (output, _) = app.under_load("/work", || app.deploy(jobs, "--no-watch", 4));
+    let (output, _) = app.under_load("one", || app.deploy(jobs, "--no-watch", 4));
     assert_has(
         &output,
         &["the new version failed", "Not deployed: cleanup"],

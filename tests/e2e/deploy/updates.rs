@@ -1,10 +1,10 @@
 //! Job updates, started and monitored as the guides describe.
 
 use aurora_harness::job::{job_of, status_of, tasks};
-use aurora_harness::world::{World, client_program, role, text, wait};
+use aurora_harness::world::{World, role, text, wait};
 use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
 use std::fs;
-use std::process::{Command, Output, Stdio};
+use std::process::Output;
 
 const INSTANCES: usize = 3;
 
@@ -77,12 +77,36 @@ impl UpdateFixture {
     }
 }
 
+/// Returns the lowest number of running tasks after any of them stopped. Polling could miss those moments.
+fn fewest_running(world: &World) -> usize {
+    let (mut starts, mut stops) = (Vec::new(), Vec::new());
+    for task in tasks(world).unwrap() {
+        let (mut events, running) = (task.task_events.iter(), Some(ScheduleStatus::Running));
+        starts.extend(
+            events
+                .find(|it| it.status == running)
+                .map(|it| it.timestamp),
+        );
+        stops.extend(
+            events
+                .find(|it| it.status != running)
+                .map(|it| it.timestamp),
+        );
+    }
+    let until = |times: &[i64], at: i64| times.iter().filter(|it| **it <= at).count();
+    let counts = stops
+        .iter()
+        .map(|at| until(&starts, *at) - until(&stops, *at));
+    counts.min().unwrap()
+}
+
 #[test]
 fn rolling_update_respects_batch_size() {
     let fixture = UpdateFixture::new("rolling");
     let file = fixture.file("exec sleep 86402", 1);
-    let mut client = Command::new(client_program())
-        .args([
+    let printed = fixture.expect(
+        0,
+        &[
             "update",
             "start",
             "--wait",
@@ -90,23 +114,8 @@ fn rolling_update_respects_batch_size() {
             "why",
             &fixture.job,
             &file,
-        ])
-        .env("AURORA_CONFIG_ROOT", &fixture.world.dir)
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut fewest = INSTANCES;
-    wait("the update", || {
-        if tasks(&fixture.world).is_some() {
-            fewest = fewest.min(fixture.running("8640"));
-        }
-        client.try_wait().unwrap().is_some()
-    });
-    let output = client.wait_with_output().unwrap();
-    let printed = text(&output);
-    assert!(output.status.success(), "{printed}");
+        ],
+    );
     for line in [
         "This job update will:\nupdate instances: [0-2]\n",
         "Job update has started. View your update progress at http://127.0.0.1:",
@@ -114,7 +123,7 @@ fn rolling_update_respects_batch_size() {
     ] {
         assert!(printed.contains(line), "no {line:?} in {printed}");
     }
-    assert_eq!(fewest, INSTANCES - 1);
+    assert_eq!(fewest_running(&fixture.world), INSTANCES - 1);
     assert_eq!(
         (fixture.running("86401"), fixture.running("86402")),
         (0, INSTANCES)
@@ -136,7 +145,8 @@ fn rolling_update_respects_batch_size() {
 #[test]
 fn failed_update_rolls_back() {
     let fixture = UpdateFixture::new("failing");
-    let file = fixture.file("exit 1", 1);
+    // The exit must be reported within the watch.
+    let file = fixture.file("exit 1", 8);
     let output = fixture.expect(4, &["update", "start", "--wait", &fixture.job, &file]);
     assert!(output.contains("Current state ROLLED_BACK"), "{output}");
     assert_eq!(fixture.running("86401"), INSTANCES);
@@ -158,7 +168,8 @@ fn failed_update_rolls_back() {
 #[test]
 fn paused_update_resumes_after_scheduler_restart() {
     let mut fixture = UpdateFixture::new("pausing");
-    let file = fixture.file("exec sleep 86402", 2);
+    // The pause must arrive within the watch of the first instance.
+    let file = fixture.file("exec sleep 86402", 6);
     fixture.expect(0, &["update", "start", &fixture.job, &file]);
     wait("the first instance", || fixture.running("86402") == 1);
     let paused = fixture.expect(0, &["update", "pause", "-m", "lunch", &fixture.job]);

@@ -1,6 +1,8 @@
 //! `aurora run`, and the API of temporary tasks.
 
-use crate::deploy::plans::{active, assert_has, deploy, key, read, run, spawn_deploy, started};
+use crate::deploy::plans::{
+    active, assert_has, await_agent, deploy, key, read, run, spawn_deploy, started,
+};
 use aurora_harness::job;
 use aurora_harness::world::{World, client_program, free_port, role, text, wait};
 use aurora_thrift::api::{Build, RuntimeConfig, Temporary};
@@ -132,7 +134,7 @@ fn permissions_are_those_of_the_job() {
     );
     let denied = text(&world.client(&["run", "b", "true"]));
     assert_has(&denied, &[&format!("startRun:{}:prod:b", role())]);
-    wait("the agent", || run(&world, "host list", 0).contains("256"));
+    await_agent(&world);
     let console = attach(&world, "a");
     assert_has(
         &crate::deploy::plans::status_text(&world),
@@ -244,7 +246,6 @@ fn run_is_shown_and_ended_with_its_job() {
 #[test]
 fn first_build_is_shown_and_ended_before_its_job_exists() {
     let world = started("run-first-build");
-    wait("the agent", || run(&world, "host list", 0).contains("256"));
     let job = "service('web', 'true', build=Build('exec sleep 600', output='out'))";
     for end in ["stop web", "job killall web", "remove web --yes"] {
         let mut deploy = spawn_deploy(&world, job);

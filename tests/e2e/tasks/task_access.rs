@@ -136,6 +136,7 @@ fn logs_are_complete_across_update_rotation_and_agent_crash() {
     fixture.world.kill_agent();
     fixture.world.start_agent();
     fixture.expect(0, &["update", "wait", &fixture.job]);
+    wait("the new tasks to write", || started() >= 2 * INSTANCES);
     assert_eq!(started(), 2 * INSTANCES);
     fixture.expect(0, &["job", "killall", "--no-batching", &fixture.job]);
     let ended = follower.wait_with_output().unwrap();
