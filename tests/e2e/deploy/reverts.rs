@@ -59,7 +59,7 @@ fn revert_skips_a_version_that_was_failing_when_it_was_replaced() {
     world.start_all();
     let web = |cmd: &str| format!("service('web', '{cmd}', watch=0)");
     deploy(&world, &web("exec sleep 601"), &[], 0);
-    let late = "until test -e {{dir}}/broken; do sleep 0.1; done; echo >> {{dir}}/exits; exit 1";
+    let late = "until test -e {{dir}}/broken; do sleep 0.5; done; echo >> {{dir}}/exits; exit 1";
     deploy(&world, &web(late), &[], 0);
     fs::write(world.path("broken"), "").unwrap();
     wait("the crash loop", || read(&world, "exits").len() > 3);

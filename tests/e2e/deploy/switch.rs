@@ -84,7 +84,7 @@ jobs = [{jobs}]",
         let is_done = AtomicBool::new(false);
         let mut client = connect(self.ports[0]);
         let mut next = || {
-            thread::sleep(Duration::from_millis(10));
+            thread::sleep(Duration::from_millis(30));
             request(&mut client, "/work").unwrap_or_else(|_| {
                 client = connect(self.ports[0]);
                 "closed".to_owned()

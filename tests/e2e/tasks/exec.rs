@@ -18,10 +18,10 @@ use std::process::{Child, Command, Output, Stdio};
 /// Ignores SIGHUP, SIGTERM and SIGPIPE, as does an orphan in its own session. `$0` identifies both.
 const STUBBORN: &str = r#"trap '' HUP TERM PIPE
 (setsid sh -c 'while :; do sleep 1; done' "$0" &)
-while :; do echo running; sleep 0.1; done 2>/dev/null"#;
+while :; do echo running; sleep 0.5; done 2>/dev/null"#;
 
 /// Exits with status 3 on request, so that the executor checks its OOM counters.
-const SERVICE: &str = "(until [ -e stop ]; do sleep 0.1; done; exit 3); exit 3";
+const SERVICE: &str = "(until [ -e stop ]; do sleep 0.5; done; exit 3); exit 3";
 
 struct Task<'w> {
     world: &'w World,

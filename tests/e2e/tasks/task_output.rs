@@ -90,9 +90,9 @@ fn follow_shows_progress_and_keeps_long_lines_whole() {
     world.start_all();
     // The long line pauses within a character, until the other stream's line has been shown.
     let script = format!(
-        r"printf '\r1 of 2' >&2; until [ -e {dir}/long ]; do sleep 0.02; done
+        r"printf '\r1 of 2' >&2; until [ -e {dir}/long ]; do sleep 0.2; done
           yes é | head -n 700000 | tr -d '\n'; printf '\303'; echo ' done' >&2
-          until [ -e {dir}/rest ]; do sleep 0.02; done; printf '\251\n'; exec sleep 1000",
+          until [ -e {dir}/rest ]; do sleep 0.2; done; printf '\251\n'; exec sleep 1000",
         dir = world.dir.display()
     );
     create(&world, "long", 2, &script, "");
