@@ -98,6 +98,7 @@ impl Action {
 }
 
 /// The plan for one job.
+#[derive(Clone)]
 pub(crate) struct Step {
     pub key: ClusterJob,
     pub job: LoadedJob,
@@ -173,30 +174,52 @@ impl Step {
             job,
         };
         super::network::annotate(&mut step, &wanted);
-        let update = active(session, &step.key)?;
-        if update.is_none() && step.kind != Kind::Cron {
-            step.warnings
-                .extend(await_kills(session, &step.key, timeout)?);
+        let mut update = active(session, &step.key)?;
+        loop {
+            let mut planned = step.clone();
+            let result = planned.compare(session, &wanted, update.clone(), timeout);
+            // A comparison takes several requests. If the update ends in between, their responses do not fit together.
+            if update.is_some() {
+                let present = active(session, &step.key)?;
+                if present != update {
+                    update = present;
+                    continue;
+                }
+            }
+            return result.map(|()| planned);
+        }
+    }
+
+    /// Chooses the action for a job whose active update, if any, is `update`.
+    fn compare(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        wanted: &TaskConfig,
+        update: Option<JobUpdateKey>,
+        timeout: Option<Duration>,
+    ) -> Result<(), CommandError> {
+        if update.is_none() && self.kind != Kind::Cron {
+            self.warnings
+                .extend(await_kills(session, &self.key, timeout)?);
         }
         // Read before the comparison, so that a change in between invalidates the plan.
-        step.versions = versions(session, &step.key)?;
-        let current = current_job(session, &step.key)?;
+        self.versions = versions(session, &self.key)?;
+        let current = current_job(session, &self.key)?;
         let updating = update.as_ref().map(|_| Kind::Service);
-        step.check_kind(current.as_ref().map(Kind::of).or(updating))?;
-        match step.kind {
-            Kind::Service => step.plan_service(session, &wanted, update)?,
-            Kind::Batch => step.plan_batch(session, &wanted)?,
-            Kind::Cron => step.plan_cron(current, &wanted),
+        self.check_kind(current.as_ref().map(Kind::of).or(updating))?;
+        match self.kind {
+            Kind::Service => self.plan_service(session, wanted, update)?,
+            Kind::Batch => self.plan_batch(session, wanted)?,
+            Kind::Cron => self.plan_cron(current, wanted),
         }
-        if let Some(versions) = step.versions.clone().filter(|it| it.is_stopped) {
-            step.note_stopped(&versions, &wanted);
+        if let Some(versions) = self.versions.clone().filter(|it| it.is_stopped) {
+            self.note_stopped(&versions, wanted);
         }
         // During a rollback the scheduler would reject the dry run, as it would any update.
-        if step.action.is_change() && step.rollback.is_none() {
-            step.dry_run(session)?;
+        if self.action.is_change() && self.rollback.is_none() {
+            self.dry_run(session)?;
         }
-        super::overlap::annotate(session, &mut step)?;
-        Ok(step)
+        super::overlap::annotate(session, self)
     }
 
     pub(crate) fn count(&self) -> u32 {

@@ -4,8 +4,8 @@ use super::plans::{assert_has, read, run, started};
 use aurora_harness::releases;
 use aurora_harness::world::{WAIT_TIMEOUT, World, free_port, role, text, wait};
 use std::fs;
-use std::io::{self, BufRead, BufReader, Write};
-use std::net::TcpStream;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -297,6 +297,50 @@ fn application_goes_back_as_a_whole_unless_a_batch_job_has_run() {
     app.deploy("api('four')", "", 0);
     app.deploy("api('four', instances=2)", "", 0);
     assert_has(&run(&app.world, &revert, 4), &["only scaled or started it"]);
+}
+
+/// Relays to the scheduler, and holds each call of `method` until no update is active. Returns its port.
+fn start_holding_relay(world: &World, method: &'static str) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (port, world) = (listener.local_addr().unwrap().port(), world.view());
+    let relay = move |mut client: &TcpStream, mut scheduler: &TcpStream, world: &World| {
+        let mut buffer = vec![0; 1 << 16];
+        while let Ok(length @ 1..) = client.read(&mut buffer) {
+            if String::from_utf8_lossy(&buffer[..length]).contains(method) {
+                wait("the end of the update", || {
+                    !run(world, "update list local", 0).contains("ROLLING_FORWARD")
+                });
+                fs::write(world.path("held"), "").unwrap();
+            }
+            scheduler.write_all(&buffer[..length]).unwrap();
+        }
+        drop(scheduler.shutdown(Shutdown::Both));
+    };
+    thread::spawn(move || {
+        let (relay, world) = (&relay, &world);
+        thread::scope(|scope| {
+            for client in listener.incoming().map(Result::unwrap) {
+                let scheduler = TcpStream::connect(("127.0.0.1", world.http_port)).unwrap();
+                let [mut from, mut to] = [&scheduler, &client].map(|it| it.try_clone().unwrap());
+                scope.spawn(move || io::copy(&mut from, &mut to).and(to.shutdown(Shutdown::Both)));
+                scope.spawn(move || relay(&client, &scheduler, world));
+            }
+        });
+    });
+    port
+}
+
+#[test]
+fn update_that_ends_during_the_next_plan_does_not_fail_it() {
+    let app = App::new("switch-ending");
+    app.deploy("web('one')", "", 0);
+    app.deploy("web('two', watch=4)", "--no-watch", 0);
+    let port = start_holding_relay(&app.world, "getJobUpdateDiff");
+    let clusters = format!(r#"[{{"name": "local", "scheduler_uri": "http://127.0.0.1:{port}"}}]"#);
+    fs::write(app.world.path("clusters.json"), clusters).unwrap();
+    app.deploy("web('three')", "", 0);
+    assert!(app.world.path("held").exists());
+    assert_eq!(get(app.ports[0], "/work").unwrap(), "three");
 }
 
 #[test]
