@@ -4,6 +4,7 @@ use super::host::{HostError, LaunchError, ReportCause, TaskHost, UnknownTask};
 use aurora_model::settings::{OwnFlags, SettingValues};
 use aurora_model::{AgentId, LaunchOrder, TaskId, TaskReport};
 use aurora_protocol::data::{DataOrder, DataReport};
+use aurora_protocol::housekeeping::Housekeeping;
 use aurora_protocol::usage::UsageReport;
 use std::sync::Arc;
 
@@ -47,6 +48,8 @@ pub trait TaskRunner: Clone + Send + Sync + 'static {
         async {}
     }
 
+    fn set_housekeeping(&self, _inputs: Arc<Housekeeping>) {}
+
     /// Measures the host and its tasks. By default nothing is reported.
     fn usage(&self, _cause: ReportCause) -> impl Future<Output = Option<UsageReport>> + Send {
         async { None }
@@ -83,6 +86,10 @@ impl TaskRunner for TaskHost {
 
     async fn apply_settings(&self, values: Arc<SettingValues>) {
         Self::apply_settings(self, values).await;
+    }
+
+    fn set_housekeeping(&self, inputs: Arc<Housekeeping>) {
+        Self::set_housekeeping(self, inputs);
     }
 
     async fn kill(&self, task: &TaskId) -> Result<(), UnknownTask> {

@@ -117,6 +117,13 @@ pub struct EngineOptions {
     pub update_pruning_interval: Duration,
 }
 
+impl EngineOptions {
+    /// How long a terminal task and its output are kept, unless a limit is reached.
+    pub fn retention(&self) -> Duration {
+        self.history_retention.max(self.history_min_retention)
+    }
+}
+
 impl Default for EngineOptions {
     fn default() -> Self {
         let (secs, mins) = (Duration::from_secs, |m: u64| Duration::from_secs(60 * m));

@@ -5,6 +5,7 @@
 //! assumed: after a restart the scheduler sends [`DriverCommand::Reconcile`].
 
 use crate::data::{DataOrder, DataReport};
+use crate::housekeeping::Housekeeping;
 use crate::routes::{BlockedPort, ContactReport, RouteTable};
 use crate::usage::{HostMemory, ProcessFailure, UsageSink};
 use aurora_base::clock::Timestamp;
@@ -216,6 +217,9 @@ pub trait Driver: Send + Sync {
 
     /// Replaces the settings for agents, which receive them before any later command, and whenever they connect.
     fn set_settings(&self, _values: Arc<SettingValues>) {}
+
+    /// Replaces the inputs of the agents' periodic work. Agents receive each change, and the latest when they connect.
+    fn set_housekeeping(&self, _inputs: Arc<Housekeeping>) {}
 
     /// Passes the usage reports of agents to `sink` from now on, if the driver has any.
     fn collect_usage(&self, _sink: Arc<dyn UsageSink>) {}

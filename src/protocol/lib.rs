@@ -7,6 +7,7 @@ pub mod bundles;
 pub mod data;
 pub mod data_transfer;
 pub mod driver;
+pub mod housekeeping;
 pub mod log_details;
 mod metadata_v1;
 pub mod observer;

@@ -57,7 +57,7 @@ pub struct UsageReport {
     pub available_memory_bytes: Option<u64>,
     /// The domains whose certificate on this host is missing or about to expire.
     pub certificate_faults: BTreeMap<String, CertificateFault>,
-    /// The roles that have run tasks on the host but could no longer do so, each with the reason.
+    /// The roles of deployed jobs that could not start a task on the host, each with the reason.
     pub rejected_roles: BTreeMap<String, String>,
 }
 

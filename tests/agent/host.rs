@@ -7,6 +7,7 @@ use aurora_executor::checkpoint::{Record, Tail};
 use aurora_executor::confined::as_user;
 use aurora_model::{JobKey, LaunchOrder, TaskId, TaskReport, TaskState};
 use aurora_net::rt;
+use aurora_protocol::housekeeping::Housekeeping;
 use aurora_protocol::order::Identity;
 use aurora_testkit::require_root;
 use nix::sys::signal::{Signal, kill};
@@ -14,6 +15,7 @@ use nix::unistd::{Pid, Uid};
 use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) struct Agent {
@@ -540,6 +542,17 @@ fn terminal_sandboxes_are_removed_by_count_successes_first() {
         (left == 4).then_some(())
     });
     assert!(agent.sandbox("failure").exists() && agent.sandbox("c").exists());
+    agent.host.set_housekeeping(retention(0));
+    until("the leader's period applies", || {
+        (!agent.sandbox("failure").exists()).then_some(())
+    });
+}
+
+fn retention(retention_secs: u64) -> Arc<Housekeeping> {
+    Arc::new(Housekeeping {
+        retention_secs,
+        ..Housekeeping::default()
+    })
 }
 
 #[test]
@@ -577,8 +590,10 @@ fn short_and_long_directory_names_are_both_adopted() {
     let real = fs::canonicalize(agent.directory(&long)).unwrap();
     assert_eq!(real.file_name().unwrap().len(), 10);
     let mut config = config(&root.0);
-    config.sandbox_age_max = Duration::ZERO;
+    config.sandbox_age_max = Some(Duration::ZERO);
     let agent = agent.reopen(config);
+    // The agent's own period takes precedence.
+    agent.host.set_housekeeping(retention(86_400));
     assert_eq!(agent.host.reports().len(), 2);
     for (task, _) in tasks {
         rt::block_on(agent.host.kill(&TaskId::new(task))).unwrap();

@@ -133,6 +133,7 @@ impl FakeAgent {
             }
             Order::Data(_)
             | Order::Reconcile { .. }
+            | Order::Housekeeping(_)
             | Order::ReportUsage
             | Order::Settings(_)
             | Order::Routes(_) => None,

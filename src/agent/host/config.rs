@@ -28,8 +28,8 @@ pub struct HostConfig {
     pub kill_wait: Duration,
     /// Time after which a kill stops waiting for the executor and kills it.
     pub stop_timeout: Duration,
-    /// Retention time for the sandbox of a terminal, acknowledged task.
-    pub sandbox_age_max: Duration,
+    /// Retention time for the sandbox of a terminal, acknowledged task; defaults to the leader's for its record.
+    pub sandbox_age_max: Option<Duration>,
     /// Percentage of the disk to keep free. Below it, sandboxes of terminal, acknowledged tasks are removed, successes
     /// first; those less than a day old only when the disk is almost full.
     pub disk_headroom_percent: u8,
@@ -50,7 +50,7 @@ pub struct HostConfig {
 }
 
 impl HostConfig {
-    /// Returns the defaults: upstream's timeouts, and up to 1,000 sandboxes retained for a week, fewer on a full disk.
+    /// Returns the defaults: upstream's timeouts, and up to 1,000 retained sandboxes, fewer on a full disk.
     pub fn new(work_dir: PathBuf, executor_path: PathBuf, hostname: &str) -> Self {
         let mut data_dir = work_dir.components().collect::<PathBuf>().into_os_string();
         data_dir.push("-data");
@@ -64,7 +64,7 @@ impl HostConfig {
             quickstart_dir: None,
             kill_wait: aurora_model::RuntimeConfig::DEFAULT_STOP_TIMEOUT,
             stop_timeout: Duration::from_secs(120),
-            sandbox_age_max: aurora_model::history::RETENTION,
+            sandbox_age_max: None,
             disk_headroom_percent: 10,
             sandbox_count_max: 1_000,
             fetch_cache_dir: None,

@@ -22,6 +22,7 @@ use aurora_executor::secrets::Secrets;
 use aurora_model::settings::SettingValues;
 use aurora_model::{AgentId, LaunchOrder, TaskId, TaskReport, TaskState};
 use aurora_net::rt::{self, Fiber};
+use aurora_protocol::housekeeping::Housekeeping;
 use aurora_protocol::order::Order;
 use std::collections::BTreeMap;
 use std::io;
@@ -66,7 +67,7 @@ impl TaskHost {
         let weak = Arc::downgrade(&host.shared);
         rt::spawn("sandboxes", sandboxes::run(weak, swept, kept)).detach();
         rt::spawn("lingering", check_lingering(Arc::downgrade(&host.shared))).detach();
-        rt::spawn("roles", check_roles(Arc::downgrade(&host.shared))).detach();
+        rt::spawn("roles", watch_roles(Arc::downgrade(&host.shared))).detach();
         host.watch_limits();
         Ok((host, reports))
     }
@@ -91,6 +92,13 @@ impl TaskHost {
                 .apply(&values, &shared.policy, &config.work_dir);
         };
         rt::unblock(apply).await;
+    }
+
+    /// Replaces the retention period of sandboxes, and the roles whose users are checked.
+    pub fn set_housekeeping(&self, inputs: Arc<Housekeeping>) {
+        *self.shared.housekeeping.lock() = Some(inputs);
+        self.shared.request_cleanup();
+        rt::spawn("roles", check_roles(Arc::clone(&self.shared))).detach();
     }
 
     fn watch_limits(&self) {
@@ -134,8 +142,7 @@ impl TaskHost {
         let began = history.header.as_ref().map(|header| header.task.as_str());
         let ordered = order.as_ref().map(|order| order.task.as_str());
         let task = TaskId::new(ordered.or(began).unwrap_or(name));
-        if let Some(order) = &order {
-            self.shared.roles.add(&order.role, &order.flags);
+        if order.is_some() {
             self.shared.layout.add(&directory);
         }
         if let Some(at) = self.shared.ended.lock().ended_at(&task) {
@@ -496,19 +503,24 @@ async fn check_lingering(shared: std::sync::Weak<Shared>) {
 }
 
 /// Repeats the user checks of a launch, until the host is closed.
-async fn check_roles(shared: std::sync::Weak<Shared>) {
+async fn watch_roles(shared: std::sync::Weak<Shared>) {
     loop {
         rt::tick(roles::CHECK_INTERVAL).await;
         let Some(host) = shared.upgrade() else { return };
-        if host.roles.is_empty() {
-            continue;
-        }
-        let check = move || {
-            let rejection = |role: &str, flags: &str| launch::identity(&host, role, flags).err();
-            if host.roles.check(rejection) {
-                host.usage.signal_change();
-            }
-        };
-        rt::unblock(check).await;
+        check_roles(host).await;
     }
+}
+
+async fn check_roles(host: Arc<Shared>) {
+    let inputs = host.housekeeping.lock().clone().unwrap_or_default();
+    if inputs.roles.is_empty() && host.rejected_roles.reasons().is_empty() {
+        return;
+    }
+    let check = move || {
+        let rejection = |role: &str| launch::identity(&host, role, &inputs.executor_flags).err();
+        if host.rejected_roles.check(&inputs.roles, rejection) {
+            host.usage.signal_change();
+        }
+    };
+    rt::unblock(check).await;
 }

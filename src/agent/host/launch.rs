@@ -50,7 +50,9 @@ pub(super) fn store(
                 let sandbox = directory.sandbox();
                 shared.limiter.begin(task, &order, &sandbox);
                 shared.layout.add(directory);
-                shared.roles.add(&order.role, &order.flags);
+                if shared.rejected_roles.remove(&order.role) {
+                    shared.usage.signal_change();
+                }
                 None
             })
         }

@@ -224,6 +224,13 @@ async fn make_room(shared: &Weak<Shared>, kept: &mut Sandboxes, tasks_dir: &Path
     }
 }
 
+/// Nothing expires until a leader has sent its period, which may be longer than the default.
+fn age_max(host: &Shared) -> Duration {
+    let inputs = host.housekeeping.lock().clone();
+    let of_leader = inputs.map_or(Duration::MAX, |it| Duration::from_secs(it.retention_secs));
+    host.config.sandbox_age_max.unwrap_or(of_leader)
+}
+
 /// Collects garbage periodically and whenever a task is forgotten.
 pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut new: RetainedSandboxes) {
     let (mut kept, mut roles) = (Sandboxes::new(), BTreeMap::new());
@@ -233,7 +240,7 @@ pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut new: Reta
         };
         new.append(&mut host.forgotten.lock());
         let ended = std::mem::take(&mut new);
-        let (age, count) = (host.config.sandbox_age_max, host.config.sandbox_count_max);
+        let (age, count) = (age_max(&host), host.config.sandbox_count_max);
         let headroom = f64::from(host.config.disk_headroom_percent);
         let tasks_dir = host.tasks_dir.clone();
         let cache = host.cache.clone();

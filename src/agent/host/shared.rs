@@ -15,7 +15,7 @@ use super::lingering::Lingering;
 use super::masks::Masks;
 use super::missing_users::MissingUsers;
 use super::ports::PortMonitor;
-use super::roles::KnownRoles;
+use super::roles::RejectedRoles;
 use super::usage::UsageTracker;
 use crate::containers::{Docker, ImageStore};
 use crate::fetch::Cache;
@@ -28,6 +28,7 @@ use aurora_base::durable;
 use aurora_base::share::Permit;
 use aurora_base::sync::{Live, Mutex};
 use aurora_model::{AgentId, TaskId, TaskReport, TaskState};
+use aurora_protocol::housekeeping::Housekeeping;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::os::unix::fs::OpenOptionsExt;
@@ -77,7 +78,9 @@ pub(super) struct Shared {
     pub(super) lingering: Lingering,
     pub(super) masks: Arc<Masks>,
     pub(super) missing_users: MissingUsers,
-    pub(super) roles: KnownRoles,
+    pub(super) rejected_roles: RejectedRoles,
+    /// `None` until a leader has sent it.
+    pub(super) housekeeping: Mutex<Option<Arc<Housekeeping>>>,
     pub(super) ports: PortMonitor,
     pub(super) exposed: ExposedTasks,
     pub(super) limiter: Limiter,
@@ -181,7 +184,8 @@ impl Shared {
             usage,
             masks: Arc::default(),
             missing_users: MissingUsers::default(),
-            roles: KnownRoles::default(),
+            rejected_roles: RejectedRoles::default(),
+            housekeeping: Mutex::default(),
             ports: PortMonitor::default(),
             exposed: ExposedTasks::default(),
             fetches: WaitingPool::new(FETCHES_COMMON),

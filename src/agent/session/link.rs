@@ -146,9 +146,9 @@ async fn read_messages<R: TaskRunner>(
             match receive(&mut reader, timing.dead_after).await {
                 Ok(SchedulerMessage::Heartbeat) => {}
                 Ok(SchedulerMessage::Membership(it)) => drop(updates.force_send(*it)),
-                // A guest keeps the routes and the fence of its own cluster.
+                // A guest keeps the routes, the sandboxes and the fence of its own cluster.
                 Ok(SchedulerMessage::Order {
-                    order: Order::Routes(_),
+                    order: Order::Housekeeping(_) | Order::Routes(_),
                     ..
                 }) if is_guest => {}
                 // A blank log that awaits its restore must not withdraw the settings either.

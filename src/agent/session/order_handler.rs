@@ -73,6 +73,10 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
                 }
                 Ok(())
             }
+            Order::Housekeeping(inputs) => {
+                self.runner.set_housekeeping(inputs);
+                Ok(())
+            }
             Order::Kill { task } => match self.runner.kill(&task).await {
                 Ok(()) => Ok(()),
                 Err(unknown) => self.report_lost(&task, &unknown.to_string()).await,

@@ -6,7 +6,8 @@ use aurora_domain::placement::satisfies;
 use aurora_domain::validate::{Invalid, Rules};
 use aurora_engine::view::{AgentView, Remedy};
 use aurora_model::{Container, JobConfiguration, ProblemKind, ScheduleStatus, Subject, TaskConfig};
-use aurora_storage::{JobRecord, JobState};
+use aurora_protocol::housekeeping::Housekeeping;
+use aurora_storage::{JobRecord, JobState, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     for record in facts
         .tables
         .stored_records()
-        .filter(|it| may_start(facts, it))
+        .filter(|it| may_start(facts.tables, it))
     {
         let job = &record.current().job;
         found.extend(rejected_role(facts, &job.task, &rejections));
@@ -38,8 +39,26 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     found
 }
 
-fn may_start(facts: &Facts<'_>, record: &JobRecord) -> bool {
-    let (tables, job) = (facts.tables, record.key());
+/// Returns the roles whose users the agents check. An agent cannot know of a job that has no task on its host.
+pub fn roles_to_check(tables: &Tables) -> BTreeSet<String> {
+    let mut roles = BTreeSet::new();
+    for record in tables.stored_records() {
+        let role = record.key().role();
+        if !roles.contains(role) && may_start(tables, record) {
+            roles.insert(role.to_owned());
+        }
+    }
+    roles.into_iter().take(Housekeeping::ROLES_MAX).collect()
+}
+
+/// A pending task shows its own reason.
+fn has_pending_task(tables: &Tables, config: &TaskConfig) -> bool {
+    let mut tasks = tables.active_tasks_of_job(&config.job);
+    tasks.any(|it| it.status == ScheduleStatus::Pending)
+}
+
+fn may_start(tables: &Tables, record: &JobRecord) -> bool {
+    let job = record.key();
     matches!(
         record.state(),
         JobState::Stopped { .. } | JobState::ScaledToZero
@@ -68,6 +87,9 @@ fn rejected_role(
     rejections: &Rejections<'_>,
 ) -> Option<Finding> {
     let reasons = rejections.get(config.job.role())?;
+    if has_pending_task(facts.tables, config) {
+        return None;
+    }
     let agents = facts.view.agents.iter();
     let eligible = agents.filter(|it| it.connected && satisfies(config, &it.attributes));
     let mut hosts = BTreeSet::from_iter(eligible.map(|it| it.host.as_str()));
@@ -152,9 +174,7 @@ fn misfit(facts: &Facts<'_>, config: &TaskConfig) -> Option<Finding> {
     if facts.leader.uses_mesos || facts.view.agents.iter().any(is_suitable) {
         return None;
     }
-    // A pending task shows its own reason.
-    let mut tasks = facts.tables.active_tasks_of_job(&config.job);
-    if tasks.any(|it| it.status == ScheduleStatus::Pending) {
+    if has_pending_task(facts.tables, config) {
         return None;
     }
     let (needed, reason) = facts.view.forecast.as_ref()?.misfit(config, 1)?;

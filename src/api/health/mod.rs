@@ -25,6 +25,7 @@ mod state;
 mod tests;
 mod tracker;
 
+pub use admission::roles_to_check;
 pub use cluster::no_leader;
 pub use instances::is_failure;
 pub use message::{Notification, Payload, Receiver};

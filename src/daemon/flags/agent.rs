@@ -114,8 +114,8 @@ table! {
         "Resources to offer to tasks, such as 'cpus:2;mem:1024;disk:4096;gpus:1;ports:[31000-32000]'; default: detected, without GPUs";
     revocable_resources: Text = "", supported,
         "Additional resources for tasks of revocable tiers, such as 'cpus:2;mem:512'; requires the scheduler's -receive_revocable_resources";
-    sandbox_keep: Time = "7days", supported,
-        "Retention period of the sandbox of a terminal task; aurora logs also needs the scheduler's -history_prune_threshold";
+    sandbox_keep: Time = "", supported,
+        "Retention period of the sandbox of a terminal task; default: the scheduler's -history_prune_threshold";
     scheduler: Text = "127.0.0.1:8083", supported,
         "Comma-separated peer addresses (HOST:PORT) of one or more schedulers; the agent discovers the others";
     shiro_ini_path: Text = "", supported,
@@ -216,7 +216,9 @@ fn host_config(flags: &Values, host: HostConfig) -> Result<HostConfig, Failure> 
         allow_root_tasks: policy.allow_root_tasks,
         protected_keys: policy.protected_keys,
         data_dir: data_dir(flags, &host)?,
-        sandbox_age_max: flags.time("sandbox_keep"),
+        sandbox_age_max: flags
+            .text("sandbox_keep")
+            .map(|_| flags.time("sandbox_keep")),
         limits: policy.limits,
         containers: policy.containers,
         fetch_cache_dir: flags.path("fetcher_cache_dir")?,

@@ -118,6 +118,7 @@ impl Monitor {
             .take_if(|it| !is_leading || it.number != tables.term());
         let mut problems = Vec::from_iter(self.leaderless.problems().cloned());
         if is_leading {
+            self.sources.update_housekeeping(&tables);
             let term = self.term.get_or_insert_with(|| Term {
                 number: tables.term(),
                 started: now.mono,

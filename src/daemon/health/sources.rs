@@ -9,6 +9,7 @@ use aurora_base::clock::Timestamp;
 use aurora_base::version;
 use aurora_model::ProblemKey;
 use aurora_net::tls::ServerTls;
+use aurora_protocol::housekeeping::Housekeeping;
 use aurora_replog::LogHandle;
 use aurora_scheduler::bundles::Bundles;
 use aurora_scheduler::usage::HostUsage;
@@ -44,6 +45,8 @@ pub(super) struct Sources {
     uses_mesos: bool,
     pub(super) settings: Arc<LiveSettings>,
     had_image_key: bool,
+    retention: Duration,
+    executor_flags: String,
 }
 
 impl Sources {
@@ -68,11 +71,22 @@ impl Sources {
             tls: plan.tls.clone(),
             uses_mesos: plan.mesos.is_some(),
             settings: Arc::clone(settings),
+            retention: plan.engine.retention(),
+            executor_flags: plan.engine.executor.flags.clone(),
             had_image_key: plan
                 .replica_key
                 .as_ref()
                 .is_some_and(|(key, file)| aurora_net::machine::is_key_from_image(key, file)),
         }
+    }
+
+    /// Runs here because it visits every job, which would delay the scheduler's loop.
+    pub(super) fn update_housekeeping(&self, tables: &Tables) {
+        self.scheduler.usage().set_housekeeping(Housekeeping {
+            retention_secs: self.retention.as_secs(),
+            roles: health::roles_to_check(tables),
+            executor_flags: self.executor_flags.clone(),
+        });
     }
 
     fn uncertified_name(&self) -> Option<String> {

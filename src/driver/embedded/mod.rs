@@ -26,6 +26,7 @@ use aurora_net::keys::SecretKey;
 use aurora_net::listener::Incoming;
 use aurora_net::rt::{self, Backlog, Shutdown, Worker};
 use aurora_protocol::driver::{Driver, DriverCommand, DriverEvent};
+use aurora_protocol::housekeeping::Housekeeping;
 use aurora_protocol::routes::RouteTable;
 use aurora_protocol::usage::UsageSink;
 pub use calls::TaskCalls;
@@ -165,6 +166,10 @@ impl Driver for EmbeddedDriver {
 
     fn set_settings(&self, values: Arc<SettingValues>) {
         self.shared.registry.set_settings(values);
+    }
+
+    fn set_housekeeping(&self, inputs: Arc<Housekeeping>) {
+        self.shared.registry.set_housekeeping(inputs);
     }
 
     fn collect_usage(&self, sink: Arc<dyn UsageSink>) {

@@ -11,6 +11,7 @@ use aurora_net::frames::Hangup;
 use aurora_net::rt::{Backlog, QueueSender};
 use aurora_protocol::agent::{Hello, Membership, Order, SchedulerMessage, TASKS_PER_RECONCILE};
 use aurora_protocol::driver::{AgentOffer, DriverCommand, DriverEvent};
+use aurora_protocol::housekeeping::Housekeeping;
 use aurora_protocol::routes::RouteTable;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -107,6 +108,7 @@ struct State {
     agents: BTreeMap<AgentId, Entry>,
     routing: Routing,
     settings: Option<Arc<SettingValues>>,
+    housekeeping: Option<Arc<Housekeeping>>,
     cluster: Option<Arc<ClusterState>>,
     /// Closed, and replaced, when the leader or the membership changes.
     changes: (Sender<()>, Receiver<()>),
@@ -119,8 +121,21 @@ impl State {
     }
 
     fn send_settings(&self, agent: &AgentId) {
+        if let Some(values) = &self.settings {
+            self.configure(agent, Order::Settings(Arc::clone(values)));
+        }
+    }
+
+    fn send_housekeeping(&self, agent: &AgentId) {
+        if let Some(inputs) = &self.housekeeping {
+            self.configure(agent, Order::Housekeeping(Arc::clone(inputs)));
+        }
+    }
+
+    /// Sends an order to an agent if it follows the cluster's settings.
+    fn configure(&self, agent: &AgentId, order: Order) {
         let link = self.agents.get(agent).and_then(|it| it.link.as_ref());
-        let (Some(link), Some(values), Some((term, _))) = (link, &self.settings, &self.term) else {
+        let (Some(link), Some((term, _))) = (link, &self.term) else {
             return;
         };
         // A removed host may still be connected, and must not receive new credentials.
@@ -129,7 +144,7 @@ impl State {
             .as_ref()
             .is_some_and(|it| it.retired.contains(agent));
         if link.applies_settings && !is_retired {
-            let (term, order) = (term.number, Order::Settings(Arc::clone(values)));
+            let term = term.number;
             let messages = vec![SchedulerMessage::Order { term, order }];
             link.outbox.try_send(messages).unwrap_or_default();
         }
@@ -161,6 +176,7 @@ impl Registry {
                 agents: BTreeMap::new(),
                 routing: Routing::default(),
                 settings: None,
+                housekeeping: None,
                 cluster: None,
                 changes: async_channel::bounded(1),
             }),
@@ -234,6 +250,17 @@ impl Registry {
         if state.settings.as_ref() != Some(&values) {
             state.settings = Some(values);
             state.agents.keys().for_each(|it| state.send_settings(it));
+        }
+    }
+
+    pub(super) fn set_housekeeping(&self, inputs: Arc<Housekeeping>) {
+        let mut state = self.state.lock();
+        if state.housekeeping.as_ref() != Some(&inputs) {
+            state.housekeeping = Some(inputs);
+            state
+                .agents
+                .keys()
+                .for_each(|it| state.send_housekeeping(it));
         }
     }
 
@@ -400,6 +427,7 @@ impl Registry {
             old.hangup.hang_up();
         }
         state.send_settings(&hello.agent);
+        state.send_housekeeping(&hello.agent);
         if state.routing.table.is_some() {
             link.resend_routes();
         }

@@ -90,9 +90,7 @@ impl Engine {
 
     /// Whether a task that terminated at `at` has exceeded the retention period.
     fn is_too_old(&self, now: Now, at: Timestamp) -> bool {
-        let options = &self.context.options;
-        let age = self.context.ages.of(now, at);
-        age >= options.history_retention.max(options.history_min_retention)
+        self.context.ages.of(now, at) >= self.context.options.retention()
     }
 
     fn too_old(&self, now: Now) -> Vec<Arc<ScheduledTask>> {

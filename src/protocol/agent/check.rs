@@ -167,6 +167,7 @@ pub(super) fn scheduler_message(message: &SchedulerMessage) -> Checked {
         SchedulerMessage::Order { order, .. } => match order {
             Order::Acknowledge { task, .. } | Order::Kill { task } => task_id(task),
             Order::Data(DataOrder::List | DataOrder::Survey { .. })
+            | Order::Housekeeping(_)
             | Order::ReportUsage
             | Order::Settings(_) => Ok(()),
             Order::Data(DataOrder::Remove(key) | DataOrder::Supersede { key, .. }) => data_key(key),

@@ -25,6 +25,7 @@ mod membership;
 mod v1;
 
 use crate::data::{DataOrder, DataReport};
+use crate::housekeeping::Housekeeping;
 use crate::routes::{BlockedPort, ContactReport, RouteTable};
 use crate::usage::UsageReport;
 use aurora_base::tagged::{DecodeError, Decoder, Encoder};
@@ -182,6 +183,8 @@ pub enum Order {
     },
     /// List or delete data directories.
     Data(DataOrder),
+    /// Replace the inputs of periodic work. Only for agents that support [`Order::Settings`].
+    Housekeeping(Arc<Housekeeping>),
     /// Kill a task; if it is unknown, report it as lost.
     Kill { task: TaskId },
     /// Start a task.
@@ -236,6 +239,7 @@ tagged_enum! {
         5 Data(order),
         6 ReportUsage,
         12 Settings(values),
+        13 Housekeeping(inputs),
     }
 }
 

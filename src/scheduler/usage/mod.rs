@@ -19,6 +19,7 @@ use aurora_engine::Readiness;
 use aurora_model::{AgentId, ScheduleStatus, ScheduledTask};
 use aurora_net::rt::{self, Notified, Notify};
 use aurora_protocol::driver::Driver;
+use aurora_protocol::housekeeping::Housekeeping;
 use aurora_protocol::usage::{UsageReport, UsageSink};
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -84,6 +85,13 @@ impl Usage {
     /// Completes at the next report or lost agent.
     pub fn change(&self) -> Notified {
         self.0.change.listen()
+    }
+
+    /// Sends agents the inputs of their periodic work, on which their reports depend.
+    pub fn set_housekeeping(&self, inputs: Housekeeping) {
+        if let Some(driver) = self.0.driver.get() {
+            driver.set_housekeeping(Arc::new(inputs));
+        }
     }
 
     /// Requests a report from all agents, unless that was done recently. Returns whether it did.

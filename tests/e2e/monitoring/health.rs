@@ -2,7 +2,7 @@
 
 use crate::ensemble::failover::Ensemble;
 use aurora_harness::world::{AURORA, World, client_program, role, text, wait};
-use aurora_testkit::{repository, require_program};
+use aurora_testkit::{repository, require_program, require_root};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -340,6 +340,26 @@ fn rollback_and_failed_cron_run_clear_with_a_fix() {
     assert!(deploy("exec sleep 1000"));
     await_doctor(&world, "rollback", 0);
     await_doctor(&world, "cron_failed", 0);
+}
+
+#[test]
+fn missing_user_is_reported_before_the_first_cron_run() {
+    if !require_root() {
+        return;
+    }
+    let mut world = World::new("health-user");
+    world.start_all();
+    let file = world.path("leap.aurora");
+    let fields = "role='no-such-user', name='leap', cron_schedule='0 3 29 2 *', command='true'";
+    fs::write(&file, format!("jobs = [Job({fields})]")).unwrap();
+    let key = "local/no-such-user/prod/leap";
+    succeed(&world, &format!("cron schedule {key} {}", file.display()));
+    let (_, problems) = await_doctor(&world, "cannot_start", 1);
+    let problem = problems[0].to_string();
+    assert!(
+        problem.contains("useradd --create-home no-such-user"),
+        "{problem}"
+    );
 }
 
 #[test]

@@ -207,9 +207,11 @@ fn order_to_wire(ballot: u64, order: &Order) -> v1::SchedulerMessage {
             tasks: tasks.iter().map(|t| t.as_str().to_owned()).collect(),
         },
         // Version 1 agents lack the capability.
-        Order::Data(_) | Order::ReportUsage | Order::Settings(_) | Order::Routes(_) => {
-            v1::SchedulerMessage::Heartbeat
-        }
+        Order::Data(_)
+        | Order::Housekeeping(_)
+        | Order::ReportUsage
+        | Order::Settings(_)
+        | Order::Routes(_) => v1::SchedulerMessage::Heartbeat,
     }
 }
 
