@@ -548,6 +548,22 @@ fn terminal_sandboxes_are_removed_by_count_successes_first() {
     });
 }
 
+#[test]
+fn terminal_sandboxes_are_removed_by_the_size_of_their_logs() {
+    let root = Directory::new("host-gc-size");
+    let mut config = config(&root.0);
+    config.sandbox_log_bytes_max = 0;
+    let agent = Agent::open(config);
+    for task in ["a", "b"] {
+        agent.launch(task, "seq 10000").unwrap();
+        agent.acknowledge(&agent.wait(task, TaskState::Finished));
+    }
+    until("the first is removed", || {
+        (!agent.sandbox("a").exists()).then_some(())
+    });
+    assert!(agent.sandbox("b").exists());
+}
+
 fn retention(retention_secs: u64) -> Arc<Housekeeping> {
     Arc::new(Housekeeping {
         retention_secs,

@@ -35,6 +35,8 @@ pub struct HostConfig {
     pub disk_headroom_percent: u8,
     /// Maximum number of retained sandboxes of terminal, acknowledged tasks.
     pub sandbox_count_max: usize,
+    /// Size limit of the logs in those sandboxes, apart from the last of each instance.
+    pub sandbox_log_bytes_max: u64,
     /// Directory of the fetch cache, with one subdirectory per agent; defaults to a subdirectory of the work directory.
     pub fetch_cache_dir: Option<PathBuf>,
     /// Size limit of the fetch cache, in bytes; zero disables it.
@@ -67,6 +69,7 @@ impl HostConfig {
             sandbox_age_max: None,
             disk_headroom_percent: 10,
             sandbox_count_max: 1_000,
+            sandbox_log_bytes_max: 5 << 30,
             fetch_cache_dir: None,
             fetch_cache_bytes: 2 << 30,
             bundles: None,

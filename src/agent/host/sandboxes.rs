@@ -1,21 +1,23 @@
-//! Garbage collection of the directories of terminated tasks: by age, by count, and when the disk is too full.
-//! Successes are removed first. The logs of recent ones may not have been read yet, so those are removed only when the
-//! disk is almost full. Directories of running tasks, and of tasks whose terminal state the scheduler has not
-//! acknowledged, are never touched. The others lose their unmodified uploads at once.
+//! Garbage collection of the directories of terminated tasks: by age, by count, by the size of their logs, and when the
+//! disk is too full. Successes are removed first. The logs of recent ones may not have been read yet, so those make
+//! room only on a disk that is almost full. Directories of running tasks, and of tasks whose terminal state the
+//! scheduler has not acknowledged, are never touched. The others lose their unmodified uploads at once.
 
 use super::directory::{History, TaskDirectory};
 use super::disk_space::DiskSpaceMonitor;
 use super::shared::{RetainedSandboxes, Shared};
+use crate::limits::disk_usage;
 use async_channel::Receiver;
 use aurora_base::clock::{self, Timestamp};
 use aurora_executor::checkpoint::TaskStateRecord;
+use aurora_executor::paths::LOGS;
 use aurora_model::history::{Outcome, TASKS_PER_JOB, eviction_order};
 use aurora_net::rt;
 use aurora_protocol::usage::DISK_LOW_BYTES;
 use futures_lite::FutureExt;
 use nix::sys::statvfs::statvfs;
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Weak;
@@ -30,7 +32,13 @@ const RECENT_AGE: Duration = Duration::from_secs(86_400);
 
 /// The termination time of a task, and its directory.
 type Sandbox = (Timestamp, PathBuf);
-type Sandboxes = BTreeMap<Sandbox, Outcome>;
+type Sandboxes = BTreeMap<Sandbox, Contents>;
+
+#[derive(Clone, Copy)]
+struct Contents {
+    outcome: Outcome,
+    log_bytes: u64,
+}
 
 /// Extracts the job and the instance from a task directory's name, which ends with the five parts of a UUID.
 fn instance_of(directory: &Path) -> (&str, &str) {
@@ -63,7 +71,7 @@ fn read_outcome(directory: &TaskDirectory) -> Outcome {
 fn removal_order(kept: &Sandboxes) -> Vec<(u8, Sandbox)> {
     let mut failures = BTreeMap::<&str, usize>::new();
     let mut tasks = Vec::new();
-    for (sandbox, outcome) in kept.iter().rev() {
+    for (sandbox, Contents { outcome, .. }) in kept.iter().rev() {
         let instance = instance_of(&sandbox.1);
         let newer_failures = failures.entry(instance.0).or_default();
         // The scheduler has evicted the start of a long crash loop, which must not displace tasks that it still has.
@@ -90,11 +98,7 @@ fn role_of(path: &Path) -> Option<String> {
     )
 }
 
-/// Takes the directories to remove: those that are too old and, if there are too many, those of the job that has
-/// the most within the role that has the most.
-///
-/// `roles` caches the role of each job. This order keeps a job that runs every minute from evicting a nightly job's
-/// failure.
+/// Takes the directories that are too old or too many.
 fn take_due(
     kept: &mut Sandboxes,
     now: Timestamp,
@@ -108,37 +112,93 @@ fn take_due(
     {
         due.extend(kept.pop_first().map(|((_, path), _)| path));
     }
-    if kept.len() <= count_max {
-        return due;
+    if kept.len() > count_max {
+        due.extend(take_excess(kept, |_, _| 1, count_max as u64, roles));
     }
-    let (mut jobs, mut counts) = (
-        BTreeMap::<_, VecDeque<_>>::new(),
-        BTreeMap::<_, usize>::new(),
-    );
-    for (priority, entry) in removal_order(kept) {
-        let job = instance_of(&entry.1).0.to_owned();
+    due
+}
+
+/// Takes the directories whose logs exceed the limit. The last task of an instance does not count, or a large output
+/// would be removed before anyone could read it.
+fn take_oversized(
+    kept: &mut Sandboxes,
+    bytes_max: u64,
+    roles: &mut BTreeMap<String, String>,
+) -> Vec<PathBuf> {
+    if kept.values().map(|it| it.log_bytes).sum::<u64>() <= bytes_max {
+        return Vec::new();
+    }
+    let mut instances = BTreeSet::new();
+    let mut last = BTreeSet::new();
+    for sandbox in kept.keys().rev() {
+        if instances.insert(instance_of(&sandbox.1)) {
+            last.insert(sandbox.clone());
+        }
+    }
+    let cost = |sandbox: &Sandbox, contents: Contents| {
+        if last.contains(sandbox) {
+            0
+        } else {
+            contents.log_bytes
+        }
+    };
+    take_excess(kept, cost, bytes_max, roles)
+}
+
+/// The sandboxes of one job that count toward a limit.
+#[derive(Default)]
+struct JobShare {
+    cost: u64,
+    /// In the order of removal, with their priorities.
+    queue: VecDeque<(u8, Sandbox)>,
+}
+
+/// Takes directories until the others cost at most `limit`, each from the costliest job of the costliest role.
+///
+/// `roles` caches the role of each job. This order keeps a job that runs every minute from evicting a nightly job's
+/// failure.
+fn take_excess(
+    kept: &mut Sandboxes,
+    cost_of: impl Fn(&Sandbox, Contents) -> u64,
+    limit: u64,
+    roles: &mut BTreeMap<String, String>,
+) -> Vec<PathBuf> {
+    let mut jobs = BTreeMap::<String, JobShare>::new();
+    let mut role_costs = BTreeMap::<String, u64>::new();
+    for (priority, sandbox) in removal_order(kept) {
+        let cost = cost_of(&sandbox, kept[&sandbox]);
+        let job = instance_of(&sandbox.1).0.to_owned();
         let role = roles
             .entry(job.clone())
-            .or_insert_with(|| role_of(&entry.1).unwrap_or_default());
-        *counts.entry(role.clone()).or_default() += 1;
-        jobs.entry(job).or_default().push_back((priority, entry));
+            .or_insert_with(|| role_of(&sandbox.1).unwrap_or_default());
+        *role_costs.entry(role.clone()).or_default() += cost;
+        let share = jobs.entry(job).or_default();
+        if cost > 0 {
+            share.cost += cost;
+            share.queue.push_back((priority, sandbox));
+        }
     }
     roles.retain(|job, _| jobs.contains_key(job));
-    while kept.len() > count_max {
-        let largest = jobs.iter_mut().max_by_key(|(job, all)| {
-            (
-                counts[&roles[*job]],
-                all.len(),
-                Reverse(all.front().map(|(priority, (at, _))| (*priority, *at))),
-            )
+    let mut due = Vec::new();
+    while role_costs.values().sum::<u64>() > limit {
+        let largest = jobs.iter_mut().max_by_key(|(job, share)| {
+            let next = share
+                .queue
+                .front()
+                .map(|(priority, (at, _))| (*priority, *at));
+            (role_costs[&roles[*job]], share.cost, Reverse(next))
         });
-        let Some((job, next)) = largest.and_then(|(job, all)| Some((job, all.pop_front()?.1)))
-        else {
+        let Some((job, share)) = largest else { break };
+        let Some((_, sandbox)) = share.queue.pop_front() else {
             break;
         };
-        counts.entry(roles[job].clone()).and_modify(|it| *it -= 1);
-        kept.remove(&next);
-        due.push(next.1);
+        let cost = cost_of(&sandbox, kept[&sandbox]);
+        share.cost -= cost;
+        role_costs
+            .entry(roles[job].clone())
+            .and_modify(|it| *it -= cost);
+        kept.remove(&sandbox);
+        due.push(sandbox.1);
     }
     due
 }
@@ -181,7 +241,7 @@ async fn remove(shared: Weak<Shared>, path: PathBuf) {
     }
 }
 
-/// Removes the uploads of tasks that have terminated, and reads their outcomes. Blocks.
+/// Removes the uploads of tasks that have terminated, reads their outcomes and measures their logs. Blocks.
 fn admit(ended: RetainedSandboxes) -> Sandboxes {
     let mut sandboxes = Sandboxes::new();
     for (at, path) in ended {
@@ -189,7 +249,11 @@ fn admit(ended: RetainedSandboxes) -> Sandboxes {
         if let Err(error) = directory.remove_uploads() {
             log::warn!("cannot remove the uploads in {}: {error}", path.display());
         }
-        sandboxes.insert((at, path), read_outcome(&directory));
+        let contents = Contents {
+            outcome: read_outcome(&directory),
+            log_bytes: disk_usage(&directory.sandbox().join(LOGS)).unwrap_or(0),
+        };
+        sandboxes.insert((at, path), contents);
     }
     sandboxes
 }
@@ -241,6 +305,7 @@ pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut new: Reta
         new.append(&mut host.forgotten.lock());
         let ended = std::mem::take(&mut new);
         let (age, count) = (age_max(&host), host.config.sandbox_count_max);
+        let log_bytes = host.config.sandbox_log_bytes_max;
         let headroom = f64::from(host.config.disk_headroom_percent);
         let tasks_dir = host.tasks_dir.clone();
         let cache = host.cache.clone();
@@ -252,9 +317,9 @@ pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut new: Reta
         kept.extend(admitted.await);
         let is_low = is_space_low(&tasks_dir, headroom);
         super::builds::collect(host, is_low, super::watch::watcher).await;
-        for paths in
-            take_due(&mut kept, clock::wall(), age, count, &mut roles).chunks(CONCURRENT_REMOVALS)
-        {
+        let mut due = take_due(&mut kept, clock::wall(), age, count, &mut roles);
+        due.extend(take_oversized(&mut kept, log_bytes, &mut roles));
+        for paths in due.chunks(CONCURRENT_REMOVALS) {
             let start =
                 |path: &PathBuf| rt::spawn("sandbox removal", remove(shared.clone(), path.clone()));
             for removal in Vec::from_iter(paths.iter().map(start)) {
@@ -297,18 +362,29 @@ mod tests {
         let mut roles = [("other".to_owned(), "other".to_owned())].into();
         let mut all = kept
             .iter()
-            .map(|it| (it.clone(), Outcome::Succeeded))
+            .map(|it| (it.clone(), without_logs(Outcome::Succeeded)))
             .collect();
         let due = super::take_due(&mut all, now, age, count, &mut roles);
         *kept = all.into_keys().collect();
         due
     }
 
+    fn without_logs(outcome: Outcome) -> Contents {
+        Contents {
+            outcome,
+            log_bytes: 0,
+        }
+    }
+
     /// Returns the indices of one instance's tasks, in the order of their removal.
     fn order_of(outcomes: &[Outcome]) -> Vec<i64> {
         let sandboxes =
             (0..).map(|at| (Timestamp(at), PathBuf::from(format!("job-0-a-b-c-d-{at}"))));
-        let order = removal_order(&sandboxes.zip(outcomes.iter().copied()).collect());
+        let order = removal_order(
+            &sandboxes
+                .zip(outcomes.iter().copied().map(without_logs))
+                .collect(),
+        );
         order.iter().map(|(_, (at, _))| at.0).collect()
     }
 
@@ -319,6 +395,29 @@ mod tests {
             order_of(&[Failed, Killed, Succeeded, Succeeded]),
             [2, 1, 0, 3]
         );
+    }
+
+    #[test]
+    fn size_limit_evicts_from_the_largest_job_but_spares_last_tasks() {
+        let mut kept = Sandboxes::new();
+        for (at, job, outcome, log_bytes) in [
+            (0, "quiet", Outcome::Succeeded, 1),
+            (1, "quiet", Outcome::Succeeded, 1),
+            (2, "verbose", Outcome::Failed, 10),
+            (3, "verbose", Outcome::Succeeded, 10),
+            (4, "verbose", Outcome::Succeeded, 500),
+        ] {
+            let path = PathBuf::from(format!("{job}-0-a-b-c-d-{at}"));
+            kept.insert((Timestamp(at), path), Contents { outcome, log_bytes });
+        }
+        let mut left_within = |bytes_max| {
+            take_oversized(&mut kept, bytes_max, &mut BTreeMap::new());
+            Vec::from_iter(kept.keys().map(|(at, _)| at.0))
+        };
+        assert_eq!(left_within(21), [0, 1, 2, 3, 4]);
+        assert_eq!(left_within(20), [0, 1, 2, 4]);
+        assert_eq!(left_within(10), [0, 1, 4]);
+        assert_eq!(left_within(0), [1, 4]);
     }
 
     #[test]

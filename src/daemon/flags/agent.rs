@@ -116,6 +116,8 @@ table! {
         "Additional resources for tasks of revocable tiers, such as 'cpus:2;mem:512'; requires the scheduler's -receive_revocable_resources";
     sandbox_keep: Time = "", supported,
         "Retention period of the sandbox of a terminal task; default: the scheduler's -history_prune_threshold";
+    sandbox_logs_size: Data = "5GB", supported,
+        "Size limit of the logs of terminal tasks, apart from the last task of each instance; sandboxes of successful tasks are deleted first";
     scheduler: Text = "127.0.0.1:8083", supported,
         "Comma-separated peer addresses (HOST:PORT) of one or more schedulers; the agent discovers the others";
     shiro_ini_path: Text = "", supported,
@@ -219,6 +221,7 @@ fn host_config(flags: &Values, host: HostConfig) -> Result<HostConfig, Failure> 
         sandbox_age_max: flags
             .text("sandbox_keep")
             .map(|_| flags.time("sandbox_keep")),
+        sandbox_log_bytes_max: flags.size("sandbox_logs_size"),
         limits: policy.limits,
         containers: policy.containers,
         fetch_cache_dir: flags.path("fetcher_cache_dir")?,
