@@ -2,13 +2,18 @@
 
 use super::cluster::list;
 use super::{Facts, Finding};
+use crate::ApiConfig;
+use aurora_base::sync::Mutex;
 use aurora_domain::placement::satisfies;
 use aurora_domain::validate::{Invalid, Rules};
 use aurora_engine::view::{AgentView, Remedy};
-use aurora_model::{Container, JobConfiguration, ProblemKind, ScheduleStatus, Subject, TaskConfig};
+use aurora_model::{
+    Container, JobConfiguration, JobKey, ProblemKind, ScheduleStatus, Subject, TaskConfig,
+};
 use aurora_protocol::housekeeping::Housekeeping;
 use aurora_storage::{JobRecord, JobState, Tables};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// A scheduler that has just started may not have applied the settings yet.
@@ -16,6 +21,35 @@ const GRACE: Duration = Duration::from_secs(2);
 
 /// Why hosts reject a role, by role and host.
 type Rejections<'a> = BTreeMap<&'a str, BTreeMap<&'a str, &'a str>>;
+
+/// Caches successful validations, each of which copies a job's configuration.
+#[derive(Debug, Default)]
+pub struct ValidJobs(Mutex<BTreeMap<JobKey, Validated>>);
+
+/// The inputs of a validation. A change replaces them, so their addresses identify them.
+type Validated = (Weak<JobRecord>, Weak<ApiConfig>);
+
+impl ValidJobs {
+    fn violation(&self, record: &Arc<JobRecord>, cluster: &Arc<ApiConfig>) -> Option<Invalid> {
+        let (job, rules) = (Arc::downgrade(record), Arc::downgrade(cluster));
+        let mut valid = self.0.lock();
+        if let Some((valid_job, valid_rules)) = valid.get(record.key())
+            && valid_job.ptr_eq(&job)
+            && valid_rules.ptr_eq(&rules)
+        {
+            return None;
+        }
+        let error = violated_setting(&cluster.rules, &record.current().job);
+        if error.is_none() {
+            valid.insert(record.key().clone(), (job, rules));
+        }
+        error
+    }
+
+    fn prune(&self) {
+        self.0.lock().retain(|_, (job, _)| job.strong_count() > 0);
+    }
+}
 
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut rejections = Rejections::new();
@@ -25,6 +59,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             hosts.insert(&report.host, reason);
         }
     }
+    facts.leader.valid_jobs.prune();
     let mut found = Vec::new();
     for record in facts
         .tables
@@ -33,7 +68,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     {
         let job = &record.current().job;
         found.extend(rejected_role(facts, &job.task, &rejections));
-        found.extend(missing_isolation(facts, &job.task).or_else(|| forbidden(facts, job)));
+        found.extend(missing_isolation(facts, &job.task).or_else(|| forbidden(facts, record)));
         found.extend(misfit(facts, &job.task));
     }
     found
@@ -128,8 +163,8 @@ fn missing_isolation(facts: &Facts<'_>, config: &TaskConfig) -> Option<Finding> 
     )
 }
 
-fn forbidden(facts: &Facts<'_>, job: &JobConfiguration) -> Option<Finding> {
-    let cluster = &facts.leader.config;
+fn forbidden(facts: &Facts<'_>, record: &Arc<JobRecord>) -> Option<Finding> {
+    let (job, cluster) = (&record.current().job, &facts.leader.config);
     let (what, error) = match cluster.expose.check_job(&job.task, &facts.view.agents) {
         Err(error) => (
             "cannot be started or deployed again: one of its ports is no longer allowed",
@@ -137,7 +172,7 @@ fn forbidden(facts: &Facts<'_>, job: &JobConfiguration) -> Option<Finding> {
         ),
         Ok(()) => (
             "cannot be deployed again: a setting no longer allows it",
-            violated_setting(&cluster.rules, job)?,
+            facts.leader.valid_jobs.violation(record, cluster)?,
         ),
     };
     let remedy =

@@ -25,7 +25,7 @@ mod state;
 mod tests;
 mod tracker;
 
-pub use admission::roles_to_check;
+pub use admission::{ValidJobs, roles_to_check};
 pub use cluster::no_leader;
 pub use instances::is_failure;
 pub use message::{Notification, Payload, Receiver};
@@ -86,6 +86,8 @@ pub struct Leader {
     pub uses_mesos: bool,
     /// The rules that a plan applies.
     pub config: Arc<crate::ApiConfig>,
+    /// Shared between evaluations.
+    pub valid_jobs: Arc<ValidJobs>,
     /// Whether the replica key with which it started came in a disk image.
     pub had_image_key: bool,
     /// The name under which clients are sent to it, if its TLS certificate is not valid for that.

@@ -46,6 +46,7 @@ pub(super) struct Sources {
     pub(super) settings: Arc<LiveSettings>,
     had_image_key: bool,
     retention: Duration,
+    valid_jobs: Arc<health::ValidJobs>,
     executor_flags: String,
 }
 
@@ -72,6 +73,7 @@ impl Sources {
             uses_mesos: plan.mesos.is_some(),
             settings: Arc::clone(settings),
             retention: plan.engine.retention(),
+            valid_jobs: Arc::default(),
             executor_flags: plan.engine.executor.flags.clone(),
             had_image_key: plan
                 .replica_key
@@ -110,6 +112,7 @@ impl Sources {
             version: version::version().to_owned(),
             uses_mesos: self.uses_mesos,
             config: self.settings.api.get(),
+            valid_jobs: Arc::clone(&self.valid_jobs),
             settings: self.settings.summaries(tables, &self.scheduler.view()),
             had_image_key: self.had_image_key,
             uncertified_name: self.uncertified_name(),

@@ -71,3 +71,17 @@ fn settings_that_forbid_a_job_are_reported_until_they_allow_it() {
     Arc::make_mut(&mut cluster.leader.config).rules.isolation = required;
     assert_eq!(cluster.kinds(0), [K::NotIsolated]);
 }
+
+#[test]
+fn valid_job_is_checked_again_when_it_or_a_setting_changes() {
+    let mut cluster = with_job(JobState::ScaledToZero, |_| {});
+    assert_eq!(cluster.kinds(0), []);
+    let changed = with_job(JobState::ScaledToZero, |it| it.names_gpus = true);
+    // A reader may still hold the previous record.
+    let _previous = std::mem::replace(&mut cluster.tables, changed.tables);
+    assert_eq!(cluster.kinds(0), [K::CannotStart]);
+    Arc::make_mut(&mut cluster.leader.config).rules.allow_gpus = true;
+    assert_eq!(cluster.kinds(0), []);
+    Arc::make_mut(&mut cluster.leader.config).rules.allow_gpus = false;
+    assert_eq!(cluster.kinds(0), [K::CannotStart]);
+}
