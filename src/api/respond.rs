@@ -75,8 +75,9 @@ pub(super) fn required<T>(value: Option<T>, name: &str) -> Result<T, Rejection> 
 /// cannot help here, so the message includes the remedy.
 pub(super) fn never_initialized() -> Response {
     let message = "Storage is not READY: Replica in EMPTY status. The log was never initialized: stop the \
-                   scheduler, run \"aurora-log initialize --path=DIR\" for its -native_log_file_path, and start it \
-                   again. To add this host to an existing cluster instead, run 'aurora host invite' there.";
+                   scheduler, run \"sudo aurora-log initialize\" (without the packages: \"aurora-log initialize \
+                   --path=DIR\" for its -native_log_file_path), and start it again. To add this host to an existing \
+                   cluster instead, run 'aurora host invite' there.";
     with(ResponseCode::ErrorTransient, [message.to_owned()])
 }
 
