@@ -266,10 +266,13 @@ fn parse_progress(
     let Ok(line) = serde_json::from_slice::<Value>(line) else {
         return Ok(());
     };
-    if let Some(message) = line.get("error").and_then(Value::as_str) {
+    // Docker has deprecated `error`, but other engines may send nothing else.
+    let (detail, legacy) = (&line["errorDetail"], line["error"].as_str());
+    if detail.is_object() || legacy.is_some() {
+        let message = detail["message"].as_str().or(legacy);
         return Err(EngineError::Rejected {
             status: 500,
-            message: one_line(message),
+            message: one_line(message.unwrap_or("the pull failed")),
         });
     }
     let number = |name: &str| line.pointer(name).and_then(Value::as_u64);
@@ -340,8 +343,15 @@ mod tests {
             parse_progress(line.as_bytes(), &mut layers).unwrap();
         }
         assert_eq!(layers["a"], (5, 9));
-        let error = parse_progress(br#"{"error":"no\n such image"}"#, &mut layers).unwrap_err();
-        assert!(error.to_string().ends_with(": no such image"));
+        for (line, expected) in [
+            (r#"{"error":"no\n such image"}"#, ": no such image"),
+            (r#"{"errorDetail":{"message":"denied"}}"#, ": denied"),
+            (r#"{"errorDetail":{},"error":"denied"}"#, ": denied"),
+            (r#"{"errorDetail":{"code":401}}"#, ": the pull failed"),
+        ] {
+            let error = parse_progress(line.as_bytes(), &mut layers).unwrap_err();
+            assert!(error.to_string().ends_with(expected), "{error}");
+        }
     }
 
     #[test]
