@@ -126,17 +126,21 @@ pub fn probe() -> io::Result<()> {
     if !missing.is_empty() {
         return Err(io::Error::other(format!("install {missing}")));
     }
-    let needs =
-        |what| move |error| io::Error::other(format!("{error}; the kernel must provide {what}"));
+    let needs = |what: &str, error: io::Error| {
+        io::Error::other(format!("{error}; the kernel must provide {what}"))
+    };
     on_own_thread(|| {
         let (_, namespace) = create_network_namespace(HELPER_ID)?;
         let created =
             PrivateNetwork::create(namespace, &Order::default(), &ExposedPorts::default(), "");
-        created.map_err(needs("nft_tproxy and nft_socket"))?;
+        created.map_err(|error| match error.kind() {
+            io::ErrorKind::Unsupported => needs("nft_tproxy and nft_socket", error),
+            _ => error,
+        })?;
         let tun = unshare_mounts()
             .and_then(|()| provide_tun())
             .and_then(|()| File::open(TUN));
-        tun.map(drop).map_err(needs(TUN))
+        tun.map(drop).map_err(|error| needs(TUN, error))
     })
 }
 

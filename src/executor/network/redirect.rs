@@ -226,9 +226,10 @@ fn listen(ip: IpAddr) -> io::Result<TcpListener> {
 fn rules(has_ipv6: bool) -> String {
     let ipv6 = format!("ip6 daddr ::1 meta l4proto tcp tproxy ip6 to :{LISTENER_PORT}");
     let ipv6 = if has_ipv6 { &ipv6 } else { "" };
+    // With `flush table` instead of `delete table`, the named set crashes nft 0.9.8 (Debian 11).
     format!(
         "table inet aurora
-        flush table inet aurora
+        delete table inet aurora
         table inet aurora {{
             set exposed {{ type inet_service; }}
             chain divert {{
