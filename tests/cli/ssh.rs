@@ -37,6 +37,10 @@ impl SshHost {
     fn start() -> Option<Self> {
         let fixture = Fixture::new();
         let sshd = Sshd::start(fixture.dir.0.path(), "Subsystem sftp internal-sftp")?;
+        // The client must work despite these settings.
+        let user_config = fs::read_to_string(&sshd.client_config).unwrap()
+            + "SessionType none\nStdinNull yes\nForkAfterAuthentication yes\nRemoteCommand false\n";
+        fs::write(&sshd.client_config, user_config).unwrap();
         let user = nix::unistd::User::from_uid(nix::unistd::getuid());
         let user = user.unwrap().unwrap().name;
         let (key, sandboxes) = Self::tasks(&fixture, &user);
@@ -177,6 +181,13 @@ fn ssh_opens_in_sandbox_and_tunnels_ports() {
 fn files_are_copied_from_and_to_sandboxes() {
     let Some(host) = SshHost::start() else {
         return;
+    };
+    let host = SshHost {
+        options: format!(
+            "{} -oRequestTTY=force -oPermitLocalCommand=yes -oLocalCommand=pwd",
+            host.options
+        ),
+        ..host
     };
     let there = |path: &str| format!("{}/0:{path}", host.key);
     let copy = host.fixture.dir.0.path().join("copy");

@@ -62,7 +62,10 @@ fn killed_client_terminates_an_ssh_that_is_still_connecting() {
         "clusters.json",
         r#"[{"name": "west", "scheduler_uri": "ssh://localhost"}]"#,
     );
-    let ssh = dir.file("ssh", "#!/bin/sh\necho $$ >&2\nexec /bin/sleep 120\n");
+    let ssh = dir.file(
+        "ssh",
+        "#!/bin/sh\ncase $* in *-V) exit; esac\necho $$ >&2\nexec /bin/sleep 120\n",
+    );
     fs::set_permissions(ssh, fs::Permissions::from_mode(0o755)).unwrap();
     let mut client = fixture
         .program(&["job", "list", "west"])

@@ -6,6 +6,7 @@ use crate::key::{ClusterJob, InstanceSpec};
 use crate::names::InstanceName;
 use crate::session::Session;
 use crate::task::has_private_network;
+use crate::transport::ssh_options;
 use aurora_base::template;
 use aurora_thrift::api::{AssignedTask, LIVE_STATES};
 use serde_json::json;
@@ -196,6 +197,7 @@ fn stream_output(
     let mut child = Command::new("ssh")
         .args(["-n", "-q"])
         .args(words(args.ssh_options.as_ref()))
+        .args(ssh_options::for_ssh())
         .arg(target.destination(args.ssh_user.as_ref()))
         .arg(target.command(command))
         .stdin(Stdio::null())
@@ -247,6 +249,7 @@ pub(crate) fn ssh(session: &mut Session<'_, '_>, args: &TaskSsh) -> Outcome {
     }
     let shell = args.command.as_deref().unwrap_or("bash");
     command
+        .args(ssh_options::for_ssh())
         .arg(target.destination(args.ssh_user.as_ref()))
         .arg(target.command(shell));
     let mut child = command.spawn().map_err(|error| missing("ssh", &error))?;
@@ -293,6 +296,7 @@ pub(crate) fn scp(session: &mut Session<'_, '_>, args: &TaskScp) -> Outcome {
     let operands: Vec<String> = operands.collect::<Result<_, _>>()?;
     let mut child = Command::new("scp")
         .args(words(args.scp_options.as_ref()))
+        .args(ssh_options::for_scp())
         .args(operands)
         .spawn()
         .map_err(|error| missing("scp", &error))?;
@@ -333,17 +337,19 @@ fn connection_options<'o>(options: impl Iterator<Item = &'o str>) -> Vec<String>
 /// Resolves a task's directory in the remote shell. scp expands globs only for existing files, not for new ones.
 fn directory(target: &SshTarget, options: &[String]) -> Result<String, CommandError> {
     let output = Command::new("ssh")
-        .arg("-n")
+        .args(["-n", "-T"])
         .args(options)
+        .args(ssh_options::for_ssh())
         .arg(target.destination(None))
         .arg(format!("cd {} && pwd", target.directory))
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())
         .output()
         .map_err(|error| missing("ssh", &error))?;
-    let path = String::from_utf8_lossy(&output.stdout);
+    let stdout = String::from_utf8_lossy(&output.stdout);
     if output.status.success() {
-        return Ok(path.trim_end_matches('\n').to_owned());
+        // A `LocalCommand` or the shell's startup files may print before `pwd`.
+        return Ok(stdout.lines().next_back().unwrap_or_default().to_owned());
     }
     let message = format!(
         "cannot find the sandbox of {} on {}",

@@ -6,5 +6,6 @@ pub(crate) mod learned;
 pub(crate) mod local;
 pub(crate) mod netrc;
 pub mod scheduler;
+pub(crate) mod ssh_options;
 pub(crate) mod tunnel;
 pub(crate) mod zookeeper;

@@ -43,6 +43,10 @@ impl Remote {
              env PATH={dir}/bin AURORA_SCHEDULER_SOCKET={dir}/socket $SSH_ORIGINAL_COMMAND"
         );
         let sshd = Sshd::start(&world.dir, &settings)?;
+        // The client must work despite these settings.
+        let user_config = fs::read_to_string(&sshd.client_config).unwrap()
+            + "SessionType none\nStdinNull yes\nForkAfterAuthentication yes\nRemoteCommand false\n";
+        fs::write(&sshd.client_config, user_config).unwrap();
         let (ssh, config) = (ssh.display(), sshd.client_config.display());
         let wrapper = format!("#!/bin/sh\nexec {ssh} -F {config} -oHostName=127.0.0.1 \"$@\"\n");
         fs::write(world.path("bin/ssh"), wrapper).unwrap();

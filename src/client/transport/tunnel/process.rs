@@ -3,6 +3,7 @@
 use super::mux::{self, Mux};
 use super::{DIAL_STDIO, Destination, GREETING};
 use crate::exit::{CommandError, Exit};
+use crate::transport::ssh_options;
 use aurora_base::sync::Mutex;
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::unistd::Pid;
@@ -24,13 +25,12 @@ const NO_SSH: u8 = 125;
 
 /// Overrides for settings that suit an interactive session but would break the tunnel or outlive the command. An
 /// existing master connection is still used.
-const OPTIONS: [&str; 8] = [
+const OPTIONS: [&str; 7] = [
     "-T",
     "-x",
     "-a",
     "-oClearAllForwardings=yes",
     "-oControlMaster=no",
-    "-oRemoteCommand=none",
     "-oConnectTimeout=15",
     "-oServerAliveInterval=15",
 ];
@@ -169,6 +169,7 @@ fn spawn(destination: &Destination, stdio: UnixStream) -> io::Result<Child> {
         Command::new(std::env::current_exe()?)
     };
     command.arg0("aurora").arg(EXEC_SSH).args(OPTIONS);
+    command.args(ssh_options::for_ssh());
     command.stderr(Stdio::piped());
     if IS_BATCH.load(Ordering::Relaxed) {
         command.arg("-oBatchMode=yes").stderr(Stdio::null());
