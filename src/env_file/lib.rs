@@ -5,10 +5,15 @@
 use aurora_base::config_file::ParseError;
 use aurora_model::is_identifier;
 use aurora_thrift::api::{InvalidSecret, SecretText};
+use std::collections::BTreeSet;
 
 const NOT_AN_ASSIGNMENT: &str = "expected NAME=VALUE; put a value of several lines in quotes";
 const UNKNOWN_REFERENCE: &str = "only ${NAME} of an earlier line can be expanded; put the value in single \
      quotes to keep it as it is";
+const EXPANDED: &str = "has a $NAME that is replaced with the value of an earlier line; write ${NAME} if that is \
+     intended, or put the value in single quotes";
+const NOT_EXPANDED: &str = "has a $NAME that is kept as it is, because no earlier line sets it; put the value in \
+     single quotes if that is intended";
 
 /// An assignment.
 pub struct Variable {
@@ -69,11 +74,11 @@ impl EnvFile {
         let mut chars = right.trim_start().chars();
         let value = SecretText(match chars.next() {
             Some('\'') => quoted('\'', chars.as_str(), more)?,
-            Some('"') => self.expand(&quoted('"', chars.as_str(), more)?, true)?,
+            Some('"') => self.expand(&quoted('"', chars.as_str(), more)?, true, line)?,
             Some('`' | '“' | '”' | '„' | '‘' | '’') => {
                 return Err("quote the value with ' or \"");
             }
-            _ => self.expand(unquoted(right)?, false)?,
+            _ => self.expand(unquoted(right)?, false, line)?,
         });
         if !value.0.is_empty() {
             value.check().map_err(InvalidSecret::as_str)?;
@@ -101,13 +106,15 @@ impl EnvFile {
     }
 
     /// Expands references to earlier variables, and the escapes of a value in double quotes.
-    fn expand(&self, text: &str, is_quoted: bool) -> Result<String, &'static str> {
+    fn expand(&mut self, text: &str, is_quoted: bool, line: usize) -> Result<String, &'static str> {
         let value_of = |name: &str| {
             self.variables
                 .iter()
                 .find(|it| it.name == name)
                 .map(|it| &it.value.0)
         };
+        // Programs that read these files disagree on whether `$NAME` is a reference.
+        let mut ambiguities = BTreeSet::new();
         let (mut value, mut chars) = (String::new(), text.chars());
         while let Some(next) = chars.next() {
             let rest = chars.as_str();
@@ -129,10 +136,15 @@ impl EnvFile {
                 '$' => {
                     let end = rest.find(|it: char| !it.is_ascii_alphanumeric() && it != '_');
                     let (name, rest) = rest.split_at(end.unwrap_or(rest.len()));
-                    match value_of(name) {
-                        Some(earlier) => value.push_str(earlier),
+                    if let Some(earlier) = value_of(name) {
+                        value.push_str(earlier);
+                        ambiguities.insert(EXPANDED);
+                    } else {
                         // Passwords and their hashes often contain `$`.
-                        None => value.extend(["$", name]),
+                        value.extend(["$", name]);
+                        if name.starts_with(|it: char| !it.is_ascii_digit()) {
+                            ambiguities.insert(NOT_EXPANDED);
+                        }
                     }
                     chars = rest.chars();
                 }
@@ -141,6 +153,9 @@ impl EnvFile {
             if value.len() > SecretText::BYTES_MAX {
                 return Err(InvalidSecret::TooLarge.as_str());
             }
+        }
+        for ambiguity in ambiguities {
+            self.warnings.push(format!("line {line} {ambiguity}"));
         }
         Ok(value)
     }
@@ -203,6 +218,23 @@ mod tests {
         ] {
             let last = parse(text).unwrap().variables.pop().unwrap();
             assert_eq!((&*last.name, &*last.value.0), ("A", expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn references_without_braces_cause_one_warning() {
+        for (value, expected) in [
+            ("pa$B-$B", Some(EXPANDED)),
+            ("\"$B\"", Some(EXPANDED)),
+            ("$HOME/x", Some(NOT_EXPANDED)),
+            ("${B}", None),
+            ("'$B'", None),
+            (r#""\$B""#, None),
+            ("$5$", None),
+        ] {
+            let file = parse(&format!("B=x\nA={value}")).unwrap();
+            let expected = Vec::from_iter(expected.map(|it| format!("line 2 {it}")));
+            assert_eq!(file.warnings, expected, "{value}");
         }
     }
 

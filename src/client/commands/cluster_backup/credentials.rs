@@ -34,7 +34,10 @@ pub(super) fn read(
     is_setup: bool,
 ) -> Result<Repository, CommandError> {
     secret_input::disable_core_dumps();
-    let mut variables = env_file.map_or_else(|| Ok(from_environment()), from_file)?;
+    let mut variables = match env_file {
+        Some(path) => from_file(ctx, path)?,
+        None => from_environment(),
+    };
     variables.insert(Repository::ADDRESS.to_owned(), address.to_owned());
     let has_ssh = [Repository::SSH_KEY, Repository::SSH_KNOWN_HOSTS]
         .iter()
@@ -69,9 +72,12 @@ fn from_environment() -> Variables {
         .collect()
 }
 
-fn from_file(path: &str) -> Result<Variables, CommandError> {
+fn from_file(ctx: &mut Context<'_>, path: &str) -> Result<Variables, CommandError> {
     let file = secret_input::read_env_file(path)
         .map_err(|error| CommandError::parameter(format!("{path}: {error}")))?;
+    for warning in &file.warnings {
+        ctx.warn(&format!("{path}: {warning}"));
+    }
     Ok(file
         .variables
         .iter()
