@@ -118,9 +118,6 @@ pub(super) fn check_rules(job: &Value, warnings: &mut Vec<String>) -> Result<(),
             "{key}: `production` is deprecated; set `tier` instead, for example tier = 'preferred'"
         ));
     }
-    for text in super::equivalents::warnings(job) {
-        warnings.push(format!("Warning: {key} {text}"));
-    }
     warnings.extend(
         super::isolation::warnings(job)
             .iter()

@@ -1,6 +1,7 @@
 //! Remedies for the fields and notations of other tools. `loader/hints.py` explains the table.
 
 use super::convert::{items, text};
+use super::image::{has_image, runs_as_built};
 use super::node::ValidationError;
 use crate::jobfile::build_steps;
 use serde_json::Value;
@@ -45,7 +46,7 @@ pub(super) fn check_notation(job: &Value) -> Result<(), ValidationError> {
     }
     if let Some(given) = texts("data").find(|it| it.contains([':', '/'])) {
         let path = given.split(':').nth(1).unwrap_or(given);
-        let remedy = if super::image::has_image(job) {
+        let remedy = if has_image(job) {
             format!("write Data('db', path='{path}')")
         } else {
             "write data='db', and pass its path to the program as {{data[db]}}".to_owned()
@@ -62,9 +63,9 @@ pub(super) fn check_notation(job: &Value) -> Result<(), ValidationError> {
     Ok(())
 }
 
-/// Returns warnings for a rendered job that is probably meant differently.
+/// Returns warnings for a rendered job that is probably meant differently. Its short form must not be expanded yet.
 pub(super) fn warnings(job: &Value) -> Vec<String> {
-    let mut warnings = Vec::new();
+    let mut warnings = Vec::from_iter(port_warning(job));
     let (is_service, is_cron) = (job["service"] == true, !job["cron_schedule"].is_null());
     if is_service && is_cron {
         warnings.push(
@@ -91,4 +92,39 @@ pub(super) fn warnings(job: &Value) -> Vec<String> {
         }
     }
     warnings
+}
+
+/// Whether a command expands a variable that neither it nor its job sets. An image may set any variable.
+fn reads_unset(job: &Value, command: &str, variable: &str) -> bool {
+    if runs_as_built(job) || !job["env"][variable].is_null() {
+        return false;
+    }
+    let words =
+        Vec::from_iter(command.split(|it: char| !it.is_alphanumeric() && !"$_{}-".contains(it)));
+    let uses = [format!("${variable}"), format!("${{{variable}}}")];
+    uses.iter().any(|it| words.contains(&it.as_str())) && !words.contains(&variable)
+}
+
+/// Warns if a string `command` uses an unset `$PORT`, or seems to listen on the port that the forwarder holds.
+fn port_warning(job: &Value) -> Option<String> {
+    let (command, exposed) = (job["command"].as_str()?, &job["expose"][0]);
+    if reads_unset(job, command, "port") {
+        return Some("uses $port, which is empty. Write $PORT, in uppercase.".to_owned());
+    }
+    if reads_unset(job, command, "PORT") {
+        let warning = "uses $PORT, which aurora sets only with expose. Without it, a server may open its default port \
+                       to the network. Add expose=8000, or another port.";
+        return Some(warning.to_owned());
+    }
+    let port = exposed["port"].as_u64()?.to_string();
+    let is_fixed = command
+        .split(|it: char| !it.is_ascii_digit())
+        .any(|it| it == port);
+    let is_assigned = command.contains("PORT") || command.contains("thermos.ports[");
+    (is_fixed && !is_assigned && exposed["target"].is_null()).then(|| {
+        format!(
+            "becomes ready only if it listens on $PORT, to which port {port} is forwarded. Replace {port} with $PORT \
+             in its command."
+        )
+    })
 }

@@ -317,7 +317,10 @@ impl JobFile {
         checks::check_identifiers(&whole).map_err(invalid)?;
         renderer.warnings.extend(convert::notify_warning(&whole));
         warnings.extend(renderer.warnings.iter().map(|it| self.describe(job, it)));
-        warnings.extend(short::fixed_port_warning(&whole));
+        let key = self.key_of(job);
+        for text in equivalents::warnings(&whole) {
+            warnings.push(format!("Warning: {key} {text}"));
+        }
         short::expand(&mut whole).map_err(invalid)?;
         runtime::normalize_stop_signals(&mut whole).map_err(invalid)?;
         image::expand_shorthand(&mut whole).map_err(invalid)?;
@@ -331,7 +334,7 @@ impl JobFile {
         let ends = ports::resolved(&whole["announce"]["portmap"])
             .map_err(|message| invalid(ValidationError::new(".announce.portmap", message)))?;
         let ports = ports::requested(&referenced, &ends);
-        let (key, data) = (self.key_of(job), convert::executor_data(&whole));
+        let data = convert::executor_data(&whole);
         let runtime = runtime::config(&whole, &renderer.open, &ends).map_err(invalid)?;
         let passed = ports::requested(&ports::passed(&renderer.open), &ends);
         let unused_ports = runtime::warn_unused_ports(&whole, &key, &runtime, &passed, warnings);

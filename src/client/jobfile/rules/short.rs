@@ -293,43 +293,6 @@ pub(super) fn expand(job: &mut Value) -> Result<(), ValidationError> {
     Ok(())
 }
 
-/// Whether a command expands a variable that neither it nor its job sets. An image may set any variable.
-fn reads_unset(job: &Value, command: &str, variable: &str) -> bool {
-    if runs_as_built(job) || !job["env"][variable].is_null() {
-        return false;
-    }
-    let words =
-        Vec::from_iter(command.split(|it: char| !it.is_alphanumeric() && !"$_{}-".contains(it)));
-    let uses = [format!("${variable}"), format!("${{{variable}}}")];
-    uses.iter().any(|it| words.contains(&it.as_str())) && !words.contains(&variable)
-}
-
-/// Warns if a string `command` uses an unset `$PORT`, or seems to listen on the port that the forwarder holds.
-pub(super) fn fixed_port_warning(job: &Value) -> Option<String> {
-    let (command, exposed) = (job["command"].as_str()?, &job["expose"][0]);
-    let name = text(&job["name"]).unwrap_or_default();
-    if reads_unset(job, command, "port") {
-        return Some(format!(
-            "{name}: $port is empty. Write $PORT, in uppercase."
-        ));
-    }
-    if reads_unset(job, command, "PORT") {
-        return Some(format!(
-            "{name}: aurora sets $PORT only with expose. Without it, a server may open its default port to the \
-             network. Add expose=8000, or another port."
-        ));
-    }
-    let port = exposed["port"].as_u64()?.to_string();
-    let is_fixed = command
-        .split(|it: char| !it.is_ascii_digit())
-        .any(|it| it == port);
-    let is_assigned = command.contains("PORT") || command.contains("thermos.ports[");
-    (is_fixed && !is_assigned && exposed["target"].is_null()).then(|| format!(
-        "{name}: port {port} is forwarded to $PORT, and the task becomes ready only if it listens there. Replace {port} \
-         with $PORT in its command."
-    ))
-}
-
 /// Converts a number of cores, or a size, which the schema has as a string.
 fn amount(given: Value) -> Result<Value, String> {
     let Some(size) = given.as_str() else {
