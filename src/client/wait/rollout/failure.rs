@@ -77,7 +77,7 @@ impl Failure {
             .and_then(|it| it.failed_process.as_deref());
         let mut output = output(session, key, task, process);
         if let Some(remedy) = super::advice::for_exit(task, &output) {
-            output += &format!("\n{}", escape_line(&remedy));
+            output += &format!("\n{remedy}");
         }
         Self {
             output,
