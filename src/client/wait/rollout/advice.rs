@@ -1,17 +1,23 @@
-//! Remedies for the most common reasons why the first task of a job exits.
+//! Remedies for a task or build that fails a deploy.
 
 use crate::task::{config_of, has_private_network};
 use aurora_thrift::api::{JobConfiguration, RuntimeConfig, ScheduleStatus, ScheduledTask};
 
 /// The shell's exit status for a file that it cannot run.
 const NOT_EXECUTABLE: i32 = 126;
+/// The shell's exit status for an unknown command.
+const NOT_FOUND: i32 = 127;
 
 /// What is known about a failed task.
 struct Evidence<'t> {
     runtime: &'t RuntimeConfig,
     /// The tail of its output, in lowercase.
     output: String,
+    /// The failure as the scheduler describes it.
+    cause: &'t str,
     exit: Option<i32>,
+    /// Whether the program itself has failed: by its exit, or by a crash loop.
+    has_failed_process: bool,
     has_finished: bool,
     /// Whether it must listen on an assigned port in the host's network.
     has_assigned_host_port: bool,
@@ -22,13 +28,21 @@ impl Evidence<'_> {
         phrases.iter().any(|it| self.output.contains(it))
     }
 
+    fn reports(&self, phrase: &str) -> bool {
+        self.cause.contains(phrase)
+    }
+
     /// Whether the job has neither an image nor a build.
     fn is_plain(&self) -> bool {
         self.runtime.image_process.is_none() && self.runtime.builds().next().is_none()
     }
 
+    fn lacks_dependency(&self) -> bool {
+        self.exit == Some(NOT_FOUND) || self.lacks_module() || self.mentions(&["command not found"])
+    }
+
     fn lacks_file(&self) -> bool {
-        self.mentions(&["no such file"])
+        self.mentions(&["no such file"]) && !self.mentions(&["cannot create", "mkdir"])
     }
 
     fn lacks_module(&self) -> bool {
@@ -53,12 +67,30 @@ struct Rule {
     remedy: &'static str,
 }
 
-/// The first rule that applies wins.
+/// The first rule that applies wins, so each class of failure ends with its most general remedy.
 const RULES: &[Rule] = &[
     Rule {
         applies: |it| it.has_finished,
         remedy: "Keep a server in the foreground, without & or a daemon option. For a command that runs once, write \
                  Job instead of Service.",
+    },
+    Rule {
+        applies: |it| it.reports("Cannot pull image"),
+        remedy: "Check the name and tag in the job's image, and that the host reaches its registry. An image that \
+                 you have built locally must be pushed to a registry first.",
+    },
+    Rule {
+        applies: |it| it.reports("Disk limit exceeded"),
+        remedy: "Raise the limit, as in disk='2GB', or keep large files in a data directory.",
+    },
+    Rule {
+        applies: |it| it.reports("(timeout_secs)"),
+        remedy: "If the job only needs longer, raise its timeout_secs.",
+    },
+    Rule {
+        applies: |it| it.reports("health check"),
+        remedy: "Make the program pass its health check, or correct the job's health_check_config. For a slow start, \
+                 raise initial_interval_secs there.",
     },
     Rule {
         applies: |it| it.lacks_port() && it.runtime.expose.is_empty(),
@@ -106,31 +138,139 @@ const RULES: &[Rule] = &[
     },
     Rule {
         applies: |it| {
+            it.mentions(&[
+                "docker.sock",
+                "docker: command not found",
+                "docker-compose: command not found",
+            ])
+        },
+        remedy: "To run a container, write image='NAME:TAG' in the job instead of a docker command.",
+    },
+    Rule {
+        applies: |it| it.mentions(&["connect to bus", "booted with systemd", "systemctl: "]),
+        remedy: "aurora supervises the program itself. Use the unit's ExecStart as the job's command.",
+    },
+    Rule {
+        applies: |it| it.mentions(&["exec format error"]),
+        remedy: "Build the program for the host's system and processor. A script needs a first line such as \
+                 #!/bin/sh.",
+    },
+    Rule {
+        applies: |it| it.mentions(&["python: command not found"]),
+        remedy: "Write python3 instead of python.",
+    },
+    Rule {
+        applies: |it| it.mentions(&["externally-managed-environment"]),
+        remedy: "Install packages into a virtual environment in the job's build, as 'aurora init' does.",
+    },
+    Rule {
+        applies: |it| {
             it.is_plain() && it.runtime.files.is_empty() && (it.lacks_module() || it.lacks_file())
         },
-        remedy: "The job uploads no files. If it needs those of your project, add files='.' to it.",
+        remedy: "The job uploads no files. If it needs those of your project, add files='.' to it, and use \
+                 relative paths.",
     },
     Rule {
-        applies: |it| it.is_plain() && (it.lacks_module() || it.mentions(&["command not found"])),
-        remedy: "The job has no build. If a dependency is missing, install it on the host, or with build='COMMAND' \
-                 in the job.",
+        applies: |it| {
+            it.runtime.image_process.is_some() && (it.lacks_dependency() || it.lacks_file())
+        },
+        remedy: "Check the names in the job's command: it finds only what the image, the job's files and its build \
+                 contain. Upload your project with files='.', and install dependencies with build='COMMAND'.",
     },
     Rule {
-        applies: |it| it.is_plain() && it.lacks_file(),
-        remedy: "If that file belongs to your project, check its path and the job's files: 'aurora deploy --dry-run \
-                 --list-files' lists them.",
+        applies: |it| it.lacks_file(),
+        remedy: "If that file belongs to your project, correct its path, which is relative to the sandbox, or add it \
+                 to the job's files: 'aurora deploy --dry-run --list-files' lists them.",
+    },
+    Rule {
+        applies: |it| it.is_plain() && it.lacks_dependency(),
+        remedy: "Check the spelling of that name. If it is a dependency, install it on the host, or with \
+                 build='COMMAND' in the job. A program of your project needs a path, as in ./serve.",
+    },
+    Rule {
+        applies: |it| it.lacks_dependency(),
+        remedy: "Check the spelling of that name. If it is a dependency, make the job's build install it, and run \
+                 the installed program by its path, as in .venv/bin/python.",
+    },
+    Rule {
+        applies: |it| {
+            it.mentions(&[
+                "permission denied",
+                "read-only file system",
+                "cannot create",
+                "mkdir",
+                "operation not permitted",
+            ])
+        },
+        remedy: "A task cannot write everywhere. If it must write files, use a relative path, or add \
+                 data='files' to the job and use {{data[files]}}, which is kept across deploys.",
+    },
+    Rule {
+        applies: |it| it.mentions(&["connection refused", "econnrefused", "connect to server"]),
+        remedy: "If the program connects to another job, give that job expose=PORT, list it earlier in jobs, and \
+                 connect to localhost:PORT. 'aurora status' shows whether it runs.",
+    },
+    Rule {
+        applies: |it| it.reports("not ready") && it.reports("refused"),
+        remedy: "Make the server listen on $PORT, or on the target of its Expose. A worker that listens nowhere \
+                 needs no expose. For a slow start, write \
+                 health_check_config=HealthCheckConfig(ready_timeout_secs=600).",
+    },
+    Rule {
+        applies: |it| it.reports("Port '"),
+        remedy: "Make the server respond with status 200 at the checked path, without a login or redirect, or name \
+                 such a path, as in expose=Expose('http', 8000, check='/health').",
+    },
+    Rule {
+        applies: |it| it.reports("is not ready after"),
+        remedy: "If it only needs longer, deploy again with a higher --timeout. 'aurora doctor' reports problems of \
+                 the hosts.",
+    },
+    Rule {
+        applies: |it| it.exit.is_some() && it.output.is_empty(),
+        remedy: "The command printed nothing. Remove any redirection of its output, or start it with 'set -x;' to \
+                 see which step fails, and deploy again.",
+    },
+    Rule {
+        applies: |it| it.has_failed_process,
+        remedy: "Correct this error in the program or in the job's command, and deploy again. If the same command \
+                 works in your shell, add what it has there to the job: variables with env={'NAME': 'value'}, files \
+                 with files='.', and dependencies with build='COMMAND'.",
     },
 ];
 
-/// Returns a remedy if both the task's `output` and its configuration point to the same mistake.
-pub(super) fn for_exit(task: &ScheduledTask, output: &str) -> Option<&'static str> {
+/// Phrases of the executor's own remedies, which a guess from the output must not contradict.
+const EXPLAINED: [&str; 6] = [
+    "isolate=False",
+    "does not see",
+    "The interpreter",
+    "Raise `ram`",
+    "Make it listen",
+    "http=False",
+];
+
+/// The remedy for a task that fits on no host.
+const PLACEMENT: &str =
+    "Compare the job's instances, resources and constraints with 'aurora host list'.";
+
+/// Returns the remedy for a task that has failed a deploy, given the reported `cause` and the tail of its `output`.
+pub(super) fn for_task(task: &ScheduledTask, cause: &str, output: &str) -> Option<&'static str> {
+    if EXPLAINED.iter().any(|it| cause.contains(it)) {
+        return None;
+    }
+    if task.status == Some(ScheduleStatus::Pending) {
+        return Some(PLACEMENT);
+    }
+    let last = task.task_events.last()?;
     let config = config_of(task)?;
     let runtime = config.runtime.as_ref()?;
     let is_assigned = runtime.expose.first().is_some_and(|it| it.target.is_none());
     let evidence = Evidence {
         runtime,
         output: output.to_lowercase(),
-        exit: task.task_events.last().and_then(|it| it.exit_status),
+        cause,
+        exit: last.exit_status,
+        has_failed_process: last.failed_process.is_some() || cause.contains("crash loop"),
         has_finished: task.status == Some(ScheduleStatus::Finished),
         has_assigned_host_port: is_assigned && !has_private_network(config),
     };
@@ -138,19 +278,56 @@ pub(super) fn for_exit(task: &ScheduledTask, output: &str) -> Option<&'static st
     Some(rule.remedy)
 }
 
-/// Returns a remedy for a failed build that runs with the programs of the host.
+/// Returns a remedy for a failed build.
 pub(super) fn for_build(job: &JobConfiguration) -> Option<&'static str> {
     let runtime = job.task_config.as_ref()?.runtime.as_ref()?;
     let commands = runtime.builds().filter_map(|it| it.command.as_deref());
-    let mut words = commands.flat_map(str::split_whitespace);
-    if runtime.image_process.is_some() {
-        return None;
+    let words = Vec::from_iter(commands.flat_map(str::split_whitespace));
+    let runs = |programs: &[&str]| words.iter().any(|it| programs.contains(it));
+    let is_on_host = runtime.image_process.is_none();
+    let has_venv = words.iter().any(|it| it.contains("venv"));
+    Some(if runs(&["sudo", "apt", "apt-get", "apk", "dnf", "yum"]) {
+        "A build runs as the job's user. Install system packages on each host yourself, or use an image that has them."
+    } else if runs(&["docker", "podman"]) {
+        "aurora builds no images. Push yours to a registry, and write image='NAME:TAG' instead of build."
+    } else if is_on_host && runs(&["pip", "pip3"]) && !has_venv {
+        "Give pip a virtual environment: build='python3 -m venv .venv && .venv/bin/pip install -r requirements.txt', \
+         with files='.'. Then run the programs in .venv/bin."
+    } else {
+        "Correct the error above, and deploy again. A build has only the tools of its host or image, the job's files \
+         (files='.') or its own inputs, and the variables in Build('COMMAND', env={'NAME': 'value'})."
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_class_of_failure_has_a_remedy() {
+        let runtime = RuntimeConfig::default();
+        for (cause, exit, output, remedy) in [
+            ("", Some(1), "anything", "Correct this error"),
+            ("", Some(1), "", "printed nothing"),
+            ("", Some(1), "permission denied", "data='files'"),
+            ("", Some(126), "permission denied", "chmod +x"),
+            ("", Some(127), "sh: 1: serve: not found", "./serve"),
+            ("", Some(127), "./serve: no such file", "uploads no files"),
+            ("Cannot pull image 'a'", None, "", "name and tag"),
+            ("Port 'http' is not ready: refused", None, "", "$PORT"),
+            ("Port 'http' is not ready: 404", None, "", "check="),
+        ] {
+            let evidence = Evidence {
+                runtime: &runtime,
+                output: output.to_owned(),
+                cause,
+                exit,
+                has_failed_process: exit.is_some(),
+                has_finished: false,
+                has_assigned_host_port: false,
+            };
+            let rule = RULES.iter().find(|it| (it.applies)(&evidence)).unwrap();
+            assert!(rule.remedy.contains(remedy), "{}", rule.remedy);
+        }
     }
-    Some(
-        if words.any(|it| ["sudo", "apt", "apt-get", "dnf", "yum"].contains(&it)) {
-            "A build runs as the job's user. Install system packages on each host yourself, or use an image."
-        } else {
-            "If the build lacks a tool, install it on each host. If it lacks a file, add that to the job's files."
-        },
-    )
 }

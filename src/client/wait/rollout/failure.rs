@@ -75,18 +75,16 @@ impl Failure {
             .task_events
             .last()
             .and_then(|it| it.failed_process.as_deref());
-        let mut output = output(session, key, task, process);
-        if let Some(remedy) = super::advice::for_exit(task, &output) {
-            output += &format!("\n{remedy}");
-        }
-        Self {
-            output,
-            ..Self::new(format!(
-                "{} {what}{}",
-                label(task),
-                detail.unwrap_or_default()
-            ))
-        }
+        let cause = format!("{} {what}{}", label(task), detail.unwrap_or_default());
+        Self::new(cause).explained(task, output(session, key, task, process))
+    }
+
+    /// Adds the output of the task at fault, and a remedy.
+    fn explained(mut self, task: &ScheduledTask, output: String) -> Self {
+        let remedy = super::advice::for_task(task, &self.cause, &output);
+        self.output = output;
+        self.output.extend(remedy.map(|it| format!("\n{it}")));
+        self
     }
 
     /// Describes a task of a batch job that is still running after `timeout`.
@@ -123,20 +121,16 @@ impl Failure {
             .iter()
             .find(|it| Some(id_of(it)) == failure.task_id.as_deref());
         let mut found = Self::new(event.message.as_ref()?);
-        match (failure.cause, task) {
-            (Some(TaskExited), Some(task)) => return Some(Self::of_task(session, key, task)),
-            (Some(CrashLoop | FailedRequests), Some(task)) => {
-                found.output = output(session, key, task, None)
-            }
-            (Some(InstanceDown | NotReady), _) => {
-                found.exit = Exit::Timeout;
-                found
-                    .output
-                    .extend(task.map(|task| output(session, key, task, None)));
-            }
-            _ => {}
+        if matches!(failure.cause, Some(InstanceDown | NotReady)) {
+            found.exit = Exit::Timeout;
         }
-        Some(found)
+        Some(match (failure.cause, task) {
+            (Some(TaskExited), Some(task)) => Self::of_task(session, key, task),
+            (Some(CrashLoop | FailedRequests | InstanceDown | NotReady), Some(task)) => {
+                found.explained(task, output(session, key, task, None))
+            }
+            _ => found,
+        })
     }
 
     /// Describes a task that will not start.
@@ -149,7 +143,8 @@ impl Failure {
             Obstacle::Unplaceable(task, reason) => Self::new(format!(
                 "{} does not fit on any host: {reason}",
                 label(task)
-            )),
+            ))
+            .explained(task, String::new()),
             Obstacle::TimedOut(task, timeout, reason) => {
                 let status = task.status.map_or("", ScheduleStatus::name);
                 let detail = reason.as_deref().or(message_of(task));
@@ -157,11 +152,11 @@ impl Failure {
                 let (task_name, timeout) = (label(task), format::duration(*timeout));
                 Self {
                     exit: Exit::Timeout,
-                    output: output(session, key, task, None),
                     ..Self::new(format!(
                         "{task_name} is not ready after {timeout}; it is {status}{detail}"
                     ))
                 }
+                .explained(task, output(session, key, task, None))
             }
         }
     }
