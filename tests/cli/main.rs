@@ -674,6 +674,17 @@ fn quota_is_shown() {
 }
 
 #[test]
+fn usage_error_ends_with_examples() {
+    let fixture = Fixture::new();
+    let missing = "aurora job create: missing argument: the job file (see \
+                   aurora job create --help)\n";
+    let done = fixture.run("job create west/www/prod/hello");
+    assert_eq!((done.status, done.out.as_str()), (2, ""));
+    assert!(done.err.starts_with(missing), "{}", done.err);
+    assert!(done.err.contains("Examples:\n  aurora job create "));
+}
+
+#[test]
 fn errors_print_one_line_and_set_exit_status() {
     let fixture = Fixture::new();
     for (line, status, start) in [
@@ -732,11 +743,6 @@ fn errors_print_one_line_and_set_exit_status() {
         );
         assert!(done.err.starts_with(start), "{line}: {}", done.err);
     }
-    let missing = "aurora job create: missing argument: the job file (see \
-                   aurora job create --help)\n";
-    fixture
-        .run("job create west/www/prod/hello")
-        .expect(2, "", missing);
     let dir = TestDir::new();
     let done = run(dir.0.path(), "job list west");
     let path = dir.0.path().join("clusters.json");

@@ -1,7 +1,7 @@
 //! Help texts and usage errors, adapted from those of argh.
 
 use super::noun::Aurora;
-use super::spelling::{commands, long_path, program};
+use super::spelling::{TOP_LEVEL_VERBS, commands, long_path, program};
 use crate::exit::{CommandError, Exit};
 use argh::{CommandInfoWithArgs, FromArgs};
 
@@ -112,6 +112,34 @@ fn groups() -> String {
         }
     }
     lines.join("\n") + "\n"
+}
+
+/// Returns the lines that end a usage error: the examples of the command, in their shortest form.
+pub(super) fn examples(command: &CommandInfoWithArgs) -> String {
+    let mut text = format!("\nExamples:\n  {}", command.examples.join("\n  "));
+    for [noun, verb] in TOP_LEVEL_VERBS {
+        text = text.replace(&program(&[noun, verb]), &program(&[verb]));
+    }
+    text
+}
+
+/// Describes the option that an error quotes, or else lists all arguments and options.
+pub(super) fn options(command: &CommandInfoWithArgs, error: &str) -> String {
+    let flags = || command.flags.iter().filter(|it| !it.hidden);
+    if let Some(flag) = flags().find(|it| error.contains(&format!("'{}'", it.long))) {
+        return format!("\n{}: {}", flag.long, flag.description);
+    }
+    let arguments = command.positionals.iter().filter(|it| !it.hidden);
+    let mut arguments = Vec::from_iter(arguments.map(|it| it.description));
+    if arguments.is_empty() {
+        arguments.push("none");
+    }
+    let names = Vec::from_iter(flags().map(|it| it.long));
+    format!(
+        "\nArguments: {}\nOptions: {}",
+        arguments.join("; "),
+        names.join(" ")
+    )
 }
 
 /// Rewrites an error of argh as one line without the names of fields.

@@ -35,7 +35,7 @@ pub(crate) enum Invocation {
 const SHARED: usize = 5;
 
 /// The verbs that also exist at the top level, with their nouns.
-const TOP_LEVEL_VERBS: [[&str; 2]; 8] = [
+pub(super) const TOP_LEVEL_VERBS: [[&str; 2]; 8] = [
     ["task", "logs"],
     ["task", "exec"],
     ["job", "restart"],
@@ -123,7 +123,11 @@ pub(crate) fn read(args: &[String], extra: &[Flag]) -> Result<Invocation, Comman
         return Ok(help(&path));
     }
     if !level.commands.is_empty() {
-        return Err(CommandError::usage(missing(level, &path)));
+        let examples = help::examples(level);
+        return Err(CommandError::usage(format!(
+            "{}{examples}",
+            missing(level, &path)
+        )));
     }
     let table = table_of(level, extra);
     let rest = if long_path(&path) == ["task", "exec"] || path == ["run"] {
@@ -134,14 +138,15 @@ pub(crate) fn read(args: &[String], extra: &[Flag]) -> Result<Invocation, Comman
         rest.to_vec()
     };
     let advise = |mut error: CommandError| {
-        if let Some(remedy) = equivalents::of_arguments(&path, &rest) {
-            error.message += &format!("\n{remedy}");
-        }
+        error.message += &match equivalents::of_arguments(&path, &rest) {
+            Some(remedy) => format!("\n{remedy}"),
+            None => help::examples(level),
+        };
         error
     };
     let parsed = table
         .parse(&rest)
-        .map_err(|error| advise(option_error(&path, &error)));
+        .map_err(|error| advise(option_error(level, &path, &error)));
     let mut parsed = deduplicate(level, &table, parsed?);
     if requests_help(&parsed) {
         return Ok(help(&path));
@@ -157,13 +162,15 @@ pub(crate) fn read(args: &[String], extra: &[Flag]) -> Result<Invocation, Comman
     run(&path, level, &table, &parsed, verbose).map_err(advise)
 }
 
-fn option_error(path: &[&str], error: &ArgvError) -> CommandError {
+fn option_error(level: &CommandInfoWithArgs, path: &[&str], error: &ArgvError) -> CommandError {
     if let ArgvError::Unknown { typed, .. } = error
         && let Some(remedy) = equivalents::of_word(path, typed)
     {
         return usage_error(path, &format!("unknown option '{typed}'; {remedy}"));
     }
-    usage_error(path, &error.to_string())
+    let mut usage = usage_error(path, &error.to_string());
+    usage.message += &help::options(level, &error.to_string());
+    usage
 }
 
 fn usage_error(path: &[&str], message: &str) -> CommandError {
@@ -189,28 +196,38 @@ fn descend<'i>(
     let kind = if path.is_empty() { "command" } else { "verb" };
     let found = level.commands.iter().find(|c| c.name == word);
     found.map(|c| &c.command).ok_or_else(|| {
-        if word.starts_with('-') {
-            return CommandError::usage(format!(
-                "unknown option '{word}' (see {} --help)",
-                program(path)
-            ));
-        }
-        let names = level.commands.iter().map(|c| c.name);
-        // The noun may be missing, as in `aurora create`.
-        let mut nouns = level.commands.iter();
-        let noun = nouns.find(|noun| noun.command.commands.iter().any(|verb| verb.name == word));
-        let near = argv::nearest(word, names.clone());
-        let hint = match (equivalents::of_word(path, word), noun, near) {
-            (Some(remedy), ..) => remedy.to_owned(),
-            (None, Some(noun), _) => format!("did you mean 'aurora {} {word}'?", noun.name),
-            (None, None, Some(near)) => format!("did you mean '{near}'?"),
-            (None, None, None) => format!("choose from {}", names.collect::<Vec<_>>().join(", ")),
-        };
-        CommandError::usage(format!(
-            "{}: unknown {kind} '{word}'; {hint}",
-            program(path)
-        ))
+        let command = program(path);
+        CommandError::usage(if word.starts_with('-') {
+            let examples = help::examples(level);
+            format!("unknown option '{word}' (see {command} --help)\nOptions follow the {kind}.{examples}")
+        } else {
+            let hint = suggest(level, path, word);
+            format!("{command}: unknown {kind} '{word}'; {hint}")
+        })
     })
+}
+
+/// Returns the remedy for an unknown noun or verb. A guess comes with its description, so that a wrong one is evident.
+fn suggest(level: &CommandInfoWithArgs, path: &[&str], word: &str) -> String {
+    if let Some(remedy) = equivalents::of_word(path, word) {
+        return remedy.to_owned();
+    }
+    let guess = |name: &str, command: &CommandInfoWithArgs| {
+        let examples = help::examples(command);
+        format!("did you mean '{name}'?\n{}{examples}", command.description)
+    };
+    // The noun may be missing, as in `aurora create`.
+    for noun in &level.commands {
+        if let Some(verb) = noun.command.commands.iter().find(|it| it.name == word) {
+            return guess(&program(&[noun.name, word]), &verb.command);
+        }
+    }
+    let names = Vec::from_iter(level.commands.iter().map(|it| it.name));
+    let near = argv::nearest(word, names.iter().copied());
+    match level.commands.iter().find(|it| Some(it.name) == near) {
+        Some(near) => guess(near.name, &near.command),
+        None => format!("choose from {}{}", names.join(", "), help::examples(level)),
+    }
 }
 
 pub(super) fn program(path: &[&str]) -> String {
@@ -333,7 +350,11 @@ fn run(
             given: given(level, table, parsed),
         }),
         Ok(_) => Ok(help(path)),
-        Err(exit) => Err(usage_error(path, &help::parse_error(&exit.output, level))),
+        Err(exit) => {
+            let mut usage = usage_error(path, &help::parse_error(&exit.output, level));
+            usage.message += &help::options(level, &exit.output);
+            Err(usage)
+        }
     }
 }
 
@@ -449,7 +470,7 @@ mod tests {
         ] {
             let error = parse(line).unwrap_err();
             assert_eq!(
-                (error.exit, error.message.as_str()),
+                (error.exit, error.message.lines().next().unwrap()),
                 (Exit::Usage, text),
                 "{line}"
             );
@@ -510,6 +531,8 @@ mod tests {
     }
 
     fn check_examples(command: &CommandInfoWithArgs, path: &[&str]) {
+        // Usage errors end with them.
+        assert!(!command.examples.is_empty(), "{path:?}");
         for example in command.examples {
             let line = example.strip_prefix("aurora ").unwrap();
             let line = line.split(" < ").next().unwrap();
