@@ -1,8 +1,9 @@
 """Remedies for common mistakes."""
 
 import json
+from pathlib import Path
 
-from support import JOB, LoaderTest
+from support import JOB, ROOT, LoaderTest
 
 KEY = {"cluster": "c", "role": "r", "environment": "e", "name": "n", "command": "a"}
 
@@ -52,3 +53,32 @@ class Hints(LoaderTest):
         for fields, warns in [("", True), ("service=True", False), ("timeout_secs=9", False)]:
             warnings = self.load("jobs = [Job(%r)(expose=80, %s)]" % (KEY, fields))["warnings"]
             self.assertEqual(warns, "Service instead of Job" in str(warnings))
+
+    def test_every_field_has_a_valid_example(self) -> None:
+        client = Path(ROOT, "src", "client")
+        examples = (client / "jobfile" / "examples.txt").read_text().splitlines()[1:]
+        fields = json.loads((client / "loader" / "schema.json").read_text())["Job"]
+        self.assertEqual(set(fields), {one.split("=")[0] for one in examples})
+        for example in examples:
+            base = {**KEY, "command": None} if example.startswith("task=") else KEY
+            self.jobs("edition = 2\njobs = [Job(%r)(%s)]" % (base, example))
+
+    def test_likely_mistakes_get_a_warning(self) -> None:
+        for fields, after, warning in [
+            ("env={'A': '${B}'}", "", "literally"),
+            ("image='i', command=['npm start']", "", "one string"),
+            ("cron_schedule='0 3 * * *', command='python3 a.py'", "", "uploads no files"),
+            ("cron_schedule='0 3 * * *', command='/home/a/b'", "", "will not see"),
+            ("service=True, image='mysql:8', expose=3306", "", "loses its database"),
+            ("service=True, image='mysql:8', expose=3306, data=[]", "", ""),
+            ("command='a $PORT'", "", "Add expose"),
+            ("", "worker = Service(name='w')", "job is ignored"),
+            ("", "instances = 3", "no effect"),
+            ("", "jobs[0].instances = 3", "does not change"),
+            ("env={'A': '$2a$10$Bc'}", "ram = 1; size = ram", ""),
+        ]:
+            with contextlib.redirect_stderr(io.StringIO()) as stderr:
+                answer = self.load("edition = 2\njobs = [Job(%r)(%s)]\n%s" % (KEY, fields, after))
+            printed = stderr.getvalue() + "".join(answer["warnings"])
+            self.assertIn(warning, printed)
+            self.assertEqual(bool(warning), bool(printed), printed)

@@ -5,6 +5,7 @@
 //! `rules`.
 
 mod duplicates;
+mod examples;
 mod json;
 mod lines;
 mod loader;
@@ -175,6 +176,9 @@ impl std::fmt::Display for FileError {
         write!(f, "{}", self.message)?;
         for location in &self.included_from {
             write!(f, "\n  included from {location}")?;
+        }
+        if let Some(example) = examples::for_error(self) {
+            write!(f, "\nExample: {example}")?;
         }
         Ok(())
     }

@@ -25,8 +25,8 @@ pub(super) fn check_basics(job: &Node) -> Result<(), ValidationError> {
     let message = match processes {
         None if command.is_some() => return Err(ValidationError::new(".command", LIST_COMMAND)),
         None if !members.contains_key("task") => {
-            let message =
-                "is required and not set; a job needs a `command`, an `image` or a `task`";
+            let message = "is required and not set; a job needs a `command`, an `image` or a `task`: write \
+                           command='./serve'";
             return Err(ValidationError::new(".task", message));
         }
         None => "is required and not set",

@@ -102,8 +102,8 @@ pub(super) fn process(job: &Value) -> Result<Option<ImageProcess>, ValidationErr
             )),
             Some(name) => {
                 let remedy = match *name {
-                    "user" => "a task runs as the user that `role` names",
-                    "workdir" => "start the command with 'cd DIRECTORY && '",
+                    "user" => "a task runs as the user that `role` names, so write role='USER'",
+                    "workdir" => "remove it, and start the command with 'cd DIRECTORY && '",
                     "stop_signal" => "set it in each Process",
                     _ => "remove it",
                 };

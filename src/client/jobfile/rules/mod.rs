@@ -109,7 +109,7 @@ impl JobFile {
             application: None,
             omits_keys: false,
             lacks_edition: false,
-            empty_message: "`jobs` is empty",
+            empty_message: "`jobs` is empty; list a job in it, or run 'aurora remove JOB' to remove a deployed one",
         };
         let mut backups = Vec::new();
         for job in given {
@@ -285,7 +285,10 @@ impl JobFile {
             count => {
                 let lines = found.iter().filter_map(|job| job.source_map.of("."));
                 let lines: Vec<_> = lines.map(|(_, line)| format!("line {line}")).collect();
-                format!("{select} occurs {count} times: {}", lines.join(", "))
+                format!(
+                    "{select} occurs {count} times: {}; give each job its own name",
+                    lines.join(", ")
+                )
             }
         };
         Err(self.selection(message))
