@@ -29,6 +29,10 @@ class Hints(LoaderTest):
             ("ram=512MB", "'512MB'"),
             ("name: 'web'", "name=..."),
             ("name=web", "'web' in quotes"),
+            ("command=python app.py", "text in quotes"),
+            ("cron_schedule='00 03 * * *' name='a'", "commas between"),
+            ("name='a', name='b'", "each field once"),
+            ("name='a' + 1", "str()"),
             ("privileged=True", "remove it"),
         ]:
             message = self.error("jobs = [Job(%r)(%s)]" % (KEY, fields))["message"]
@@ -44,6 +48,7 @@ class Hints(LoaderTest):
             ("web: gunicorn app:app\n", "a Procfile"),
             ("# shop\nFROM debian\n", "a Dockerfile"),
             ("[Service]\nExecStart=/bin/a\n", "a systemd unit"),
+            ("0 3 * * * /bin/report\n", "a crontab"),
             ('{"name": "web"}', "JSON"),
         ]:
             self.assertIn("looks like " + name, self.error(text)["message"])

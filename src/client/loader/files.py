@@ -243,10 +243,14 @@ def _read(file, included):
             reason = "there is no such file"
         elif error.errno == errno.EISDIR:
             reason = "cannot be read: it is a directory; name the .aurora file in it"
+        elif error.errno == errno.EACCES:
+            reason = "cannot be read: %s; give your user access with chmod or chown" % error.strerror
         else:
             reason = "cannot be read: %s" % (error.strerror or error)
         if included:
             raise Unreadable("include(%r): %s: %s" % (os.path.basename(file), file, reason))
+        if error.errno == errno.ENOENT:
+            reason += "; " + hints.for_missing_file(file)
         raise LoadError("not_found", reason, file)
 
 
@@ -330,16 +334,13 @@ def _includes(lines):
 def _syntax_message(error):
     message = "SyntaxError: %s" % error.msg
     text = (error.text or "").rstrip("\n")
-    if _PYTHON_2.match(text) or "Missing parentheses" in error.msg:
-        message += " (job files are run by Python 3; this looks like Python 2)"
     if "unicode error" in error.msg or "Non-UTF-8" in error.msg:
-        message += (
-            " (save the file as UTF-8, or name its encoding in the first line: "
-            "# -*- coding: cp1252 -*-)"
-        )
-    remedy = hints.for_syntax(text)
-    if remedy:
-        message += " (%s)" % remedy
+        remedy = "save the file as UTF-8, or name its encoding in the first line: # -*- coding: cp1252 -*-"
+    elif _PYTHON_2.match(hints.code_of(text)) or "Missing parentheses" in error.msg:
+        remedy = "job files are run by Python 3; this looks like Python 2"
+    else:
+        remedy = hints.for_syntax(text, error.msg)
+    message += " (%s)" % remedy
     if text.strip():
         message += "\n    %s" % text.strip()
     return message
@@ -358,4 +359,5 @@ def _hint(error: BaseException) -> str:
         return " (if this is an environment variable, set it in your shell: export %s=...)" % text.strip("'")
     if isinstance(error, ImportError) and error.name == "aurora":
         return " (remove the import: Service, Job and the other types are predefined)"
-    return ""
+    remedy = hints.for_exception(error)
+    return " (%s)" % remedy if remedy else ""

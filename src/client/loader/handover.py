@@ -78,13 +78,15 @@ def _listed(jobs, file):
     try:
         return list(jobs)
     except TypeError:
-        raise LoadError("selection", "`jobs` is not a list of Jobs", file)
+        raise LoadError("selection", "`jobs` is not a list of Jobs; write jobs = [Service(name='web', ...)]", file)
 
 
 def _job(value, file, at):
     try:
         return Job._coerce(value)
     except FieldError as error:
+        if not error.path:
+            error.reason += "; write jobs = [web, db] after web = Service(...), without quotes or a comma after it"
         raise LoadError("type", error.reason, file, None, "jobs[%d]%s" % (at, "".join(error.path)))
 
 

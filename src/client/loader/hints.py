@@ -5,6 +5,7 @@ The remedy of an attribute that exists is shown for a value of the wrong type.
 """
 
 import difflib
+import glob
 import json
 import os
 import re
@@ -13,6 +14,7 @@ from typing import Any, Iterable, Optional
 
 _EXAMPLE = "jobs = [Service(name='web', files='.', command='./serve --port $PORT', expose=8000)]"
 _INIT = 'Run "aurora init" to create one, or write app.aurora like this:\n    edition = 2\n    ' + _EXAMPLE
+_CRON = "jobs = [Job(name='report', cron_schedule='0 3 * * *', files='.', command='./report')]"
 _IMAGE = (
     "Write app.aurora like this:\n"
     "    edition = 2\n"
@@ -22,6 +24,8 @@ _IMAGE = (
 # The pattern of a line, the format that it indicates, and the remedy. The first match wins.
 _FORMATS = (
     (r'\A[\s\[]*\{\s*"', "JSON", "If it describes aurora jobs, pass --read-json."),
+    (r"(@[a-z]+|[\d*][\d*/,-]*( +[\w*/,-]+){4}) +\S", "a crontab", "Write app.aurora like this:\n    " + _CRON),
+    (r"#!.*\b(ba)?sh\b", "a shell script", _INIT),
     (r"FROM \S", "a Dockerfile", "aurora builds no images, but runs those of a registry. " + _IMAGE),
     (r"\[(Unit|Service)\]", "a systemd unit", _INIT),
     (r"\[\[?[\w.-]+\]\]?\s*$", "TOML", _INIT),
@@ -39,6 +43,24 @@ _NAMES = {
     "App Deployment Pod StatefulSet Daemon Worker": "write Service(...)",
     "M Mi MiB G Gi GiB": "write a size as in ram='512MB'",
 }
+
+# Patterns of the messages of all supported Python versions. The first match wins.
+_SYNTAX = (
+    ("repeated", "set each field once; several values go into one list or dictionary"),
+    ("invalid (non-printable )?character", "retype that character: only straight quotes and plain spaces work"),
+    ("string literal", "close the quote; text with quotes or several lines goes between triple quotes"),
+    ("never closed|unmatched|does not match|EOF", "close each (, [ and { exactly once, the innermost first"),
+    ("indent", "start a statement in the first column, and indent a block evenly with spaces"),
+    ("positional argument", "give each value its field, and put several values into a list, as in files=['a', 'b']"),
+    ("f-string", "omit the f before the quote, or double each literal brace"),
+)
+
+_EXCEPTIONS = (
+    (ImportError, "remove the import, or install the module for python3; include('FILE') runs a file of your own"),
+    (OSError, "correct the path: the job file runs on this machine, in the current directory"),
+    (AttributeError, "check the name; to change a field of a job, make a copy, as in web(instances=2)"),
+    (TypeError, "check for a missing comma, convert values with str() or int(), and list jobs as in jobs = [web, db]"),
+)
 
 
 def read_data(name: str) -> Any:
@@ -72,15 +94,37 @@ def for_name(name: str, known: Iterable[str]) -> str:
         if name in words.split():
             return remedy
     if name == "PORT":
-        return "the port is known only when the task starts: write $PORT inside the command's quotes"
-    if name in sys.modules:
-        return "add: import %s" % name
-    return nearest(name, known) or "define it first, or write %r in quotes if it is text" % name
+        return "the port is known only when the task starts: write $PORT in the command's quotes, with no f before them"
+    guess = "add: import %s" % name if name in sys.modules else nearest(name, known)
+    return "%s or write %r in quotes if it is text" % (guess or "define it first,", name)
 
 
-def for_syntax(line: str) -> Optional[str]:
+def for_exception(error: BaseException) -> Optional[str]:
+    """Returns the remedy for a class of exceptions."""
+    return next((remedy for kind, remedy in _EXCEPTIONS if isinstance(error, kind)), None)
+
+
+def code_of(line: str) -> str:
+    """Empties the strings and comments of a line."""
+    return re.sub(r"'[^']*'?|\"[^\"]*\"?|#.*", "''", line)
+
+
+def for_syntax(line: str, message: str) -> str:
     """Returns the remedy for a line with a syntax error."""
-    code = re.sub(r"'[^']*'?|\"[^\"]*\"?|#.*", "''", line)
+    for pattern, remedy in _SYNTAX:
+        if re.search(pattern, message):
+            return remedy
+    general = "put text in quotes and commas between fields, as in Service(name='web', env={'A': 'b'}, expose=8000)"
+    return _for_notation(code_of(line)) or general
+
+
+def _for_notation(code: str) -> Optional[str]:
+    if re.search(r"_secs *= *\d+[a-z]", code):
+        return "write a number of seconds, without a unit"
+    if re.search(r"\bcpu *= *\d+m", code):
+        return equivalent("Job", "cpus")
+    if re.search(r"(^|[(,]) *\w+-[\w-]+ *=", code):
+        return "names have underscores instead of hyphens"
     size = re.search(r"= *([\d.]+) *([KMGT])i?B?\b", code, re.IGNORECASE)
     if size:
         return "write the size in quotes: '%s%sB'" % (size.group(1), size.group(2).upper())
@@ -102,3 +146,11 @@ def for_format(source: str) -> Optional[str]:
         if re.search("^" + pattern, source, re.MULTILINE):
             return "this looks like %s, but job files are Python. %s" % (name, remedy)
     return None
+
+
+def for_missing_file(file: str) -> str:
+    """Returns the remedy for a job file that does not exist."""
+    found = glob.glob(os.path.join(glob.escape(os.path.dirname(file)), "*.aurora")) or glob.glob("*.aurora")
+    if found:
+        return "choose from " + ", ".join(sorted(found))
+    return 'change to the directory of your job file, or create one with "aurora init"'
