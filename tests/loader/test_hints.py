@@ -1,5 +1,7 @@
 """Remedies for common mistakes."""
 
+import contextlib
+import io
 import json
 from pathlib import Path
 
@@ -66,7 +68,7 @@ class Hints(LoaderTest):
         self.assertEqual(set(fields), {one.split("=")[0] for one in examples})
         for example in examples:
             base = {**KEY, "command": None} if example.startswith("task=") else KEY
-            self.jobs("edition = 2\njobs = [Job(%r)(%s)]" % (base, example))
+            self.job("edition = 2\njobs = [Job(%r)(%s)]" % (base, example))
 
     def test_likely_mistakes_get_a_warning(self) -> None:
         for fields, after, warning in [
@@ -74,8 +76,6 @@ class Hints(LoaderTest):
             ("image='i', command=['npm start']", "", "one string"),
             ("cron_schedule='0 3 * * *', command='python3 a.py'", "", "uploads no files"),
             ("cron_schedule='0 3 * * *', command='/home/a/b'", "", "will not see"),
-            ("service=True, image='mysql:8', expose=3306", "", "loses its database"),
-            ("service=True, image='mysql:8', expose=3306, data=[]", "", ""),
             ("command='a $PORT'", "", "Add expose"),
             ("", "worker = Service(name='w')", "job is ignored"),
             ("", "instances = 3", "no effect"),

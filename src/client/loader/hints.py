@@ -4,13 +4,14 @@ equivalents.json, which the client's Rust rules also read, maps each struct to s
 The remedy of an attribute that exists is shown for a value of the wrong type.
 """
 
+import ast
 import difflib
 import glob
 import json
 import os
 import re
 import sys
-from typing import Any, Iterable, Optional
+from typing import Any, Container, Dict, Iterable, Iterator, Optional, Tuple
 
 _EXAMPLE = "jobs = [Service(name='web', files='.', command='./serve --port $PORT', expose=8000)]"
 _INIT = 'Run "aurora init" to create one, or write app.aurora like this:\n    edition = 2\n    ' + _EXAMPLE
@@ -154,3 +155,33 @@ def for_missing_file(file: str) -> str:
     if found:
         return "choose from " + ", ".join(sorted(found))
     return 'change to the directory of your job file, or create one with "aurora init"'
+
+
+def unused(source: str, fields: Container[str]) -> Iterator[Tuple[int, str]]:
+    """Yields the line and a warning for each top-level job or job field that has no effect."""
+    try:
+        tree = ast.parse(source)
+    except SyntaxError:
+        # The file has run, so it only has another encoding than UTF-8.
+        return
+    read = {node.id for node in ast.walk(tree) if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Load)}
+    if read & {"include", "globals", "locals", "vars"}:
+        return
+    assigned: Dict[str, int] = {}
+    for node in tree.body:
+        if not isinstance(node, (ast.Assign, ast.Expr)):
+            continue
+        target = node.targets[0] if isinstance(node, ast.Assign) else None
+        name = getattr(target, "id", "")
+        if name in read or isinstance(target, ast.Subscript):
+            continue
+        if isinstance(target, ast.Attribute):
+            if target.attr in fields:
+                yield node.lineno, "an assignment does not change a job; write %s=... inside it" % target.attr
+        elif isinstance(node.value, ast.Call) and getattr(node.value.func, "id", "") in ("Job", "Service"):
+            yield node.lineno, "this job is ignored; to deploy it, add it to jobs = [...]"
+        elif name in fields:
+            yield node.lineno, "%s has no effect here; write %s=... inside the job" % (name, name)
+        elif name == "jobs" and name in assigned:
+            yield node.lineno, "this replaces the jobs of line %d; to add to them, write jobs += [...]" % assigned[name]
+        assigned[name] = node.lineno

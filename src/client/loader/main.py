@@ -49,7 +49,7 @@ import os
 import sys
 from typing import Any, Dict, Optional
 
-from . import config, files, given, handover, hints, hooks, place, plugins
+from . import config, files, given, handover, hints, hooks, place, plugins, schema
 from .errors import LoadError
 
 VERSION = 1
@@ -91,6 +91,10 @@ class Loader(object):
         handover.set_edition(names.get("edition"))
         jobs = handover.jobs_of(names, file, request.get("bindings") or [])
         self._jobs = jobs or []
+        # Older files often keep unused templates.
+        if jobs and names.get("edition") == 2:
+            for line, warning in hints.unused(place.source_of(file), schema.Job._fields):
+                sys.stderr.write("Warning: %s:%d: %s\n" % (file, line, warning))
         application = names.get("application")
         # Older files may use the variable for something else, which must not fail their loading.
         is_name = type(application) is str and all(ord(char) < 128 for char in application)

@@ -66,6 +66,8 @@ pub(super) fn check_notation(job: &Value) -> Result<(), ValidationError> {
 /// Returns warnings for a rendered job that is probably meant differently. Its short form must not be expanded yet.
 pub(super) fn warnings(job: &Value) -> Vec<String> {
     let mut warnings = Vec::from_iter(port_warning(job));
+    warnings.extend(expansion_warnings(job));
+    warnings.extend(cron_warning(job));
     let (is_service, is_cron) = (job["service"] == true, !job["cron_schedule"].is_null());
     if is_service && is_cron {
         warnings.push(
@@ -127,4 +129,66 @@ fn port_warning(job: &Value) -> Option<String> {
              in its command."
         )
     })
+}
+
+/// Whether text has `$NAME` or `${NAME}` at the start of a word. The `$` inside a password or hash is not one.
+fn has_variable(text: &str) -> bool {
+    let words = text.split([' ', ':', '/', '@', '=']);
+    let mut names = words.filter_map(|it| it.strip_prefix("${").or(it.strip_prefix('$')));
+    names.any(|it| it.starts_with(|first: char| first.is_ascii_uppercase()))
+}
+
+/// Warns about shell notation in values that no shell reads.
+fn expansion_warnings(job: &Value) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (name, value) in job["env"].as_object().into_iter().flatten() {
+        if value.as_str().is_some_and(has_variable) {
+            warnings.push(format!(
+                "gets the $ in env['{name}'] literally. To expand it, start the command with 'export {name}=...;'. \
+                 For a value from your shell, write os.environ['NAME'], and for a secret, Secret('NAME')."
+            ));
+        }
+    }
+    let arguments = Vec::from_iter(items(&job["command"]).filter_map(Value::as_str));
+    let is_line = matches!(arguments[..], [only] if only.contains(' '));
+    let has_shell = !job["entrypoint"].is_null() || arguments.iter().any(|it| it.ends_with("sh"));
+    if !has_shell && (is_line || arguments.into_iter().any(has_variable)) {
+        let warning = "has a list as its command, which no shell splits or expands. For that, write one string.";
+        warnings.push(warning.to_owned());
+    }
+    warnings
+}
+
+/// Warns if a cron job cannot find its script. No deploy runs it, so the failure would come only at its first run.
+fn cron_warning(job: &Value) -> Option<String> {
+    if job["cron_schedule"].is_null() || has_image(job) {
+        return None;
+    }
+    let words = Vec::from_iter(job["command"].as_str()?.split_whitespace().take(2));
+    let is_hidden = |word: &str| {
+        ["~/", "/home/", "/root/", "/srv/", "/var/www/"]
+            .iter()
+            .any(|it| word.starts_with(it))
+    };
+    if job["isolate"] == true
+        && job["paths"].is_null()
+        && let Some(path) = words.iter().find(|it| is_hidden(it))
+    {
+        return Some(format!(
+            "is isolated, and will not see {path}. Upload it with files='.' and use a relative path, or list its \
+             directory in paths=[...]."
+        ));
+    }
+    let is_script = |word: &str| {
+        [".js", ".php", ".py", ".rb", ".sh"]
+            .iter()
+            .any(|it| word.ends_with(it))
+    };
+    let script = match words[..] {
+        [program, ..] if program.starts_with("./") => program,
+        [_, script] if is_script(script) && !script.starts_with(['/', '~', '$', '{']) => script,
+        _ => return None,
+    };
+    (job["files"].is_null() && job["build"].is_null())
+        .then(|| format!("runs {script}, but uploads no files. Add files='.' to it."))
 }
