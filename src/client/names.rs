@@ -68,7 +68,7 @@ impl JobName {
                 && !jobs.iter().any(|(key, _)| self.matches(key))
             {
                 return Err(CommandError::parameter(format!(
-                    "No job '{self}' in environment {environment}"
+                    "No job '{self}' in environment {environment}; \"aurora status\" lists the jobs"
                 )));
             }
             if jobs
@@ -140,7 +140,9 @@ impl JobName {
                 "'{self}' is ambiguous in {place}; use one of:{}",
                 listed(&matching)
             ),
-            None if candidates.is_empty() => format!("No job '{self}': {place} has no jobs"),
+            None if candidates.is_empty() => format!(
+                "No job '{self}': {place} has no jobs; \"aurora deploy\" creates those of a job file"
+            ),
             None if self.name().ends_with(".aurora") => format!(
                 "No job '{self}' in {place}. Name a job instead of its file:{}",
                 listed(&candidates.iter().collect())
@@ -453,7 +455,11 @@ pub(crate) fn default_cluster(session: &Session<'_, '_>) -> Result<String, Comma
         [] => {
             let files = &session.ctx.settings.cluster_files;
             let files: Vec<_> = files.iter().map(|it| it.display().to_string()).collect();
-            let message = format!("No cluster is configured in {}", files.join(" or "));
+            let message = format!(
+                "No cluster is configured in {}\nTo use a server, write this in ~/.aurora/clusters.json: {}",
+                files.join(" or "),
+                r#"[{"name": "prod", "scheduler_uri": "ssh://USER@HOST"}]"#
+            );
             Err(CommandError::new(Exit::InvalidConfiguration, message))
         }
         several => Err(CommandError::parameter(format!(

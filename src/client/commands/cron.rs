@@ -91,7 +91,8 @@ pub(crate) fn start(session: &mut Session<'_, '_>, args: &CronStart) -> Outcome 
 pub(crate) fn show(session: &mut Session<'_, '_>, args: &CronShow) -> Outcome {
     let key = &args.key.resolve(session)?;
     let Some(CronJob { config, is_stopped }) = CronJob::find(session, key)? else {
-        let message = format!("No cron entry found for job {key}");
+        let message =
+            format!("No cron entry found for job {key}\nGive it a cron_schedule, and deploy it.");
         return Err(CommandError::parameter(message));
     };
     let status = CronStatus::read(session, key).unwrap_or_else(|error| {
