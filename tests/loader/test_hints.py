@@ -76,6 +76,8 @@ class Hints(LoaderTest):
             ("image='i', command=['npm start']", "", "one string"),
             ("cron_schedule='0 3 * * *', command='python3 a.py'", "", "uploads no files"),
             ("cron_schedule='0 3 * * *', command='/home/a/b'", "", "will not see"),
+            ("service=True, image='mysql:8', expose=3306", "", "loses its database"),
+            ("service=True, image='mysql:8', expose=3306, data=[]", "", ""),
             ("command='a $PORT'", "", "Add expose"),
             ("", "worker = Service(name='w')", "job is ignored"),
             ("", "instances = 3", "no effect"),

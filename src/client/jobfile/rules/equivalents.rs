@@ -68,6 +68,7 @@ pub(super) fn warnings(job: &Value) -> Vec<String> {
     let mut warnings = Vec::from_iter(port_warning(job));
     warnings.extend(expansion_warnings(job));
     warnings.extend(cron_warning(job));
+    warnings.extend(database_warning(job));
     let (is_service, is_cron) = (job["service"] == true, !job["cron_schedule"].is_null());
     if is_service && is_cron {
         warnings.push(
@@ -191,4 +192,22 @@ fn cron_warning(job: &Value) -> Option<String> {
     };
     (job["files"].is_null() && job["build"].is_null())
         .then(|| format!("runs {script}, but uploads no files. Add files='.' to it."))
+}
+
+/// Warns if a well-known database has no persistent directory. Docker would give it an anonymous volume.
+fn database_warning(job: &Value) -> Option<String> {
+    let image = job["image"].as_str()?.rsplit('/').next()?;
+    let path = match image.split([':', '@']).next()? {
+        "mariadb" | "mysql" => "/var/lib/mysql",
+        "mongo" => "/data/db",
+        "pgvector" | "postgis" | "postgres" => "/var/lib/postgresql",
+        _ => return None,
+    };
+    let is_server = job["service"] == true && !job["expose"].is_null();
+    (is_server && job["data"].is_null() && job["container"]["volumes"][0].is_null()).then(|| {
+        format!(
+            "loses its database whenever its task is replaced. To keep it, add data=Data('db', path='{path}'); \
+             otherwise add data=[]."
+        )
+    })
 }
