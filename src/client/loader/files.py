@@ -17,7 +17,7 @@ from .errors import FieldError, LoadError
 _MODULE = "__aurora__"
 
 _PYTHON_2 = re.compile(
-    r"^\s*(print\s+[^\s(=]|exec\s+[^\s(=]|raise\s+\w+\s*,|except\s+[\w.]+\s*,|.*<>|.*`|.*\b0\d)"
+    r"^\s*(print\s+[^\s(=]|exec\s+[^\s(=]|raise\s+\w+\s*,|except\s+[\w.]+\s*,|.*<>|.*`|[^*]*\b0\d[^*]*$)"
 )
 
 

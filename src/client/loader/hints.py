@@ -96,12 +96,14 @@ def for_name(name: str, known: Iterable[str]) -> str:
             return remedy
     if name == "PORT":
         return "the port is known only when the task starts: write $PORT in the command's quotes, with no f before them"
-    guess = "add: import %s" % name if name in sys.modules else nearest(name, known)
-    return "%s or write %r in quotes if it is text" % (guess or "define it first,", name)
+    remedy = "add: import %s" % name if name in sys.modules else nearest(name, known)
+    return "%s or write %r in quotes if it is text" % (remedy or "define it first,", name)
 
 
 def for_exception(error: BaseException) -> Optional[str]:
     """Returns the remedy for a class of exceptions."""
+    if isinstance(error, (TypeError, ValueError)) and re.search("format (string|character)", str(error)):
+        return "give one value for each %s, and write %% for a literal percent sign"
     return next((remedy for kind, remedy in _EXCEPTIONS if isinstance(error, kind)), None)
 
 
@@ -120,6 +122,10 @@ def for_syntax(line: str, message: str) -> str:
 
 
 def _for_notation(code: str) -> Optional[str]:
+    if re.search(r"\{ *[\w']+ *=[^=]", code):
+        return "a dictionary has colons and quotes, as in {'NAME': 'value'}"
+    if re.search(r"''\w", code):
+        return "put a comma after the text; if it contains quotes, enclose it in the other kind"
     if re.search(r"_secs *= *\d+[a-z]", code):
         return "write a number of seconds, without a unit"
     if re.search(r"\bcpu *= *\d+m", code):

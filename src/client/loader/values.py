@@ -363,7 +363,7 @@ def text_of(data):
 
 def _kind_of(value):
     if value is None:
-        return "None (leave the attribute out, or give Empty)"
+        return "None (leave the attribute out, or give Empty; os.getenv needs a default)"
     if isinstance(value, type) and issubclass(value, Object):
         return "the type %s" % value.__name__
     if isinstance(value, Object):
