@@ -306,7 +306,8 @@ class Collector:
         routes = {it for row in rows for it in re.findall(r"`(.*?)`", row) if "VERSION" not in it}
         routes |= {it.split()[3] for it in self.released if it.startswith("route scheduler ")}
         values = {"role": ROLE, "environment": "devel", "job": "web", "instance": "0", "task": task, "host": HOST}
-        for route in sorted(routes):
+        # Some metrics exist only after a response of another route.
+        for route in sorted(routes, key=lambda it: (it.startswith(("/metrics", "/vars")), it)):
             path = re.sub(r"[:*](\w+)", lambda it: values.get(it[1], "x"), route)
             # No route accepts this method, so the response lists the others without running them.
             methods = re.findall(r"\w+", request(self.http_port, "PATCH", path)[1])

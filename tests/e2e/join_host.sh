@@ -80,7 +80,7 @@ for unit; do
             # The real unit has Type=notify, so a blocking start returns only after the scheduler listens.
             while $blocks && [ "$name" = aurora-scheduler ] && kill -0 $! 2> /dev/null &&
                 [ -z "$(ss -Hltn 'sport = :8083')" ]; do
-                sleep 0.02
+                sleep 0.1
             done
             ;;
     esac

@@ -1,5 +1,6 @@
 //! Backups and restores of data directories, with real restic.
 
+use super::restic_repository;
 use crate::deploy::plans::{assert_has, run, started};
 use crate::images::containers;
 use crate::images::image_jobs::set_secret;
@@ -33,8 +34,14 @@ fn set_repository(world: &World, password: &str) {
 }
 
 fn with_repository(world: World) -> World {
+    restic_repository::create(&world.path("store/repository"));
+    with_empty_store(world)
+}
+
+/// The first backup has to create the repository.
+fn with_empty_store(world: World) -> World {
     create_shared_dir(&world.path("store"));
-    set_repository(&world, "right");
+    set_repository(&world, "open-sesame");
     world
 }
 
@@ -98,7 +105,7 @@ fn restic(world: &World, arguments: &str) -> Command {
         .current_dir("/");
     command
         .env("RESTIC_REPOSITORY", world.path("store/repository"))
-        .env("RESTIC_PASSWORD", "right");
+        .env("RESTIC_PASSWORD", "open-sesame");
     command
 }
 
@@ -123,7 +130,7 @@ fn each_instance_is_restored_and_keeps_what_it_replaces() {
     if !is_possible() {
         return;
     }
-    let world = with_repository(started("backup-files"));
+    let world = with_empty_store(started("backup-files"));
     let file = deploy(&world, PLAIN, "");
     await_doctor(&world, "has no backup");
     run(&world, "scale app 2", 0);
@@ -171,7 +178,7 @@ fn each_instance_is_restored_and_keeps_what_it_replaces() {
         &other,
         "backups",
         &format!(
-            "RESTIC_REPOSITORY={:?}\nRESTIC_PASSWORD=right",
+            "RESTIC_REPOSITORY={:?}\nRESTIC_PASSWORD=open-sesame",
             world.path("store/repository")
         ),
     );
@@ -261,13 +268,13 @@ fn current_restic_treats_dumps_alike() {
     if !is_possible() {
         return;
     }
-    let world = with_repository(started("backup-current"));
+    let world = with_empty_store(started("backup-current"));
     if fs::copy(program, world.path("store/restic")).is_err() {
         return aurora_testkit::skip("no restic from conda-forge");
     }
     set_repository(
         &world,
-        &format!("right\nPATH={}", world.path("store").display()),
+        &format!("open-sesame\nPATH={}", world.path("store").display()),
     );
     check_dumps(world);
 }
@@ -338,7 +345,6 @@ fn faults_of_the_repository_are_named() {
         await_doctor(&world, cause);
     };
     expect("paths=[]", "outside the backup's paths");
-    assert!(restic(&world, "init").output().unwrap().status.success());
     let mut holder = restic(&world, "backup -q --stdin")
         .stdin(Stdio::piped())
         .spawn()

@@ -4,5 +4,6 @@ pub(crate) mod bundles;
 pub(crate) mod data;
 pub(crate) mod data_backups;
 pub(crate) mod data_move;
+pub(crate) mod restic_repository;
 pub(crate) mod task_files;
 pub(crate) mod uploads;

@@ -1,6 +1,7 @@
 //! `aurora backup setup` and `aurora backup restore --from`, with real restic on hosts with the packages' files.
 
 use super::join::{Host, Network};
+use crate::files::restic_repository;
 use aurora_harness::world::{text, wait};
 use aurora_testkit::require_program;
 use std::fs::{self, Permissions};
@@ -9,7 +10,7 @@ use tempfile::TempDir;
 
 const KEYS: &str = "cd /var/lib/aurora/scheduler; cat agent.key replica.key";
 
-/// A directory that all hosts share.
+/// A directory that all hosts share, with an empty repository.
 struct Storage(TempDir);
 
 impl Storage {
@@ -18,6 +19,7 @@ impl Storage {
         let directory = tempfile::tempdir_in("/tmp").unwrap();
         fs::set_permissions(&directory, Permissions::from_mode(0o777)).unwrap();
         std::os::unix::fs::symlink(restic, directory.path().join("restic")).unwrap();
+        restic_repository::create(&directory.path().join("cluster"));
         Some(Self(directory))
     }
 
