@@ -10,7 +10,12 @@ pub(super) fn replace(
     old: &ClusterBackup,
     new: &ClusterBackup,
 ) -> Result<(), Reply> {
-    if **step.tables.cluster_backup() != *old {
+    let current = step.tables.cluster_backup();
+    // The result of a scheduled backup may arrive at any time, and an operator's request supersedes it.
+    if current.series != old.series
+        || current.settings != old.settings
+        || current.requested != old.requested
+    {
         let message = "The state of the backups changed concurrently; run the command again.";
         return Err(Reply::with(ReplyCode::Error, message));
     }

@@ -72,7 +72,7 @@ pub enum AdminCommand {
     },
     /// Stores the state of the health monitor.
     StoreAlerts(AlertChanges),
-    /// Replaces the state of the cluster's backups, unless it is no longer `old`.
+    /// Replaces the state of the cluster's backups, unless its series, settings or request differ from `old`.
     ReplaceClusterBackup {
         old: Arc<ClusterBackup>,
         new: Arc<ClusterBackup>,

@@ -7,7 +7,7 @@ use crate::command::Command;
 use aurora_model::{ScheduleStatus as S, TaskId, TaskState};
 use aurora_protocol::driver::DriverCommand;
 use aurora_storage::TaskQuery;
-use aurora_storage::{Reply, ReplyCode};
+use aurora_storage::{ClusterBackup, Reply, ReplyCode};
 use std::collections::BTreeSet;
 
 pub(super) fn order(world: &mut World, order: AdminCommand) -> Reply {
@@ -158,4 +158,25 @@ fn explicit_reconciliation_is_batched_and_implicit_names_no_tasks() {
     assert_eq!(batch_sizes(&mut world), [1]);
     world.pass(pause);
     assert!(batch_sizes(&mut world).is_empty());
+}
+
+#[test]
+fn result_of_a_scheduled_backup_does_not_reject_a_request() {
+    let mut world = World::new(1);
+    let mut replace = |old: &ClusterBackup, new: &ClusterBackup| {
+        let (old, new) = (old.clone().into(), new.clone().into());
+        order(&mut world, AdminCommand::ReplaceClusterBackup { old, new }).code
+    };
+    let blank = ClusterBackup::default();
+    let read = ClusterBackup {
+        series: 1,
+        ..ClusterBackup::default()
+    };
+    let failed = ClusterBackup {
+        failure: Some("full".to_owned()),
+        ..read.clone()
+    };
+    assert_eq!(replace(&blank, &failed), ReplyCode::Ok);
+    assert_eq!(replace(&read, &read), ReplyCode::Ok);
+    assert_eq!(replace(&blank, &read), ReplyCode::Error);
 }
