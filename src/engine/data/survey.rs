@@ -15,7 +15,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-const INTERVAL: Duration = Duration::from_secs(60);
+/// Bounds of the interval, which doubles after a change: a busy host skips a survey, or reports the earlier sizes.
+const INTERVAL_MIN: Duration = Duration::from_secs(5);
+const INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// Delay of a survey after a change, so that one survey covers many.
 const DELAY: Duration = Duration::from_millis(200);
 /// A host has skipped a survey that it has not responded to in this time.
@@ -40,7 +42,8 @@ pub(crate) struct Surveys {
     requested: BTreeMap<AgentId, (Instant, DataPins)>,
     /// The time of the first request since the last response.
     unanswered: BTreeMap<AgentId, Instant>,
-    due: BTreeMap<AgentId, Instant>,
+    /// The time of the next survey, and the delay before it.
+    due: BTreeMap<AgentId, (Instant, Duration)>,
 }
 
 /// What the connected hosts have of one directory.
@@ -129,7 +132,7 @@ impl View {
 impl Engine {
     /// Schedules a survey of a host whose directories or pins may have changed.
     pub(crate) fn survey_soon(&mut self, now: Now, agent: &AgentId) {
-        self.schedule_survey(agent, now.mono + DELAY);
+        self.schedule_survey(now, agent, DELAY);
     }
 
     /// Schedules a survey of the hosts that have a copy of an instance's directories.
@@ -147,12 +150,12 @@ impl Engine {
         }
     }
 
-    fn schedule_survey(&mut self, agent: &AgentId, at: Instant) {
-        let due = &mut self.leader.surveys.due;
+    fn schedule_survey(&mut self, now: Now, agent: &AgentId, delay: Duration) {
+        let (due, at) = (&mut self.leader.surveys.due, now.mono + delay);
         if self.leader.hosts.get(agent).is_some_and(checks_identity)
-            && due.get(agent).is_none_or(|it| at < *it)
+            && due.get(agent).is_none_or(|(_, pending)| delay < *pending)
         {
-            due.insert(agent.clone(), at);
+            due.insert(agent.clone(), (at, delay));
             self.leader.timers.set(
                 at,
                 Timer::Survey {
@@ -162,12 +165,12 @@ impl Engine {
         }
     }
 
-    /// Requests a survey, unless an earlier timer has replaced this one.
+    /// Requests a survey, unless another timer has replaced this one.
     pub(crate) fn request_survey(&mut self, now: Now, agent: AgentId) {
         let surveys = &mut self.leader.surveys;
-        if surveys.due.get(&agent).is_none_or(|due| now.mono < *due) {
+        let Some(&(_, delay)) = surveys.due.get(&agent).filter(|(at, _)| *at <= now.mono) else {
             return;
-        }
+        };
         surveys.due.remove(&agent);
         let Some(agent_host) = self
             .leader
@@ -216,7 +219,7 @@ impl Engine {
             };
             self.effects.push_back(Effect::Driver(command));
         }
-        self.schedule_survey(&agent, now.mono + INTERVAL);
+        self.schedule_survey(now, &agent, (delay * 2).clamp(INTERVAL_MIN, INTERVAL_MAX));
     }
 
     pub(super) fn record_survey(

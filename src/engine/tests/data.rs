@@ -528,6 +528,21 @@ fn host_that_does_not_answer_surveys_has_unusable_data() {
 }
 
 #[test]
+fn surveys_slow_down_after_a_change() {
+    let mut world = pinned();
+    // Each period lasts four minutes, because `wait` adds three seconds.
+    let counts = [(); 4].map(|()| {
+        (0..60).for_each(|_| wait(&mut world, 1));
+        let agent = world.agents.get_mut(&AgentId::new("a")).unwrap();
+        let orders = agent.data_orders.drain(..);
+        orders
+            .filter(|it| matches!(it, DataOrder::Survey { .. }))
+            .count()
+    });
+    assert_eq!(counts, [8, 4, 4, 4]);
+}
+
+#[test]
 fn data_is_removed_on_a_full_disk() {
     let mut world = pinned();
     world.engine.set_disk_full(true);
