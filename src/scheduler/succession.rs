@@ -27,6 +27,8 @@ use std::time::Duration;
 
 const MESSAGE_BYTES_MAX: usize = 4096;
 const TIMEOUT: Duration = Duration::from_secs(3);
+/// A probe is not repeated, and a running cluster that responds too late does not prevent the restore.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between attempts. With [`TIMEOUT`], it limits how long a scheduler leads after its return.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The same once the last restore is older than [`RECENT`].
@@ -151,6 +153,7 @@ impl Succession {
     }
 
     async fn call(&self, address: &str, lost_at: Option<Timestamp>) -> FormerState {
+        let timeout = lost_at.map_or(PROBE_TIMEOUT, |_| TIMEOUT);
         for key in self.keyring.ring().keys() {
             let Ok(Ok(stream)) = rt::timeout(TIMEOUT, TcpStream::connect(address)).await else {
                 return FormerState::Unreachable;
@@ -167,13 +170,13 @@ impl Succession {
                     Protocol::Succession,
                     &key,
                     MESSAGE_BYTES_MAX,
-                    TIMEOUT,
+                    timeout,
                 )
                 .await?;
                 connection.writer.send(&request).await?;
                 connection.reader.receive().await
             };
-            return match rt::timeout(TIMEOUT, exchange).await {
+            return match rt::timeout(timeout, exchange).await {
                 Ok(Ok(bytes)) => Decoder::message(&bytes)
                     .finish()
                     .unwrap_or(FormerState::Unidentified),
