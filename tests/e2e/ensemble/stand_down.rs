@@ -40,7 +40,7 @@ fn deploy_and_save(old: &World) {
     );
     fs::write(old.path("jobs.aurora"), jobs).unwrap();
     wait("the agent", || old.path("agent/fence").exists());
-    // This also waits until the keys of all members are recorded.
+    // This also records the keys of all members.
     succeed(old, "host rotate-keys");
     succeed(old, &format!("deploy --yes {dir}/jobs.aurora"));
     wait("the task", || copies(old).len() == 1);
@@ -85,7 +85,8 @@ fn start_old_ensemble(name: &str) -> Ensemble {
     let clusters = json!([{"name": "local", "scheduler_uri": uris.join(",")}]);
     fs::write(old.world.path("clusters.json"), clusters.to_string()).unwrap();
     old.start_all();
-    old.wait_for_leader();
+    // A rotation is rejected while the leader lacks the key of a member.
+    wait("all replicas to vote", || old.all_vote());
     deploy_and_save(&old.world);
     old
 }

@@ -1,5 +1,6 @@
 //! Data directories with the real programs, on two hosts.
 
+use crate::hosts::commands::wait_for;
 use crate::images::containers;
 use aurora_harness::engine;
 use aurora_harness::job;
@@ -55,10 +56,7 @@ impl Cluster {
         args.push(format!("-observer_port={}", free_port()));
         args.push(format!("-work_dir={}", self.world.path(host).display()));
         let agent = Agent(self.world.spawn(Path::new(AURORA), host, &args));
-        wait("the agent to connect", || {
-            let status = self.run(&format!("admin host_status local --hosts={host}"));
-            status.contains("is in state")
-        });
+        wait_for(&self.world, host, "/agent/connected", &true.into());
         agent
     }
 
@@ -178,7 +176,9 @@ fn data_stays_on_its_host_until_it_is_moved_or_removed() {
             .contains("unusable: it is an older copy")
     });
     cluster.wait_for_advice_to_keep_copy_on("two");
-    assert!(cluster.list()[0]["copy"]["size_bytes"].as_u64() > Some(0));
+    wait("the size", || {
+        cluster.list()[0]["copy"]["size_bytes"].as_u64() > Some(0)
+    });
     cluster.run("job create KEY FILE");
     cluster.wait_for_status("Data 'pg' on host one is not current");
     cluster.run("data move --accept db one");
@@ -402,6 +402,7 @@ fn copy_from_the_last_run_is_outdated_and_is_not_adopted_later() {
     cluster.run("data move db one");
     cluster.run("data remove db --yes");
     drop(two);
+    wait_for(&cluster.world, "two", "/agent/connected", &false.into());
     let _two = cluster.agent("two");
     cluster.run("admin sla_host_drain local --hosts=one --force_drain_timeout=1s");
     cluster.run("job create KEY FILE");

@@ -2,6 +2,7 @@
 
 use super::restic_repository;
 use crate::deploy::plans::{assert_has, run, started};
+use crate::hosts::commands::wait_for;
 use crate::images::containers;
 use crate::images::image_jobs::set_secret;
 use aurora_harness::engine;
@@ -11,6 +12,7 @@ use aurora_testkit::{require_program, require_root};
 use aurora_thrift::api::ScheduleStatus;
 use serde_json::Value;
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
@@ -30,6 +32,13 @@ fn set_repository(world: &World, password: &str) {
             "RESTIC_REPOSITORY={}\r\nRESTIC_PASSWORD={password}",
             path.display()
         ),
+    );
+}
+
+fn use_restic_in_store(world: &World) {
+    set_repository(
+        world,
+        &format!("open-sesame\nPATH={}", world.path("store").display()),
     );
 }
 
@@ -160,7 +169,11 @@ fn each_instance_is_restored_and_keeps_what_it_replaces() {
     );
     run(&world, "data restore app/1 --yes", 0);
     assert_eq!(inside(&world, 1, "touch row new; cat link"), "1");
-    let listed: Value = serde_json::from_str(&run(&world, "data list --json", 0)).unwrap();
+    let mut listed = Value::Null;
+    wait("the survey", || {
+        listed = serde_json::from_str(&run(&world, "data list --json", 0)).unwrap();
+        listed[2]["copy"].is_object()
+    });
     let (name, path) = (&listed[2]["name"], &listed[2]["copy"]["path"]);
     assert_eq!(
         fs::read_to_string(format!("{}/row", path.as_str().unwrap())).unwrap(),
@@ -182,6 +195,7 @@ fn each_instance_is_restored_and_keeps_what_it_replaces() {
             world.path("store/repository")
         ),
     );
+    wait_for(&other, "127.0.0.1", "/agent/connected", &true.into());
     run(&other, &format!("data restore app --yes --file={file}"), 0);
     run(&other, &format!("deploy {file}"), 0);
     assert_eq!(inside(&other, 0, "cat row"), "0");
@@ -200,9 +214,13 @@ fn rejected_backup_is_not_restored_again() {
     }
     let first = snapshots(&world).remove(0);
     let restore = format!("data restore app --at={}", first["time"].as_str().unwrap());
+    let saved: jiff::Timestamp = first["time"].as_str().unwrap().parse().unwrap();
     wait("the survey", || {
-        text(&world.client(&Vec::from_iter(restore.split(' ')))).contains("has later changes")
+        let listed: Value = serde_json::from_str(&run(&world, "data list --json", 0)).unwrap();
+        listed[0]["copy"]["changed_ms"].as_i64() > Some(saved.as_millisecond())
     });
+    let plan = text(&world.client(&Vec::from_iter(restore.split(' '))));
+    assert_has(&plan, &["has later changes"]);
     run(&world, &format!("{restore} --yes"), 0);
     await_run(&world);
     let output = run(&world, "data restore app --yes", 0);
@@ -210,12 +228,26 @@ fn rejected_backup_is_not_restored_again() {
     assert_has(&output, &["restored or started empty"]);
 }
 
+/// Starts each pass only after the file has changed, however long its writer stalls.
+const RESTIC_AFTER_CHANGE: &str = r#"#!/bin/sh
+PATH=/usr/local/bin:/usr/bin:/bin
+if [ "$1" = backup ]; then
+    before=$(cksum "$3/mapped")
+    while [ "$(cksum "$3/mapped")" = "$before" ]; do sleep 0.05; done
+fi
+exec restic "$@"
+"#;
+
 #[test]
 fn changing_files_are_reported_and_only_own_copies_expire() {
     if !is_possible() {
         return;
     }
     let world = with_repository(started("backup-changes"));
+    let wrapper = world.path("store/restic");
+    fs::write(&wrapper, RESTIC_AFTER_CHANGE).unwrap();
+    fs::set_permissions(wrapper, fs::Permissions::from_mode(0o755)).unwrap();
+    use_restic_in_store(&world);
     let job = r#"command="""exec python3 -c "
 import mmap, os, time
 file = open('{{data[d]}}/mapped', 'w+b'); file.truncate(8); pages = mmap.mmap(file.fileno(), 8)
@@ -272,10 +304,7 @@ fn current_restic_treats_dumps_alike() {
     if fs::copy(program, world.path("store/restic")).is_err() {
         return aurora_testkit::skip("no restic from conda-forge");
     }
-    set_repository(
-        &world,
-        &format!("open-sesame\nPATH={}", world.path("store").display()),
-    );
+    use_restic_in_store(&world);
     check_dumps(world);
 }
 
@@ -304,6 +333,10 @@ fn check_dumps(world: World) {
         0,
         "timeout 60 sh -c 'until [ -e /tmp/begun ]; do sleep 0.1; done'",
     );
+    wait("the backup to be reported as running", || {
+        let mut tasks = tasks_with_retries(&world).into_iter();
+        tasks.any(|it| job_of(&it) == "app-backup-d" && status_of(&it) == ScheduleStatus::Running)
+    });
     world.client(&[
         "exec",
         "app-backup-d",
@@ -468,6 +501,7 @@ fn rehearsal_restores_data_and_writes_to_no_repository() {
         trial.join_scheduler();
         trial.start_scheduler();
     });
+    wait_for(&trial, "127.0.0.1", "/agent/connected", &true.into());
     run(&trial, "data restore app --yes --host=127.0.0.1", 0);
     run(&trial, "start app", 0);
     assert_eq!(inside(&trial, 0, "cat row"), "saved");

@@ -66,10 +66,15 @@ fn lost_cluster_is_restored_from_the_backup_of_a_joined_leader() {
     one.create_job("two");
     one.ok("aurora setting set notify_url http://127.0.0.1:1/open-sesame");
     one.ok("aurora setting set max_tasks_per_job 9");
+    let old_keys = two.ok(KEYS);
     one.ok("echo value | aurora secret set local/games/prod/token; aurora host rotate-keys");
     // Nothing but the rotation causes this backup.
     wait("the backup of the keys", || {
         one.ok("ls /run/shared/cluster/snapshots").lines().count() > 1
+    });
+    // The next check compares the key files before and after its command.
+    wait("the follower's new keys", || {
+        two.ok(KEYS).lines().all(|it| !old_keys.contains(it))
     });
     two.rejects(RESTORE, "cluster in use");
     assert!(

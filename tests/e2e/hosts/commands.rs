@@ -182,7 +182,10 @@ fn dead_host_confirms_no_stop_and_releases_its_data() {
         status()
     );
     let blocked = "web/0 keeps running because no other host could start it (--force stops it): No other host";
-    expect(&world, "host drain two --timeout=2s", 9, blocked);
+    wait(blocked, || {
+        let drain = crate::deploy::plans::run(&world, "host drain two --timeout=1s", 9);
+        drain.contains(blocked)
+    });
     let unconfirmed = "may still run on unreachable host one";
     std::thread::scope(|scope| {
         scope.spawn(|| expect(&world, "stop db", 0, unconfirmed));

@@ -173,6 +173,9 @@ fn private_image_needs_no_credentials_of_the_user_and_no_file_on_a_new_host() {
         std::env::var("PATH").unwrap(), engine.dir.display(), engine.private
     ));
     one.initialize();
+    wait("the registry", || {
+        !one.ok("ss -Hltn 'sport = :5000'").is_empty()
+    });
     let image = "image='10.0.0.1:5000/tools/box:1', network='host'";
     let plan = job(&one, "first", image) + " --dry-run 2>&1";
     one.ok(&format!("{SET} insecure_registries other"));

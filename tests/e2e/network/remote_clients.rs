@@ -2,7 +2,8 @@
 
 use aurora_harness::releases;
 use aurora_harness::world::{
-    AURORA, World, client_program, create_shared_dir, free_ports, processes_below, role, text, wait,
+    AURORA, WAIT_TIMEOUT, World, client_program, create_shared_dir, free_ports, processes_below,
+    role, text, wait,
 };
 use aurora_testkit::{require_program, require_root};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
@@ -411,11 +412,9 @@ fn ports_of_builds_and_runs_are_closed() {
 }
 
 /// Whether a datagram from `sender` arrives at `receiver` under this address.
-fn delivers(sender: &UdpSocket, host: &str, receiver: &UdpSocket) -> bool {
+fn delivers(sender: &UdpSocket, host: &str, receiver: &UdpSocket, timeout: Duration) -> bool {
     let port = receiver.local_addr().unwrap().port();
-    receiver
-        .set_read_timeout(Some(Duration::from_millis(200)))
-        .unwrap();
+    receiver.set_read_timeout(Some(timeout)).unwrap();
     sender.send_to(b"x", (host, port)).unwrap();
     receiver.recv(&mut [0; 1]).is_ok()
 }
@@ -427,7 +426,8 @@ fn target_closes_only_the_sockets_of_its_task() {
     };
     let remote = other.run(|| UdpSocket::bind("[::]:53").unwrap());
     let hosts = [&format!("::ffff:{HOST_V4}"), HOST_V6];
-    let receives = |socket: &UdpSocket| hosts.map(|host| delivers(&remote, host, socket));
+    let receives =
+        |socket: &UdpSocket, timeout| hosts.map(|host| delivers(&remote, host, socket, timeout));
     let early = UdpSocket::bind("[::]:7001").unwrap();
     // A socket of root belongs to a task only if one of its processes holds it.
     let file = world.path("job.aurora");
@@ -441,13 +441,15 @@ jobs = [service('{}', '127.0.0.1', 7001), service('root', '::', 7003)]",
     );
     fs::write(&file, job).unwrap();
     succeed(&world, &["deploy", "--yes", file.to_str().unwrap()]);
-    assert_eq!(receives(&early), [true; 2]);
+    assert_eq!(receives(&early, WAIT_TIMEOUT), [true; 2]);
 
     // Services of the host that start after the task.
     let _listeners = [HOST_V4, HOST_V6].map(|host| TcpListener::bind((host, 7001)).unwrap());
     let late = UdpSocket::bind("[::]:7003").unwrap();
     wait("the TCP service", || accepts(&other, 7001) == [true; 2]);
-    wait("the UDP service", || receives(&late) == [true; 2]);
+    wait("the UDP service", || {
+        receives(&late, Duration::from_millis(200)) == [true; 2]
+    });
     assert_eq!(accepts(&other, 7003), [false; 2]);
 
     // A client whose source port is a target gets its replies at once.
@@ -458,7 +460,7 @@ jobs = [service('{}', '127.0.0.1', 7001), service('root', '::', 7003)]",
     });
     let client = UdpSocket::bind("[::]:7003").unwrap();
     for server in ["::ffff:192.0.2.2", "2001:db8::2"] {
-        assert!(delivers(&client, server, &remote));
+        assert!(delivers(&client, server, &remote, WAIT_TIMEOUT));
     }
-    assert_eq!(receives(&client), [true; 2]);
+    assert_eq!(receives(&client, WAIT_TIMEOUT), [true; 2]);
 }
