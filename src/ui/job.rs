@@ -5,7 +5,7 @@ use super::cron as schedule;
 use super::grid::{GridCell, grid};
 use super::job_logs::JobLogs;
 use super::job_summary::{Kind, Severity, state_chip};
-use super::layout::{Context, Page, not_found, render};
+use super::layout::{Context, Page, not_found, render, render_with};
 use super::links::{crumbs, job_of, job_path, update_path};
 use super::parts::pager;
 use super::update_list::{self, Progress};
@@ -46,7 +46,8 @@ pub async fn job(request: Request<Shared>) -> tide::Result {
         app.config.usage.refreshed(),
     )
     .await;
-    render(request, move |context| {
+    let generation = app.tails.generation();
+    render_with(request, generation, move |context| {
         job_page(context, context.tables.owning_job(&key), &logs)
     })
     .await

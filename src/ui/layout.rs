@@ -98,6 +98,15 @@ pub(super) async fn render(
     request: Request<Shared>,
     build: impl FnOnce(&Context) -> Page + Send + 'static,
 ) -> tide::Result {
+    render_with(request, 0, build).await
+}
+
+/// Like [`render`], for a page with data that no other page shows. `generation` changes with that data.
+pub(super) async fn render_with(
+    request: Request<Shared>,
+    generation: u64,
+    build: impl FnOnce(&Context) -> Page + Send + 'static,
+) -> tide::Result {
     let context = Context::new(&request);
     let tag = tag_of(
         &context.tables,
@@ -106,7 +115,7 @@ pub(super) async fn render(
         context.now,
         context.caller.name(),
     );
-    let tag = context.with_live_data(&tag);
+    let tag = context.with_live_data(&tag, generation);
     let known = extensions::incoming(&request);
     if known.headers.first("if-none-match") == Some(&tag) {
         let mut response = Response::new(304);
@@ -165,11 +174,11 @@ impl Context {
     }
 
     /// Extends an ETag with the data that is in neither the tables nor the view.
-    fn with_live_data(&self, tag: &str) -> String {
+    fn with_live_data(&self, tag: &str, generation: u64) -> String {
         let (config, mut hasher) = (&self.app.config, DefaultHasher::new());
         config.usage.read(|it| it.report_count()).hash(&mut hasher);
         self.app.stderr.generation().hash(&mut hasher);
-        self.app.tails.generation().hash(&mut hasher);
+        generation.hash(&mut hasher);
         for it in config.member_list() {
             let role = it.role.map(|role| role.name());
             (
