@@ -22,6 +22,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const LINES: usize = 5;
+/// Leaves enough lines once those of a shutdown are removed.
+const FETCHED_LINES: usize = 20;
+/// What gunicorn logs after a worker's exception. These lines would push it out of the excerpt.
+const SHUTDOWN_MESSAGES: [&str; 7] = [
+    "] Worker exiting (pid: ",
+    ") exited with code 3",
+    ") exited with code 4",
+    ") was sent SIGTERM!",
+    "] Shutting down: Master",
+    "] Reason: Worker failed to boot.",
+    "] Reason: App failed to load.",
+];
 pub(super) const LINE_CHARS_MAX: usize = 300;
 /// Maximum number of bytes requested from an agent.
 const FETCH_BYTES_MAX: u32 = 256 << 10;
@@ -132,7 +144,7 @@ async fn fetch(
     let query = LogQuery {
         process: source.process.as_ref().map(|it| it.0.clone()),
         output: Some(Output::Stderr),
-        ..tail_query(&source.task, LINES)
+        ..tail_query(&source.task, FETCHED_LINES)
     };
     let response =
         tasks::call_agent(&app, agent, &TaskCall::Logs(query), FETCH_TIMEOUT, &caller).await;
@@ -152,12 +164,35 @@ async fn fetch(
     }
 }
 
+fn is_shutdown_message(line: &str) -> bool {
+    line.starts_with('[') && SHUTDOWN_MESSAGES.iter().any(|it| line.contains(it))
+}
+
 fn last_lines(text: &str) -> String {
     let lines = text.rsplit(['\n', '\r']).filter(|it| !it.trim().is_empty());
+    let skipped = lines.clone().position(|it| !is_shutdown_message(it));
     let mut lines: Vec<_> = lines
+        .skip(skipped.unwrap_or(0))
         .take(LINES)
         .map(|it| super::text::truncate(it, LINE_CHARS_MAX))
         .collect();
     lines.reverse();
     lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn excerpt_omits_only_a_trailing_shutdown() {
+        let shutdown = "[10:00:00] [8] [INFO] Worker exiting (pid: 8)\n\
+                        [10:00:00] [7] [ERROR] Worker (pid:8) exited with code 3\n\
+                        [10:00:00] [7] [ERROR] Shutting down: Master\n\
+                        [10:00:00] [7] [ERROR] Reason: Worker failed to boot.";
+        assert_eq!(last_lines(&format!("KeyError\n{shutdown}\n")), "KeyError");
+        assert_eq!(last_lines(shutdown), shutdown);
+        let later_error = format!("{shutdown}\nNo space left on device");
+        assert_eq!(last_lines(&later_error), later_error);
+    }
 }
