@@ -1,11 +1,12 @@
 //! Forms and excerpts of the web UI, through the router.
 
-use crate::fixture::{EVIL, cluster, site, site_with, unpack};
+use crate::fixture::{EVIL, cluster, site, site_with, unpack, web};
 use aurora_access::fixture::{basic, basic_header};
 use aurora_model::AgentId;
 use aurora_net::http1::Method;
 use aurora_protocol::task_calls::{LogPart, LogPosition, LogState, Output, TaskLog, TaskResponse};
 use aurora_site::state::TaskPeers;
+use aurora_storage::{JobVersion, Op, VersionOp};
 use futures_lite::future::Boxed;
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,6 +88,32 @@ fn form_requires_csrf_token_and_same_origin() {
         post(&[own, host, ("sec-fetch-site", "same-site")], &form),
         403
     );
+}
+
+#[test]
+fn revert_button_finishes_an_incomplete_rollback() {
+    // Version 2 is current. The tasks run it, or were left on version 3.
+    for (running, target) in [(2, 1), (3, 2)] {
+        let mut cluster = cluster();
+        let tables = Arc::make_mut(&mut cluster.tables);
+        let record = tables.job_record(&web()).unwrap();
+        for number in 1..=3 {
+            let mut version = JobVersion::clone(record.current());
+            (version.number, version.is_good) = (number, number < 3);
+            let task = Arc::make_mut(&mut version.job.task);
+            if number != running {
+                task.port_names.insert(format!("port{number}"));
+            }
+            let put = VersionOp::Put(Arc::new(version));
+            tables.apply(&Op::Version(put)).unwrap();
+        }
+        let (job, number) = (web(), 2);
+        let select = VersionOp::SetCurrent { job, number };
+        tables.apply(&Op::Version(select)).unwrap();
+        let page = site(cluster).get(JOB).2;
+        let button = format!("version={target}\">Revert<");
+        assert!(page.contains(&button), "{page}");
+    }
 }
 
 struct FailingTask;
