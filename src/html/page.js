@@ -33,13 +33,14 @@
     const wanted = new Set([...next.children].map(keyOf));
     let at = old.firstChild;
     for (const child of [...next.childNodes]) {
-      // Remove deleted nodes first, so that their siblings do not have to move.
-      while (keyOf(at) && !wanted.has(keyOf(at))) {
+      const key = keyOf(child);
+      // Remove deleted nodes first, so that their siblings do not have to move. A node without a key was deleted
+      // if a known one now takes its place.
+      while (at && (keyOf(at) ? !wanted.has(keyOf(at)) : known.has(key))) {
         const gone = at;
         at = at.nextSibling;
         gone.remove();
       }
-      const key = keyOf(child);
       const same = key ? known.get(key) : at;
       if (!same || same.nodeName !== child.nodeName || keyOf(same) !== key) {
         old.insertBefore(child, at);
