@@ -1,7 +1,7 @@
 // The pages of a deployed application, through a release, a revert, a restart and a failure.
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { click, eventually, includes, shows, story as browserStory, text } from "./browser.mjs";
+import { all, click, eventually, includes, one, shows, story as browserStory, text } from "./browser.mjs";
 import { Cluster, wait } from "./cluster.mjs";
 import { checkPages } from "./conformance.mjs";
 
@@ -33,16 +33,22 @@ async function readingStories() {
   await story("the logs of all instances are merged by time, and follow new output", "worker", async (page) => {
     await shows(page, "#lines", "0 | release 1 took <b>order</b>", "1 | release 1");
     assert.match(await text(page, "#lines"), /\d\d:\d\d:\d\d [01] \| release/);
-    const times = () => page.$$eval("#lines time", (all) => all.map((it) => it.dateTime));
+    const times = () => all(page, "#lines time", (found) => found.map((it) => it.dateTime));
     const last = (await times()).at(-1);
     await wait("newer lines", async () => (await times()).at(-1) > last);
     const seen = await times();
     assert.deepEqual(seen, [...seen].sort());
+    await wait("the instances to alternate", async () => {
+      const instances = (await text(page, "#lines")).match(/[01](?= \| )/g).join("");
+      return /01+0|10+1/.test(instances);
+    });
   });
 }
 
 async function releaseStories() {
   await story("a deploy shows its switch and its watch, and is reverted", "web", async (page) => {
+    // The deploy command returns before the watch ends, and only then can a revert return to its version.
+    await shows(page, "#update", "deployed");
     cluster.client("update", "start", "local/www-data/prod/web", release(2, 3600));
     await shows(page, "#update", "deploying", "Traffic will switch when the new tasks are ready: 0 of 2");
     signal("ready-2");
@@ -57,7 +63,7 @@ async function releaseStories() {
   });
 
   await story("a restart replaces the tasks while the old ones serve", "web", async (page) => {
-    const tasks = () => page.$$eval("#instances + .scroll tbody tr", (rows) => rows.map((it) => it.dataset.key));
+    const tasks = () => all(page, "#instances + .scroll tbody tr", (rows) => rows.map((it) => it.dataset.key));
     const [before, version] = [await tasks(), await text(page, "#facts dd")];
     rmSync(cluster.path("signals/ready-1"));
     await click(page, "Restart");
@@ -76,15 +82,19 @@ async function releaseStories() {
 async function failureStories() {
   await story("the first screen has the error, Revert, Restart and the logs", "worker", async (page) => {
     cluster.client("deploy", "--yes", release(2), "worker");
+    await page.reload();
+    await shows(page, "#update", "deployed");
     signal("crash");
     for (const screen of SCREENS) {
       await page.setViewport(screen);
       await eventually(page, async () => {
         includes(await text(page, "#causes"), "crash loop");
         for (const selector of ["#error", "#lines"]) includes(await text(page, selector), "OperationalError");
+        // The box is scrolled to its end, and has room for few lines on a phone.
+        assert.match(await text(page, "#error"), /OperationalError.*\s*$/);
         const actions = ["revert&version=1", "rolling-restart"].map((it) => `.actions a[href$='?do=${it}']`);
         for (const selector of ["#causes", "#error", ...actions, "#lines [data-key]:last-child"]) {
-          const bottom = await page.$eval(selector, (it) => it.getBoundingClientRect().bottom + scrollY);
+          const bottom = await one(page, selector, (it) => it.getBoundingClientRect().bottom + scrollY);
           assert.ok(bottom <= screen.height, `${selector} ends at ${bottom} of ${screen.height}`);
         }
       });
@@ -101,7 +111,7 @@ async function failureStories() {
     cluster.client("cron", "schedule", "local/www-data/prod/report", cluster.path("other.aurora"));
     cluster.client("remove", "--yes", "local/www-data/prod/db");
     await page.goto(`${cluster.url}/jobs?sort=name`);
-    const names = () => page.$$eval("tbody th", (all) => all.map((it) => it.innerText.replace("www-data/prod/", "")));
+    const names = () => all(page, "tbody th", (found) => found.map((it) => it.innerText.replace("www-data/prod/", "")));
     await eventually(page, async () => {
       assert.deepEqual(await names(), ["Other jobs", "report", "shop in www-data/prod", "web", "worker"]);
     });

@@ -11,18 +11,44 @@ let only = process.argv[2] ?? "";
 const failures = [];
 let passed = 0;
 
+const DISABLED_FEATURES = [
+  // Every window would render these in a process of their own.
+  "WebUIOmniboxPopup", "WebUIOmniboxAimPopup",
+  // Without these, a tab keeps its renderer when it navigates.
+  "BackForwardCache", "ProactivelySwapBrowsingInstance", "RenderDocument", "SpareRendererForSitePerProcess",
+];
+const FLAGS = [
+  "--no-sandbox", "--disable-gpu", "--disable-software-rasterizer", "--force-prefers-reduced-motion",
+  "--disable-site-isolation-trials", `--disable-features=${DISABLED_FEATURES.join()}`,
+];
+// With CAP_SYS_NICE, Chromium raises its priority and starves the daemons and other tests.
+const wrapper = process.getuid() === 0 ? ["setpriv", "--bounding-set=-sys_nice", "--inh-caps=-sys_nice"] : [];
+
 const browser = await puppeteer.launch({
-  executablePath: process.env.AURORA_CHROMIUM ?? "/usr/bin/chromium",
-  args: ["--no-sandbox", "--disable-gpu"],
+  executablePath: "/usr/bin/env",
+  args: [...wrapper, process.env.AURORA_CHROMIUM ?? "/usr/bin/chromium", ...puppeteer.defaultArgs({ args: FLAGS })],
+  ignoreDefaultArgs: true,
   acceptInsecureCerts: true,
   timeout: patience,
   protocolTimeout: 4 * patience,
 });
+/** Opening a window costs more than most stories do. */
+const [sharedPage] = await browser.pages();
 
 // Puppeteer's own handler closes the browser, but leaves the stories and their daemons running.
 process.on("SIGTERM", () => process.exit(143));
 
-export const text = (page, selector = "main") => page.$eval(selector, (element) => element.innerText);
+/** Like `page.$$eval`, but in one step, so that no refresh can replace the elements before `use` gets them. */
+export const all = (page, selector, use) =>
+  page.evaluate(`(${use})([...document.querySelectorAll(${JSON.stringify(selector)})])`);
+
+/** Like `all`, for the first element, which must exist. */
+export const one = (page, selector, use) => all(page, selector, `([element]) => {
+  if (!element) throw new Error(${JSON.stringify(`no element matches ${selector}`)});
+  return (${use})(element);
+}`);
+
+export const text = (page, selector = "main") => one(page, selector, (element) => element.innerText);
 export const includes = (found, ...parts) => {
   for (const part of parts) assert.ok(found.includes(part), `no ${JSON.stringify(part)} in: ${found}`);
 };
@@ -43,32 +69,47 @@ export async function eventually(page, check) {
 export const shows = (page, selector, ...parts) =>
   eventually(page, async () => includes(await text(page, selector), ...parts));
 
-/** Clicks within the page, because a refresh can move an element away from the pointer. */
-export const follow = (page, element) => Promise.all([page.waitForNavigation(), element.evaluate((it) => it.click())]);
+/** Runs `action`, and waits for the page that it opens. */
+export async function follow(page, action) {
+  const waiting = new AbortController();
+  try {
+    await Promise.all([page.waitForNavigation({ signal: waiting.signal }), action()]);
+  } finally {
+    waiting.abort();
+  }
+}
 
 /** Follows the link or button with this text, in the table row that has `row` in it, if that is given. */
 export async function click(page, name, row = "") {
-  const find = (name, row) => {
+  // One step, because a refresh can move an element, remove it, or reuse it for another link.
+  const findAndClick = (name, row) => {
     const scopes = row ? [...document.querySelectorAll("tr")].filter((tr) => tr.innerText.includes(row)) : [document];
     const links = scopes.flatMap((scope) => [...scope.querySelectorAll("a, button")]);
     const link = links.find((link) => link.innerText.trim() === name && link.checkVisibility());
-    // A refresh may reuse the element for another link.
-    link?.setAttribute("data-keep", "");
-    return link;
+    if (!link) throw new Error(`nothing to click is called ${name} ${row} in: ${document.body.innerText}`);
+    link.click();
   };
-  await follow(page, await eventually(page, async () => {
-    const element = (await page.evaluateHandle(find, name, row)).asElement();
-    assert.ok(element, `nothing to click is called ${name} ${row}`);
-    return element;
-  }));
+  await eventually(page, () => follow(page, () => page.evaluate(findAndClick, name, row)));
+}
+
+/** Returns a page without the state of earlier stories, and a function that releases it. */
+async function openPage({ downloads, login, script }) {
+  // The browser caches credentials for all pages of a context.
+  if (downloads || login || script === false) {
+    const downloadBehavior = downloads && { policy: "allow", downloadPath: downloads };
+    const context = await browser.createBrowserContext({ downloadBehavior });
+    return [await context.newPage(), () => context.close()];
+  }
+  return [sharedPage, async () => {
+    for (const event of ["pageerror", "dialog", "request"]) sharedPage.off(event);
+    await sharedPage.goto("about:blank");
+    await browser.deleteCookie(...await browser.cookies());
+  }];
 }
 
 export async function story(name, walk, options = {}) {
   if (!name.includes(only)) return;
-  // The browser caches credentials for all pages of a context.
-  const downloadBehavior = options.downloads && { policy: "allow", downloadPath: options.downloads };
-  const context = await browser.createBrowserContext({ downloadBehavior });
-  const page = await context.newPage();
+  const [page, release] = await openPage(options);
   page.setDefaultTimeout(patience);
   const surprises = [];
   page.on("pageerror", (error) => surprises.push(error.message));
@@ -86,7 +127,7 @@ export async function story(name, walk, options = {}) {
     failures.push(name);
     console.log(`FAILED: ${name}: ${error.message}\n  at ${page.url()}`);
   } finally {
-    await context.close();
+    await release();
   }
 }
 

@@ -15,7 +15,7 @@ export const patience = 120_000;
 /** Polls until `done` returns a truthy value without throwing, or fails with its last error. */
 export async function wait(what, done) {
   const end = Date.now() + patience;
-  for (let delay = 50; ; delay = Math.min(2 * delay, 500)) {
+  for (let delay = 200; ; delay = Math.min(2 * delay, 2000)) {
     let reason = "";
     try {
       const found = await done();
@@ -76,6 +76,14 @@ export class Cluster {
     return stdout;
   }
 
+  /** Ends the output of a job that prints until the file `stop` exists. */
+  silence(job) {
+    return wait(`a command in ${job}`, () => {
+      this.client("task", "exec", `local/${job}/0`, "--", "touch", "stop");
+      return true;
+    });
+  }
+
   startScheduler(...more) {
     return this.startMember("scheduler", more);
   }
@@ -83,7 +91,10 @@ export class Cluster {
   startMember(name, more) {
     return this.#call(
       "scheduler", name, "-hostname=localhost", "-max_tasks_per_job=10000",
-      "-initial_flapping_task_delay=1secs", "-max_flapping_task_delay=2secs", "-unreachable_agent_grace=1hrs", ...more,
+      // Every crash adds a row to some pages, so a fast loop makes a slow run slower still.
+      "-initial_flapping_task_delay=1secs", "-max_flapping_task_delay=15secs",
+      // A stalled agent must not count as lost.
+      "-agent_timeout=30secs", "-unreachable_agent_grace=1hrs", ...more,
     );
   }
 
@@ -96,7 +107,7 @@ export class Cluster {
     ].join("\n"), { mode: 0o600 });
     await this.kill("scheduler");
     await this.startScheduler("-http_authentication_mechanism=BASIC", `-shiro_ini_path=${rules}`, "-require_login_to_read=true");
-    await wait("the scheduler to lead", () => this.get("/leaderhealth"));
+    await wait("the scheduler to lead", () => this.get("/readyz"));
   }
 
   startAgent(name, port, cores) {
@@ -115,6 +126,14 @@ export class Cluster {
   async counts() {
     const answer = await this.get("/vars.json");
     return answer ? answer.json() : {};
+  }
+
+  /** Returns the number of a job's running tasks. */
+  async running(jobName) {
+    const body = JSON.stringify({ query: { jobName, statuses: ["RUNNING"] } });
+    const request = { method: "POST", headers: { "content-type": "application/json" }, body };
+    const response = await fetch(`${this.url}/apibeta/getTasksWithoutConfigs`, request);
+    return (await response.json()).result.scheduleStatusResult.tasks.length;
   }
 
   async open() {
@@ -142,12 +161,12 @@ export class Cluster {
         `-audit_log=${this.path(`audit-${index}`)}`, ...flags,
       ]);
     }
-    this.leader = -1;
-    await wait("a leader", () => {
-      this.leader = (this.leader + 1) % 3;
-      this.url = `http://localhost:${http[this.leader]}`;
-      return this.get("/leaderhealth");
+    await wait("a leader that all members know", async () => {
+      const responses = await Promise.all(http.map((port) => fetch(`http://localhost:${port}/leaderhealth`)));
+      this.leader = responses.findIndex((it) => it.ok);
+      return responses.map((it) => it.status).sort().join() === "200,503,503";
     });
+    this.url = `http://localhost:${http[this.leader]}`;
     await this.startAgent("worker", -1, 2);
     await wait("the agent", async () => (await (await this.get("/offers"))?.json())?.length === 1);
     return http;
@@ -164,7 +183,11 @@ export class Cluster {
       this.client("cron", "schedule", `local/backup/prod/${job}`, jobs);
       this.client("cron", "start", `local/backup/prod/${job}`);
     }
-    await wait("the services", async () => (await this.counts()).task_store_RUNNING >= 30);
+    // A total would include the tasks that are about to exit.
+    const steady = { web: 12, payments: 6, search: 5, chatty: 1, colors: 1 };
+    for (const [name, count] of Object.entries(steady)) {
+      await wait(`the tasks of ${name}`, async () => await this.running(name) === count);
+    }
     for (const job of ["web", "payments", "search"]) {
       this.client("update", "start", "-m", "faster <b>search</b>", `local/www-data/prod/${job}`, changed);
     }

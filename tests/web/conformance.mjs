@@ -2,38 +2,56 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { require } from "./browser.mjs";
+import { wait } from "./cluster.mjs";
 
 const axe = readFileSync(require.resolve("axe-core/axe.min.js"), "utf8");
 const { HtmlValidate } = require("html-validate");
+const validator = new HtmlValidate({ extends: ["html-validate:standard"], rules: { "no-trailing-whitespace": "off" } });
+
+/** The rules that depend on colors, on the layout, or on the table cells that a phone hides. */
+const VISUAL_RULES = [
+  "color-contrast", "link-in-text-block", "scrollable-region-focusable", "td-headers-attr", "th-has-data-cells",
+];
+const DESKTOP = { width: 1280, scheme: "light", sizes: ["100%", "200%"], rules: {} };
+const PHONE = { width: 390, scheme: "dark", sizes: ["100%"], rules: { runOnly: VISUAL_RULES } };
+
+/** Validates the raw response, because the browser would repair invalid markup. */
+async function markupErrors(response) {
+  const { results } = await validator.validateString(await response.text());
+  return results.flatMap((it) => it.messages).map((it) => `html: ${it.ruleId}: ${it.message} ${it.selector ?? ""}`);
+}
+
+async function screenErrors(page, { width, scheme, sizes, rules }) {
+  await page.setViewport({ width, height: 844 });
+  await page.emulateMediaFeatures([{ name: "prefers-color-scheme", value: scheme }]);
+  await wait("the new width", () => page.evaluate((width) => innerWidth === width, width));
+  return page.evaluate(async (width, sizes, rules) => {
+    const { violations } = await window.axe.run(document, { ...rules, resultTypes: ["violations"] });
+    const errors = violations.map(({ id, nodes: [it] }) => `${width} axe: ${id}: ${it.html} ${it.failureSummary}`);
+    const root = document.documentElement;
+    for (const size of sizes) {
+      root.style.fontSize = size;
+      if (root.scrollWidth > width) errors.push(`is ${root.scrollWidth} wide on a screen of ${width}, text at ${size}`);
+    }
+    root.style.fontSize = "";
+    return errors;
+  }, width, sizes, rules);
+}
 
 export async function checkPages(page, addresses) {
-  const validator = new HtmlValidate({ extends: ["html-validate:standard"], rules: { "no-trailing-whitespace": "off" } });
+  // A hidden page neither refreshes nor follows a log, which would change it while it is being measured.
+  const hiding = await page.evaluateOnNewDocument(() => Object.defineProperty(document, "hidden", { value: true }));
   const wrong = [];
-  for (const address of addresses) {
-    for (const [width, scheme, sizes] of [[1280, "light", ["100%", "200%"]], [390, "dark", ["100%"]]]) {
-      await page.setViewport({ width, height: 844 });
-      await page.emulateMediaFeatures([{ name: "prefers-color-scheme", value: scheme }]);
-      const response = await page.goto(address);
-      // A refresh would change the page while it is being measured.
-      await page.evaluate(() => document.querySelector("#pause")?.click());
-      if (scheme === "light") {
-        // Validate the raw response, because the browser would repair invalid markup.
-        const report = await validator.validateString(await response.text());
-        for (const { messages } of report.results) {
-          wrong.push(...messages.map((it) => `${address} html: ${it.ruleId}: ${it.message} ${it.selector ?? ""}`));
-        }
-      }
+  try {
+    for (const address of new Set(addresses)) {
+      const errors = await markupErrors(await page.goto(address));
       await page.evaluate(axe);
-      const found = await page.evaluate(() => window.axe.run(document, { resultTypes: ["violations"] }));
-      wrong.push(...found.violations.map((it) => `${address} ${width} axe: ${it.id}: ${it.nodes[0].html} ${it.nodes[0].failureSummary}`));
-      for (const size of sizes) {
-        const wide = await page.evaluate((size) => {
-          document.documentElement.style.fontSize = size;
-          return document.documentElement.scrollWidth;
-        }, size);
-        if (wide > width) wrong.push(`${address} is ${wide} wide on a screen of ${width}, text at ${size}`);
-      }
+      for (const screen of [DESKTOP, PHONE]) errors.push(...await screenErrors(page, screen));
+      wrong.push(...errors.map((it) => `${address} ${it}`));
     }
+  } finally {
+    await page.removeScriptToEvaluateOnNewDocument(hiding.identifier);
+    await page.emulateMediaFeatures([]);
   }
   assert.equal(wrong.length, 0, `\n${[...new Set(wrong)].join("\n")}`);
 }

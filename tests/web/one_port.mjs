@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { copyFileSync, existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { request } from "node:https";
-import { click, eventually, includes, shows, story, text } from "./browser.mjs";
+import { click, eventually, follow, includes, one, shows, story, text } from "./browser.mjs";
 import { Cluster, wait } from "./cluster.mjs";
 import { forwardPort, startNginx } from "./proxies.mjs";
 
@@ -33,13 +33,13 @@ async function taskStories(cluster, via, base) {
     await wait("more output", async () => await lastTick() > first + 5);
     await click(page, "task");
     await click(page, "run");
-    await shows(page, "main", "sleep 0.2", "RUNNING");
+    await shows(page, "main", "sleep 0.5", "RUNNING");
   });
 
   await confinedStory(`${via}: sandbox files are shown as text and downloaded`, base, async (page) => {
     await click(page, "files");
     for (const [name, content] of [["large.bin", LARGE], ["page.html", Buffer.from("<script>alert(1)</script>\n")]]) {
-      await eventually(page, () => page.$eval(`a[aria-label='download ${name}']`, (link) => link.click()));
+      await eventually(page, () => one(page, `a[aria-label='download ${name}']`, (link) => link.click()));
       const file = cluster.path(`downloads/${name}`);
       await wait(`the download of ${name}`, () => existsSync(file) && readFileSync(file).equals(content));
       rmSync(file);
@@ -54,56 +54,55 @@ async function taskStories(cluster, via, base) {
 
   await confinedStory(`${via}: a finished task has its output`, base, async (page) => {
     await page.type("#search", "report");
-    await Promise.all([page.waitForNavigation(), page.keyboard.press("Enter")]);
+    await follow(page, () => page.keyboard.press("Enter"));
     await click(page, "output");
     await shows(page, "main", "report done");
   });
 }
 
-/** Fetches everything that the pages refer to. Returns the URLs, and those that are broken or outside `base`. */
-function crawl(page, base) {
-  return page.evaluate(async (base) => {
-    const [urls, broken] = [new Set([`${base}/`]), []];
-    const shapes = new Set();
-    for (const url of urls) {
-      const response = url.startsWith(`${base}/`) && await fetch(url);
-      if (!response?.ok || !response.url.startsWith(`${base}/`)) {
-        broken.push(`${url}: ${response.status}`);
-      } else if (response.headers.get("content-type").startsWith("text/html")) {
-        const found = new DOMParser().parseFromString(await response.text(), "text/html");
-        for (const name of ["href", "src", "action"]) {
-          for (const element of found.querySelectorAll(`[${name}]`)) {
-            const link = new URL(element.getAttribute(name), response.url);
-            link.hash = "";
-            // Filters and graphs have endless values, so one URL per path and first parameter is enough.
-            const shape = `${link.origin}${link.pathname}?${link.searchParams.keys().next().value}`;
-            if (!shapes.has(shape)) urls.add(link.href);
-            shapes.add(shape);
-          }
-        }
-      } else {
-        await response.body.cancel();
-      }
+/** Runs in the browser. Returns the final URL of a resource, and the URLs that it refers to. */
+async function fetchLinks(url) {
+  const response = await fetch(url);
+  if (!response.ok) throw new Error(`status ${response.status}`);
+  if (!response.headers.get("content-type").startsWith("text/html")) {
+    await response.body.cancel();
+    return [response.url, []];
+  }
+  const found = new DOMParser().parseFromString(await response.text(), "text/html");
+  const values = (name) => [...found.querySelectorAll(`[${name}]`)].map((it) => it.getAttribute(name));
+  return [response.url, ["href", "src", "action"].flatMap(values)];
+}
+
+/** Fetches everything that the pages refer to, and returns the URLs. Fails if one is broken or outside `base`. */
+async function crawl(page, base) {
+  const [urls, shapes] = [new Set([`${base}/`]), new Set()];
+  for (const url of urls) {
+    assert.ok(url.startsWith(`${base}/`), url);
+    // An overloaded ensemble may elect another leader meanwhile.
+    const [target, links] = await wait(url, () => page.evaluate(fetchLinks, url));
+    assert.ok(target.startsWith(`${base}/`), `${url} redirects to ${target}`);
+    for (const link of links.map((it) => new URL(it, target))) {
+      link.hash = "";
+      // Filters and graphs have endless values, so one URL per path and first parameter is enough.
+      const shape = `${link.origin}${link.pathname}?${link.searchParams.keys().next().value}`;
+      if (!shapes.has(shape)) urls.add(link.href);
+      shapes.add(shape);
     }
-    return { urls: [...urls], broken };
-  }, base);
+  }
+  return [...urls];
 }
 
 async function nginxStories(cluster, { url: base, certificate }) {
   await story("nginx: the client reads logs and runs commands", async () => {
     await wait("the output", () => cluster.client("task", "logs", `local/${JOB}/0`).includes("tick 1"));
-    includes(cluster.client("task", "exec", `local/${JOB}/0`, "--", "wc", "-c", "large.bin"), String(LARGE.length));
+    const count = () => cluster.client("task", "exec", `local/${JOB}/0`, "--", "wc", "-c", "large.bin");
+    includes(await wait("the command", count), String(LARGE.length));
   });
 
   await taskStories(cluster, "nginx", base);
 
   await confinedStory("nginx: no link is broken", base, async (page) => {
-    // An overloaded ensemble may elect another leader meanwhile.
-    const urls = await eventually(page, async () => {
-      const { urls, broken } = await crawl(page, base);
-      assert.deepEqual(broken, []);
-      return urls;
-    });
+    const urls = await crawl(page, base);
     includes(urls.join(" "), "/download/", "/process/", "/update/", "/assets/tail", "/graphview?", "/apiclient/");
   });
 

@@ -1,10 +1,10 @@
 // Stories of usage graphs, terminal colors, job versions, draining and the schedulers page.
 import assert from "node:assert/strict";
-import { click, eventually, includes, shows, text } from "./browser.mjs";
+import { all, click, eventually, includes, one, shows, story, text } from "./browser.mjs";
 import { wait } from "./cluster.mjs";
 
 /** Stories that only read. */
-export async function readingStories(cluster, story) {
+export async function readingStories(cluster) {
   const job = (name) => `${cluster.url}/scheduler/${name}`;
 
   await story("jobs and hosts graph their usage against the reservation", async (page) => {
@@ -14,7 +14,7 @@ export async function readingStories(cluster, story) {
         assert.match(await text(page), /[1-9][\d.]* [KM]B of [\d.]+ [MG]B reserved/);
         // Other stories start tasks, so a host may have exactly one core reserved.
         assert.match(await text(page, "#graphs"), /CPU[^]* cores? reserved[^]*peak/);
-        const heights = await page.$$eval("svg.graph .used", (paths) => paths.map((it) => it.getBBox().height));
+        const heights = await all(page, "svg.graph .used", (paths) => paths.map((it) => it.getBBox().height));
         assert.ok(heights.length === 2 && heights[1] > 0, String(heights));
       });
     }
@@ -37,10 +37,10 @@ export async function readingStories(cluster, story) {
     await page.goto(job("www-data/devel/colors"));
     await click(page, "output");
     await shows(page, "#tail", "link");
-    const count = () => page.$$eval("#tail .ansi-fg1", (spans) => spans.length);
+    const count = () => all(page, "#tail .ansi-fg1", (spans) => spans.length);
     const initial = await count();
     await wait("followed lines", async () => await count() > initial + 2);
-    const found = await page.$eval("#tail", (log) => ({
+    const found = await one(page, "#tail", (log) => ({
       tags: [...new Set([...log.querySelectorAll("*")].map((it) => it.tagName))],
       red: [...log.querySelectorAll(".ansi-fg1")].map((it) => it.textContent).join("").replace(/ERR(OR)?/g, ""),
       isColored: getComputedStyle(log.querySelector(".ansi-fg1")).color !== getComputedStyle(log).color,
@@ -51,12 +51,14 @@ export async function readingStories(cluster, story) {
     await page.type("#word", "error ok");
     await page.keyboard.press("Enter");
     assert.equal(await page.evaluate(() => String(getSelection())), "ERROR ok");
+    // axe checks the contrast of every line later.
+    await cluster.silence("www-data/devel/colors");
   });
 
   await story("job names stay on one line at 1280 px", async (page) => {
     for (const path of ["/scheduler", "/jobs", "/updates", "/agents/rack-1.localhost"]) {
       await page.goto(cluster.url + path);
-      const wrapped = await page.$$eval("tbody a[href^='/scheduler/']", (links) => links.filter((link) => {
+      const wrapped = await all(page, "tbody a[href^='/scheduler/']", (links) => links.filter((link) => {
         const range = document.createRange();
         range.selectNodeContents(link);
         const tops = new Set([...range.getClientRects()].map((it) => it.top));
@@ -79,13 +81,14 @@ export async function readingStories(cluster, story) {
   });
 
   await story("the schedulers page lists the members", async (page) => {
+    await page.goto(`${cluster.url}/scheduler`);
     await click(page, "Schedulers");
     await shows(page, "main", "One scheduler, without failover", "leader", "UP");
   });
 }
 
 /** Stories that change the cluster. */
-export async function changingStories(cluster, story) {
+export async function changingStories(cluster) {
   await story("a job is reverted to an earlier version", async (page) => {
     await page.goto(`${cluster.url}/scheduler/www-data/prod/search`);
     includes(await text(page, "#versions + .scroll"), "2 current", "Memory");
@@ -99,18 +102,18 @@ export async function changingStories(cluster, story) {
     const reach = (state) => shows(page, ".lead", state);
     await page.goto(`${cluster.url}/scheduler/www-data/devel/colors`);
     await click(page, "Scale");
-    assert.equal(await page.$eval("#count", (input) => input.value), "1");
-    await page.$eval("#count", (input) => { input.value = "1e0"; });
+    assert.equal(await one(page, "#count", (input) => input.value), "1");
+    await one(page, "#count", (input) => { input.value = "1e0"; });
     await click(page, "Scale");
     includes(await text(page), "Enter the number of instances in digits");
     await click(page, "Back");
     await click(page, "Scale");
-    await page.$eval("#count", (input) => { input.value = "2"; });
+    await one(page, "#count", (input) => { input.value = "2"; });
     // Resuming refreshes the page at once.
-    await page.$eval("body", (body) => body.append(Object.assign(document.createElement("i"), { id: "removed" })));
-    await page.$eval("#pause", (button) => { button.click(); button.click(); });
+    await one(page, "body", (body) => body.append(Object.assign(document.createElement("i"), { id: "removed" })));
+    await one(page, "#pause", (button) => { button.click(); button.click(); });
     await wait("the refresh", async () => !(await page.$("#removed")));
-    assert.equal(await page.$eval("#count", (input) => input.value), "2");
+    assert.equal(await one(page, "#count", (input) => input.value), "2");
     await click(page, "Scale");
     await reach("healthy 2 of 2 running");
     await click(page, "Stop");

@@ -1,7 +1,7 @@
 // User stories for the web UI, run in a real Chromium against an unhealthy cluster.
 import assert from "node:assert/strict";
 import { applicationStories } from "./application.mjs";
-import { click, eventually, follow, includes, run, shows, story as browserStory, text } from "./browser.mjs";
+import { all, click, eventually, follow, includes, one, run, shows, story, text } from "./browser.mjs";
 import { Cluster, wait } from "./cluster.mjs";
 import { checkPages } from "./conformance.mjs";
 import { onePortStories } from "./one_port.mjs";
@@ -9,18 +9,17 @@ import { changingStories, readingStories } from "./operations.mjs";
 import { uiCommandStories } from "./ui_command.mjs";
 
 let cluster;
-const story = (name, walk, options = {}) =>
-  browserStory(name, walk, { ...options, start: cluster.url + (options.start ?? "/scheduler") });
+const overviewStory = (name, walk, options) => story(name, walk, { ...options, start: `${cluster.url}/scheduler` });
 
 async function stories() {
-  await story("the overview lists problems first", async (page) => {
+  await overviewStory("the overview lists problems first", async (page) => {
     await shows(page, "main", "www-data/prod/checkout is in a crash loop");
     await shows(page, "h1", "jobs are broken", "2 jobs are waiting for hosts");
     await shows(page, "#broken + .scroll", "www-data/prod/checkout", "instance 3",
       "Process 'run' failed with status 3.", "backup/prod/import");
   });
 
-  await story("a failure links to its logs and its job", async (page) => {
+  await overviewStory("a failure links to its logs and its job", async (page) => {
     await click(page, "stderr", "prod/checkout");
     await shows(page, "main", "stderr of run", "FATAL: password authentication failed for user checkout");
     await click(page, "stdout");
@@ -30,24 +29,32 @@ async function stories() {
     includes(await text(page), "Task history", "FAILED");
   });
 
-  await story("a pending job shows the missing resources", async (page) => {
+  await overviewStory("a pending job shows the missing resources", async (page) => {
     await shows(page, "#waiting + .scroll", "64 cores requested", "no host has more than 7.99 cores");
   });
 
-  await story("an update shows its progress and its diff", async (page) => {
+  await overviewStory("an update shows its progress and its diff", async (page) => {
     await shows(page, "main", "0 of 12 updated, 3 in progress, 9 remaining");
     await click(page, "www-data/prod/web", "deploying");
     includes(await text(page), "0 of 12 updated", "faster <b>search</b>", "Memory", "32 MB", "48 MB", "echo v2");
   });
 
-  await story("an update shows why an instance failed", async (page) => {
+  await overviewStory("an update shows why an instance failed", async (page) => {
     await click(page, "www-data/prod/search", "with failures");
     await shows(page, "main", "4 of 5 updated, 1 failed", "failed with status 64");
     await click(page, "output", "status 64");
     await shows(page, "main", "no such option: --fast");
   });
 
-  await story("cron jobs show their recent runs", async (page) => {
+  await story("a job that was rolled back shows the error of the failed version", async (page) => {
+    await page.goto(`${cluster.url}/scheduler/www-data/prod/payments`);
+    // No current failure can be the source of the excerpt.
+    await shows(page, ".lead", "healthy");
+    includes(await text(page, "#causes"), "rolled back");
+    await shows(page, "#error", "no such option: --fast");
+  });
+
+  await overviewStory("cron jobs show their recent runs", async (page) => {
     await click(page, "Cron jobs and their last runs");
     await shows(page, "main", "backup/prod/nightly", "FINISHED", "backup/prod/verify", "FAILED");
     await click(page, "FAILED", "backup/prod/verify");
@@ -56,33 +63,34 @@ async function stories() {
     await shows(page, "main", "checksum differs");
   });
 
-  await story("hosts show their utilization", async (page) => {
+  await overviewStory("hosts show their utilization", async (page) => {
     await click(page, "Hosts");
     // Which host is the fullest depends on the order in which tasks were placed.
-    const shares = await page.$$eval("tbody tr", (rows) => rows.map((row) =>
-      Math.max(...[...row.querySelectorAll("rect:not(.empty)")].map((it) => it.width.baseVal.value))));
-    assert.ok(shares.length === 3 && shares[0] > 0, String(shares));
-    assert.deepEqual(shares, [...shares].sort((a, b) => b - a));
+    await eventually(page, async () => {
+      const shares = await all(page, "tbody tr", (rows) => rows.map((row) =>
+        Math.max(...[...row.querySelectorAll("rect:not(.empty)")].map((it) => it.width.baseVal.value))));
+      assert.ok(shares.length === 3 && shares[0] > 0, String(shares));
+      assert.deepEqual(shares, [...shares].sort((a, b) => b - a));
+    });
     await click(page, "Host");
-    includes(await text(page, "tbody tr"), "rack-1.localhost");
+    await shows(page, "tbody tr", "rack-1.localhost");
   });
 
-  await story("keyboard search navigates by name", async (page) => {
+  await overviewStory("keyboard search navigates by name", async (page) => {
     await page.keyboard.press("/");
     await page.keyboard.type("checkout");
-    await Promise.all([page.waitForNavigation(), page.keyboard.press("Enter")]);
+    await follow(page, () => page.keyboard.press("Enter"));
     assert.equal(page.url(), `${cluster.url}/scheduler/www-data/prod/checkout`);
   });
 
   await story("one of 10,000 instances is found", async (page) => {
     await page.goto(`${cluster.url}/scheduler/www-data/devel/tiny`);
     includes(await text(page, "p.lead"), "10,000 pending");
-    const [range] = await page.$$("ul.grid a[aria-label^='instances 9900 ']");
-    await follow(page, range);
+    await follow(page, () => one(page, "ul.grid a[aria-label^='instances 9900 ']", (link) => link.click()));
     includes(await text(page, "#instances ~ .scroll"), "9999");
   });
 
-  await story("pages work without JavaScript", async (page) => {
+  await overviewStory("pages work without JavaScript", async (page) => {
     await shows(page, "body", "www-data/prod/checkout", "reload every 5s");
     await click(page, "stderr", "prod/checkout");
     await shows(page, "main", "FATAL: password authentication failed");
@@ -97,6 +105,8 @@ async function stories() {
     const count = async () => Number(/log entry (\d+)/.exec(await text(page, "footer"))[1]);
     await page.evaluate(() => {
       document.querySelector("#configuration ~ .card details").open = true;
+      // Stands for a section that the refresh removes.
+      document.querySelector("#configuration").before(document.createElement("hr"));
       getSelection().selectAllChildren(document.querySelector("h1"));
       // Further down, the browser would scroll to compensate for content that changes above.
       scrollTo(0, 20);
@@ -113,23 +123,23 @@ async function stories() {
     const job = `${cluster.url}/scheduler/www-data/devel/chatty`;
     await page.goto(job);
     await click(page, "output");
-    const lines = async () => (await page.$eval("#tail", (log) => log.textContent)).match(/line \d+ of/g) ?? [];
+    const lines = async () => (await one(page, "#tail", (log) => log.textContent)).match(/line \d+ of/g) ?? [];
     const numbers = async () => (await lines()).map((line) => Number(line.split(" ")[1]));
-    await shows(page, "#tail", "of a talkative process");
+    await eventually(page, async () => assert.ok((await numbers()).length > 0));
     const [first] = await numbers();
-    await page.evaluate(() => {
-      const range = document.createRange();
-      range.setStart(document.querySelector("#tail").firstChild, 0);
-      range.setEnd(document.querySelector("#tail").firstChild, 6);
-      getSelection().addRange(range);
+    const selected = await one(page, "#tail", ({ firstChild }) => {
+      getSelection().setBaseAndExtent(firstChild, 0, firstChild, 6);
+      return String(getSelection());
     });
+    assert.notEqual(selected, "");
     // A file holds about 250 lines.
     for (const count of [200, 400, 600]) {
       await wait("the log to grow", async () => (await numbers()).at(-1) > first + count);
     }
     const seen = await numbers();
     assert.deepEqual(seen, seen.map((_, index) => first + index));
-    assert.equal((await page.evaluate(() => String(getSelection()))).slice(0, 5), "line ");
+    assert.equal(await page.evaluate(() => String(getSelection())), selected);
+    await cluster.silence("www-data/devel/chatty");
   });
 
   await story("hostile strings are escaped and keep the layout", async (page) => {
@@ -140,7 +150,7 @@ async function stories() {
       assert.ok(width <= 390, `${path} is ${width} wide`);
     }
     await page.goto(`${cluster.url}/scheduler/www-data/devel/evil`);
-    await page.$eval("#configuration ~ .card details", (details) => { details.open = true; });
+    await one(page, "#configuration ~ .card details", (details) => { details.open = true; });
     includes(await text(page), "<script>alert(1)</script>", "w".repeat(1000));
   });
 
@@ -153,7 +163,7 @@ async function stories() {
     await wait("another task", async () => /RUNNING[^]*KILLED/.test(await text(page)));
   });
 
-  await story("an update is paused and resumed", async (page) => {
+  await overviewStory("an update is paused and resumed", async (page) => {
     await click(page, "www-data/prod/web", "deploying");
     await click(page, "Pause");
     await click(page, "Pause");
@@ -173,15 +183,16 @@ async function stories() {
     includes(await text(page), "Action failed", "updating");
   });
 
-  await story("all pages pass axe and html-validate at every width and in both color schemes", async (page) => {
+  await overviewStory("all pages pass axe and html-validate at every width and in both color schemes", async (page) => {
     await checkPages(page, await addresses(page));
   });
 }
 
 /** Every kind of page. */
 async function addresses(page) {
-  const updates = await page.$$eval("a[href*='/update/']", (links) => [...new Set(links.map((link) => link.href))]);
-  const firstLog = () => eventually(page, () => page.$eval("a[href*='/logs/']", (link) => link.href));
+  await shows(page, "#broken + .scroll", "prod/checkout");
+  const updates = await all(page, "a[href*='/update/']", (links) => [...new Set(links.map((link) => link.href))]);
+  const firstLog = () => eventually(page, () => one(page, "a[href*='/logs/']", (link) => link.href));
   const output = await firstLog();
   await page.goto(`${cluster.url}/scheduler/www-data/devel/colors`);
   const colors = await firstLog();
@@ -205,7 +216,7 @@ async function addresses(page) {
 
 /** Loss of hosts and schedulers. It runs last, because it breaks the cluster. */
 async function losses() {
-  await story("a lost host is shown as lost", async (page) => {
+  await overviewStory("a lost host is shown as lost", async (page) => {
     await cluster.kill("rack-2");
     await wait("the loss to be seen", async () => (await text(page)).includes("DISCONNECTED"));
     await shows(page, "h1", "out of service");
@@ -214,7 +225,7 @@ async function losses() {
     assert.equal((await page.$$("a[href*='rack-2.localhost/logs/']")).length, 0);
   });
 
-  await story("a stale page shows a warning and recovers", async (page) => {
+  await overviewStory("a stale page shows a warning and recovers", async (page) => {
     await cluster.kill("scheduler");
     await page.waitForSelector("#stale:not([hidden])");
     includes(await text(page, "#stale"), "Connection lost. This page was last updated at");
@@ -233,7 +244,7 @@ async function logins() {
     assert.equal(answer.status, 401);
     assert.match(answer.headers.get("www-authenticate"), /^Basic realm=/);
     assert.equal(await answer.text(), "authentication failed: credentials are missing or invalid\n");
-  }, { start: "/livez" });
+  });
 
   await story("a reader is offered no buttons, and is rejected before the confirmation", async (page) => {
     await page.goto(job);
@@ -243,7 +254,7 @@ async function logins() {
     await page.goto(`${job}?do=restart`);
     includes(await text(page), "Action failed", "jim", "restartShards");
     await page.goto(`${cluster.url}/agents/rack-1.localhost`);
-    includes(await text(page), "User jim does not have permission to drain or activate this host.");
+    await shows(page, "main", "User jim does not have permission to drain or activate this host.");
     await page.goto(`${cluster.url}/agents/rack-1.localhost?do=drain`);
     includes(await text(page), "Action failed", "slaDrainHosts");
   }, { login: { username: "jim", password: "123456" } });
@@ -264,9 +275,9 @@ async function troubleStories() {
   try {
     await cluster.open();
     await cluster.fill();
-    await readingStories(cluster, story);
+    await readingStories(cluster);
     await stories();
-    await changingStories(cluster, story);
+    await changingStories(cluster);
     await losses();
     await logins();
   } finally {

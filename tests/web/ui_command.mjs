@@ -6,7 +6,7 @@ import { Cluster, wait } from "./cluster.mjs";
 
 const JOB = "www-data/prod/web";
 const JOBS = `jobs = [Service(cluster='local', role='www-data', environment='prod', name='web',
-  task=Task(processes=[Process(name='run', cmdline='echo started; exec sleep 600')],
+  task=Task(processes=[Process(name='run', cmdline='echo started; exec sleep 86400')],
             resources=Resources(cpu=0.1, ram=32*MB, disk=32*MB)))]`;
 
 export async function uiCommandStories() {
@@ -16,7 +16,7 @@ export async function uiCommandStories() {
     writeFileSync(cluster.path("web.aurora"), JOBS);
     await cluster.startScheduler("-protected_mode=true", "-public_reads=false", `-local_socket=${cluster.path("socket")}`);
     await cluster.startAgent("worker", -1, 1);
-    await wait("the scheduler to lead", () => cluster.get("/leaderhealth"));
+    await wait("the scheduler to lead", () => cluster.get("/readyz"));
     cluster.client("job", "create", "--wait-until=RUNNING", `local/${JOB}`, cluster.path("web.aurora"));
 
     await story("an anonymous browser gets a hint instead of buttons", async (page) => {
