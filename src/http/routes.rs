@@ -1,4 +1,4 @@
-//! The route table. `packaging/manual/http-api.md` documents every route, and a test compares the two.
+//! The route table. `packaging/manual/http-routes.md` documents every route, and a test compares the two.
 
 use super::{
     api, backup, bundles, cron, endpoints, inspect, metrics, operate, probe, tables, threads, vars,
@@ -336,7 +336,7 @@ mod tests {
             let path = path.replace(env!("CARGO_PKG_VERSION"), "VERSION");
             actual.insert(format!("{method} {path} {}", access_level(guard)));
         }
-        let page = aurora_testkit::repository().join("packaging/manual/http-api.md");
+        let page = aurora_testkit::repository().join("packaging/manual/http-routes.md");
         let page = std::fs::read_to_string(page).unwrap().replace('`', "");
         let mut documented = BTreeSet::new();
         for row in page.lines() {
@@ -352,7 +352,7 @@ mod tests {
         let differences: Vec<_> = actual.symmetric_difference(&documented).collect();
         assert!(
             differences.is_empty(),
-            "update http-api.md: {differences:#?}"
+            "update http-routes.md: {differences:#?}"
         );
     }
 }

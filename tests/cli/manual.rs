@@ -21,6 +21,7 @@ const REFERENCE: &[&str] = &[
     "exit-codes.md",
     "flags.md",
     "http-api.md",
+    "http-routes.md",
     "job-fields.md",
     "limits.md",
     "metrics-reference.md",

@@ -16,7 +16,7 @@ BODY = (b"\0\0\x80\x89\x7a" + bytes(8_000_000) + b"\0\0\0\0\x01").ljust(BODY_BYT
 
 def routes():
     """Yields the method and an example path of each route in the manual that takes a body."""
-    page = (PROJECT / "packaging/manual/http-api.md").read_text()
+    page = (PROJECT / "packaging/manual/http-routes.md").read_text()
     for method, paths in re.findall(r"^\| [A-Z, ]*?(POST|PUT)[A-Z, ]* \| (`.*?`) \|", page, re.M):
         for path in paths.replace("`", "").split(", "):
             path = path.replace(":method", "createJob").replace(":digest", "0" * 64).replace(":instance", "0")

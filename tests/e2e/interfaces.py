@@ -301,7 +301,7 @@ class Collector:
 
     def read_routes(self, task: str) -> None:
         # A unit test keeps this page equal to the route table.
-        manual = (REPOSITORY / "packaging/manual/http-api.md").read_text()
+        manual = (REPOSITORY / "packaging/manual/http-routes.md").read_text()
         rows = re.findall(r"^\| [A-Z, ]+ \| (`/.*?) \|", manual, re.MULTILINE)
         routes = {it for row in rows for it in re.findall(r"`(.*?)`", row) if "VERSION" not in it}
         routes |= {it.split()[3] for it in self.released if it.startswith("route scheduler ")}

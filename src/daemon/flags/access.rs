@@ -156,7 +156,7 @@ fn realm(flags: &Values, name: &str) -> Result<RealmSource, Failure> {
     if !name.starts_with('/') {
         return Err(Failure::new(format!(
             "-shiro_realm_modules={name}: expected {INI}, or the absolute path of an executable. Java classes are not \
-             supported; implement a custom realm as an executable, see http-api.md"
+             supported; implement a custom realm as an executable, see custom-realms.md"
         )));
     }
     if !Path::new(name).is_file() {

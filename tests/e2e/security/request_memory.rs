@@ -213,7 +213,7 @@ fn check_calls(world: &World, sizes: &[usize]) {
 
 /// Returns the routes whose methods have a body. A unit test compares the manual with the route table.
 fn documented_routes() -> BTreeSet<String> {
-    let page = aurora_testkit::repository().join("packaging/manual/http-api.md");
+    let page = aurora_testkit::repository().join("packaging/manual/http-routes.md");
     let page = fs::read_to_string(page).unwrap().replace('`', "");
     let mut routes = BTreeSet::new();
     for row in page.lines() {
