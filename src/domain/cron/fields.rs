@@ -45,7 +45,11 @@ pub(super) fn split(text: &str) -> Result<[&str; 5], String> {
         let named = NAMED.iter().find(|(name, _)| *name == first);
         return Err(match named {
             Some((_, expansion)) => format!("use {expansion}"),
-            None => "schedule aliases are not supported".to_owned(),
+            None if first == "@reboot" => {
+                "schedule aliases are not supported; a Service without a schedule starts at boot"
+                    .to_owned()
+            }
+            None => "schedule aliases are not supported; every 5 minutes is */5 * * * *".to_owned(),
         });
     }
     const FIVE: &str = "minute, hour, day of month, month and day of week";
@@ -55,7 +59,9 @@ pub(super) fn split(text: &str) -> Result<[&str; 5], String> {
     match count {
         5 if text.trim() == text => Ok(found),
         5 => Err("leading or trailing whitespace is not allowed".to_owned()),
-        0..5 => Err(format!("expected five fields ({FIVE}), found {count}")),
+        0..5 => Err(format!(
+            "expected five fields ({FIVE}), found {count}; daily at 3:00 is 0 3 * * *"
+        )),
         _ => Err(format!(
             "expected five fields ({FIVE}), found {count}; no seconds, year or command"
         )),
