@@ -86,7 +86,8 @@ class Host:
         shell(
             f"""
             mkdir upper work
-            mount -t overlay -o lowerdir={layers},upperdir=upper,workdir=work overlay root
+            # A crash keeps the page cache, so syncs would only cost time.
+            mount -t overlay -o volatile,lowerdir={layers},upperdir=upper,workdir=work overlay root
             rm -f root/etc/apt/sources.list root/etc/resolv.conf root/var/lib/dbus/machine-id
             ln -sf /dev/null root/etc/systemd/system/postgresql.service
             ln -sf /dev/null root/etc/systemd/system/caddy.service

@@ -38,7 +38,7 @@ def use_mirror(host, registry):
 
 
 def install_one_host(cluster):
-    registry = start_registry(cluster.network)
+    registry = start_registry(cluster.network, ["nginx", "postgres", "redis", "scratch"])
     host = cluster.network.add_host("one")
     host.add_disk("/var/lib/aurora")
     shutil.copy(PROJECT / "tests/deployment/jobs/stores.aurora", host.path("/srv"))

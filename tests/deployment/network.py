@@ -33,7 +33,7 @@ def deploy(cluster, release):
 
 
 def install_three_hosts(cluster):
-    registry = images.start_registry(cluster.network)
+    registry = images.start_registry(cluster.network, ["nginx", "postgres"])
     for name in NAMES:
         host = cluster.network.add_host(name)
         host.add_disk("/var/lib/aurora")

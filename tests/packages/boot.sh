@@ -36,14 +36,24 @@ become_init() {
 if [ "$1" = --init ]; then become_init "$2"; fi
 
 tree=$1
+mask() { [ -c "$tree/etc/systemd/$1" ] || ln -sf /dev/null "$tree/etc/systemd/$1"; }
 # Mask the units that manage the host itself.
 for unit in systemd-modules-load systemd-sysctl systemd-binfmt systemd-random-seed systemd-udevd systemd-udev-trigger; do
-    ln -sf /dev/null "$tree/etc/systemd/system/$unit.service"
+    mask "system/$unit.service"
 done
 for unit in dev-hugepages.mount proc-sys-fs-binfmt_misc.automount sys-fs-fuse-connections.mount sys-kernel-config.mount \
     sys-kernel-debug.mount sys-kernel-tracing.mount systemd-udevd-control.socket systemd-udevd-kernel.socket; do
-    ln -sf /dev/null "$tree/etc/systemd/system/$unit"
+    mask "system/$unit"
 done
+# These run at random times, and may hold the package manager's lock.
+mask system/apt-daily.timer
+mask system/apt-daily-upgrade.timer
+# Each installation reloads systemd several times, and these generators have nothing to do in a container.
+mkdir -p "$tree/etc/systemd/system-generators"
+for name in cryptsetup debug getty gpt-auto hibernate-resume integritysetup rc-local run system-update veritysetup; do
+    mask "system-generators/systemd-$name-generator"
+done
+mask system-generators/postgresql-generator
 
 cgroups=$(findmnt -n -o TARGET -t cgroup2 | head -n 1)
 [ -n "$cgroups" ] || { echo "no cgroup2 file system is mounted" >&2; exit 1; }

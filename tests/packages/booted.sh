@@ -18,7 +18,7 @@ if [ ! -s "$booted" ]; then
     unshare --mount --pid --fork sh -c '
         mount --rbind /dev "$1/dev" && mount -t proc proc "$1/proc" && cp -L /etc/resolv.conf "$1/etc/"
         exec chroot "$1" env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin DEBIAN_FRONTEND=noninteractive sh -ec "
-            apt-get update
+            apt-get -o Acquire::Languages=none update
             apt-get install -y --no-install-recommends systemd systemd-sysv dbus curl sudo
             apt-get purge -y monit supervisor
             apt-get clean

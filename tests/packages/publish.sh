@@ -70,8 +70,9 @@ firewalls_read_the_profiles() {
     cp "$tree"/usr/share/ufw/ufw.conf "$tree"/usr/share/ufw/*.rules "$tree/etc/ufw"
     for pair in aurora:8081 aurora-cluster:8083 aurora-cluster:31000.32000 aurora-observer:1338; do
         for query in "ufw app info" "firewall-offline-cmd --info-service"; do
+            # The tree has no bytecode until the first query writes it.
             # shellcheck disable=SC2086
-            unshare --net chroot "$tree" $query "${pair%:*}" > "$work/profile" 2>&1 &&
+            env -u PYTHONDONTWRITEBYTECODE unshare --net chroot "$tree" $query "${pair%:*}" > "$work/profile" 2>&1 &&
                 grep -q "${pair#*:}" "$work/profile" || { cat "$work/profile"; return 1; }
         done
     done

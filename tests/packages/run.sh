@@ -33,7 +33,7 @@ out=$work/out
 base=$work/base.tar
 if [ "$long" != 1 ]; then
     # The test binaries are large and are never published, so compress them quickly.
-    DPKG_DEB_COMPRESSOR_TYPE=gzip DPKG_DEB_COMPRESSOR_LEVEL=1 AURORA_RPM_PAYLOAD=w1.gzdio
+    DPKG_DEB_COMPRESSOR_TYPE=gzip DPKG_DEB_COMPRESSOR_LEVEL=1 AURORA_RPM_PAYLOAD=w1.zstdio
     export DPKG_DEB_COMPRESSOR_TYPE DPKG_DEB_COMPRESSOR_LEVEL AURORA_RPM_PAYLOAD
 fi
 
@@ -71,6 +71,8 @@ build() {
         # shellcheck disable=SC2086
         must "packages of version $version:$kinds" packaging/build $kinds --from "$programs" --out "$out" \
             --version "$version" --level "${stamp#*:}"
+        # zstd unpacks much faster. lintian does not accept it, but reads only the first version.
+        if [ "$long" != 1 ] && dpkg-deb --help 2>&1 | grep -q zstd; then DPKG_DEB_COMPRESSOR_TYPE=zstd; fi
     done
     must "signed repositories" packaging/repo --packages "$out" --make-key packages@aurora.invalid \
         --url file:///repository "$work/repository" > "$work/repo.log" 2>&1
@@ -78,6 +80,7 @@ build() {
     rm -rf "$base.new"
     # Without --format, this name would produce a directory.
     if mmdebstrap --quiet --format=tar --variant=minbase --include=python3,monit,supervisor,logrotate \
+        --dpkgopt=force-unsafe-io --dpkgopt='path-exclude=/usr/share/locale/*' \
         "$(. /etc/os-release && echo "${VERSION_CODENAME:-bookworm}")" "$base.new" > "$work/base.log" 2>&1; then
         mv "$base.new" "$base"
     else

@@ -30,7 +30,7 @@ for path in run var/cache/apt var/lib/apt; do mount -t tmpfs tmpfs root/$path; d
 printf '#!/bin/sh\\nexit 101\\n' > root/usr/sbin/policy-rc.d
 chmod +x root/usr/sbin/policy-rc.d
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C
-chroot root apt-get -q update
+chroot root apt-get -q -o Acquire::Languages=none update
 chroot root apt-get -q -y --no-install-recommends install $3
 rm root/usr/sbin/policy-rc.d
 # The jobs run these servers, so systemd must not.
