@@ -32,6 +32,7 @@ class Cluster:
         self.orders = set()
         # Every value that its secret has had.
         self.secrets = []
+        self.last_leader = None
 
     def request(self, host, path, body=None):
         return request(host.address, 8081, path, body, self.tls)
@@ -41,7 +42,9 @@ class Cluster:
             with contextlib.suppress(OSError):
                 return host.system.poll() is None and self.request(host, "/readyz")[0] == 200
 
-        return wait_for("a leader", lambda: next(filter(leads, self.hosts), None))
+        candidates = sorted(self.hosts, key=lambda it: it is not self.last_leader)
+        self.last_leader = wait_for("a leader", lambda: next(filter(leads, candidates), None))
+        return self.last_leader
 
     def follower(self):
         """A host that does not lead, unless there is only one."""
@@ -59,9 +62,9 @@ class Cluster:
 
         return wait_for(path, attempt)
 
-    def tasks(self, job, status):
-        """Returns the job's tasks in that state, by ID."""
-        query = json.dumps({"query": {"jobName": job, "statuses": [status]}})
+    def tasks(self, job, *statuses):
+        """Returns the job's tasks in these states, by ID."""
+        query = json.dumps({"query": {"jobName": job, "statuses": statuses}})
         tasks = self.query("/apibeta/getTasksWithoutConfigs", query)["result"]["scheduleStatusResult"]["tasks"]
         return {task["assignedTask"]["taskId"]: task for task in tasks}
 

@@ -20,9 +20,9 @@ def shell(command, cwd=None):
     return result.stdout.strip()
 
 
-def wait_for(what, condition, timeout=180, interval=0.5):
+def wait_for(what, condition, timeout=180, interval=None):
     """Polls until `condition` returns a true value without failing, and returns that value."""
-    deadline = time.monotonic() + timeout
+    started = time.monotonic()
     while True:
         try:
             last = condition()
@@ -30,8 +30,10 @@ def wait_for(what, condition, timeout=180, interval=0.5):
                 return last
         except (AssertionError, OSError) as error:
             last = error
-        assert time.monotonic() < deadline, f"timed out waiting for {what}: {last}"
-        time.sleep(interval)
+        elapsed = time.monotonic() - started
+        assert elapsed < timeout, f"timed out waiting for {what}: {last}"
+        # Most conditions start processes or open TLS connections, so a long wait polls less often.
+        time.sleep(interval or min(0.5 + elapsed / 10, 2))
 
 
 def documented(page, text):

@@ -10,9 +10,12 @@ import uuid
 from hosts import wait_for
 
 PORT = 8000
+IS_LONG = os.environ.get("AURORA_LONG") == "1"
 # An order opens a database connection, which takes far more processor time than a page. With a load that saturates the
 # machine, every other step is slow too.
-REQUESTS_PER_ORDER = 2 if os.environ.get("AURORA_LONG") == "1" else 20
+REQUESTS_PER_ORDER = 2 if IS_LONG else 20
+# Of all clients together.
+REQUESTS_PER_SEC_MAX = 120 if IS_LONG else 60
 
 
 class Client(threading.Thread):
@@ -23,6 +26,7 @@ class Client(threading.Thread):
         self.host, self.keep_alive, self.orders, self.is_local = host, keep_alive, orders, is_local
         self.connection = http.client.HTTPConnection("localhost" if is_local else host.address, PORT, timeout=60)
         self.done = threading.Event()
+        self.pause = 0.05
         self.requests, self.reused, self.failures = 0, 0, []
 
     def send(self):
@@ -39,7 +43,7 @@ class Client(threading.Thread):
     def run(self):
         if self.is_local:
             self.host.enter_network()
-        while not self.done.wait(0.05):
+        while not self.done.wait(self.pause):
             try:
                 self.send()
             except Exception as error:
@@ -60,16 +64,18 @@ def load(cluster, hosts=None, has_orders=True, is_local=False):
 
 @contextlib.contextmanager
 def running(clients):
-    def wait_for_requests():
-        goals = [(it, it.requests + max(5, REQUESTS_PER_ORDER)) for it in clients]
-        wait_for("the load", lambda: all(it.requests > goal for it, goal in goals))
+    def wait_for_requests(count):
+        goals = [(it, it.requests + count) for it in clients]
+        wait_for("the load", lambda: all(it.requests > goal for it, goal in goals), interval=0.1)
 
     for client in clients:
+        client.pause = max(client.pause, len(clients) / REQUESTS_PER_SEC_MAX)
         client.start()
     try:
-        wait_for_requests()
+        # Both waits include an order of each client.
+        wait_for_requests(5)
         yield clients
-        wait_for_requests()
+        wait_for_requests(max(5, REQUESTS_PER_ORDER))
     finally:
         for client in clients:
             client.done.set()

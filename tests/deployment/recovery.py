@@ -41,7 +41,7 @@ def s3(cluster, bucket):
 
 def back_up(cluster, job, user="shop", start=None, outcome="FINISHED"):
     def ended():
-        return {task: it for it in ("FINISHED", "FAILED") for task in cluster.tasks(job, it)}.items()
+        return {(name, task["status"]) for name, task in cluster.tasks(job, "FINISHED", "FAILED").items()}
 
     before = ended()
     (start or (lambda: cluster.client(f"aurora cron start {job}", user)))()

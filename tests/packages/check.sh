@@ -30,9 +30,12 @@ must() {
 # until_ok SECONDS COMMAND...: retries until the command succeeds.
 until_ok() {
     end=$(($(date +%s) + $1))
+    attempts=0
     shift
     until "$@"; do
         [ "$(date +%s)" -lt "$end" ] || return 1
-        sleep 0.2
+        # Each attempt starts several processes, so a long wait polls less often.
+        attempts=$((attempts + 1))
+        if [ $attempts -le 15 ]; then sleep 0.2; else sleep 1; fi
     done
 }

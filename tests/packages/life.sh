@@ -347,7 +347,9 @@ if [ "$family" = deb ]; then
     check "supervisord restarts a crashed scheduler" until_ok 60 another supervisord
     before=$(supervised supervisord)
     kill_by STOP
-    check "supervisord restarts a hung scheduler" until_ok 90 another supervisord
+    # supervisorctl is too expensive to poll for this long.
+    is_replaced() { [ ! -e "/proc/$before" ] && another supervisord; }
+    check "supervisord restarts a hung scheduler" until_ok 90 is_replaced
     kill "$supervisord"
     wait "$supervisord" 2>/dev/null
     must "start after supervisord" init aurora-scheduler start
