@@ -210,6 +210,7 @@ def role_cannot_take_the_name_of_another(cluster):
     # A program that takes the port meanwhile must not become public under the name.
     host = cluster.hosts[2]
     wait_for("the route to end", lambda: fetch(cluster, host, BLOG)[0] == 503)
+    wait_for("the port to close", lambda: not host.run("ss -Hltn sport = 8001"))
     host.run("systemd-run --unit=private python3 -m http.server --bind 127.0.0.1 8001")
     wait_for("the program", lambda: host.run("curl -fsS localhost:8001"))
     cluster.desk.run("aurora start blog", "blog")
@@ -234,8 +235,9 @@ def deploy_fails_no_request_and_a_broken_one_is_rolled_back(cluster):
 def failed_certificate_is_reported_until_one_is_supplied(cluster):
     point(OTHER, [cluster.network.outside])
     deploy(cluster, "blog", f"sed -i \"s/'{BLOG}'/[&, '{OTHER}']/\" blog.aurora")
-    wait_for("the reason", lambda: f"{cluster.network.outside}:80: connect: connection refused" in doctor(cluster))
-    assert f"blog/prod/blog has no valid certificate for {OTHER}" in doctor(cluster)
+    reason = f"{cluster.network.outside}:80: connect: connection refused"
+    report = wait_for("the reason", lambda: reason in (it := doctor(cluster)) and it)
+    assert f"blog/prod/blog has no valid certificate for {OTHER}" in report, report
     names = "-subj /CN=own -addext 'subjectAltName=DNS:*.example.org'"
     past = "LD_PRELOAD=$(echo /usr/lib/*/faketime/libfaketime.so.1) FAKETIME=-60d"
     cluster.desk.run(f"{past} {CERTIFY} {names} -keyout key.pem -out chain.pem")
@@ -301,6 +303,7 @@ def power_cut_fails_no_request_and_keeps_the_certificates(cluster):
         victim.boot()
     assert wait_for("its edge", lambda: serial_number(cluster, victim, SHOP)) == before
     check_shop(cluster, [victim], "second")
+    wait_for("its scheduler", lambda: cluster.request(victim, "/leaderhealth")[0] in (200, 503))
     assert "four will stop serving ports 80 and 443" in victim.run("aurora host drain --force four 2>&1")
     victim.run("aurora setting unset edge_certificates_file; aurora edge disable --yes")
     wait_for("the removal of the keys", lambda: victim.run("ls /var/lib/aurora/agent/edge/config") == "")

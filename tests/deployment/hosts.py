@@ -135,6 +135,12 @@ class Host:
             self.system = subprocess.Popen(command, stdout=console, stderr=console)
         self.init = wait_for("systemd", lambda: shell(f"pgrep -x systemd -P $(pgrep -P {self.system.pid})"))
         wait_for("the boot", lambda: self.run("systemctl is-system-running --wait || :") in ("running", "degraded"))
+        group = Path(f"/proc/{self.init}/cgroup").read_text().split("0::/")[1].strip()
+        self.cgroup = Path(shell("findmnt -fn -o TARGET -t cgroup2"), group).parent
+
+    def freeze(self):
+        """Stops all processes until the crash. Unlike a command on the host, it is quick on a busy machine too."""
+        (self.cgroup / "cgroup.freeze").write_text("1")
 
     def shut_down(self):
         # The shutdown may kill the command before it returns.

@@ -34,6 +34,7 @@ def isolated_task_cannot_do_what_a_plain_one_can(cluster):
     host.write(f"{TOP}/actions", "".join(lines))
     host.run(f"chown -R shop: {TOP}; loginctl enable-linger shop")
     host.run(f"cd {TOP}; echo swordfish | aurora secret set word; aurora deploy store.aurora", "shop")
+    wait_for("the store", lambda: host.run("pgrep -f '^sleep 6001'"))
     for name, verdict in ("isolated", "denied"), ("plain", "allowed"):
         output = host.run(f"cd {TOP}; aurora deploy {name}.aurora; aurora logs {name}", "shop")
         assert all(f"{action}:{verdict}" in output for action in ACTIONS), output

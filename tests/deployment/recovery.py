@@ -3,6 +3,7 @@
 import json
 import shutil
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import tutorial
 from cluster import request
@@ -108,6 +109,8 @@ def check_files(cluster):
     cluster.follower().attempt("aurora start media; aurora start media-backup-uploads", "dba")
     found = wait_for("the service", lambda: cluster.client(f"aurora exec media -- sh -c '{CHECKSUM}'", "dba"))
     assert found == cluster.files
+    # A task accepts commands before it is reported as running.
+    wait_for("its state", lambda: cluster.tasks("media", "RUNNING"))
 
 
 def interrupt(cluster, command, host):
@@ -117,17 +120,21 @@ def interrupt(cluster, command, host):
         pool.submit(client.attempt, command, "dba")
         first = wait_for("a file", lambda: list(host.path(INSTANCE).glob(".incoming*/uploads/*")), interval=0.01)[0]
         # Otherwise the copy could end before the host does.
-        host.run("pkill -STOP -x 'restic|aurora.*'")
+        host.freeze()
         assert first.parent.exists()
         cut_power(cluster, host)
 
 
 def power_cut_during_a_backup_loses_nothing(cluster):
     host = tutorial.host_of(cluster, "media")
+    locks = Path(f"/proc/{cluster.storage.init}/root/home/storage/disk/uploads/locks")
 
     def start():
+        # The failed backup may have left one. An incomplete lock has a longer name.
+        old = set(locks.iterdir())
         cluster.client("aurora cron start media-backup-uploads", "dba")
-        wait_for("the lock", lambda: cluster.storage.run("ls disk/uploads/locks", "storage"), interval=0.05)
+        wait_for("the lock", lambda: set(locks.glob("?" * 64)) - old, interval=0.05)
+        host.freeze()
         cut_power(cluster, host)
 
     # The run continues after the boot, past its own stale lock.
@@ -175,6 +182,7 @@ def host_that_is_down_does_not_stop_the_other_backups(cluster):
     run(4)
     down.boot()
     wait_for("the last one", lambda: len(cluster.tasks("each-backup-own", "FINISHED")) == 5)
+    cluster.wait_for_members()
 
 
 def shop_and_cluster_are_backed_up_to_s3_under_writes(cluster):
@@ -218,4 +226,5 @@ def every_host_is_lost_and_a_new_one_takes_over(cluster):
     wait_for("the problem", lambda: "new hosts get no instance" in host.attempt("aurora doctor").stdout)
     stored = wait_for("the orders", lambda: tutorial.get(host, "/orders"))
     assert cluster.orders and not cluster.orders - set(stored.split()), "orders from before the backup are missing"
+    wait_for("the service", lambda: host.attempt("aurora exec media -- true", "dba").returncode == 0)
     assert host.run(f"aurora exec media -- sh -c '{CHECKSUM}'", "dba") == cluster.files
