@@ -137,7 +137,7 @@ impl Host {
     }
 
     pub(crate) fn initialize(&self) {
-        self.ok(&format!("aurora log initialize --path={SCHEDULER_DIR}/db"));
+        self.ok("aurora log initialize");
         self.start();
         let fence = "test -e /var/lib/aurora/agent/fence";
         wait("the agent", || self.run(fence).status.success());
