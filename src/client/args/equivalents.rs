@@ -63,6 +63,7 @@ mod tests {
             ("task logs --previous web", "--history"),
             ("logs web --tail", "--follow"),
             ("logs --tail web", "--follow"),
+            ("scale web +1", "total number"),
             ("scale 2 web", "aurora scale web 3"),
             ("scale web=2", "aurora scale web 3"),
         ] {

@@ -66,8 +66,16 @@ pub(crate) struct JobScale {
     #[argh(positional)]
     pub job: JobName,
     /// the number of instances; 0 is allowed for a service
-    #[argh(positional)]
+    #[argh(positional, from_str_fn(total_count))]
     pub count: i32,
+}
+
+/// Rejects `+1`, which means one more elsewhere, but would stop all instances except one.
+fn total_count(text: &str) -> Result<i32, String> {
+    if text.starts_with('+') {
+        return Err("expected the total number of instances, without +".to_owned());
+    }
+    text.parse::<i32>().map_err(|error| error.to_string())
 }
 
 /// Kill a job's tasks and suspend its schedule, but keep its configuration and instance count.
