@@ -77,6 +77,14 @@ impl CommandError {
         }
     }
 
+    /// Appends a remedy if the error has the status `exit`.
+    pub(crate) fn advise(mut self, exit: Exit, remedy: &str) -> Self {
+        if self.exit == exit {
+            self.message.extend(["\n", remedy]);
+        }
+        self
+    }
+
     /// An invalid parameter: status 6.
     pub(crate) fn parameter(message: impl Into<String>) -> Self {
         Self::new(Exit::InvalidParameter, message)

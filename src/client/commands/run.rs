@@ -28,7 +28,9 @@ pub(crate) fn run(session: &mut Session<'_, '_>, args: &Run) -> Outcome {
              job's env.",
         ));
     }
-    let job = args.place.job.resolve(session)?;
+    let usage = "Name a deployed job before the command: aurora run JOB -- COMMAND";
+    let job = args.place.job.resolve(session);
+    let job = job.map_err(|it| it.advise(Exit::InvalidParameter, usage))?;
     let key = start_run(session, &job, args.place.instance)?;
     let task = wait_until_running(session, &key)?;
     let target = TargetTask {

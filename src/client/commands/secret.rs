@@ -291,7 +291,14 @@ fn remove(session: &mut Session<'_, '_>, args: &SecretRemove) -> Outcome {
     let name = full_name(&cluster, Some(&key));
     let request = Request::RemoveSecret(Box::new(RemoveSecret { key: Some(key) }));
     let heading = format!("Cannot remove secret {name}:");
-    session.call_ok(&cluster, &request, Retry::ById, (Exit::Api, &heading))?;
+    session
+        .call_ok(&cluster, &request, Retry::ById, (Exit::Api, &heading))
+        .map_err(|it| {
+            it.advise(
+                Exit::Api,
+                "'aurora secret list' shows the secrets and their jobs.",
+            )
+        })?;
     session.ctx.print(&format!("Removed secret {name}."));
     session.ctx.report("secret", name);
     Ok(Exit::Ok)

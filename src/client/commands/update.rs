@@ -364,5 +364,7 @@ fn require_active(
     key: &ClusterJob,
 ) -> Result<JobUpdateKey, CommandError> {
     let found = active(session, key)?;
-    found.ok_or_else(|| CommandError::parameter("No active update found for this job."))
+    let message =
+        "No active update found for this job.\nTo undo a finished one, run 'aurora revert JOB'.";
+    found.ok_or_else(|| CommandError::parameter(message))
 }

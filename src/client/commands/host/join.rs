@@ -103,7 +103,8 @@ pub(super) fn join(ctx: &mut Context<'_>, args: &HostJoin) -> Outcome {
             if std::io::stdin().is_terminal() {
                 ctx.write_error(b"Token: ");
             }
-            let missing = "No token: pass it after the address, or on stdin";
+            let missing =
+                "No token: pass it after the address, or on stdin. 'aurora host invite' prints one";
             let line = ctx.read_line();
             line.ok_or_else(|| CommandError::usage(missing))?
         }
