@@ -73,7 +73,9 @@ class Run:
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
-                start_new_session=job.is_background,
+                # Linux shares the processors among sessions. In a common one, all tests together would get no more
+                # than each daemon or task that has detached.
+                start_new_session=True,
             )
         self._exit_event = os.pidfd_open(self.process.pid)
 
