@@ -82,13 +82,22 @@ def packaged_programs() -> tuple[Job, str]:
     return programs(), os.path.abspath(WORK / "programs")
 
 
+def client_environment() -> list[str]:
+    """That of a user of the packages. The developer's CA bundle and Python would slow down every command."""
+    command = ["env", "-u", "REQUESTS_CA_BUNDLE", "-u", "CURL_CA_BUNDLE"]
+    if "AURORA_PYTHON" not in os.environ and os.path.exists("/usr/bin/python3"):
+        command.append("AURORA_PYTHON=/usr/bin/python3")
+    return command
+
+
 def rust_tests(stage: str, program: build.Artifact) -> Iterator[Job]:
     """Each test is a process, so that it has its own duration and its own place in the queue."""
     os.environ["AURORA_TEST_CLIENT"] = build.find("bin", "aurora-cli").path
     listing = subprocess.check_output([program.path, "--list", "--format=terse"], text=True)
+    environment = [] if program.is_unit_test else client_environment()
     prefix = "" if program.name == stage else f"{program.name}::"
     for name in (line.removesuffix(": test") for line in listing.splitlines()):
-        command = [program.path, "--exact", name, "--nocapture", "--quiet"]
+        command = [*environment, program.path, "--exact", name, "--nocapture", "--quiet"]
         yield Job(stage, prefix + name, command, "libtest", program.directory, timeout_secs=900)
 
 
