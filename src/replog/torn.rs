@@ -38,8 +38,7 @@ impl Torn {
             return Ok(None);
         };
         let mut bytes = fs::read(&journal)?;
-        let used = bytes.iter().rposition(|byte| *byte != 0);
-        bytes.truncate(used.map_or(0, |last| last + 1));
+        bytes.truncate(used_length(&bytes));
         let at = offset.map_or_else(|| last_batch(&bytes), |at| bytes.len().min(at as usize));
         let torn = Self {
             journal,
@@ -97,6 +96,15 @@ pub(super) fn newest_journal(store: &Path) -> io::Result<Option<PathBuf>> {
         newest = newest.max(number.map(|number| (number, path)));
     }
     Ok(newest.map(|(_, path)| path))
+}
+
+/// Returns the length without trailing zeros. A journal is preallocated, and so ends with many megabytes of them.
+pub(crate) fn used_length(mut bytes: &[u8]) -> usize {
+    while let Some(rest) = bytes.strip_suffix(&[0; SECTOR]) {
+        bytes = rest;
+    }
+    let last = bytes.iter().rposition(|byte| *byte != 0);
+    last.map_or(0, |at| at + 1)
 }
 
 /// Returns the offset of a journal's last batch: the first incomplete one, or else the last complete one.

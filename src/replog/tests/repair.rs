@@ -134,7 +134,7 @@ fn files(node: &Node) -> Vec<(PathBuf, usize)> {
                 continue;
             }
             let bytes = fs::read(&path).unwrap();
-            let used = bytes.iter().rposition(|b| *b != 0).map_or(0, |at| at + 1);
+            let used = crate::torn::used_length(&bytes);
             files.push((path, used));
         }
     }

@@ -44,7 +44,7 @@ fn corrupt(node: &Node, rng: &mut Rng) {
         return;
     };
     let bytes = fs::read(path).unwrap();
-    let used = bytes.iter().rposition(|b| *b != 0).map_or(0, |at| at + 1);
+    let used = crate::torn::used_length(&bytes);
     if used == 0 {
         return;
     }

@@ -52,8 +52,7 @@ fn save(root: &Path, directory: &Path, files: &mut BTreeMap<PathBuf, Saved>) {
         }
         let mut used = fs::read(&path).unwrap();
         let length = used.len() as u64;
-        let end = used.iter().rposition(|byte| *byte != 0);
-        used.truncate(end.map_or(0, |at| at + 1));
+        used.truncate(crate::torn::used_length(&used));
         let name = path.strip_prefix(root).unwrap().to_path_buf();
         files.insert(name, Saved { used, length });
     }
