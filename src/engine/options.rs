@@ -118,7 +118,7 @@ pub struct EngineOptions {
 }
 
 impl EngineOptions {
-    /// How long a terminal task and its output are kept, unless a limit is reached.
+    /// How long a terminal task is kept, unless a limit is reached.
     pub fn retention(&self) -> Duration {
         self.history_retention.max(self.history_min_retention)
     }

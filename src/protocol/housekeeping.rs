@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 /// How long an agent keeps sandboxes, and which users it checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Housekeeping {
-    /// How long the leader keeps the record of a terminal task.
+    /// How long to keep the sandbox of a terminal task: at least as long as the leader keeps its record.
     pub retention_secs: u64,
     /// The roles of the jobs that may start a task.
     pub roles: BTreeSet<String>,

@@ -115,7 +115,7 @@ table! {
     revocable_resources: Text = "", supported,
         "Additional resources for tasks of revocable tiers, such as 'cpus:2;mem:512'; requires the scheduler's -receive_revocable_resources";
     sandbox_keep: Time = "", supported,
-        "Retention period of the sandbox of a terminal task; default: the scheduler's -history_prune_threshold";
+        "Retention period of the sandbox of a terminal task; default: the scheduler's -history_prune_threshold, and at least 7days";
     sandbox_logs_size: Data = "5GB", supported,
         "Size limit of the logs of terminal tasks, apart from the last task of each instance; sandboxes of successful tasks are deleted first";
     scheduler: Text = "127.0.0.1:8083", supported,

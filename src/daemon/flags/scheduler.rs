@@ -120,7 +120,7 @@ table! {
     history_min_retention_threshold: Time = "1hrs", supported,
         "Minimum retention period of a terminal task";
     history_prune_threshold: Time = "7days", supported,
-        "Maximum retention period of a terminal task and of its output";
+        "Maximum retention period of a terminal task; agents keep its output at least as long";
     hold_offers_forever: Bool = "false", supported,
         "Never decline Mesos offers";
     host_maintenance_polling_interval: Time = "1mins" [> 0], supported,

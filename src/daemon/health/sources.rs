@@ -7,7 +7,7 @@ use aurora_api::health::{self, Disk, Evaluation, Facts, HostReport, Leader};
 use aurora_api::{LogMembers, SettingsSource};
 use aurora_base::clock::Timestamp;
 use aurora_base::version;
-use aurora_model::ProblemKey;
+use aurora_model::{ProblemKey, history};
 use aurora_net::tls::ServerTls;
 use aurora_protocol::housekeeping::Housekeeping;
 use aurora_replog::LogHandle;
@@ -72,7 +72,8 @@ impl Sources {
             tls: plan.tls.clone(),
             uses_mesos: plan.mesos.is_some(),
             settings: Arc::clone(settings),
-            retention: plan.engine.retention(),
+            // An installation that has shortened the history to save memory must not lose output by an upgrade.
+            retention: plan.engine.retention().max(history::RETENTION),
             valid_jobs: Arc::default(),
             executor_flags: plan.engine.executor.flags.clone(),
             had_image_key: plan
