@@ -94,6 +94,7 @@ SCENARIOS = {
         recovery.power_cuts_during_and_after_a_move_lose_nothing,
         recovery.host_that_is_down_does_not_stop_the_other_backups,
         tutorial.application_is_deployed,
+        recovery.s3_server_starts,
         recovery.shop_and_cluster_are_backed_up_to_s3_under_writes,
         recovery.every_host_is_lost_and_a_new_one_takes_over,
     ],

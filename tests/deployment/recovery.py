@@ -64,7 +64,8 @@ def cut_power(cluster, host):
     cluster.wait_for_members()
 
 
-def storage_is_prepared(cluster):
+def s3_server_starts(cluster):
+    """As late as possible, because SeaweedFS uses half a core even when it is idle."""
     network = cluster.network
     directory = network.directory / "s3"
     directory.mkdir()
@@ -73,7 +74,12 @@ def storage_is_prepared(cluster):
     users.write_text(json.dumps({"identities": [{"name": "tester", "credentials": keys, "actions": ["Admin"]}]}))
     options = f"-dir={directory} -ip={network.outside} -volume.max=50 -s3 -s3.config={users}"
     network.start_server("s3", [CONDA / "weed", "server", *options.split()])
-    cluster.storage = network.add_host("laptop", is_member=False)
+    wait_for("S3", lambda: request(network.outside, 8333, "/")[0] == 403)
+    wait_for("a writable volume", lambda: '"fid"' in request(network.outside, 9333, "/dir/assign")[1])
+
+
+def storage_is_prepared(cluster):
+    cluster.storage = cluster.network.add_host("laptop", is_member=False)
     cluster.storage.boot()
     cluster.sftp = serve_sftp(cluster.storage, "disk/uploads")
     cluster.storage.run("mkdir /home/storage/disk; mount -t tmpfs -o size=1g tmpfs /home/storage/disk")
@@ -84,7 +90,6 @@ def storage_is_prepared(cluster):
         mount_data(host)
         host.boot()
     cluster.wait_for_members()
-    wait_for("S3", lambda: request(network.outside, 8333, "/")[0] == 403)
 
 
 def files_are_backed_up_to_sftp(cluster):
