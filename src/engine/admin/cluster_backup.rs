@@ -11,7 +11,6 @@ pub(super) fn replace(
     new: &ClusterBackup,
 ) -> Result<(), Reply> {
     let current = step.tables.cluster_backup();
-    // The result of a scheduled backup may arrive at any time, and an operator's request supersedes it.
     if current.series != old.series
         || current.settings != old.settings
         || current.requested != old.requested
@@ -19,7 +18,16 @@ pub(super) fn replace(
         let message = "The state of the backups changed concurrently; run the command again.";
         return Err(Reply::with(ReplyCode::Error, message));
     }
-    keys::store_cluster_backup(step, new.clone());
+    let mut next = new.clone();
+    // The result of a scheduled backup may have arrived since the request read the state.
+    let keeps_result =
+        new.record == old.record && new.failure == old.failure && new.omitted == old.omitted;
+    if new.series == old.series && keeps_result {
+        next.record = current.record;
+        next.failure.clone_from(&current.failure);
+        next.omitted.clone_from(&current.omitted);
+    }
+    keys::store_cluster_backup(step, next);
     Ok(())
 }
 

@@ -179,4 +179,5 @@ fn result_of_a_scheduled_backup_does_not_reject_a_request() {
     assert_eq!(replace(&blank, &failed), ReplyCode::Ok);
     assert_eq!(replace(&read, &read), ReplyCode::Ok);
     assert_eq!(replace(&blank, &read), ReplyCode::Error);
+    assert_eq!(world.tables().cluster_backup().failure, failed.failure);
 }
