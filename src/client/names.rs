@@ -235,7 +235,16 @@ impl JobSelector {
         place: &str,
     ) -> Result<Vec<&'k ClusterJob>, CommandError> {
         let (role, environment) = match self {
-            Self::Job(name) => return Ok(vec![name.select(candidates, place)?]),
+            Self::Job(name) => {
+                let found = name.select(candidates, place).map_err(|mut error| {
+                    if ["devel", "prod", "production", "staging"].contains(&name.name()) {
+                        error.message +=
+                            "\nTo choose the environment of a job file, use --environment=NAME.";
+                    }
+                    error
+                })?;
+                return Ok(vec![found]);
+            }
             Self::Environment(role, environment) => (role, environment),
         };
         let is_in = |it: &&ClusterJob| it.job.role() == role && it.job.environment() == environment;

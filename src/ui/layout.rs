@@ -363,8 +363,9 @@ fn notice(context: &Context) -> Markup {
             div.notice role="alert" {
                 strong { "Storage is not READY." }
                 " The log of this scheduler has not been initialized. Stop the scheduler, run "
+                code { "sudo aurora-log initialize" } " (without the packages: "
                 code { "aurora-log initialize --path=DIR" }
-                " on its " code { "-native_log_file_path" } ", and start it again."
+                " for its " code { "-native_log_file_path" } "), and start it again."
             }
         };
     }

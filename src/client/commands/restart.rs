@@ -144,11 +144,13 @@ fn deploys_switch(
 
 fn switch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
     // A switch needs its own permission, and room for all instances.
+    let remedy =
+        format!("\nTo stop and start single instances instead, name them: aurora restart {key}/0");
     let result =
         submit(session, key, &Request::RestartJob(arguments(key))).map_err(|mut error| {
-            error.message += &format!(
-                "\nTo stop and start single instances instead, name them: aurora restart {key}/0"
-            );
+            if error.exit == Exit::Auth || error.message.contains("was not restarted, because") {
+                error.message += &remedy;
+            }
             error
         })?;
     let update = match result {

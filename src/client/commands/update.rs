@@ -161,7 +161,9 @@ pub(crate) fn change(
 /// Rolls back the active update of a job.
 pub(crate) fn rollback(session: &mut Session<'_, '_>, args: &UpdateRollback) -> Outcome {
     let key = &args.key.resolve(session)?;
-    let update = require_active(session, key)?;
+    let remedy = "To undo a finished one, run 'aurora revert JOB'.";
+    let update =
+        require_active(session, key).map_err(|it| it.advise(Exit::InvalidParameter, remedy))?;
     let request = Request::RollbackJobUpdate(Box::new(RollbackJobUpdate {
         key: Some(update.clone()),
         message: args.message.clone(),
@@ -364,7 +366,6 @@ fn require_active(
     key: &ClusterJob,
 ) -> Result<JobUpdateKey, CommandError> {
     let found = active(session, key)?;
-    let message =
-        "No active update found for this job.\nTo undo a finished one, run 'aurora revert JOB'.";
+    let message = "No active update found for this job.";
     found.ok_or_else(|| CommandError::parameter(message))
 }

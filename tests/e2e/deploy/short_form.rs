@@ -49,7 +49,7 @@ jobs = [job(name='a', cron_schedule='0 3 1 1 *'), job(name='b', environment='pro
     );
     check("job inspect w @", 0, "Replace 8000 with $PORT");
     write(&world, "jobs = [Service(name='w', command='serve :$PORT')]");
-    check("job inspect w @", 0, "$PORT only with expose");
+    check("job inspect w @", 0, "sets only with expose");
     write(
         &world,
         "jobs = [Service(cluster='local', role='r', environment='prod', name='w', image='i', expose=8000)]",

@@ -64,9 +64,9 @@ pub(super) fn check_notation(job: &Value) -> Result<(), ValidationError> {
 }
 
 /// Returns warnings for a rendered job that is probably meant differently. Its short form must not be expanded yet.
-pub(super) fn warnings(job: &Value) -> Vec<String> {
+pub(super) fn warnings(job: &Value, is_first_edition: bool) -> Vec<String> {
     let mut warnings = Vec::from_iter(port_warning(job));
-    warnings.extend(expansion_warnings(job));
+    warnings.extend(expansion_warnings(job, is_first_edition));
     warnings.extend(cron_warning(job));
     warnings.extend(database_warning(job));
     let (is_service, is_cron) = (job["service"] == true, !job["cron_schedule"].is_null());
@@ -140,10 +140,11 @@ fn has_variable(text: &str) -> bool {
 }
 
 /// Warns about shell notation in values that no shell reads.
-fn expansion_warnings(job: &Value) -> Vec<String> {
+fn expansion_warnings(job: &Value, is_first_edition: bool) -> Vec<String> {
     let mut warnings = Vec::new();
     for (name, value) in job["env"].as_object().into_iter().flatten() {
-        if value.as_str().is_some_and(has_variable) {
+        // An older file may pass a template that its program expands.
+        if !is_first_edition && value.as_str().is_some_and(has_variable) {
             warnings.push(format!(
                 "gets the $ in env['{name}'] literally. To expand it, start the command with 'export {name}=...;'. \
                  For a value from your shell, write os.environ['NAME'], and for a secret, Secret('NAME')."
@@ -154,7 +155,8 @@ fn expansion_warnings(job: &Value) -> Vec<String> {
     let is_line = matches!(arguments[..], [only] if only.contains(' '));
     let has_shell = !job["entrypoint"].is_null() || arguments.iter().any(|it| it.ends_with("sh"));
     if !has_shell && (is_line || arguments.into_iter().any(has_variable)) {
-        let warning = "has a list as its command, which no shell splits or expands. For that, write one string.";
+        let warning = "has a list as its command, which no shell splits or expands. If it is a shell command \
+                       rather than literal arguments, write one string.";
         warnings.push(warning.to_owned());
     }
     warnings
@@ -166,20 +168,6 @@ fn cron_warning(job: &Value) -> Option<String> {
         return None;
     }
     let words = Vec::from_iter(job["command"].as_str()?.split_whitespace().take(2));
-    let is_hidden = |word: &str| {
-        ["~/", "/home/", "/root/", "/srv/", "/var/www/"]
-            .iter()
-            .any(|it| word.starts_with(it))
-    };
-    if job["isolate"] == true
-        && job["paths"].is_null()
-        && let Some(path) = words.iter().find(|it| is_hidden(it))
-    {
-        return Some(format!(
-            "is isolated, and will not see {path}. Upload it with files='.' and use a relative path, or list its \
-             directory in paths=[...]."
-        ));
-    }
     let is_script = |word: &str| {
         [".js", ".php", ".py", ".rb", ".sh"]
             .iter()
@@ -187,6 +175,7 @@ fn cron_warning(job: &Value) -> Option<String> {
     };
     let script = match words[..] {
         [program, ..] if program.starts_with("./") => program,
+        [_, url] if url.contains("://") => return None,
         [_, script] if is_script(script) && !script.starts_with(['/', '~', '$', '{']) => script,
         _ => return None,
     };
@@ -197,9 +186,14 @@ fn cron_warning(job: &Value) -> Option<String> {
 /// Warns if a well-known database has no persistent directory. Docker would give it an anonymous volume.
 fn database_warning(job: &Value) -> Option<String> {
     let image = job["image"].as_str()?.rsplit('/').next()?;
+    // PostgreSQL 18 moved its volume. Tags look like 17.2, 17-alpine or pg17.
+    let tag = image.split([':', '@']).nth(1).unwrap_or_default();
+    let major = tag.rsplit("pg").next()?.split(['.', '-']).next()?;
+    let is_before_18 = major.parse::<u32>().is_ok_and(|it| it < 18);
     let path = match image.split([':', '@']).next()? {
         "mariadb" | "mysql" => "/var/lib/mysql",
         "mongo" => "/data/db",
+        "pgvector" | "postgis" | "postgres" if is_before_18 => "/var/lib/postgresql/data",
         "pgvector" | "postgis" | "postgres" => "/var/lib/postgresql",
         _ => return None,
     };
@@ -210,4 +204,32 @@ fn database_warning(job: &Value) -> Option<String> {
              otherwise add data=[]."
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn urls_and_templates_of_older_files_get_no_warning() {
+        let cron = json!({"cron_schedule": "0 3 * * *", "command": "curl https://x/wp-cron.php"});
+        assert!(warnings(&cron, false).is_empty());
+        let template = json!({"env": {"FORMAT": "${LEVEL}"}});
+        assert!(warnings(&template, true).is_empty());
+        assert_eq!(warnings(&template, false).len(), 1);
+    }
+
+    #[test]
+    fn postgres_data_path_depends_on_the_version() {
+        for (image, end) in [
+            ("postgres", "/postgresql'"),
+            ("postgres:18.1", "/postgresql'"),
+            ("postgres:17-alpine", "/data'"),
+            ("pgvector/pgvector:0.8.0-pg17", "/data'"),
+        ] {
+            let job = json!({"image": image, "service": true, "expose": [{"port": 5432}]});
+            assert!(database_warning(&job).unwrap().contains(end), "{image}");
+        }
+    }
 }

@@ -66,7 +66,7 @@ pub(super) fn blocked_traffic(job: &Value) -> Result<BlockedTraffic, ValidationE
     Ok(BlockedTraffic { host, link_local })
 }
 
-/// Warns about paths that undo the isolation, and about a `PATH` that would silently select other programs.
+/// Warns about paths that undo the isolation, and about hidden ones that no deploy would reveal.
 pub(super) fn warnings(job: &Value) -> Vec<String> {
     let Ok(Some(Isolation { paths })) = convert(job) else {
         return Vec::new();
@@ -75,7 +75,7 @@ pub(super) fn warnings(job: &Value) -> Vec<String> {
         .iter()
         .filter(|it| Isolation::is_personal(Path::new(it)));
     let mut all = Vec::from_iter(homes.map(|it| format!("with the path {it}, a task can act as its user, as through ~/.ssh. List a smaller directory")));
-    let own = ["/aurora-sandbox", "/tmp"].map(str::to_owned);
+    let own = ["/aurora-sandbox", "/dev", "/proc", "/sys", "/tmp"].map(str::to_owned);
     let view = Isolation {
         paths: [&paths[..], &own].concat(),
     };
@@ -88,5 +88,26 @@ pub(super) fn warnings(job: &Value) -> Vec<String> {
             all.push(format!("PATH has {directory}, which an isolated task does not see. Add its installation to `paths`"));
         }
     }
+    all.extend(cron_warning(job, &view));
     all
+}
+
+/// Warns if a cron job's program or script is hidden, which only its first run would show.
+fn cron_warning(job: &Value, view: &Isolation) -> Option<String> {
+    // The agent provides the program of a backup.
+    if job["cron_schedule"].is_null() || super::backup::is_backup_job(job) {
+        return None;
+    }
+    let command = job["task"]["processes"][0]["cmdline"].as_str()?;
+    let mut words = command
+        .split([';', '&', '|'])
+        .next()?
+        .split_whitespace()
+        .take(2);
+    let is_hidden = |it: &str| it.starts_with('/') && it != "/" && !view.shows(Path::new(it));
+    let path = words.find(|it| it.starts_with("~/") || is_hidden(it))?;
+    Some(format!(
+        "an isolated task will not see {path}. Upload it with files='.' and use a relative path, or add its \
+         directory to `paths`"
+    ))
 }

@@ -28,6 +28,11 @@ impl Evidence<'_> {
         phrases.iter().any(|it| self.output.contains(it))
     }
 
+    /// Like `mentions`, for phrases that a working server also logs.
+    fn failed_with(&self, phrases: &[&str]) -> bool {
+        self.has_failed_process && self.mentions(phrases)
+    }
+
     fn reports(&self, phrase: &str) -> bool {
         self.cause.contains(phrase)
     }
@@ -38,15 +43,17 @@ impl Evidence<'_> {
     }
 
     fn lacks_dependency(&self) -> bool {
-        self.exit == Some(NOT_FOUND) || self.lacks_module() || self.mentions(&["command not found"])
+        self.exit == Some(NOT_FOUND)
+            || self.lacks_module()
+            || self.failed_with(&["command not found"])
     }
 
     fn lacks_file(&self) -> bool {
-        self.mentions(&["no such file"]) && !self.mentions(&["cannot create", "mkdir"])
+        self.failed_with(&["no such file"]) && !self.mentions(&["cannot create", "mkdir"])
     }
 
     fn lacks_module(&self) -> bool {
-        self.mentions(&["no module named", "cannot find module"])
+        self.failed_with(&["no module named", "cannot find module"])
     }
 
     fn lacks_port(&self) -> bool {
@@ -194,13 +201,16 @@ const RULES: &[Rule] = &[
     },
     Rule {
         applies: |it| {
-            it.mentions(&[
-                "permission denied",
-                "read-only file system",
-                "cannot create",
-                "mkdir",
-                "operation not permitted",
-            ])
+            // A database or an SSH server denies access in the same words.
+            let is_remote = it.mentions(&["denied for ", "denied to ", "(publickey"]);
+            !is_remote
+                && it.failed_with(&[
+                    "permission denied",
+                    "read-only file system",
+                    "cannot create",
+                    "mkdir",
+                    "operation not permitted",
+                ])
         },
         remedy: "A task cannot write everywhere. If it must write files, use a relative path, or add \
                  data='files' to the job and use {{data[files]}}, which is kept across deploys.",
@@ -310,6 +320,21 @@ mod tests {
             ("", Some(1), "anything", "Correct this error"),
             ("", Some(1), "", "printed nothing"),
             ("", Some(1), "permission denied", "data='files'"),
+            (
+                "",
+                Some(1),
+                "permission denied for schema a",
+                "Correct this",
+            ),
+            (
+                "",
+                Some(1),
+                "permission denied to create role",
+                "Correct this",
+            ),
+            ("", Some(1), "permission denied (publickey)", "Correct this"),
+            ("Port 'http': 404", None, "no such file", "check="),
+            ("Port 'http': 403", None, "permission denied", "check="),
             ("", Some(126), "permission denied", "chmod +x"),
             ("", Some(127), "sh: 1: serve: not found", "./serve"),
             ("", Some(127), "./serve: no such file", "uploads no files"),
