@@ -426,7 +426,7 @@ fn uninitialized_log_is_distinguished_from_a_recovering_one() {
         ("VOTING", "Storage is not READY"),
         (
             "EMPTY",
-            "Storage is not READY: Replica in EMPTY status. The log was never",
+            "Storage is not READY: Replica in EMPTY status. The log was not",
         ),
     ] {
         let view = View {
