@@ -21,6 +21,14 @@ const IN_DEV: [&str; 8] = [
 const GENERAL: [&str; 9] = [
     "/dev", "/home", "/media", "/mnt", "/run", "/srv", "/tmp", "/var/lib", "/var/tmp",
 ];
+/// The state of package managers, which only root can change.
+const PACKAGE_STATE: [&str; 5] = [
+    "/var/cache/apt",
+    "/var/lib/apt",
+    "/var/lib/dnf",
+    "/var/lib/dpkg",
+    "/var/lib/rpm",
+];
 /// Bounds the work of an explanation.
 const WORDS_MAX: usize = 1_000;
 
@@ -136,6 +144,8 @@ impl HostView {
             let (seen, needed) = (path.display(), self.directory_for(&path));
             let remedy = if path.ends_with("docker.sock") {
                 "A job that uses a container engine needs isolate=False".to_owned()
+            } else if PACKAGE_STATE.iter().any(|it| path.starts_with(it)) {
+                "It cannot install system packages: install them on the host".to_owned()
             } else if needed == Path::new("/var/log") {
                 "Log to stdout instead, which aurora keeps, or list a subdirectory in the job's paths".to_owned()
             } else if self.is_too_broad(needed) {
