@@ -15,8 +15,8 @@ use crate::wait::rollout::{DEFAULT_TIMEOUT, service};
 use crate::wait::{Pace, Waiter};
 use aurora_base::clock::Instant;
 use aurora_thrift::api::{
-    ACTIVE_STATES, Response, ResponseCode, ResponseResult, ScheduleStatus, ScheduleStatusResult,
-    ScheduledTask,
+    ACTIVE_STATES, Response, ResponseCode, ResponseResult, RuntimeConfig, ScheduleStatus,
+    ScheduleStatusResult, ScheduledTask,
 };
 use aurora_thrift::service::{GetTasksStatus, Request, RestartShards};
 use serde_json::json;
@@ -49,6 +49,11 @@ pub(crate) fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome 
         ));
     }
     warn_about_sla_policy(session, &tasks, "Restarting");
+    if runtime_of(&tasks).is_some_and(|it| !it.files.is_empty()) {
+        session
+            .ctx
+            .info("A restart keeps the deployed files. To upload changes, run 'aurora deploy'.");
+    }
     let values = json!({
         "shards": wanted,
         "restart_settings": {
@@ -124,14 +129,16 @@ fn has_mixed_versions(
     Ok(configs.len() > 1)
 }
 
+fn runtime_of(tasks: &[ScheduledTask]) -> Option<&RuntimeConfig> {
+    config_of(tasks.first()?)?.runtime.as_ref()
+}
+
 fn deploys_switch(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     tasks: &[ScheduledTask],
 ) -> Result<bool, CommandError> {
-    let config = tasks.first().and_then(config_of);
-    let runtime = config.and_then(|it| it.runtime.as_ref());
-    if runtime.is_none_or(|it| it.expose.is_empty()) {
+    if runtime_of(tasks).is_none_or(|it| it.expose.is_empty()) {
         return Ok(false);
     }
     let found = versions(session, key)?.unwrap_or_default();
