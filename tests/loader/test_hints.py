@@ -68,7 +68,7 @@ class Hints(LoaderTest):
         self.assertEqual(set(fields), {one.split("=")[0] for one in examples})
         for example in examples:
             base = {**KEY, "command": None} if example.startswith("task=") else KEY
-            self.job("edition = 2\njobs = [Job(%r)(%s)]" % (base, example))
+            self.jobs("edition = 2\njobs = [Job(%r)(%s)]" % (base, example))
 
     def test_likely_mistakes_get_a_warning(self) -> None:
         for fields, after, warning in [

@@ -96,8 +96,8 @@ def for_name(name: str, known: Iterable[str]) -> str:
             return remedy
     if name == "PORT":
         return "the port is known only when the task starts: write $PORT in the command's quotes, with no f before them"
-    remedy = "add: import %s" % name if name in sys.modules else nearest(name, known)
-    return "%s or write %r in quotes if it is text" % (remedy or "define it first,", name)
+    guess = "add: import %s" % name if name in sys.modules else nearest(name, known)
+    return "%s or write %r in quotes if it is text" % (guess or "define it first,", name)
 
 
 def for_exception(error: BaseException) -> Optional[str]:
