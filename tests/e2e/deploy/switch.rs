@@ -340,7 +340,9 @@ fn update_that_ends_during_the_next_plan_does_not_fail_it() {
     fs::write(app.world.path("clusters.json"), clusters).unwrap();
     app.deploy("web('three')", "", 0);
     assert!(app.world.path("held").exists());
-    assert_eq!(get(app.ports[0], "/work").unwrap(), "three");
+    wait("the switch", || {
+        get(app.ports[0], "/work").unwrap() == "three"
+    });
 }
 
 #[test]
