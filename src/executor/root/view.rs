@@ -21,14 +21,8 @@ const IN_DEV: [&str; 8] = [
 const GENERAL: [&str; 9] = [
     "/dev", "/home", "/media", "/mnt", "/run", "/srv", "/tmp", "/var/lib", "/var/tmp",
 ];
-/// The state of package managers, which only root can change.
-const PACKAGE_STATE: [&str; 5] = [
-    "/var/cache/apt",
-    "/var/lib/apt",
-    "/var/lib/dnf",
-    "/var/lib/dpkg",
-    "/var/lib/rpm",
-];
+/// Only root can change their state, caches and logs in `/var`.
+const PACKAGE_MANAGERS: [&str; 4] = ["apt", "dnf", "dpkg", "rpm"];
 /// Bounds the work of an explanation.
 const WORDS_MAX: usize = 1_000;
 
@@ -144,7 +138,7 @@ impl HostView {
             let (seen, needed) = (path.display(), self.directory_for(&path));
             let remedy = if path.ends_with("docker.sock") {
                 "A job that uses a container engine needs isolate=False".to_owned()
-            } else if PACKAGE_STATE.iter().any(|it| path.starts_with(it)) {
+            } else if belongs_to_package_manager(&path) {
                 "It cannot install system packages: install them on the host".to_owned()
             } else if needed == Path::new("/var/log") {
                 "Log to stdout instead, which aurora keeps, or list a subdirectory in the job's paths".to_owned()
@@ -238,6 +232,14 @@ fn canonicalize_existing(path: &Path) -> Option<PathBuf> {
     path.canonicalize().ok().or_else(missing)
 }
 
+fn belongs_to_package_manager(path: &Path) -> bool {
+    let Ok(rest) = path.strip_prefix("/var") else {
+        return false;
+    };
+    let owner = rest.iter().nth(1).unwrap_or_default();
+    PACKAGE_MANAGERS.iter().any(|it| owner == *it)
+}
+
 /// Compares with `/`, because root has another ID inside a user namespace.
 fn belongs_to_root(link: &Path) -> bool {
     let owner = |path: &Path| path.symlink_metadata().ok().map(|it| it.uid());
@@ -286,6 +288,22 @@ mod tests {
     use aurora_testkit::{require_root, temp_dir};
     use std::fs;
     use std::os::unix::fs::{lchown, symlink};
+
+    #[test]
+    fn files_of_package_managers_are_recognized() {
+        for (path, expected) in [
+            ("/var/lib/dpkg/lock-frontend", true),
+            ("/var/cache/dnf", true),
+            ("/var/lib/shop/apt", false),
+            ("/srv/mirror/apt", false),
+        ] {
+            assert_eq!(
+                belongs_to_package_manager(Path::new(path)),
+                expected,
+                "{path}"
+            );
+        }
+    }
 
     #[test]
     fn advice_names_the_smallest_useful_directory() {
