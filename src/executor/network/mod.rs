@@ -32,7 +32,7 @@ use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::fs::{self, File, Permissions};
 use std::io::{self, PipeReader, PipeWriter, Read};
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -46,6 +46,9 @@ pub const HELPER_ID: u32 = 65_532;
 const SUBNET: &str = "192.0.0.0/25";
 /// The address in [`SUBNET`] at which the helper relays to the host's first IPv4 name server.
 const NAME_SERVER: &str = "192.0.0.3";
+/// Addresses that are reserved for documentation, so only a default route leads to them.
+const REMOTE_V4: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1));
+const REMOTE_V6: IpAddr = IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0, 0, 0, 0, 1));
 const START_TIMEOUT_MS: u16 = 30_000;
 const POLL_INTERVAL_MS: u16 = 5;
 const TUN: &str = "/dev/net/tun";
@@ -76,9 +79,15 @@ impl TaskNetwork {
         let helper = StartingHelper::spawn(&owner, &namespace, cgroup, has_ipv6)?;
         let network = PrivateNetwork::create(namespace, order, exposed, "")?;
         network.save(Path::new("."), has_ipv6)?;
+        let exit = helper.wait()?;
+        if has_ipv6 && !wait_until(is_ipv6_ready) {
+            return Err(io::Error::other(format!(
+                "{HELPER} provided no IPv6 address in time, and the host has no IPv4 route"
+            )));
+        }
         Ok(Self {
             _network: network,
-            exit: helper.wait()?,
+            exit,
             has_ipv6,
         })
     }
@@ -95,13 +104,21 @@ impl TaskNetwork {
 
 /// Blocks until the agent has set up the network of this Docker container. The error is why the task is lost.
 pub(crate) fn wait_for_agent() -> Result<(), String> {
+    if wait_until(|| Path::new(paths::NETWORK).exists()) {
+        return Ok(());
+    }
+    Err("The agent did not set up the task's network in time; see its log.".to_owned())
+}
+
+/// Returns false on timeout.
+fn wait_until(is_done: impl Fn() -> bool) -> bool {
     for _ in 0..START_TIMEOUT_MS / POLL_INTERVAL_MS {
-        if Path::new(paths::NETWORK).exists() {
-            return Ok(());
+        if is_done() {
+            return true;
         }
         std::thread::sleep(Duration::from_millis(POLL_INTERVAL_MS.into()));
     }
-    Err("The agent did not set up the task's network in time; see its log.".to_owned())
+    false
 }
 
 /// Returns the packages that a private network needs and this host lacks.
@@ -144,14 +161,25 @@ pub fn probe() -> io::Result<()> {
     })
 }
 
-/// Like Docker, a network has IPv4 only, unless that would leave it without any route. Connecting a UDP socket only
-/// looks up the route; these addresses are reserved for documentation.
+/// Like Docker, a network has IPv4 only, unless that would leave it without any route.
 fn is_host_ipv6_only() -> bool {
-    // Passing the strings themselves would link glibc's resolver into every executor.
-    let parse = |text: &str| text.parse::<SocketAddr>().map_err(io::Error::other);
-    let connect = |local, remote| UdpSocket::bind(parse(local)?)?.connect(parse(remote)?);
-    let has_route = |local, remote| connect(local, remote).is_ok();
-    !has_route("0.0.0.0:0", "203.0.113.1:9") && has_route("[::]:0", "[2001:db8:ffff::1]:9")
+    source_address(REMOTE_V4).is_err() && source_address(REMOTE_V6).is_ok()
+}
+
+/// The kernel configures IPv6 from the helper's router advertisement: first the route, then an address in `fd00::/64`.
+/// A connection that starts in between gets the dummy address as its source, and hangs.
+fn is_ipv6_ready() -> bool {
+    matches!(source_address(REMOTE_V6), Ok(IpAddr::V6(source)) if source.is_unique_local())
+}
+
+/// Returns the address from which this thread would connect to `remote`. Connecting a UDP socket sends nothing.
+fn source_address(remote: IpAddr) -> io::Result<IpAddr> {
+    let socket = match remote {
+        IpAddr::V4(_) => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?,
+        IpAddr::V6(_) => UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?,
+    };
+    socket.connect((remote, 9))?;
+    Ok(socket.local_addr()?.ip())
 }
 
 /// Moves this thread into a network namespace.

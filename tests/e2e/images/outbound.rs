@@ -59,7 +59,7 @@ fn host_and_link_local_addresses_are_blocked_unless_allowed() {
     ] {
         create(&world, job, &format!("{image}, {IDLE}, {allowed}"));
         wait_for_exec(&world, job);
-        wait("IPv6", || connects(&world, job, "2001:db8::2", 7000));
+        assert!(connects(&world, job, "2001:db8::2", 7000), "{job}");
         let found = ["192.0.2.2", HOST_V4, HOST_V6, MOCK].map(|it| connects(&world, job, it, 7000));
         assert_eq!(found, [true, host, host, link_local], "{job}");
     }
