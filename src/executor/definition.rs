@@ -6,6 +6,7 @@ use super::readiness::drain_time;
 use crate::supervise::{
     ExposedPorts, HealthPolicy, Lifecycle, PortPolicy, StatusCheck, TaskDefinition,
 };
+use aurora_model::failure_text::HEALTH_CHECK;
 use aurora_model::job_data::{
     Announcement, FieldError, HealthCheck, HealthChecker, JobData, Process,
 };
@@ -159,7 +160,7 @@ impl Definition {
                     shutdown_wait: http.shutdown_wait_secs,
                 }),
                 checks: Vec::from_iter(probe.as_ref().map(|_| StatusCheck {
-                    failure: "Failed health check! ",
+                    failure: HEALTH_CHECK,
                     policy,
                 })),
                 exposed: ExposedPorts::default(),

@@ -7,6 +7,7 @@ use super::os::{ListeningSocket, listening_sockets, proc};
 use crate::supervise::CheckId;
 use aurora_base::clock::Instant;
 use aurora_model::ExposedPort;
+use aurora_model::failure_text::WRONG_LISTENER;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -45,7 +46,7 @@ impl TaskSockets {
         }
         if let Some(address) = self.own.iter().find(|it| it.port() == number) {
             return Some(format!(
-                "the task listens on {address}, but is reached through localhost. Make it listen on 127.0.0.1 or \
+                "{WRONG_LISTENER} {address}, but is reached through localhost. Make it listen on 127.0.0.1 or \
                  0.0.0.0"
             ));
         }
@@ -94,7 +95,7 @@ fn describe(
         format!("{{{{thermos.ports[{name}]}}}} ({number})")
     };
     Some(format!(
-        "the task listens on port {listed}, but not on {wanted}. Make it listen there, or name its port, as in \
+        "{WRONG_LISTENER} port {listed}, but not on {wanted}. Make it listen there, or name its port, as in \
          expose=Expose('{name}', {port}, target={first})"
     ))
 }

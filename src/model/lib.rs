@@ -12,6 +12,7 @@ mod cron;
 mod data;
 pub mod edge;
 mod event;
+pub mod failure_text;
 pub mod history;
 mod host;
 mod identifier;

@@ -21,6 +21,7 @@ use aurora_base::sync::Live;
 use aurora_executor::confinement;
 use aurora_executor::engine::{self, EXECUTOR_CAPABILITIES};
 use aurora_executor::{network, paths, task_files};
+use aurora_model::failure_text::IMAGE_PULL;
 use aurora_model::{Container, DockerParameter, VolumeMode};
 use aurora_net::http1::Method;
 use aurora_net::rt;
@@ -160,7 +161,7 @@ impl Docker {
         pulled.map_err(|error| match error {
             EngineError::Unreachable { .. } => DockerError::Unavailable(error),
             EngineError::Rejected { message, .. } => {
-                DockerError::Invalid(format!("Cannot pull image '{image}': {message}{hint}"))
+                DockerError::Invalid(format!("{IMAGE_PULL} '{image}': {message}{hint}"))
             }
         })
     }

@@ -4,6 +4,7 @@
 
 use crate::paths;
 use aurora_model::Isolation;
+use aurora_model::failure_text::{HIDDEN_PATH, NO_INTERPRETER};
 use aurora_protocol::order::Identity;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -150,9 +151,7 @@ impl HostView {
                     needed.display()
                 )
             };
-            return Some(format!(
-                "The task is isolated and does not see {seen}. {remedy}."
-            ));
+            return Some(format!("{HIDDEN_PATH} {seen}. {remedy}."));
         }
         let text = text.to_ascii_lowercase();
         let advice = if text.contains("read-only file system") {
@@ -160,8 +159,10 @@ impl HostView {
         } else if text.contains("/etc/aurora/") {
             "The task is isolated: a job that runs aurora needs isolate=False."
         } else if text.contains("required file not found") {
-            "The interpreter in the script's first line was not found. Convert CRLF line endings to LF. An isolated \
-             task sees an interpreter outside /usr and /opt only if it is in the job's paths."
+            return Some(format!(
+                "{NO_INTERPRETER}. Convert CRLF line endings to LF. An isolated task sees an interpreter outside /usr \
+                 and /opt only if it is in the job's paths."
+            ));
         } else {
             return None;
         };

@@ -1,5 +1,6 @@
 //! Resource limits of a task, and the messages for exceeding them.
 
+use aurora_model::failure_text::DISK_LIMIT;
 use std::fmt;
 
 /// Bytes per megabyte, as used in resource amounts.
@@ -29,7 +30,7 @@ impl fmt::Display for Exceeded {
         match self {
             Self::Disk { reserved, used } => write!(
                 f,
-                "Disk limit exceeded.  Reserved {reserved} bytes vs used {used} bytes."
+                "{DISK_LIMIT}.  Reserved {reserved} bytes vs used {used} bytes."
             ),
             Self::Memory { limit, peak } => write!(
                 f,

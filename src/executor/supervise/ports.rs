@@ -2,6 +2,7 @@
 
 use super::definition::ExposedPorts;
 use aurora_base::clock::Instant;
+use aurora_model::failure_text::PORT_NOT_READY;
 use std::time::Duration;
 
 /// Bounds of the interval between probes until a port is ready for the first time. A deploy waits for that, so it is a
@@ -95,7 +96,7 @@ impl PortChecks {
     pub(super) fn failure(&self) -> Option<String> {
         let port = self.ports.iter().find(|port| !port.is_ready())?;
         let error = port.last_error.as_deref().unwrap_or("no response yet");
-        Some(format!("Port '{}' is not ready: {error}", port.name))
+        Some(format!("Port '{}' {PORT_NOT_READY} {error}", port.name))
     }
 
     /// The time at which a starting task fails, while a port is not ready.

@@ -7,6 +7,7 @@ use super::plan::{Phase, Plan, RunOutcome};
 use super::ports::PortChecks;
 use aurora_base::clock::Instant;
 use aurora_model::TaskState;
+use aurora_model::failure_text::TIMED_OUT;
 use aurora_model::job_data::PlanError;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -427,7 +428,7 @@ impl Supervisor {
             return Some(self.ports.timeout_message());
         }
         let timeout = self.definition().timeout.filter(|_| is_due(self.expires))?;
-        Some(format!("Task timed out after {timeout:?} (timeout_secs)."))
+        Some(format!("{TIMED_OUT} {timeout:?} (timeout_secs)."))
     }
 
     fn handle_check_event(&mut self, now: Instant, event: Option<CheckEvent>) {

@@ -26,6 +26,7 @@ use aurora_executor::confined::remove_tree;
 use aurora_executor::image::ImageConfig;
 use aurora_executor::paths;
 use aurora_executor::root::ImageSpec;
+use aurora_model::failure_text::IMAGE_PULL;
 use aurora_registry::{CredentialSource, Credentials, Reference, RegistryError};
 use pull::{Pull, PullError};
 use serde::{Deserialize, Serialize};
@@ -202,8 +203,8 @@ impl ImageStore {
         let mut state = self.state.lock();
         state.pulls.retain(|_, it| Arc::strong_count(it) > 1);
         drop(state);
-        let stored = stored
-            .map_err(|error| format!("Cannot pull image '{image}': {}.", error.explain(self)))?;
+        let stored =
+            stored.map_err(|error| format!("{IMAGE_PULL} '{image}': {}.", error.explain(self)))?;
         Ok(ImageSpec {
             store: self.directory.join(LAYERS),
             layers: without_repeats(stored.layers),

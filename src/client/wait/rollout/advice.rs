@@ -1,7 +1,10 @@
 //! Remedies for a task or build that fails a deploy.
 
 use crate::task::{config_of, has_private_network};
-use aurora_thrift::api::{JobConfiguration, RuntimeConfig, ScheduleStatus, ScheduledTask};
+use aurora_model::failure_text;
+use aurora_thrift::api::{
+    JobConfiguration, JobUpdateFailureCause, RuntimeConfig, ScheduleStatus, ScheduledTask,
+};
 
 /// The shell's exit status for a file that it cannot run.
 const NOT_EXECUTABLE: i32 = 126;
@@ -15,6 +18,7 @@ struct Evidence<'t> {
     output: String,
     /// The failure as the scheduler describes it.
     cause: &'t str,
+    kind: JobUpdateFailureCause,
     exit: Option<i32>,
     /// Whether the program itself has failed: by its exit, or by a crash loop.
     has_failed_process: bool,
@@ -82,20 +86,20 @@ const RULES: &[Rule] = &[
                  Job instead of Service.",
     },
     Rule {
-        applies: |it| it.reports("Cannot pull image"),
+        applies: |it| it.reports(failure_text::IMAGE_PULL),
         remedy: "Check the name and tag in the job's image, and that the host reaches its registry. An image that \
                  you have built locally must be pushed to a registry first.",
     },
     Rule {
-        applies: |it| it.reports("Disk limit exceeded"),
+        applies: |it| it.reports(failure_text::DISK_LIMIT),
         remedy: "Raise the limit, as in disk='2GB', or keep large files in a data directory.",
     },
     Rule {
-        applies: |it| it.reports("(timeout_secs)"),
+        applies: |it| it.reports(failure_text::TIMED_OUT),
         remedy: "If the job only needs longer, raise its timeout_secs.",
     },
     Rule {
-        applies: |it| it.reports("health check"),
+        applies: |it| it.reports(failure_text::HEALTH_CHECK),
         remedy: "Make the program pass its health check, or correct the job's health_check_config. For a slow start, \
                  raise initial_interval_secs there.",
     },
@@ -221,18 +225,18 @@ const RULES: &[Rule] = &[
                  connect to localhost:PORT. 'aurora status' shows whether it runs.",
     },
     Rule {
-        applies: |it| it.reports("not ready") && it.reports("refused"),
+        applies: |it| it.reports(failure_text::PORT_NOT_READY) && it.reports("refused"),
         remedy: "Make the server listen on $PORT, or on the target of its Expose. A worker that listens nowhere \
                  needs no expose. For a slow start, write \
                  health_check_config=HealthCheckConfig(ready_timeout_secs=600).",
     },
     Rule {
-        applies: |it| it.reports("Port '"),
+        applies: |it| it.reports(failure_text::PORT_NOT_READY),
         remedy: "Make the server respond with status 200 at the checked path, without a login or redirect, or name \
                  such a path, as in expose=Expose('http', 8000, check='/health').",
     },
     Rule {
-        applies: |it| it.reports("is not ready after"),
+        applies: |it| it.kind == JobUpdateFailureCause::NotReady,
         remedy: "If it only needs longer, deploy again with a higher --timeout. 'aurora doctor' reports problems of \
                  the hosts.",
     },
@@ -249,14 +253,14 @@ const RULES: &[Rule] = &[
     },
 ];
 
-/// Phrases of the executor's own remedies, which a guess from the output must not contradict.
+/// Marks of the host's own remedies, which a guess from the output must not contradict: a phrase, or a job field.
 const EXPLAINED: [&str; 6] = [
-    "isolate=False",
-    "does not see",
-    "The interpreter",
-    "Raise `ram`",
-    "Make it listen",
+    failure_text::HIDDEN_PATH,
+    failure_text::NO_INTERPRETER,
+    failure_text::WRONG_LISTENER,
+    "`ram`",
     "http=False",
+    "isolate=False",
 ];
 
 /// The remedy for a task that fits on no host.
@@ -264,7 +268,12 @@ const PLACEMENT: &str =
     "Compare the job's instances, resources and constraints with 'aurora host list'.";
 
 /// Returns the remedy for a task that has failed a deploy, given the reported `cause` and the tail of its `output`.
-pub(super) fn for_task(task: &ScheduledTask, cause: &str, output: &str) -> Option<&'static str> {
+pub(super) fn for_task(
+    task: &ScheduledTask,
+    kind: JobUpdateFailureCause,
+    cause: &str,
+    output: &str,
+) -> Option<&'static str> {
     if EXPLAINED.iter().any(|it| cause.contains(it)) {
         return None;
     }
@@ -279,8 +288,10 @@ pub(super) fn for_task(task: &ScheduledTask, cause: &str, output: &str) -> Optio
         runtime,
         output: output.to_lowercase(),
         cause,
+        kind,
         exit: last.exit_status,
-        has_failed_process: last.failed_process.is_some() || cause.contains("crash loop"),
+        has_failed_process: last.failed_process.is_some()
+            || kind == JobUpdateFailureCause::CrashLoop,
         has_finished: task.status == Some(ScheduleStatus::Finished),
         has_assigned_host_port: is_assigned && !has_private_network(config),
     };
@@ -333,11 +344,24 @@ mod tests {
                 "Correct this",
             ),
             ("", Some(1), "permission denied (publickey)", "Correct this"),
-            ("Port 'http': 404", None, "no such file", "check="),
-            ("Port 'http': 403", None, "permission denied", "check="),
+            (
+                "Port 'http' is not ready: 404",
+                None,
+                "no such file",
+                "check=",
+            ),
+            (
+                "Port 'http' is not ready: 403",
+                None,
+                "permission denied",
+                "check=",
+            ),
             ("", Some(126), "permission denied", "chmod +x"),
             ("", Some(127), "sh: 1: serve: not found", "./serve"),
             ("", Some(127), "./serve: no such file", "uploads no files"),
+            ("any wording", None, "", "--timeout"),
+            ("Failed health check! 500", None, "", "health_check_config"),
+            ("Task timed out after 1s", None, "", "timeout_secs"),
             ("Cannot pull image 'a'", None, "", "name and tag"),
             ("Port 'http' is not ready: refused", None, "", "$PORT"),
             ("Port 'http' is not ready: 404", None, "", "check="),
@@ -346,6 +370,10 @@ mod tests {
                 runtime: &runtime,
                 output: output.to_owned(),
                 cause,
+                kind: match exit {
+                    Some(_) => JobUpdateFailureCause::TaskExited,
+                    None => JobUpdateFailureCause::NotReady,
+                },
                 exit,
                 has_failed_process: exit.is_some(),
                 has_finished: false,

@@ -11,6 +11,9 @@ use aurora_protocol::log_details::LogOptions;
 use aurora_protocol::task_calls::{
     LOG_BYTES_MAX, LogQuery, LogStart, LogState, Output, TaskCall, TaskPosition, TaskResponse,
 };
+use aurora_thrift::api::JobUpdateFailureCause::{
+    CrashLoop, FailedRequests, InstanceDown, NotReady, TaskExited, Unplaceable,
+};
 use aurora_thrift::api::{JobUpdateEvent, JobUpdateFailureCause, ScheduleStatus, ScheduledTask};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -76,12 +79,17 @@ impl Failure {
             .last()
             .and_then(|it| it.failed_process.as_deref());
         let cause = format!("{} {what}{}", label(task), detail.unwrap_or_default());
-        Self::new(cause).explained(task, output(session, key, task, process))
+        Self::new(cause).explained(task, TaskExited, output(session, key, task, process))
     }
 
     /// Adds the output of the task at fault, and a remedy.
-    fn explained(mut self, task: &ScheduledTask, output: String) -> Self {
-        let remedy = super::advice::for_task(task, &self.cause, &output);
+    fn explained(
+        mut self,
+        task: &ScheduledTask,
+        kind: JobUpdateFailureCause,
+        output: String,
+    ) -> Self {
+        let remedy = super::advice::for_task(task, kind, &self.cause, &output);
         self.output = output;
         self.output.extend(remedy.map(|it| format!("\n{it}")));
         self
@@ -113,9 +121,6 @@ impl Failure {
         event: &JobUpdateEvent,
         tasks: &[ScheduledTask],
     ) -> Option<Self> {
-        use JobUpdateFailureCause::{
-            CrashLoop, FailedRequests, InstanceDown, NotReady, TaskExited,
-        };
         let failure = event.failure.as_ref()?;
         let task = tasks
             .iter()
@@ -126,8 +131,8 @@ impl Failure {
         }
         Some(match (failure.cause, task) {
             (Some(TaskExited), Some(task)) => Self::of_task(session, key, task),
-            (Some(CrashLoop | FailedRequests | InstanceDown | NotReady), Some(task)) => {
-                found.explained(task, output(session, key, task, None))
+            (Some(kind @ (CrashLoop | FailedRequests | InstanceDown | NotReady)), Some(task)) => {
+                found.explained(task, kind, output(session, key, task, None))
             }
             _ => found,
         })
@@ -144,7 +149,7 @@ impl Failure {
                 "{} does not fit on any host: {reason}",
                 label(task)
             ))
-            .explained(task, String::new()),
+            .explained(task, Unplaceable, String::new()),
             Obstacle::TimedOut(task, timeout, reason) => {
                 let status = task.status.map_or("", ScheduleStatus::name);
                 let detail = reason.as_deref().or(message_of(task));
@@ -156,7 +161,7 @@ impl Failure {
                         "{task_name} is not ready after {timeout}; it is {status}{detail}"
                     ))
                 }
-                .explained(task, output(session, key, task, None))
+                .explained(task, NotReady, output(session, key, task, None))
             }
         }
     }
