@@ -41,6 +41,7 @@ pub(super) fn redacted(request: &Request) -> Cow<'_, Request> {
         Request::SetSecret(args) => Cow::Owned(Request::SetSecret(Box::new(SetSecret {
             key: args.key.clone(),
             value: None,
+            dry_run_value: None,
         }))),
         Request::StartClusterBackup(_) => Cow::Owned(Request::StartClusterBackup(Box::default())),
         Request::SetSetting(args) => Cow::Owned(Request::SetSetting(Box::new(SetSetting {
@@ -58,7 +59,11 @@ pub(super) fn subject(request: &Request) -> Option<String> {
         .into_iter()
         .flatten()
         .map(|it| it.escape_debug().to_string());
-    Some(parts.collect::<Vec<_>>().join("/"))
+    let mut subject = parts.collect::<Vec<_>>().join("/");
+    if matches!(request, Request::SetSecret(args) if args.dry_run_value.is_some()) {
+        subject.push_str(" (dry run)");
+    }
+    Some(subject)
 }
 
 /// The role, environment and name in a call for secrets.
@@ -137,7 +142,8 @@ impl Api {
 
     pub(super) async fn set_secret(&self, origin: Origin<'_>, args: SetSecret) -> Handled {
         let id = secret_id(args.key.as_ref())?;
-        let value = respond::required(args.value, "value")?;
+        let is_dry_run = args.dry_run_value.is_some();
+        let value = respond::required(args.dry_run_value.or(args.value), "value")?;
         value.check().map_err(|it| respond::invalid(it.as_str()))?;
         let value = value.0.as_bytes();
         let cipher = self
@@ -149,6 +155,9 @@ impl Api {
             current.is_some_and(|it| it.0 == value)
         };
         let tables = self.scheduler.read().await?;
+        if is_dry_run {
+            return Ok(self.set_result(&tables, &id, !has_value(&tables)));
+        }
         let is_retry = origin
             .request_id
             .is_some_and(|it| tables.cached_reply(it).is_some());
@@ -266,11 +275,15 @@ mod tests {
                     name: part("db"),
                 }),
                 value: Some(SecretText(value.to_owned())),
+                dry_run_value: Some(SecretText(value.to_owned())),
             }))
         };
         let (one, two) = (request("one"), request("other"));
         assert_eq!(redacted(&one), redacted(&two));
         assert_eq!(format!("{one:?}"), format!("{two:?}"));
-        assert_eq!(crate::call_metrics::title(&one), "setSecret shop/prod/db");
+        assert_eq!(
+            crate::call_metrics::title(&one),
+            "setSecret shop/prod/db (dry run)"
+        );
     }
 }

@@ -183,9 +183,7 @@ fn import(session: &mut Session<'_, '_>, args: &SecretImport) -> Outcome {
     let (cluster, scope) = parse_scope(session, scope, args.environment.as_deref())?;
     warn_if_unencrypted(session, &cluster)?;
     if !args.replace {
-        let used = used_names(session, &cluster, &scope)?;
-        let names = file.variables.iter().map(|it| it.name.as_str());
-        let taken = Vec::from_iter(names.filter(|name| used.iter().any(|it| it == name)));
+        let taken = conflicts(session, &cluster, &scope, &file.variables)?;
         // Every project has a DATABASE_URL, and a replaced value cannot be read back.
         if !taken.is_empty() {
             return Err(invalid(&format!(
@@ -209,6 +207,34 @@ fn import(session: &mut Session<'_, '_>, args: &SecretImport) -> Outcome {
         session.ctx.report("secrets", stored.clone());
     }
     Ok(Exit::Ok)
+}
+
+/// Returns the names of the variables that would change a secret that a job uses.
+fn conflicts(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+    scope: &SecretKey,
+    variables: &[aurora_env_file::Variable],
+) -> Result<Vec<String>, CommandError> {
+    let used = used_names(session, cluster, scope)?;
+    let mut names = Vec::new();
+    for variable in variables.iter().filter(|it| used.contains(&it.name)) {
+        let request = Request::SetSecret(Box::new(SetSecret {
+            key: Some(SecretKey {
+                name: Some(variable.name.clone()),
+                ..scope.clone()
+            }),
+            value: None,
+            dry_run_value: Some(variable.value.clone()),
+        }));
+        let result = session.call(cluster, &request, Retry::Always)?.result;
+        let result: Option<SetSecretResult> = result.and_then(|it| it.try_into().ok());
+        // A scheduler without dry runs rejects the missing `value`, so the values may differ.
+        if result.is_none_or(|it| it.is_changed) {
+            names.push(variable.name.clone());
+        }
+    }
+    Ok(names)
 }
 
 /// Returns the secrets of a role and environment that a job uses.
@@ -249,6 +275,7 @@ fn store(
     let request = Request::SetSecret(Box::new(SetSecret {
         key: Some(key),
         value: Some(value),
+        dry_run_value: None,
     }));
     let result = session.call_ok(cluster, &request, Retry::ById, (Exit::Api, heading))?;
     let result: Option<SetSecretResult> = result.and_then(|it| it.try_into().ok());

@@ -100,6 +100,8 @@ thrift_struct! {
     SetSecret {
         1 key "key": opt SecretKey,
         2 value "value": opt SecretText,
+        // Replaces `value` in a dry run. An older scheduler would ignore a flag, and store the value.
+        3 dry_run_value "dryRunValue": opt SecretText,
     }
 
     /// The arguments of `removeSecret`.

@@ -382,6 +382,12 @@ fn second_project_does_not_replace_the_first() {
         &run(&world, "secret import < blog/.env", 6),
         &["already use A"],
     );
+    // The rejected value was compared, but not stored.
+    fs::write(world.path("shop/.env"), "A=shop\nB=new").unwrap();
+    assert_has(
+        &run(&world, "secret import < shop/.env", 0),
+        &["/A is unchanged at version 1", "/B is now at version 1"],
+    );
     assert_has(&run(&world, "deploy blog/app.aurora", 4), &["'shop.app'"]);
     assert_has(
         &run(&world, "remove --yes blog/app.aurora", 6),
