@@ -68,7 +68,7 @@ pub(super) fn warnings(job: &Value, is_first_edition: bool) -> Vec<String> {
     let mut warnings = Vec::from_iter(port_warning(job));
     warnings.extend(expansion_warnings(job, is_first_edition));
     warnings.extend(cron_warning(job));
-    warnings.extend(database_warning(job));
+    warnings.extend(super::database::warning(job));
     let (is_service, is_cron) = (job["service"] == true, !job["cron_schedule"].is_null());
     if is_service && is_cron {
         warnings.push(
@@ -183,29 +183,6 @@ fn cron_warning(job: &Value) -> Option<String> {
         .then(|| format!("runs {script}, but uploads no files. Add files='.' to it."))
 }
 
-/// Warns if a well-known database has no persistent directory. Docker would give it an anonymous volume.
-fn database_warning(job: &Value) -> Option<String> {
-    let image = job["image"].as_str()?.rsplit('/').next()?;
-    // PostgreSQL 18 moved its volume. Tags look like 17.2, 17-alpine or pg17.
-    let tag = image.split([':', '@']).nth(1).unwrap_or_default();
-    let major = tag.rsplit("pg").next()?.split(['.', '-']).next()?;
-    let is_before_18 = major.parse::<u32>().is_ok_and(|it| it < 18);
-    let path = match image.split([':', '@']).next()? {
-        "mariadb" | "mysql" => "/var/lib/mysql",
-        "mongo" => "/data/db",
-        "pgvector" | "postgis" | "postgres" if is_before_18 => "/var/lib/postgresql/data",
-        "pgvector" | "postgis" | "postgres" => "/var/lib/postgresql",
-        _ => return None,
-    };
-    let is_server = job["service"] == true && !job["expose"].is_null();
-    (is_server && job["data"].is_null() && job["container"]["volumes"][0].is_null()).then(|| {
-        format!(
-            "loses its database whenever its task is replaced. To keep it, add data=Data('db', path='{path}'); \
-             otherwise add data=[]."
-        )
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -218,18 +195,5 @@ mod tests {
         let template = json!({"env": {"FORMAT": "${LEVEL}"}});
         assert!(warnings(&template, true).is_empty());
         assert_eq!(warnings(&template, false).len(), 1);
-    }
-
-    #[test]
-    fn postgres_data_path_depends_on_the_version() {
-        for (image, end) in [
-            ("postgres", "/postgresql'"),
-            ("postgres:18.1", "/postgresql'"),
-            ("postgres:17-alpine", "/data'"),
-            ("pgvector/pgvector:0.8.0-pg17", "/data'"),
-        ] {
-            let job = json!({"image": image, "service": true, "expose": [{"port": 5432}]});
-            assert!(database_warning(&job).unwrap().contains(end), "{image}");
-        }
     }
 }

@@ -6,6 +6,7 @@
 mod backup;
 mod checks;
 mod convert;
+mod database;
 mod edition;
 mod equivalents;
 mod image;

@@ -1,0 +1,187 @@
+//! Warns if a well-known database image has no persistent directory. Docker would give it an anonymous volume.
+
+use super::convert::items;
+use super::image::runs_as_built;
+use serde_json::Value;
+use std::path::Path;
+
+/// From PostgreSQL 18 on, this is the volume, and each major version has a directory in it.
+const POSTGRES_HOME: &str = "/var/lib/postgresql";
+/// Parts of the server options that move the database, or that name a configuration file, which may move it.
+const MOVING_OPTIONS: [&str; 6] = [
+    "config",
+    "data-directory",
+    "data_directory",
+    "datadir",
+    "dbpath",
+    "defaults-",
+];
+
+/// Where an image stores its database.
+struct Layout {
+    directory: String,
+    /// The recommended mount point, which contains `directory`.
+    volume: String,
+}
+
+impl Layout {
+    fn at(path: &str) -> Self {
+        Self {
+            directory: path.to_owned(),
+            volume: path.to_owned(),
+        }
+    }
+}
+
+/// Returns the warning for a rendered job whose short form is not expanded yet.
+pub(super) fn warning(job: &Value) -> Option<String> {
+    let is_server = job["service"] == true && !job["expose"].is_null();
+    let is_disposable = job["data"].as_array().is_some_and(Vec::is_empty);
+    if !is_server || is_disposable {
+        return None;
+    }
+    let (repository, tag) = super::image::split(job["image"].as_str()?);
+    let mut parts = repository.rsplit('/');
+    let name = parts.next()?;
+    let layout = match name {
+        "mariadb" | "mysql" => Some(Layout::at("/var/lib/mysql")),
+        "mongo" => Some(Layout::at("/data/db")),
+        "pgvector" | "postgis" | "postgres" => postgres_layout(job, name, tag),
+        _ => return None,
+    };
+    // Other publishers, such as Bitnami, use other paths.
+    let is_official = parts
+        .next()
+        .is_none_or(|it| ["docker.io", "library", name].contains(&it));
+    let layout = layout.filter(|_| is_official && !may_move_database(job));
+
+    let mut mounts = Vec::from_iter(items(&job["data"]).map(|it| &it["path"]));
+    let volumes = items(&job["container"]["volumes"]).filter(|it| it["mode"] == "RW");
+    mounts.extend(volumes.map(|it| &it["container_path"]));
+    let remedy = match layout {
+        Some(Layout { directory, volume }) => {
+            let mut paths = mounts.iter().filter_map(|it| it.as_str());
+            if paths.any(|it| Path::new(&directory).starts_with(it)) {
+                return None;
+            }
+            format!("mount data at {volume}, as in data=Data('db', path='{volume}')")
+        }
+        None if mounts.is_empty() => {
+            "add data=Data('db', path=...) with the database's directory".to_owned()
+        }
+        // Any of them may be the right one.
+        None => return None,
+    };
+    Some(format!(
+        "loses its database whenever its task is replaced. To keep it, {remedy}; if it already runs, dump the \
+         database first. For a disposable database, write data=[]."
+    ))
+}
+
+/// Returns `None` if the job does not reveal the directory.
+fn postgres_layout(job: &Value, name: &str, tag: &str) -> Option<Layout> {
+    if let Some(given) = job["env"].get("PGDATA") {
+        let path = given.as_str()?;
+        // A `Data` without a path is mounted at its path on the host.
+        let may_be_data = path.contains("{{") || path.starts_with("/var/lib/aurora/");
+        return (path.starts_with('/') && !may_be_data).then(|| Layout::at(path));
+    }
+    if name == "postgres" && ["alpine", "latest"].contains(&tag) {
+        return Some(Layout::at(POSTGRES_HOME));
+    }
+    // Tags look like 17.2, 17-alpine, 18beta1 or 0.8.0-pg17.
+    let version = tag.rsplit("pg").next()?;
+    let major: u32 = version
+        .split(|it: char| !it.is_ascii_digit())
+        .next()?
+        .parse()
+        .ok()?;
+    if major < 18 {
+        return Some(Layout::at("/var/lib/postgresql/data"));
+    }
+    Some(Layout {
+        directory: format!("{POSTGRES_HOME}/{major}/docker"),
+        volume: POSTGRES_HOME.to_owned(),
+    })
+}
+
+/// Whether the job's command or configuration files may override the image's directory.
+fn may_move_database(job: &Value) -> bool {
+    if !runs_as_built(job) || job["command"].is_string() || !job["entrypoint"].is_null() {
+        return true;
+    }
+    for argument in items(&job["command"]).filter_map(Value::as_str) {
+        let is_short_option = ["-D", "-f", "-h"].iter().any(|it| argument.starts_with(it));
+        let is_script = argument.ends_with("sh");
+        if is_short_option || is_script || MOVING_OPTIONS.iter().any(|it| argument.contains(it)) {
+            return true;
+        }
+    }
+    // MySQL and MariaDB read /etc/my.cnf and /etc/mysql without an option.
+    let is_option_file = |path: &Value| path.as_str().is_some_and(|it| it.starts_with("/etc/my"));
+    items(&job["files"]).any(|it| is_option_file(&it["to"]))
+        || items(&job["container"]["volumes"]).any(|it| is_option_file(&it["container_path"]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    const OLD: &str = "/var/lib/postgresql/data";
+
+    fn job(image: &str, path: &str) -> Value {
+        json!({"image": image, "service": true, "expose": [{"port": 1}], "data": [{"path": path}]})
+    }
+
+    fn recommended(job: &Value) -> Option<String> {
+        let text = warning(job)?;
+        let path = text.split("path=").nth(1).unwrap().split(')').next();
+        Some(path.unwrap().replace('\'', ""))
+    }
+
+    #[test]
+    fn data_must_contain_the_database() {
+        for (image, path, wanted) in [
+            ("postgres", OLD, Some(POSTGRES_HOME)),
+            ("docker.io/library/postgres:18.1", OLD, Some(POSTGRES_HOME)),
+            ("postgres:18", "/var/lib/postgresql/", None),
+            ("postgres:18", "/var/lib/postgresql/18/docker", None),
+            ("postgres:17-alpine", OLD, None),
+            ("postgres:17", POSTGRES_HOME, None),
+            ("postgres:17", "/var/lib/postgres", Some(OLD)),
+            ("postgres@sha256:18", OLD, None),
+            ("postgres:bullseye", OLD, None),
+            ("pgvector/pgvector:0.8.0-pg17", "/data", Some(OLD)),
+            ("mysql:8", "/data", Some("/var/lib/mysql")),
+            ("bitnami/mysql", "/bitnami/mysql", None),
+            ("mongo", "/data", None),
+        ] {
+            let found = recommended(&job(image, path));
+            assert_eq!(found.as_deref(), wanted, "{image} {path}");
+        }
+    }
+
+    #[test]
+    fn job_can_move_the_database() {
+        let mysql = Some("/var/lib/mysql");
+        let volume = |mode| json!({"volumes": [{"container_path": mysql, "mode": mode}]});
+        for (image, field, value, wanted) in [
+            ("postgres", "env", json!({"PGDATA": "/srv/pg"}), None),
+            ("postgres", "env", json!({"PGDATA": "{{data[db]}}"}), None),
+            ("postgres", "env", json!({"PGDATA": "/pg"}), Some("/pg")),
+            ("mongo", "command", json!(["--dbpath", "/srv"]), None),
+            ("mysql", "command", json!(["--datadir=/srv"]), None),
+            ("mysql", "command", json!(["--skip-log-bin"]), mysql),
+            ("mysql", "files", json!([{"to": "/etc/my.cnf"}]), None),
+            ("mysql", "container", volume("RW"), None),
+            ("mysql", "container", volume("RO"), mysql),
+            ("mysql", "data", json!([{"name": "db"}]), mysql),
+            ("bitnami/mysql", "data", Value::Null, Some("...")),
+        ] {
+            let mut job = job(image, "/srv");
+            job[field] = value;
+            assert_eq!(recommended(&job).as_deref(), wanted, "{job}");
+        }
+    }
+}
