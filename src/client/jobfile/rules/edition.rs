@@ -63,10 +63,12 @@ pub(super) fn is_other_variable(given: &Value) -> bool {
 }
 
 impl Edition {
+    pub(super) const FIRST: Self = EDITIONS[0];
+
     /// Returns the edition that a file's `edition` selects, or why there is none.
     pub(super) fn of(given: &Value) -> Result<Self, String> {
         if given.is_null() || is_other_variable(given) {
-            return Ok(EDITIONS[0]);
+            return Ok(Self::FIRST);
         }
         let mut editions = (1..).zip(EDITIONS);
         match editions.find(|(number, _)| given.as_u64() == Some(*number)) {

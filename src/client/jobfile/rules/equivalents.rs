@@ -1,6 +1,7 @@
 //! Remedies for the fields and notations of other tools. `loader/hints.py` explains the table.
 
 use super::convert::{items, text};
+use super::edition::Edition;
 use super::image::{has_image, runs_as_built};
 use super::node::ValidationError;
 use crate::jobfile::build_steps;
@@ -64,10 +65,10 @@ pub(super) fn check_notation(job: &Value) -> Result<(), ValidationError> {
 }
 
 /// Returns warnings for a rendered job that is probably meant differently. Its short form must not be expanded yet.
-pub(super) fn warnings(job: &Value, is_first_edition: bool) -> Vec<String> {
+pub(super) fn warnings(job: &Value, edition: Edition) -> Vec<String> {
     let mut warnings = Vec::from_iter(port_warning(job));
-    warnings.extend(expansion_warnings(job, is_first_edition));
-    warnings.extend(cron_warning(job));
+    warnings.extend(expansion_warnings(job, edition));
+    warnings.extend(super::cron::upload_warning(job));
     warnings.extend(super::database::warning(job));
     let (is_service, is_cron) = (job["service"] == true, !job["cron_schedule"].is_null());
     if is_service && is_cron {
@@ -140,11 +141,11 @@ fn has_variable(text: &str) -> bool {
 }
 
 /// Warns about shell notation in values that no shell reads.
-fn expansion_warnings(job: &Value, is_first_edition: bool) -> Vec<String> {
+fn expansion_warnings(job: &Value, edition: Edition) -> Vec<String> {
     let mut warnings = Vec::new();
     for (name, value) in job["env"].as_object().into_iter().flatten() {
         // An older file may pass a template that its program expands.
-        if !is_first_edition && value.as_str().is_some_and(has_variable) {
+        if edition != Edition::FIRST && value.as_str().is_some_and(has_variable) {
             warnings.push(format!(
                 "gets the $ in env['{name}'] literally. To expand it, start the command with 'export {name}=...;'. \
                  For a value from your shell, write os.environ['NAME'], and for a secret, Secret('NAME')."
@@ -162,38 +163,16 @@ fn expansion_warnings(job: &Value, is_first_edition: bool) -> Vec<String> {
     warnings
 }
 
-/// Warns if a cron job cannot find its script. No deploy runs it, so the failure would come only at its first run.
-fn cron_warning(job: &Value) -> Option<String> {
-    if job["cron_schedule"].is_null() || has_image(job) {
-        return None;
-    }
-    let words = Vec::from_iter(job["command"].as_str()?.split_whitespace().take(2));
-    let is_script = |word: &str| {
-        [".js", ".php", ".py", ".rb", ".sh"]
-            .iter()
-            .any(|it| word.ends_with(it))
-    };
-    let script = match words[..] {
-        [program, ..] if program.starts_with("./") => program,
-        [_, url] if url.contains("://") => return None,
-        [_, script] if is_script(script) && !script.starts_with(['/', '~', '$', '{']) => script,
-        _ => return None,
-    };
-    (job["files"].is_null() && job["build"].is_null())
-        .then(|| format!("runs {script}, but uploads no files. Add files='.' to it."))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use serde_json::json;
 
     #[test]
-    fn urls_and_templates_of_older_files_get_no_warning() {
-        let cron = json!({"cron_schedule": "0 3 * * *", "command": "curl https://x/wp-cron.php"});
-        assert!(warnings(&cron, false).is_empty());
+    fn templates_of_older_files_get_no_warning() {
         let template = json!({"env": {"FORMAT": "${LEVEL}"}});
-        assert!(warnings(&template, true).is_empty());
-        assert_eq!(warnings(&template, false).len(), 1);
+        assert!(warnings(&template, Edition::FIRST).is_empty());
+        let second = Edition::of(&json!(2)).unwrap();
+        assert_eq!(warnings(&template, second).len(), 1);
     }
 }

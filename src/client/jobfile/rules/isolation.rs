@@ -88,26 +88,6 @@ pub(super) fn warnings(job: &Value) -> Vec<String> {
             all.push(format!("PATH has {directory}, which an isolated task does not see. Add its installation to `paths`"));
         }
     }
-    all.extend(cron_warning(job, &view));
+    all.extend(super::cron::hidden_path_warning(job, &view));
     all
-}
-
-/// Warns if a cron job's program or script is hidden, which only its first run would show.
-fn cron_warning(job: &Value, view: &Isolation) -> Option<String> {
-    // The agent provides the program of a backup.
-    if job["cron_schedule"].is_null() || super::backup::is_backup_job(job) {
-        return None;
-    }
-    let command = job["task"]["processes"][0]["cmdline"].as_str()?;
-    let mut words = command
-        .split([';', '&', '|'])
-        .next()?
-        .split_whitespace()
-        .take(2);
-    let is_hidden = |it: &str| it.starts_with('/') && it != "/" && !view.shows(Path::new(it));
-    let path = words.find(|it| it.starts_with("~/") || is_hidden(it))?;
-    Some(format!(
-        "an isolated task will not see {path}. Upload it with files='.' and use a relative path, or add its \
-         directory to `paths`"
-    ))
 }

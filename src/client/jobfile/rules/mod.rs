@@ -6,6 +6,7 @@
 mod backup;
 mod checks;
 mod convert;
+mod cron;
 mod database;
 mod edition;
 mod equivalents;
@@ -70,7 +71,7 @@ struct Job {
     node: Node,
     /// Whether `instances` is 'per-host', for which `node` has the default number.
     is_per_host: bool,
-    is_first_edition: bool,
+    edition: Edition,
     source_map: SourceMap,
     problem: Option<ValidationError>,
 }
@@ -148,7 +149,7 @@ impl JobFile {
         }
         let mut job = Job {
             is_per_host,
-            is_first_edition: given.edition.as_u64().is_none_or(|it| it == 1),
+            edition,
             at,
             root: given.root,
             node: Node::List(Vec::new()),
@@ -324,7 +325,7 @@ impl JobFile {
         renderer.warnings.extend(convert::notify_warning(&whole));
         warnings.extend(renderer.warnings.iter().map(|it| self.describe(job, it)));
         let key = self.key_of(job);
-        for text in equivalents::warnings(&whole, job.is_first_edition) {
+        for text in equivalents::warnings(&whole, job.edition) {
             warnings.push(format!("Warning: {key} {text}"));
         }
         short::expand(&mut whole).map_err(invalid)?;
