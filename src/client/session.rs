@@ -475,6 +475,16 @@ impl<'w, 'a> Session<'w, 'a> {
             .map_err(|error| configuration_error(&error.message))?;
         if let Some(ResponseResult::GetTierConfigResult(tiers)) = tiers {
             let named: Vec<_> = tiers.tiers.iter().filter_map(named_tier).collect();
+            let names = Vec::from_iter(named.iter().map(|(name, _)| *name));
+            // The scheduler rejects the job with upstream's message, which lists no tiers.
+            if let Some(tier) = job.job["tier"].as_str()
+                && !names.contains(&tier)
+            {
+                let (key, names) = (&job.key, names.join(", "));
+                self.ctx.warn(&format!(
+                    "{key} has the unknown tier '{tier}'. Omit `tier`, or choose one of: {names}."
+                ));
+            }
             job.apply_tiers(&tiers.default_tier_name.unwrap_or_default(), &named);
         }
         super::plan::support::check(self, &job)?;

@@ -4,6 +4,7 @@
 
 mod fake;
 mod files;
+mod hints;
 mod hooks;
 mod json;
 mod manual;

@@ -5,10 +5,11 @@ use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::files;
 use crate::hooks::HookedCall;
+use crate::key::ClusterJob;
 use crate::plan::cron_job::{CronJob, CronStatus, warn_about_time_zone};
 use crate::render::history::time;
 use crate::session::{JobSource, Session};
-use crate::transport::scheduler::Retry;
+use crate::transport::scheduler::{Retry, expect_ok};
 use crate::wait::rollout::{DEFAULT_TIMEOUT, job_build};
 use aurora_base::clock::Timestamp;
 use aurora_base::format;
@@ -53,10 +54,26 @@ pub(crate) fn deschedule(session: &mut Session<'_, '_>, args: &CronDeschedule) -
         job: Some(convert::job_key(&key.job)),
     }));
     let heading = format!("Error descheduling cron job {key}:");
-    session.call_ok(&key.cluster, &request, Retry::Always, (Exit::Api, &heading))?;
+    let response = session.call(&key.cluster, &request, Retry::Always)?;
+    // COMPAT: the call also succeeds for a job without a schedule, but then has a message
+    // (`descheduling_a_service_names_the_right_command`).
+    let has_message = !response.details.is_empty();
+    expect_ok(session.ctx, response, Exit::Api, &heading)?;
     session.ctx.report("job", key.to_string());
     session.ctx.print("Cron descheduling succeeded.");
+    if has_message && lacks_schedule(session, key) {
+        session.ctx.warn(&format!(
+            "The job has no cron_schedule, so nothing was changed. Run 'aurora stop {key}' to stop it, or 'aurora \
+             remove {key}' to remove it."
+        ));
+    }
     Ok(Exit::Ok)
+}
+
+/// Whether a job is known to exist, and is not a cron job.
+fn lacks_schedule(session: &mut Session<'_, '_>, key: &ClusterJob) -> bool {
+    let status = crate::names::status(session, key);
+    status.is_ok_and(|it| matches!(it.kind, Some(JobKind::Service | JobKind::Batch)))
 }
 
 /// Runs a cron job now.
@@ -73,10 +90,7 @@ pub(crate) fn start(session: &mut Session<'_, '_>, args: &CronStart) -> Outcome 
     if let Err(mut error) =
         session.call_hooked_ok(&key.cluster, &request, Retry::ById, heading, &hooked)
     {
-        if error.exit == Exit::Api
-            && let Ok(status) = crate::names::status(session, key)
-            && matches!(status.kind, Some(JobKind::Service | JobKind::Batch))
-        {
+        if error.exit == Exit::Api && lacks_schedule(session, key) {
             error.message +=
                 &format!("\nThe job has no cron_schedule. Add one, or run 'aurora start {key}'.");
         }
