@@ -2,6 +2,7 @@
 
 use super::command::ParsedCommand;
 use super::{Admin, AdminResult, fail};
+use crate::context::Context;
 use crate::exit::CommandError;
 use crate::transport::scheduler::Retry;
 use aurora_thrift::api::{ACTIVE_STATES, TaskQuery};
@@ -102,11 +103,10 @@ const PROMPTS_MAX: usize = 3;
 fn is_confirmed(admin: &mut Admin<'_, '_>) -> Option<bool> {
     for _ in 0..PROMPTS_MAX {
         let response = admin.session.ctx.prompt("Restore it? [y/N]")?;
-        match response.to_lowercase().as_str() {
-            "y" | "yes" => return Some(true),
-            "" | "n" | "no" => return Some(false),
-            _ => admin.print("Please answer y or n."),
+        if let Some(answer) = Context::parse_answer(&response) {
+            return Some(answer);
         }
+        admin.print("Please answer y or n.");
     }
     Some(false)
 }

@@ -331,10 +331,9 @@ fn stage(
 fn confirm(ctx: &mut Context<'_>, effects: &[String]) -> Result<(), CommandError> {
     // On stderr, so that they are visible if stdout is redirected.
     effects.iter().for_each(|line| ctx.print_error(line));
-    ctx.write_error(b"Restore it? [y/N] ");
-    match ctx.read_line().map(|it| it.to_lowercase()).as_deref() {
-        Some("y" | "yes") => Ok(()),
-        Some(_) => Err(CommandError::failure("Cancelled. Nothing was changed.")),
+    match ctx.confirm("Restore it?") {
+        Some(true) => Ok(()),
+        Some(false) => Err(CommandError::failure("Cancelled. Nothing was changed.")),
         None => Err(CommandError::usage(
             "Nothing was changed: confirm with --yes",
         )),

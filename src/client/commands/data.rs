@@ -260,11 +260,7 @@ pub(super) fn confirm(
             "Nothing was {done}: confirm with --yes"
         )));
     }
-    // On stderr, so that the prompt is visible if stdout is redirected.
-    let prompt = format!("{} [y/N] ", terminal::escape(prompt));
-    session.ctx.write_error(prompt.as_bytes());
-    let response = session.ctx.read_line().unwrap_or_default();
-    if ["y", "yes"].contains(&response.to_lowercase().as_str()) {
+    if session.ctx.confirm(prompt) == Some(true) {
         return Ok(());
     }
     Err(CommandError::failure(format!("Nothing was {done}")))

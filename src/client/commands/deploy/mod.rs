@@ -280,15 +280,10 @@ pub(super) fn is_interactive(session: &Session<'_, '_>) -> bool {
 
 /// Prompts for confirmation if there is a terminal.
 pub(super) fn confirm(session: &mut Session<'_, '_>, question: &str) -> Result<(), CommandError> {
-    if !is_interactive(session) {
+    if !is_interactive(session) || session.ctx.confirm(question) == Some(true) {
         return Ok(());
     }
-    let ctx = &mut *session.ctx;
-    ctx.write_error(format!("{question} [y/N] ").as_bytes());
-    match ctx.read_line().map(|it| it.to_ascii_lowercase()).as_deref() {
-        Some("y" | "yes") => Ok(()),
-        _ => Err(CommandError::failure("Cancelled. Nothing was changed.")),
-    }
+    Err(CommandError::failure("Cancelled. Nothing was changed."))
 }
 
 /// Applies a step against the job's current state. The plan predates the prompt and all earlier jobs, and another
