@@ -21,6 +21,7 @@ class Hints(LoaderTest):
             ("env=['A=b']", "env={"),
             ("expose='8080:80'", "Expose('http', 8080, target=80)"),
             ("image='i', data='pg:/pg'", "path='/pg'"),
+            ("image='i', data='./a.conf:/etc/a.conf:ro'", "Files('./a.conf', to='/etc/a.conf')"),
             ("expose={8080: 80}", "target=80"),
             ("expose=Expose(8080, public=True)", "Expose('http', 8080)"),
             ("cpu='500m'", "cpu=0.5"),
@@ -73,6 +74,7 @@ class Hints(LoaderTest):
     def test_likely_mistakes_get_a_warning(self) -> None:
         for fields, after, warning in [
             ("env={'A': '${B}'}", "", "literally"),
+            ("image='i', command=[], env={'A': '${B}'}", "", "literally. For a value"),
             ("image='i', command=['npm start']", "", "one string"),
             ("cron_schedule='0 3 * * *', command='python3 a.py'", "", "uploads no files"),
             ("cron_schedule='0 3 * * *', command='/home/a/b'", "", "will not see"),

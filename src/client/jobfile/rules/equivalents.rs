@@ -46,13 +46,10 @@ pub(super) fn check_notation(job: &Value) -> Result<(), ValidationError> {
         return Err(ValidationError::new(".cpu", message));
     }
     if let Some(given) = texts("data").find(|it| it.contains([':', '/'])) {
-        let path = given.split(':').nth(1).unwrap_or(given);
-        let remedy = if has_image(job) {
-            format!("write Data('db', path='{path}')")
-        } else {
-            "write data='db', and pass its path to the program as {{data[db]}}".to_owned()
-        };
-        let message = format!("expected a name, got '{given}'; {remedy}");
+        let message = format!(
+            "expected a name, got '{given}'; {}",
+            volume_remedy(job, given)
+        );
         return Err(ValidationError::new(".data", message));
     }
     let is_context = |it: &Value| matches!(it["command"].as_str(), Some("." | "./" | "Dockerfile"));
@@ -62,6 +59,22 @@ pub(super) fn check_notation(job: &Value) -> Result<(), ValidationError> {
         return Err(ValidationError::new(".build", message));
     }
     Ok(())
+}
+
+/// Returns what to write instead of a volume in Compose's notation, `[SOURCE:]PATH[:MODE]`.
+fn volume_remedy(job: &Value, given: &str) -> String {
+    if !has_image(job) {
+        return "write data='db', and pass its path to the program as {{data[db]}}".to_owned();
+    }
+    let path = given.split(':').nth(1).unwrap_or(given);
+    let data =
+        format!("write Data('db', path='{path}') for a persistent directory that starts empty");
+    match given.split_once(':') {
+        Some((source, _)) if source.starts_with('.') => {
+            format!("{data}, or files=Files('{source}', to='{path}') to upload your files")
+        }
+        _ => data,
+    }
 }
 
 /// Returns warnings for a rendered job that is probably meant differently. Its short form must not be expanded yet.
@@ -146,9 +159,15 @@ fn expansion_warnings(job: &Value, edition: Edition) -> Vec<String> {
     for (name, value) in job["env"].as_object().into_iter().flatten() {
         // An older file may pass a template that its program expands.
         if edition != Edition::FIRST && value.as_str().is_some_and(has_variable) {
+            // A string command would replace the image's entrypoint.
+            let export = if runs_as_built(job) && !job["command"].is_string() {
+                String::new()
+            } else {
+                format!(" To expand it, start the command with 'export {name}=...;'.")
+            };
             warnings.push(format!(
-                "gets the $ in env['{name}'] literally. To expand it, start the command with 'export {name}=...;'. \
-                 For a value from your shell, write os.environ['NAME'], and for a secret, Secret('NAME')."
+                "gets the $ in env['{name}'] literally.{export} For a value from your shell, write \
+                 os.environ['NAME'], and for a secret, Secret('NAME')."
             ));
         }
     }
@@ -156,8 +175,8 @@ fn expansion_warnings(job: &Value, edition: Edition) -> Vec<String> {
     let is_line = matches!(arguments[..], [only] if only.contains(' '));
     let has_shell = !job["entrypoint"].is_null() || arguments.iter().any(|it| it.ends_with("sh"));
     if !has_shell && (is_line || arguments.into_iter().any(has_variable)) {
-        let warning = "has a list as its command, which no shell splits or expands. If it is a shell command \
-                       rather than literal arguments, write one string.";
+        let warning = "has a list as its command, which no shell splits or expands. Make each argument an item \
+                       of the list, or write one string, which a shell runs instead of the image's entrypoint.";
         warnings.push(warning.to_owned());
     }
     warnings
