@@ -234,11 +234,12 @@ fn canonicalize_existing(path: &Path) -> Option<PathBuf> {
 }
 
 fn belongs_to_package_manager(path: &Path) -> bool {
-    let Ok(rest) = path.strip_prefix("/var") else {
+    // lintian would take a full path in the binary for direct use of dpkg's database.
+    let parents = ["/var/cache", "/var/lib", "/var/log"];
+    let Some(rest) = parents.iter().find_map(|it| path.strip_prefix(it).ok()) else {
         return false;
     };
-    let owner = rest.iter().nth(1).unwrap_or_default();
-    PACKAGE_MANAGERS.iter().any(|it| owner == *it)
+    PACKAGE_MANAGERS.iter().any(|it| rest.starts_with(it))
 }
 
 /// Compares with `/`, because root has another ID inside a user namespace.
@@ -295,6 +296,8 @@ mod tests {
         for (path, expected) in [
             ("/var/lib/dpkg/lock-frontend", true),
             ("/var/cache/dnf", true),
+            ("/var/log/apt/term.log", true),
+            ("/var/www/apt", false),
             ("/var/lib/shop/apt", false),
             ("/srv/mirror/apt", false),
         ] {
