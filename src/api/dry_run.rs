@@ -26,11 +26,13 @@ impl Api {
         if reply.code != ReplyCode::Ok {
             return Ok(respond::replied(reply));
         }
+        let database_warning = self.database_warning(&tables, &task.job).await;
         let (misfit, misfit_reason) = self.misfit(&forecast, &task, count).unzip();
         Ok(respond::found(PopulateJobResult {
             task_config: None,
             misfit,
             misfit_reason,
+            database_warning,
             isolation_note: self.isolation_note(&tables, &task),
             domain_warning: crate::health::domains::plan_warning(&tables, &task, count),
             build_note: self.scheduler.view().build_note(&tables, &task, count),

@@ -22,6 +22,7 @@ mod expose;
 mod former_cluster;
 pub mod health;
 mod hosts;
+mod inspection;
 mod invitations;
 mod isolation;
 mod media;
@@ -104,6 +105,7 @@ pub struct Api {
     token_issuer: Option<TokenIssuer>,
     members: Option<Arc<dyn LogMembers>>,
     health: Health,
+    inspector: Option<Arc<inspection::Inspector>>,
     turns: Arc<decode::Turns>,
 }
 
@@ -170,6 +172,7 @@ impl Api {
             token_issuer: None,
             members: None,
             health: Health::default(),
+            inspector: None,
             turns: Arc::default(),
         }
     }
@@ -313,7 +316,7 @@ impl Api {
             R::PulseJobUpdate(args) => self.pulse_job_update(by, *args).await?,
             R::GetJobVersions(args) => self.get_job_versions(&args).await?.into(),
             R::GetJobStatuses(args) => self.get_job_statuses(by.caller, &args).await?.into(),
-            R::GetProblems(_) => self.get_problems(by.caller).await?.into(),
+            R::GetProblems(args) => self.get_problems(by.caller, &args).await?.into(),
             R::RevertJob(args) => self.revert_job(by, *args).await?,
             R::ScaleJob(args) => self.scale_job(by, *args).await?,
             R::RestartJob(args) => self.control_job(by, args.job, JobAction::Restart).await?,

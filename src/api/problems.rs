@@ -8,6 +8,7 @@ use aurora_base::terminal;
 use aurora_model::{Capability, Problem, ReadPolicy};
 use aurora_storage::Tables;
 use aurora_thrift::api::{self, GetProblemsResult};
+use aurora_thrift::service::GetProblems;
 use std::sync::Arc;
 
 /// Shares the current problems between the monitor and its readers. Cheap to clone.
@@ -68,13 +69,17 @@ impl Api {
         self
     }
 
-    pub(super) async fn get_problems(&self, caller: &Caller) -> ReadResult {
+    pub(super) async fn get_problems(&self, caller: &Caller, args: &GetProblems) -> ReadResult {
+        let mut inspected = Vec::new();
         let mut notes = Vec::new();
         let problems = if let Ok(tables) = self.scheduler.read().await {
             notes = health::ports::open_ports(&tables, &self.scheduler.view());
             notes.extend(health::data_backups::notes(&tables));
             // The caller may be verifying a fix, which the regular reports would show only after a minute.
             self.scheduler.usage().refresh();
+            if args.inspect == Some(true) {
+                inspected = self.inspection_notes(caller, &tables).await;
+            }
             self.health.problems_at(&tables)
         } else {
             let quorum = self.members.as_ref().map_or(1, |it| it.quorum() as usize);
@@ -85,6 +90,7 @@ impl Api {
             .await?;
         let notes = notes.iter().map(|it| &it.problem).collect();
         let mut notes = self.visible_problems(caller, notes).await?;
+        notes.extend(inspected);
         notes.extend(self.host_notes(caller));
         notes.extend(self.scheduler.tables().is_rehearsal().then(rehearsal_note));
         Ok(respond::found(GetProblemsResult { problems, notes }))

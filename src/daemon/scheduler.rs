@@ -289,8 +289,8 @@ async fn serve(
     log::info!("serving {scheme}://{address}, agents on {}", plan.peers);
     let stores = (&backups, &bundles, cluster.clone() as _, &settings);
     let health = health::start(&plan, &handle, &log, &access, stores, shutdown.clone());
+    let stores = (backups, bundles, cluster, health, settings, calls.clone());
     let calls = Peers::new(calls, mesos.as_ref().map(|it| &it.0), handle.clone());
-    let stores = (backups, bundles, cluster, health, settings);
     let mut state = http_state(&plan, advertised, handle, stores, &access, &trigger);
     (state.live, state.forwarding, state.tasks) = (live, forwarding, calls);
     let http = Listeners::tcp(http, plan.tls.clone()).and_unix(local);
@@ -606,12 +606,13 @@ fn http_state(
     plan: &SchedulerPlan,
     advertised: Advertised,
     handle: Handle,
-    (backups, bundles, cluster, health, settings): (
+    (backups, bundles, cluster, health, settings, calls): (
         Backups,
         Bundles,
         Arc<LogCluster>,
         Health,
         Arc<LiveSettings>,
+        TaskCalls,
     ),
     access: &Arc<Access>,
     trigger: &ShutdownTrigger,
@@ -628,6 +629,7 @@ fn http_state(
         .with_members(Arc::clone(&cluster) as _)
         .with_keys(cluster.keys.clone())
         .with_health(health.clone())
+        .with_inspection(call_agent(calls))
         .with_token_issuer(issuer)
         .with_settings(settings)
         .with_backups(backups)

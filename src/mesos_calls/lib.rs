@@ -90,9 +90,12 @@ impl MesosCalls {
                 }
                 Ok(TaskCall::Command(call)) => self.command(agent, call, None).await,
                 Ok(TaskCall::RootCommand(call)) => self.command(agent, call, Some(ROOT)).await,
-                Ok(TaskCall::Build(_) | TaskCall::Data(_) | TaskCall::Observe(_)) => {
-                    Err(NO_PAGES.to_owned())
-                }
+                Ok(
+                    TaskCall::Build(_)
+                    | TaskCall::Data(_)
+                    | TaskCall::Inspect(_)
+                    | TaskCall::Observe(_),
+                ) => Err(NO_PAGES.to_owned()),
                 Err(error) => Ok(TaskResponse::Rejected(error.to_string())),
             }
         };

@@ -8,6 +8,7 @@ pub mod data;
 pub mod data_transfer;
 pub mod driver;
 pub mod housekeeping;
+pub mod inspection;
 pub mod log_details;
 mod metadata_v1;
 pub mod observer;

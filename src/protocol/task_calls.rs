@@ -69,6 +69,8 @@ pub enum TaskCall {
     Build(crate::builds::BuildCall),
     /// Read data that is being moved. Only schedulers send it, and the response is not a [`TaskResponse`].
     Data(crate::data_transfer::DataCall),
+    /// Inspect the tasks with these IDs. Only schedulers send it.
+    Inspect(Vec<String>),
 }
 
 /// The response to a [`TaskCall`].
@@ -82,6 +84,7 @@ pub enum TaskResponse {
     /// The task's host is unreachable for this reason. A retry may succeed.
     Unreachable(String),
     Observed(ObserverReply),
+    Inspected(Vec<crate::inspection::Inspection>),
 }
 
 /// An output stream of a process.

@@ -115,6 +115,7 @@ async fn authorize_and_forward(
         },
         TaskCall::Build(_)
         | TaskCall::Data(_)
+        | TaskCall::Inspect(_)
         | TaskCall::Observe(_)
         | TaskCall::RootCommand(_) => {
             return Err(plain(400, "this call is reserved for schedulers\n"));
@@ -226,6 +227,7 @@ fn is_long_poll(call: &TaskCall) -> bool {
         }
         TaskCall::Build(_)
         | TaskCall::Data(_)
+        | TaskCall::Inspect(_)
         | TaskCall::Observe(_)
         | TaskCall::RootCommand(_) => false,
     }
@@ -269,7 +271,7 @@ async fn fetch_logs(app: &App, agent: AgentId, query: LogQuery, caller: &Caller)
             return logs;
         }
         TaskResponse::Unreachable(reason) | TaskResponse::Rejected(reason) => reason,
-        TaskResponse::Command(_) | TaskResponse::Observed(_) => {
+        TaskResponse::Command(_) | TaskResponse::Inspected(_) | TaskResponse::Observed(_) => {
             "its agent sent an unexpected response".to_owned()
         }
     };
@@ -345,7 +347,7 @@ pub async fn call_agent(
         TaskCall::Logs(query) => query.tasks.first().map_or("", |it| &it.task),
         TaskCall::Command(call) | TaskCall::RootCommand(call) => &call.task,
         TaskCall::Observe(call) => &call.task,
-        TaskCall::Build(_) | TaskCall::Data(_) => "",
+        TaskCall::Build(_) | TaskCall::Data(_) | TaskCall::Inspect(_) => "",
     };
     let location = find(app, task);
     let role = location.as_ref().map_or("(unknown)", |it| it.job.role());

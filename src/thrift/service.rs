@@ -317,6 +317,12 @@ thrift_struct! {
         1 settings "settings": opt ExplicitReconciliationSettings,
     }
 
+    /// The arguments of `getProblems`.
+    GetProblems {
+        // Adds the notes for which agents must inspect running services.
+        1 inspect "inspect": opt bool,
+    }
+
     /// The arguments of `pruneTasks`.
     PruneTasks {
         1 query "query": opt TaskQuery,
@@ -376,7 +382,7 @@ service! {
     PruneTasks(PruneTasks) "pruneTasks" Admin,
     GetJobVersions(JobArguments) "getJobVersions" Open,
     GetJobStatuses(GetJobStatuses) "getJobStatuses" Open,
-    GetProblems(NoArguments) "getProblems" Open,
+    GetProblems(GetProblems) "getProblems" Open,
     RevertJob(RevertJob) "revertJob" Job,
     ScaleJob(ScaleJob) "scaleJob" Job,
     StopJob(JobArguments) "stopJob" Job,

@@ -162,7 +162,9 @@ async fn read(app: Shared, agent: AgentId, task: Arc<ScheduledTask>, caller: Cal
             TaskResponse::Unreachable(reason) | TaskResponse::Rejected(reason) => {
                 (Vec::new(), LogState::Unreachable(reason))
             }
-            TaskResponse::Command(_) | TaskResponse::Observed(_) => return,
+            TaskResponse::Command(_) | TaskResponse::Inspected(_) | TaskResponse::Observed(_) => {
+                return;
+            }
         };
     let lifetime = (state != LogState::Ended).then_some(LIFETIME);
     let tail = match state {

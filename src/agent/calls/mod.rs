@@ -72,6 +72,10 @@ impl CallHandler {
                 let (response, _permit) = self.relay.serve(call).await;
                 (response, self.response_permits.acquire_arc().await)
             }
+            Ok(TaskCall::Inspect(tasks)) => {
+                let response = TaskResponse::Inspected(self.host.inspect(tasks).await);
+                (response, self.response_permits.acquire_arc().await)
+            }
             Ok(TaskCall::Build(call)) => {
                 let _permit = self.response_permits.acquire_arc().await;
                 let bytes = self.host.serve_build(call).await;

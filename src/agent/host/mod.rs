@@ -55,6 +55,7 @@ mod exposed;
 )]
 mod host;
 mod identity;
+mod inspection;
 mod isolation;
 mod launch;
 mod layout;

@@ -85,6 +85,8 @@ pub(super) struct Shared {
     pub(super) exposed: ExposedTasks,
     pub(super) limiter: Limiter,
     pub(super) usage: UsageTracker,
+    /// Limits inspections to one thread, even if a disk hangs.
+    pub(super) inspecting: Arc<smol::lock::Mutex<()>>,
     /// Limits concurrent fetches, as each occupies a thread.
     fetches: WaitingPool,
     /// The fetch cache, if enabled.
@@ -182,6 +184,7 @@ impl Shared {
             disk_space: DiskSpaceMonitor::default(),
             lingering: Lingering::new(&config.work_dir, usage.changes.0.clone()),
             usage,
+            inspecting: Arc::default(),
             masks: Arc::default(),
             missing_users: MissingUsers::default(),
             rejected_roles: RejectedRoles::default(),

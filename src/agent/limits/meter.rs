@@ -54,7 +54,8 @@ impl TaskMeter {
         Duration::try_from_secs_f64(uptime - self.executor.1 as f64 / TICKS_PER_SECOND).ok()
     }
 
-    fn processes(&self) -> Option<Vec<proc::ProcessStat>> {
+    /// The executor and its descendants; `None` if it has exited.
+    pub(crate) fn processes(&self) -> Option<Vec<proc::ProcessStat>> {
         let (pid, start_ticks) = self.executor;
         let executor = proc::stat(pid).filter(|it| it.start_ticks == start_ticks)?;
         let mut all = proc::descendants_of(pid).ok()?;

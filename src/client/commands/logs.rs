@@ -568,7 +568,7 @@ fn fetch_logs(
         TaskResponse::Unreachable(reason) | TaskResponse::Rejected(reason) => {
             Err(CommandError::new(Exit::Api, reason))
         }
-        TaskResponse::Command(_) | TaskResponse::Observed(_) => {
+        TaskResponse::Command(_) | TaskResponse::Inspected(_) | TaskResponse::Observed(_) => {
             let message = "The scheduler sent an unexpected response";
             Err(CommandError::new(Exit::Unknown, message))
         }

@@ -7,7 +7,7 @@ use crate::session::Session;
 use crate::task::has_private_network;
 use aurora_model::{DockerParameter, ProblemKind};
 use aurora_thrift::api::{Container, GetProblemsResult, Resource, TaskConfig};
-use aurora_thrift::service::{NoArguments, Request};
+use aurora_thrift::service::Request;
 
 const SHARED: &str = "the image shares its host's network, where every local user and task is a loopback client, \
     whom many images trust. For a network of its own, set network='private'; network='host' removes this note";
@@ -97,10 +97,8 @@ pub(crate) fn check_open_ports(session: &mut Session<'_, '_>, step: &Step) {
         return;
     }
     // A scheduler before 0.5.0 lacks the call. The job is deployed in any case.
-    let found: Result<Option<GetProblemsResult>, CommandError> = session.query(
-        &step.key.cluster,
-        &Request::GetProblems(Box::new(NoArguments)),
-    );
+    let found: Result<Option<GetProblemsResult>, CommandError> =
+        session.query(&step.key.cluster, &Request::GetProblems(Box::default()));
     for note in found.into_iter().flatten().flat_map(|it| it.notes) {
         if note.kind.as_deref() == Some(ProblemKind::PortOpen.name())
             && note.subject == Some(step.key.job.to_string())

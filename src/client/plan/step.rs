@@ -530,6 +530,9 @@ impl Step {
             self.hints.extend(found.build_note);
             self.hints.extend(found.isolation_note);
             self.warnings.extend(found.domain_warning);
+            if self.action == Action::Update || (self.count() as usize) < self.current_count {
+                self.warnings.extend(found.database_warning);
+            }
         }
         Ok(())
     }

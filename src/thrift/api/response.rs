@@ -25,6 +25,8 @@ thrift_struct! {
         103 isolation_note "isolationNote": opt String,
         // Set by a dry run if nothing would serve the job's domains.
         104 domain_warning "domainWarning": opt String,
+        // Set by a dry run if replacing the job's tasks would lose a database.
+        105 database_warning "databaseWarning": opt String,
     }
 
     /// A role's quota and consumption.

@@ -18,7 +18,7 @@ use aurora_base::format;
 use aurora_base::secret::hide;
 use aurora_model::{ProblemKind, Severity};
 use aurora_thrift::api::{GetProblemsResult, Problem, ResponseCode, ResponseResult};
-use aurora_thrift::service::{NoArguments, Request};
+use aurora_thrift::service::{GetProblems, Request};
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -107,7 +107,7 @@ fn print(
     notes: &[Problem],
 ) {
     // monit runs this as root, and mails the output.
-    let quotes = if args.no_logs || std::env::var_os("MONIT_SERVICE").is_some() {
+    let quotes = if args.no_logs || is_run_by_monit() {
         BTreeMap::new()
     } else {
         quotes::fetch(session, cluster, problems)
@@ -124,6 +124,10 @@ fn print(
         ));
     }
     session.ctx.print_lines(texts.join(&String::new()));
+}
+
+fn is_run_by_monit() -> bool {
+    std::env::var_os("MONIT_SERVICE").is_some()
 }
 
 fn critical(kind: &str, summary: &str, detail: &str, remedy: &str) -> Problem {
@@ -187,7 +191,9 @@ fn query(session: &mut Session<'_, '_>, cluster: &str, uri: &str, settings: &Set
     let deadline = time.now() + RETRY_PERIOD;
     loop {
         let started = time.now();
-        let result = get_problems(&mut scheduler, RESPONSE_TIMEOUT);
+        // monit runs this in every cycle, and ignores notes.
+        let inspect = Some(!is_run_by_monit());
+        let result = get_problems(&mut scheduler, GetProblems { inspect }, RESPONSE_TIMEOUT);
         let last_url = scheduler.last_url().unwrap_or_default().to_owned();
         let mut report = Report {
             last_url,
@@ -228,9 +234,10 @@ fn query(session: &mut Session<'_, '_>, cluster: &str, uri: &str, settings: &Set
 
 fn get_problems(
     scheduler: &mut Scheduler,
+    args: GetProblems,
     timeout: Duration,
 ) -> Result<GetProblemsResult, TransportError> {
-    let response = scheduler.call_once(&Request::GetProblems(Box::new(NoArguments)), timeout)?;
+    let response = scheduler.call_once(&Request::GetProblems(Box::new(args)), timeout)?;
     match response.result {
         Some(ResponseResult::GetProblemsResult(it)) => Ok(it),
         _ if response.response_code == Some(ResponseCode::ErrorTransient) => {
@@ -250,7 +257,7 @@ fn is_hung(session: &mut Session<'_, '_>, uri: &str, settings: &Settings) -> boo
     let time = session.ctx.time();
     let started = time.now();
     // A timer may fire slightly early.
-    get_problems(&mut scheduler, PROBE_TIMEOUT).is_err()
+    get_problems(&mut scheduler, GetProblems::default(), PROBE_TIMEOUT).is_err()
         && time.now() >= started + PROBE_TIMEOUT / 2
 }
 

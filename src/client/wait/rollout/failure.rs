@@ -252,7 +252,9 @@ pub(super) fn read_tails(
             Ok(TaskResponse::Unreachable(reason) | TaskResponse::Rejected(reason)) => {
                 return Err(reason);
             }
-            Ok(TaskResponse::Command(_) | TaskResponse::Observed(_)) => None,
+            Ok(
+                TaskResponse::Command(_) | TaskResponse::Inspected(_) | TaskResponse::Observed(_),
+            ) => None,
             Err(error) => return Err(error.message),
         };
         let Some(log) = log else { break };

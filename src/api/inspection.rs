@@ -1,0 +1,185 @@
+//! Has agents inspect running services, for the notes of `aurora doctor` and the warnings of a plan.
+//!
+//! Nothing is stored or sent to receivers. A host that is slow, disconnected or too old contributes no results.
+
+use super::Api;
+use aurora_access::Caller;
+use aurora_base::terminal::escape_line;
+use aurora_model::{AgentId, JobKey, ScheduleStatus, ScheduledTask};
+use aurora_net::rt;
+use aurora_protocol::inspection::{Inspection, SEARCH_TIMEOUT, TASKS_PER_CALL};
+use aurora_protocol::task_calls::{IDLE_TIMEOUT, TaskCall, TaskResponse};
+use aurora_scheduler::bundles::CallAgent;
+use aurora_storage::Tables;
+use aurora_thrift::api::Problem;
+use smol::lock::Semaphore;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+const RESPONSE_TIMEOUT: Duration = SEARCH_TIMEOUT.saturating_add(Duration::from_secs(1));
+/// Keeps inspections from using up the calls that an agent accepts at a time.
+const CONCURRENT_MAX: usize = 16;
+
+type Inspected<'a> = (&'a ScheduledTask, Inspection);
+
+pub(super) struct Inspector {
+    call: CallAgent,
+    permits: Semaphore,
+}
+
+impl fmt::Debug for Inspector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Inspector")
+    }
+}
+
+impl Inspector {
+    /// Returns the results in the order of their instances.
+    async fn inspect<'a>(&self, mut tasks: Vec<&'a ScheduledTask>) -> Vec<Inspected<'a>> {
+        let Ok(_permit) = rt::timeout(RESPONSE_TIMEOUT, self.permits.acquire()).await else {
+            return Vec::new();
+        };
+        // If a host runs out of time, a large job should not have displaced the others.
+        tasks.sort_by_key(|it| it.instance);
+        let mut by_agent = BTreeMap::<&AgentId, Vec<String>>::new();
+        for task in &tasks {
+            if let Some(agent) = &task.agent {
+                by_agent.entry(agent).or_default().push(task.id.to_string());
+            }
+        }
+        let mut calls = Vec::new();
+        for (agent, mut ids) in by_agent {
+            ids.truncate(TASKS_PER_CALL);
+            // The call's own timeout would close the connection, which logs and commands share.
+            let call = (self.call)(agent.clone(), TaskCall::Inspect(ids).encode(), IDLE_TIMEOUT);
+            calls.push((
+                agent,
+                rt::spawn("inspection", rt::timeout(RESPONSE_TIMEOUT, call)),
+            ));
+        }
+        let mut results = BTreeMap::new();
+        for (agent, call) in calls {
+            if let Ok(Ok(bytes)) = call.join().await
+                && let Ok(TaskResponse::Inspected(found)) = TaskResponse::decode(&bytes)
+            {
+                results.extend(found.into_iter().map(|it| ((agent, it.task.clone()), it)));
+            }
+        }
+        let with_result = |task: &'a ScheduledTask| {
+            let found = results.remove(&(task.agent.as_ref()?, task.id.to_string()))?;
+            Some((task, found))
+        };
+        tasks.into_iter().filter_map(with_result).collect()
+    }
+}
+
+impl Api {
+    /// Enables the inspection of running services.
+    #[must_use]
+    pub fn with_inspection(mut self, call: CallAgent) -> Self {
+        let permits = Semaphore::new(CONCURRENT_MAX);
+        self.inspector = Some(Arc::new(Inspector { call, permits }));
+        self
+    }
+
+    /// Returns the notes on the services that `caller` may read.
+    pub(super) async fn inspection_notes(&self, caller: &Caller, tables: &Tables) -> Vec<Problem> {
+        let Some(inspector) = &self.inspector else {
+            return Vec::new();
+        };
+        let jobs = Vec::from_iter(tables.jobs_from(None).map(|it| it.0));
+        // A failing authorizer must not hide the problems of the cluster.
+        let Ok(hidden) = self.hidden(caller, jobs.clone()).await else {
+            return Vec::new();
+        };
+        let mut tasks = Vec::new();
+        for job in jobs.into_iter().filter(|it| !hidden.contains(*it)) {
+            tasks.extend(running_services(tables, job));
+        }
+        let mut by_job = BTreeMap::<_, Vec<_>>::new();
+        for (task, found) in inspector.inspect(tasks).await {
+            by_job.entry(task.job()).or_default().push((task, found));
+        }
+        let notes = by_job
+            .values()
+            .flat_map(|it| [database_note(it), library_note(it)]);
+        notes.flatten().collect()
+    }
+
+    /// Returns the warning for a plan that replaces the tasks of `job`. Adding `data` does not save their files.
+    pub(super) async fn database_warning(&self, tables: &Tables, job: &JobKey) -> Option<String> {
+        let results = self
+            .inspector
+            .as_ref()?
+            .inspect(running_services(tables, job))
+            .await;
+        let note = database_note(&results)?;
+        Some(format!("{}. {}", note.detail?, note.remedy?))
+    }
+}
+
+/// Other tasks end by themselves, and are not expected to keep their files.
+fn running_services<'a>(tables: &'a Tables, job: &'a JobKey) -> Vec<&'a ScheduledTask> {
+    let tasks = tables.active_tasks_of_job(job).map(|it| &**it);
+    tasks
+        .filter(|it| it.config.is_service && it.status == ScheduleStatus::Running)
+        .collect()
+}
+
+fn database_note(results: &[Inspected<'_>]) -> Option<Problem> {
+    let (task, path) = results
+        .iter()
+        .find_map(|it| Some((it.0, it.1.database.as_ref()?)))?;
+    let (job, instance) = (task.job(), task.instance);
+    let summary = "has a database that the next deploy or restart loses";
+    let detail = format!(
+        "instance {instance} has written the SQLite database {} outside a data directory, and loses it when its task \
+         is replaced or stopped",
+        escape_line(path)
+    );
+    // The task chooses the path, so it must not appear in a command that someone pastes.
+    let remedy = format!(
+        "First save it and any -wal file with 'aurora task cp {job}/{instance}:PATH .'. Then set data=Data('db') and \
+         keep it in {{{{data[db]}}}}; see data.md in the manual."
+    );
+    Some(note(
+        "database_not_persistent",
+        job,
+        summary,
+        detail,
+        remedy,
+    ))
+}
+
+fn library_note(results: &[Inspected<'_>]) -> Option<Problem> {
+    let (task, path) = results
+        .iter()
+        .find_map(|it| Some((it.0, it.1.replaced_library.as_ref()?)))?;
+    let (job, instance) = (task.job(), task.instance);
+    let summary = "still runs a library or program that has been replaced";
+    let host = task.host.as_deref().unwrap_or_default();
+    let detail = format!(
+        "instance {instance} on {host} uses the old {}",
+        escape_line(path)
+    );
+    let remedy = if results.iter().any(|it| it.1.database.is_some()) {
+        format!("Save its database, which a restart loses. Then run 'aurora restart {job}'.")
+    } else {
+        format!("Run 'aurora restart {job}'.")
+    };
+    Some(note("library_replaced", job, summary, detail, remedy))
+}
+
+fn note(kind: &str, job: &JobKey, summary: &str, detail: String, remedy: String) -> Problem {
+    Problem {
+        kind: Some(kind.to_owned()),
+        subject_type: Some("job".to_owned()),
+        subject: Some(job.to_string()),
+        summary: Some(format!("{job} {summary}")),
+        detail: Some(detail),
+        remedy: Some(remedy),
+        ..Problem::default()
+    }
+}

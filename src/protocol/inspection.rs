@@ -1,0 +1,21 @@
+//! What an agent finds in running tasks, on request. The types are frozen.
+
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// After this long, an agent responds with what it has found so far.
+pub const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Maximum number of tasks in one call. Their paths must fit into one response.
+pub const TASKS_PER_CALL: usize = 400;
+
+/// The result for one task. Each path is the first one found.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inspection {
+    /// The task ID.
+    pub task: String,
+    /// A SQLite database that the task has written, and that its successor will not have.
+    pub database: Option<String>,
+    /// A library or program of the host that was replaced after the task loaded it.
+    pub replaced_library: Option<String>,
+}

@@ -1,0 +1,81 @@
+//! What `aurora doctor` and plans find in running services.
+
+use crate::deploy::plans::started;
+use aurora_harness::world::{World, role, text, wait};
+use aurora_testkit::require_root;
+use serde_json::Value;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+
+fn deploy(world: &World, command: &str, instances: u32, flag: &str) -> String {
+    let source = format!(
+        "jobs = [Service(cluster='local', role='{}', environment='devel', name='shop', command={command:?},\n\
+         instances={instances}, update_config=UpdateConfig(watch_secs=0))]\n",
+        role()
+    );
+    let path = world.path("shop.aurora");
+    fs::write(&path, source).unwrap();
+    let output = world.client(&["deploy", path.to_str().unwrap(), flag]);
+    assert!(output.status.success(), "{}", text(&output));
+    text(&output)
+}
+
+fn await_note(world: &World, kind: &str) -> String {
+    let mut found = None;
+    wait(kind, || {
+        let report: Value =
+            serde_json::from_slice(&world.client(&["doctor", "--json"]).stdout).unwrap();
+        assert!(!report["problems"].to_string().contains(kind), "{report}");
+        let notes = report["notes"].as_array().unwrap();
+        found = notes
+            .iter()
+            .find(|it| it["kind"] == kind)
+            .map(Value::to_string);
+        found.is_some()
+    });
+    found.unwrap()
+}
+
+#[test]
+fn database_in_the_sandbox_is_reported_before_it_is_lost() {
+    let world = started("sandbox-database");
+    let command = r"printf 'SQLite format 3\0' > shop.db; exec sleep 600";
+    deploy(&world, command, 1, "--yes");
+    let note = await_note(&world, "database_not_persistent");
+    assert!(
+        note.contains("database shop.db") && note.contains("{{data[db]}}"),
+        "{note}"
+    );
+    wait("the plan's warning", || {
+        deploy(&world, "exec sleep 600", 1, "--dry-run").contains("database shop.db")
+    });
+    let growth = deploy(&world, command, 2, "--dry-run");
+    assert!(!growth.contains("SQLite database"), "{growth}");
+}
+
+#[test]
+fn replaced_program_is_noted_with_the_restart_command() {
+    if !require_root() {
+        return;
+    }
+    let installed = tempfile::tempdir_in("/usr/local").unwrap();
+    fs::set_permissions(installed.path(), Permissions::from_mode(0o755)).unwrap();
+    let program = installed.path().join("sh");
+    fs::copy("/bin/sh", &program).unwrap();
+    let world = started("replaced-program");
+    let command = format!(
+        "exec {} -c 'echo loaded; sleep 600; true'",
+        program.display()
+    );
+    deploy(&world, &command, 1, "--yes");
+    let job = format!("{}/devel/shop", role());
+    wait("the program", || {
+        text(&world.client(&["logs", &job])).contains("loaded")
+    });
+    fs::remove_file(&program).unwrap();
+    let note = await_note(&world, "library_replaced");
+    assert!(
+        note.contains(&format!("Run 'aurora restart {job}'.")),
+        "{note}"
+    );
+}
