@@ -106,15 +106,12 @@ impl DiskFault {
             }
             Self::Removed => fs::remove_file(path).unwrap(),
             Self::Torn { at, lost } => {
-                let (file, mut bytes) = (open(), fs::read(path).unwrap());
-                let pages = bytes.chunks_mut(PAGE).skip(at / PAGE).take(16);
-                for (number, page) in pages.enumerate() {
-                    let begins = if number == 0 { at % PAGE } else { 0 };
-                    if lost & (1 << number) != 0 {
-                        page[begins..].fill(0);
-                    }
+                let length = fs::metadata(path).unwrap().len() as usize;
+                for number in (0..16).filter(|number| lost & (1 << number) != 0) {
+                    let page = (at / PAGE + number) * PAGE;
+                    let (at, end) = (page.max(at), (page + PAGE).min(length));
+                    Self::Zeros { at, end }.inject(path);
                 }
-                file.write_all_at(&bytes, 0).unwrap();
             }
             Self::Zeros { at, end } => open().write_all_at(&vec![0; end - at], at as u64).unwrap(),
         }

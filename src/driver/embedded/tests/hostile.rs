@@ -220,7 +220,7 @@ fn burst_of_orders_is_delivered_on_one_connection() {
         })
         .await;
         side.driver.lead(1);
-        let _agent = agent(&Arc::default(), config(&[side.address], 1));
+        let _agent = agent(&Arc::default(), quiet_config(&[side.address]));
         let (offer, _) = side.up().await;
         // Exceed the limit without giving the connection a chance to send.
         for n in 0..2_000 {

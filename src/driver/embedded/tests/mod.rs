@@ -116,7 +116,8 @@ struct Fake {
 
 impl Fake {
     fn new(id: &str, disk: &Arc<Mutex<Disk>>) -> (Self, Receiver<TaskReport>) {
-        let (reports, receiver) = async_channel::bounded(100_000);
+        // The whole capacity is allocated at once, for each of hundreds of agents.
+        let (reports, receiver) = async_channel::bounded(5_000);
         let fake = Self {
             id: AgentId::new(id),
             disk: Arc::clone(disk),
@@ -231,6 +232,14 @@ fn config(schedulers: &[SocketAddr], session: u64) -> SessionConfig {
         observer: aurora_model::ObserverPort::Default,
         link_port: None,
     }
+}
+
+/// For many tasks or agents, whose heartbeats and resent reports would otherwise saturate the processor.
+fn quiet_config(schedulers: &[SocketAddr]) -> SessionConfig {
+    let mut config = config(schedulers, 1);
+    config.timing.heartbeat = Duration::from_secs(1);
+    config.timing.dead_after = TIMEOUT * 10;
+    config
 }
 
 /// One scheduler's listener and driver.

@@ -182,7 +182,7 @@ fn hundreds_of_agents_fail_over_together() {
             .map(|n| {
                 let (fake, reports) = Fake::new(&format!("a{n}"), &Arc::default());
                 let (config, status) = (
-                    config_without_timeout(&[old.address, new.address]),
+                    quiet_config(&[old.address, new.address]),
                     SessionStatus::default(),
                 );
                 let run = session::run(fake, reports, config, status, shutdown.clone());
