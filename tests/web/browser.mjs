@@ -79,17 +79,28 @@ export async function follow(page, action) {
   }
 }
 
+/** Runs in the browser. Clicks an element, which must be visible, and which nothing may cover. */
+export function press(element) {
+  element.scrollIntoView({ block: "center", inline: "center", behavior: "instant" });
+  const isHit = ({ x, y, width, height }) => element.contains(document.elementFromPoint(x + width / 2, y + height / 2));
+  if (!element.checkVisibility({ checkOpacity: true }) || ![...element.getClientRects()].some(isHit)) {
+    throw new Error(`a user cannot click ${element.outerHTML}`);
+  }
+  element.click();
+}
+
 /** Follows the link or button with this text, in the table row that has `row` in it, if that is given. */
 export async function click(page, name, row = "") {
-  // One step, because a refresh can move an element, remove it, or reuse it for another link.
-  const findAndClick = (name, row) => {
+  const find = (name, row) => {
     const scopes = row ? [...document.querySelectorAll("tr")].filter((tr) => tr.innerText.includes(row)) : [document];
     const links = scopes.flatMap((scope) => [...scope.querySelectorAll("a, button")]);
     const link = links.find((link) => link.innerText.trim() === name && link.checkVisibility());
     if (!link) throw new Error(`nothing to click is called ${name} ${row} in: ${document.body.innerText}`);
-    link.click();
+    return link;
   };
-  await eventually(page, () => follow(page, () => page.evaluate(findAndClick, name, row)));
+  // One step, because a refresh can move an element, remove it, or reuse it for another link.
+  const script = `(${press})((${find})(...${JSON.stringify([name, row])}))`;
+  await eventually(page, () => follow(page, () => page.evaluate(script)));
 }
 
 /** Returns a page without the state of earlier stories, and a function that releases it. */

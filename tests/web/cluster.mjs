@@ -2,7 +2,7 @@
 // `node cluster.mjs` keeps the one with failing jobs running for inspection.
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
@@ -170,6 +170,12 @@ export class Cluster {
     await this.startAgent("worker", -1, 2);
     await wait("the agent", async () => (await (await this.get("/offers"))?.json())?.length === 1);
     return http;
+  }
+
+  /** Returns the number of times that a member of the ensemble has become the leader. */
+  elections() {
+    const logs = [0, 1, 2].map((index) => readFileSync(this.path(`scheduler-${index}.log`), "utf8"));
+    return logs.join().match(/leading in term/g).length;
   }
 
   /** Creates the jobs and makes some of them fail. */

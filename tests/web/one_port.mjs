@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { copyFileSync, existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { request } from "node:https";
-import { click, eventually, follow, includes, one, shows, story, text } from "./browser.mjs";
+import { click, eventually, follow, includes, one, press, shows, story, text } from "./browser.mjs";
 import { Cluster, wait } from "./cluster.mjs";
 import { forwardPort, startNginx } from "./proxies.mjs";
 
@@ -39,7 +39,7 @@ async function taskStories(cluster, via, base) {
   await confinedStory(`${via}: sandbox files are shown as text and downloaded`, base, async (page) => {
     await click(page, "files");
     for (const [name, content] of [["large.bin", LARGE], ["page.html", Buffer.from("<script>alert(1)</script>\n")]]) {
-      await eventually(page, () => one(page, `a[aria-label='download ${name}']`, (link) => link.click()));
+      await eventually(page, () => one(page, `a[aria-label='download ${name}']`, press));
       const file = cluster.path(`downloads/${name}`);
       await wait(`the download of ${name}`, () => existsSync(file) && readFileSync(file).equals(content));
       rmSync(file);
@@ -60,26 +60,39 @@ async function taskStories(cluster, via, base) {
   });
 }
 
-/** Runs in the browser. Returns the final URL of a resource, and the URLs that it refers to. */
+/** Runs in the browser. Returns the status and final URL of a resource, and the URLs that it refers to. */
 async function fetchLinks(url) {
   const response = await fetch(url);
-  if (!response.ok) throw new Error(`status ${response.status}`);
-  if (!response.headers.get("content-type").startsWith("text/html")) {
+  const result = { status: response.status, asksForRetry: response.headers.has("retry-after"), target: response.url };
+  if (!response.ok || !response.headers.get("content-type").startsWith("text/html")) {
     await response.body.cancel();
-    return [response.url, []];
+    return { ...result, links: [] };
   }
   const found = new DOMParser().parseFromString(await response.text(), "text/html");
   const values = (name) => [...found.querySelectorAll(`[${name}]`)].map((it) => it.getAttribute(name));
-  return [response.url, ["href", "src", "action"].flatMap(values)];
+  return { ...result, links: ["href", "src", "action"].flatMap(values) };
+}
+
+/** An overloaded ensemble may lose its leader. Nothing else excuses a failure, and only with status 503. */
+async function fetchAcrossFailover(page, url, hasFailedOver) {
+  let needsFailover = false;
+  const result = await wait(`a status other than 503 from ${url}`, async () => {
+    const it = await page.evaluate(fetchLinks, url).catch((error) => ({ status: error.message }));
+    // A follower that cannot reach the leader asks for a retry, even if no election follows.
+    needsFailover ||= it.status === 503 && !it.asksForRetry;
+    return it.status !== 503 && it;
+  });
+  assert.equal(result.status, 200, `${url}: ${result.status}`);
+  if (needsFailover) await wait(`an election that explains the status 503 from ${url}`, hasFailedOver);
+  return result;
 }
 
 /** Fetches everything that the pages refer to, and returns the URLs. Fails if one is broken or outside `base`. */
-async function crawl(page, base) {
+async function crawl(page, base, hasFailedOver) {
   const [urls, shapes] = [new Set([`${base}/`]), new Set()];
   for (const url of urls) {
     assert.ok(url.startsWith(`${base}/`), url);
-    // An overloaded ensemble may elect another leader meanwhile.
-    const [target, links] = await wait(url, () => page.evaluate(fetchLinks, url));
+    const { target, links } = await fetchAcrossFailover(page, url, hasFailedOver);
     assert.ok(target.startsWith(`${base}/`), `${url} redirects to ${target}`);
     for (const link of links.map((it) => new URL(it, target))) {
       link.hash = "";
@@ -99,10 +112,12 @@ async function nginxStories(cluster, { url: base, certificate }) {
     includes(await wait("the command", count), String(LARGE.length));
   });
 
+  // Counted early, because the next stories show that the agent has followed every earlier election.
+  const elections = cluster.elections();
   await taskStories(cluster, "nginx", base);
 
   await confinedStory("nginx: no link is broken", base, async (page) => {
-    const urls = await crawl(page, base);
+    const urls = await crawl(page, base, () => cluster.elections() > elections);
     includes(urls.join(" "), "/download/", "/process/", "/update/", "/assets/tail", "/graphview?", "/apiclient/");
   });
 

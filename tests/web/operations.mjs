@@ -1,6 +1,6 @@
 // Stories of usage graphs, terminal colors, job versions, draining and the schedulers page.
 import assert from "node:assert/strict";
-import { all, click, eventually, includes, one, shows, story, text } from "./browser.mjs";
+import { all, click, eventually, includes, one, press, shows, story, text } from "./browser.mjs";
 import { wait } from "./cluster.mjs";
 
 /** Stories that only read. */
@@ -111,7 +111,8 @@ export async function changingStories(cluster) {
     await one(page, "#count", (input) => { input.value = "2"; });
     // Resuming refreshes the page at once.
     await one(page, "body", (body) => body.append(Object.assign(document.createElement("i"), { id: "removed" })));
-    await one(page, "#pause", (button) => { button.click(); button.click(); });
+    await one(page, "#pause", press);
+    await one(page, "#pause", press);
     await wait("the refresh", async () => !(await page.$("#removed")));
     assert.equal(await one(page, "#count", (input) => input.value), "2");
     await click(page, "Scale");

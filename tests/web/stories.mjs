@@ -1,7 +1,7 @@
 // User stories for the web UI, run in a real Chromium against an unhealthy cluster.
 import assert from "node:assert/strict";
 import { applicationStories } from "./application.mjs";
-import { all, click, eventually, follow, includes, one, run, shows, story, text } from "./browser.mjs";
+import { all, click, eventually, follow, includes, one, press, run, shows, story, text } from "./browser.mjs";
 import { Cluster, wait } from "./cluster.mjs";
 import { checkPages } from "./conformance.mjs";
 import { onePortStories } from "./one_port.mjs";
@@ -86,7 +86,7 @@ async function stories() {
   await story("one of 10,000 instances is found", async (page) => {
     await page.goto(`${cluster.url}/scheduler/www-data/devel/tiny`);
     includes(await text(page, "p.lead"), "10,000 pending");
-    await follow(page, () => one(page, "ul.grid a[aria-label^='instances 9900 ']", (link) => link.click()));
+    await follow(page, () => one(page, "ul.grid a[aria-label^='instances 9900 ']", press));
     includes(await text(page, "#instances ~ .scroll"), "9999");
   });
 
