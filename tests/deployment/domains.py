@@ -13,7 +13,7 @@ import images
 import switch
 import tutorial
 from cluster import request
-from hosts import documented, shell, wait_for
+from hosts import documented, shell, wait_for, wait_for_switch
 from load import Client, running
 from setup import CERTIFY
 
@@ -221,14 +221,19 @@ def role_cannot_take_the_name_of_another(cluster):
 
 
 def deploy_fails_no_request_and_a_broken_one_is_rolled_back(cluster):
+    def versions():
+        return {fetch(cluster, host, SHOP)[1].partition(" ")[0] for host in cluster.hosts}
+
     with load(cluster, cluster.hosts, SHOP):
         deploy(cluster, "shop", "sed -i s/first/second/ app.py; sed -i s/8004/8002/ shop.aurora")
+        wait_for_switch(versions, {"second"})
     check_shop(cluster, cluster.hosts, "second")
     write(cluster, "shop", "app.py", APP.replace("'200 OK'", "'200 OK' if environ['PATH_INFO'] == '/' else '500 Bug'"))
     with ThreadPoolExecutor() as pool:
         broken = pool.submit(cluster.desk.attempt, "cd app; aurora deploy", "shop")
         wait_for("the verdict", lambda: fetch(cluster, cluster.desk, SHOP, "/cart") and broken.done(), interval=0.05)
     assert "rolled back" in broken.result().stderr, broken.result()
+    wait_for_switch(versions, {"second"})
     check_shop(cluster, cluster.hosts, "second")
 
 

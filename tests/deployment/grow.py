@@ -8,7 +8,7 @@ import uuid
 
 import tutorial
 from cluster import request
-from hosts import PROJECT, documented, wait_for
+from hosts import PROJECT, documented, wait_for, wait_for_switch
 from load import load
 from setup import STATE, enable_ssh_access
 
@@ -57,7 +57,8 @@ def deploy_site(client, server):
     """Deploys new content as an ordinary user of `client`, and reads it from `server`."""
     text = uuid.uuid4().hex
     client.run(f"cd site; printf {text} > text; aurora deploy site.aurora", "shop")
-    assert wait_for("the port", lambda: request(server.address, SITE_PORT, "/"), 30) == (200, text)
+    assert wait_for("the port", lambda: request(server.address, SITE_PORT, "/"), 30)[0] == 200
+    wait_for_switch(lambda: request(server.address, SITE_PORT, "/"), (200, text))
 
 
 def one_host_runs_the_shop(cluster):

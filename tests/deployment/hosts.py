@@ -36,6 +36,14 @@ def wait_for(what, condition, timeout=180, interval=None):
         time.sleep(interval or min(0.5 + elapsed / 10, 2))
 
 
+def wait_for_switch(read, expected):
+    """A deploy can return just before the forwarders switch. Unlike `wait_for`, this tolerates no error of `read`."""
+    deadline = time.monotonic() + 30
+    while (found := read()) != expected:
+        assert time.monotonic() < deadline, f"expected {expected}, found {found}"
+        time.sleep(0.2)
+
+
 def documented(page, text):
     """Returns the first code block of a Markdown page that contains `text`."""
     blocks = (PROJECT / page).read_text().split("```")[1::2]

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -34,6 +35,12 @@ def serve_sftp(host, name):
         f"RESTIC_REPOSITORY=sftp:storage@{host.name}:{name}\nRESTIC_PASSWORD=sftp-password\n"
         f"SSH_KNOWN_HOSTS='{host.run(f'ssh-keyscan {host.name}')}'\nSSH_KEY='{host.run('cat key', 'storage')}'\n"
     )
+
+
+def without_nightly_backup(job_file):
+    """The steps count the runs, so none may start on its own."""
+    hour = (time.gmtime().tm_hour + 12) % 24
+    return job_file.replace("Backup(", f"Backup(schedule='0 {hour} * * *', ")
 
 
 def s3(cluster, bucket):
@@ -94,7 +101,7 @@ def storage_is_prepared(cluster):
 
 def files_are_backed_up_to_sftp(cluster):
     host = cluster.follower()
-    host.write("/home/dba/app/media.aurora", documented(PAGE, "edition = 2"))
+    host.write("/home/dba/app/media.aurora", without_nightly_backup(documented(PAGE, "edition = 2")))
     host.write("/home/dba/backups.env", cluster.sftp)
     host.run("chown -R dba: /home/dba/app")
     commands = documented(PAGE, "aurora secret set")
@@ -174,7 +181,7 @@ def power_cuts_during_and_after_a_move_lose_nothing(cluster):
 
 def host_that_is_down_does_not_stop_the_other_backups(cluster):
     client = cluster.follower()
-    client.write("/home/dba/each.aurora", PER_HOST)
+    client.write("/home/dba/each.aurora", without_nightly_backup(PER_HOST))
     client.run("aurora deploy each.aurora", "dba")
     down = next(it for it in cluster.hosts if it not in (client, cluster.leader()))
 

@@ -32,7 +32,7 @@ def job(name, arguments, **fields):
 
 jobs = [
     job('ledger', '{{data[rows]}} first', service=True, data=[Data('rows')], update_config=UpdateConfig(watch_secs=1)),
-    job('snapshot', '{{data[rows]}} {{data[copies]}}', cron_schedule='0 3 1 1 *',
+    job('snapshot', '{{data[rows]}} {{data[copies]}}', cron_schedule='0 3 29 2 *',
         data=[Data('rows', of='ledger'), Data('copies')]),
 ]
 """

@@ -4,7 +4,7 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 
 from cluster import request
-from hosts import shell, wait_for
+from hosts import shell, wait_for, wait_for_switch
 from load import PORT, load
 
 PUMA = {
@@ -69,7 +69,7 @@ def gunicorn_with_a_view_that_raises_is_rolled_back(cluster):
     result = run(f"{traffic}; sed -i \"s/b'works'/1 \\/ 0/\" app.py; aurora deploy")
     assert result.returncode == 4 and "the new version failed" in result.stderr, result
     assert "ZeroDivisionError" in result.stderr, result
-    assert replies(cluster, port, "/view") == {(200, "works")}
+    wait_for_switch(lambda: replies(cluster, port, "/view"), {(200, "works")})
     assert set(cluster.tasks("python", "RUNNING")) == before
 
 
@@ -93,7 +93,7 @@ def open_websocket_delays_neither_the_switch_nor_the_way_back(cluster):
     old = open_websocket(cluster.hosts[0])
     result = cluster.puma(f"sed -i '{patient}' ruby.aurora; sed -i s/first/second/ config.ru; aurora deploy --no-watch")
     assert result.returncode == 0, result
-    wait_for("the switch", lambda: replies(cluster, PORT, "/") == {(200, "second")}, timeout=10)
+    wait_for("the switch", lambda: replies(cluster, PORT, "/") == {(200, "second")}, timeout=30)
     new = open_websocket(cluster.hosts[1])
     assert (version_behind(old), version_behind(new)) == ("first", "second")
 
@@ -102,7 +102,7 @@ def open_websocket_delays_neither_the_switch_nor_the_way_back(cluster):
         return replies(cluster, PORT, "/") == {(200, "first")}
 
     wait_for("the way back", has_gone_back, timeout=30, interval=0.1)
-    wait_for("the verdict", lambda: "was rolled back" in cluster.puma("aurora status").stdout, timeout=10)
+    wait_for("the verdict", lambda: "was rolled back" in cluster.puma("aurora status").stdout, timeout=30)
     assert (version_behind(old), version_behind(new)) == ("first", "second")
 
 

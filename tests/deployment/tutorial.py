@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import operations
 from cluster import request
-from hosts import CURL_AS_ROOT, PROJECT, documented, wait_for
+from hosts import CURL_AS_ROOT, PROJECT, documented, wait_for, wait_for_switch
 from load import PORT, load
 from monitors import Monitors
 
@@ -53,8 +53,7 @@ def host_of(cluster, job):
 
 
 def check_greeting(cluster, greeting):
-    for host in cluster.hosts:
-        assert {get(host, "/") for _ in range(6)} == {f"{greeting}\n"}
+    wait_for_switch(lambda: {get(host, "/") for host in cluster.hosts for _ in range(6)}, {f"{greeting}\n"})
 
 
 def check_orders(cluster):
@@ -210,10 +209,12 @@ def packages_are_upgraded(cluster):
 
 
 def daily_commands_work(cluster):
+    # The nightly run may have happened during an earlier step.
+    earlier = set(cluster.tasks("backup", "FINISHED"))
     shop(cluster, documented(PAGE, "aurora scale"))
     assert len(cluster.tasks("web", "RUNNING")) == 2 and len(cluster.tasks("worker", "RUNNING")) == 1
     shop(cluster, "aurora job scale web 3")
-    wait_for("the dump", lambda: cluster.tasks("backup", "FINISHED"))
+    wait_for("the dump", lambda: set(cluster.tasks("backup", "FINISHED")) - earlier)
     dumps = "".join(host.run("cat $(find /var/lib -path '*dumps/*.sql') /dev/null") for host in cluster.hosts)
     assert min(cluster.orders) in dumps
 

@@ -48,6 +48,9 @@ done
 # These run at random times, and may hold the package manager's lock.
 mask system/apt-daily.timer
 mask system/apt-daily-upgrade.timer
+# These run at midnight, and would move logs or create files that the tests compare.
+mask system/dpkg-db-backup.timer
+mask system/logrotate.timer
 # Each installation reloads systemd several times, and these generators have nothing to do in a container.
 mkdir -p "$tree/etc/systemd/system-generators"
 for name in cryptsetup debug getty gpt-auto hibernate-resume integritysetup rc-local run system-update veritysetup; do

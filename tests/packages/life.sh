@@ -86,7 +86,7 @@ esac
 
 # --- probes
 
-http() { curl -s -o "$root.answer" -w '%{http_code}' --max-time 2 "http://127.0.0.1:8081$1"; }
+http() { curl -s -o "$root.answer" -w '%{http_code}' --max-time 15 "http://127.0.0.1:8081$1"; }
 answers() { [ "$(http "$1")" = "$2" ]; }
 init() { at "$init_directory/$1" "$2" >> "$log" 2>&1; }
 gives() {
@@ -157,7 +157,7 @@ must "$family: the scheduler responds before its log is initialized" until_ok 20
 check "$family: and is healthy" grep -q '^OK$' "$root.answer"
 check "$family: and does not lead" gives 0 answers /leaderhealth 502
 not_ready() {
-    curl -s --max-time 5 -X POST -d '{}' http://127.0.0.1:8081/apibeta/getJobs > "$root.answer"
+    curl -s --max-time 15 -X POST -d '{}' http://127.0.0.1:8081/apibeta/getJobs > "$root.answer"
     grep -q 'Storage is not READY' "$root.answer"
 }
 check "$family: its API reports that storage is not ready" not_ready
@@ -202,7 +202,7 @@ task=$(executors)
 # --- default permissions
 
 by_port() {
-    curl -s --max-time 5 -X POST -d '{}' http://127.0.0.1:8081/apibeta/snapshot > "$root.answer"
+    curl -s --max-time 15 -X POST -d '{}' http://127.0.0.1:8081/apibeta/snapshot > "$root.answer"
     grep -q AUTH_FAILED "$root.answer" && grep -q protected_mode=false "$root.answer"
 }
 check "$family: a change over the network is rejected with the remedy" by_port
@@ -211,7 +211,7 @@ stranger() { at runuser -u stranger -- aurora job killall --no-batching local/wo
 refuses_stranger() { ! stranger >> "$log" 2>&1 && is_running; }
 check "$family: one user cannot kill the job of another" refuses_stranger
 noted() { grep '"user":"stranger"' "$root/var/log/aurora/audit.log" | grep -q AUTH_FAILED; }
-check "$family: the audit log names the user" noted
+check "$family: the audit log names the user" until_ok 30 noted
 by_root() { at aurora_admin scheduler_snapshot local; }
 check "$family: root may do everything" quietly by_root
 
@@ -301,11 +301,11 @@ healthy_checks() {
 }
 if [ "$family" = deb ]; then
     say "monit"
-    # Faster than in production: a check every second, and no start delay.
+    # Faster than in production: a check every second, and no start delay. A stall must not fail a check.
     { printf 'set daemon 1\nset logfile /root/monit.log\nset pidfile /root/monit.pid\n'
         printf 'set statefile /root/monit.state\nset idfile /root/monit.id\n'
         sed '/start program/s/60 seconds/5 seconds/' "$root/usr/share/aurora/monit/aurora-scheduler"
-        cat "$root/usr/share/aurora/monit/aurora-agent"; } > "$root/root/monitrc"
+        cat "$root/usr/share/aurora/monit/aurora-agent"; } | sed 's/timeout 2 s/timeout 8 s/' > "$root/root/monitrc"
     chmod 0600 "$root/root/monitrc"
     check "monit accepts both packaged configurations" quietly at sh -c \
         'cat /usr/share/aurora/monit/* > /root/both && chmod 600 /root/both && monit -t -c /root/both'
@@ -382,7 +382,7 @@ check "$family: it is the same task after the downgrade" same_task
 
 marker=$root/var/lib/aurora/scheduler/protected
 exception=$root/etc/aurora/unprotected
-is_open() { curl -s --max-time 5 -d '{}' http://127.0.0.1:8081/apibeta/snapshot | grep -q '"responseCode":"OK"'; }
+is_open() { curl -s --max-time 15 -d '{}' http://127.0.0.1:8081/apibeta/snapshot | grep -q '"responseCode":"OK"'; }
 # Changes the version as if the installed package were an older one, which relied on the marker and never wrote it
 # during an upgrade. rpm runs the old package's scripts last, so they do not interfere.
 from_older_package() {

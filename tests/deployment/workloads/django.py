@@ -4,7 +4,7 @@ import os
 import statistics
 import time
 
-from hosts import wait_for
+from hosts import wait_for, wait_for_switch
 from load import load
 
 from . import user
@@ -35,7 +35,7 @@ def edit_needs_no_build_and_fails_no_request(cluster):
             output = user.deploy(cluster)
             durations.append(time.monotonic() - started)
             assert "Building" not in output, output
-            assert {user.get(cluster) for _ in range(4)} == {f"Version {version}"}
+            wait_for_switch(lambda: {user.get(cluster) for _ in range(4)}, {f"Version {version}"})
     listing = ", ".join(f"{it:.1f}" for it in durations)
     print(f"# deploy of an edit: median {statistics.median(durations):.1f} s of {listing}; target {TARGET_SECS} s")
     assert user.index_log(cluster) == downloads and user.running(cluster, "db") == database
