@@ -92,7 +92,7 @@ const TABLE: &[Row] = &[
         Rule::Save,
     ),
     (&[Some(Starting)], &[Some(Running)], Rule::Save),
-    // The host is partitioned. An ASSIGNED task waits for its timeout instead.
+    // The host is partitioned. An ASSIGNED task becomes LOST instead.
     (
         &[Some(Starting), Some(Running)],
         &[Some(Partitioned)],

@@ -161,7 +161,7 @@ impl Engine {
 
     /// Marks an agent's tasks as PARTITIONED after its grace period.
     ///
-    /// ASSIGNED tasks have their own timeout.
+    /// An ASSIGNED task cannot enter that state. It is lost now, or at its own timeout if it may not be replaced yet.
     pub(crate) fn agent_gone(&mut self, now: Now, agent: &AgentId, session: Option<AgentSession>) {
         let agent_host = self.leader.hosts.get(agent);
         if agent_host.is_some_and(|m| m.connected || Some(m.session) != session) {
@@ -171,11 +171,13 @@ impl Engine {
         let tasks: Vec<_> = self.head.tasks_on_agent(agent).cloned().collect();
         self.run_step(now, |step| {
             for task in tasks {
-                let left = [ScheduleStatus::Assigned, ScheduleStatus::Partitioned];
-                if !left.contains(&task.status) {
-                    let reason = Reason::new(Cause::AgentLost, "Its agent cannot be reached.");
-                    step.transition(&task.id, ScheduleStatus::Partitioned, reason);
-                }
+                let to = match task.status {
+                    ScheduleStatus::Assigned if may_replace_at_once(&task) => ScheduleStatus::Lost,
+                    ScheduleStatus::Assigned | ScheduleStatus::Partitioned => continue,
+                    _ => ScheduleStatus::Partitioned,
+                };
+                let reason = Reason::new(Cause::AgentLost, "Its agent cannot be reached.");
+                step.transition(&task.id, to, reason);
             }
         });
     }
@@ -261,6 +263,13 @@ impl Engine {
             self.record_readiness(agent, std::slice::from_ref(report));
         }
     }
+}
+
+/// Whether a task that may have started on an unreachable host can be replaced. A secondary task is meant to run beside
+/// another.
+fn may_replace_at_once(task: &ScheduledTask) -> bool {
+    let policy = task.config.partition_policy;
+    task.is_secondary || policy.is_none_or(|it| it.reschedule && it.delay_secs == 0)
 }
 
 /// Whether a task that is being killed merely reports that it no longer accepts traffic. This is not an illegal

@@ -4,9 +4,9 @@ use super::updates::{change, settings, start, version, with_job};
 use super::world::{World, create, key};
 use crate::command::{Command, JobAction, JobCommand, UpdateChange};
 use aurora_model::{
-    AgentId, Capability, DataDirectory, MilliCpus, ScheduleStatus as T, ScheduledTask, TaskConfig,
-    TaskState, UpdateFailureCause as Cause, UpdateKey, UpdateSettings, UpdateStatus as S,
-    UpdateStrategy,
+    AgentId, Capability, DataDirectory, MilliCpus, PartitionPolicy, ScheduleStatus as T,
+    ScheduledTask, TaskConfig, TaskState, UpdateFailureCause as Cause, UpdateKey, UpdateSettings,
+    UpdateStatus as S, UpdateStrategy,
 };
 use aurora_protocol::driver::DriverEvent;
 use std::sync::Arc;
@@ -67,6 +67,16 @@ impl World {
         let task = self.member(instance);
         self.report(task.agent.as_ref().unwrap(), &task.id, state);
         self.run_until_idle();
+    }
+
+    /// Runs `action` after a host has crashed, and before the scheduler notices.
+    pub(super) fn crash_host_during(&mut self, host: &str, action: impl FnOnce(&mut Self)) {
+        let agent = AgentId::new(host);
+        self.agents.get_mut(&agent).unwrap().connected = false;
+        action(self);
+        self.run_until_idle();
+        self.agents.get_mut(&agent).unwrap().connected = true;
+        self.agent_down(host);
     }
 
     fn set_unready(&mut self, instance: u32, is_unready: bool) {
@@ -708,4 +718,30 @@ fn update_that_an_earlier_release_lost_is_not_resumed() {
     assert_eq!(world.state(&lost), S::Aborted);
     let active = world.tables().updates().active_of(&key("j")).cloned();
     assert_eq!(active.unwrap().key(), &later);
+}
+
+#[test]
+fn launch_on_a_crashed_host_is_repeated_only_if_the_partition_policy_allows_it() {
+    for (policy, expected) in [
+        (None, T::Starting),
+        (Some((true, 0)), T::Starting),
+        (Some((true, 600)), T::Assigned),
+        (Some((false, 0)), T::Assigned),
+    ] {
+        let mut config = version("j", 0);
+        config.partition_policy = policy.map(|(reschedule, delay_secs)| PartitionPolicy {
+            reschedule,
+            delay_secs,
+        });
+        let mut world = World::new(1);
+        world.agent_up("a");
+        world.crash_host_during("a", |world| {
+            world.submit(&create(config, 1));
+        });
+        world.agent_up("b");
+        world.skip(60);
+        assert_eq!(world.members(), [(0, T::Assigned)]);
+        world.skip(15);
+        assert_eq!(world.members(), [(0, expected)], "{policy:?}");
+    }
 }

@@ -575,3 +575,19 @@ fn new_leader_waits_for_a_host_that_it_has_not_seen_and_names_it() {
         "{notice}"
     );
 }
+
+#[test]
+fn replacement_that_is_assigned_to_a_crashed_host_starts_elsewhere() {
+    let mut service = Service::on(&["a", "b", "c"]);
+    service.world.crash_host_during("b", |world| {
+        service.update = world.started(&start(web(2), 3, switch(3)));
+    });
+    service.make_ready(3);
+    assert_eq!(service.tasks(2, T::Assigned).len(), 1);
+    service.world.skip(75);
+    assert!(service.tasks(2, T::Assigned).is_empty());
+    assert_eq!(
+        service.world.conclude(&service.update),
+        (S::RolledForward, vec![])
+    );
+}
