@@ -4,9 +4,9 @@ use super::updates::{change, settings, start, version, with_job};
 use super::world::{World, create, key};
 use crate::command::{Command, JobAction, JobCommand, UpdateChange};
 use aurora_model::{
-    AgentId, Capability, DataDirectory, MilliCpus, PartitionPolicy, ScheduleStatus as T,
-    ScheduledTask, TaskConfig, TaskState, UpdateFailureCause as Cause, UpdateKey, UpdateSettings,
-    UpdateStatus as S, UpdateStrategy,
+    AgentId, AgentState, Capability, DataDirectory, MilliCpus, PartitionPolicy,
+    ScheduleStatus as T, ScheduledTask, TaskConfig, TaskState, UpdateFailureCause as Cause,
+    UpdateKey, UpdateSettings, UpdateStatus as S, UpdateStrategy,
 };
 use aurora_protocol::driver::DriverEvent;
 use std::sync::Arc;
@@ -76,6 +76,26 @@ impl World {
         action(self);
         self.run_until_idle();
         self.agents.get_mut(&agent).unwrap().connected = true;
+        self.agent_down(host);
+    }
+
+    fn set_agent_state(&mut self, host: &str, state: AgentState) {
+        self.agents
+            .get_mut(&AgentId::new(host))
+            .unwrap()
+            .profile
+            .state = state;
+        self.agent_up(host);
+    }
+
+    /// Shuts a host down cleanly: its agent kills all tasks and reports them.
+    pub(super) fn shut_down_host(&mut self, host: &str) {
+        self.set_agent_state(host, AgentState::Draining);
+        let (agent, tables) = (AgentId::new(host), self.tables());
+        for task in tables.tasks_on_agent(&agent) {
+            self.report(&agent, &task.id, TaskState::Killed);
+        }
+        self.run_until_idle();
         self.agent_down(host);
     }
 
@@ -743,5 +763,42 @@ fn launch_on_a_crashed_host_is_repeated_only_if_the_partition_policy_allows_it()
         assert_eq!(world.members(), [(0, T::Assigned)]);
         world.skip(15);
         assert_eq!(world.members(), [(0, expected)], "{policy:?}");
+    }
+}
+
+#[test]
+fn only_a_guarded_update_tolerates_kills_by_the_host_and_only_twice() {
+    for (settings, kills) in [(settings(1), 1), (guarded(1), 3)] {
+        let mut world = with_job(1);
+        let update = world.started(&start(version("j", 1), 1, settings));
+        for _ in 0..kills {
+            // The count survives a failover.
+            world.crash(0);
+            world.agent_up("a");
+            world.run_all();
+            assert_eq!(world.state(&update), S::RollingForward);
+            world.set_member(0, TaskState::Killed);
+        }
+        assert_eq!(world.conclude(&update).0, S::RolledBack);
+    }
+}
+
+#[test]
+fn instance_with_data_waits_for_a_reboot_until_the_deadline() {
+    for is_back in [true, false] {
+        let mut world = World::with_quorum();
+        let update = world.started(&start(with_data(1), 3, guarded(1)));
+        world.run_all();
+        assert_eq!(world.members()[0], (1, T::Running));
+        let host = world.member(0).host.clone().unwrap();
+        world.shut_down_host(&host);
+        world.skip(60);
+        assert_eq!(world.state(&update), S::RollingForward);
+        let mut expected = (S::RolledBack, vec![(Cause::HostUnreachable, 0)]);
+        if is_back {
+            world.set_agent_state(&host, AgentState::Ready);
+            expected = (S::RolledForward, vec![]);
+        }
+        assert_eq!(world.conclude(&update), expected);
     }
 }

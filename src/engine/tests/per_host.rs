@@ -405,3 +405,14 @@ fn drain_stops_the_instance_after_the_other_tasks_have_exited() {
     world.run_until_idle();
     assert!(layout(&world).contains(&format!("{host}1:DRAINING")));
 }
+
+#[test]
+fn host_that_shuts_down_during_its_watch_is_skipped() {
+    let mut world = deployed(per_host(1));
+    let update = world.started(&start(per_host(2), 1, guarded(1)));
+    world.run_all();
+    let host = world.member(0).host.clone().unwrap();
+    assert!(layout(&world).contains(&format!("{host}2")));
+    world.shut_down_host(&host);
+    assert_eq!(world.conclude(&update), (S::RolledForward, vec![]));
+}

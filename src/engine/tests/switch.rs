@@ -591,3 +591,20 @@ fn replacement_that_is_assigned_to_a_crashed_host_starts_elsewhere() {
         (S::RolledForward, vec![])
     );
 }
+
+#[test]
+fn host_that_shuts_down_during_the_watch_does_not_fail_it() {
+    // With the larger size, no other host has room for the instance.
+    for (ram_mb, running) in [(100, 3), (3_000, 2)] {
+        let mut service = Service::on(&["a", "b", "c"]);
+        let mut config = web(2);
+        config.resources.ram_mb = ram_mb;
+        let update = service.world.started(&start(config, 3, switch(3)));
+        service.world.run_all();
+        assert_eq!(service.routed(), "222 (111)");
+        service.world.shut_down_host("b");
+        assert_eq!(service.tasks(2, T::Killed).len(), 1);
+        assert_eq!(service.world.conclude(&update), (S::RolledForward, vec![]));
+        assert_eq!(service.tasks(2, T::Running).len(), running);
+    }
+}

@@ -97,7 +97,12 @@ fn crashed<'t>(
     exited.find(|task| {
         let count = losses.entry(instance_of(task)).or_default();
         *count += 1;
-        task.status != Some(ScheduleStatus::Lost) || *count >= LOSSES_MAX
+        // A host that shuts down kills its tasks.
+        let is_loss = matches!(
+            task.status,
+            Some(ScheduleStatus::Killed | ScheduleStatus::Lost)
+        );
+        !is_loss || *count >= LOSSES_MAX
     })
 }
 

@@ -25,6 +25,7 @@ impl Updater {
         let task = job.active_task(instance)?;
         let is_stuck = task.status == ScheduleStatus::Pending
             && self.is_target(&task)
+            && !self.is_displaced(&task, job)
             && !job.will_place(&task);
         if !is_stuck && !self.must_keep(&task, job) {
             return None;

@@ -15,8 +15,8 @@ const STOP_REQUESTED: [ScheduleStatus; 4] = [
     ScheduleStatus::Restarting,
 ];
 
-/// Number of lost tasks per instance that a guarded update attributes to their hosts. Without a limit, it would never
-/// end for a version that every agent rejects.
+/// Number of lost or killed tasks per instance that a guarded update attributes to their hosts. Without a limit, it
+/// would never end for a version that every agent rejects, or that takes its host down.
 const LOSSES_TOLERATED: u32 = 2;
 
 impl Updater {
@@ -85,23 +85,21 @@ impl Updater {
 
     /// Returns whether the task's termination is a failure.
     fn count_failure(&mut self, task: &ScheduledTask) -> bool {
-        // A task that was asked to stop can end in any state, so its whole history counts.
-        let mut events = task.events.iter();
-        let is_requested = events.any(|event| STOP_REQUESTED.contains(&event.status));
         // These are faults of the host, and no evidence against the new configuration.
         let is_skipped = task.events.last().is_some_and(|it| {
             it.is_rejection()
                 || task.config.runtime.is_per_host && it.cause == Some(Cause::AgentLost)
         });
-        if is_requested || is_skipped || !self.is_target(task) {
+        if is_stop_requested(task) || is_skipped || !self.is_target(task) {
             return false;
         }
         let Some(instance) = self.instances.get_mut(task.instance) else {
             return false;
         };
-        if self.is_guarded && task.status == ScheduleStatus::Lost {
+        // A host that shuts down kills its tasks without a request.
+        if self.is_guarded && matches!(task.status, ScheduleStatus::Killed | ScheduleStatus::Lost) {
             // The previous version has already worked, and nothing could replace it.
-            if self.direction == Direction::Back {
+            if self.direction == Direction::Back && task.status == ScheduleStatus::Lost {
                 return false;
             }
             instance.losses += 1;
@@ -112,6 +110,17 @@ impl Updater {
         let count = instance.failure_count().saturating_add(1);
         instance.failures = Some((count, task.id.clone()));
         true
+    }
+
+    /// Whether a task is pending because a shutdown, drain or preemption stopped its ancestor. Its version did fit, so
+    /// a lack of room is no evidence against it.
+    pub(super) fn is_displaced(&self, task: &ScheduledTask, job: &impl JobView) -> bool {
+        let ancestor = task.ancestor.as_ref().and_then(|id| job.task(id));
+        self.is_guarded
+            && self.direction == Direction::Forward
+            && task.status == ScheduleStatus::Pending
+            && ancestor
+                .is_some_and(|it| it.status == ScheduleStatus::Killed || is_stop_requested(it))
     }
 
     /// Returns the last failure, if more instances have failed than the update allows.
@@ -139,4 +148,10 @@ impl Updater {
             task: Some(task.clone()),
         })
     }
+}
+
+/// A task can end in any state after a request to stop, so its whole history counts.
+fn is_stop_requested(task: &ScheduledTask) -> bool {
+    let mut events = task.events.iter();
+    events.any(|event| STOP_REQUESTED.contains(&event.status))
 }

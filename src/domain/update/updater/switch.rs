@@ -7,7 +7,7 @@ use aurora_model::{InstanceId, ScheduledTask};
 use std::time::Duration;
 
 impl Updater {
-    /// If a new task has taken over and its host is unreachable, returns for how long the new version has been up on
+    /// If a new task has taken over and then lost its host, returns for how long the new version has been up on
     /// another host. That instance then decides the outcome, since a lost host says nothing about a version.
     pub(super) fn uptime_elsewhere(
         &self,
@@ -18,7 +18,11 @@ impl Updater {
             && self.direction == Direction::Forward
             && !task.is_secondary
             && self.is_target(task);
-        if !has_switched || job.availability(task) != Availability::Unknown {
+        if !has_switched {
+            return None;
+        }
+        let has_no_host = self.is_displaced(task, job) && !job.will_place(task);
+        if !has_no_host && job.availability(task) != Availability::Unknown {
             return None;
         }
         let others = job
