@@ -6,6 +6,7 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::plan::cron_job::CronStatus;
 use crate::render::history::{Decision, Run, table};
+use crate::render::quantity;
 use crate::session::Session;
 use crate::task::id_of;
 use crate::temporary;
@@ -70,9 +71,8 @@ pub(super) fn gaps(
     let retained = runs(tasks.to_vec(), Vec::new()).len();
     if retained + skipped < total {
         let missing = total - retained;
-        return Some(format!(
-            "{missing} of {total} runs have expired or never started"
-        ));
+        let total = quantity(total as u64, "run");
+        return Some(format!("{missing} of {total} expired or never started"));
     }
     let ids: BTreeSet<&str> = tasks.iter().map(id_of).collect();
     let mut ancestors = tasks.iter().filter_map(|it| it.ancestor_id.as_deref());

@@ -10,6 +10,7 @@ use crate::context::Context;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::InstanceSpec;
 use crate::render::logs::{Format, Names, Printer};
+use crate::render::name_instances;
 use crate::session::{Session, instance_of, show_instances, task_query};
 use crate::task::{config_of, host_of, id_of, is_active};
 use crate::temporary::{self, TemporaryTask};
@@ -240,7 +241,7 @@ impl<'a> Reader<'a> {
         let waits = |it: &&ScheduledTask| is_active(it) && followed(it).is_none();
         let waiting: BTreeSet<u32> = tasks.iter().filter(waits).filter_map(instance_of).collect();
         if !waiting.is_empty() {
-            let text = format!("not scheduled yet: instances {}", show_instances(&waiting));
+            let text = format!("not scheduled yet: {}", name_instances(&waiting));
             self.printer.note(ctx, &text);
         }
     }
@@ -452,9 +453,9 @@ fn no_logs(
     let reason = if tasks.iter().any(is_active) {
         format!("its tasks are not scheduled yet; see 'aurora status {key}'")
     } else if let Some(wanted) = instances {
-        let wanted = show_instances(wanted);
+        let wanted = name_instances(wanted);
         format!(
-            "instances {wanted} have not run, or their tasks have expired. Instances are numbered from 0; omit the \
+            "{wanted} never ran, or the tasks have expired. Instances are numbered from 0; omit the \
              number to read all of them"
         )
     } else if let Some(gaps) = history::gaps(session, key, tasks) {

@@ -6,8 +6,8 @@ use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::names::{JobName, no_such_job, status};
-use crate::render::diff::ranges;
 use crate::render::history::time;
+use crate::render::name_instances;
 use crate::render::to_json;
 use crate::session::Session;
 use crate::transport::scheduler::{Retry, details};
@@ -244,14 +244,14 @@ fn await_free_instances(
 
 /// Waits until the tasks that are being killed have exited, which frees their instances.
 fn await_killed(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
-    let status = |it: &_| format!("waiting for instances {} to exit", ranges(it));
+    let status = |it: &_| format!("waiting for {} to exit", name_instances(it));
     let Some((late, limit)) = wait::await_kills(session, key, KILL_TIMEOUT, Stopping::All, status)?
     else {
         return Ok(());
     };
     let message = format!(
-        "{key}: instances {} have not exited after {}. The scheduler keeps killing them.",
-        ranges(&late),
+        "{key}: {} did not exit within {}. The scheduler keeps trying.",
+        name_instances(&late),
         format::duration(limit)
     );
     Err(CommandError::new(Exit::Timeout, message))

@@ -1,5 +1,6 @@
 //! Formats the run history of a job.
 
+use super::quantity;
 use crate::session::instance_of;
 use aurora_base::clock::Timestamp as Now;
 use aurora_base::format;
@@ -62,13 +63,14 @@ impl Decision {
                 )
             }
             _ if self.unplaced_instances > 0 => format!(
-                "{} instance(s) found no host before the next run",
-                self.unplaced_instances
+                "{} found no host before the next run",
+                quantity(self.unplaced_instances, "instance")
             ),
             _ => match self.failed_instances {
                 None | Some(0) => "its tasks have been pruned".to_owned(),
                 Some(failed) => {
-                    format!("{failed} instances did not succeed; its tasks have been pruned")
+                    let failed = quantity(failed, "instance");
+                    format!("{failed} did not succeed; its tasks have been pruned")
                 }
             },
         }

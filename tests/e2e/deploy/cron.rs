@@ -112,10 +112,10 @@ fn logs_report_expired_runs(cron: &CronFixture) {
     assert!(!logs().contains("expired"), "{}", logs());
     let pruned = cron.world.client(&["admin", "prune_tasks", "local"]);
     assert!(pruned.status.success(), "{}", text(&pruned));
-    assert!(logs().contains("1 of 1 runs have expired"), "{}", logs());
+    assert!(logs().contains("1 of 1 run expired"), "{}", logs());
     cron.start("short");
     wait("the next run", || cron.outcomes("short") == ["FINISHED"; 2]);
-    assert!(logs().contains("1 of 2 runs have expired"), "{}", logs());
+    assert!(logs().contains("1 of 2 runs expired"), "{}", logs());
 }
 
 #[test]

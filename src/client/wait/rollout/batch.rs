@@ -6,7 +6,7 @@ use crate::convert;
 use crate::exit::{CommandError, Exit};
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
-use crate::render::diff::ranges;
+use crate::render::name_instances;
 use crate::session::{Session, instance_of, wire_instances};
 use crate::task::{changed_at, config_of, ended_ids, has_exited, id_of, is_active, newest};
 use crate::transport::scheduler::{Retry, expect_ok};
@@ -100,8 +100,8 @@ pub(crate) fn describe_failure(
         return Ok(None);
     };
     let summary = format!(
-        "The job failed: instances {} did not finish successfully.",
-        ranges(&failed.keys().copied().collect())
+        "The job failed: {} did not finish successfully.",
+        name_instances(&failed.keys().copied().collect())
     );
     let failure = Failure::of_task(session, key, first);
     Ok(Some(failure.into_error(key, &summary).message))
@@ -210,10 +210,10 @@ fn cancel(
         }));
         let heading = format!("{key}: {cause}\nIts run cannot be cancelled:");
         session.call_ok(&key.cluster, &request, Retry::Always, (Exit::Api, &heading))?;
-        state.push(format!("Instances {} were cancelled.", ranges(&killed)));
+        state.push(format!("Cancelled {}.", name_instances(&killed)));
     }
     if !running.is_empty() {
-        state.push(format!("Instances {} keep running.", ranges(&running)));
+        state.push(format!("Still running: {}.", name_instances(&running)));
     }
     Ok(state.join(" "))
 }

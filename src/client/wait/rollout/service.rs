@@ -7,7 +7,7 @@ use crate::exit::{CommandError, Exit};
 use crate::key::ClusterJob;
 use crate::plan::request::{Update, numbers};
 use crate::plan::updates::{paused, settings_of, status_of, submit, update_details};
-use crate::render::diff::ranges;
+use crate::render::name_instances;
 use crate::session::{Session, instance_of};
 use crate::task::{changed_at, has_exited, is_active, label, newest};
 use crate::transport::scheduler::{Retry, expect_ok};
@@ -414,9 +414,8 @@ fn final_state(
             "The update was rolled back: the job has no instances, as before.".to_owned()
         }
         _ if is_rolled_back && !pending.is_empty() => format!(
-            "The update was rolled back. Instances {} start with their previous configuration when a host can run \
-             them.",
-            ranges(&pending)
+            "The update was rolled back. Once a host is available, {} will start with the previous configuration.",
+            name_instances(&pending)
         ),
         _ if is_rolled_back => "The update was rolled back.".to_owned(),
         Some(cause) => format!("The rollback failed too: {cause}"),
