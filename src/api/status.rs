@@ -100,7 +100,7 @@ fn problem(cause: &JobCause, shows_detail: bool) -> JobProblem {
         // Scripts written for release 0.5.0 expect this kind for every recent failure.
         C::CrashLoop | C::NeverReady | C::Restarted => K::CrashLoop,
         C::ProcessRepeats => K::Restarted,
-        C::Unreachable | C::StopUnconfirmed => K::Unreachable,
+        C::Unreachable | C::ReplacementUnreachable | C::StopUnconfirmed => K::Unreachable,
         C::Updating => K::Updating,
         C::UpdateFailed => K::UpdateFailed,
         C::MixedVersions => K::MixedVersions,

@@ -564,7 +564,8 @@ fn restart_watches_each_batch() {
     fixture.fake.put("www", "hello", 3);
     let done = fixture.run("job restart west/www/prod/hello --batch-size=2 --watch-secs=10");
     let err = " INFO] Each instance must stay up for 10 s (--watch-secs)\n \
-               INFO] Restarting instances: [0, 1]\n INFO] Restarting instances: [2]\n";
+               INFO] Restarting instances: [0, 1]\n INFO] Waiting for instances [0-1] to stay up\n \
+               INFO] Restarting instances: [2]\n INFO] Waiting for instance 2 to stay up\n";
     done.expect(0, "Job west/www/prod/hello restarted successfully\n", err);
     assert_eq!(done.took, Duration::from_secs(2 * 12));
 }
@@ -576,9 +577,12 @@ fn restart_stops_when_too_many_instances_fail() {
     fixture.fake.state().flapping = true;
     let done = fixture.run("job restart west/www/prod/hello --max-per-instance-failures=1");
     let err = " INFO] Each instance must stay up for 30 s (--watch-secs)\n \
-               INFO] Restarting instances: [0]\n WARN] Instances [0] did not stay up\n \
-               INFO] Restarting instances: [1]\n WARN] Instances [1] did not stay up\n \
-               INFO] Restarting instances: [0]\n WARN] Instances [0] did not stay up\n\
+               INFO] Restarting instances: [0]\n INFO] Waiting for instance 0 to stay up\n \
+               WARN] Instances [0] did not stay up\n \
+               INFO] Restarting instances: [1]\n INFO] Waiting for instance 1 to stay up\n \
+               WARN] Instances [1] did not stay up\n \
+               INFO] Restarting instances: [0]\n INFO] Waiting for instance 0 to stay up\n \
+               WARN] Instances [0] did not stay up\n\
                Restart of job west/www/prod/hello stopped: instances [0] failed too often\n";
     done.expect(4, "", err);
 }

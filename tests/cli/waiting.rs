@@ -52,6 +52,13 @@ fn update_wait_shows_pending_reasons() {
 }
 
 #[test]
+fn paced_restart_shows_pending_reason() {
+    let done = with_pending(4).run("restart west/www/prod/hello/1");
+    let line = "Waiting for instance 1 to stay up (Insufficient: cpu)\n";
+    assert!(done.err.contains(line), "{}", done.err);
+}
+
+#[test]
 fn slow_stop_shows_an_unreachable_host_with_few_queries() {
     let fixture = Fixture::new();
     fixture.fake.put("www", "hello", 1);
@@ -70,7 +77,8 @@ fn slow_stop_shows_an_unreachable_host_with_few_queries() {
     drop(state);
     let done = fixture.run("job start west/www/prod/hello");
     let shown = done.err.matches("host one is unreachable").count();
-    assert_eq!((done.status, shown), (9, 1), "{}", done.err);
+    assert_eq!((done.status, shown), (9, 11), "{}", done.err);
+    assert!(done.err.contains("; waited 1m 30s)"), "{}", done.err);
     let calls = fixture.fake.calls();
     let queries = calls.iter().filter(|it| *it == "getJobStatuses").count();
     assert!(queries * 5 < calls.len(), "{queries} of {}", calls.len());

@@ -157,7 +157,20 @@ pub(super) fn causes(
         cause.summary = format!("{count} {}", cause.summary);
     }
     let causes = found.into_values().chain(mixed_versions(states, record));
+    let causes = causes.chain(unreachable_replacement(states, job));
     (causes.collect(), missing.len() + more_pending)
+}
+
+fn unreachable_replacement(states: &JobStates<'_>, job: &JobKey) -> Option<JobCause> {
+    let update = states.tables.updates().active_of(job)?;
+    let mut tasks = states.tables.secondary_tasks(job);
+    let task =
+        tasks.find(|it| update.is_replacement(it) && is_kept(it) && is_cut_off(states, it))?;
+    let summary = format!(
+        "host {} of a new task is unreachable",
+        task.host.as_deref()?
+    );
+    Some(JobCause::new(CauseKind::ReplacementUnreachable, &summary))
 }
 
 /// Returns the cause of a job that is meant to have no tasks, if one has not been seen to exit.

@@ -42,6 +42,8 @@ pub enum CauseKind {
     Unreachable,
     /// An update is active.
     Updating,
+    /// The host of a replacement is unreachable. Another task still represents its instance.
+    ReplacementUnreachable,
     /// The latest update was rolled back, failed or was aborted.
     UpdateFailed,
     /// Instances do not run the current version, and no update is active.
@@ -339,7 +341,7 @@ fn condition(record: &JobRecord, health: &JobHealth) -> JobCondition {
         K::PortUnavailable(_) => Some(C::Down),
         K::Unreachable | K::Unready if is_down => Some(C::Down),
         K::Pending | K::PortBlocked(_) | K::Unreachable | K::Unready => Some(C::Degraded),
-        K::Updating => Some(C::Deploying),
+        K::Updating | K::ReplacementUnreachable => Some(C::Deploying),
         K::MixedVersions => Some(C::MixedVersions),
         K::Restarted => Some(C::Recovering),
         K::Starting => Some(C::Starting),

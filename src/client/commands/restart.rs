@@ -8,6 +8,7 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::plan::current::{is_equivalent, versions};
+use crate::render::name_instances;
 use crate::session::{Session, instance_of, show_instances, task_query, wire_instances};
 use crate::task::{config_of, expected, id_of};
 use crate::transport::scheduler::Retry;
@@ -240,7 +241,7 @@ fn watch(
     let mut open: BTreeMap<u32, WatchState> =
         batch.iter().map(|i| (*i, WatchState::Unseen)).collect();
     let mut failed = BTreeSet::new();
-    Waiter::new(session, Pace::Fixed(interval), false).until(session, |session, waiter| {
+    Waiter::new(session, Pace::Fixed(interval), true).until(session, |session, waiter| {
         let running = session.tasks(key, &[ScheduleStatus::Running], Some(batch), Exit::Api)?;
         let now = time.now();
         for task in &running {
@@ -249,10 +250,13 @@ fn watch(
         if open.is_empty() {
             return Ok(Some(()));
         }
-        let text = format!(
-            "Waiting for instances {} to stay up",
-            show_instances(open.keys())
-        );
+        let awaited = name_instances(&open.keys().copied().collect());
+        let mut text = format!("Waiting for {awaited} to stay up");
+        if running.len() < batch.len()
+            && let Some(reason) = waiter.delay_reason(session, key)
+        {
+            text += &format!(" ({reason})");
+        }
         waiter.show(session, &text);
         Ok(None)
     })?;

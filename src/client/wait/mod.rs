@@ -13,6 +13,7 @@ use super::wait::pending::reasons;
 use super::wait::progress::Progress;
 use aurora_base::backoff::Backoff;
 use aurora_base::clock::Instant;
+use aurora_base::format;
 use aurora_base::terminal::escape_line;
 use aurora_thrift::api::{
     JobProblemKind, LIVE_STATES, ScheduleStatus, ScheduledTask, TERMINAL_STATES,
@@ -37,6 +38,8 @@ pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(254);
 const REASON_DELAY: Duration = Duration::from_secs(3);
 /// Interval between checks for unreachable hosts, for which the scheduler computes the job's whole status.
 const HOST_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval at which a wait for an unreachable host reports its duration.
+const REMINDER_SECS: u64 = 30;
 
 /// How long the scheduler may take to try another host before a pending task counts as stuck.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(3);
@@ -64,7 +67,8 @@ pub(crate) struct Waiter {
     changed_at: Instant,
     delay: Duration,
     host_check_due: Instant,
-    host_problem: Option<String>,
+    /// The message about an unreachable host, and the time since which there has been one.
+    host_problem: Option<(String, Instant)>,
 }
 
 impl Waiter {
@@ -135,14 +139,35 @@ impl Waiter {
         self.progress = None;
     }
 
-    /// Returns a recent result of [`unreachable_hosts`].
-    fn host_problem(&mut self, session: &mut Session<'_, '_>, key: &ClusterJob) -> Option<&str> {
+    /// Returns a recent result of [`unreachable_hosts`], with the time for which this wait has seen one.
+    fn host_problem(&mut self, session: &mut Session<'_, '_>, key: &ClusterJob) -> Option<String> {
         let now = session.ctx.time().now();
         if now >= self.host_check_due {
             self.host_check_due = now + HOST_CHECK_INTERVAL;
-            self.host_problem = unreachable_hosts(session, key);
+            let since = self.host_problem.as_ref().map_or(now, |(_, since)| *since);
+            self.host_problem = unreachable_hosts(session, key).map(|message| (message, since));
         }
-        self.host_problem.as_deref()
+        let (message, since) = self.host_problem.as_ref()?;
+        // Without a terminal, each change of the text is logged.
+        let waited =
+            Duration::from_secs(now.since(*since).as_secs() / REMINDER_SECS * REMINDER_SECS);
+        if waited.is_zero() {
+            return Some(message.clone());
+        }
+        Some(format!("{message}; waited {}", format::duration(waited)))
+    }
+
+    /// Returns why tasks of a job are not running yet: an unreachable host, or else a pending reason.
+    pub(crate) fn delay_reason(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        key: &ClusterJob,
+    ) -> Option<String> {
+        if self.elapsed(session) < REASON_DELAY {
+            return None;
+        }
+        let problem = self.host_problem(session, key);
+        problem.or_else(|| reasons(session, key).ok()?.into_values().next())
     }
 
     fn elapsed(&self, session: &Session<'_, '_>) -> Duration {

@@ -280,3 +280,22 @@ fn missed_cron_run_is_reported_despite_quick_catch_up() {
     assert_eq!(cluster.kinds(0), [K::CronMissed]);
     assert_eq!(cluster.kinds(60), []);
 }
+
+#[test]
+fn unreachable_host_of_a_replacement_is_named_without_degrading_the_job() {
+    let mut cluster = Cluster::new();
+    cluster.add_instance(0, S::Running, 0);
+    cluster.add_update(aurora_model::UpdateStatus::RollingBack);
+    let mut task = Arc::clone(cluster.tables.active_instance(&job(), 0).unwrap());
+    let fields = Arc::make_mut(&mut task);
+    (fields.id, fields.status, fields.is_secondary) = (TaskId::new("new"), S::Assigned, true);
+    (fields.agent, fields.host) = (Some(AgentId::new("a")), Some("a".into()));
+    cluster.tables.apply(&Op::RestoreTask(task)).unwrap();
+    cluster.set_agent(false, "1");
+    let health = cluster.health(0);
+    assert_eq!(health.condition, C::Deploying);
+    assert_eq!(
+        health.causes.last().unwrap().summary,
+        "host a of a new task is unreachable"
+    );
+}

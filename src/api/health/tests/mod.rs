@@ -161,6 +161,7 @@ impl Cluster {
             settings: aurora_model::UpdateSettings {
                 min_wait_in_running_ms: 0,
                 rollback_on_failure: false,
+                overlap: true,
                 ..aurora_model::UpdateSettings::default()
             },
         });

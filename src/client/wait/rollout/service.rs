@@ -245,6 +245,15 @@ fn awaited<'t>(
     let (mut heading, working) = progress(details, is_forward);
     let mut active = newest(tasks);
     active.retain(|_, task| is_active(task));
+    // The old task may have changed later than its replacement, for example by moving off a failed host.
+    let is_starting_beside = |task: &&ScheduledTask| {
+        task.is_secondary.is_some()
+            && matches!(
+                task.status,
+                Some(ScheduleStatus::Assigned | ScheduleStatus::Starting)
+            )
+    };
+    active.extend(newest(tasks.iter().filter(is_starting_beside)));
     if working.is_empty() && settings_of(details).is_some_and(|it| it.guarded == Some(true)) {
         heading.push_str(", waiting for the other instances to be ready");
         active.retain(|_, task| task.status != Some(ScheduleStatus::Running));
@@ -428,6 +437,31 @@ fn final_state(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use aurora_thrift::api::{AssignedTask, JobInstanceUpdateEvent, TaskEvent};
+
+    #[test]
+    fn rescheduled_old_task_does_not_hide_its_replacement() {
+        let task = |status, timestamp, is_secondary| ScheduledTask {
+            assigned_task: Some(AssignedTask::default()),
+            status: Some(status),
+            task_events: vec![TaskEvent {
+                timestamp,
+                ..TaskEvent::default()
+            }],
+            is_secondary,
+            ..ScheduledTask::default()
+        };
+        let tasks = [
+            task(ScheduleStatus::Assigned, 1, Some(true)),
+            task(ScheduleStatus::Running, 2, None),
+        ];
+        let mut details = JobUpdateDetails::default();
+        details.instance_events.push(JobInstanceUpdateEvent {
+            action: Some(JobUpdateAction::InstanceUpdating),
+            ..JobInstanceUpdateEvent::default()
+        });
+        assert_eq!(awaited(&details, &tasks, true).1, [&tasks[0]]);
+    }
 
     #[test]
     fn failure_with_a_hidden_cause_is_not_called_a_stop() {

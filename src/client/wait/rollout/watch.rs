@@ -4,7 +4,7 @@ use crate::exit::{CommandError, Exit};
 use crate::key::ClusterJob;
 use crate::render::diff::ranges;
 use crate::session::{Session, instance_of, task_query};
-use crate::task::{ended_ids, id_of, label, message_of, was_skipped};
+use crate::task::{ended_ids, host_of, id_of, label, message_of, was_skipped};
 use crate::wait::pending;
 use crate::wait::{Pace, Waiter};
 use aurora_base::clock::Instant;
@@ -118,9 +118,7 @@ impl<'k> Watch<'k> {
             states(awaited, &reasons)
         );
         let awaits_its_host = |task: &&ScheduledTask| {
-            use ScheduleStatus::{Assigned, Killing, Partitioned};
-            matches!(task.status, Some(Assigned | Killing | Partitioned))
-                && self.age(now, task) >= HOST_CHECK_DELAY
+            host_of(task).is_some() && self.age(now, task) >= HOST_CHECK_DELAY
         };
         if awaited.iter().any(awaits_its_host)
             && let Some(problem) = self.waiter.host_problem(session, self.key)
