@@ -106,16 +106,14 @@ pub(crate) fn block_signals() -> io::Result<SigSet> {
 pub(crate) struct InterruptNotice(Arc<Mutex<String>>);
 
 impl InterruptNotice {
+    const SIGNALS: [Signal; 2] = [Signal::SIGINT, Signal::SIGTERM];
+
     /// Must be called before the spinner thread starts. Programs that start later inherit the blocked signals.
     pub(crate) fn install() -> Self {
         let text = Arc::new(Mutex::new(String::new()));
         // SIGINT is ignored in a background job of a script. Linux would still deliver it while it is blocked.
         let is_fatal = |it: &Signal| !ignores_signal(nix::unistd::getpid().as_raw(), *it as i32);
-        let signals = SigSet::from_iter(
-            [Signal::SIGINT, Signal::SIGTERM]
-                .into_iter()
-                .filter(is_fatal),
-        );
+        let signals = SigSet::from_iter(Self::SIGNALS.into_iter().filter(is_fatal));
         if signals.thread_block().is_ok() {
             let text = Arc::clone(&text);
             // Use a separate thread, because the main thread may spend minutes retrying a request.
@@ -131,5 +129,13 @@ impl InterruptNotice {
 
     pub(crate) fn set(&self, message: &str) {
         *self.0.lock() = format!("\n{}\n", terminal::escape(message));
+    }
+
+    /// Drops the message, and unblocks the signals for programs that start later.
+    pub(crate) fn remove(self) {
+        self.0.lock().clear();
+        SigSet::from_iter(Self::SIGNALS)
+            .thread_unblock()
+            .unwrap_or_default();
     }
 }

@@ -2,14 +2,14 @@
 
 use aurora_thrift::api::{
     AssignedTask, ConfigGroup, ConfigSummary, ConfigSummaryResult, GetJobStatusesResult,
-    GetJobUpdateDetailsResult, GetJobUpdateDiffResult, GetJobUpdateSummariesResult, GetJobsResult,
-    GetPendingReasonResult, GetQuotaResult, GetTierConfigResult, InstanceTaskConfig,
-    JobConfiguration, JobInstanceUpdateEvent, JobKey, JobStatus, JobUpdate, JobUpdateAction,
-    JobUpdateDetails, JobUpdateInstructions, JobUpdateKey, JobUpdateRequest, JobUpdateState,
-    JobUpdateStatus, JobUpdateSummary, PendingReason, PopulateJobResult, Range, Resource,
-    ResourceAggregate, Response, ResponseCode, ResponseDetail, ResponseResult, ScheduleStatus,
-    ScheduleStatusResult, ScheduledTask, StartJobUpdateResult, TaskConfig, TaskEvent, TaskQuery,
-    TierConfig,
+    GetJobUpdateDetailsResult, GetJobUpdateDiffResult, GetJobUpdateSummariesResult,
+    GetJobVersionsResult, GetJobsResult, GetPendingReasonResult, GetQuotaResult,
+    GetTierConfigResult, InstanceTaskConfig, JobConfiguration, JobInstanceUpdateEvent, JobKey,
+    JobStatus, JobUpdate, JobUpdateAction, JobUpdateDetails, JobUpdateInstructions, JobUpdateKey,
+    JobUpdateRequest, JobUpdateState, JobUpdateStatus, JobUpdateSummary, PendingReason,
+    PopulateJobResult, Range, Resource, ResourceAggregate, Response, ResponseCode, ResponseDetail,
+    ResponseResult, ScheduleStatus, ScheduleStatusResult, ScheduledTask, StartJobUpdateResult,
+    TaskConfig, TaskEvent, TaskQuery, TierConfig,
 };
 use aurora_thrift::message::{Protocol, decode_call, encode_reply};
 use aurora_thrift::service::Request;
@@ -34,6 +34,7 @@ pub(crate) enum Fault {
 pub(crate) struct State {
     pub tasks: Vec<ScheduledTask>,
     pub statuses: Vec<JobStatus>,
+    pub versions: GetJobVersionsResult,
     /// Method names and request IDs of the calls received.
     pub calls: Vec<(String, Option<String>)>,
     /// The credentials of the last call.
@@ -313,6 +314,9 @@ impl State {
             }
             Request::GetJobs(args) => ok(Some(self.jobs(args.owner_role.as_deref()))),
             Request::GetJobStatuses(_) => ok(Some(self.job_statuses())),
+            Request::GetJobVersions(_) => ok(Some(ResponseResult::GetJobVersionsResult(
+                self.versions.clone(),
+            ))),
             Request::GetPendingReason(_) => ok(Some(self.reasons())),
             Request::GetJobUpdateSummaries(_) => {
                 let update_summaries = vec![self.update()];

@@ -11,6 +11,7 @@ mod manual;
 mod plan;
 mod reach;
 mod rejections;
+mod restart;
 mod ssh;
 mod standalone;
 mod strangers;
@@ -578,12 +579,12 @@ fn restart_stops_when_too_many_instances_fail() {
     let done = fixture.run("job restart west/www/prod/hello --max-per-instance-failures=1");
     let err = " INFO] Each instance must stay up for 30 s (--watch-secs)\n \
                INFO] Restarting instances: [0]\n INFO] Waiting for instance 0 to stay up\n \
-               WARN] Instances [0] did not stay up\n \
+               WARN] Restarted instance 0 did not stay up\n \
                INFO] Restarting instances: [1]\n INFO] Waiting for instance 1 to stay up\n \
-               WARN] Instances [1] did not stay up\n \
+               WARN] Restarted instance 1 did not stay up\n \
                INFO] Restarting instances: [0]\n INFO] Waiting for instance 0 to stay up\n \
-               WARN] Instances [0] did not stay up\n\
-               Restart of job west/www/prod/hello stopped: instances [0] failed too often\n";
+               WARN] Restarted instance 0 did not stay up\n\
+               Restart of job west/www/prod/hello stopped: instance 0 failed too often\n";
     done.expect(4, "", err);
 }
 

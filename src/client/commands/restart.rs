@@ -12,9 +12,12 @@ use crate::render::name_instances;
 use crate::session::{Session, instance_of, show_instances, task_query, wire_instances};
 use crate::task::{config_of, expected, id_of};
 use crate::transport::scheduler::Retry;
+use crate::tty::InterruptNotice;
 use crate::wait::rollout::{DEFAULT_TIMEOUT, service};
 use crate::wait::{Pace, Waiter};
 use aurora_base::clock::Instant;
+use aurora_base::format;
+use aurora_model::InstanceRange;
 use aurora_thrift::api::{
     ACTIVE_STATES, Response, ResponseCode, ResponseResult, RuntimeConfig, ScheduleStatus,
     ScheduleStatusResult, ScheduledTask,
@@ -66,11 +69,17 @@ pub(crate) fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome 
         },
     });
     session.hooked(&HookedCall::on_job("restart", key, values), |session| {
-        if spec.instances.is_none() && should_switch(session, args, key, &tasks)? {
+        let switches = spec.instances.is_none() && should_switch(session, args, key, &tasks)?;
+        let notice = InterruptNotice::install();
+        if switches {
+            notice.set(&format!(
+                "Interrupted. A restart that has started continues; see 'aurora status {key}'."
+            ));
             switch(session, key)?;
         } else {
-            rolling(session, args, key, &wanted)?;
+            rolling(session, args, key, &wanted, &notice)?;
         }
+        notice.remove();
         Ok(Response {
             response_code: Some(ResponseCode::Ok),
             ..Response::default()
@@ -151,12 +160,12 @@ fn deploys_switch(
 }
 
 fn switch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
-    // A switch needs its own permission, and room for all instances.
+    // A switch needs its own permission. After any other rejection, a stopped instance might not start again.
     let remedy =
         format!("\nTo stop and start single instances instead, name them: aurora restart {key}/0");
     let result =
         submit(session, key, &Request::RestartJob(arguments(key))).map_err(|mut error| {
-            if error.exit == Exit::Auth || error.message.contains("was not restarted, because") {
+            if error.exit == Exit::Auth {
                 error.message += &remedy;
             }
             error
@@ -174,6 +183,7 @@ fn rolling(
     args: &Restart,
     key: &ClusterJob,
     wanted: &BTreeSet<u32>,
+    notice: &InterruptNotice,
 ) -> Result<(), CommandError> {
     let mut queue: VecDeque<u32> = wanted.iter().copied().collect();
     let mut failures: BTreeMap<u32, u32> = BTreeMap::new();
@@ -182,7 +192,15 @@ fn rolling(
         "Each instance must stay up for {} s (--watch-secs)",
         args.watch_secs
     ));
+    let announce = |queue: &VecDeque<u32>| {
+        let rest = remainder(key, queue);
+        notice.set(&format!(
+            "Interrupted. Tasks that were stopped start again.{rest}"
+        ));
+        rest
+    };
     while !queue.is_empty() {
+        announce(&queue);
         let size = queue.len().min(args.batch_size as usize);
         let batch: BTreeSet<u32> = queue.drain(..size).collect();
         let shown = show_instances(&batch);
@@ -194,7 +212,9 @@ fn rolling(
         let heading = format!("Error restarting job {key}:");
         // Restarting an instance twice is harmless; upstream retries this call too.
         session.call_ok(&key.cluster, &request, Retry::Always, (Exit::Api, &heading))?;
-        let failed = watch(session, args, key, &batch)?;
+        let rest = announce(&queue);
+        let explain = |error: CommandError| CommandError::new(error.exit, error.message + &rest);
+        let failed = watch(session, args, key, &batch).map_err(explain)?;
         for instance in &failed {
             let count = failures.entry(*instance).or_default();
             *count += 1;
@@ -205,19 +225,31 @@ fn rolling(
             }
         }
         if !failed.is_empty() {
-            let shown = show_instances(&failed);
+            let shown = name_instances(&failed);
             session
                 .ctx
-                .warn(&format!("Instances {shown} did not stay up"));
+                .warn(&format!("Restarted {shown} did not stay up"));
         }
         if i64::try_from(abandoned.len()).unwrap_or(i64::MAX) > args.max_total_failures {
-            let shown = show_instances(&abandoned);
+            let shown = name_instances(&abandoned);
             return Err(CommandError::failure(format!(
-                "Restart of job {key} stopped: instances {shown} failed too often"
+                "Restart of job {key} stopped: {shown} failed too often"
             )));
         }
     }
     Ok(())
+}
+
+/// Returns a line that explains how to restart the instances in `queue`, if there are any.
+fn remainder(key: &ClusterJob, queue: &VecDeque<u32>) -> String {
+    if queue.is_empty() {
+        return String::new();
+    }
+    let instances: BTreeSet<u32> = queue.iter().copied().collect();
+    let named = name_instances(&instances);
+    let ranges = InstanceRange::of(instances);
+    let list = format::range_list(ranges.iter().map(|it| (it.first, it.last))).replace(' ', "");
+    format!("\nNot restarted: {named}. To continue, repeat the command for {key}/{list}")
 }
 
 /// The state of a watched instance.
