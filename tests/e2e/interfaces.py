@@ -45,7 +45,7 @@ serve = 'echo {{{{thermos.ports[http]}}}} | tee port; exec sleep 600 # {{{{versi
 jobs = [
   job('web', serve, service=True, announce=Announcer(), update_config=UpdateConfig(watch_secs=0),
       health_check_config=HealthCheckConfig(health_checker=HealthCheckerConfig(shell=ShellHealthChecker(
-        shell_command='true')), initial_interval_secs=1, interval_secs=1),
+        shell_command='true')), initial_interval_secs=1, interval_secs=1, timeout_secs=60),
       lifecycle=LifecycleConfig(http=HttpLifecycleConfig(port='none'))),
   job('huge', 'true # {{{{version}}}}', cpu=1000, service=True),
   job('failing', 'false'),

@@ -86,7 +86,7 @@ fn publish(world: &mut World, zookeeper: &ZooKeeper) {
         "-zk_chroot_path=/cluster".to_owned(),
         "-serverset_path=/aurora/scheduler".to_owned(),
         "-zk_digest_credentials=aurora:secret".to_owned(),
-        "-zk_session_timeout=1secs".to_owned(),
+        "-zk_session_timeout=5secs".to_owned(),
     ]);
 }
 

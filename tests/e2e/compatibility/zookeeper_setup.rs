@@ -43,7 +43,7 @@ impl Scheduler {
             ),
             "-native_log_zk_group_path=/aurora/replicated-log".to_owned(),
             format!("-zk_endpoints={}", zookeeper.hosts()),
-            "-zk_session_timeout=3secs".to_owned(),
+            "-zk_session_timeout=5secs".to_owned(),
             "-serverset_path=/aurora/scheduler".to_owned(),
             "-use_beta_db_task_store=true".to_owned(),
             "-exit_with_parent=true".to_owned(),

@@ -10,7 +10,7 @@ const JOBS: &str = r#"
 def job(name, policy, cmdline):
   return Job(
     cluster='local', role='ROLE', environment='devel', name=name, instances=2,
-    cron_schedule='15 3 * * MON-FRI', cron_collision_policy=policy,
+    cron_schedule='15 3 29 FEB *', cron_collision_policy=policy,
     task=Task(
       processes=[Process(name='main', cmdline=cmdline)], finalization_wait=1,
       resources=Resources(cpu=0.05, ram=8*MB, disk=8*MB)))
@@ -142,12 +142,12 @@ fn cron_runs_follow_collision_policy() {
     }
     let output = cron.expect("cron show", "kill", false, 0);
     let role = &cron.role;
-    let shown = format!("local/{role}/devel/kill\t 15 3 * * MON-FRI");
+    let shown = format!("local/{role}/devel/kill\t 15 3 29 FEB *");
     assert!(output.contains(&shown), "{output}");
     let job = cron.job("kill");
     assert_eq!(
         (&job["timezone"], &job["schedule"]),
-        (&"GMT".into(), &"15 3 * * MON-FRI".into())
+        (&"GMT".into(), &"15 3 29 FEB *".into())
     );
     assert!(
         job["nextRunMs"].as_i64() > job["decidedUpToMs"].as_i64(),
@@ -183,7 +183,7 @@ fn cron_runs_follow_collision_policy() {
     let page = format!("/scheduler/{}/devel/kill", cron.role);
     let (_, page) = cron.world.get(&page).unwrap();
     assert!(
-        page.contains("OVERTAKEN") && page.contains("15 3 * * MON-FRI"),
+        page.contains("OVERTAKEN") && page.contains("15 3 29 FEB *"),
         "{page}"
     );
 

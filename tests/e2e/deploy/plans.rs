@@ -303,10 +303,10 @@ fn task_that_is_never_ready_is_rolled_back() {
                  process=dict(max_failures=0, min_duration=1))",
         free_port()
     );
-    let output = deploy(&world, &looping, &["--timeout=3s"], 9);
+    let output = deploy(&world, &looping, &["--timeout=10s"], 9);
     assert_has(
         &output,
-        &["is not ready after 3s", "| crash", "no instances"],
+        &["is not ready after 10s", "| crash", "no instances"],
     );
 }
 

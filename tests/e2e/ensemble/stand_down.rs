@@ -235,7 +235,6 @@ fn rehearsal_has_no_effect_outside_its_hosts() {
     outside.set_nonblocking(true).unwrap();
     new.flags
         .push(format!("-notify_url=http://127.0.0.1:{}/", old.peer_port));
-    new.flags.push("-agent_timeout=3secs".to_owned());
     new.start_scheduler();
     new.wait_for_leader();
     restore(&mut new, " --yes --rehearse");

@@ -107,7 +107,6 @@ fn workers_are_drained_activated_and_removed() {
     let mut world = World::new("hosts-workers");
     world.flags = vec![
         "-flapping_task_threshold=1ms".into(),
-        "-agent_timeout=5secs".into(),
         "-sla_aware_kill_non_prod=true".into(),
     ];
     world.start_scheduler();
@@ -164,7 +163,6 @@ fn workers_are_drained_activated_and_removed() {
 #[test]
 fn dead_host_confirms_no_stop_and_releases_its_data() {
     let mut world = World::new("hosts-dead");
-    world.flags = vec!["-agent_timeout=5secs".into()];
     world.start_scheduler();
     world.wait_for_leader();
     let one = agent(&world, "one", world.peer_port);

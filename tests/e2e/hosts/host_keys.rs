@@ -102,7 +102,6 @@ fn wait_for_doctor(world: &World, part: &str, is_shown: bool) {
 #[test]
 fn removed_worker_is_out_and_the_others_renew_their_key() {
     let mut world = World::new("host-keys-worker");
-    world.flags = vec!["-agent_timeout=2secs".into()];
     world.start_scheduler();
     world.wait_for_leader();
     let (world, port) = (&world, world.peer_port);

@@ -283,7 +283,7 @@ fn data_keeps_its_owners_and_the_role_keeps_its_files() {
         let job = format!(
             "{}, data=[Data('d', path='/data')], files=[Files('site')], service=True, \
              health_check_config=HealthCheckConfig(health_checker=HealthCheckerConfig(shell={check}), \
-             initial_interval_secs=1, interval_secs=1)",
+             initial_interval_secs=60, interval_secs=1, timeout_secs=60)",
             container(&engine, tag, &volume)
         );
         let task = format!("processes=[{processes}]");

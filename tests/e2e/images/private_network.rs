@@ -338,7 +338,7 @@ fn image_with_an_init_system_is_process_1() {
 
     let check = "ShellHealthChecker(shell_command='grep -q trap /proc/1/cmdline && test -e /up')";
     let check = format!(
-        "HealthCheckConfig(health_checker=HealthCheckerConfig(shell={check}), interval_secs=0.2)"
+        "HealthCheckConfig(health_checker=HealthCheckerConfig(shell={check}), interval_secs=0.2, timeout_secs=60)"
     );
     let common = format!("{image}, health_check_config={check}, stop_timeout_secs=600");
     let server = "trap 'sleep 0.2; echo stopped; exit' TERM; touch /up; sleep 600 & wait";

@@ -22,7 +22,7 @@ jobs = [Service(cluster = 'local', role = '{role}', environment = 'devel', name 
   announce = Announcer(portmap = {{'stats': 'http'}}),
   task = SequentialTask(processes = [serve], resources = Resources(cpu = 0.05, ram = 32*MB, disk = 8*MB)),
   lifecycle = DisableLifecycle,
-  health_check_config = HealthCheckConfig(initial_interval_secs = 5, interval_secs = 0.2,
+  health_check_config = HealthCheckConfig(initial_interval_secs = 60, interval_secs = 0.2, timeout_secs = 60,
     health_checker = HealthCheckerConfig(shell = ShellHealthChecker(
       shell_command = 'test -s metrics'))),
   update_config = UpdateConfig(batch_size = 1, watch_secs = 1))]

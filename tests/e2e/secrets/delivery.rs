@@ -67,7 +67,8 @@ fn write_job(world: &World) {
     let job = format!(
         r#"
 line = 'echo "$PW" | tr a-z A-Z >> {starts}; case $PW in *bad) exit 1;; esac; exec sleep 1000'
-check = ShellHealthChecker(shell_command='test -n "$PW" -a -n "$PLAIN"')
+# The bad version never becomes healthy, so a slow exit cannot outlast the watch.
+check = ShellHealthChecker(shell_command='case $PW in *bad) sleep 60;; esac; test -n "$PW" -a -n "$PLAIN"')
 jobs = [Service(
   cluster='local', role='{}', environment='devel', name='web',
   env={{'PW': Secret('db'), 'PLAIN': '{CONTROL} {{{{mesos.instance}}}} {{{{thermos.ports[x]}}}}'}},

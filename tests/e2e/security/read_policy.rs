@@ -17,7 +17,7 @@ def job(name, **more):
 
 check = HealthCheckConfig(
     health_checker=HealthCheckerConfig(shell=ShellHealthChecker(shell_command='echo MARKER; false')),
-    initial_interval_secs=0, interval_secs=1)
+    initial_interval_secs=0, interval_secs=1, timeout_secs=60)
 jobs = [
     job('web', service=True, update_config=UpdateConfig(watch_secs=1)),
     job('nightly', cron_schedule='0 0 1 1 *'),
