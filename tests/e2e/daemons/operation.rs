@@ -134,11 +134,14 @@ fn quickstart_daemons_have_their_own_process_group() {
     });
     let group_of = |pid: u32| {
         let pid = nix::unistd::Pid::from_raw(i32::try_from(pid).unwrap());
-        nix::unistd::getpgid(Some(pid)).unwrap()
+        nix::unistd::getpgid(Some(pid))
     };
-    let ours = group_of(child.id());
+    let ours = group_of(child.id()).unwrap();
     for pid in processes_below(&world.dir) {
-        assert!(pid == child.id() || group_of(pid) != ours, "process {pid}");
+        assert!(
+            pid == child.id() || group_of(pid) != Ok(ours),
+            "process {pid}"
+        );
     }
     child.kill().unwrap();
     child.wait().unwrap();

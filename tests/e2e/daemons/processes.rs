@@ -1,5 +1,6 @@
 //! The daemons as processes: logging, signals, and exposure to other users.
 
+use crate::ensemble::chaos::is_sleeping;
 use aurora_harness::job::{create, id_of, status_of, tasks};
 use aurora_harness::world::{AURORA, WAIT_TIMEOUT, World, free_port, now, processes_below, wait};
 use aurora_thrift::api::ScheduleStatus;
@@ -116,6 +117,11 @@ fn sighup_is_ignored_and_sigterm_keeps_tasks_running() {
     let request = create("stays", 2, true, &line);
     crate::ensemble::chaos::call_with_retries(&world, &request, "stays");
     wait("the tasks", || running(&world).len() == 2);
+    wait("the processes", || {
+        let started = fs::read_to_string(&pids).unwrap_or_default();
+        let pids = started.lines().map(|it| it.parse().unwrap());
+        pids.filter(|it| is_sleeping(*it)).count() == 2
+    });
     let (scheduler, agent) = world.take();
     for child in [&scheduler, &agent] {
         signal(child, Signal::SIGHUP);
@@ -126,8 +132,7 @@ fn sighup_is_ignored_and_sigterm_keeps_tasks_running() {
     end(scheduler, "the scheduler to exit");
     let before = fs::read_to_string(&pids).unwrap();
     for pid in before.lines() {
-        let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        assert!(line.starts_with(b"sleep\x0086400"), "{pid} is gone");
+        assert!(is_sleeping(pid.parse().unwrap()), "{pid} is gone");
     }
     world.start_all();
     wait("the same tasks", || running(&world).len() == 2);

@@ -209,6 +209,7 @@ fn crashes_neither_lose_nor_duplicate_work() {
     wait("the first jobs", || {
         let running = |t: &&ScheduledTask| status_of(t) == ScheduleStatus::Running;
         steady_tasks(&world).is_some_and(|t| t.iter().filter(running).count() == 5)
+            && read_record(&record_file).0.len() == 6
             && read_record(&record_file).1.len() == 1
     });
     let before = read_record(&record_file).0;

@@ -59,6 +59,14 @@ pub(crate) fn deploy_and_inspect(world: &World, client: impl Fn(&[&str]) -> Comm
     let output = succeed(client(&["secret", "set", &secret]).stdin(word));
     assert!(!output.contains("without TLS"), "{output}");
     succeed(&mut client(&["deploy", "web.aurora"]));
+    // Callers count the client's connections, so it cannot poll.
+    wait("the output", || {
+        let mut tasks = fs::read_dir(world.path("agent/tasks")).unwrap().flatten();
+        tasks.any(|task| {
+            let log = fs::read_to_string(task.path().join("sandbox/.logs/main/0/stdout"));
+            log.is_ok_and(|it| it.contains("tick"))
+        })
+    });
     let instance = format!("{}/0", job());
     let logs = succeed(&mut client(&["task", "logs", &instance]));
     assert!(logs.contains(&format!("swordfish {BLOB_BYTES}")), "{logs}");

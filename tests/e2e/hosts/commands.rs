@@ -228,7 +228,7 @@ fn agent_outlives_its_only_configured_scheduler_and_the_ensemble_shrinks() {
             .contains(&address.into())
     };
     wait("the member list", || {
-        (0..3).all(|it| is_stored(ensemble.address(it)))
+        file.exists() && (0..3).all(|it| is_stored(ensemble.address(it)))
     });
 
     // Only the stored list can lead the restarted agent to the survivors.

@@ -8,6 +8,8 @@ use aurora_net::keyring::{self, Renewal};
 use aurora_net::keys::{self, KeyKind};
 use aurora_net::{Protocol, compare, frames, machine, rt};
 use aurora_protocol::bundles::{self, BundleId, Request, Response};
+use aurora_storage::Tables;
+use aurora_storage::backup::Decoder;
 use aurora_storage::secrets::SecretCipher;
 use std::fs;
 use std::path::Path;
@@ -423,21 +425,22 @@ fn rotation_encrypts_more_secrets_than_fit_in_an_entry() {
     check_backup(&world, "old.key", "replica.key", 260);
 }
 
-fn check_backup(world: &World, removed_key: &str, current_key: &str, count: usize) {
+/// Returns the state that the cluster has committed.
+pub(crate) fn saved_tables(world: &World) -> Tables {
     let backup = world.path("new.backup");
     expect(world, &format!("backup save {}", backup.display()), 0, "");
-    let mut decoder = aurora_storage::backup::Decoder::new();
-    // Uploads precede the tables.
     let bytes = fs::read(backup).unwrap();
-    let is_start = |at: &usize| {
-        aurora_storage::backup::Decoder::new()
-            .take(&bytes[*at..])
-            .is_ok()
+    let decode = |at: usize| {
+        let mut decoder = Decoder::new();
+        decoder.take(&bytes[at..]).ok()?;
+        Some(decoder.finish().unwrap().tables)
     };
-    decoder
-        .take(&bytes[(0..bytes.len()).find(is_start).unwrap()..])
-        .unwrap();
-    let tables = decoder.finish().unwrap().tables;
+    // Uploads precede the tables.
+    (0..bytes.len()).find_map(decode).unwrap()
+}
+
+fn check_backup(world: &World, removed_key: &str, current_key: &str, count: usize) {
+    let tables = saved_tables(world);
     let readable = |file: &str| {
         let key = keys::load(&world.path(file), KeyKind::Replica).unwrap();
         let cipher = SecretCipher::new(&key.derive(SecretCipher::KEY_LABEL));

@@ -208,6 +208,9 @@ fn cluster_grows_to_three_schedulers_and_readmits_removed_host() {
     two.prints("/usr/lib/aurora/init.d/aurora-scheduler start", "disabled");
     two.ok(&format!("{AS_USER} aurora job list prod"));
     one.create_job("two");
+    wait("the process", || {
+        two.run("pgrep -u games -x sleep").status.success()
+    });
     let task = two.ok("pgrep -u games -x sleep");
 
     let promotion = one.invite("--scheduler");

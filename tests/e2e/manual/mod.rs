@@ -66,7 +66,7 @@ fn deploy_guide_changes_reverts_and_removes_an_application() {
     assert_eq!(tasks(&reader, "prepare", ScheduleStatus::Finished).len(), 1);
     assert!(reader.step("aurora status").contains("2 (current)"));
     reader.step("aurora revert");
-    assert_eq!(fetch(&reader, "/"), "Hello\n");
+    wait("the way back", || fetch(&reader, "/") == "Hello\n");
     reader.step("aurora scale");
     assert_eq!(running(&reader, "blog").len(), 1);
     reader.step("aurora remove");
@@ -95,7 +95,9 @@ fn updates_guide_rolls_back_replaces_a_task_and_pauses_a_canary() {
     wait("both versions", || versions(&reader).len() == 2);
     reader.step("update resume");
     wait_for_update(&reader, "api", "ROLLED_FORWARD");
-    assert_eq!(Vec::from_iter(versions(&reader)), ["2\n"]);
+    wait("the switch", || {
+        Vec::from_iter(versions(&reader)) == ["2\n"]
+    });
     reader.finish();
 }
 

@@ -1,7 +1,9 @@
 //! Problems in `aurora doctor`, `aurora status`, the overview page and notifications.
 
 use crate::ensemble::failover::Ensemble;
+use crate::hosts::host_keys::saved_tables;
 use aurora_harness::world::{AURORA, World, client_program, role, text, wait};
+use aurora_model::ProblemKind;
 use aurora_testkit::{repository, require_program, require_root};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -130,6 +132,17 @@ pub(crate) fn await_doctor(world: &World, kind: &str, count: usize) -> (i32, Vec
     found
 }
 
+/// Waits until the log records the messages about a problem. Until then, the next leader would repeat them.
+fn await_recorded(world: &World, kind: ProblemKind) {
+    wait("the record of the deliveries", || {
+        saved_tables(world).alerts().any(|it| {
+            it.problem.kind == kind
+                && it.sent_to_cluster.is_some()
+                && it.sent_to_job.is_some() == it.job_url.is_some()
+        })
+    });
+}
+
 fn await_report(world: &World, part: &str) {
     wait(part, || text(&world.client(&["doctor"])).contains(part));
 }
@@ -197,8 +210,7 @@ fn crash_loop_is_notified_once_across_a_restart_and_urls_stay_secret() {
     cluster_hook.await_start("crash_loop", &job("loop"));
     assert!(!format!("{:?}{:?}", cluster_hook.bodies, world.get("/metrics")).contains("42nd"));
 
-    // Also commits the deliveries, which precede it in the log.
-    succeed(&world, "admin scheduler_backup_now local");
+    await_recorded(&world, ProblemKind::CrashLoop);
     world.kill_scheduler();
     world.start_scheduler();
     assert_eq!(
@@ -277,6 +289,7 @@ fn lost_host_and_member_are_notified_once_across_a_failover() {
     hook.await_start("host_down", "127.0.0.1");
     assert!(succeed(&ensemble.world, "status").contains("CRITICAL: host 127.0.0.1 is down"));
 
+    await_recorded(&ensemble.world, ProblemKind::HostDown);
     ensemble.kill(leader);
     assert_eq!(await_doctor(&ensemble.world, "member_down", 1).0, 2);
     let successor = ensemble.members[ensemble.wait_for_leader()].http;
@@ -285,6 +298,8 @@ fn lost_host_and_member_are_notified_once_across_a_failover() {
         page.contains("1 scheduler is down, 1 host is out of service"),
         "{page}"
     );
+    hook.await_start("member_down", &ensemble.address(leader));
+    hook.await_start("quorum_at_risk", "");
     ensemble.start(leader);
     ensemble.start_agent();
     hook.await_pair("host_down", "127.0.0.1");

@@ -345,6 +345,7 @@ fn host_applies_readiness_without_a_leader() {
         .unwrap();
         wait("the instances", || serving() == if is_sick { 1 } else { 2 });
     };
+    wait("both routes", || serving() == 2);
     world.kill_scheduler();
     set_sick(true);
     set_sick(false);

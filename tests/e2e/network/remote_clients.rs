@@ -2,8 +2,8 @@
 
 use aurora_harness::releases;
 use aurora_harness::world::{
-    AURORA, WAIT_TIMEOUT, World, client_program, create_shared_dir, free_ports, processes_below,
-    role, text, wait,
+    AURORA, WAIT_TIMEOUT, World, client_program, create_shared_dir, exchange, free_ports,
+    processes_below, role, text, wait,
 };
 use aurora_testkit::{require_program, require_root};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
@@ -89,6 +89,13 @@ impl Machine {
     }
 }
 
+/// Waits until the forwarder has its configuration, which a deploy without a watch does not ensure.
+fn await_forwarder(port: u16) {
+    wait("the forwarder", || {
+        exchange(port, b"GET /close HTTP/1.0\r\n\r\n").is_ok()
+    });
+}
+
 /// Deploys the server. Returns its public ports: one in TCP mode and one in HTTP mode.
 fn deploy(world: &World) -> [u16; 2] {
     let (server, file, [tcp, http]) = (
@@ -108,6 +115,8 @@ jobs = [Service(cluster='local', role='{role}', environment='prod', name='peer',
     fs::write(&file, job).unwrap();
     let output = world.client(&["deploy", "--yes", file.to_str().unwrap()]);
     assert!(output.status.success(), "{}", text(&output));
+    await_forwarder(tcp);
+    await_forwarder(http);
     [tcp, http]
 }
 
@@ -301,6 +310,7 @@ fn port_stays_closed_after_a_flush_without_an_agent() {
         return;
     };
     deploy_with_target(&world);
+    await_forwarder(8000);
     world.kill_agent();
     // An administrator can still save and load the host's rules.
     shell("saved=$(nft list ruleset); nft flush ruleset; echo \"$saved\" | nft -f -");

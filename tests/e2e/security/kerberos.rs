@@ -1,6 +1,6 @@
 //! Kerberos authentication, configured as in the manual, against a private realm.
 
-use crate::ensemble::failover::Ensemble;
+use crate::ensemble::failover::{Ensemble, status};
 use aurora_harness::world::{AURORA, World, free_port, text, wait};
 use aurora_testkit::require_program;
 use std::fs;
@@ -164,8 +164,18 @@ fn follower_verifies_ticket_of_forwarded_request() {
     ensemble.flags = configure(&ensemble.world).into();
     ensemble.flags.push("-forward_api_requests=true".to_owned());
     (0..3).for_each(|index| ensemble.start(index));
-    let follower = &ensemble.members[(ensemble.wait_for_leader() + 1) % 3];
     let keytab = ensemble.world.path("sally.keytab").display().to_string();
     run(&ensemble.world, "kinit", &["-k", "-t", &keytab, "sally"]);
-    assert_final_token(&ensemble.world, follower.http, "POST", "/apibeta/snapshot");
+    let mut follower = None;
+    wait("a follower that knows its leader", || {
+        let mut ports = ensemble.members.iter().map(|it| it.http);
+        follower = ports.find(|it| status(*it, "/leaderhealth") == Some(503));
+        follower.is_some()
+    });
+    assert_final_token(
+        &ensemble.world,
+        follower.unwrap(),
+        "POST",
+        "/apibeta/snapshot",
+    );
 }
