@@ -397,7 +397,7 @@ fn replicas_discover_peers_and_only_leader_is_published() {
     };
     wait("only the leader's entry", || published(&ensemble));
     // Two members keep the quorum, and the restarted one finds its peers without ZooKeeper.
-    let leader = ensemble.leader().unwrap();
+    let leader = ensemble.wait_for_leader();
     ensemble.kill(leader);
     wait("only the next leader's entry", || published(&ensemble));
     drop(zookeeper);

@@ -344,8 +344,9 @@ fn followers_redirect_and_leader_without_quorum_stops_serving() {
     let mut ensemble = Ensemble::new("followers");
     let record_file = ensemble.world.path("judge");
     ensemble.start_all();
-    let leader = ensemble.wait_for_leader();
     start_steady_job(&ensemble, &record_file);
+    wait("all replicas to vote", || ensemble.all_vote());
+    let leader = ensemble.wait_for_leader();
     let port = ensemble.members[leader].http;
     let others: Vec<usize> = (0..SIZE).filter(|i| *i != leader).collect();
     for other in &others {

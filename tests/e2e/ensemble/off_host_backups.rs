@@ -52,9 +52,9 @@ fn save_through_a_follower() -> Ensemble {
         ensemble.start(index);
     }
     ensemble.start_agent();
+    prepare(&ensemble.world);
     let leader = ensemble.wait_for_leader();
     let (world, follower) = (&ensemble.world, (leader + 1) % 3);
-    prepare(world);
     let uri = format!("http://127.0.0.1:{}", ensemble.members[follower].http);
     let clusters = json!([{"name": "local", "scheduler_uri": uri}]);
     fs::write(world.path("clusters.json"), clusters.to_string()).unwrap();
@@ -91,7 +91,9 @@ fn save_through_a_follower() -> Ensemble {
     assert!(!succeed(&mut client(&["job", "list", "local"])).contains("web"));
     succeed(&mut client(&["backup", "restore", "--yes", "saved"]));
     assert!(succeed(&mut client(&["job", "list", "local"])).contains("web"));
-    let audit = fs::read_to_string(format!("{}{leader}", audit.display())).unwrap();
+    // The leader may have changed.
+    let read = |index| fs::read_to_string(format!("{}{index}", audit.display())).unwrap();
+    let audit = [0, 1, 2].map(read).concat();
     for (method, count) in [
         ("downloadBackup", 2),
         ("uploadBackup", 3),

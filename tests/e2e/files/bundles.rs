@@ -67,6 +67,19 @@ impl Archive {
         assert_eq!(status, 201, "{message}");
     }
 
+    /// Uploads to whichever member leads, because a short stall causes an election. Returns that member.
+    fn put_to_leader(&self, ensemble: &Ensemble) -> usize {
+        let mut leader = 0;
+        wait("the upload", || {
+            leader = ensemble.wait_for_leader();
+            let (status, message) =
+                self.put_as(ensemble.members[leader].http, &role(), &self.bytes);
+            assert!([201, 307, 503].contains(&status), "{status}: {message}");
+            status == 201
+        });
+        leader
+    }
+
     fn head(&self, port: u16) -> u16 {
         self.request(port, "HEAD", &role(), "", b"").0
     }
@@ -221,9 +234,9 @@ fn upload_survives_the_leader_and_reaches_a_replaced_disk() {
     let mut ensemble = Ensemble::new("files-failover");
     ensemble.start_all();
     wait("three members", || ensemble.all_vote());
+    let app = Archive::new(&ensemble.world, "v1", 1 << 20);
     let leader = ensemble.wait_for_leader();
     let (follower, absent) = ((leader + 1) % 3, (leader + 2) % 3);
-    let app = Archive::new(&ensemble.world, "v1", 1 << 20);
     let port = ensemble.members[leader].http;
 
     // A follower that cannot store it does not count.
@@ -235,7 +248,8 @@ fn upload_survives_the_leader_and_reaches_a_replaced_disk() {
     fs::remove_file(obstacle).unwrap();
     assert_eq!(app.head(ensemble.members[follower].http), 307);
 
-    app.put(port);
+    let leader = app.put_to_leader(&ensemble);
+    let follower = 3 - absent - leader;
     ensemble.kill(leader);
     assert!(app.is_in(&ensemble.disk(follower)));
     ensemble.start(absent);
@@ -289,7 +303,7 @@ fn new_members_fetch_referenced_files_and_all_collect_the_rest() {
     wait("the copies", || disks.iter().all(|it| used.is_in(it)));
 
     let unused = Archive::new(&ensemble.world, "unused", 0);
-    unused.put(ensemble.members[ensemble.wait_for_leader()].http);
+    unused.put_to_leader(&ensemble);
     wait("the collection", || {
         !disks.iter().any(|it| unused.is_in(it))
     });
@@ -332,7 +346,7 @@ fn membership_commands_wait_for_the_copies() {
     }
     wait("three members", || ensemble.votes(3));
     let app = Archive::new(&ensemble.world, "v1", 4 << 20);
-    app.put(ensemble.members[ensemble.wait_for_leader()].http);
+    app.put_to_leader(&ensemble);
     submit(&ensemble.world, &app.job(&ensemble.world, "app", 1));
 
     let obstacle = ensemble.disk(3).join("files");
@@ -394,13 +408,13 @@ fn stalled_download_survives_an_agent_restart_and_a_failover() {
     let mut ensemble = Ensemble::new("files-stalled");
     (0..3).for_each(|index| ensemble.start(index));
     wait("three members", || ensemble.all_vote());
-    let leader = ensemble.wait_for_leader();
     let app = Archive::new(&ensemble.world, "v1", 0);
-    app.put(ensemble.members[leader].http);
+    app.put_to_leader(&ensemble);
     submit(&ensemble.world, &app.job(&ensemble.world, "app", 1));
     wait("the copies", || {
         (0..3).all(|it| app.is_in(&ensemble.disk(it)))
     });
+    let leader = ensemble.wait_for_leader();
     // Opening a FIFO blocks, like a disk that hangs.
     let path = app.path(&ensemble.disk(leader));
     fs::remove_file(&path).unwrap();
