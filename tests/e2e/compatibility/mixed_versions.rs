@@ -8,27 +8,29 @@ use aurora_harness::job::{create, id_of, tasks};
 use aurora_harness::world::{AURORA, World, text, wait};
 use aurora_thrift::api::ScheduleStatus;
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Returns a copy of the binary with a different version and feature level, patched as `packaging/build` does.
 pub(super) fn stamped(directory: &Path, version: &str, level: u32) -> PathBuf {
-    let mut bytes = fs::read(AURORA).unwrap();
-    let mark = b"aurora's stamp: ";
-    let places: Vec<usize> = bytes
-        .windows(mark.len())
-        .enumerate()
-        .filter(|(_, it)| it == mark)
-        .map(|(at, _)| at)
-        .collect();
-    assert_eq!(places.len(), 1, "the stamp must occur exactly once");
-    let stamp = format!("{version:<32}{level:03}");
-    let at = places[0] + mark.len();
-    bytes[at..at + stamp.len()].copy_from_slice(stamp.as_bytes());
+    let mark = "aurora's stamp: ";
+    // Unoptimized code takes many seconds to search the binary.
+    let mut grep = Command::new("grep");
+    grep.args(["-abFo", mark, AURORA]).env("LC_ALL", "C");
+    let found = text(&grep.output().unwrap());
+    assert_eq!(
+        found.lines().count(),
+        1,
+        "the stamp must occur exactly once"
+    );
+    let offset: usize = found.split_once(':').unwrap().0.parse().unwrap();
     let program = directory.join(format!("aurora-{version}"));
-    fs::write(&program, bytes).unwrap();
-    let mode = fs::metadata(AURORA).unwrap().permissions();
-    fs::set_permissions(&program, mode).unwrap();
+    fs::copy(AURORA, &program).unwrap();
+    let file = fs::File::options().write(true).open(&program).unwrap();
+    let stamp = format!("{version:<32}{level:03}");
+    file.write_all_at(stamp.as_bytes(), (offset + mark.len()) as u64)
+        .unwrap();
     program
 }
 

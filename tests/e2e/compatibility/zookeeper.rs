@@ -276,6 +276,7 @@ fn tasks_are_announced_only_while_running() {
     let until = now() + Duration::from_millis(1500);
     while now() < until {
         assert_eq!(zookeeper.members("/aurora").len(), 2);
+        std::thread::sleep(Duration::from_millis(100));
     }
     world.start_all();
     wait("the tasks to be reported", || running(&world).len() == 2);

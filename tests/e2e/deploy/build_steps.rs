@@ -6,6 +6,7 @@ use crate::images::image_jobs::{exec, set_secret, succeed, write_jobs};
 use aurora_harness::engine;
 use aurora_harness::world::{AURORA, World, client_program, role, text};
 use aurora_testkit::require_root;
+use serde_json::json;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -334,15 +335,15 @@ fn steps_run_in_every_kind_of_image() {
     let Some(engine) = engine::start("steps-image") else {
         return;
     };
-    let Some(registry) = engine.push_real_images(&["redis"]) else {
-        return;
-    };
+    let config = json!({"Entrypoint": ["env"], "Env": ["PATH=/bin"], "Volumes": {"/data": {}}, "WorkingDir": "/data"});
+    engine.push_with_layers("latest", &[], &config);
+    let (image, _) = &engine.image;
     let world = containers::world("steps-image", &engine, &[], &[]);
     let source = format!(
         "edition = 2
-image = '{registry}/redis'
+image = '{image}'
 base = Service(cluster='local', role='nobody', environment='devel', update_config=UpdateConfig(watch_secs=0),
-  build=['command -v redis-server && mkdir out && touch gone $AURORA_BUILD_CACHE/file',
+  build=['test ! -e /usr/bin/env && mkdir out && touch gone $AURORA_BUILD_CACHE/file',
          'rm gone && echo built > out/file && ln -s $PWD/out/file link'])
 task = Task(processes=[Process(name='main', cmdline='sleep 600')], resources=Resources(cpu=0.1, ram=64*MB, disk=64*MB))
 jobs = [base(name='shell', image=image, command='sleep 600'),
