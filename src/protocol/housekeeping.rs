@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 pub struct Housekeeping {
     /// How long to keep the sandbox of a terminal task: at least as long as the leader keeps its record.
     pub retention_secs: u64,
-    /// The roles of the jobs that may start a task.
+    /// The roles of the jobs that may start a task. If there are too many, the leader sends one batch at a time.
     pub roles: BTreeSet<String>,
     /// The flags of new executors, which may name a user other than the role.
     pub executor_flags: String,

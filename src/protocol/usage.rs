@@ -57,8 +57,9 @@ pub struct UsageReport {
     pub available_memory_bytes: Option<u64>,
     /// The domains whose certificate on this host is missing or about to expire.
     pub certificate_faults: BTreeMap<String, CertificateFault>,
-    /// The roles of deployed jobs that could not start a task on the host, each with the reason.
-    pub rejected_roles: BTreeMap<String, String>,
+    /// The roles of the last user check, each with the reason if it could not start a task on the host. Nothing is
+    /// known about other roles. `None` if the agent does not check users.
+    pub checked_roles: Option<BTreeMap<String, Option<String>>>,
 }
 
 /// What is wrong with the certificate of a domain.
@@ -176,7 +177,7 @@ impl ProcessFailure {
 
 tagged_struct! {
     UsageReport {
-        0 at, 1 disks, 2 certificate_expiry, 3 tasks, 4 available_memory_bytes, 5 certificate_faults, 6 rejected_roles,
+        0 at, 1 disks, 2 certificate_expiry, 3 tasks, 4 available_memory_bytes, 5 certificate_faults, 6 checked_roles,
     }
     CertificateFault { 0 expiry, 1 reason }
     DiskSpace { 0 path, 1 free_bytes, 2 total_bytes }

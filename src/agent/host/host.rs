@@ -513,12 +513,12 @@ async fn watch_roles(shared: std::sync::Weak<Shared>) {
 
 async fn check_roles(host: Arc<Shared>) {
     let inputs = host.housekeeping.lock().clone().unwrap_or_default();
-    if inputs.roles.is_empty() && host.rejected_roles.reasons().is_empty() {
+    if inputs.roles.is_empty() && host.checked_roles.results().is_empty() {
         return;
     }
     let check = move || {
         let rejection = |role: &str| launch::identity(&host, role, &inputs.executor_flags).err();
-        if host.rejected_roles.check(&inputs.roles, rejection) {
+        if host.checked_roles.check(&inputs.roles, rejection) {
             host.usage.signal_change();
         }
     };

@@ -50,7 +50,7 @@ pub(super) fn store(
                 let sandbox = directory.sandbox();
                 shared.limiter.begin(task, &order, &sandbox);
                 shared.layout.add(directory);
-                if shared.rejected_roles.remove(&order.role) {
+                if shared.checked_roles.accept(&order.role) {
                     shared.usage.signal_change();
                 }
                 None

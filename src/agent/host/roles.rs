@@ -8,20 +8,21 @@ use std::time::Duration;
 /// A lookup may be a request to a directory server.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 
-/// The roles that failed the last check.
+/// The roles of the last check, each with the reason if it failed.
 #[derive(Debug, Default)]
-pub(super) struct RejectedRoles {
-    reasons: Mutex<BTreeMap<String, String>>,
+pub(super) struct CheckedRoles {
+    results: Mutex<BTreeMap<String, Option<String>>>,
 }
 
-impl RejectedRoles {
-    pub(super) fn reasons(&self) -> BTreeMap<String, String> {
-        self.reasons.lock().clone()
+impl CheckedRoles {
+    pub(super) fn results(&self) -> BTreeMap<String, Option<String>> {
+        self.results.lock().clone()
     }
 
-    /// Removes the role of an accepted task. Returns whether it was rejected.
-    pub(super) fn remove(&self, role: &str) -> bool {
-        self.reasons.lock().remove(role).is_some()
+    /// Records that a task of the role was accepted. Returns whether the role had been rejected.
+    pub(super) fn accept(&self, role: &str) -> bool {
+        let mut results = self.results.lock();
+        results.get_mut(role).and_then(Option::take).is_some()
     }
 
     /// Calls `rejection` with each role. Returns whether the result has changed. Blocks.
@@ -30,18 +31,35 @@ impl RejectedRoles {
         roles: &BTreeSet<String>,
         rejection: impl Fn(&str) -> Option<String>,
     ) -> bool {
-        let mut rejected = BTreeMap::new();
+        let mut results = BTreeMap::new();
         for role in roles {
-            if let Some(mut reason) = rejection(role) {
-                if is_missing(role) {
-                    reason += &format!(". To create it, run: sudo useradd --create-home {role}");
-                }
-                rejected.insert(role.clone(), reason);
+            let mut result = rejection(role);
+            if let Some(reason) = &mut result
+                && is_missing(role)
+            {
+                *reason += &format!(". To create it, run: sudo useradd --create-home {role}");
             }
+            results.insert(role.clone(), result);
         }
-        let mut reported = self.reasons.lock();
-        let has_changed = *reported != rejected;
-        *reported = rejected;
+        let mut reported = self.results.lock();
+        let has_changed = *reported != results;
+        *reported = results;
         has_changed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn first_successful_check_is_reported() {
+        let (checked, roles) = (CheckedRoles::default(), BTreeSet::from(["root".to_owned()]));
+        assert!(checked.results().is_empty());
+        assert!(checked.check(&roles, |_| None));
+        assert!(!checked.check(&roles, |_| None));
+        assert!(checked.check(&roles, |_| Some("not allowed".to_owned())));
+        assert!(checked.accept("root"));
+        assert_eq!(checked.results().get("root"), Some(&None));
     }
 }

@@ -15,7 +15,7 @@ use super::lingering::Lingering;
 use super::masks::Masks;
 use super::missing_users::MissingUsers;
 use super::ports::PortMonitor;
-use super::roles::RejectedRoles;
+use super::roles::CheckedRoles;
 use super::usage::UsageTracker;
 use crate::containers::{Docker, ImageStore};
 use crate::fetch::Cache;
@@ -78,7 +78,7 @@ pub(super) struct Shared {
     pub(super) lingering: Lingering,
     pub(super) masks: Arc<Masks>,
     pub(super) missing_users: MissingUsers,
-    pub(super) rejected_roles: RejectedRoles,
+    pub(super) checked_roles: CheckedRoles,
     /// `None` until a leader has sent it.
     pub(super) housekeeping: Mutex<Option<Arc<Housekeeping>>>,
     pub(super) ports: PortMonitor,
@@ -187,7 +187,7 @@ impl Shared {
             inspecting: Arc::default(),
             masks: Arc::default(),
             missing_users: MissingUsers::default(),
-            rejected_roles: RejectedRoles::default(),
+            checked_roles: CheckedRoles::default(),
             housekeeping: Mutex::default(),
             ports: PortMonitor::default(),
             exposed: ExposedTasks::default(),

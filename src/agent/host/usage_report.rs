@@ -61,7 +61,7 @@ fn report(shared: &Shared, cause: ReportCause) -> UsageReport {
         certificate_expiry: usage.certificate.get().and_then(ServerTls::expiry),
         available_memory_bytes: crate::resources::available_memory(),
         certificate_faults: usage.certificate_faults.lock().clone(),
-        rejected_roles: shared.rejected_roles.reasons(),
+        checked_roles: Some(shared.checked_roles.results()),
         at: clock::wall(),
     }
 }

@@ -19,8 +19,8 @@ use std::time::Duration;
 /// A scheduler that has just started may not have applied the settings yet.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// Why hosts reject a role, by role and host.
-type Rejections<'a> = BTreeMap<&'a str, BTreeMap<&'a str, &'a str>>;
+/// How long agents check one batch of roles. Longer than the interval between evaluations, so that none is skipped.
+const BATCH_SECS: u64 = 60;
 
 /// Caches successful validations, each of which copies a job's configuration.
 #[derive(Debug, Default)]
@@ -52,13 +52,6 @@ impl ValidJobs {
 }
 
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
-    let mut rejections = Rejections::new();
-    for report in facts.reports {
-        for (role, reason) in &report.rejected_roles {
-            let hosts = rejections.entry(role).or_default();
-            hosts.insert(&report.host, reason);
-        }
-    }
     facts.leader.valid_jobs.prune();
     let mut found = Vec::new();
     for record in facts
@@ -67,7 +60,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         .filter(|it| may_start(facts.tables, it))
     {
         let job = &record.current().job;
-        found.extend(rejected_role(facts, &job.task, &rejections));
+        found.extend(rejected_role(facts, &job.task));
         found.extend(missing_isolation(facts, &job.task).or_else(|| forbidden(facts, record)));
         found.extend(misfit(facts, &job.task));
     }
@@ -83,7 +76,25 @@ pub fn roles_to_check(tables: &Tables) -> BTreeSet<String> {
             roles.insert(role.to_owned());
         }
     }
-    roles.into_iter().take(Housekeeping::ROLES_MAX).collect()
+    roles
+}
+
+/// Returns the roles that the agents check now.
+pub fn role_batch(roles: BTreeSet<String>, leading_for: Duration) -> BTreeSet<String> {
+    let index = leading_for.as_secs() / BATCH_SECS % batch_count(&roles);
+    let rest = roles
+        .into_iter()
+        .skip(index as usize * Housekeeping::ROLES_MAX);
+    rest.take(Housekeeping::ROLES_MAX).collect()
+}
+
+fn batch_count(roles: &BTreeSet<String>) -> u64 {
+    roles.len().div_ceil(Housekeeping::ROLES_MAX).max(1) as u64
+}
+
+/// Returns how long a new leader takes to reach the last batch of roles.
+pub(super) fn last_batch_delay(tables: &Tables) -> Duration {
+    Duration::from_secs((batch_count(&roles_to_check(tables)) - 1) * BATCH_SECS)
 }
 
 /// A pending task shows its own reason.
@@ -116,25 +127,25 @@ fn finding(config: &TaskConfig, what: &str, detail: &str, remedy: &str) -> Findi
 }
 
 /// A host needs the role's user only if it runs the job, or if no other host could.
-fn rejected_role(
-    facts: &Facts<'_>,
-    config: &TaskConfig,
-    rejections: &Rejections<'_>,
-) -> Option<Finding> {
-    let reasons = rejections.get(config.job.role())?;
+fn rejected_role(facts: &Facts<'_>, config: &TaskConfig) -> Option<Finding> {
+    let reasons = facts
+        .usage
+        .read(|it| it.rejections(config.job.role()).cloned())?;
     if has_pending_task(facts.tables, config) {
         return None;
     }
     let agents = facts.view.agents.iter();
-    let eligible = agents.filter(|it| it.connected && satisfies(config, &it.attributes));
+    // The restart of an agent must not clear the problem.
+    let known = agents.filter(|it| it.connected || reasons.contains_key(&it.host));
+    let eligible = known.filter(|it| satisfies(config, &it.attributes));
     let mut hosts = BTreeSet::from_iter(eligible.map(|it| it.host.as_str()));
-    if hosts.iter().any(|it| !reasons.contains_key(it)) {
+    if hosts.iter().any(|it| !reasons.contains_key(*it)) {
         let tasks = facts.tables.active_tasks_of_job(&config.job);
         hosts = tasks.filter_map(|it| it.host.as_deref()).collect();
         hosts.extend(facts.tables.pin_for(config, 0).map(|it| it.host.as_str()));
-        hosts.retain(|it| reasons.contains_key(it));
+        hosts.retain(|it| reasons.contains_key(*it) && facts.tables.host(it).is_some());
     }
-    let reason = reasons.get(hosts.first()?)?;
+    let reason = reasons.get(*hosts.first()?)?;
     let what = format!(
         "cannot start again on {}: its user is missing or not allowed",
         list(hosts.into_iter())

@@ -25,7 +25,7 @@ mod state;
 mod tests;
 mod tracker;
 
-pub use admission::{ValidJobs, roles_to_check};
+pub use admission::{ValidJobs, role_batch, roles_to_check};
 pub use cluster::no_leader;
 pub use instances::is_failure;
 pub use message::{Notification, Payload, Receiver};
@@ -130,8 +130,6 @@ pub struct HostReport {
     pub certificate_expiry: Option<Timestamp>,
     /// By domain.
     pub certificate_faults: BTreeMap<String, CertificateFault>,
-    /// The roles that have run tasks on the host but could no longer do so, each with the reason.
-    pub rejected_roles: BTreeMap<String, String>,
     /// Jobs with a task whose shared memory logind may have deleted, or may delete.
     pub shared_memory_at_risk: BTreeSet<JobKey>,
 }
@@ -224,14 +222,18 @@ pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
     }
     findings.sort_by_cached_key(|it| (it.problem.key(), it.problem.severity));
     findings.dedup_by_key(|it| it.problem.key());
-    let unknown = facts.open.iter().filter(|key| is_unknown(facts, key));
+    let last_batch = admission::last_batch_delay(facts.tables);
+    let unknown = facts
+        .open
+        .iter()
+        .filter(|key| is_unknown(facts, key, last_batch));
     Evaluation {
         findings,
         unknown: unknown.cloned().collect(),
     }
 }
 
-fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
+fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey, last_batch: Duration) -> bool {
     use ProblemKind as K;
     let is_new_leader = facts.leader.leading_for < WARM_UP;
     match kind {
@@ -243,7 +245,8 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey) -> bool {
         K::DuplicateHost | K::FlagsDiffer | K::FormerScheduler => is_new_leader,
         // The grace periods of untracked findings restart with the leader.
         K::ProblemsOmitted => facts.leader.leading_for < 4 * WARM_UP,
-        K::AddressUnreachable | K::CannotStart => is_new_leader,
+        K::AddressUnreachable => is_new_leader,
+        K::CannotStart => facts.leader.leading_for < last_batch + WARM_UP,
         K::KeysNotRevoked | K::KeyNotSaved | K::KeysFromImage => false,
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,
         K::FilesLost | K::FilesCopiesMissing | K::RuntimeMissing | K::BuildsDiffer => is_new_leader,

@@ -118,7 +118,6 @@ impl Monitor {
             .take_if(|it| !is_leading || it.number != tables.term());
         let mut problems = Vec::from_iter(self.leaderless.problems().cloned());
         if is_leading {
-            self.sources.update_housekeeping(&tables);
             let term = self.term.get_or_insert_with(|| Term {
                 number: tables.term(),
                 started: now.mono,
@@ -126,6 +125,7 @@ impl Monitor {
             });
             let open = term.tracker.problems().map(Problem::key).collect();
             let leading_for = now.mono.since(term.started);
+            self.sources.update_housekeeping(&tables, leading_for);
             let evaluation = self
                 .sources
                 .evaluate_as_leader(now.wall, &tables, leading_for, &open);

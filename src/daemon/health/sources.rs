@@ -84,10 +84,12 @@ impl Sources {
     }
 
     /// Runs here because it visits every job, which would delay the scheduler's loop.
-    pub(super) fn update_housekeeping(&self, tables: &Tables) {
+    pub(super) fn update_housekeeping(&self, tables: &Tables, leading_for: Duration) {
+        let roles = health::roles_to_check(tables);
+        self.scheduler.usage().retain_roles(&roles);
         self.scheduler.usage().set_housekeeping(Housekeeping {
             retention_secs: self.retention.as_secs(),
-            roles: health::roles_to_check(tables),
+            roles: health::role_batch(roles, leading_for),
             executor_flags: self.executor_flags.clone(),
         });
     }
@@ -187,7 +189,6 @@ fn report(host: &HostUsage) -> HostReport {
         disks: disks.collect(),
         certificate_expiry: host.certificate_expiry,
         certificate_faults: host.certificate_faults.clone(),
-        rejected_roles: host.rejected_roles.clone(),
         shared_memory_at_risk: at_risk.map(|it| it.job.clone()).collect(),
     }
 }

@@ -21,6 +21,7 @@ use aurora_net::rt::{self, Notified, Notify};
 use aurora_protocol::driver::Driver;
 use aurora_protocol::housekeeping::Housekeeping;
 use aurora_protocol::usage::{UsageReport, UsageSink};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -85,6 +86,12 @@ impl Usage {
     /// Completes at the next report or lost agent.
     pub fn change(&self) -> Notified {
         self.0.change.listen()
+    }
+
+    /// Discards the results of user checks for all other roles, which agents no longer repeat.
+    pub fn retain_roles(&self, roles: &BTreeSet<String>) {
+        let mut store = self.0.store.lock();
+        store.rejections.retain(|role, _| roles.contains(role));
     }
 
     /// Sends agents the inputs of their periodic work, on which their reports depend.

@@ -118,8 +118,6 @@ pub struct HostUsage {
     pub certificate_expiry: Option<Timestamp>,
     /// By domain.
     pub certificate_faults: BTreeMap<String, CertificateFault>,
-    /// The roles that have run tasks on the host but could no longer do so, each with the reason.
-    pub rejected_roles: BTreeMap<String, String>,
     /// The host's tasks, sorted by id.
     pub tasks: Vec<TaskUsage>,
     /// The sum over `tasks`.
@@ -151,6 +149,8 @@ pub struct UsageStore {
     job_histories: BTreeMap<JobKey, History>,
     /// Roles that get no further history until the next pruning. This saves a count for each report.
     full_roles: BTreeSet<String>,
+    /// Why hosts reject a role, by role and host. A result outlives its report, until the host checks the role again.
+    pub(super) rejections: BTreeMap<String, BTreeMap<String, String>>,
     pruned_at: Instant,
     report_count: u64,
 }
@@ -183,6 +183,29 @@ impl UsageStore {
         self.job_histories.get(job)
     }
 
+    /// Why a role cannot start tasks, by host.
+    pub fn rejections(&self, role: &str) -> Option<&BTreeMap<String, String>> {
+        self.rejections.get(role).filter(|it| !it.is_empty())
+    }
+
+    fn record_checked_roles(&mut self, host: &str, report: &UsageReport) {
+        let Some(results) = &report.checked_roles else {
+            // An agent that was downgraded would never correct its results.
+            for hosts in self.rejections.values_mut() {
+                hosts.remove(host);
+            }
+            return;
+        };
+        for (role, result) in results {
+            if let Some(reason) = result {
+                let hosts = self.rejections.entry(role.clone()).or_default();
+                hosts.insert(host.to_owned(), reason.clone());
+            } else if let Some(hosts) = self.rejections.get_mut(role) {
+                hosts.remove(host);
+            }
+        }
+    }
+
     /// Replaces the report of an agent. Ignores tasks that `tables` does not assign to it.
     pub fn handle_report(
         &mut self,
@@ -194,6 +217,7 @@ impl UsageStore {
     ) {
         self.report_count += 1;
         self.prune(now.mono, tables);
+        self.record_checked_roles(host, &report);
         let previous = self.remove(agent);
         let offset_ms = report.at.0.saturating_sub(now.wall.0);
         let (known_ms, is_confirmation) = previous
@@ -213,7 +237,6 @@ impl UsageStore {
             disks: report.disks,
             certificate_expiry: report.certificate_expiry,
             certificate_faults: report.certificate_faults,
-            rejected_roles: report.rejected_roles,
             totals: Totals::default(),
         };
         for task in &usage.tasks {

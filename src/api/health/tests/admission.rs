@@ -7,8 +7,19 @@ use aurora_storage::JobState;
 
 /// Returns a cluster whose only job has no task that would show a problem.
 fn with_job(state: JobState, change: impl FnOnce(&mut TaskConfig)) -> Cluster {
+    let mut cluster = Cluster::new();
+    add_job(&mut cluster, "r", state, change);
+    cluster
+}
+
+fn add_job(
+    cluster: &mut Cluster,
+    role: &str,
+    state: JobState,
+    change: impl FnOnce(&mut TaskConfig),
+) {
     let mut config = tasks::config("j", |it| it.is_service = true);
-    let job = JobKey::new("r", "prod", "j").unwrap();
+    let job = JobKey::new(role, "prod", "j").unwrap();
     (config.job, config.tier) = (job.clone(), None);
     config.executor = Some(ExecutorConfig {
         name: Some("AuroraExecutor".into()),
@@ -19,32 +30,91 @@ fn with_job(state: JobState, change: impl FnOnce(&mut TaskConfig)) -> Cluster {
     change(&mut config);
     let config = JobVersion::configuration(&Arc::new(config), 1);
     let version = JobVersion::new(config, "ann", at(0), VersionOutcome::Deployed);
-    let mut cluster = Cluster::new();
     for op in [
         VersionOp::Put(Arc::new(version)),
         VersionOp::SetState { job, state },
     ] {
         cluster.tables.apply(&Op::Version(op)).unwrap();
     }
-    cluster
 }
 
 fn detail(cluster: &Cluster) -> String {
     cluster.find(K::CannotStart).unwrap().detail.unwrap()
 }
 
+type CheckedRoles = Option<BTreeMap<String, Option<String>>>;
+
+fn checked(role: &str, reason: Option<&str>) -> CheckedRoles {
+    Some([(role.to_owned(), reason.map(str::to_owned))].into())
+}
+
+/// Replaces the usage buffer with one in which `host` has rejected the role, and then sent the `later` reports.
+fn reject_role(cluster: &mut Cluster, host: &str, later: &[CheckedRoles]) {
+    let mut store = UsageStore::default();
+    for roles in [checked("r", Some("Unknown user"))].iter().chain(later) {
+        let report = UsageReport {
+            checked_roles: roles.clone(),
+            ..UsageReport::default()
+        };
+        store.handle_report(now(0), &cluster.tables, &AgentId::new(host), host, report);
+    }
+    cluster.usage = store.into();
+}
+
 #[test]
 fn rejected_role_is_reported_unless_the_job_is_killed_or_has_another_host() {
-    let rejected = BTreeMap::from([("r".to_owned(), "Unknown user".to_owned())]);
     let mut cluster = with_job(JobState::Killed, |_| {});
-    cluster.report.rejected_roles = rejected.clone();
+    reject_role(&mut cluster, "a", &[]);
     assert_eq!(cluster.kinds(0), []);
     let mut cluster = with_job(JobState::ScaledToZero, |_| {});
     assert_eq!(cluster.kinds(0), []);
-    cluster.report.rejected_roles = rejected;
+    reject_role(&mut cluster, "a", &[]);
     assert_eq!(detail(&cluster), "Unknown user");
-    cluster.report.host = "other".to_owned();
+    reject_role(&mut cluster, "other", &[]);
     assert_eq!(cluster.kinds(0), []);
+}
+
+#[test]
+fn rejected_role_is_reported_until_its_next_check() {
+    let mut cluster = with_job(JobState::ScaledToZero, |_| {});
+    for (event, report, is_found) in [
+        ("fix", checked("r", None), false),
+        ("downgrade", None, false),
+        ("next batch", checked("other", None), true),
+        ("agent restart", Some(BTreeMap::new()), true),
+    ] {
+        reject_role(&mut cluster, "a", &[report]);
+        assert_eq!(cluster.find(K::CannotStart).is_some(), is_found, "{event}");
+    }
+    cluster.set_agent(false, "1");
+    cluster.usage.retain_roles(&roles_to_check(&cluster.tables));
+    assert_eq!(detail(&cluster), "Unknown user");
+    cluster.usage.retain_roles(&BTreeSet::new());
+    assert_eq!(cluster.find(K::CannotStart), None);
+}
+
+#[test]
+fn all_roles_are_checked_in_batches() {
+    let mut cluster = Cluster::new();
+    for index in 0..600 {
+        add_job(
+            &mut cluster,
+            &format!("r{index}"),
+            JobState::ScaledToZero,
+            |_| {},
+        );
+    }
+    let roles = roles_to_check(&cluster.tables);
+    let batches =
+        [0, 60, 120, 180].map(|secs| role_batch(roles.clone(), Duration::from_secs(secs)));
+    assert_eq!(batches.each_ref().map(BTreeSet::len), [256, 256, 88, 256]);
+    assert_eq!(BTreeSet::from_iter(batches.into_iter().flatten()), roles);
+    // A new leader keeps the problems of its predecessor until it has all results.
+    cluster.open.insert((K::CannotStart, Subject::Job(job())));
+    for (secs, unknown_count) in [(134, 1), (135, 0)] {
+        cluster.leader.leading_for = Duration::from_secs(secs);
+        assert_eq!(cluster.evaluate(0).unknown.len(), unknown_count);
+    }
 }
 
 #[test]
