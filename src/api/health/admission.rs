@@ -3,8 +3,10 @@
 use super::cluster::list;
 use super::{Facts, Finding};
 use crate::ApiConfig;
+use crate::hosts::live_agent;
 use aurora_base::sync::Mutex;
 use aurora_domain::placement::satisfies;
+use aurora_domain::quota;
 use aurora_domain::validate::{Invalid, Rules};
 use aurora_engine::view::{AgentView, Remedy};
 use aurora_model::{
@@ -62,7 +64,8 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         let job = &record.current().job;
         found.extend(rejected_role(facts, &job.task));
         found.extend(missing_isolation(facts, &job.task).or_else(|| forbidden(facts, record)));
-        found.extend(misfit(facts, &job.task));
+        found.extend(blocked_start(facts, record));
+        found.extend(misfit(facts, record));
     }
     found
 }
@@ -103,12 +106,17 @@ fn has_pending_task(tables: &Tables, config: &TaskConfig) -> bool {
     tasks.any(|it| it.status == ScheduleStatus::Pending)
 }
 
-fn may_start(tables: &Tables, record: &JobRecord) -> bool {
-    let job = record.key();
+fn is_idle(record: &JobRecord) -> bool {
     matches!(
         record.state(),
         JobState::Stopped { .. } | JobState::ScaledToZero
-    ) || tables.cron_job(job).is_some()
+    )
+}
+
+fn may_start(tables: &Tables, record: &JobRecord) -> bool {
+    let job = record.key();
+    is_idle(record)
+        || tables.cron_job(job).is_some()
         || tables.active_tasks_of_job(job).next().is_some()
 }
 
@@ -212,18 +220,77 @@ fn describe(error: Invalid) -> String {
     }
 }
 
-/// Finds a job whose last suitable host was removed or changed.
-fn misfit(facts: &Facts<'_>, config: &TaskConfig) -> Option<Finding> {
-    // A forecast visits tasks, so it runs only for a job that fails this cheaper test.
+/// Finds an idle job that has lost a port, a domain, a secret or its quota. A running job holds all of these.
+fn blocked_start(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
+    let (tables, config) = (facts.tables, &record.current().job.task);
+    if !is_idle(record) || tables.updates().active_of(&config.job).is_some() {
+        return None;
+    }
+    let (what, detail) = if let Err(conflict) = aurora_engine::check_port_conflicts(tables, config)
+    {
+        ("another job has its port or domain", conflict.to_string())
+    } else if let Some(detail) = unavailable_secret(facts, config) {
+        ("one of its secrets is unavailable", detail)
+    } else {
+        (
+            "its role has too little quota left",
+            exceeded_quota(tables, record)?,
+        )
+    };
+    let remedy = format!(
+        "Fix the cause before you start the job. If you no longer need it, run 'aurora job remove {}/{}'.",
+        facts.leader.cluster, config.job
+    );
+    Some(finding(
+        config,
+        &format!("cannot start again: {what}"),
+        &detail,
+        &remedy,
+    ))
+}
+
+fn unavailable_secret(facts: &Facts<'_>, config: &Arc<TaskConfig>) -> Option<String> {
+    let (secrets, leader) = (facts.tables.secrets(), facts.leader);
+    let reader = secrets.reader(leader.secret_cipher.as_deref(), &leader.cluster);
+    reader.resolve(&mut Arc::clone(config)).err()?.pop()
+}
+
+fn exceeded_quota(tables: &Tables, record: &JobRecord) -> Option<String> {
+    let (job, config) = (record.key(), &record.current().job.task);
+    // Tasks that are still stopping would be counted twice.
+    if !config.production || tables.active_tasks_of_job(job).next().is_some() {
+        return None;
+    }
+    let limit = tables.quota(job.role()).unwrap_or_default();
+    let count = tables.desired_count(record).max(1);
+    let checked = quota::check_addition(limit, &tables.consumption(job.role()), config, count);
+    checked.err().map(|it| it.to_string())
+}
+
+/// Whether a host suits the job, and so does each host that has its data.
+fn has_suitable_hosts(facts: &Facts<'_>, job: &JobConfiguration) -> bool {
+    let config = &*job.task;
     let is_suitable =
         |it: &AgentView| satisfies(config, &it.attributes) && it.total.fits(&config.resources);
-    if facts.leader.uses_mesos || facts.view.agents.iter().any(is_suitable) {
+    let instances = (0..job.instance_count).take_while(|_| !config.runtime.data.is_empty());
+    let pins = instances.filter_map(|it| facts.tables.pin_for(config, it));
+    let mut pinned = pins.filter_map(|it| live_agent(facts.view, facts.tables.host(&it.host)?));
+    facts.view.agents.iter().any(is_suitable) && pinned.all(is_suitable)
+}
+
+/// Finds a job that needs a host that was removed or changed.
+fn misfit(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
+    let job = &record.current().job;
+    let config = &*job.task;
+    // A forecast visits tasks, so an active job gets one only if it fails this cheaper test.
+    if !is_idle(record) && has_suitable_hosts(facts, job) {
         return None;
     }
-    if has_pending_task(facts.tables, config) {
+    if facts.leader.uses_mesos || has_pending_task(facts.tables, config) {
         return None;
     }
-    let (needed, reason) = facts.view.forecast.as_ref()?.misfit(config, 1)?;
+    let count = facts.tables.desired_count(record).max(1);
+    let (needed, reason) = facts.view.forecast.as_ref()?.misfit(config, count)?;
     let remedy = "Add a suitable host, or change the job's constraints or resources and run 'aurora deploy'.";
     (needed == Remedy::OtherHosts).then(|| {
         finding(

@@ -1,8 +1,13 @@
 //! Deployed jobs that no longer pass the checks of a plan or a launch.
 
 use super::*;
+use aurora_base::rng::Rng;
 use aurora_domain::validate::IsolationPolicy;
-use aurora_model::{ExecutorConfig, ExposedPort, TaskConfig};
+use aurora_engine::{Engine, EngineOptions};
+use aurora_model::{
+    ExecutorConfig, ExposedPort, InstanceRange, MilliCpus, Resources, SecretRef, TaskConfig,
+};
+use aurora_protocol::driver::DriverEvent;
 use aurora_storage::JobState;
 
 /// Returns a cluster whose only job has no task that would show a problem.
@@ -35,6 +40,19 @@ fn add_job(
         VersionOp::SetState { job, state },
     ] {
         cluster.tables.apply(&Op::Version(op)).unwrap();
+    }
+}
+
+fn exposed(port: u16) -> ExposedPort {
+    ExposedPort {
+        name: "http".to_owned(),
+        port,
+        is_public: false,
+        check: None,
+        uses_proxy_protocol: false,
+        drain_secs: 10,
+        target: None,
+        is_http: true,
     }
 }
 
@@ -121,16 +139,7 @@ fn all_roles_are_checked_in_batches() {
 fn settings_that_forbid_a_job_are_reported_until_they_allow_it() {
     let mut cluster = with_job(JobState::ScaledToZero, |it| {
         it.names_gpus = true;
-        it.runtime.expose = vec![ExposedPort {
-            name: "http".to_owned(),
-            port: 80,
-            is_public: false,
-            check: None,
-            uses_proxy_protocol: false,
-            drain_secs: 10,
-            target: None,
-            is_http: true,
-        }];
+        it.runtime.expose = vec![exposed(80)];
     });
     assert!(detail(&cluster).ends_with("set allow_privileged_ports r:80"));
     Arc::make_mut(&mut cluster.leader.config).expose.privileged = [("r".to_owned(), 80)].into();
@@ -154,4 +163,84 @@ fn valid_job_is_checked_again_when_it_or_a_setting_changes() {
     assert_eq!(cluster.kinds(0), []);
     Arc::make_mut(&mut cluster.leader.config).rules.allow_gpus = false;
     assert_eq!(cluster.kinds(0), [K::CannotStart]);
+}
+
+fn stopped(count: u32) -> JobState {
+    JobState::Stopped {
+        instances: InstanceRange::of(0..count),
+        cron: None,
+    }
+}
+
+fn with_ram(ram_mb: i64) -> Resources {
+    Resources {
+        cpus: MilliCpus(8_000),
+        ram_mb,
+        disk_mb: 10_000,
+        ..Resources::default()
+    }
+}
+
+#[test]
+fn stopped_job_is_reported_if_its_port_is_taken() {
+    let expose = |it: &mut TaskConfig| it.runtime.expose = vec![exposed(8000)];
+    let mut cluster = with_job(stopped(1), expose);
+    assert_eq!(cluster.kinds(0), []);
+    let other = tasks::task(0, S::Running, 0, expose);
+    cluster.tables.apply(&Op::RestoreTask(other)).unwrap();
+    assert!(detail(&cluster).starts_with("Port 8000 is"));
+}
+
+#[test]
+fn stopped_job_needs_quota_for_all_instances() {
+    let mut cluster = with_job(stopped(2), |it| it.production = true);
+    for (ram_mb, kinds) in [(63, vec![K::CannotStart]), (64, vec![])] {
+        let (role, quota) = ("r".into(), with_ram(ram_mb));
+        cluster.tables.apply(&Op::SetQuota { role, quota }).unwrap();
+        assert_eq!(cluster.kinds(0), kinds);
+    }
+}
+
+#[test]
+fn job_without_instances_is_reported_if_its_secret_is_removed() {
+    let secret = SecretRef {
+        name: "token".to_owned(),
+        version: 1,
+    };
+    let cluster = with_job(JobState::ScaledToZero, |it| {
+        it.runtime.named_secrets.push(secret)
+    });
+    let summary = cluster.find(K::CannotStart).unwrap().summary;
+    assert!(summary.ends_with("secrets is unavailable"), "{summary}");
+}
+
+/// Replaces the view with that of an engine whose hosts have so much memory.
+fn set_hosts(cluster: &mut Cluster, hosts: &[(&str, i64)]) {
+    let mut engine = Engine::new(EngineOptions::default(), Rng::from_seed(0));
+    engine.handle_leading(now(0)).unwrap();
+    for (host, ram_mb) in hosts {
+        let mut offer = agents::offer(AgentId::new(host), host);
+        offer.total = with_ram(*ram_mb);
+        engine.handle_driver(
+            now(0),
+            DriverEvent::AgentUp {
+                offer,
+                tasks: Vec::new(),
+            },
+        );
+    }
+    cluster.view = engine.view();
+    cluster.view.forecast = engine
+        .view()
+        .forecast
+        .map(|it| it.with_tables(&cluster.tables));
+}
+
+#[test]
+fn stopped_job_needs_hosts_for_all_instances() {
+    let mut cluster = with_job(stopped(2), |it| it.resources.ram_mb = 1_000);
+    set_hosts(&mut cluster, &[("a", 1_500), ("b", 1_500)]);
+    assert_eq!(cluster.find(K::CannotStart), None);
+    set_hosts(&mut cluster, &[("a", 1_500)]);
+    assert!(detail(&cluster).contains("only 1 of 2 instances"));
 }
