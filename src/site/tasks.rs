@@ -284,7 +284,9 @@ fn absent(app: &App, task: &str) -> LogState {
     if find(app, task).is_ok_and(|location| location.is_active) {
         LogState::Open
     } else {
-        LogState::Missing("its sandbox has been removed".to_owned())
+        LogState::Missing(
+            "its sandbox has been removed; hosts evict output by age and size".to_owned(),
+        )
     }
 }
 

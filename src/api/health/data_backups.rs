@@ -101,8 +101,12 @@ fn finding(facts: &Facts<'_>, cron: &CronJob, pin: &DataPin, name: &str) -> Opti
         _ if facts.tables.cron_job(key).is_none() => stopped_remedy(key),
         None => format!("See 'aurora status {key}', or run it now with 'aurora cron start {key}'."),
         Some(fault) => {
+            let logs = match facts.tables.job(key) {
+                Some(job) if job.ended_count() > 0 => format!(" See 'aurora logs {key}'."),
+                _ => String::new(),
+            };
             format!(
-                "{} See 'aurora logs {key}'. Deploy any change, and retry with 'aurora cron start {key}'.",
+                "{}{logs} Deploy any change, and retry with 'aurora cron start {key}'.",
                 fault.remedy()
             )
         }

@@ -145,9 +145,15 @@ impl Job<'_> {
                 return Some(found.critical_if(cause.kind == K::PortUnavailable(port)));
             }
             K::CronFailed => {
-                let remedy = format!(
-                    "Read 'aurora logs {key}', fix the cause, and run 'aurora cron start {key}'."
-                );
+                let remedy = match cause.task {
+                    Some(_) => format!(
+                        "Read 'aurora logs {key}', fix the cause, and run 'aurora cron start {key}'."
+                    ),
+                    None => format!(
+                        "No output of that run is available. Run it again with 'aurora cron start {key}', and check \
+                         'aurora status {key}', which also shows why a run finds no host."
+                    ),
+                };
                 self.finding(
                     ProblemKind::CronFailed,
                     "failed in its last cron run",
@@ -207,9 +213,14 @@ impl Job<'_> {
         let revert = mixed
             .map(|_| format!(", or run 'aurora revert {key}'"))
             .unwrap_or_default();
-        let remedy = format!(
-            "Read 'aurora logs --history {key}'. Then fix the cause or undo the change, and deploy again{revert}."
-        );
+        let mut failures = update.events().iter().filter_map(|it| it.failure.as_ref());
+        let has_expired = cause.task.is_none() && failures.any(|it| it.task.is_some());
+        let logs = if has_expired {
+            "No output of the failed task is available.".to_owned()
+        } else {
+            format!("Read 'aurora logs --history {key}'.")
+        };
+        let remedy = format!("{logs} Fix the cause or undo the change, and deploy again{revert}.");
         let found = self.finding(ProblemKind::Rollback, &what, remedy);
         Some(found.critical_if(has_failed))
     }

@@ -11,7 +11,7 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::InstanceSpec;
 use crate::render::logs::{Format, Names, Printer};
 use crate::render::name_instances;
-use crate::session::{Session, instance_of, show_instances, task_query};
+use crate::session::{Session, instance_of, task_query};
 use crate::task::{config_of, host_of, id_of, is_active};
 use crate::temporary::{self, TemporaryTask};
 use aurora_base::clock::Instant;
@@ -284,14 +284,7 @@ impl<'a> Reader<'a> {
     /// Reports the instances that have no log. A large job may have many, usually for the same reason.
     fn report_missing(&mut self, ctx: &mut Context<'_>) {
         for (reason, without) in std::mem::take(&mut self.missing) {
-            let text = match without.as_slice() {
-                [(instance, host)] => format!("instance {instance} on {host} has no log: {reason}"),
-                several => {
-                    let instances: BTreeSet<u32> = several.iter().map(|it| it.0).collect();
-                    let instances = show_instances(&instances);
-                    format!("instances {instances} have no log: {reason}")
-                }
-            };
+            let text = describe_missing(&without, self.tasks.len(), &reason);
             self.printer.note(ctx, &text);
         }
     }
@@ -443,6 +436,24 @@ impl<'a> Reader<'a> {
     }
 }
 
+/// Describes the tasks without a log, given by instance and host. Other tasks of their instances may have one.
+fn describe_missing(without: &[(u32, String)], total: usize, reason: &str) -> String {
+    let place = match without {
+        [(instance, host)] => format!("instance {instance} on {host}"),
+        several => {
+            let instances: BTreeSet<u32> = several.iter().map(|it| it.0).collect();
+            name_instances(&instances)
+        }
+    };
+    if total == 1 {
+        return format!("{place} has no log: {reason}");
+    }
+    format!(
+        "the output of {} of {total} tasks is missing ({place}): {reason}",
+        without.len()
+    )
+}
+
 /// Explains why no task has a log. Expired tasks may leave no trace, so it cannot claim that none has run.
 fn no_logs(
     session: &mut Session<'_, '_>,
@@ -573,5 +584,23 @@ fn fetch_logs(
             let message = "The scheduler sent an unexpected response";
             Err(CommandError::new(Exit::Unknown, message))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn evicted_runs_of_one_instance_are_counted() {
+        let without = vec![(0, "a".to_owned()); 3];
+        assert_eq!(
+            describe_missing(&without, 5, "evicted"),
+            "the output of 3 of 5 tasks is missing (instance 0): evicted"
+        );
+        assert_eq!(
+            describe_missing(&without[..1], 1, "evicted"),
+            "instance 0 on a has no log: evicted"
+        );
     }
 }

@@ -299,3 +299,23 @@ fn unreachable_host_of_a_replacement_is_named_without_degrading_the_job() {
         "host a of a new task is unreachable"
     );
 }
+
+#[test]
+fn remedies_do_not_refer_to_expired_logs() {
+    for kind in [K::CronFailed, K::Rollback] {
+        let mut cluster = Cluster::new();
+        cluster.add_tasks(&[(S::Failed, -1, None)]);
+        if kind == K::CronFailed {
+            cluster.set_cron_runs(&[ended(1)]);
+        } else {
+            cluster.add_instance(1, S::Running, 0);
+            cluster.add_failed_update();
+        }
+        assert_eq!(cluster.kinds(0), [kind]);
+        assert!(cluster.find(kind).unwrap().remedy.contains("aurora logs"));
+        let task = TaskId::new("t0");
+        cluster.tables.apply(&Op::RemoveTask { task }).unwrap();
+        let remedy = cluster.find(kind).unwrap().remedy;
+        assert!(!remedy.contains("aurora logs"), "{remedy}");
+    }
+}

@@ -173,7 +173,7 @@ impl Cluster {
             failure: Some(UpdateFailure {
                 cause: UpdateFailureCause::HostUnreachable,
                 instance: 0,
-                task: None,
+                task: Some(TaskId::new("t0")),
             }),
             waits_for_build: false,
         };
