@@ -74,12 +74,11 @@ pub(super) fn required<T>(value: Option<T>, name: &str) -> Result<T, Rejection> 
 /// The response of a scheduler that is waiting for `initialize`. Clients retry a transient error for minutes, which
 /// cannot help here, so the message includes the remedy.
 pub(super) fn never_initialized() -> Response {
-    let message = "Storage is not READY: Replica in EMPTY status. The log was not initialized when the \
-                   scheduler started. If you have initialized it since, restart the scheduler. Otherwise stop the \
-                   scheduler, run \"sudo aurora-log initialize\" (without the packages: \"aurora-log initialize \
-                   --path=DIR\" for its -native_log_file_path), and start it again. To add this host to an existing \
-                   cluster instead, run 'aurora host invite' there.";
-    with(ResponseCode::ErrorTransient, [message.to_owned()])
+    let message = format!(
+        "Storage is not READY: Replica in EMPTY status. The log was not initialized when the scheduler started. {}",
+        aurora_base::advice::initialize_log(None, false)
+    );
+    with(ResponseCode::ErrorTransient, [message])
 }
 
 /// The response of a scheduler that will never have a leader again.

@@ -1,4 +1,4 @@
-//! Remediation hints for file system errors and cluster settings, shown together with the error.
+//! Remediation hints for file system errors, cluster settings and an empty log, shown together with the error.
 //!
 //! Three errors can be fixed by the operator: a full disk, a read-only file system, and files owned by another user. A
 //! directory that a systemd unit makes read-only produces the second error and gets its own hint.
@@ -29,6 +29,30 @@ pub fn explain(path: &Path, error: &Error) -> String {
         Some(advice) => format!("{error}: {advice}"),
         None => error.to_string(),
     }
+}
+
+/// Returns the remedy for a scheduler that started with an uninitialized log. Messages to clients omit the path `log`.
+/// `has_peers` is whether the scheduler is known to be part of an ensemble that is defined by flags.
+pub fn initialize_log(log: Option<&Path>, has_peers: bool) -> String {
+    let run = match log {
+        Some(log) => format!("run: sudo aurora-log initialize --path={}", log.display()),
+        None => "run 'sudo aurora-log initialize' (without the packages, add --path=DIR for its \
+                 -native_log_file_path)"
+            .to_owned(),
+    };
+    let steps = format!("stop the scheduler, {run} and start it again");
+    let choice = if has_peers {
+        format!(
+            "A running ensemble admits it automatically. For a new one, copy replica.key and agent.key of the first \
+             scheduler next to the log directory, {steps}."
+        )
+    } else {
+        format!(
+            "If this is the first host of a new cluster, {steps}. If the cluster exists, that would create a second \
+             one: start its other schedulers, or run 'aurora host invite --scheduler' there to add this host."
+        )
+    };
+    format!("{choice} If you have already initialized the log, restart the scheduler.")
 }
 
 /// Returns the shell command that changes a cluster setting.
@@ -308,6 +332,16 @@ mod tests {
         // A mount point matches whole path components, not a string prefix.
         assert_eq!(mount_of(Path::new("/srv/older"), MOUNTS), ("/srv", true));
         assert_eq!(mount_of(Path::new("/srv/old/x"), MOUNTS).0, "/srv/old");
+    }
+
+    #[test]
+    fn advice_to_initialize_has_the_command_and_the_restart() {
+        for has_peers in [false, true] {
+            let advice = initialize_log(Some(Path::new("/srv/db")), has_peers);
+            assert!(advice.contains("aurora-log initialize --path=/srv/db "));
+            assert!(advice.ends_with("restart the scheduler."));
+            assert_eq!(advice.contains("replica.key"), has_peers);
+        }
     }
 
     #[test]

@@ -10,12 +10,10 @@ use aurora_engine::view::{Lifecycle, OUTDATED, View};
 use aurora_net::rt::{self, Shutdown};
 use aurora_scheduler::Handle;
 use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
-use std::fmt::Write as _;
 use std::io::IoSlice;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -156,7 +154,7 @@ impl Notifier {
     pub(crate) async fn follow(
         self,
         handle: Handle,
-        advice: Advice,
+        advice: String,
         waiting: AwaitedMembers,
         shutdown: Shutdown,
     ) {
@@ -197,57 +195,10 @@ fn one_line(text: &str) -> String {
     text.replace('\n', " ")
 }
 
-/// Instructions for the operator when the scheduler cannot proceed on its own.
-#[derive(Clone, Debug)]
-pub(crate) struct Advice {
-    pub log: PathBuf,
-    /// The user that the scheduler runs as, unless that is root.
-    pub user: Option<String>,
-    /// Whether the scheduler is configured as part of an ensemble.
-    pub has_peers: bool,
-}
-
-impl Advice {
-    /// Creates advice for the log at this path and the current user.
-    pub(crate) fn new(log: PathBuf, has_peers: bool) -> Self {
-        let uid = nix::unistd::Uid::effective();
-        let user = nix::unistd::User::from_uid(uid).ok().flatten();
-        Self {
-            log,
-            user: user.filter(|_| !uid.is_root()).map(|user| user.name),
-            has_peers,
-        }
-    }
-
-    /// Returns the advice for an uninitialized log.
-    fn for_empty(&self) -> String {
-        let command = self.initialize();
-        if !self.has_peers {
-            return format!("Stop this service, run: {command} and start it again");
-        }
-        let directory = self.log.parent().unwrap_or(&self.log).display();
-        format!(
-            "A running ensemble admits it automatically. For a new one: stop this service, copy replica.key and \
-             agent.key of the first scheduler to {directory}, run: {command} and start it again"
-        )
-    }
-
-    /// Returns the command that initializes the log.
-    pub(crate) fn initialize(&self) -> String {
-        let mut text = String::new();
-        if let Some(user) = &self.user {
-            write!(text, "sudo -u {user} ").expect("writing to a string cannot fail");
-        }
-        let path = self.log.display();
-        write!(text, "aurora-log initialize --path={path}")
-            .expect("writing to a string cannot fail");
-        text
-    }
-}
-
 /// The state last reported for a scheduler.
 struct Report {
-    advice: Advice,
+    /// The remedy for an uninitialized log.
+    advice: String,
     started: Instant,
     is_ready: bool,
     reported: String,
@@ -255,7 +206,7 @@ struct Report {
 }
 
 impl Report {
-    fn new(advice: Advice, started: Instant) -> Self {
+    fn new(advice: String, started: Instant) -> Self {
         Self {
             advice,
             started,
@@ -314,7 +265,7 @@ impl Report {
                 (false, "Opening the log".to_owned())
             }
             _ if view.replica == "EMPTY" => {
-                let advice = self.advice.for_empty();
+                let advice = &self.advice;
                 let text = format!("Waiting: Replica in EMPTY status. {advice}");
                 (true, waits_for.unwrap_or(text))
             }
@@ -369,11 +320,8 @@ mod tests {
     }
 
     fn report() -> Report {
-        let advice = Advice {
-            log: "/var/lib/aurora/scheduler/db".into(),
-            user: Some("aurora".to_owned()),
-            has_peers: false,
-        };
+        let log = std::path::Path::new("/var/lib/aurora/scheduler/db");
+        let advice = aurora_base::advice::initialize_log(Some(log), false);
         Report::new(advice, Instant::ZERO)
     }
 
@@ -407,8 +355,7 @@ mod tests {
             &handle(Lifecycle::StoragePrepared, "EMPTY", None),
             None,
         );
-        let command =
-            "sudo -u aurora aurora-log initialize --path=/var/lib/aurora/scheduler/db and start";
+        let command = "sudo aurora-log initialize --path=/var/lib/aurora/scheduler/db and start";
         assert!(reported[0].starts_with("READY=1\nSTATUS=Waiting: Replica in EMPTY status"));
         assert!(reported[0].contains(command), "{reported:?}");
     }

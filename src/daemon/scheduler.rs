@@ -6,7 +6,7 @@ use super::cluster_source::LogCluster;
 use super::exit::{self, Failure};
 use super::flags::{SCHEDULER_FLAGS, SchedulerPlan, Values, help};
 use super::log_group::Group;
-use super::notify::{Advice, Notifier};
+use super::notify::Notifier;
 use super::settings::LiveSettings;
 use super::{
     agents_key, discovery, hardening, health, held_ports, join, local_socket, logging, open_files,
@@ -537,7 +537,7 @@ fn watch(
         waiting.clone().log_periodically(shutdown.clone()),
     )
     .detach();
-    let advice = Advice::new(plan.log.path.clone(), waiting.has_peers());
+    let advice = aurora_base::advice::initialize_log(Some(&plan.log.path), waiting.has_peers());
     let following = notifier.follow(handle.clone(), advice, waiting, shutdown.clone());
     rt::spawn("service manager", following).detach();
 }

@@ -362,10 +362,8 @@ fn notice(context: &Context) -> Markup {
         return html! {
             div.notice role="alert" {
                 strong { "Storage is not READY." }
-                " The log of this scheduler has not been initialized. Stop the scheduler, run "
-                code { "sudo aurora-log initialize" } " (without the packages: "
-                code { "aurora-log initialize --path=DIR" }
-                " for its " code { "-native_log_file_path" } "), and start it again."
+                " The log was not initialized when this scheduler started. "
+                (aurora_base::advice::initialize_log(None, false))
             }
         };
     }

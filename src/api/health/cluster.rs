@@ -141,11 +141,10 @@ pub fn no_leader(members: &[MemberSummary], quorum: usize, view: &View) -> Findi
     let (summary, remedy) = if view.replica == crate::EMPTY {
         (
             "this scheduler has no leader: its log is not initialized".to_owned(),
-            "If this is the first host of a new cluster, stop the scheduler, run 'sudo -u aurora aurora-log \
-             initialize', and start it. If the cluster exists, that would create a second one: start its other \
-             schedulers, or add this host with 'aurora host invite --scheduler'. For a new ensemble that is \
-             defined by flags, see apache-operations.md in the manual."
-                .to_owned(),
+            format!(
+                "{} For a new ensemble that is defined by flags, see apache-operations.md in the manual.",
+                aurora_base::advice::initialize_log(None, false)
+            ),
         )
     } else if up.len() < quorum && !down.is_empty() {
         (

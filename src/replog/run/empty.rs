@@ -153,20 +153,14 @@ impl Empty {
 
     /// Logs and reports the `Empty` status. Returns `false` if the event receiver was dropped.
     fn report_empty(&self) -> bool {
-        let path = self.path.display();
-        let keys = self.path.parent().unwrap_or(&self.path).display();
-        let before = if self.members.peers().len() > 1 {
-            format!(
-                "A running ensemble admits it automatically. For a new ensemble: stop this scheduler, copy \
-                 replica.key and agent.key from the first one to {keys}, run"
-            )
-        } else {
-            "Stop this scheduler, run".to_owned()
-        };
         if self.members.join.is_empty() {
             log::info!(
-                "Replica in EMPTY status: the replicated log in {path} has not been initialized. {before}: \
-                 aurora-log initialize --path={path} (as the user it runs as, or as root), and start it again"
+                "Replica in EMPTY status: the replicated log in {} has not been initialized. {}",
+                self.path.display(),
+                aurora_base::advice::initialize_log(
+                    Some(&self.path),
+                    self.members.peers().len() > 1
+                )
             );
         } else {
             let join: Vec<&str> = self.members.join.iter().map(|it| &**it).collect();
