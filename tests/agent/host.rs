@@ -552,16 +552,26 @@ fn terminal_sandboxes_are_removed_by_count_successes_first() {
 fn terminal_sandboxes_are_removed_by_the_size_of_their_logs() {
     let root = Directory::new("host-gc-size");
     let mut config = config(&root.0);
-    config.sandbox_log_bytes_max = 0;
+    // Two logs fit, in addition to that of the last task.
+    config.sandbox_log_bytes_max = 2_500_000;
     let agent = Agent::open(config);
-    for task in ["a", "b"] {
-        agent.launch(task, "seq 10000").unwrap();
-        agent.acknowledge(&agent.wait(task, TaskState::Finished));
+    for (task, status, end) in [
+        ("a", 1, TaskState::Failed),
+        ("b", 0, TaskState::Finished),
+        ("c", 0, TaskState::Finished),
+        ("d", 0, TaskState::Finished),
+    ] {
+        // A file system cannot compress random bytes.
+        let script = format!("head -c 1000000 /dev/urandom; exit {status}");
+        agent.launch(task, &script).unwrap();
+        agent.acknowledge(&agent.wait(task, end));
     }
-    until("the first is removed", || {
-        (!agent.sandbox("a").exists()).then_some(())
+    until("the oldest success is removed", || {
+        (!agent.sandbox("b").exists()).then_some(())
     });
-    assert!(agent.sandbox("b").exists());
+    for task in ["a", "c", "d"] {
+        assert!(agent.sandbox(task).exists(), "{task}");
+    }
 }
 
 fn retention(retention_secs: u64) -> Arc<Housekeeping> {

@@ -7,6 +7,7 @@ use aurora_api::health::{self, Disk, Evaluation, Facts, HostReport, Leader};
 use aurora_api::{LogMembers, SettingsSource};
 use aurora_base::clock::Timestamp;
 use aurora_base::version;
+use aurora_engine::EngineOptions;
 use aurora_model::{ProblemKey, history};
 use aurora_net::tls::ServerTls;
 use aurora_protocol::housekeeping::Housekeeping;
@@ -72,8 +73,7 @@ impl Sources {
             tls: plan.tls.clone(),
             uses_mesos: plan.mesos.is_some(),
             settings: Arc::clone(settings),
-            // An installation that has shortened the history to save memory must not lose output by an upgrade.
-            retention: plan.engine.retention().max(history::RETENTION),
+            retention: sandbox_retention(&plan.engine),
             valid_jobs: Arc::default(),
             executor_flags: plan.engine.executor.flags.clone(),
             had_image_key: plan
@@ -165,6 +165,11 @@ impl Sources {
     }
 }
 
+/// An installation that has shortened the history to save memory must not lose output by an upgrade.
+fn sandbox_retention(options: &EngineOptions) -> Duration {
+    options.retention().max(history::RETENTION)
+}
+
 fn disk(path: &Path) -> Option<Disk> {
     let stats = statvfs(path).ok()?;
     Some(Disk {
@@ -190,5 +195,23 @@ fn report(host: &HostUsage) -> HostReport {
         certificate_expiry: host.certificate_expiry,
         certificate_faults: host.certificate_faults.clone(),
         shared_memory_at_risk: at_risk.map(|it| it.job.clone()).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sandboxes_are_kept_as_long_as_records_and_at_least_a_week() {
+        let days = |count: u64| Duration::from_secs(count * 86_400);
+        for (min, max, expected) in [(0, 2, 7), (0, 30, 30), (10, 2, 10)] {
+            let options = EngineOptions {
+                history_min_retention: days(min),
+                history_retention: days(max),
+                ..EngineOptions::default()
+            };
+            assert_eq!(sandbox_retention(&options), days(expected));
+        }
     }
 }
