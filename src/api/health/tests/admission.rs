@@ -5,10 +5,11 @@ use aurora_base::rng::Rng;
 use aurora_domain::validate::IsolationPolicy;
 use aurora_engine::{Engine, EngineOptions};
 use aurora_model::{
-    ExecutorConfig, ExposedPort, InstanceRange, MilliCpus, Resources, SecretRef, TaskConfig,
+    Capability, DataDirectory, ExecutorConfig, ExposedPort, InstanceRange, MilliCpus, Resources,
+    SecretRef, TaskConfig,
 };
 use aurora_protocol::driver::DriverEvent;
-use aurora_storage::JobState;
+use aurora_storage::{DataPin, DataState, JobState};
 
 /// Returns a cluster whose only job has no task that would show a problem.
 fn with_job(state: JobState, change: impl FnOnce(&mut TaskConfig)) -> Cluster {
@@ -221,6 +222,7 @@ fn set_hosts(cluster: &mut Cluster, hosts: &[(&str, i64)]) {
     for (host, ram_mb) in hosts {
         let mut offer = agents::offer(AgentId::new(host), host);
         offer.total = with_ram(*ram_mb);
+        offer.profile.capabilities = [Capability::Runtime].into_iter().collect();
         engine.handle_driver(
             now(0),
             DriverEvent::AgentUp {
@@ -243,4 +245,35 @@ fn stopped_job_needs_hosts_for_all_instances() {
     assert_eq!(cluster.find(K::CannotStart), None);
     set_hosts(&mut cluster, &[("a", 1_500)]);
     assert!(detail(&cluster).contains("only 1 of 2 instances"));
+}
+
+#[test]
+fn running_job_must_fit_on_the_host_of_its_data() {
+    let mut cluster = with_job(JobState::Active, |it| {
+        it.resources.ram_mb = 1_000;
+        it.runtime.data = vec![DataDirectory {
+            name: "db".to_owned(),
+            path: None,
+            of: None,
+        }];
+    });
+    let record = cluster.tables.stored_records().next().unwrap();
+    let config = TaskConfig::clone(&record.current().job.task);
+    let pin = DataPin {
+        job: config.job.clone(),
+        instance: 0,
+        agent: AgentId::new("a"),
+        host: "a".to_owned(),
+        directories: [("db".to_owned(), DataState::Exists)].into(),
+        claims: BTreeMap::new(),
+        opener: None,
+    };
+    let task = tasks::task(0, S::Running, 0, |it| *it = config);
+    for op in [Op::SetDataPin(Arc::new(pin)), Op::RestoreTask(task)] {
+        cluster.tables.apply(&op).unwrap();
+    }
+    set_hosts(&mut cluster, &[("a", 1_500), ("b", 500)]);
+    assert_eq!(cluster.find(K::CannotStart), None);
+    set_hosts(&mut cluster, &[("a", 500), ("b", 1_500)]);
+    assert!(detail(&cluster).contains("host a, which has the data"));
 }
