@@ -26,7 +26,10 @@ impl Api {
         if reply.code != ReplyCode::Ok {
             return Ok(respond::replied(reply));
         }
-        let database_warning = self.database_warning(&tables, &task.job).await;
+        let database_warning = match args.inspect_from.map(u32::try_from) {
+            Some(Ok(first)) => self.database_warning(&tables, &task.job, first).await,
+            _ => None,
+        };
         let (misfit, misfit_reason) = self.misfit(&forecast, &task, count).unzip();
         Ok(respond::found(PopulateJobResult {
             task_config: None,

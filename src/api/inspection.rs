@@ -108,13 +108,17 @@ impl Api {
         notes.flatten().collect()
     }
 
-    /// Returns the warning for a plan that replaces the tasks of `job`. Adding `data` does not save their files.
-    pub(super) async fn database_warning(&self, tables: &Tables, job: &JobKey) -> Option<String> {
-        let results = self
-            .inspector
-            .as_ref()?
-            .inspect(running_services(tables, job))
-            .await;
+    /// Returns the warning for a plan that stops the tasks of `job` from instance `first` on. Adding `data` does not
+    /// save their files.
+    pub(super) async fn database_warning(
+        &self,
+        tables: &Tables,
+        job: &JobKey,
+        first: u32,
+    ) -> Option<String> {
+        let mut tasks = running_services(tables, job);
+        tasks.retain(|it| it.instance >= first);
+        let results = self.inspector.as_ref()?.inspect(tasks).await;
         let note = database_note(&results)?;
         Some(format!("{}. {}", note.detail?, note.remedy?))
     }
@@ -134,15 +138,21 @@ fn database_note(results: &[Inspected<'_>]) -> Option<Problem> {
         .find_map(|it| Some((it.0, it.1.database.as_ref()?)))?;
     let (job, instance) = (task.job(), task.instance);
     let summary = "has a database that the next deploy or restart loses";
-    let detail = format!(
-        "instance {instance} has written the SQLite database {} outside a data directory, and loses it when its task \
-         is replaced or stopped",
+    let mut detail = format!(
+        "instance {instance} has written the SQLite database {} outside a data directory, and loses it and its other \
+         new files when its task is replaced or stopped",
         escape_line(path)
     );
-    // The task chooses the path, so it must not appear in a command that someone pastes.
+    let affected = results.iter().filter(|it| it.1.database.is_some()).count();
+    if affected > 1 {
+        detail += &format!("; {affected} tasks have such a database");
+    }
+    // The task chooses the path, so it must not appear in a command that someone pastes. The ID selects the same task
+    // after a deploy that did not wait for confirmation.
     let remedy = format!(
-        "First save it and any -wal file with 'aurora task cp {job}/{instance}:PATH .'. Then set data=Data('db') and \
-         keep it in {{{{data[db]}}}}; see data.md in the manual."
+        "First save it and any -wal file with 'aurora task cp --task {} {job}/{instance}:PATH .'. Then set \
+         data=Data('db') and keep it in {{{{data[db]}}}}; see data.md in the manual.",
+        task.id
     );
     Some(note(
         "database_not_persistent",

@@ -156,6 +156,8 @@ thrift_struct! {
         // Also runs the checks for submitting the job. A service is checked as an update with these settings.
         100 dry_run "dryRun": opt bool,
         101 update_settings "updateSettings": opt JobUpdateSettings,
+        // A dry run inspects the running tasks of this instance and all later ones.
+        102 inspect_from "inspectFrom": opt i32,
     }
 
     /// The arguments of `getJobUpdateSummaries`.

@@ -139,6 +139,7 @@ pub(crate) struct Step {
 
 impl Step {
     /// Validates a job and compares it with the cluster. Waits for stopping tasks, unless there is no `timeout`.
+    /// Only a plan that `is_shown` inspects the running tasks, because that waits for their hosts.
     ///
     /// # Errors
     ///
@@ -149,6 +150,7 @@ impl Step {
         job: LoadedJob,
         is_rerun: bool,
         timeout: Option<Duration>,
+        is_shown: bool,
     ) -> Result<Self, CommandError> {
         let wanted = populated(session, &key.cluster, job.config.clone())?;
         let mut step = Self {
@@ -177,7 +179,7 @@ impl Step {
         let mut update = active(session, &step.key)?;
         loop {
             let mut planned = step.clone();
-            let result = planned.compare(session, &wanted, update.clone(), timeout);
+            let result = planned.compare(session, &wanted, update.clone(), timeout, is_shown);
             // A comparison takes several requests. If the update ends in between, their responses do not fit together.
             if update.is_some() {
                 let present = active(session, &step.key)?;
@@ -197,6 +199,7 @@ impl Step {
         wanted: &TaskConfig,
         update: Option<JobUpdateKey>,
         timeout: Option<Duration>,
+        is_shown: bool,
     ) -> Result<(), CommandError> {
         if update.is_none() && self.kind != Kind::Cron {
             self.warnings
@@ -217,7 +220,7 @@ impl Step {
         }
         // During a rollback the scheduler would reject the dry run, as it would any update.
         if self.action.is_change() && self.rollback.is_none() {
-            self.dry_run(session)?;
+            self.dry_run(session, is_shown)?;
         }
         super::overlap::annotate(session, self)
     }
@@ -516,12 +519,22 @@ impl Step {
     }
 
     /// Runs the checks that happen only on submission: permissions, quota, limits, update settings and cron schedule.
-    fn dry_run(&mut self, session: &mut Session<'_, '_>) -> Result<(), CommandError> {
+    fn dry_run(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        is_shown: bool,
+    ) -> Result<(), CommandError> {
         let settings = (self.kind == Kind::Service).then(|| self.update_settings());
+        // Any other change stops only the instances beyond the new count.
+        let first_stopped = match self.action {
+            Action::Update => 0,
+            _ => i32::try_from(self.count()).unwrap_or(i32::MAX),
+        };
         let request = Request::PopulateJobConfig(Box::new(PopulateJobConfig {
             description: Some(self.job.config.clone()),
             dry_run: Some(true),
             update_settings: settings.transpose()?,
+            inspect_from: is_shown.then_some(first_stopped),
         }));
         let heading = (Exit::Api, COMMAND_FAILURE);
         let result = session.call_ok(&self.key.cluster, &request, Retry::Always, heading);
@@ -530,9 +543,7 @@ impl Step {
             self.hints.extend(found.build_note);
             self.hints.extend(found.isolation_note);
             self.warnings.extend(found.domain_warning);
-            if self.action == Action::Update || (self.count() as usize) < self.current_count {
-                self.warnings.extend(found.database_warning);
-            }
+            self.warnings.extend(found.database_warning);
         }
         Ok(())
     }

@@ -51,6 +51,10 @@ fn database_in_the_sandbox_is_reported_before_it_is_lost() {
     });
     let growth = deploy(&world, command, 2, "--dry-run");
     assert!(!growth.contains("SQLite database"), "{growth}");
+    deploy(&world, command, 2, "--yes");
+    wait("the warning for the removed instance", || {
+        deploy(&world, command, 1, "--dry-run").contains("instance 1 has written")
+    });
 }
 
 #[test]

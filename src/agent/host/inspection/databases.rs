@@ -14,8 +14,13 @@ use std::path::{Path, PathBuf};
 const HEADER: &[u8; 16] = b"SQLite format 3\0";
 /// The search is breadth-first, because a database is rarely deep in a tree.
 const ENTRIES_MAX: usize = 5_000;
-/// Like hidden files, these hold only what a program can recreate.
-const DISPOSABLE: [&str; 5] = [
+/// These hold only what a program can recreate. A headless browser keeps databases in `.config` and `.pki`.
+const DISPOSABLE: [&str; 10] = [
+    ".cache",
+    ".config",
+    ".git",
+    ".logs",
+    ".pki",
     "__pycache__",
     "cache",
     "node_modules",
@@ -53,7 +58,7 @@ fn search(root: &Root, top: &Path, start: &Stat) -> Option<PathBuf> {
         {
             entries_left = entries_left.checked_sub(1)?;
             let name = OsStr::from_bytes(entry.file_name().to_bytes());
-            if name.as_bytes().starts_with(b".") || DISPOSABLE.iter().any(|it| name == *it) {
+            if name == "." || name == ".." || DISPOSABLE.iter().any(|it| name == *it) {
                 continue;
             }
             let Ok(stat) = statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW) else {
@@ -118,6 +123,7 @@ mod tests {
         for (path, expected) in [
             ("sandbox/instance/orders", Some("instance/orders")),
             ("layer/upper/app/shop.db", Some("/app/shop.db")),
+            ("sandbox/.n8n/main.db", Some(".n8n/main.db")),
             ("sandbox/.cache/index.db", None),
             ("layer/upper/var/cache/index.db", None),
         ] {

@@ -199,6 +199,7 @@ fn plan_all(
             job,
             file.rerun.contains(&key),
             (!args.dry_run).then_some(timeout),
+            true,
         );
         let planned = planned.and_then(|step| uploads::check(session, step));
         // The scheduler judges each job alone, but an earlier step may free the room that this one needs.
@@ -360,6 +361,7 @@ fn replan(
         step.job.clone(),
         step.is_rerun,
         Some(timeout),
+        false,
     )
     .and_then(|step| fit::check(step, &[]))
     .map_err(|error| CommandError::new(error.exit, describe(&[(step.key.clone(), error)])))
