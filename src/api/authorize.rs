@@ -119,14 +119,19 @@ impl Api {
             Ok(None) => return Some(Ok(())),
             Err(invalid) => return Some(Err(Outcome::Response(invalid.0))),
         };
-        let method = request.name();
-        let need = Requirement::Environment {
-            method,
-            role,
-            environment,
-        };
-        let allowed = self.access.allow(caller, need).await;
-        Some(allowed.map_err(|rejection| rejected(&rejection)))
+        // A dry run can test guesses, so it is limited to those who could read the secret from a job of their own.
+        let reading = secrets::is_dry_run(request).then_some("createJob");
+        for method in reading.into_iter().chain([request.name()]) {
+            let need = Requirement::Environment {
+                method,
+                role,
+                environment,
+            };
+            if let Err(rejection) = self.access.allow(caller, need).await {
+                return Some(Err(rejected(&rejection)));
+            }
+        }
+        Some(Ok(()))
     }
 }
 
@@ -218,6 +223,18 @@ mod tests {
             }
             _ => "{}".to_owned(),
         }
+    }
+
+    #[test]
+    fn comparing_a_secret_needs_the_permission_to_use_it() {
+        let (api, _) = services(Tables::default(), View::default(), Ok(Reply::ok()));
+        let api = api.with_access(basic(false));
+        let body =
+            br#"{"key":{"role":"www","environment":"prod","name":"db"},"dryRunValue":"guess"}"#;
+        let caller = Caller::named("steve", Peer::default());
+        let reply = block_on(api.serve_beta(&caller, "setSecret", None, body));
+        let text = String::from_utf8(reply.body).expect("text");
+        assert!(text.contains("createJob:www:prod:*."), "{text}");
     }
 
     #[test]

@@ -60,10 +60,14 @@ pub(super) fn subject(request: &Request) -> Option<String> {
         .flatten()
         .map(|it| it.escape_debug().to_string());
     let mut subject = parts.collect::<Vec<_>>().join("/");
-    if matches!(request, Request::SetSecret(args) if args.dry_run_value.is_some()) {
+    if is_dry_run(request) {
         subject.push_str(" (dry run)");
     }
     Some(subject)
+}
+
+pub(super) fn is_dry_run(request: &Request) -> bool {
+    matches!(request, Request::SetSecret(args) if args.dry_run_value.is_some())
 }
 
 /// The role, environment and name in a call for secrets.
