@@ -55,5 +55,7 @@ pub use status::{awaiting, can_transition, failed, paused, resumed};
 #[cfg(test)]
 pub(crate) use strategy::next_group;
 pub use traffic::is_clearly_worse;
-pub use updater::{Direction, InstanceAction, Turn, TurnOutcome, UpdateHistory, Updater};
+pub use updater::{
+    Direction, InstanceAction, LOSSES_TOLERATED, Turn, TurnOutcome, UpdateHistory, Updater,
+};
 pub use view::{Availability, JobView, RECONNECT_GRACE};

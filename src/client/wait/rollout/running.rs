@@ -9,13 +9,11 @@ use crate::names;
 use crate::session::{Session, instance_of, wire_instances};
 use crate::task::{ended_ids, expected, has_exited, id_of};
 use crate::transport::scheduler::Retry;
+use aurora_domain::update::LOSSES_TOLERATED;
 use aurora_thrift::api::{JobProblemKind, ScheduleStatus, ScheduledTask};
 use aurora_thrift::service::{Request, RestartShards};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// Number of lost tasks after which an instance counts as failed. A single loss is attributed to the host.
-const LOSSES_MAX: usize = 3;
 
 /// Waits until every active instance of a service is running, and has done so for as long as the scheduler requires.
 /// Instances that are throttled for flapping are started immediately.
@@ -90,7 +88,7 @@ fn crashed<'t>(
     tasks: &'t [ScheduledTask],
     earlier: &BTreeSet<String>,
 ) -> Option<&'t ScheduledTask> {
-    let mut losses: BTreeMap<Option<u32>, usize> = BTreeMap::new();
+    let mut losses: BTreeMap<Option<u32>, u32> = BTreeMap::new();
     let mut exited = tasks
         .iter()
         .filter(|it| has_exited(it) && !earlier.contains(id_of(it)));
@@ -102,7 +100,7 @@ fn crashed<'t>(
             task.status,
             Some(ScheduleStatus::Killed | ScheduleStatus::Lost)
         );
-        !is_loss || *count >= LOSSES_MAX
+        !is_loss || *count > LOSSES_TOLERATED
     })
 }
 

@@ -17,7 +17,7 @@ const STOP_REQUESTED: [ScheduleStatus; 4] = [
 
 /// Number of lost or killed tasks per instance that a guarded update attributes to their hosts. Without a limit, it
 /// would never end for a version that every agent rejects, or that takes its host down.
-const LOSSES_TOLERATED: u32 = 2;
+pub const LOSSES_TOLERATED: u32 = 2;
 
 impl Updater {
     pub(super) fn recall_failures(&mut self, past: &UpdateHistory) {

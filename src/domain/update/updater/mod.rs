@@ -6,6 +6,8 @@ mod guard;
 mod instances;
 mod switch;
 
+pub use failures::LOSSES_TOLERATED;
+
 use super::instance::{NextStep, need};
 use super::strategy::next_group;
 use super::{Availability, JobView};
