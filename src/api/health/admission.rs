@@ -13,7 +13,7 @@ use aurora_model::{
     Container, JobConfiguration, JobKey, ProblemKind, ScheduleStatus, Subject, TaskConfig,
 };
 use aurora_protocol::housekeeping::Housekeeping;
-use aurora_storage::{JobRecord, JobState, Tables};
+use aurora_storage::{JobRecord, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -106,16 +106,9 @@ fn has_pending_task(tables: &Tables, config: &TaskConfig) -> bool {
     tasks.any(|it| it.status == ScheduleStatus::Pending)
 }
 
-fn is_idle(record: &JobRecord) -> bool {
-    matches!(
-        record.state(),
-        JobState::Stopped { .. } | JobState::ScaledToZero
-    )
-}
-
 fn may_start(tables: &Tables, record: &JobRecord) -> bool {
     let job = record.key();
-    is_idle(record)
+    record.is_idle()
         || tables.cron_job(job).is_some()
         || tables.active_tasks_of_job(job).next().is_some()
 }
@@ -223,7 +216,7 @@ fn describe(error: Invalid) -> String {
 /// Finds an idle job that has lost a port, a domain, a secret or its quota. A running job holds all of these.
 fn blocked_start(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
     let (tables, config) = (facts.tables, &record.current().job.task);
-    if !is_idle(record) || tables.updates().active_of(&config.job).is_some() {
+    if !record.is_idle() || tables.updates().active_of(&config.job).is_some() {
         return None;
     }
     let (what, detail) = if let Err(conflict) = aurora_engine::check_port_conflicts(tables, config)
@@ -283,7 +276,7 @@ fn misfit(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
     let job = &record.current().job;
     let config = &*job.task;
     // A forecast visits tasks, so an active job gets one only if it fails this cheaper test.
-    if !is_idle(record) && has_suitable_hosts(facts, job) {
+    if !record.is_idle() && has_suitable_hosts(facts, job) {
         return None;
     }
     if facts.leader.uses_mesos || has_pending_task(facts.tables, config) {

@@ -3,8 +3,7 @@
 use aurora_base::{tagged_enum, tagged_struct};
 use aurora_net::keys::SecretKey;
 use aurora_net::token::Token;
-use aurora_storage::{JobRecord, JobState, Tables};
-use std::sync::Arc;
+use aurora_storage::Tables;
 
 pub(super) const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
@@ -131,13 +130,12 @@ pub(super) fn content(tables: &Tables) -> Option<String> {
     let active = tables.tasks().filter(|it| it.status.is_active());
     let jobs = active.map(|it| &it.config.job);
     let jobs = jobs.chain(tables.cron_jobs().map(|it| &it.job.key));
-    let is_paused = |it: &&Arc<JobRecord>| {
-        matches!(
-            it.state(),
-            JobState::Stopped { .. } | JobState::ScaledToZero
-        )
-    };
-    let jobs = jobs.chain(tables.stored_records().filter(is_paused).map(|it| it.key()));
+    let jobs = jobs.chain(
+        tables
+            .stored_records()
+            .filter(|it| it.is_idle())
+            .map(|it| it.key()),
+    );
     let jobs = jobs.map(|job| format!("job {job}"));
     let secrets = tables.secrets().all().map(|it| format!("secret {}", it.id));
     let data = tables.data().iter();

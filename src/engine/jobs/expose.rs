@@ -1,7 +1,7 @@
 //! Ensures that each exposed port and each domain belongs to one job.
 
 use aurora_model::{ScheduleStatus, ScheduledTask, TaskConfig};
-use aurora_storage::{JobRecord, JobState, Op, Reply, Tables, UpdateOp};
+use aurora_storage::{Op, Reply, Tables, UpdateOp};
 use std::fmt;
 use std::sync::Arc;
 
@@ -102,20 +102,14 @@ pub fn check_port_conflicts(tables: &Tables, config: &TaskConfig) -> Result<(), 
 
 /// Checks the ports of other roles' jobs that are stopped or scaled to zero. Their clients must not reach this job.
 pub(crate) fn check_kept_ports(tables: &Tables, config: &TaskConfig) -> Result<(), PortConflict> {
-    let is_idle = |it: &JobRecord| {
-        matches!(
-            it.state(),
-            JobState::Stopped { .. } | JobState::ScaledToZero
-        )
-    };
     // Earlier releases let a job take such a port, and it must remain deployable.
     let own = tables.stored_record(&config.job).filter(|it| {
-        is_idle(it)
+        it.is_idle()
             || tables.active_tasks_of_job(&config.job).next().is_some()
             || tables.cron_job(&config.job).is_some()
     });
     let records = tables.stored_records();
-    for record in records.filter(|it| is_idle(it) && it.key().role() != config.job.role()) {
+    for record in records.filter(|it| it.is_idle() && it.key().role() != config.job.role()) {
         let (job, current) = (record.key(), record.current());
         // The deploy that starts the job may yet be rolled back.
         let previous = tables

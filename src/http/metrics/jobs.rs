@@ -8,7 +8,7 @@ use aurora_domain::cron::next_run;
 use aurora_engine::view::View;
 use aurora_model::{CronJob, CronOutcome, JobKey, Problem, Resources};
 use aurora_scheduler::usage::{Amounts, Usage};
-use aurora_storage::{JobKind, JobRecord, JobState, Tables};
+use aurora_storage::{JobKind, JobRecord, Tables};
 use std::collections::BTreeSet;
 
 metrics! {
@@ -42,13 +42,9 @@ pub(super) fn add(
         .filter(|(_, it)| it.active_count() > 0 && it.parent().is_none());
     let crons = tables.cron_jobs().map(|it| &it.job.key);
     let active: BTreeSet<&JobKey> = active.map(|it| it.0).chain(crons).collect();
-    let idle = tables.stored_records().filter(|it| {
-        let is_kept = matches!(
-            it.state(),
-            JobState::Stopped { .. } | JobState::ScaledToZero
-        );
-        is_kept && !active.contains(it.key())
-    });
+    let idle = tables
+        .stored_records()
+        .filter(|it| it.is_idle() && !active.contains(it.key()));
     let keys = active.iter().copied().chain(idle.map(|it| it.key()));
     let mut keys = interleave(keys.collect(), |it: &&JobKey| it.role());
     limit(&mut keys, "job", out);

@@ -155,12 +155,7 @@ impl Tables {
         let updates = self.updates.active().map(|record| record.update());
         let updates = updates.flat_map(|update| update.initial.iter().chain(&update.desired));
         let records = self.records.iter();
-        let paused = records.filter(|it| {
-            matches!(
-                it.state(),
-                JobState::Stopped { .. } | JobState::ScaledToZero
-            )
-        });
+        let paused = records.filter(|it| it.is_idle());
         tasks
             .chain(updates.map(|group| &group.config))
             .chain(self.cron_jobs.values().map(|cron| &cron.job.task))

@@ -246,6 +246,14 @@ impl JobRecord {
         &self.state
     }
 
+    /// Whether the job is meant to have no tasks until someone starts or scales it.
+    pub fn is_idle(&self) -> bool {
+        matches!(
+            self.state,
+            JobState::Stopped { .. } | JobState::ScaledToZero
+        )
+    }
+
     /// Returns the application that last deployed the job.
     pub fn application(&self) -> Option<&Application> {
         self.application.as_ref()
