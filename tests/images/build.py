@@ -75,6 +75,7 @@ def add_blob(layout, media_type, content):
 def add_layer(layout, tree):
     """Returns the layer's descriptor and diff ID."""
     skipped = ["./dev/*", "./var/lib/apt/lists/*", "./var/cache/apt/*", "./var/cache/debconf/*"]
+    skipped += [f".{it}" for it in EXCLUDED if it.startswith("/")]
     command = ["tar", "--numeric-owner", "--sort=name", *(f"--exclude={it}" for it in skipped), "-C", tree, "-c", "."]
     archive = subprocess.check_output(command)
     descriptor = add_blob(layout, "layer.v1.tar+gzip", gzip.compress(archive, 1, mtime=0))
@@ -99,9 +100,8 @@ def add_image(layout, name, layers):
 
 
 def bootstrap(base):
-    release = platform.freedesktop_os_release().get("VERSION_CODENAME", "bookworm")
-    options = [f"--dpkgopt=path-exclude={it}" for it in EXCLUDED] + ["--dpkgopt=force-unsafe-io"]
-    run("mmdebstrap", "--variant=minbase", "--skip=cleanup/apt/lists", *options, release, base)
+    run("sh", HERE.parent / "runner/debian-tree", base)
+    (base / "etc/dpkg/dpkg.cfg.d/excluded").write_text("".join(f"path-exclude={it}\n" for it in EXCLUDED))
     (base / "usr/sbin/policy-rc.d").write_text("#!/bin/sh\nexit 101\n")
     (base / "usr/sbin/policy-rc.d").chmod(0o755)
 

@@ -77,15 +77,15 @@ build() {
     must "signed repositories" packaging/repo --packages "$out" --make-key packages@aurora.invalid \
         --url file:///repository "$work/repository" > "$work/repo.log" 2>&1
     [ ! -f "$base" ] && [ -z "$(obstacle)" ] || return 0
-    rm -rf "$base.new"
-    # Without --format, this name would produce a directory.
-    if mmdebstrap --quiet --format=tar --variant=minbase --include=python3,monit,supervisor,logrotate \
-        --dpkgopt=force-unsafe-io --dpkgopt='path-exclude=/usr/share/locale/*' \
-        "$(. /etc/os-release && echo "${VERSION_CODENAME:-bookworm}")" "$base.new" > "$work/base.log" 2>&1; then
-        mv "$base.new" "$base"
+    rm -rf "$work/base"
+    if sh tests/runner/debian-tree "$work/base" python3 monit supervisor logrotate > "$work/base.log" 2>&1; then
+        # Every call of apt would read the lists.
+        tar -C "$work/base" --numeric-owner --exclude='./var/lib/apt/lists/*_*' -cf "$base.new" . &&
+            mv "$base.new" "$base"
     else
         tail -n 5 "$work/base.log"
     fi
+    rm -rf "$work/base"
 }
 
 # Empty packages for the base dependencies, whose files are already in the tree.

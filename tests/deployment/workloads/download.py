@@ -26,7 +26,7 @@ mkdir work root
 mount -t overlay -o "lowerdir=$1,upperdir=$2,workdir=work,redirect_dir=off,metacopy=off,index=off" overlay root
 mount --rbind /dev root/dev
 mount -t proc proc root/proc
-for path in run var/cache/apt var/lib/apt; do mount -t tmpfs tmpfs root/$path; done
+for path in run var/cache/apt; do mount -t tmpfs tmpfs root/$path; done
 printf '#!/bin/sh\\nexit 101\\n' > root/usr/sbin/policy-rc.d
 chmod +x root/usr/sbin/policy-rc.d
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C
