@@ -567,6 +567,26 @@ struct Totals {
 /// Maximum number of cases per child process.
 const BATCH_SIZE: usize = 500;
 
+/// Returns a command for this program, with a small private file system at `place` if it may mount one.
+///
+/// Each case allocates a reserve in proportion to its file system, which on a large tmpfs takes most of the time.
+fn child_command(place: &Path) -> Command {
+    let with_small_disk = |program: &Path| {
+        let script = r#"mkdir -p "$0" && mount -t tmpfs -o size=40m tmpfs "$0" && exec "$@""#;
+        let mut command = Command::new("unshare");
+        command.args(["--mount", "sh", "-c", script]);
+        command.args([place, program]);
+        command
+    };
+    let program = std::env::current_exe().unwrap();
+    let probe = with_small_disk(Path::new("true")).output();
+    if probe.is_ok_and(|it| it.status.success()) {
+        with_small_disk(&program)
+    } else {
+        Command::new(program)
+    }
+}
+
 /// Opens the corrupt replicas of a case list in child processes.
 fn check_cases(root: &Path, name: &str, logs: &[Log], cases: &[Case], sum: &Mutex<Totals>) {
     let list = root.join(name);
@@ -575,7 +595,7 @@ fn check_cases(root: &Path, name: &str, logs: &[Log], cases: &[Case], sum: &Mute
         let portion = &cases[next..(next + BATCH_SIZE).min(cases.len())];
         let lines: Vec<String> = portion.iter().map(Case::to_string).collect();
         fs::write(&list, lines.join("\n")).unwrap();
-        let child = Command::new(std::env::current_exe().unwrap())
+        let child = child_command(&list.with_extension("place"))
             .args(["tests::sweep::corruption_of_any_file_is_detected"])
             .args(["--exact", "--nocapture"])
             .env(ROOT_VARIABLE, root)
