@@ -318,11 +318,15 @@ if [ "$family" = deb ]; then
     kill_by KILL
     check "monit restarts a crashed scheduler" until_ok 60 another monit
     before=$(scheduler_pid)
+    earlier=$(wc -l < "$root/root/monit.log")
     kill_by STOP
     # Its stop script waits 30 seconds for a graceful shutdown before it sends SIGKILL.
     check "monit restarts a hung scheduler" until_ok 120 another monit
     # A cycle of Debian's monit takes two minutes.
-    few_cycles() { [ "$(sed '/trying to restart/q' "$root/root/monit.log" | grep -c 'failed protocol test')" -le 3 ]; }
+    few_cycles() {
+        sed "1,${earlier}d; /trying to restart/q" "$root/root/monit.log" > "$root.answer"
+        grep -c "scheduler' failed protocol test" "$root.answer" | grep -qx '[1-3]'
+    }
     check "monit needs three cycles at most" few_cycles
     kill "$monit"
     wait "$monit" 2>/dev/null
