@@ -7,13 +7,15 @@ use aurora_access::Caller;
 use aurora_base::terminal::escape_line;
 use aurora_model::{AgentId, JobKey, ScheduleStatus, ScheduledTask};
 use aurora_net::rt;
-use aurora_protocol::inspection::{Inspection, SEARCH_TIMEOUT, TASKS_PER_CALL};
+use aurora_protocol::inspection::{DATABASE_NOTE, Inspection, SEARCH_TIMEOUT, TASKS_PER_CALL};
 use aurora_protocol::task_calls::{IDLE_TIMEOUT, TaskCall, TaskResponse};
 use aurora_scheduler::bundles::CallAgent;
 use aurora_storage::Tables;
 use aurora_thrift::api::Problem;
+use aurora_thrift::convert;
+use aurora_thrift::service::GetProblems;
 use smol::lock::Semaphore;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +23,8 @@ use std::time::Duration;
 const RESPONSE_TIMEOUT: Duration = SEARCH_TIMEOUT.saturating_add(Duration::from_secs(1));
 /// Keeps inspections from using up the calls that an agent accepts at a time.
 const CONCURRENT_MAX: usize = 16;
+/// A command waits for the inspection of its job, whose instances all run the same program.
+const SAMPLE_INSTANCES: usize = 8;
 
 type Inspected<'a> = (&'a ScheduledTask, Inspection);
 
@@ -84,12 +88,21 @@ impl Api {
         self
     }
 
-    /// Returns the notes on the services that `caller` may read.
-    pub(super) async fn inspection_notes(&self, caller: &Caller, tables: &Tables) -> Vec<Problem> {
+    /// Returns the notes on the services that `caller` may read and that `args` selects.
+    pub(super) async fn inspection_notes(
+        &self,
+        caller: &Caller,
+        tables: &Tables,
+        args: &GetProblems,
+    ) -> Vec<Problem> {
         let Some(inspector) = &self.inspector else {
             return Vec::new();
         };
-        let jobs = Vec::from_iter(tables.jobs_from(None).map(|it| it.0));
+        let only = convert::job_key(args.job.as_ref()).ok();
+        let jobs = match &only {
+            Some(job) => vec![job],
+            None => tables.jobs_from(None).map(|it| it.0).collect(),
+        };
         // A failing authorizer must not hide the problems of the cluster.
         let Ok(hidden) = self.hidden(caller, jobs.clone()).await else {
             return Vec::new();
@@ -97,6 +110,14 @@ impl Api {
         let mut tasks = Vec::new();
         for job in jobs.into_iter().filter(|it| !hidden.contains(*it)) {
             tasks.extend(running_services(tables, job));
+        }
+        if !args.instances.is_empty() {
+            let selected = BTreeSet::from_iter(args.instances.iter().map(|it| i64::from(*it)));
+            tasks.retain(|it| selected.contains(&i64::from(it.instance)));
+        }
+        if only.is_some() {
+            tasks.sort_by_key(|it| it.instance);
+            tasks.truncate(SAMPLE_INSTANCES);
         }
         let mut by_job = BTreeMap::<_, Vec<_>>::new();
         for (task, found) in inspector.inspect(tasks).await {
@@ -145,22 +166,20 @@ fn database_note(results: &[Inspected<'_>]) -> Option<Problem> {
     );
     let affected = results.iter().filter(|it| it.1.database.is_some()).count();
     if affected > 1 {
-        detail += &format!("; {affected} tasks have such a database");
+        detail += &format!("; at least {affected} tasks have such a database");
     }
-    // The task chooses the path, so it must not appear in a command that someone pastes. The ID selects the same task
-    // after a deploy that did not wait for confirmation.
+    // The task chooses the path, and someone may paste the command into a shell.
+    let is_plain = path
+        .chars()
+        .all(|it| it.is_ascii_alphanumeric() || "/._-".contains(it));
+    let source = if is_plain { path.as_str() } else { "PATH" };
+    // The ID selects the same task after it has been replaced.
     let remedy = format!(
-        "First save it and any -wal file with 'aurora task cp --task {} {job}/{instance}:PATH .'. Then set \
-         data=Data('db') and keep it in {{{{data[db]}}}}; see data.md in the manual.",
+        "Save it with 'aurora task cp --task {} {job}/{instance}:{source} .', and likewise any {source}-wal. It \
+         belongs in {{{{data[db]}}}}, with data=Data('db'); data.md in the manual has the steps.",
         task.id
     );
-    Some(note(
-        "database_not_persistent",
-        job,
-        summary,
-        detail,
-        remedy,
-    ))
+    Some(note(DATABASE_NOTE, job, summary, detail, remedy))
 }
 
 fn library_note(results: &[Inspected<'_>]) -> Option<Problem> {

@@ -78,7 +78,7 @@ impl Api {
             // The caller may be verifying a fix, which the regular reports would show only after a minute.
             self.scheduler.usage().refresh();
             if args.inspect == Some(true) {
-                inspected = self.inspection_notes(caller, &tables).await;
+                inspected = self.inspection_notes(caller, &tables, args).await;
             }
             self.health.problems_at(&tables)
         } else {

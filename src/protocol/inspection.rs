@@ -9,6 +9,9 @@ pub const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of tasks in one call. Their paths must fit into one response.
 pub const TASKS_PER_CALL: usize = 400;
 
+/// The kind of the note on a database outside a data directory.
+pub const DATABASE_NOTE: &str = "database_not_persistent";
+
 /// The result for one task. Each path is the first one found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inspection {

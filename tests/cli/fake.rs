@@ -314,6 +314,7 @@ impl State {
             }
             Request::GetJobs(args) => ok(Some(self.jobs(args.owner_role.as_deref()))),
             Request::GetJobStatuses(_) => ok(Some(self.job_statuses())),
+            Request::GetProblems(_) => ok(None),
             Request::GetJobVersions(_) => ok(Some(ResponseResult::GetJobVersionsResult(
                 self.versions.clone(),
             ))),

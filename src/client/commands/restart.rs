@@ -8,6 +8,7 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::plan::current::{is_equivalent, versions};
+use crate::plan::notes::warn_about_database;
 use crate::render::name_instances;
 use crate::session::{Session, instance_of, show_instances, task_query, wire_instances};
 use crate::task::{config_of, expected, id_of};
@@ -53,10 +54,12 @@ pub(crate) fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome 
         ));
     }
     warn_about_sla_policy(session, &tasks, "Restarting");
-    if runtime_of(&tasks).is_some_and(|it| !it.files.is_empty()) {
-        session
-            .ctx
-            .info("A restart keeps the deployed files. To upload changes, run 'aurora deploy'.");
+    // A job that uses only upstream's fields gets upstream's requests and output.
+    if runtime_of(&tasks).is_some() {
+        session.ctx.info(
+            "A restart applies no changes to the job file, its files or its secrets. For those, run 'aurora deploy'.",
+        );
+        warn_about_database(session, key, wire_instances(&wanted))?;
     }
     let values = json!({
         "shards": wanted,

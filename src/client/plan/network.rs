@@ -2,12 +2,11 @@
 
 use super::load::exposed_ports;
 use super::step::Step;
-use crate::exit::CommandError;
 use crate::session::Session;
 use crate::task::has_private_network;
 use aurora_model::{DockerParameter, ProblemKind};
-use aurora_thrift::api::{Container, GetProblemsResult, Resource, TaskConfig};
-use aurora_thrift::service::Request;
+use aurora_thrift::api::{Container, Resource, TaskConfig};
+use aurora_thrift::service::GetProblems;
 
 const SHARED: &str = "the image shares its host's network, where every local user and task is a loopback client, \
     whom many images trust. For a network of its own, set network='private'; network='host' removes this note";
@@ -97,17 +96,6 @@ pub(crate) fn check_open_ports(session: &mut Session<'_, '_>, step: &Step) {
         return;
     }
     // A scheduler before 0.5.0 lacks the call. The job is deployed in any case.
-    let found: Result<Option<GetProblemsResult>, CommandError> =
-        session.query(&step.key.cluster, &Request::GetProblems(Box::default()));
-    for note in found.into_iter().flatten().flat_map(|it| it.notes) {
-        if note.kind.as_deref() == Some(ProblemKind::PortOpen.name())
-            && note.subject == Some(step.key.job.to_string())
-        {
-            let [summary, cause, remedy] =
-                [note.summary, note.detail, note.remedy].map(Option::unwrap_or_default);
-            session
-                .ctx
-                .print_error(&format!("Warning: {summary}: {cause}. {remedy}"));
-        }
-    }
+    let kind = ProblemKind::PortOpen.name();
+    super::notes::warn(session, &step.key, kind, GetProblems::default()).unwrap_or_default();
 }

@@ -221,6 +221,8 @@ impl Step {
         // During a rollback the scheduler would reject the dry run, as it would any update.
         if self.action.is_change() && self.rollback.is_none() {
             self.dry_run(session, is_shown)?;
+        } else if self.action == Action::Update && is_shown {
+            super::notes::warn_about_database(session, &self.key, Vec::new())?;
         }
         super::overlap::annotate(session, self)
     }

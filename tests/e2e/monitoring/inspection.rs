@@ -55,6 +55,35 @@ fn database_in_the_sandbox_is_reported_before_it_is_lost() {
     wait("the warning for the removed instance", || {
         deploy(&world, command, 1, "--dry-run").contains("instance 1 has written")
     });
+
+    // A slow host gives no warning, and a task that has just started has no database yet.
+    let job = format!("{}/devel/shop", role());
+    wait("the warning of a restart", || {
+        let pace = [
+            "--watch-secs=0",
+            "--batch-size=2",
+            "--healthcheck-interval-seconds=1",
+        ];
+        let output = text(&world.client(&[&["restart", &job], &pace[..]].concat()));
+        assert!(output.contains("or its secrets"), "{output}");
+        output.contains("database shop.db")
+    });
+    wait("the warning of scaling down", || {
+        world.client(&["scale", &job, "2"]);
+        text(&world.client(&["scale", &job, "1"])).contains("instance 1 has written")
+    });
+    let mut output = String::new();
+    wait("the warning of a stop", || {
+        world.client(&["start", &job]);
+        output = text(&world.client(&["stop", &job]));
+        output.contains("database shop.db")
+    });
+    let remedy = output.split("'aurora ").nth(1).unwrap();
+    let mut copy = Vec::from_iter(remedy.split(" .'").next().unwrap().split(' '));
+    let saved = world.path("saved.db");
+    copy.push(saved.to_str().unwrap());
+    let copied = text(&world.client(&copy));
+    assert_eq!(fs::read(&saved).expect(&copied), b"SQLite format 3\0");
 }
 
 #[test]

@@ -193,7 +193,14 @@ fn query(session: &mut Session<'_, '_>, cluster: &str, uri: &str, settings: &Set
         let started = time.now();
         // monit runs this in every cycle, and ignores notes.
         let inspect = Some(!is_run_by_monit());
-        let result = get_problems(&mut scheduler, GetProblems { inspect }, RESPONSE_TIMEOUT);
+        let result = get_problems(
+            &mut scheduler,
+            GetProblems {
+                inspect,
+                ..GetProblems::default()
+            },
+            RESPONSE_TIMEOUT,
+        );
         let last_url = scheduler.last_url().unwrap_or_default().to_owned();
         let mut report = Report {
             last_url,
