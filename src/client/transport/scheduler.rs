@@ -561,6 +561,7 @@ impl Scheduler {
             TransientError {
                 description,
                 action: "check that it is running and that scheduler_uri in clusters.json is correct. \
+                       On a new server, install the package aurora: aurora-tools starts no scheduler. \
                        Retrying in case it is restarting",
                 limit: FIRST_CONTACT_TIMEOUT,
             }

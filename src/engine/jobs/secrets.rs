@@ -97,7 +97,7 @@ fn remove(step: &mut Step<'_>, id: &SecretId) -> Result<Reply, Reply> {
     if let Some(uses) = step.tables.secret_uses([id.role.as_str()]).get(id) {
         let jobs: BTreeSet<String> = uses.iter().map(|(job, _)| job.to_string()).collect();
         return Err(Reply::invalid(format!(
-            "Secret {id} is used by {}. Update, kill or deschedule these jobs first.",
+            "Secret {id} is used by {}. First deploy these jobs without it, or run 'aurora remove JOB'.",
             Vec::from_iter(jobs).join(", ")
         )));
     }
