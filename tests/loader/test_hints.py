@@ -22,8 +22,6 @@ class Hints(LoaderTest):
             ("expose='8080:80'", "Expose('http', 8080, target=80)"),
             ("image='i', data='pg:/pg'", "path='/pg'"),
             ("image='i', data='./a.conf:/etc/a.conf:ro'", "Files('./a.conf', to='/etc/a.conf')"),
-            ("command='a', data=Data('/var/lib/app')", "{{data[db]}}"),
-            ("image='i', data=Data('/var/lib/app')", "path='/var/lib/app'"),
             ("expose={8080: 80}", "target=80"),
             ("expose=Expose(8080, public=True)", "Expose('http', 8080)"),
             ("cpu='500m'", "cpu=0.5"),

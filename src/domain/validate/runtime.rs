@@ -351,9 +351,15 @@ fn check_data(config: &TaskConfig) -> Result<(), Invalid> {
     for directory in data {
         let name = &directory.name;
         if !is_identifier(name) || name.len() > DATA_NAME_MAX || name.starts_with(['.', '-']) {
+            let remedy = if name.contains('/') {
+                " Write Data('db'), and pass its path to the program as {{data[db]}}. In an image, mount it with \
+                 Data('db', path=...)."
+            } else {
+                ""
+            };
             return reject(format!(
                 "Data name {} must have 1 to {DATA_NAME_MAX} ASCII letters, digits, '_', '-' or '.', and not \
-                 start with '-' or '.'.",
+                 start with '-' or '.'.{remedy}",
                 quoted(name)
             ));
         }
@@ -594,6 +600,7 @@ mod tests {
         for name in ["", "..", "a/b", "-a", &"a".repeat(65)] {
             assert_rejected("Data name", |it| it.runtime.data[0].name = name.into());
         }
+        assert_rejected("{{data[db]}}", |it| it.runtime.data[0].name = "/srv".into());
         for path in ["/", "a", "/a/..", "/a:ro"] {
             assert_rejected("Data path", |it| {
                 it.runtime.data[0].path = Some(path.into())

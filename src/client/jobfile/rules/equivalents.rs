@@ -45,9 +45,7 @@ pub(super) fn check_notation(job: &Value) -> Result<(), ValidationError> {
         let message = format!("expected a number of cores: write cpu={}", millicores / 1e3);
         return Err(ValidationError::new(".cpu", message));
     }
-    let names = items(&job["data"]).filter_map(|it| it["name"].as_str());
-    let mut names = texts("data").chain(names.filter(|it| !it.contains("{{")));
-    if let Some(given) = names.find(|it| it.contains([':', '/'])) {
+    if let Some(given) = texts("data").find(|it| it.contains([':', '/'])) {
         let message = format!(
             "expected a name, got '{given}'; {}",
             volume_remedy(job, given)
