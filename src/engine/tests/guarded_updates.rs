@@ -4,9 +4,9 @@ use super::updates::{change, settings, start, version, with_job};
 use super::world::{World, create, key};
 use crate::command::{Command, JobAction, JobCommand, UpdateChange};
 use aurora_model::{
-    AgentId, AgentState, Capability, DataDirectory, MilliCpus, PartitionPolicy,
-    ScheduleStatus as T, ScheduledTask, TaskConfig, TaskState, UpdateFailureCause as Cause,
-    UpdateKey, UpdateSettings, UpdateStatus as S, UpdateStrategy,
+    AgentId, AgentState, Capability, DataDirectory, MilliCpus, ScheduleStatus as T, ScheduledTask,
+    TaskConfig, TaskState, UpdateFailureCause as Cause, UpdateKey, UpdateSettings,
+    UpdateStatus as S, UpdateStrategy,
 };
 use aurora_protocol::driver::DriverEvent;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(super) fn guarded(batch_size: i32) -> UpdateSettings {
     }
 }
 
-fn with_data(number: i64) -> TaskConfig {
+pub(super) fn with_data(number: i64) -> TaskConfig {
     let mut config = version("j", number);
     // One instance per host.
     config.resources.ram_mb = 3_000;
@@ -35,7 +35,7 @@ fn with_data(number: i64) -> TaskConfig {
 
 impl World {
     /// Returns a world in which version 0 of a job with data runs on three hosts.
-    fn with_quorum() -> Self {
+    pub(super) fn with_quorum() -> Self {
         let mut world = Self::new(3);
         for name in ["a", "b", "c"] {
             let profile = &mut world.agents.entry(AgentId::new(name)).or_default().profile;
@@ -63,7 +63,7 @@ impl World {
         tasks.into_iter().map(summary).collect()
     }
 
-    fn set_member(&mut self, instance: u32, state: TaskState) {
+    pub(super) fn set_member(&mut self, instance: u32, state: TaskState) {
         let task = self.member(instance);
         self.report(task.agent.as_ref().unwrap(), &task.id, state);
         self.run_until_idle();
@@ -79,7 +79,7 @@ impl World {
         self.agent_down(host);
     }
 
-    fn set_agent_state(&mut self, host: &str, state: AgentState) {
+    pub(super) fn set_agent_state(&mut self, host: &str, state: AgentState) {
         self.agents
             .get_mut(&AgentId::new(host))
             .unwrap()
@@ -738,67 +738,4 @@ fn update_that_an_earlier_release_lost_is_not_resumed() {
     assert_eq!(world.state(&lost), S::Aborted);
     let active = world.tables().updates().active_of(&key("j")).cloned();
     assert_eq!(active.unwrap().key(), &later);
-}
-
-#[test]
-fn launch_on_a_crashed_host_is_repeated_only_if_the_partition_policy_allows_it() {
-    for (policy, expected) in [
-        (None, T::Starting),
-        (Some((true, 0)), T::Starting),
-        (Some((true, 600)), T::Assigned),
-        (Some((false, 0)), T::Assigned),
-    ] {
-        let mut config = version("j", 0);
-        config.partition_policy = policy.map(|(reschedule, delay_secs)| PartitionPolicy {
-            reschedule,
-            delay_secs,
-        });
-        let mut world = World::new(1);
-        world.agent_up("a");
-        world.crash_host_during("a", |world| {
-            world.submit(&create(config, 1));
-        });
-        world.agent_up("b");
-        world.skip(60);
-        assert_eq!(world.members(), [(0, T::Assigned)]);
-        world.skip(15);
-        assert_eq!(world.members(), [(0, expected)], "{policy:?}");
-    }
-}
-
-#[test]
-fn only_a_guarded_update_tolerates_kills_by_the_host_and_only_twice() {
-    for (settings, kills) in [(settings(1), 1), (guarded(1), 3)] {
-        let mut world = with_job(1);
-        let update = world.started(&start(version("j", 1), 1, settings));
-        for _ in 0..kills {
-            // The count survives a failover.
-            world.crash(0);
-            world.agent_up("a");
-            world.run_all();
-            assert_eq!(world.state(&update), S::RollingForward);
-            world.set_member(0, TaskState::Killed);
-        }
-        assert_eq!(world.conclude(&update).0, S::RolledBack);
-    }
-}
-
-#[test]
-fn instance_with_data_waits_for_a_reboot_until_the_deadline() {
-    for is_back in [true, false] {
-        let mut world = World::with_quorum();
-        let update = world.started(&start(with_data(1), 3, guarded(1)));
-        world.run_all();
-        assert_eq!(world.members()[0], (1, T::Running));
-        let host = world.member(0).host.clone().unwrap();
-        world.shut_down_host(&host);
-        world.skip(60);
-        assert_eq!(world.state(&update), S::RollingForward);
-        let mut expected = (S::RolledBack, vec![(Cause::HostUnreachable, 0)]);
-        if is_back {
-            world.set_agent_state(&host, AgentState::Ready);
-            expected = (S::RolledForward, vec![]);
-        }
-        assert_eq!(world.conclude(&update), expected);
-    }
 }

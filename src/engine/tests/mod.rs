@@ -17,6 +17,7 @@ mod failing;
 mod fit;
 mod guarded_updates;
 mod history;
+mod host_outages;
 mod hosts;
 mod invitations;
 mod levels;
