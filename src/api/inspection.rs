@@ -212,3 +212,29 @@ fn note(kind: &str, job: &JobKey, summary: &str, detail: String, remedy: String)
         ..Problem::default()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use aurora_testkit::tasks;
+
+    #[test]
+    fn only_a_plain_path_appears_in_the_command() {
+        let task = tasks::task(0, ScheduleStatus::Running, 0, |_| {});
+        for (path, source) in [
+            ("var/a_1.db", "var/a_1.db"),
+            ("a b", "PATH"),
+            ("a;b", "PATH"),
+            ("$(a)", "PATH"),
+        ] {
+            let found = Inspection {
+                task: task.id.to_string(),
+                database: Some(path.to_owned()),
+                replaced_library: None,
+            };
+            let remedy = database_note(&[(&*task, found)]).unwrap().remedy.unwrap();
+            assert!(remedy.contains(&format!("/0:{source} .'")), "{remedy}");
+            assert_eq!(remedy.contains(path), path == source, "{remedy}");
+        }
+    }
+}
