@@ -210,16 +210,8 @@ impl<'a> Context<'a> {
     /// Prompts for yes or no on stderr, which is visible if stdout is redirected. Returns `None` at EOF.
     pub(crate) fn confirm(&mut self, question: &str) -> Option<bool> {
         self.write_error(format!("{} [y/N] ", terminal::escape(question)).as_bytes());
-        Some(Self::parse_answer(&self.read_line()?).unwrap_or(false))
-    }
-
-    /// Returns `None` if the input is neither yes nor no. An empty line means no.
-    pub(crate) fn parse_answer(input: &str) -> Option<bool> {
-        match input.to_lowercase().as_str() {
-            "y" | "yes" => Some(true),
-            "" | "n" | "no" => Some(false),
-            _ => None,
-        }
+        let answer = self.read_line()?.to_lowercase();
+        Some(answer == "y" || answer == "yes")
     }
 
     /// Reads one line and trims it. Returns `None` at EOF.

@@ -24,6 +24,7 @@ mod key;
 mod names;
 mod plan;
 mod render;
+mod restore;
 mod secret_input;
 pub mod session;
 pub mod stdout;

@@ -23,7 +23,7 @@ use super::session::{Connect, Session};
 use super::transport::scheduler::{Retry, details};
 use super::transport::zookeeper;
 use aurora_base::rng::Rng;
-use aurora_thrift::api::{Response, ResponseCode, ResponseResult};
+use aurora_thrift::api::{ResponseCode, ResponseResult};
 use aurora_thrift::api::{ScheduleStatus, ScheduleStatusResult, ScheduledTask, TaskQuery};
 use aurora_thrift::service::GetTasksWithoutConfigs;
 use aurora_thrift::service::Request;
@@ -119,8 +119,20 @@ impl Admin<'_, '_> {
         request: &Request,
         repeat: Retry,
     ) -> Result<Option<ResponseResult>, CommandError> {
-        self.call_for_response(request, repeat)
-            .map(|response| response.result)
+        let response = self.session.call(&self.cluster, request, repeat)?;
+        let code = response.response_code;
+        let name = code.map_or("none", ResponseCode::name);
+        let message = format!(
+            "Response from scheduler: {name} (message: {})",
+            details(&response)
+        );
+        match code {
+            Some(ResponseCode::Ok) => {
+                self.session.ctx.info(&message);
+                Ok(response.result)
+            }
+            _ => Err(fail(message)),
+        }
     }
 
     /// Sends a read-only request. Returns `None` if the response holds no result of type `T`.
@@ -141,28 +153,6 @@ impl Admin<'_, '_> {
         let request = Request::GetTasksWithoutConfigs(Box::new(GetTasksWithoutConfigs { query }));
         let found: ScheduleStatusResult = self.query(&request)?.unwrap_or_default();
         Ok(found.tasks)
-    }
-
-    /// Like [`Admin::call`], but returns the complete response.
-    fn call_for_response(
-        &mut self,
-        request: &Request,
-        repeat: Retry,
-    ) -> Result<Response, CommandError> {
-        let response = self.session.call(&self.cluster, request, repeat)?;
-        let code = response.response_code;
-        let name = code.map_or("none", ResponseCode::name);
-        let message = format!(
-            "Response from scheduler: {name} (message: {})",
-            details(&response)
-        );
-        match code {
-            Some(ResponseCode::Ok) => {
-                self.session.ctx.info(&message);
-                Ok(response)
-            }
-            _ => Err(fail(message)),
-        }
     }
 
     fn print(&mut self, text: &str) {

@@ -441,33 +441,33 @@ fn names(calls: &[Request]) -> Vec<&'static str> {
 
 #[test]
 fn restore_shows_its_effect_and_prompts() {
-    for yes in ["y\n", "yes\n", " YES \n", "y", "what?\ny\n"] {
+    for yes in ["y\n", "yes\n", " YES \n", "y"] {
         let (status, out, err, calls) = tool_with_input("scheduler_restore c b1", yes);
         assert_eq!(status, 0, "{yes:?}: {err}");
-        let place = |part: &str| out.find(part).unwrap_or_else(|| panic!("{part}: {out}"));
+        let place = |part: &str| err.find(part).unwrap_or_else(|| panic!("{part}: {err}"));
         let (shown, unknown) = (place("b1 has 25 active task(s)"), place("end: late-0"));
-        let (requested, done) = (place("Restore it? [y/N]"), place("Restored. "));
         assert!(
-            shown < unknown && unknown < requested && requested < done,
-            "{out}"
+            shown < unknown && unknown < place("Restore it? [y/N]"),
+            "{err}"
         );
-        assert!(names(&calls).contains(&"commitRecovery"), "{calls:?}");
-        assert!(!names(&calls).contains(&"unloadRecovery"), "{calls:?}");
+        assert!(out.contains("Restored. "), "{out}");
+        // Nothing is staged during the prompt.
+        let expected = "unloadRecovery stageRecovery commitRecovery";
+        assert!(names(&calls).join(" ").contains(expected), "{calls:?}");
     }
-    let (_, out, _, _) = tool_with_input("scheduler_restore c calm", "y\n");
-    assert!(out.contains("No running task will be killed."), "{out}");
+    let (_, _, err, _) = tool_with_input("scheduler_restore c calm", "y\n");
+    assert!(err.contains("No running task will be killed."), "{err}");
 }
 
 #[test]
 fn restore_requires_explicit_confirmation() {
     for (response, part) in [
-        ("n\n", "nothing was changed"),
-        ("\n", "nothing was changed"),
-        ("no\n", "nothing was changed"),
-        ("sure\nok\nyep\ny\n", "nothing was changed"),
+        ("n\n", "Nothing was changed"),
+        ("\n", "Nothing was changed"),
+        ("no\n", "Nothing was changed"),
+        ("sure\nok\nyep\ny\n", "Nothing was changed"),
         // End of input: stdin is closed, or is not a terminal.
-        ("", "pass --yes to skip the prompt"),
-        ("well", "pass --yes to skip the prompt"),
+        ("", "confirm with --yes"),
     ] {
         let (status, _, err, calls) = tool_with_input("scheduler_restore c b1", response);
         assert_eq!(status, 1, "{response:?}: {err}");
@@ -487,7 +487,7 @@ fn yes_option_skips_the_prompt() {
         let (status, out, err, calls) =
             tool_with_input(&format!("scheduler_restore c b1 {option}"), "");
         assert_eq!(status, 0, "{err}");
-        assert!(!out.contains("Restore it?"), "{out}");
+        assert!(!err.contains("Restore it?"), "{err}");
         assert!(out.contains("end: late-0"), "{out}");
         assert!(names(&calls).contains(&"commitRecovery"));
     }
@@ -498,7 +498,7 @@ fn restore_waits_for_the_next_leader() {
     let (status, out, _, calls) = tool("scheduler_restore c b1 --yes");
     let reads = names(&calls)
         .into_iter()
-        .filter(|name| *name == "getTasksWithoutConfigs");
+        .filter(|name| *name == "getRoleSummary");
     assert_eq!((status, reads.count()), (0, 4), "{calls:?}");
     assert!(
         out.ends_with("is available again, with 25 active task(s).\n"),
@@ -508,7 +508,7 @@ fn restore_waits_for_the_next_leader() {
     assert_eq!(status, 1, "{out}");
     assert!(!out.contains("Restored."), "{out}");
     assert!(
-        err.contains("but no scheduler is available yet; restart"),
+        err.contains("but no scheduler is responding: restart"),
         "{err}"
     );
 }

@@ -4,28 +4,23 @@ use super::{cluster_backup, host};
 use crate::args::{BackupRestore, BackupSave, BackupVerb};
 use crate::context::Context;
 use crate::exit::{CommandError, Exit, Outcome};
+use crate::restore::Restore;
 use crate::session::Session;
-use crate::transport::scheduler::{Download, Retry, Upload, expect_ok};
+use crate::transport::scheduler::{Download, Upload};
 use aurora_backup::{LoadError, Verified};
 use aurora_base::{durable, format};
-use aurora_thrift::api::ResponseCode;
-use aurora_thrift::service::{NoArguments, Request, StageRecovery};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::json;
 use std::cell::Cell;
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
-use std::time::Duration;
 use tempfile::NamedTempFile;
 
 const NOT_INCLUDED: &str = "Not included: the content of Data directories, and the keys. Secrets are encrypted: \
                             keep a copy of the schedulers' replica.key and agent.key elsewhere.";
 const DRAFT_PREFIX: &str = ".aurora-backup-";
 const DRAFT_SUFFIX_LENGTH: usize = 6;
-const RESTORE_FAILURE: &str = "The backup was not restored:";
-/// The leader exits after a restore, but its port may stay open for a moment.
-const EXIT_DELAY: Duration = Duration::from_millis(500);
 
 pub(crate) fn run(session: &mut Session<'_, '_>, verb: &BackupVerb) -> Outcome {
     match verb {
@@ -246,98 +241,20 @@ fn restore(session: &mut Session<'_, '_>, args: &BackupRestore) -> Result<(), Co
     };
     scheduler.upload_backup(ctx, &name, &upload)?;
     drop(upload);
-    let mut effects = stage(session, &cluster, &name, args.rehearse)?;
+    let restore = Restore {
+        cluster: &cluster,
+        backup_id: &name,
+        is_rehearsal: args.rehearse,
+        skips_prompt: args.yes,
+    };
+    let mut effects = restore.stage(session)?;
     effects.push(format!(
         "This replaces all jobs, secrets, quotas and host drains of cluster {cluster}: changes since the backup are \
          lost. In this step, data directories are neither restored nor deleted."
     ));
-    if args.yes {
-        effects.iter().for_each(|line| session.ctx.print(line));
-    } else {
-        // An interrupted prompt must not leave a staged backup, which would block the next restore.
-        call(
-            session,
-            &cluster,
-            &Request::UnloadRecovery(Box::new(NoArguments)),
-        )?;
-        confirm(session.ctx, &effects)?;
-        stage(session, &cluster, &name, args.rehearse)?;
-    }
-    let committed = call(
-        session,
-        &cluster,
-        &Request::CommitRecovery(Box::new(NoArguments)),
-    );
-    if committed
-        .as_ref()
-        .is_err_and(|error| error.exit == Exit::Api)
-    {
-        drop(call(
-            session,
-            &cluster,
-            &Request::UnloadRecovery(Box::new(NoArguments)),
-        ));
-    }
-    committed?;
-    session
-        .ctx
-        .print("The backup is committed. The leader is restarting; waiting for the next one.");
-    session.ctx.time().sleep(EXIT_DELAY);
-    let probe = Request::GetRoleSummary(Box::new(NoArguments));
-    session
-        .call(&cluster, &probe, Retry::Always)
-        .map_err(|error| {
-            let message = format!(
-                "The backup is restored, but no scheduler is responding: restart the schedulers. {}",
-                error.message
-            );
-            CommandError::new(error.exit, message)
-        })?;
+    restore.complete(session, &effects)?;
     session.ctx.print(&format!("Restored cluster {cluster}."));
     Ok(())
-}
-
-fn call(
-    session: &mut Session<'_, '_>,
-    cluster: &str,
-    request: &Request,
-) -> Result<(), CommandError> {
-    let heading = (Exit::Api, RESTORE_FAILURE);
-    session
-        .call_ok(cluster, request, Retry::ById, heading)
-        .map(drop)
-}
-
-/// Stages an upload. Returns what a commit would stop, lack and declare lost.
-fn stage(
-    session: &mut Session<'_, '_>,
-    cluster: &str,
-    name: &str,
-    is_rehearsal: bool,
-) -> Result<Vec<String>, CommandError> {
-    let request = Request::StageRecovery(Box::new(StageRecovery {
-        backup_id: (!is_rehearsal).then(|| name.to_owned()),
-        rehearsal_backup_id: is_rehearsal.then(|| name.to_owned()),
-    }));
-    let mut response = session.call(cluster, &request, Retry::ById)?;
-    let mut notes = Vec::new();
-    if response.response_code == Some(ResponseCode::Ok) {
-        notes.extend(response.details.drain(..).filter_map(|it| it.message));
-    }
-    expect_ok(session.ctx, response, Exit::Api, RESTORE_FAILURE)?;
-    Ok(notes)
-}
-
-fn confirm(ctx: &mut Context<'_>, effects: &[String]) -> Result<(), CommandError> {
-    // On stderr, so that they are visible if stdout is redirected.
-    effects.iter().for_each(|line| ctx.print_error(line));
-    match ctx.confirm("Restore it?") {
-        Some(true) => Ok(()),
-        Some(false) => Err(CommandError::failure("Cancelled. Nothing was changed.")),
-        None => Err(CommandError::usage(
-            "Nothing was changed: confirm with --yes",
-        )),
-    }
 }
 
 #[cfg(test)]
