@@ -2,7 +2,7 @@
 
 use super::{configuration, exit, logging};
 use aurora_net::keys::{self, KeyKind};
-use aurora_replog::tool;
+use aurora_replog::tool::{self, Intent};
 use aurora_scheduler::bundles::Bundles;
 use log::LevelFilter;
 use std::io::Write;
@@ -31,7 +31,7 @@ pub(crate) fn agent_key_beside(log: &Path) -> PathBuf {
 
 /// Runs the tool for an operator, and returns its exit status.
 pub(crate) fn main(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
-    if args.first().is_some_and(|it| it == "initialize")
+    if matches!(tool::intent(args), Intent::Initialize(_))
         && let Some(configured) = configuration::scheduler_log()
     {
         return initialize_for(&configured, args, out, err);
@@ -48,7 +48,7 @@ fn initialize_for(
 ) -> u8 {
     let Some(path) = path_of(args) else {
         let mut args = args.to_vec();
-        // Not last, where it would become the value of an incomplete option.
+        // Not last, where it could follow `--`.
         args.insert(1, format!("--path={}", configured.display()));
         return run(&args, out, err);
     };
@@ -69,7 +69,7 @@ fn initialize_for(
 /// Runs the tool and returns its exit status. A successful `initialize` also generates missing keys.
 pub(crate) fn run(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> u8 {
     // A replica is long-running, so it logs like a daemon.
-    if args.first().map(String::as_str) == Some("replica")
+    if tool::intent(args) == Intent::Replica
         && let Err(error) = logging::start(LevelFilter::Info)
     {
         writeln!(err, "aurora-log: {error}").unwrap_or_default();
@@ -81,7 +81,7 @@ pub(crate) fn run(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> 
     };
     let status = tool::main(args.to_vec(), out, err, files);
     logging::flush();
-    if status != exit::OK || args.first().map(String::as_str) != Some("initialize") {
+    if status != exit::OK {
         return status;
     }
     let Some(path) = path_of(args) else {
@@ -119,18 +119,12 @@ pub(crate) fn run(args: &[String], out: &mut dyn Write, err: &mut dyn Write) -> 
     status
 }
 
+/// Returns the `--path` of an `initialize` command.
 fn path_of(args: &[String]) -> Option<PathBuf> {
-    let mut args = args.iter();
-    while let Some(arg) = args.next() {
-        let body = arg.trim_start_matches('-');
-        if let Some(path) = body.strip_prefix("path=") {
-            return std::path::absolute(path).ok();
-        }
-        if body == "path" && arg.starts_with('-') {
-            return args.next().and_then(|p| std::path::absolute(p).ok());
-        }
+    match tool::intent(args) {
+        Intent::Initialize(path) => std::path::absolute(path?).ok(),
+        Intent::Replica | Intent::Other => None,
     }
-    None
 }
 
 /// Generates `key`, owned by the owner of the log at `path`, unless it exists. Returns whether it was generated.

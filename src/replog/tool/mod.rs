@@ -21,7 +21,7 @@ use args::{Command, Parsed};
 use aurora_base::advice;
 use aurora_net::keys::{self, KeyError, KeyKind, SecretKey};
 use std::io::{self, ErrorKind, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// A one-line error message for the operator.
 #[derive(Debug, thiserror::Error)]
@@ -62,6 +62,31 @@ impl FileStore {
         start: drop,
         missing_copies: |_, _| Ok(0),
     };
+}
+
+/// What a command line requests, for a caller that adds steps to some commands.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Intent {
+    /// `initialize`, with its `--path`.
+    Initialize(Option<PathBuf>),
+    /// `replica`.
+    Replica,
+    /// Another command, help, or an invalid command line.
+    Other,
+}
+
+/// Parses the same arguments as [`main`], without running the command.
+pub fn intent(args: &[String]) -> Intent {
+    let Parsed::Run(command) = args::parse(args.to_vec()) else {
+        return Intent::Other;
+    };
+    if let Command::Initialize(options) = &*command {
+        Intent::Initialize(options.path.as_ref().map(PathBuf::from))
+    } else if matches!(*command, Command::Replica(_)) {
+        Intent::Replica
+    } else {
+        Intent::Other
+    }
 }
 
 /// Runs the tool with the given arguments, excluding the program name, and returns the exit status.
