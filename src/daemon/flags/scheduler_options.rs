@@ -10,6 +10,7 @@ use crate::daemon::exit::Failure;
 use crate::daemon::log_group::{Group, PeerDiscovery};
 use crate::daemon::{agents_key, log_tool, replica_key, tier_config};
 use aurora_access::AccessOptions;
+use aurora_agent::session::Timing;
 use aurora_api::{ApiConfig, ExposeRules};
 use aurora_base::backoff::Backoff;
 use aurora_base::config_file;
@@ -128,6 +129,7 @@ impl SchedulerPlan {
         check_distinct(http, SocketAddr::new(peer_ip, peer_port))?;
         let access = access(flags)?;
         warnings.extend(super::health::format_warning(flags));
+        warnings.extend(agent_timeout_warning(flags));
         warnings.extend(unused_security_file(flags));
         warnings.extend(certificate_name_warning(flags, &hostname));
         warnings.extend(warning(&access, http).or_else(|| lockout_warning(flags, &access)));
@@ -280,9 +282,31 @@ fn agents_key(flags: &Values, log: &Path) -> Result<(SecretKey, AgentsKey), Fail
     agents_key::load(&file, flags.text("agent_key_replaces"))
 }
 
+/// Returns `-agent_timeout`, unless it would expire between two heartbeats of a healthy agent.
+fn agent_timeout(flags: &Values) -> Duration {
+    let configured = flags.time("agent_timeout");
+    let heartbeat = Timing::default().heartbeat;
+    if configured <= heartbeat {
+        return heartbeat * 2;
+    }
+    configured
+}
+
+fn agent_timeout_warning(flags: &Values) -> Option<String> {
+    let used = agent_timeout(flags);
+    if used == flags.time("agent_timeout") {
+        return None;
+    }
+    Some(format!(
+        "-agent_timeout would disconnect healthy agents, which send a heartbeat every {} seconds; using {}secs instead",
+        Timing::default().heartbeat.as_secs(),
+        used.as_secs()
+    ))
+}
+
 fn driver_options(flags: &Values) -> EmbeddedOptions {
     EmbeddedOptions {
-        agent_timeout: flags.time("agent_timeout"),
+        agent_timeout: agent_timeout(flags),
         ..EmbeddedOptions::default()
     }
 }
@@ -477,7 +501,7 @@ fn timeout_options(flags: &Values, others: EngineOptions) -> Result<EngineOption
         ),
         unreachable_agent_grace: flags.time("unreachable_agent_grace"),
         // The rest of the timeout covers the election, in case the agent failed with the previous leader.
-        agent_reconnect_timeout: Some(flags.time("agent_timeout") / 5 * 4),
+        agent_reconnect_timeout: Some(agent_timeout(flags) / 5 * 4),
         reconcile: (first, flags.time("reconciliation_explicit_interval")),
         reconcile_batch: flags.count("reconciliation_explicit_batch_size")?,
         reconcile_batch_delay: flags.time("reconciliation_explicit_batch_interval"),
@@ -637,6 +661,20 @@ mod tests {
             format!("{:#?}", api.rules),
             format!("{:#?}", Rules::default())
         );
+    }
+
+    #[test]
+    fn agent_timeout_exceeds_the_heartbeat_interval() {
+        for (flag, seconds, warns) in [
+            ("-agent_timeout=1ms", 4, true),
+            ("-agent_timeout=2secs", 4, true),
+            ("-agent_timeout=3secs", 3, false),
+        ] {
+            let flags = values(&[flag]);
+            let expected = Duration::from_secs(seconds);
+            assert_eq!(driver_options(&flags).agent_timeout, expected, "{flag}");
+            assert_eq!(agent_timeout_warning(&flags).is_some(), warns, "{flag}");
+        }
     }
 
     #[test]
