@@ -123,15 +123,28 @@ impl Application {
         Ok(())
     }
 
-    fn assign(&self, step: &mut Step) {
-        let old = step.recorded_application().filter(|it| it.is_explicit);
-        if let Some(old) = old
-            .and_then(|it| it.name.as_ref())
-            .filter(|it| **it != self.name)
-        {
-            let warning = format!("the job moves from application '{old}' to '{}'", self.name);
-            step.warnings.push(warning);
+    /// Warns about a job of another application, which full keys or `--adopt` allow a file to take over.
+    fn takeover_warning(&self, step: &Step) -> Option<String> {
+        let recorded = step.recorded_application()?;
+        let owner = recorded.name.as_ref()?;
+        if *owner == self.name {
+            return None;
         }
+        let moves = format!(
+            "the job moves from application '{owner}' to '{}'",
+            self.name
+        );
+        if step.action.is_change() {
+            return Some(format!(
+                "{moves}; if '{owner}' is another project, this replaces its job"
+            ));
+        }
+        // Renaming a file changes an implicit name, which is harmless for an unchanged job.
+        recorded.is_explicit.then_some(moves)
+    }
+
+    fn assign(&self, step: &mut Step) {
+        step.warnings.extend(self.takeover_warning(step));
         step.application = Some(api::Application {
             name: Some(self.name.clone()),
             is_explicit: self.is_explicit,

@@ -281,6 +281,27 @@ hooks = [Stop()"
 }
 
 #[test]
+fn plan_warns_before_full_keys_replace_the_job_of_another_file() {
+    let mut world = World::new("application-takeover");
+    world.start_scheduler();
+    world.wait_for_leader();
+    deploy(
+        &world,
+        "job('a', 'true', environment='prod', cron_schedule='0 3 1 1 *')",
+        &[],
+        0,
+    );
+    let same = file("'blog'", &["prod/a"]);
+    let plan = deploy(&world, &same, &["--dry-run"], 0);
+    assert!(!plan.contains("moves from"), "{plan}");
+    let other = same.replace("'true'", "'false'");
+    assert_has(
+        &deploy(&world, &other, &["--dry-run"], 0),
+        &["from application 'app' to 'blog'", "replaces its job"],
+    );
+}
+
+#[test]
 fn plan_warns_about_empty_data_and_the_migration_that_it_skips() {
     let world = started("application-data");
     let app = |job: &str, data: &str| {
