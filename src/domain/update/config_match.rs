@@ -18,12 +18,15 @@ fn canonical(config: &TaskConfig) -> TaskConfig {
     }
     // Requesting zero GPUs is the same as requesting none.
     config.names_gpus = config.resources.gpus != 0;
-    // This is the default behavior without a policy.
+    // A task without a partition policy is rescheduled at once, like one with this policy.
     config.partition_policy.get_or_insert(PartitionPolicy {
         reschedule: true,
         delay_secs: 0,
     });
-    let data = config.executor.as_mut().and_then(|it| it.data.as_mut());
+    let data = config
+        .executor
+        .as_mut()
+        .and_then(|executor| executor.data.as_mut());
     if let Some(data) = data
         && let Ok(mut value) = serde_json::from_str(data)
     {

@@ -16,7 +16,6 @@ pub struct Diff {
     pub remove: RunningConfigs,
     /// Instances to update, with their current configurations.
     pub update: RunningConfigs,
-    /// Unchanged instances.
     pub unchanged: RunningConfigs,
 }
 
@@ -70,7 +69,7 @@ pub fn diff(
         add_missing(range, &current, &mut diff.add);
     }
     let mut matcher = ConfigMatcher::to(desired);
-    // Most tasks share their configuration.
+    // Most tasks share one allocation of their configuration, which is then compared only once.
     let mut compared: HashMap<usize, bool> = HashMap::new();
     let is_selected =
         |i: &InstanceId| only.is_empty() || only.iter().any(|range| range.contains(*i));
@@ -83,6 +82,7 @@ pub fn diff(
             let compare = || matcher.has(&config);
             *compared.entry(address).or_insert_with(compare)
         };
+        // A rolling restart changes only the restart ID, which the comparison ignores.
         let is_restarted = config.restart_id < desired.restart_id;
         let of_kind = if instance >= count {
             &mut diff.remove
@@ -125,13 +125,17 @@ fn wanted(count: u32, only: &[InstanceRange]) -> Vec<InstanceRange> {
 fn add_missing(range: InstanceRange, current: &RunningConfigs, add: &mut Vec<InstanceRange>) {
     let mut next = Some(range.first);
     for present in current.range(range.first..=range.last).map(|(i, _)| *i) {
-        if let Some(first) = next.filter(|first| *first < present) {
+        if let Some(first) = next
+            && first < present
+        {
             let last = present - 1;
             add.push(InstanceRange { first, last });
         }
         next = present.checked_add(1);
     }
-    if let Some(first) = next.filter(|first| *first <= range.last) {
+    if let Some(first) = next
+        && first <= range.last
+    {
         let last = range.last;
         add.push(InstanceRange { first, last });
     }

@@ -41,11 +41,11 @@ pub(crate) fn need(
             if task.status != ScheduleStatus::Running {
                 return NextStep::Wait;
             }
-            let up = age(task.last_event_at().unwrap_or_default());
-            match min_wait.checked_sub(up).filter(|rest| !rest.is_zero()) {
-                Some(rest) => NextStep::Watch(rest),
-                None => NextStep::Nothing,
+            let uptime = age(task.last_event_at().unwrap_or_default());
+            if uptime < min_wait {
+                return NextStep::Watch(min_wait - uptime);
             }
+            NextStep::Nothing
         }
         (_, Some(task)) if task.status == ScheduleStatus::Killing => NextStep::Wait,
         (_, Some(_)) => NextStep::Kill,

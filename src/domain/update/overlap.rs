@@ -16,14 +16,19 @@ pub enum OverlapConflict {
 /// Returns why a task with configuration `new` cannot start beside one with `old`, if there is a reason.
 pub fn overlap_conflict(old: &TaskConfig, new: &TaskConfig) -> Option<OverlapConflict> {
     let both = [&old.runtime, &new.runtime];
-    if both.iter().any(|it| !it.data.is_empty()) {
+    if both.iter().any(|runtime| !runtime.data.is_empty()) {
         return Some(OverlapConflict::Data);
     }
-    if both.iter().any(|it| it.is_per_host) {
+    if both.iter().any(|runtime| runtime.is_per_host) {
         return Some(OverlapConflict::PerHost);
     }
-    let has_fixed_port = both.iter().any(|it| it.fixed_ports().next().is_some());
-    has_fixed_port.then_some(OverlapConflict::FixedPort)
+    if both
+        .iter()
+        .any(|runtime| runtime.fixed_ports().next().is_some())
+    {
+        return Some(OverlapConflict::FixedPort);
+    }
+    None
 }
 
 /// Returns the maximum number of instances that a strategy updates at once.
@@ -34,5 +39,6 @@ pub fn largest_batch(strategy: &UpdateStrategy) -> usize {
         }
         UpdateStrategy::VariableBatch { group_sizes, .. } => group_sizes.iter().max(),
     };
-    size.and_then(|it| usize::try_from(*it).ok()).unwrap_or(1)
+    size.and_then(|size| usize::try_from(*size).ok())
+        .unwrap_or(1)
 }

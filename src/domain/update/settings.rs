@@ -81,8 +81,8 @@ pub fn check_settings(
 /// Fails if the metadata exceeds a size limit.
 pub fn check_metadata(metadata: &BTreeSet<Metadata>) -> Result<(), Invalid> {
     let (count, key, value) = MAX_METADATA;
-    let long = |m: &Metadata| m.key.len() > key || m.value.len() > value;
-    if metadata.len() > count || metadata.iter().any(long) {
+    let is_too_long = |pair: &Metadata| pair.key.len() > key || pair.value.len() > value;
+    if metadata.len() > count || metadata.iter().any(is_too_long) {
         return Err(Invalid::new(format!(
             "Update metadata must be at most {count} pairs, with keys of at most {key} and values of \
              at most {value} bytes."
@@ -94,13 +94,13 @@ pub fn check_metadata(metadata: &BTreeSet<Metadata>) -> Result<(), Invalid> {
 /// Returns the first instances in `only` that are neither active nor desired.
 pub fn irrelevant(
     only: &[InstanceRange],
-    active: impl Fn(InstanceId) -> bool,
+    is_active: impl Fn(InstanceId) -> bool,
     count: u32,
 ) -> BTreeSet<InstanceId> {
     let mut found = BTreeSet::new();
     for range in only {
         let beyond = range.first.max(count)..=range.last;
-        let missing = beyond.filter(|i| !active(*i));
+        let missing = beyond.filter(|i| !is_active(*i));
         found.extend(missing.take(LISTED_INSTANCES_MAX));
     }
     found.into_iter().take(LISTED_INSTANCES_MAX).collect()

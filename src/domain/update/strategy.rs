@@ -16,6 +16,7 @@ pub(crate) fn next_group(
     let size = |size: i32| usize::try_from(size).unwrap_or(0).max(1);
     match strategy {
         UpdateStrategy::Queue { group_size } => size(*group_size).saturating_sub(working),
+        // Unlike a queue, a batch starts only when the previous one is complete.
         _ if working > 0 => 0,
         UpdateStrategy::Batch { group_size, .. } => size(*group_size),
         UpdateStrategy::VariableBatch { group_sizes, .. } => {

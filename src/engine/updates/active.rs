@@ -72,10 +72,13 @@ impl ActiveUpdates {
             UpdateOp::InstanceEvents { .. } => return,
         };
         let record = tables.updates().get(key);
-        if !record.is_some_and(|record| record.status().is_active()) {
+        if record.is_none_or(|record| !record.status().is_active()) {
             pulses.remove(key);
         }
-        if self.rolling.get(&key.job).is_some_and(|it| it.key == *key) {
+        // Pruning an old update of the job must not remove the updater of its current one.
+        if let Some(rolling) = self.rolling.get(&key.job)
+            && rolling.key == *key
+        {
             self.rolling.remove(&key.job);
             self.marked.remove(&key.job);
         }
@@ -103,7 +106,11 @@ impl ActiveUpdates {
         let job = record.key().job.clone();
         let rolling = Rolling {
             key: record.key().clone(),
-            updater: Updater::new(record.update(), direction, &past(tables, record, direction)),
+            updater: Updater::new(
+                record.update(),
+                direction,
+                &history_of(tables, record, direction),
+            ),
             pulse_check: Instant::ZERO,
             next_poll: Instant::ZERO,
             port_blocked_since: None,
@@ -180,9 +187,13 @@ impl ActiveUpdates {
 }
 
 /// Derives an update's progress from its events and the task history.
-fn past(tables: &Tables, record: &UpdateRecord, direction: Direction) -> UpdateHistory {
+fn history_of(tables: &Tables, record: &UpdateRecord, direction: Direction) -> UpdateHistory {
     let mut past = UpdateHistory {
-        resumed_at: record.events().last().map(|it| it.at).unwrap_or_default(),
+        resumed_at: record
+            .events()
+            .last()
+            .map(|event| event.at)
+            .unwrap_or_default(),
         ..UpdateHistory::default()
     };
     for event in record.instance_events_since_change() {
@@ -194,8 +205,8 @@ fn past(tables: &Tables, record: &UpdateRecord, direction: Direction) -> UpdateH
         }
         past.touched.insert(event.instance);
     }
-    let (updates, job) = (record.update(), &record.key().job);
-    let groups = updates.initial.iter().chain(&updates.desired);
+    let (update, job) = (record.update(), &record.key().job);
+    let groups = update.initial.iter().chain(&update.desired);
     let instances = || groups.clone().flat_map(|group| group.instances());
     let is_up = |i: &InstanceId| {
         let task = tables.active_instance(job, *i);
@@ -203,21 +214,25 @@ fn past(tables: &Tables, record: &UpdateRecord, direction: Direction) -> UpdateH
     };
     past.down = instances().filter(|i| !is_up(i)).collect();
     let mut since = past.resumed_at;
-    if updates.settings.is_guarded() {
-        let with = |action| {
+    // A guarded update keeps its progress across a pause, so the events before that count too.
+    if update.settings.is_guarded() {
+        let with_action = |action| {
             instances()
                 .filter(|i| record.has_action(*i, action))
                 .collect()
         };
-        past.begun = with(direction.started());
-        (past.done, past.failed) = (with(direction.done()), with(direction.failed()));
+        past.begun = with_action(direction.started());
+        (past.done, past.failed) = (
+            with_action(direction.done()),
+            with_action(direction.failed()),
+        );
         match direction {
             Direction::Forward => since = record.created(),
             Direction::Back => {
                 // An update that this one took over from may have changed an instance.
                 let is_initial = |i: &InstanceId| {
                     let task = tables.active_instance(job, *i);
-                    task.is_none_or(|task| updates.initial_config(*i) == Some(&task.config))
+                    task.is_none_or(|task| update.initial_config(*i) == Some(&task.config))
                 };
                 let is_unchanged = |i: &InstanceId| !record.has_any_action(*i) && is_initial(i);
                 past.unchanged = instances().filter(is_unchanged).collect();
@@ -225,7 +240,7 @@ fn past(tables: &Tables, record: &UpdateRecord, direction: Direction) -> UpdateH
         }
     }
     let has_started = !past.touched.is_empty() || !past.begun.is_empty();
-    if let Some(job) = tables.job(job).filter(|_| has_started) {
+    if has_started && let Some(job) = tables.job(job) {
         let ended = job.ended().filter(|(at, _)| *at >= since);
         past.ended = ended
             .filter_map(|(_, id)| tables.task(id).cloned())

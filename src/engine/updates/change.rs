@@ -17,7 +17,7 @@ pub(super) fn change(
     user: &str,
 ) -> Result<Reply, Reply> {
     let Some(record) = step.tables.updates().get(key) else {
-        // Upstream's message has a colon only in this case.
+        // Upstream's message has a colon only for a resume.
         let colon = match change {
             UpdateChange::Resume => ":",
             UpdateChange::Abort | UpdateChange::Pause | UpdateChange::Rollback => "",
@@ -27,11 +27,11 @@ pub(super) fn change(
         )));
     };
     let from = record.status();
-    let is_silent = lacks_pulse(record.update(), &step.context.pulses, step.now);
+    let needs_pulse = lacks_pulse(record.update(), &step.context.pulses, step.now);
     let to = match change {
         UpdateChange::Abort => UpdateStatus::Aborted,
         UpdateChange::Pause => paused(from),
-        UpdateChange::Resume if is_silent && !from.is_rolling() => awaiting(from),
+        UpdateChange::Resume if needs_pulse && !from.is_rolling() => awaiting(from),
         UpdateChange::Resume => resumed(from),
         UpdateChange::Rollback => UpdateStatus::RollingBack,
     };
@@ -48,14 +48,15 @@ pub(super) fn change(
 
 /// Records a pulse, and resumes an update that was waiting for one.
 pub(super) fn pulse(step: &mut Step<'_>, key: &UpdateKey) -> Reply {
-    let record = step.tables.updates().get(key);
-    let status = record
-        .filter(|record| timeout(record.update()).is_some())
-        .map(|record| record.status())
-        .filter(|status| status.is_active());
-    let Some(status) = status else {
-        return Reply::ok().with_result(ReplyResult::Pulse(PulseStatus::Finished));
+    let finished = || Reply::ok().with_result(ReplyResult::Pulse(PulseStatus::Finished));
+    let Some(record) = step.tables.updates().get(key) else {
+        return finished();
     };
+    let status = record.status();
+    // The sender can stop if the update has ended, or never needed pulses.
+    if !status.is_active() || timeout(record.update()).is_none() {
+        return finished();
+    }
     step.context.pulses.insert(key.clone(), step.now.mono);
     if status.is_awaiting_pulse() {
         set_status(step, key, resumed(status), None, None);

@@ -62,7 +62,10 @@ pub(super) fn run(step: &mut Step<'_>, command: &UpdateCommand) -> Result<Reply,
 /// Returns the pulse timeout, or `None` if the update does not require pulses.
 fn timeout(update: &JobUpdate) -> Option<Duration> {
     let ms = u64::try_from(update.settings.block_if_no_pulses_after_ms).unwrap_or(0);
-    (ms > 0).then(|| Duration::from_millis(ms))
+    if ms == 0 {
+        return None;
+    }
+    Some(Duration::from_millis(ms))
 }
 
 /// Returns the time at which the last pulse expires, or `None` if the update does not require pulses.
@@ -80,10 +83,13 @@ fn lacks_pulse(update: &JobUpdate, pulses: &Pulses, now: Now) -> bool {
 /// Returns the pulse time that a new leader assumes. The update's last event counts as a pulse, unless it records a
 /// missing one.
 fn recovered(event: &UpdateEvent, now: Now) -> Option<Instant> {
-    // A future timestamp counts as now.
+    if event.status.is_awaiting_pulse() {
+        return None;
+    }
+    // If the previous leader's clock was ahead, the event counts as a pulse now.
     let ago = u64::try_from(now.wall.since(event.at).as_nanos()).unwrap_or(u64::MAX);
     let at = Instant::from_nanos(now.mono.as_nanos().saturating_sub(ago));
-    (!event.status.is_awaiting_pulse()).then_some(at)
+    Some(at)
 }
 
 /// Transitions an update. The new event is later than all previous ones.
@@ -106,10 +112,10 @@ fn set_status_after(
     message: Option<&str>,
     failure: Option<UpdateFailure>,
 ) {
-    let event = UpdateEvent {
-        failure: failure.filter(|_| step.context.level >= UpdateSettings::GUARDED_LEVEL),
-        ..next_event(step, key, status, user, message)
-    };
+    let mut event = next_event(step, key, status, user, message);
+    if step.context.level >= UpdateSettings::GUARDED_LEVEL {
+        event.failure = failure;
+    }
     add_event(step, key, event);
 }
 
@@ -142,7 +148,7 @@ fn add_event(step: &mut Step<'_>, key: &UpdateKey, event: UpdateEvent) {
 
 fn store_event(step: &mut Step<'_>, key: &UpdateKey, event: UpdateEvent) {
     if is_switching(&step.tables, &key.job) {
-        // The status decides whether the forwarders report their counts.
+        // Forwarders report requests only while a switch rolls forward, so they must learn of a pause or an end.
         step.outbox
             .push(Outgoing::Readiness(ReadinessUpdate::Ports));
     }

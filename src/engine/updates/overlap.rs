@@ -44,37 +44,35 @@ impl UpdatedJob<'_> {
         if self.record.update().settings.switch {
             return task;
         }
+        // A new task that has yet to start is subject to the deadline, even while the previous one is stopping.
+        if task.status != ScheduleStatus::Running {
+            return task;
+        }
         // The instance is not done while its previous task is stopping, since the next one may need that room.
         let stopping = tables.secondary_tasks_of(task.job(), task.instance).next();
-        let stopping = stopping.filter(|_| task.status == ScheduleStatus::Running);
         stopping.unwrap_or(task)
     }
 
     /// Whether `new` must take over from `old` now.
     fn is_due(&self, old: &ScheduledTask, new: &ScheduledTask) -> bool {
+        debug_assert!(new.is_secondary, "a replacement is a secondary task");
+        debug_assert_eq!(
+            old.instance, new.instance,
+            "a handover stays within an instance"
+        );
         let age = self.age(new.last_event_at().unwrap_or_default());
         if new.status == ScheduleStatus::Pending {
-            // Giving up an instance that was lost with its host frees no room, and drops its route.
-            let is_lost = old.agent.is_none() && self.availability(old) == Availability::Unknown;
-            // A host or a secret that it has been waiting for may have only just arrived.
-            let pending = &self.engine.leader.pending;
-            let group = pending.group_of(new).and_then(|id| pending.get(id));
-            let was_rejected = || group.is_some_and(|it| !it.nearest.reasons().is_empty());
-            // If the replacement could not start even without the old task, that one keeps running.
-            return age >= PENDING_MIN
-                && !is_lost
-                && (age >= PENDING_MAX && was_rejected() || !self.has_room_for(new))
-                && self.engine.unavailable_secrets(&new.config).is_none()
-                && self.forecast().will_place_without(new, old);
+            return self.must_stop_first(old, new, age);
         }
         if self.availability(new) != Availability::Up && !InjectedBug::HandOverUnready.is_on() {
             return false;
         }
-        // Waiting is not worth an outage, and in a rollback the old task is the suspect one.
-        let is_urgent = old.status != ScheduleStatus::Running
-            || self.engine.is_reported_unready(old)
-            || self.record.status() == UpdateStatus::RollingBack;
-        if is_urgent {
+        // The old task does not serve, so waiting would prolong an outage.
+        if old.status != ScheduleStatus::Running || self.engine.is_reported_unready(old) {
+            return true;
+        }
+        // In a rollback, `old` runs the version that is being withdrawn.
+        if self.record.status() == UpdateStatus::RollingBack {
             return true;
         }
         let settings = &self.record.update().settings;
@@ -84,9 +82,43 @@ impl UpdatedJob<'_> {
         age >= settings.min_wait()
     }
 
+    /// Whether `old` must stop to make room for its pending replacement.
+    fn must_stop_first(
+        &self,
+        old: &ScheduledTask,
+        new: &ScheduledTask,
+        pending_for: Duration,
+    ) -> bool {
+        if pending_for < PENDING_MIN {
+            return false;
+        }
+        // Giving up an instance that was lost with its host frees no room, and drops its route.
+        if old.agent.is_none() && self.availability(old) == Availability::Unknown {
+            return false;
+        }
+        // A long wait alone does not disprove the forecast: a missing host or secret may have only just arrived.
+        let is_overdue = pending_for >= PENDING_MAX && self.was_vetoed(new);
+        if !is_overdue && self.has_room_for(new) {
+            return false;
+        }
+        // More room does not help a replacement that lacks a secret.
+        if self.engine.unavailable_secrets(&new.config).is_some() {
+            return false;
+        }
+        // If the replacement would not fit even without the old task, that one keeps running.
+        self.forecast().will_place_without(new, old)
+    }
+
+    /// Whether placement has recorded why a pending task does not fit on a host.
+    fn was_vetoed(&self, task: &ScheduledTask) -> bool {
+        let pending = &self.engine.leader.pending;
+        let group = pending.group_of(task).and_then(|id| pending.get(id));
+        group.is_some_and(|group| !group.nearest.reasons().is_empty())
+    }
+
     fn has_room_for(&self, new: &ScheduledTask) -> bool {
         if self.record.update().settings.switch {
-            // The quota already includes the task.
+            // The replacement passed the quota check when it was created, and must not be counted twice.
             let room = self
                 .forecast()
                 .switch_room(&new.config, 1, &Consumption::default());
@@ -114,12 +146,15 @@ impl UpdatedJob<'_> {
             return Vec::new();
         }
         let is_absent = |task: &&Arc<ScheduledTask>| {
+            if !self.record.is_standby(task) || task.agent.is_none() {
+                return false;
+            }
+            // An agent that is only restarting will be back in a moment.
+            if self.is_reachable_task(task) || self.expects_agent(task) {
+                return false;
+            }
             let current = self.engine.head.active_instance(task.job(), task.instance);
-            self.record.is_standby(task)
-                && task.agent.is_some()
-                && !self.is_reachable_task(task)
-                && !self.expects_agent(task)
-                && current.is_some_and(|it| self.is_reachable_task(it))
+            current.is_some_and(|current| self.is_reachable_task(current))
         };
         self.replacements().filter(is_absent).cloned().collect()
     }
@@ -137,7 +172,7 @@ fn is_kept(task: &ScheduledTask) -> bool {
 /// Whether the job has an active update with `switch`.
 pub(crate) fn is_switching(tables: &Tables, job: &JobKey) -> bool {
     let record = tables.updates().active_of(job);
-    record.is_some_and(|it| it.update().settings.switch)
+    record.is_some_and(|record| record.update().settings.switch)
 }
 
 /// Returns the task that is to replace an instance's current one.
@@ -174,19 +209,22 @@ pub(super) fn start_beside(
     old: &ScheduledTask,
     config: &Arc<TaskConfig>,
 ) -> bool {
-    let can_start =
-        may_start_beside(&step.tables, old, config) && check_quota(step, config, 1).is_ok();
-    if can_start {
-        let reason = Reason::new(Cause::Update, "Starts beside the task that it replaces.");
-        let op = Op::AddSecondaryTask {
-            config: Arc::clone(config),
-            instance: old.instance,
-            task: TaskId::fresh(&config.job, old.instance, &mut step.context.rng),
-            event: step.event(None, ScheduleStatus::Pending, reason),
-        };
-        step.apply(op);
+    if !may_start_beside(&step.tables, old, config) {
+        return false;
     }
-    can_start
+    // Both tasks count against the role's quota while they overlap.
+    if check_quota(step, config, 1).is_err() {
+        return false;
+    }
+    let reason = Reason::new(Cause::Update, "Starts beside the task that it replaces.");
+    let op = Op::AddSecondaryTask {
+        config: Arc::clone(config),
+        instance: old.instance,
+        task: TaskId::fresh(&config.job, old.instance, &mut step.context.rng),
+        event: step.event(None, ScheduleStatus::Pending, reason),
+    };
+    step.apply(op);
+    true
 }
 
 /// Lets the replacement of `old`, if there is one, represent the instance. Returns whether it already has a host.
@@ -213,17 +251,24 @@ pub(super) fn begin_watch(step: &mut Step<'_>, record: &UpdateRecord, old: &Sche
         .tables
         .active_instance(old.job(), old.instance)
         .cloned();
-    let Some(new) = new.filter(|it| it.id != old.id && it.status == ScheduleStatus::Running) else {
+    let Some(new) = new else {
         return false;
     };
-    // A task is watched from its last event on.
+    // There was no replacement, or it is pending until `old` has freed its room.
+    if new.id == old.id || new.status != ScheduleStatus::Running {
+        return false;
+    }
+    // The watch is measured from a task's last event, so this event restarts it.
     let message = format!("Took over in job update {}", record.key().id);
     step.note(&new, Reason::new(Cause::Update, message));
-    let is_standby = step
-        .tables
+    // Traffic could not return to a task that is not running.
+    if old.status != ScheduleStatus::Running || InjectedBug::DropStandby.is_on() {
+        return false;
+    }
+    // `old` is a copy from before the handover, which has made the stored task secondary.
+    step.tables
         .task(&old.id)
-        .is_some_and(|it| record.is_standby(it));
-    is_standby && old.status == ScheduleStatus::Running && !InjectedBug::DropStandby.is_on()
+        .is_some_and(|stored| record.is_standby(stored))
 }
 
 /// Gives an instance back to its standby, if it has one. That is for a failure that the update tolerates.
@@ -249,7 +294,7 @@ pub(super) fn kill_unused(step: &mut Step<'_>, job: &JobKey) {
     let is_needed = |task: &ScheduledTask| {
         record
             .iter()
-            .any(|it| it.is_replacement(task) || it.is_standby(task))
+            .any(|record| record.is_replacement(task) || record.is_standby(task))
     };
     let tasks = step.tables.secondary_tasks(job);
     let unused = tasks.filter(|task| !is_needed(task)).cloned().collect();
@@ -265,6 +310,7 @@ pub(super) fn kill_secondary(step: &mut Step<'_>, job: &JobKey, instance: Instan
 
 pub(super) fn kill(step: &mut Step<'_>, tasks: Vec<Arc<ScheduledTask>>) {
     for task in tasks.iter().filter(|task| is_kept(task)) {
+        debug_assert!(task.is_secondary, "the task that serves is not killed here");
         let message = "Killed because another task serves its instance after a job update.";
         let reason = Reason::new(Cause::Update, message);
         step.transition(&task.id, ScheduleStatus::Killing, reason);

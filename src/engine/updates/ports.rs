@@ -22,9 +22,12 @@ const REPORT_DELAY: Duration = Duration::from_secs(3);
 /// Time for that report before an instance is done. It is shorter, because it delays successful deploys.
 const REPORT_DELAY_MIN: Duration = Duration::from_secs(1);
 
-fn may_hold(task: &ScheduledTask, port: u16) -> bool {
+fn may_listen_on(task: &ScheduledTask, port: u16) -> bool {
     let config = &task.config;
-    let data = config.executor.as_ref().and_then(|it| it.data.as_deref());
+    let data = config
+        .executor
+        .as_ref()
+        .and_then(|executor| executor.data.as_deref());
     config.runtime.may_listen_on(
         port,
         !config.port_names.is_empty(),
@@ -36,20 +39,31 @@ impl UpdatedJob<'_> {
     /// Returns the ports that the update opens, or opens to more addresses. Only an update with a deadline checks them.
     fn new_ports(&self) -> Vec<u16> {
         let update = self.record.update();
-        let is_checked = self.record.status() == UpdateStatus::RollingForward
-            && update.settings.progress_deadline().is_some();
-        let desired = update.desired.iter().filter(|_| is_checked);
-        let is_new = |new: &&ExposedPort| {
-            let unchanged = self
-                .active_tasks()
-                .filter(|it| !update.affects(it.instance));
-            let initial = update.initial.iter().map(|it| &it.config);
-            let configs = initial.chain(unchanged.map(|it| &it.config));
-            let mut old = configs.flat_map(|it| &it.runtime.expose);
-            !old.any(|it| it.port == new.port && (it.is_public || !new.is_public))
+        if self.record.status() != UpdateStatus::RollingForward
+            || update.settings.progress_deadline().is_none()
+        {
+            return Vec::new();
+        }
+        let Some(desired) = &update.desired else {
+            return Vec::new();
         };
-        let exposed = desired.flat_map(|it| &it.config.runtime.expose);
-        exposed.filter(is_new).map(|it| it.port).collect()
+        let exposed = desired.config.runtime.expose.iter();
+        exposed
+            .filter(|new| !self.was_exposed(new))
+            .map(|new| new.port)
+            .collect()
+    }
+
+    /// Whether the job exposed a port before the update, to at least the same addresses.
+    fn was_exposed(&self, new: &ExposedPort) -> bool {
+        let update = self.record.update();
+        let unchanged = self
+            .active_tasks()
+            .filter(|task| !update.affects(task.instance));
+        let initial = update.initial.iter().map(|group| &group.config);
+        let configs = initial.chain(unchanged.map(|task| &task.config));
+        let mut exposed = configs.flat_map(|config| &config.runtime.expose);
+        exposed.any(|old| old.port == new.port && (old.is_public || !new.is_public))
     }
 
     /// Describes a new port on which no host can listen, unless the job's own tasks may be the reason.
@@ -57,19 +71,22 @@ impl UpdatedJob<'_> {
         let (leader, job) = (&self.engine.leader, &self.record.key().job);
         let hosts = || {
             let hosts = leader.hosts.iter();
-            hosts.filter(|it| it.connected && it.profile.capabilities.has(Capability::Runtime))
+            hosts
+                .filter(|host| host.connected && host.profile.capabilities.has(Capability::Runtime))
         };
         self.new_ports().into_iter().find_map(|port| {
             let report = |host: &AgentHost| {
                 let reports = leader.blocked_ports.get(&host.agent)?;
-                reports.iter().find(|it| it.port == port)
+                reports.iter().find(|blocked| blocked.port == port)
             };
-            if hosts().any(|it| report(it).is_none()) {
+            // One host that can listen is enough to reach the job.
+            if hosts().any(|host| report(host).is_none()) {
                 return None;
             }
+            // Where an old task of the job holds the port, the update itself will free it.
             let host = hosts().find(|host| {
                 let mut tasks = self.engine.head.tasks_on_agent(&host.agent);
-                !tasks.any(|it| it.job() == job && may_hold(it, port))
+                !tasks.any(|task| task.job() == job && may_listen_on(task, port))
             })?;
             let (name, reason) = (&host.host, &report(host)?.reason);
             Some(format!(
@@ -81,19 +98,30 @@ impl UpdatedJob<'_> {
     /// Whether a new port is blocked, or has had a route for less than `delay`.
     fn has_doubtful_port(&self, delay: Duration) -> bool {
         let (age, term) = (self.age(self.record.created()), self.term_age());
-        // A new leader may withhold its first route table.
-        let routed = if age > term {
+        // After a failover, the agents may get their first route table only after a delay.
+        let routed_for = if age > term {
             term.saturating_sub(REPORT_DELAY)
         } else {
             age
         };
-        routed < delay && !self.new_ports().is_empty() || self.blocked_port().is_some()
+        // The agents may not have tried to open the port yet.
+        if routed_for < delay && !self.new_ports().is_empty() {
+            return true;
+        }
+        self.blocked_port().is_some()
     }
 
     /// Whether `old` must keep running because of a new port.
     pub(super) fn keeps_for_ports(&self, old: &ScheduledTask) -> bool {
-        !self.new_ports().into_iter().any(|it| may_hold(old, it))
-            && self.has_doubtful_port(REPORT_DELAY)
+        // If the old task itself listens on the port, that becomes free only when it stops.
+        if self
+            .new_ports()
+            .into_iter()
+            .any(|port| may_listen_on(old, port))
+        {
+            return false;
+        }
+        self.has_doubtful_port(REPORT_DELAY)
     }
 
     /// Whether no instance may be done because of a new port.
@@ -111,16 +139,24 @@ impl Engine {
         let Some(rolling) = self.leader.updates.rolling.get_mut(&key.job) else {
             return false;
         };
-        let since = rolling.port_blocked_since.unwrap_or(now.mono);
-        rolling.port_blocked_since = blocked.as_ref().map(|_| since);
-        let Some(port) = blocked.filter(|_| now.mono.since(since) >= REPORT_DELAY) else {
+        let Some(port) = blocked else {
+            rolling.port_blocked_since = None;
             return false;
         };
+        let since = *rolling.port_blocked_since.get_or_insert(now.mono);
+        if now.mono.since(since) < REPORT_DELAY {
+            return false;
+        }
+        debug_assert_eq!(
+            record.status(),
+            UpdateStatus::RollingForward,
+            "a rollback has no new ports"
+        );
         let message = format!(
             "the new version exposes {port}. Free the port or expose another one, then deploy again. If the \
              running version listens there, stop the job first."
         );
-        let mut instances = update.desired.iter().flat_map(|it| it.instances());
+        let mut instances = update.desired.iter().flat_map(|group| group.instances());
         let failure = UpdateFailure {
             cause: UpdateFailureCause::Unplaceable,
             instance: instances.next().unwrap_or_default(),

@@ -9,7 +9,7 @@ use aurora_domain::update::resumed;
 use aurora_model::job_data::{JobData, Process, Task};
 use aurora_model::{AgentId, ScheduleStatus, ScheduledTask, TaskId, UpdateAction, UpdateStatus};
 use aurora_protocol::usage::{LOOP_FAILURES, ProcessFailure, STABLE_RUN};
-use aurora_storage::Tables;
+use aurora_storage::{Tables, UpdateRecord};
 use std::time::Duration;
 
 /// Time for a restarted process to fail again, and for the agent to report it.
@@ -23,7 +23,7 @@ pub(super) struct Restarting {
     counted: u32,
     /// The time since which the instance has counted as down.
     pub(super) since: Instant,
-    /// It does so until the process has been restarted and watched again.
+    /// The time at which it counts as up again, if the restarted process keeps running.
     pub(super) until: Instant,
 }
 
@@ -35,9 +35,44 @@ pub(crate) fn failed_process(
     let data = JobData::parse(task.config.executor.as_ref()?.data.as_deref()?).task;
     let mut processes = data.processes.iter();
     let process = processes
-        .find(|it| it.name == failure.process && !it.ephemeral)?
+        .find(|process| process.name == failure.process && !process.ephemeral)?
         .clone();
     Some((data, process))
+}
+
+/// Whether the failure of a process within `task` concerns an update.
+fn watches_processes(record: &UpdateRecord, task: &ScheduledTask) -> bool {
+    let update = record.update();
+    if !update.settings.is_guarded() || resumed(record.status()) != UpdateStatus::RollingForward {
+        return false;
+    }
+    // Added instances replace nothing that works, and may be waiting for a job that is deployed later.
+    if update.initial.is_empty() {
+        return false;
+    }
+    // An update that only removes instances has no new version to judge.
+    let Some(desired) = &update.desired else {
+        return false;
+    };
+    record.has_any_action(task.instance) && desired.config == task.config
+}
+
+/// Returns how many failures of a process count against its instance. The progress deadline bounds the others.
+fn counted_failures(task: &Task, process: &Process, latest: &ProcessFailure) -> u32 {
+    // The executor gives up by itself on a process with limited retries.
+    if process.max_failures > 0 {
+        return 0;
+    }
+    // A process that runs before others may be meant to retry, like a migration that waits for its database.
+    for constraint in &task.constraints {
+        if let Some((_, earlier)) = constraint.order.split_last()
+            && earlier.contains(&process.name)
+        {
+            return 0;
+        }
+    }
+    // The failure that makes a streak a crash loop is the first to count.
+    (latest.streak + 1).saturating_sub(LOOP_FAILURES as u32)
 }
 
 impl Engine {
@@ -52,36 +87,31 @@ impl Engine {
         let (task, updates) = (self.head.task(id)?, &mut self.leader.updates);
         let record = self.head.updates().active_of(task.job())?;
         let (update, known) = (record.update(), updates.restarting.get(id));
-        // Added instances replace nothing that works, and may be waiting for a job that is deployed later.
-        let is_watched = update.settings.is_guarded()
-            && !update.initial.is_empty()
-            && resumed(record.status()) == UpdateStatus::RollingForward
-            && record.has_any_action(task.instance)
-            && update.desired.as_ref()?.config == task.config;
-        let is_running =
-            task.status == ScheduleStatus::Running && task.agent.as_ref() == Some(agent);
-        if !is_watched || !is_running || known.is_some_and(|it| it.latest.at >= latest.at) {
+        if !watches_processes(record, task) {
+            return None;
+        }
+        // The report arrived after the task had stopped, or is not from the task's host.
+        if task.status != ScheduleStatus::Running || task.agent.as_ref() != Some(agent) {
+            return None;
+        }
+        // An agent may report the same failure again.
+        if let Some(known) = known
+            && known.latest.at >= latest.at
+        {
             return None;
         }
         let (data, process) = failed_process(task, &latest)?;
-        // Limited retries end by themselves, and a setup process may be meant to retry. The deadline bounds both.
-        let earlier = data
-            .constraints
-            .iter()
-            .filter_map(|it| it.order.split_last());
-        let is_setup = earlier.flat_map(|it| it.1).any(|it| *it == process.name);
-        let counted = (latest.streak + 1).saturating_sub(LOOP_FAILURES as u32);
+        let counted = counted_failures(&data, &process, &latest);
+        let since = match known {
+            // The process failed again before it had recovered, so the progress deadline keeps running.
+            Some(known) if known.until > now.mono => known.since,
+            Some(_) | None => now.mono,
+        };
         let watch = update.settings.min_wait().max(WATCH_MIN);
         let restarting = Restarting {
             latest,
-            counted: if process.max_failures > 0 || is_setup {
-                0
-            } else {
-                counted
-            },
-            since: known
-                .filter(|it| it.until > now.mono)
-                .map_or(now.mono, |it| it.since),
+            counted,
+            since,
             until: now.mono + process.min_duration.min(STABLE_RUN) + watch,
         };
         updates.restarting.insert(id.clone(), restarting);
@@ -93,7 +123,10 @@ impl Engine {
 impl ActiveUpdates {
     fn watch_again(&mut self, task: &ScheduledTask) {
         if let Some(rolling) = self.rolling.get_mut(task.job()) {
-            let counted = self.restarting.get(&task.id).map_or(0, |it| it.counted);
+            let counted = self
+                .restarting
+                .get(&task.id)
+                .map_or(0, |known| known.counted);
             rolling.updater.handle_restart(task, counted);
             self.mark(task.job().clone(), Some(task.instance));
         }
@@ -102,13 +135,16 @@ impl ActiveUpdates {
     /// Passes the failures to the updaters again after an update has changed its state, and forgets the obsolete ones.
     pub(super) fn recall_restarts(&mut self, tables: &Tables) {
         for (id, restarting) in std::mem::take(&mut self.restarting) {
-            let task = tables.task(&id).filter(|it| it.status.is_active());
-            // The other instances may still be serving, so a rollback must not stop them all at once.
-            if let Some(task) = task
-                && let Some(record) = tables.updates().active_of(task.job())
-                && (resumed(record.status()) == UpdateStatus::RollingForward
-                    || record.has_action(task.instance, UpdateAction::UpdateFailed))
-            {
+            let Some(task) = tables.task(&id).filter(|task| task.status.is_active()) else {
+                continue;
+            };
+            let Some(record) = tables.updates().active_of(task.job()) else {
+                continue;
+            };
+            // A rollback stops all down instances at once. Only those that failed the update keep counting as down,
+            // because one whose process merely restarted may still be serving.
+            let is_forward = resumed(record.status()) == UpdateStatus::RollingForward;
+            if is_forward || record.has_action(task.instance, UpdateAction::UpdateFailed) {
                 self.restarting.insert(id, restarting);
                 self.watch_again(task);
             }

@@ -20,32 +20,34 @@ impl Engine {
             .updates()
             .all()
             .filter(|record| !record.status().is_active());
-        let mut gone: Vec<UpdateKey> = Vec::new();
+        let mut pruned: Vec<UpdateKey> = Vec::new();
         let mut of_job: Vec<&Arc<UpdateRecord>> = Vec::new();
         let mut ended = ended.peekable();
         while let Some(record) = ended.next() {
             let job = &record.key().job;
-            let old = self.context.ages.of(now, record.created()) > options.update_history;
-            if old || tables.job(job).is_none() {
-                gone.push(record.key().clone());
+            let is_expired = self.context.ages.of(now, record.created()) > options.update_history;
+            if is_expired || tables.job(job).is_none() {
+                pruned.push(record.key().clone());
             } else {
                 of_job.push(record);
             }
+            // Updates are ordered by job, so the per-job limit is applied at a job's last one.
             if ended.peek().is_none_or(|next| next.key().job != *job) {
                 of_job.sort_by_key(|record| std::cmp::Reverse(record.created()));
-                let beyond = of_job.drain(..).skip(options.updates_per_job);
-                gone.extend(beyond.map(|record| record.key().clone()));
+                let surplus = of_job.drain(..).skip(options.updates_per_job);
+                pruned.extend(surplus.map(|record| record.key().clone()));
             }
         }
         drop(ended);
-        let has_more = gone.len() > BATCH_SIZE || has_more_versions;
-        gone.truncate(BATCH_SIZE);
-        if gone.is_empty() {
+        let has_more = pruned.len() > BATCH_SIZE || has_more_versions;
+        pruned.truncate(BATCH_SIZE);
+        if pruned.is_empty() {
             return has_more;
         }
-        self.context.count("job_updates_pruned", gone.len() as u64);
+        self.context
+            .count("job_updates_pruned", pruned.len() as u64);
         self.run_step(now, |step| {
-            for key in gone {
+            for key in pruned {
                 step.apply(Op::Update(UpdateOp::Remove { key }));
             }
         });

@@ -52,11 +52,13 @@ pub(super) fn start(
         waits_for_build: false,
     };
     let key = update.key.clone();
+    // The agents try to open new ports now, so that a blocked one is found before an old task stops.
     if update.settings.progress_deadline().is_some() && !request.config.runtime.expose.is_empty() {
         step.outbox
             .push(Outgoing::Readiness(ReadinessUpdate::Ports));
     }
     step.apply(Op::Update(UpdateOp::Start { update, event }));
+    // An update that this one took over from may have left replacements behind.
     overlap::kill_unused(step, job);
     step.context.count(transition_counter(status), 1);
     let count = request.instance_count.into();
@@ -100,7 +102,8 @@ fn planned(step: &mut Step<'_>, request: &UpdateRequest, diff: &Diff, user: &str
     let instances = diff.desired();
     let mut settings = request.settings.clone();
     if step.context.level < UpdateSettings::GUARDED_LEVEL {
-        // Every deploy asks for these. Its client enforces the deadline if the stored update has none.
+        // This feature level cannot store these settings, and rejecting them would fail every deploy. The client
+        // enforces the deadline if the stored update has none.
         (settings.guarded, settings.progress_deadline_secs) = (None, None);
     }
     if request.config.runtime.is_per_host {
@@ -109,8 +112,8 @@ fn planned(step: &mut Step<'_>, request: &UpdateRequest, diff: &Diff, user: &str
             .context
             .connections
             .matching(&step.tables, &request.config);
-        let most = i32::try_from(hosts.count().saturating_sub(1)).unwrap_or(i32::MAX);
-        settings.max_failed_instances = settings.max_failed_instances.min(most);
+        let all_but_one = i32::try_from(hosts.count().saturating_sub(1)).unwrap_or(i32::MAX);
+        settings.max_failed_instances = settings.max_failed_instances.min(all_but_one);
     }
     JobUpdate {
         key: UpdateKey {
@@ -148,8 +151,8 @@ fn check_quota(step: &Step<'_>, update: &Arc<JobUpdate>) -> Result<(), Reply> {
     let applied = tables.apply(&op);
     applied.expect("the update's id is fresh");
     let quota = tables.quota(role).unwrap_or_default();
-    let with = tables.consumption(role);
-    quota::check_update(quota, &with, Some(&desired.config))
+    let consumption = tables.consumption(role);
+    quota::check_update(quota, &consumption, Some(&desired.config))
         .map_err(|details| crate::commands::over_quota(role, &details))
 }
 

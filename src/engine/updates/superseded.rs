@@ -24,8 +24,8 @@ impl Engine {
                 waits_for_build: false,
             },
         };
-        let superseded = records.filter(|it| is_superseded(&self.head, it));
-        let ops: Vec<_> = superseded.map(|it| Op::Update(abort(it))).collect();
+        let superseded = records.filter(|record| is_superseded(&self.head, record));
+        let ops: Vec<_> = superseded.map(|record| Op::Update(abort(record))).collect();
         if !ops.is_empty() {
             self.run_step(now, |step| ops.into_iter().for_each(|op| step.apply(op)));
         }
@@ -33,12 +33,17 @@ impl Engine {
 }
 
 fn is_superseded(tables: &Tables, record: &UpdateRecord) -> bool {
-    // Only a later release sets `guarded`, so a clock that was set back cannot affect a deploy.
-    if !record.status().is_active() || record.update().settings.guarded.is_some() {
+    if !record.status().is_active() {
+        return false;
+    }
+    // Releases that set `guarded` lose no updates. Theirs would only look superseded if the clock was set back.
+    if record.update().settings.guarded.is_some() {
         return false;
     }
     let job = &record.key().job;
-    let version = tables.stored_record(job).map(|it| it.newest().created);
-    let updates = tables.updates().of_job(job).map(|it| it.created());
+    let version = tables
+        .stored_record(job)
+        .map(|stored| stored.newest().created);
+    let updates = tables.updates().of_job(job).map(|update| update.created());
     updates.chain(version).any(|at| at > record.modified())
 }

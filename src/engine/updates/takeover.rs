@@ -16,15 +16,16 @@ use std::sync::Arc;
 pub fn replaced_update(tables: &Tables, request: &UpdateRequest) -> Option<Arc<UpdateRecord>> {
     let job = &request.config.job;
     let active = tables.updates().active_of(job)?;
-    // An update of selected instances would leave the others on a version that nothing watches.
-    let covers_all = request.settings.only.is_empty() && !request.config.runtime.is_per_host;
-    if !active.is_replaceable() || !covers_all {
+    if !active.is_replaceable() {
         return None;
     }
-    // A client that repeats its request must find its own update.
+    // An update of selected instances or hosts would leave the others on a version that nothing watches.
+    if !request.settings.only.is_empty() || request.config.runtime.is_per_host {
+        return None;
+    }
     let target = match &active.update().desired {
         Some(desired) => Some(&desired.config),
-        // It only removes instances, and keeps the first ones as they are.
+        // The active update only removes instances, and keeps the first ones as they are.
         None => tables
             .active_tasks_of_job(job)
             .next()
@@ -32,7 +33,11 @@ pub fn replaced_update(tables: &Tables, request: &UpdateRequest) -> Option<Arc<U
     };
     let is_repeat = target.is_none_or(|config| is_same_config(config, &request.config))
         && tables.instances_after_update(job, true) == (0..request.instance_count).collect();
-    (!is_repeat).then(|| Arc::clone(active))
+    // A client that repeats its request, for example after a lost reply, must find its own update still active.
+    if is_repeat {
+        return None;
+    }
+    Some(Arc::clone(active))
 }
 
 /// Ends `previous`, and leaves its tasks to the update to `count` instances that follows in this step with `diff`.
@@ -43,6 +48,10 @@ pub(super) fn take_over(
     count: u32,
     user: &str,
 ) {
+    debug_assert!(
+        previous.is_replaceable(),
+        "only a switch that rolls forward is taken over"
+    );
     let (key, message) = (previous.key(), "A newer update has taken over.");
     let has_passed = is_served_revert(&step.tables, previous);
     let status = if has_passed {
@@ -62,7 +71,8 @@ pub(super) fn take_over(
     }
 }
 
-/// Whether an update has restored a version that passed earlier. The way back must not lead to the replaced one.
+/// Whether an update is a revert to a good version that already serves. If the next update fails, it must return to
+/// that version, and not to the one that the user reverted.
 fn is_served_revert(tables: &Tables, update: &UpdateRecord) -> bool {
     let Some(record) = tables.stored_record(&update.key().job) else {
         return false;
@@ -93,15 +103,17 @@ fn inherit(diff: &mut Diff, previous: &JobUpdate, count: u32) {
         }
     }
     let new = previous.desired.iter().flat_map(|group| group.instances());
-    for instance in new.filter(|it| previous.initial_config(*it).is_none()) {
+    for instance in new.filter(|id| previous.initial_config(*id).is_none()) {
         match previous.initial.first() {
             // Without an earlier version, a rollback keeps what runs now.
             None if instance >= count || diff.update.contains_key(&instance) => {}
+            // `previous` added the instance and this update removes it. A rollback gives it the version that passed.
             Some(earlier) if instance >= count => {
                 if let Some(config) = diff.remove.get_mut(&instance) {
                     config.clone_from(&earlier.config);
                 }
             }
+            // Both updates want the added instance, so a rollback removes it.
             Some(_) | None => {
                 diff.update.remove(&instance);
                 added.insert(instance);

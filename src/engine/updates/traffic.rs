@@ -82,7 +82,7 @@ impl UpdatedJob<'_> {
         match task.status {
             // The requests that were cut off with a host are no fault of the version.
             ScheduleStatus::Running => self.is_reachable_task(task),
-            // Older tasks belong to an earlier attempt, whose cause may have been fixed since.
+            // A task from before this update failed in an earlier deploy, for a reason that may have been fixed.
             ScheduleStatus::Failed | ScheduleStatus::Finished => {
                 task.events.first().map(|event| event.at) >= Some(self.record.created())
             }
@@ -101,13 +101,16 @@ impl UpdatedJob<'_> {
         }
         let is_of_job = |count: &TaskTraffic| {
             let task = self.engine.head.task(&count.task);
-            task.is_some_and(|it| *it.job() == self.record.key().job)
+            task.is_some_and(|task| *task.job() == self.record.key().job)
         };
         let mut silent = Vec::new();
         for (agent, (counts, at)) in &self.engine.leader.updates.traffic {
             let silence = self.now().since(*at);
-            let is_current = silence <= self.age(self.record.created());
-            if silence >= SILENCE_MIN && is_current && counts.iter().any(is_of_job) {
+            // A host that fell silent before the update began has no route to the new version.
+            if silence > self.age(self.record.created()) {
+                continue;
+            }
+            if silence >= SILENCE_MIN && counts.iter().any(is_of_job) {
                 silent.push((agent.clone(), silence));
             }
         }
@@ -117,8 +120,8 @@ impl UpdatedJob<'_> {
                 .engine
                 .head
                 .hosts()
-                .filter(|it| self.engine.leader.hosts.get(&it.agent).is_none());
-            silent.extend(unseen.map(|it| (it.agent.clone(), self.term_age())));
+                .filter(|host| self.engine.leader.hosts.get(&host.agent).is_none());
+            silent.extend(unseen.map(|host| (host.agent.clone(), self.term_age())));
         }
         silent
     }
@@ -129,22 +132,24 @@ impl UpdatedJob<'_> {
 
     /// Whether requests that failed on a silent host, without a leader or during a pause may still be reported.
     pub(super) fn waits_for_counts(&self) -> bool {
-        if self
-            .silent_hosts()
-            .iter()
-            .any(|(_, silence)| *silence < RECONNECT_GRACE)
-        {
+        if !self.record.watches_traffic() {
+            return false;
+        }
+        // A host that has only just fallen silent may reconnect with failed requests.
+        let mut silent = self.silent_hosts().iter();
+        if silent.any(|(_, silence)| *silence < RECONNECT_GRACE) {
             return true;
         }
+        // Counts are not stored, so the agents must repeat them after a failover.
+        if self.has_new_leader() && self.term_age() < FIRST_COUNTS_DELAY {
+            return true;
+        }
+        // Forwarders do not report during a pause, so they need time after a resume.
         let mut events = self.record.events().iter().rev();
-        let is_just_resumed = match (events.next(), events.next()) {
-            (Some(last), Some(before)) => {
-                !before.status.is_rolling() && self.age(last.at) < FIRST_COUNTS_DELAY
-            }
-            _ => false,
+        let (Some(last), Some(before)) = (events.next(), events.next()) else {
+            return false;
         };
-        self.record.watches_traffic()
-            && (is_just_resumed || self.has_new_leader() && self.term_age() < FIRST_COUNTS_DELAY)
+        !before.status.is_rolling() && self.age(last.at) < FIRST_COUNTS_DELAY
     }
 
     /// Returns the failure of a new version whose requests are clearly worse than those of the old one.
@@ -169,6 +174,7 @@ impl UpdatedJob<'_> {
         if !is_old_running && old.requests() == 0 {
             return None;
         }
+        debug_assert!(worst.is_some(), "failed requests belong to a new task");
         let (_, task) = worst?;
         Some(UpdateFailure {
             cause: UpdateFailureCause::FailedRequests,
@@ -181,8 +187,8 @@ impl UpdatedJob<'_> {
     pub(super) fn lack_of_traffic(&self) -> Option<String> {
         let mut notices = Vec::new();
         for (agent, _) in self.silent_hosts() {
-            let host = self.engine.head.hosts().find(|it| it.agent == *agent);
-            let name = host.map_or(agent.as_str(), |it| &it.host);
+            let host = self.engine.head.hosts().find(|host| host.agent == *agent);
+            let name = host.map_or(agent.as_str(), |host| &host.host);
             notices.push(format!(
                 "host {name} stopped reporting during the watch, so its later requests were not checked"
             ));
@@ -193,8 +199,13 @@ impl UpdatedJob<'_> {
             && ports.any(ExposedPort::speaks_http)
             && self.evidence().new.requests() == 0;
         let notice = "no request was answered during the watch, so it only checked that the tasks keep running";
-        notices.extend(is_untested.then(|| notice.to_owned()));
-        (!notices.is_empty()).then(|| notices.join("; "))
+        if is_untested {
+            notices.push(notice.to_owned());
+        }
+        if notices.is_empty() {
+            return None;
+        }
+        Some(notices.join("; "))
     }
 
     /// Returns the figures behind [`Self::judge_traffic`].

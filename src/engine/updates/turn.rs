@@ -63,7 +63,7 @@ impl Engine {
             let at = now.mono + POLL_INTERVAL;
             return self.leader.updates.mark_at(at, job.clone(), None);
         }
-        // Taken out for the turn, in which the updater reads the engine.
+        // The updater is taken out of the engine, so that it can change while it borrows the rest.
         let Some(mut rolling) = self.leader.updates.rolling.remove(job) else {
             return;
         };
@@ -110,7 +110,7 @@ impl Engine {
                 .mark_at(now.mono + pause, job.clone(), instance);
         }
         let mut desired = update.desired.iter();
-        let is_per_host = desired.any(|it| it.config.runtime.is_per_host);
+        let is_per_host = desired.any(|group| group.config.runtime.is_per_host);
         let hold = self.context.options.update_affinity;
         if let Some(hold) = hold.or(is_per_host.then_some(PER_HOST_HOLD)) {
             self.reserve_for_updates(now, after.reserved, hold);
@@ -133,7 +133,6 @@ struct TurnEffects {
 /// The output lists of an instance action.
 struct ActionOutputs<'n> {
     events: &'n mut Vec<InstanceUpdateEvent>,
-    /// The results of the turn.
     after: &'n mut TurnEffects,
 }
 
@@ -165,18 +164,13 @@ fn apply_turn(
     turn: &Turn,
     after: &mut TurnEffects,
 ) {
+    debug_assert!(rolling.key == *record.key(), "a turn belongs to one update");
     let mut events = Vec::new();
     for act in &turn.actions {
-        if let Some(action) = act.event {
-            let known = record.has_any_action(act.instance);
-            let begins = action == rolling.updater.direction().started();
-            let is_recorded = record.has_action(act.instance, action);
-            let fresh = events
-                .iter()
-                .any(|e: &InstanceUpdateEvent| e.instance == act.instance);
-            if !is_recorded && (known || begins || fresh) {
-                events.push(event(step, record, act.instance, action, None));
-            }
+        if let Some(action) = act.event
+            && must_record(rolling, record, &events, act.instance, action)
+        {
+            events.push(event(step, record, act.instance, action, None));
         }
         // A failed update changes no further instances in this direction.
         if matches!(turn.outcome, TurnOutcome::Failed(_)) {
@@ -205,6 +199,25 @@ fn apply_turn(
         let key = rolling.key.clone();
         step.apply(Op::Update(UpdateOp::InstanceEvents { key, events }));
     }
+}
+
+/// Whether an instance event belongs in the update's history. `unsaved` has the earlier events of this turn.
+fn must_record(
+    rolling: &Rolling,
+    record: &UpdateRecord,
+    unsaved: &[InstanceUpdateEvent],
+    instance: InstanceId,
+    action: UpdateAction,
+) -> bool {
+    // After a pause or a failover, the new updater repeats the events of the previous one.
+    if record.has_action(instance, action) {
+        return false;
+    }
+    if action == rolling.updater.direction().started() {
+        return true;
+    }
+    // An instance that needed no change has no start event, and gets none for its completion either.
+    record.has_any_action(instance) || unsaved.iter().any(|earlier| earlier.instance == instance)
 }
 
 /// Transitions the update if the turn has ended or paused it. `explanation` describes its end.
@@ -242,8 +255,8 @@ fn apply_outcome(
 /// Otherwise a rollback would wait minutes for a penalty from before the update.
 fn skip_penalty(step: &mut Step<'_>, rolling: &Rolling, instance: InstanceId) {
     let task = step.tables.active_instance(&rolling.key.job, instance);
-    let task = task.filter(|task| task.status == ScheduleStatus::Throttled);
     if let Some(task) = task.cloned()
+        && task.status == ScheduleStatus::Throttled
         && rolling.updater.target(instance) == Some(&task.config)
     {
         step.transition(&task.id, ScheduleStatus::Pending, Cause::Update.into());
@@ -314,8 +327,8 @@ fn replace(
     let (instance, settings) = (task.instance, &record.update().settings);
     let next = rolling.updater.target(instance).cloned();
     // In a switch, the updater has already found that no replacement can start.
-    if settings.overlap
-        && !settings.switch
+    let tries_overlap = settings.overlap && !settings.switch;
+    if tries_overlap
         && let Some(next) = &next
         && overlap::may_be_serving(task)
         && overlap::start_beside(step, task, next)
@@ -326,6 +339,7 @@ fn replace(
         return;
     }
     let is_placed = overlap::hand_over(step, task);
+    // In a switch, the old task keeps running as a standby.
     if overlap::begin_watch(step, record, task) {
         return;
     }
@@ -334,7 +348,11 @@ fn replace(
         format!("Killed for job update {}", record.key().id),
     );
     step.transition(&task.id, ScheduleStatus::Killing, reason);
-    let Some(next) = next.filter(|_| !is_placed) else {
+    // A replacement that has a host does not need the room of the old task, and neither does a removed instance.
+    if is_placed {
+        return;
+    }
+    let Some(next) = next else {
         return;
     };
     if settings.switch && task.status == ScheduleStatus::Running {
@@ -344,6 +362,7 @@ fn replace(
             .events
             .push(event(step, record, instance, action, Some(text)));
     }
+    // Without a reservation, another job could take the room between the stop and the start.
     if let Some(agent) = &task.agent
         && task.status.is_assigned()
         && (next.runtime.is_per_host || fits_in_place(&task.config, &next))
@@ -367,6 +386,7 @@ fn is_allowed(
     let instance = task.instance;
     let action = rolling.updater.direction().started();
     let protection = rolling.protected.get(&instance).copied();
+    // A task change can cause a turn before the backoff ends. The retry is already scheduled.
     if let Some(Protection::Denied(_, until)) = protection
         && step.now.mono < until
     {
@@ -387,7 +407,7 @@ fn is_allowed(
                 step.age(at)
             })
         }
-        // The task is not running anywhere yet.
+        // Killing a task that has no host yet takes nothing down.
         _ => Permit::Granted,
     };
     if permit == Permit::Granted {
@@ -434,10 +454,12 @@ pub(super) fn has_event(
 /// Returns the SLA policy that the update must respect for an instance, if any.
 fn policy(rolling: &Rolling, record: &UpdateRecord, instance: InstanceId) -> Option<SlaPolicy> {
     let update = record.update();
+    if !update.settings.sla_aware {
+        return None;
+    }
     let config = match rolling.updater.direction() {
         Direction::Forward => update.desired.as_ref().map(|group| &group.config),
         Direction::Back => rolling.updater.target(instance),
     };
-    let policy = config.and_then(|config| config.sla_policy.clone());
-    policy.filter(|_| update.settings.sla_aware)
+    config?.sla_policy.clone()
 }

@@ -65,7 +65,9 @@ impl<'a> UpdatedJob<'a> {
     }
 
     pub(super) fn is_reachable_task(&self, task: &ScheduledTask) -> bool {
-        task.agent.as_ref().is_some_and(|it| self.is_reachable(it))
+        task.agent
+            .as_ref()
+            .is_some_and(|agent| self.is_reachable(agent))
     }
 
     /// Whether an unplaced task's instance may still be running on a host that cannot be reached.
@@ -74,9 +76,16 @@ impl<'a> UpdatedJob<'a> {
         if let Some(pin) = head.pin_of(task) {
             return crate::data::pinned_host(pin, head, hosts).is_none();
         }
-        let ancestor = task.ancestor.as_ref().and_then(|id| head.task(id));
-        let lost = ancestor.filter(|it| is_presumed_lost(it));
-        lost.and_then(|it| it.agent.as_ref())
+        let Some(ancestor) = task.ancestor.as_ref().and_then(|id| head.task(id)) else {
+            return false;
+        };
+        // Only a task that was given up without word from its agent can still be running.
+        if !is_presumed_lost(ancestor) {
+            return false;
+        }
+        ancestor
+            .agent
+            .as_ref()
             .is_some_and(|agent| !self.is_reachable(agent))
     }
 
@@ -105,9 +114,9 @@ impl<'a> UpdatedJob<'a> {
         };
         let status = task
             .as_ref()
-            .map_or(ScheduleStatus::Pending, |it| it.status);
+            .map_or(ScheduleStatus::Pending, |task| task.status);
         let detail = task.as_ref().and_then(|task| self.detail(task));
-        let detail = detail.map(|it| format!(": {it}")).unwrap_or_default();
+        let detail = detail.map(|text| format!(": {text}")).unwrap_or_default();
         let deadline = self.record.update().settings.progress_deadline();
         let deadline = format::duration(deadline.unwrap_or_default());
         match failure.cause {
@@ -117,8 +126,9 @@ impl<'a> UpdatedJob<'a> {
             Cause::CrashLoop => format!("{name} is in a crash loop{detail}"),
             Cause::Unplaceable if status == ScheduleStatus::Running => {
                 let new = self.record.update().desired.as_ref();
-                let misfit = new.and_then(|it| self.forecast().misfit(&it.config, instance + 1));
-                let reason = misfit.map(|it| it.1);
+                let misfit =
+                    new.and_then(|group| self.forecast().misfit(&group.config, instance + 1));
+                let reason = misfit.map(|(_, reason)| reason);
                 let reason = reason.as_deref().unwrap_or("does not fit on any host");
                 format!("{name} keeps running, because the new version {reason}")
             }
@@ -138,7 +148,7 @@ impl<'a> UpdatedJob<'a> {
         if let Some(restarting) = self.engine.leader.updates.restarting.get(&task.id) {
             return Some(restarting.latest.describe());
         }
-        // The last event of such a task says that it is ready.
+        // The last event of a running task says that it is ready, even if it no longer is.
         match (task.status, self.availability(task)) {
             (ScheduleStatus::Running, Availability::Down) => {
                 return Some("it fails its check".to_owned());
@@ -149,14 +159,18 @@ impl<'a> UpdatedJob<'a> {
             _ => {}
         }
         let pending = &self.engine.leader.pending;
-        let group = pending
-            .group_of(task)
-            .filter(|_| task.status == ScheduleStatus::Pending);
+        let group = match task.status {
+            ScheduleStatus::Pending => pending.group_of(task),
+            _ => None,
+        };
         let text = match group.and_then(|id| pending.get(id)) {
             Some(group) => PendingReason::join(&self.engine.reasons(group, self.now), ", "),
             None => task.events.last()?.message.as_ref()?.to_string(),
         };
-        (!text.is_empty()).then_some(text)
+        if text.is_empty() {
+            return None;
+        }
+        Some(text)
     }
 }
 
@@ -181,45 +195,60 @@ impl JobView for UpdatedJob<'_> {
             None => self.needs_absent_host(task),
         };
         if is_unknown {
-            Availability::Unknown
-        } else if task.status == ScheduleStatus::Running
-            && !self.engine.is_reported_unready(task)
-            && self.restarting_for(task).is_none()
-        {
-            Availability::Up
-        } else {
-            Availability::Down
+            return Availability::Unknown;
         }
+        if task.status != ScheduleStatus::Running {
+            return Availability::Down;
+        }
+        // A task stays RUNNING while it fails its check, or while the executor restarts a process.
+        if self.engine.is_reported_unready(task) || self.restarting_for(task).is_some() {
+            return Availability::Down;
+        }
+        Availability::Up
     }
 
     fn will_place(&self, task: &ScheduledTask) -> bool {
         // Another instance's replacement may have taken the room, which returns at its handover.
         let mut secondary = self.engine.head.secondary_tasks(task.job());
-        if secondary.any(|it| it.instance != task.instance && it.agent.is_some()) {
+        if secondary.any(|other| other.instance != task.instance && other.agent.is_some()) {
             return true;
         }
         let forecast = self.forecast();
+        // Each instance with data needs its own host, so the forecast for another does not apply.
         if self.engine.head.is_pinned(task) {
             return forecast.will_place(task);
         }
         let config = Arc::as_ptr(&task.config);
-        let known = self.placeable.get().filter(|(it, _)| *it == config);
-        let will_place = known.map_or_else(|| forecast.will_place(task), |(_, it)| it);
+        if let Some((known, will_place)) = self.placeable.get()
+            && known == config
+        {
+            return will_place;
+        }
+        let will_place = forecast.will_place(task);
         self.placeable.set(Some((config, will_place)));
         will_place
     }
 
     fn can_replace(&self, old: &ScheduledTask, config: &Arc<TaskConfig>) -> bool {
         let (head, hosts) = (&self.engine.head, &self.engine.leader.hosts);
-        let new = || ScheduledTask {
+        // With `overlap`, the replacement may already occupy its room.
+        if overlap::replacement(head, old.job(), old.instance).is_some() {
+            return true;
+        }
+        if self.keeps_for_ports(old) {
+            return false;
+        }
+        // Mesos does not announce a full host, so the forecast cannot see the room that `old` would free.
+        if let Some(agent) = &old.agent
+            && hosts.get(agent).is_none()
+        {
+            return true;
+        }
+        let new = ScheduledTask {
             config: Arc::clone(config),
             ..old.clone()
         };
-        // With `overlap`, the replacement may already occupy its room. Mesos does not announce a full host.
-        overlap::replacement(head, old.job(), old.instance).is_some()
-            || !self.keeps_for_ports(old)
-                && (old.agent.as_ref().is_some_and(|it| hosts.get(it).is_none())
-                    || self.forecast().will_place_without(&new(), old))
+        self.forecast().will_place_without(&new, old)
     }
 
     fn needs_task(&self, instance: InstanceId, config: &TaskConfig) -> bool {
@@ -227,11 +256,16 @@ impl JobView for UpdatedJob<'_> {
     }
 
     fn is_on_failed_host(&self, task: &ScheduledTask) -> bool {
+        // The tasks of other jobs can move to another host.
+        if !task.config.runtime.is_per_host {
+            return false;
+        }
         let is_gone = |agent| !self.is_reachable(agent) && !self.engine.expects_agents(self.now);
-        task.config.runtime.is_per_host
-            && (task.status == ScheduleStatus::Partitioned || task.agent.iter().any(is_gone))
-            // Otherwise the update would succeed without having run anywhere.
-            && self.vacancies().is_served
+        if task.status != ScheduleStatus::Partitioned && !task.agent.iter().any(is_gone) {
+            return false;
+        }
+        // If all hosts have failed, skipping them would let the update succeed without having run anywhere.
+        self.vacancies().is_served
     }
 
     fn waits_for_reports(&self) -> bool {
@@ -240,7 +274,7 @@ impl JobView for UpdatedJob<'_> {
 
     fn has_replacement(&self, instance: InstanceId) -> bool {
         let new = overlap::replacement(&self.engine.head, &self.record.key().job, instance);
-        new.is_some_and(|it| it.agent.is_some())
+        new.is_some_and(|task| task.agent.is_some())
     }
 
     fn can_start_beside(&self, task: &ScheduledTask, config: &TaskConfig) -> bool {
@@ -266,7 +300,7 @@ impl JobView for UpdatedJob<'_> {
 
     fn is_freeing_room(&self) -> bool {
         let mut tasks = self.engine.head.secondary_tasks(&self.record.key().job);
-        tasks.any(|it| it.status == ScheduleStatus::Killing && self.is_reachable_task(it))
+        tasks.any(|task| task.status == ScheduleStatus::Killing && self.is_reachable_task(task))
     }
 
     fn traffic_failure(&self) -> Option<UpdateFailure> {
@@ -281,7 +315,10 @@ impl JobView for UpdatedJob<'_> {
 
     fn restarting_for(&self, task: &ScheduledTask) -> Option<Duration> {
         let restarting = self.engine.leader.updates.restarting.get(&task.id)?;
-        (self.now.mono < restarting.until).then(|| self.now.mono.since(restarting.since))
+        if self.now.mono >= restarting.until {
+            return None;
+        }
+        Some(self.now.mono.since(restarting.since))
     }
 
     fn now(&self) -> Instant {

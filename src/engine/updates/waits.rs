@@ -35,10 +35,14 @@ impl Engine {
         let tasks = group.tasks.values().take(batch_size);
         let tasks = tasks.filter_map(|task| self.head.task(task));
         let waiting = tasks.filter(|task| {
+            if !rolling.updater.is_working(task.instance) {
+                return false;
+            }
             let since = task.last_event_at().unwrap_or_default();
-            rolling.updater.is_working(task.instance)
-                && self.context.ages.of(now, since) >= REPORT_DELAY
-                && !has_event(&record, task.instance, action, &text)
+            if self.context.ages.of(now, since) < REPORT_DELAY {
+                return false;
+            }
+            !has_event(&record, task.instance, action, &text)
         });
         let instances: Vec<_> = waiting.map(|task| task.instance).collect();
         if instances.is_empty() {

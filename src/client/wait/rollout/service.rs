@@ -150,7 +150,10 @@ pub(crate) fn follow(
                 let is_forward = status == S::RollingForward;
                 let (heading, awaited) = awaited(&details, &tasks, is_forward);
                 let obstacle = watch.check(session, &heading, &awaited)?;
-                if let Some(obstacle) = obstacle.filter(|_| !has_deadline(&details)) {
+                // The scheduler alone judges an update with a deadline. Without one, it would wait forever.
+                if let Some(obstacle) = obstacle
+                    && !has_deadline(&details)
+                {
                     let found = Failure::of_obstacle(session, key, &obstacle);
                     let rolls_back =
                         is_forward && settings_of(&details).is_none_or(|it| it.rollback_on_failure);

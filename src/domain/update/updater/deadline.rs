@@ -23,11 +23,7 @@ impl Updater {
     ) -> Option<Instant> {
         self.deadline?;
         let task = job.active_task(instance)?;
-        let is_stuck = task.status == ScheduleStatus::Pending
-            && self.is_target(&task)
-            && !self.is_displaced(&task, job)
-            && !job.will_place(&task);
-        if !is_stuck && !self.must_keep(&task, job) {
+        if !self.is_unplaceable(&task, job) && !self.must_keep(&task, job) {
             return None;
         }
         match self.instances.stage(instance) {
@@ -37,6 +33,14 @@ impl Updater {
             }) => Some(since),
             _ => Some(job.now()),
         }
+    }
+
+    /// Whether a task with the target configuration is pending because that fits no host.
+    fn is_unplaceable(&self, task: &ScheduledTask, job: &impl JobView) -> bool {
+        if task.status != ScheduleStatus::Pending || !self.is_target(task) {
+            return false;
+        }
+        !self.is_displaced(task, job) && !job.will_place(task)
     }
 
     /// Returns the failure of an instance that is not going to run its target configuration in time.
@@ -50,30 +54,42 @@ impl Updater {
         let deadline = self.deadline?;
         let task = job.active_task(instance)?;
         let is_kept = self.must_keep(&task, job);
+        // An old task that is still stopping says nothing about the target configuration.
         if !is_kept && !self.is_target(&task) {
             return None;
         }
         // A ready task waits only for the others of its batch or for reports, which have their own limits.
         let is_ready = self.switches && !is_kept && job.availability(&task) == Availability::Up;
-        if is_ready || self.uptime_elsewhere(&task, job).is_some() {
+        if is_ready {
+            return None;
+        }
+        // The task has lost its host after the switch, so the instances on other hosts decide.
+        if self.uptime_elsewhere(&task, job).is_some() {
             return None;
         }
         let limit = match task.status {
             Assigned | Partitioned | Pending | Starting => deadline,
             Running => deadline + self.min_wait,
-            // The other states have their own timeouts.
+            // States such as KILLING and THROTTLED have their own timeouts.
             _ => return None,
         };
-        // Nothing is down while a task is kept, so a disconnected host gets time to return.
+        // While the old task serves, there is time for a disconnected host with room to return.
         let grace = if is_kept {
             RECONNECT_GRACE
         } else {
             UNPLACEABLE_GRACE
         };
         let is_unplaceable = unplaceable_since.is_some_and(|at| job.now().since(at) >= grace);
-        let waited = time_without_progress(&task, job).min(job.age(self.resumed_at));
-        if !is_unplaceable && (is_kept || !has_expired(waited, limit, job)) {
-            return None;
+        if !is_unplaceable {
+            // The events of an old task do not measure the progress of the update.
+            if is_kept {
+                return None;
+            }
+            // Time before and during a pause does not count.
+            let waited = time_without_progress(&task, job).min(job.age(self.resumed_at));
+            if !has_expired(waited, limit, job) {
+                return None;
+            }
         }
         let cause = match job.availability(&task) {
             Availability::Unknown => Cause::HostUnreachable,
@@ -94,16 +110,22 @@ impl Updater {
         instance: InstanceId,
         job: &impl JobView,
     ) -> Option<UpdateFailure> {
+        // The update is not stuck while it works on other instances, which have their own deadlines.
+        if !self.instances.working().is_empty() {
+            return None;
+        }
         let task = job.active_task(instance);
         // The instance may be down because a drain or a restart is still stopping it.
-        let stop = task.as_ref().map(|it| it.config.runtime.stop_timeout());
+        let stop = task.as_ref().map(|task| task.config.runtime.stop_timeout());
         let limit = self.deadline? + stop.unwrap_or_default();
         let since_requeue = self
             .requeued_at
             .map_or(Duration::MAX, |at| job.now().since(at));
         let waited = job.idle_time().min(since_requeue);
-        let is_stuck = self.instances.working().is_empty() && has_expired(waited, limit, job);
-        is_stuck.then(|| UpdateFailure {
+        if !has_expired(waited, limit, job) {
+            return None;
+        }
+        Some(UpdateFailure {
             cause: Cause::InstanceDown,
             instance,
             task: task.map(|task| task.id.clone()),
@@ -115,16 +137,23 @@ fn has_expired(mut waited: Duration, limit: Duration, job: &impl JobView) -> boo
     if InjectedBug::RestartDeadline.is_on() {
         waited = waited.min(job.term_age());
     }
-    // Agents have yet to report to a new leader what happened meanwhile.
-    waited >= limit && job.term_age() >= RECONNECT_GRACE && !InjectedBug::WaitForever.is_on()
+    // A task may have become ready during a failover, which its agent has yet to report to the new leader.
+    if job.term_age() < RECONNECT_GRACE {
+        return false;
+    }
+    waited >= limit && !InjectedBug::WaitForever.is_on()
 }
 
-/// Every event of a task is progress, except that hosts could reject it and its replacements forever.
+/// Returns the time since a task's last event. If hosts keep rejecting the tasks of an instance, it counts from the
+/// first rejection, or the deadline would never expire.
 fn time_without_progress<'a>(mut task: &'a ScheduledTask, job: &'a impl JobView) -> Duration {
     let is_pending = task.status == ScheduleStatus::Pending;
     while let Some(ancestor) = task.ancestor.as_ref().and_then(|id| job.task(id))
         && is_pending
-        && ancestor.events.last().is_some_and(|it| it.is_rejection())
+        && ancestor
+            .events
+            .last()
+            .is_some_and(|event| event.is_rejection())
     {
         task = ancestor;
     }

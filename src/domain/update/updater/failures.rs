@@ -20,6 +20,7 @@ const STOP_REQUESTED: [ScheduleStatus; 4] = [
 pub const LOSSES_TOLERATED: u32 = 2;
 
 impl Updater {
+    /// Restores the failure counts from the terminal tasks, after a pause or a failover.
     pub(super) fn recall_failures(&mut self, past: &UpdateHistory) {
         for task in &past.ended {
             let is_done = past.done.contains(&task.instance);
@@ -29,11 +30,12 @@ impl Updater {
                 self.count_failure(task);
             }
         }
-        // Only the transition of the update stores a cause, and that may have been waiting for a replacement.
+        // The cause is stored only when the whole update fails. If the leader changed between the failure of an
+        // instance and that moment, the cause is inferred from the tasks.
         let mut ended = past.ended.iter();
         let task =
-            ended.rfind(|it| it.instance == self.last_failure.instance && self.is_target(it));
-        self.last_failure.task = task.map(|it| it.id.clone());
+            ended.rfind(|task| task.instance == self.last_failure.instance && self.is_target(task));
+        self.last_failure.task = task.map(|task| task.id.clone());
         if task.is_none() {
             self.last_failure.cause = UpdateFailureCause::NotReady;
         }
@@ -48,7 +50,7 @@ impl Updater {
         let needs_turn = match self.instances.stage(id) {
             Some(Stage::Working { .. }) => self.count_failure(task),
             Some(Stage::Done) => self.counts_late_failures() && self.count_failure(task),
-            // Its host has returned.
+            // The failed host has returned and confirmed the kill, so it needs a task again.
             Some(Stage::Skipped) if task.status == ScheduleStatus::Killed => true,
             Some(Stage::Skipped) => return self.instances.set_stage(id, Stage::Done),
             Some(Stage::Idle | Stage::Unchanged | Stage::Failed) | None => false,
@@ -59,9 +61,7 @@ impl Updater {
     }
 
     fn counts_late_failures(&self) -> bool {
-        self.is_guarded
-            && self.direction == Direction::Forward
-            && !InjectedBug::IgnoreLateFailures.is_on()
+        self.is_guarded_forward() && !InjectedBug::IgnoreLateFailures.is_on()
     }
 
     /// Watches a new task again because a process has failed within it, which amounts to this many `failures` so far.
@@ -85,12 +85,12 @@ impl Updater {
 
     /// Returns whether the task's termination is a failure.
     fn count_failure(&mut self, task: &ScheduledTask) -> bool {
-        // These are faults of the host, and no evidence against the new configuration.
-        let is_skipped = task.events.last().is_some_and(|it| {
-            it.is_rejection()
-                || task.config.runtime.is_per_host && it.cause == Some(Cause::AgentLost)
-        });
-        if is_stop_requested(task) || is_skipped || !self.is_target(task) {
+        // A drain, a restart or the update itself has stopped the task.
+        if is_stop_requested(task) {
+            return false;
+        }
+        // Neither a faulty host nor the exit of an old task is evidence against the target configuration.
+        if is_host_at_fault(task) || !self.is_target(task) {
             return false;
         }
         let Some(instance) = self.instances.get_mut(task.instance) else {
@@ -98,7 +98,7 @@ impl Updater {
         };
         // A host that shuts down kills its tasks without a request.
         if self.is_guarded && matches!(task.status, ScheduleStatus::Killed | ScheduleStatus::Lost) {
-            // The previous version has already worked, and nothing could replace it.
+            // A lost host never fails a rollback: that version has worked, and there is no other to return to.
             if self.direction == Direction::Back && task.status == ScheduleStatus::Lost {
                 return false;
             }
@@ -115,17 +115,21 @@ impl Updater {
     /// Whether a task is pending because a shutdown, drain or preemption stopped its ancestor. Its version did fit, so
     /// a lack of room is no evidence against it.
     pub(super) fn is_displaced(&self, task: &ScheduledTask, job: &impl JobView) -> bool {
-        let ancestor = task.ancestor.as_ref().and_then(|id| job.task(id));
-        self.is_guarded
-            && self.direction == Direction::Forward
-            && task.status == ScheduleStatus::Pending
-            && ancestor
-                .is_some_and(|it| it.status == ScheduleStatus::Killed || is_stop_requested(it))
+        if !self.is_guarded_forward() || task.status != ScheduleStatus::Pending {
+            return false;
+        }
+        let Some(ancestor) = task.ancestor.as_ref().and_then(|id| job.task(id)) else {
+            return false;
+        };
+        ancestor.status == ScheduleStatus::Killed || is_stop_requested(ancestor)
     }
 
     /// Returns the last failure, if more instances have failed than the update allows.
     pub(super) fn exceeded_total(&self) -> Option<&UpdateFailure> {
-        (self.instances.failed_count() > self.max_failed).then_some(&self.last_failure)
+        if self.instances.failed_count() <= self.max_failed {
+            return None;
+        }
+        Some(&self.last_failure)
     }
 
     /// Returns the failure of an instance that has failed more often than the update allows.
@@ -139,6 +143,7 @@ impl Updater {
             return None;
         }
         let cause = match job.task(task) {
+            // The task survives its failures if the executor restarts the process.
             Some(task) if task.status.is_active() => UpdateFailureCause::CrashLoop,
             Some(_) | None => UpdateFailureCause::TaskExited,
         };
@@ -148,6 +153,17 @@ impl Updater {
             task: Some(task.clone()),
         })
     }
+}
+
+/// Whether a task ended because its host rejected it, or because the host of a per-host task was lost.
+fn is_host_at_fault(task: &ScheduledTask) -> bool {
+    let Some(last) = task.events.last() else {
+        return false;
+    };
+    if last.is_rejection() {
+        return true;
+    }
+    task.config.runtime.is_per_host && last.cause == Some(Cause::AgentLost)
 }
 
 /// A task can end in any state after a request to stop, so its whole history counts.

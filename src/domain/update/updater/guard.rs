@@ -31,19 +31,36 @@ pub(super) fn states(job: &impl JobView) -> BTreeMap<InstanceId, Availability> {
         _ => job.availability(task),
     };
     job.active_tasks()
-        .filter(|it| !job.is_on_failed_host(it))
-        .map(|it| (it.instance, of_task(it)))
+        .filter(|task| !job.is_on_failed_host(task))
+        .map(|task| (task.instance, of_task(task)))
         .collect()
+}
+
+/// Whether the task of instance `waiting` can be placed only if that of `surplus` stops.
+fn needs_room_of(waiting: InstanceId, surplus: InstanceId, job: &impl JobView) -> bool {
+    let (Some(surplus), Some(waiting)) = (job.active_task(surplus), job.active_task(waiting))
+    else {
+        return false;
+    };
+    if waiting.status != ScheduleStatus::Pending {
+        return false;
+    }
+    // A task with data needs the host of that data, so room elsewhere does not help.
+    if !waiting.config.runtime.data.is_empty() {
+        return false;
+    }
+    !job.will_place(&waiting) && job.can_replace(&surplus, &waiting.config)
 }
 
 impl Updater {
     /// Returns up to `slots` idle instances, or more if none of them is serving.
     pub(super) fn guarded_group(&self, slots: usize, job: &impl JobView) -> Group {
+        debug_assert!(slots > 0, "a full batch needs no group");
         let states = states(job);
         let state = |i: &InstanceId| states.get(i).copied().unwrap_or(Availability::Down);
         let mut idle = Vec::from(self.instances.idle().clone());
         if self.starts_together() {
-            // Rolling back a creation leaves nothing to keep available.
+            // If the update only adds instances, even its rollback stops nothing that served before.
             let is_free = |i: &InstanceId| self.only_adds || state(i) == Availability::Down;
             let instances: Vec<_> = idle.iter().copied().filter(is_free).collect();
             if instances.len() > slots {
@@ -57,7 +74,7 @@ impl Updater {
         let mut group = Group::default();
         for instance in idle.into_iter().take(slots) {
             if !self.may_go_down(instance, state(&instance), &down, job) {
-                group.blocker = down.into_iter().find(|it| *it != instance);
+                group.blocker = down.into_iter().find(|other| *other != instance);
                 break;
             }
             down.insert(instance);
@@ -71,7 +88,7 @@ impl Updater {
         if InjectedBug::IgnoreDownInstances.is_on() {
             return BTreeSet::new();
         }
-        // The user has chosen to tolerate the failed instances.
+        // Failed instances are left out, because `max_failed_instances` allows the update to go on without them.
         let mut down = self.instances.working().clone();
         for (instance, state) in states {
             if *state != Availability::Up && self.instances.stage(*instance) != Some(Stage::Failed)
@@ -90,86 +107,110 @@ impl Updater {
         down: &BTreeSet<InstanceId>,
         job: &impl JobView,
     ) -> bool {
+        // Stopping an instance that is already down costs nothing.
+        if state == Availability::Down {
+            return true;
+        }
         if self.target(instance).is_some() {
             let others = down.len() - usize::from(down.contains(&instance));
-            return state == Availability::Down || others < self.batch_size();
+            return others < self.batch_size();
+        }
+        // The instance is to be removed. No capacity is lost if it is unreachable, or if the failed update added it.
+        if state == Availability::Unknown || self.direction == Direction::Back {
+            return true;
         }
         // The user has asked for fewer instances, but expects the remaining ones to serve.
-        let is_surplus =
-            |i: &InstanceId| self.instances.get(*i).is_some_and(|it| it.target.is_none());
-        let needs_room = |i: &InstanceId| {
-            let tasks = job.active_task(instance).zip(job.active_task(*i));
-            tasks.is_some_and(|(surplus, it)| {
-                it.status == ScheduleStatus::Pending
-                    && it.config.runtime.data.is_empty()
-                    && !job.will_place(&it)
-                    && job.can_replace(&surplus, &it.config)
-            })
-        };
-        state != Availability::Up
-            || self.direction == Direction::Back
-            || down.iter().all(is_surplus)
-            // One at a time, because the room of the first may be enough.
-            || down.iter().all(|i| *i == instance || needs_room(i))
+        if down.iter().all(|other| self.is_surplus(*other)) {
+            return true;
+        }
+        // The remaining ones may be pending for lack of room. Surplus instances then stop one at a time, because the
+        // room of the first may be enough.
+        down.iter()
+            .all(|other| *other == instance || needs_room_of(*other, instance, job))
+    }
+
+    /// Whether the update removes an instance.
+    fn is_surplus(&self, id: InstanceId) -> bool {
+        self.instances
+            .get(id)
+            .is_some_and(|instance| instance.target.is_none())
     }
 
     /// Whether an instance that is about to be stopped must give up its turn, because others went down while it waited.
     pub(super) fn must_yield(&self, instance: InstanceId, job: &impl JobView) -> bool {
-        let task = job.active_task(instance).filter(|_| self.is_guarded);
-        task.is_some_and(|task| {
-            !job.has_replacement(instance)
-                && !self.may_go_down(
-                    instance,
-                    job.availability(&task),
-                    &self.down(&states(job)),
-                    job,
-                )
-                && !InjectedBug::StopAfterOthers.is_on()
-        })
+        if !self.is_guarded || InjectedBug::StopAfterOthers.is_on() {
+            return false;
+        }
+        let Some(task) = job.active_task(instance) else {
+            return false;
+        };
+        // The replacement takes over, so the instance does not go down.
+        if job.has_replacement(instance) {
+            return false;
+        }
+        let down = self.down(&states(job));
+        !self.may_go_down(instance, job.availability(&task), &down, job)
     }
 
     /// Whether a task must keep running, because it serves and its replacement could not.
     pub(super) fn must_keep(&self, task: &ScheduledTask, job: &impl JobView) -> bool {
-        let target = self.target(task.instance);
-        self.is_guarded
-            && self.direction == Direction::Forward
-            && !self.is_target(task)
-            && job.availability(task) == Availability::Up
-            && target.is_some_and(|it| !job.can_replace(task, it))
+        if !self.is_guarded_forward() || self.is_target(task) {
+            return false;
+        }
+        // A task that does not serve is not worth keeping.
+        if job.availability(task) != Availability::Up {
+            return false;
+        }
+        // An instance that is being removed needs no replacement.
+        let Some(target) = self.target(task.instance) else {
+            return false;
+        };
+        !job.can_replace(task, target)
     }
 
     /// Whether a task's agent must reconnect first, because only then is it known whether the task may stop.
     pub(super) fn must_await_agent(&self, task: &ScheduledTask, job: &impl JobView) -> bool {
-        self.is_guarded
-            && self.direction == Direction::Forward
-            && job.expects_agent(task)
-            && !job.has_replacement(task.instance)
+        if !self.is_guarded_forward() {
+            return false;
+        }
+        // With a replacement, the instance serves whatever the agent reports.
+        job.expects_agent(task) && !job.has_replacement(task.instance)
     }
 
     /// Whether a failed update must go on, because it has stopped a task that nothing else would replace.
     pub(super) fn must_finish_replacing(&self, job: &impl JobView) -> bool {
+        if !self.is_guarded || InjectedBug::AbandonInstances.is_on() {
+            return false;
+        }
+        // The rollback starts a task for every stopped instance.
+        if self.rolls_back {
+            return false;
+        }
         let is_vacant = |instance: &InstanceId| {
+            if self.target(*instance).is_none() {
+                return false;
+            }
             let task = job.active_task(*instance);
-            self.target(*instance).is_some()
-                && task.is_none_or(|it| it.status == ScheduleStatus::Killing)
+            task.is_none_or(|task| task.status == ScheduleStatus::Killing)
         };
-        self.is_guarded
-            && !self.rolls_back
-            && self.instances.working().iter().any(is_vacant)
-            && !InjectedBug::AbandonInstances.is_on()
+        self.instances.working().iter().any(is_vacant)
     }
 
     /// Whether all instances that are new or down start at once: the members of a quorum only become ready together.
     ///
     /// This applies only at the start, because such members also turn unready together whenever they elect a leader.
     fn starts_together(&self) -> bool {
+        if self.instances.is_any_touched() || InjectedBug::StartInBatches.is_on() {
+            return false;
+        }
+        // With `autopause`, the user wants to inspect a small first batch beside the old version.
         let is_canary = self.pauses() && !self.only_adds;
-        !self.instances.is_any_touched() && !is_canary && !InjectedBug::StartInBatches.is_on()
+        !is_canary
     }
 
     /// Returns the number of instances that the strategy currently allows to be down.
     fn batch_size(&self) -> usize {
-        // Its strategy counts replacements, and usually covers all instances.
+        // The batch size of a switch counts replacements, and usually covers all instances.
         if self.switches {
             return 1;
         }

@@ -153,6 +153,10 @@ impl Instances {
             Stage::Failed => self.failed_count += 1,
             Stage::Done | Stage::Skipped | Stage::Unchanged => {}
         }
+        debug_assert!(
+            self.idle.len() + self.working.len() + self.failed_count <= self.all.len(),
+            "an instance is in at most one index"
+        );
     }
 
     pub(super) fn idle(&self) -> &VecDeque<InstanceId> {

@@ -184,7 +184,7 @@ impl Updater {
             max_failures: u32::try_from(settings.max_per_instance_failures).unwrap_or(0),
             max_failed: usize::try_from(settings.max_failed_instances).unwrap_or(0),
             min_wait: if settings.switch && direction == Direction::Back {
-                // That version has passed a watch, and its standbys may be younger than a long one.
+                // The previous version has already passed a watch, so a rollback does not repeat it.
                 Duration::ZERO
             } else {
                 settings.min_wait()
@@ -247,9 +247,14 @@ impl Updater {
         Some(working.filter(is_polled).collect())
     }
 
+    /// Whether the rules apply that protect the old version from an untested one. A rollback is exempt from them.
+    fn is_guarded_forward(&self) -> bool {
+        self.is_guarded && self.direction == Direction::Forward
+    }
+
     fn is_target(&self, task: &ScheduledTask) -> bool {
         let target = self.target(task.instance);
-        target.is_some_and(|it| Arc::ptr_eq(it, &task.config) || **it == *task.config)
+        target.is_some_and(|config| Arc::ptr_eq(config, &task.config) || **config == *task.config)
     }
 
     /// Reevaluates the changed instances, and starts as many others as the strategy allows.
@@ -287,16 +292,15 @@ impl Updater {
             }
             let Group { instances, blocker } = self.next_group(job);
             if instances.is_empty() {
-                // The events of this turn are progress too, but are not stored yet.
-                let blocker = blocker.filter(|_| actions.is_empty());
+                // The events of this turn are progress, but the deadline cannot see them until they are stored.
+                if !actions.is_empty() {
+                    break TurnOutcome::Working;
+                }
                 let failure = blocker.and_then(|instance| self.blockage(instance, job));
                 break failure.map_or(TurnOutcome::Working, TurnOutcome::Failed);
             }
             let group: Vec<_> = instances.iter().map(|i| (*i, self.need(*i, job))).collect();
-            let new = |(i, need): &(InstanceId, NextStep)| {
-                *need != NextStep::Nothing && !self.instances.is_touched(*i)
-            };
-            if self.pauses() && self.instances.is_any_touched() && group.iter().any(new) {
+            if self.must_pause_before(&group) {
                 break TurnOutcome::Pause;
             }
             for (instance, need) in group {
@@ -304,6 +308,18 @@ impl Updater {
             }
         };
         Turn { actions, outcome }
+    }
+
+    /// Whether `autopause` requires the user to resume the update before this group starts.
+    fn must_pause_before(&self, group: &[(InstanceId, NextStep)]) -> bool {
+        // The first batch after a start or a resume is what the user has just asked for.
+        if !self.pauses() || !self.instances.is_any_touched() {
+            return false;
+        }
+        // A batch that needs no change, or that a new leader only continues, is not a new one.
+        group.iter().any(|(instance, step)| {
+            *step != NextStep::Nothing && !self.instances.is_touched(*instance)
+        })
     }
 
     fn next_group(&self, job: &impl JobView) -> Group {
@@ -336,51 +352,74 @@ impl Updater {
     }
 
     fn need(&self, instance: InstanceId, job: &impl JobView) -> NextStep {
+        let target = self.target(instance);
         let task = job.active_task(instance);
-        let has_no_host = match (&task, self.target(instance)) {
-            (Some(task), target) => {
-                // Nothing would replace an instance of a fixed number after the update.
-                let is_left = task.status == ScheduleStatus::Killing
-                    && target.is_none_or(|it| it.runtime.is_per_host);
-                job.is_on_failed_host(task) && (is_left || self.is_target(task))
-            }
-            (None, target) => target.is_some_and(|it| !job.needs_task(instance, it)),
+        let task = task.as_deref();
+        if self.is_excused(instance, task, job) {
+            return NextStep::Nothing;
+        }
+        match (need(target, task, self.min_wait, &|at| job.age(at)), task) {
+            (NextStep::Kill, Some(old)) => self.step_for_old_task(old, job),
+            (NextStep::Nothing, _) if !self.may_finish(task, job) => NextStep::Wait,
+            (step, _) => step,
+        }
+    }
+
+    /// Whether the update goes on without an instance, because that has no working host.
+    fn is_excused(
+        &self,
+        instance: InstanceId,
+        task: Option<&ScheduledTask>,
+        job: &impl JobView,
+    ) -> bool {
+        let target = self.target(instance);
+        let Some(task) = task else {
+            // A per-host job may have fewer hosts than at the start of the update.
+            return target.is_some_and(|config| !job.needs_task(instance, config));
         };
-        if has_no_host {
-            return NextStep::Nothing;
+        if job.is_on_failed_host(task) {
+            // The task already has its target configuration, and cannot be watched.
+            if self.is_target(task) {
+                return true;
+            }
+            // A per-host job gets a new task when the host returns. If the job changes to a fixed instance count,
+            // only this update would start one.
+            let may_be_left = target.is_none_or(|config| config.runtime.is_per_host);
+            if task.status == ScheduleStatus::Killing && may_be_left {
+                return true;
+            }
         }
-        if task
-            .as_ref()
-            .is_some_and(|it| self.has_passed_elsewhere(it, job))
-        {
-            return NextStep::Nothing;
-        }
-        let step = need(
-            self.target(instance),
-            task.as_deref(),
-            self.min_wait,
-            &|at| job.age(at),
-        );
-        let is_kept =
-            |it: &ScheduledTask| self.must_keep(it, job) || self.must_await_agent(it, job);
-        if step == NextStep::Kill && task.as_deref().is_some_and(is_kept) {
+        self.has_passed_elsewhere(task, job)
+    }
+
+    /// Returns the next step for a task that must be replaced or removed.
+    fn step_for_old_task(&self, old: &ScheduledTask, job: &impl JobView) -> NextStep {
+        debug_assert!(!self.is_target(old), "an up-to-date task is not replaced");
+        if self.must_keep(old, job) || self.must_await_agent(old, job) {
             return NextStep::Wait;
         }
-        if step == NextStep::Kill
-            && self.switches
-            && let (Some(task), Some(target)) = (&task, self.target(instance))
-            && job.can_start_beside(task, target)
+        if self.switches
+            && let Some(target) = self.target(old.instance)
+            && job.can_start_beside(old, target)
         {
             return NextStep::StartBeside;
         }
-        let is_secondary = task.as_ref().is_some_and(|task| task.is_secondary);
-        let is_down = || task.is_some_and(|task| job.availability(&task) != Availability::Up);
-        if step == NextStep::Nothing
-            && (is_secondary || self.is_guarded && is_down() || job.waits_for_reports())
-        {
-            return NextStep::Wait;
+        NextStep::Kill
+    }
+
+    /// Whether an instance is done, given that its task has run for long enough or has been removed.
+    fn may_finish(&self, task: Option<&ScheduledTask>, job: &impl JobView) -> bool {
+        if let Some(task) = task {
+            // A replacement has yet to take over.
+            if task.is_secondary {
+                return false;
+            }
+            // A task stays RUNNING while it fails its check or its host is disconnected.
+            if self.is_guarded && job.availability(task) != Availability::Up {
+                return false;
+            }
         }
-        step
+        !job.waits_for_reports()
     }
 
     fn begin(
@@ -390,6 +429,11 @@ impl Updater {
         job: &impl JobView,
         actions: &mut Vec<InstanceAction>,
     ) {
+        debug_assert_eq!(
+            self.instances.stage(instance),
+            Some(Stage::Idle),
+            "a group has only idle instances"
+        );
         if need == NextStep::Nothing {
             self.finish(instance, Stage::Unchanged, job);
             let event = Some(self.direction.done());
@@ -421,6 +465,7 @@ impl Updater {
 
     /// Ends the turn of an instance whose task has not been stopped. It is next once the batch size allows it.
     fn requeue(&mut self, instance: InstanceId, now: Instant) -> InstanceAction {
+        debug_assert!(self.is_guarded, "only a guarded update yields a turn");
         self.requeued_at = Some(now);
         self.instances.set_stage(instance, Stage::Idle);
         InstanceAction {
@@ -434,14 +479,19 @@ impl Updater {
     /// returns or has room.
     fn is_restored(&self, failure: &UpdateFailure, job: &impl JobView) -> bool {
         use UpdateFailureCause::{HostUnreachable, Unplaceable};
-        self.is_guarded
-            && self.direction == Direction::Back
-            && matches!(failure.cause, HostUnreachable | Unplaceable)
-            && job
-                .active_task(failure.instance)
-                .is_some_and(|task| !task.is_secondary)
+        if !self.is_guarded || self.direction == Direction::Forward {
+            return false;
+        }
+        // A crash or a failed check is a failure of the previous version itself.
+        if !matches!(failure.cause, HostUnreachable | Unplaceable) {
+            return false;
+        }
+        // While the task is only a replacement, the failed version still represents the instance.
+        let task = job.active_task(failure.instance);
+        task.is_some_and(|task| !task.is_secondary)
     }
 
+    /// Fails or completes a working instance, or else orders its next step.
     fn advance(
         &mut self,
         instance: InstanceId,
@@ -449,6 +499,10 @@ impl Updater {
         job: &impl JobView,
         actions: &mut Vec<InstanceAction>,
     ) {
+        debug_assert!(
+            self.is_working(instance),
+            "only a working instance advances"
+        );
         let mut unplaceable_since = None;
         let mut failure = self.exceeded_limit(instance, job);
         if failure.is_none() && need == NextStep::Wait {
@@ -462,7 +516,7 @@ impl Updater {
                 self.direction.failed()
             }
             None if need != NextStep::Nothing => {
-                // A replacement that the quota rejects leaves no event.
+                // If the quota rejects a replacement, no task changes, so only a poll tries again.
                 let is_polled = matches!(need, NextStep::StartBeside | NextStep::Wait);
                 let stage = Stage::Working {
                     is_polled,

@@ -14,11 +14,11 @@ impl Updater {
         task: &ScheduledTask,
         job: &impl JobView,
     ) -> Option<Duration> {
-        let has_switched = self.switches
-            && self.direction == Direction::Forward
-            && !task.is_secondary
-            && self.is_target(task);
-        if !has_switched {
+        if !self.switches || self.direction == Direction::Back {
+            return None;
+        }
+        // The old version still represents this instance.
+        if task.is_secondary || !self.is_target(task) {
             return None;
         }
         let has_no_host = self.is_displaced(task, job) && !job.will_place(task);
@@ -27,21 +27,28 @@ impl Updater {
         }
         let others = job
             .active_tasks()
-            .filter(|it| self.is_target(it) && job.availability(it) == Availability::Up);
+            .filter(|other| self.is_target(other) && job.availability(other) == Availability::Up);
         others
-            .filter_map(|it| it.last_event_at())
+            .filter_map(|other| other.last_event_at())
             .min()
             .map(|at| job.age(at))
     }
 
+    /// Whether a task that has lost its host counts as done, because its version has passed the watch on another.
     pub(super) fn has_passed_elsewhere(&self, task: &ScheduledTask, job: &impl JobView) -> bool {
-        self.uptime_elsewhere(task, job) >= Some(self.min_wait)
-            && !job.expects_agent(task)
-            && !job.waits_for_reports()
+        let Some(uptime) = self.uptime_elsewhere(task, job) else {
+            return false;
+        };
+        if uptime < self.min_wait {
+            return false;
+        }
+        // An agent that is only restarting may still report a crash or failed requests.
+        !job.expects_agent(task) && !job.waits_for_reports()
     }
 
     /// Returns up to `slots` idle instances, as far as the hosts have room for their replacements.
     pub(super) fn switch_group(&self, slots: usize, job: &impl JobView) -> Group {
+        debug_assert!(self.switches, "only a switch sizes its batches by room");
         let idle = self.instances.idle().iter().copied();
         let has_replacement = |id: &InstanceId| job.has_replacement(*id);
         // In a rollback these are the standbys, to which traffic must return at once.
@@ -49,6 +56,7 @@ impl Updater {
         if !prepared.is_empty() {
             return Group::of(prepared);
         }
+        // The replacements of a batch take over together, so no instance joins a batch that has begun.
         if slots == 0 || !self.instances.working().is_empty() {
             return Group::default();
         }
@@ -59,9 +67,15 @@ impl Updater {
         };
         let wanted = slots.min(kept.len());
         let room = job.room(target, wanted);
-        // The batch size also limits how many old tasks may linger, for example with connections to a database.
-        if job.is_freeing_room() && (room < wanted || self.instances.is_any_touched()) {
-            return Group::default();
+        if job.is_freeing_room() {
+            // More replacements may fit once the old tasks have stopped.
+            if room < wanted {
+                return Group::default();
+            }
+            // Old tasks of the previous batch may still hold database connections, which the batch size limits.
+            if self.instances.is_any_touched() {
+                return Group::default();
+            }
         }
         let states = states(job);
         let state = |id: &InstanceId| states.get(id).copied().unwrap_or(Availability::Down);
