@@ -58,28 +58,33 @@ fn normalize(value: &mut Value) {
 
 /// Whether an update from one configuration to the other would change nothing.
 pub fn is_same_config(a: &Arc<TaskConfig>, b: &Arc<TaskConfig>) -> bool {
-    ConfigMatcher::to(a).has(b)
+    ConfigMatcher::new(a).matches(b)
 }
 
 /// Compares configurations semantically with a reference configuration.
 #[derive(Debug)]
 pub(super) struct ConfigMatcher<'a> {
-    model: &'a Arc<TaskConfig>,
+    reference: &'a Arc<TaskConfig>,
     canonical: Option<TaskConfig>,
 }
 
 impl<'a> ConfigMatcher<'a> {
-    pub(super) fn to(model: &'a Arc<TaskConfig>) -> Self {
+    pub(super) fn new(reference: &'a Arc<TaskConfig>) -> Self {
         let canonical = None;
-        Self { model, canonical }
+        Self {
+            reference,
+            canonical,
+        }
     }
 
-    pub(super) fn has(&mut self, other: &Arc<TaskConfig>) -> bool {
-        if Arc::ptr_eq(self.model, other) || self.model == other {
+    pub(super) fn matches(&mut self, other: &Arc<TaskConfig>) -> bool {
+        if Arc::ptr_eq(self.reference, other) || self.reference == other {
             return true;
         }
-        let model = self.canonical.get_or_insert_with(|| canonical(self.model));
-        *model == canonical(other)
+        let reference = self
+            .canonical
+            .get_or_insert_with(|| canonical(self.reference));
+        *reference == canonical(other)
     }
 }
 
@@ -108,7 +113,7 @@ impl ConfigInterner {
     }
 
     /// Returns the id of a configuration. A new id equals the previous number of ids.
-    fn of(&mut self, config: &Arc<TaskConfig>) -> usize {
+    fn id_of(&mut self, config: &Arc<TaskConfig>) -> usize {
         let address = Arc::as_ptr(config).addr();
         if let Some((_, number)) = self.shared.get(&address) {
             return *number;
@@ -149,10 +154,10 @@ fn grouped<'a>(
     instances: impl Iterator<Item = (InstanceId, &'a Arc<TaskConfig>)>,
     form: fn(&TaskConfig) -> TaskConfig,
 ) -> Groups {
-    let mut numbers = ConfigInterner::new(form);
+    let mut interner = ConfigInterner::new(form);
     let mut groups = Groups::new();
     for (instance, config) in instances {
-        match groups.get_mut(numbers.of(config)) {
+        match groups.get_mut(interner.id_of(config)) {
             Some((_, instances)) => instances.push(instance),
             None => groups.push((Arc::clone(config), vec![instance])),
         }
@@ -183,15 +188,19 @@ mod tests {
     fn equivalent_configs_share_an_id_regardless_of_address() {
         let made = |priority| made(|config| config.priority = priority);
         let first = made(0);
-        let mut numbers = ConfigInterner::new(canonical);
-        assert_eq!(numbers.of(&first), 0);
-        assert_eq!(numbers.of(&made(1)), 1);
-        assert_eq!(numbers.of(&made(0)), 0, "equal configs that are not shared");
-        assert_eq!(numbers.of(&first), 0);
+        let mut interner = ConfigInterner::new(canonical);
+        assert_eq!(interner.id_of(&first), 0);
+        assert_eq!(interner.id_of(&made(1)), 1);
+        assert_eq!(
+            interner.id_of(&made(0)),
+            0,
+            "equal configs that are not shared"
+        );
+        assert_eq!(interner.id_of(&first), 0);
         // A new configuration may reuse the address of a dropped one.
         for priority in 2..200 {
-            assert_eq!(numbers.of(&made(priority)), priority as usize);
-            assert_eq!(numbers.of(&made(priority)), priority as usize);
+            assert_eq!(interner.id_of(&made(priority)), priority as usize);
+            assert_eq!(interner.id_of(&made(priority)), priority as usize);
         }
     }
 
@@ -200,7 +209,7 @@ mod tests {
         let first = with_data(r#"{"a": 1, "b": [{"c": "ä", "d": null}, 0.5]}"#);
         let is_alike = |data: &str| {
             let other = with_data(data);
-            let alike = ConfigMatcher::to(&first).has(&other);
+            let alike = ConfigMatcher::new(&first).matches(&other);
             let both = || [(0, &first), (1, &other)].into_iter();
             assert_eq!(group_by_config(both()).len() == 1, alike);
             assert_eq!(group_by_identical_config(both()).len(), 2);
@@ -229,7 +238,7 @@ mod tests {
 
     #[test]
     fn config_owner_is_ignored() {
-        let are_alike = |one, other| ConfigMatcher::to(one).has(other);
+        let are_alike = |one, other| ConfigMatcher::new(one).matches(other);
         let (one, other) = (
             made(|config| config.owner = Some("jane".to_owned())),
             made(|config| config.owner = Some(String::new())),

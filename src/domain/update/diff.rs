@@ -68,7 +68,7 @@ pub fn diff(
     for range in wanted(count, only) {
         add_missing(range, &current, &mut diff.add);
     }
-    let mut matcher = ConfigMatcher::to(desired);
+    let mut matcher = ConfigMatcher::new(desired);
     // Most tasks share one allocation of their configuration, which is then compared only once.
     let mut compared: HashMap<usize, bool> = HashMap::new();
     let is_selected =
@@ -79,19 +79,19 @@ pub fn diff(
         }
         let mut is_alike = || {
             let address = Arc::as_ptr(&config).addr();
-            let compare = || matcher.has(&config);
+            let compare = || matcher.matches(&config);
             *compared.entry(address).or_insert_with(compare)
         };
         // A rolling restart changes only the restart ID, which the comparison ignores.
         let is_restarted = config.restart_id < desired.restart_id;
-        let of_kind = if instance >= count {
+        let category = if instance >= count {
             &mut diff.remove
         } else if !is_restarted && is_alike() {
             &mut diff.unchanged
         } else {
             &mut diff.update
         };
-        of_kind.insert(instance, config);
+        category.insert(instance, config);
     }
     diff
 }

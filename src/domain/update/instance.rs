@@ -26,7 +26,7 @@ pub enum NextStep {
 /// active task `actual`.
 ///
 /// Terminal tasks are ignored; only their active replacement, if any, matters.
-pub(crate) fn need(
+pub(crate) fn next_step(
     desired: Option<&Arc<TaskConfig>>,
     actual: Option<&ScheduledTask>,
     min_wait: Duration,

@@ -48,12 +48,12 @@ pub use diff::{Diff, diff, group};
 pub use injected_bug::InjectedBug;
 pub use instance::NextStep;
 #[cfg(test)]
-pub(crate) use instance::need;
+pub(crate) use instance::next_step;
 pub use overlap::{OverlapConflict, largest_batch, overlap_conflict};
-pub use settings::{check_metadata, check_settings, irrelevant};
+pub use settings::{check_metadata, check_settings, irrelevant_instances};
 pub use status::{awaiting, can_transition, failed, paused, resumed};
 #[cfg(test)]
-pub(crate) use strategy::next_group;
+pub(crate) use strategy::free_slots;
 pub use traffic::is_clearly_worse;
 pub use updater::{
     Direction, InstanceAction, LOSSES_TOLERATED, Turn, TurnOutcome, UpdateHistory, Updater,

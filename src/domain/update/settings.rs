@@ -92,7 +92,7 @@ pub fn check_metadata(metadata: &BTreeSet<Metadata>) -> Result<(), Invalid> {
 }
 
 /// Returns the first instances in `only` that are neither active nor desired.
-pub fn irrelevant(
+pub fn irrelevant_instances(
     only: &[InstanceRange],
     is_active: impl Fn(InstanceId) -> bool,
     count: u32,

@@ -6,7 +6,7 @@ use aurora_model::UpdateStrategy;
 ///
 /// `total` is the number that were idle when the updater was created. `forward` is false during a rollback, which
 /// undoes variable batches in reverse order.
-pub(crate) fn next_group(
+pub(crate) fn free_slots(
     strategy: &UpdateStrategy,
     forward: bool,
     total: usize,
@@ -22,16 +22,16 @@ pub(crate) fn next_group(
         UpdateStrategy::VariableBatch { group_sizes, .. } => {
             let sizes: Vec<usize> = group_sizes.iter().map(|s| size(*s)).collect();
             if forward {
-                going_forward(&sizes, total.saturating_sub(idle))
+                forward_batch_size(&sizes, total.saturating_sub(idle))
             } else {
-                going_back(&sizes, idle)
+                rollback_batch_size(&sizes, idle)
             }
         }
     }
 }
 
 /// The size of the batch that comes after `done` instances.
-fn going_forward(sizes: &[usize], done: usize) -> usize {
+fn forward_batch_size(sizes: &[usize], done: usize) -> usize {
     let mut sum = 0_usize;
     for size in sizes {
         sum = sum.saturating_add(*size);
@@ -43,7 +43,7 @@ fn going_forward(sizes: &[usize], done: usize) -> usize {
 }
 
 /// Returns the size of the most recent batch, given that `rest` instances have been updated.
-fn going_back(sizes: &[usize], mut rest: usize) -> usize {
+fn rollback_batch_size(sizes: &[usize], mut rest: usize) -> usize {
     for size in sizes {
         if rest <= *size {
             return rest;

@@ -102,7 +102,7 @@ fn next_steps_match_expected_table() {
         table = table.trim_end().to_owned() + "\n" + &format!("{name:12}");
         let task = status.map(|status| task(0, &old, status, 1_000));
         for desired in [None, Some(&new), Some(&old)] {
-            let short = |need| match need {
+            let short = |step| match step {
                 NextStep::Nothing => "ok",
                 NextStep::Add => "add",
                 NextStep::Kill => "kill",
@@ -113,8 +113,8 @@ fn next_steps_match_expected_table() {
             let wait = Duration::from_millis(500);
             let early_age = |at| Timestamp(1_499).since(at);
             let late_age = |at| Timestamp(1_500).since(at);
-            let early = need(desired, task.as_ref(), wait, &early_age);
-            let late = need(desired, task.as_ref(), wait, &late_age);
+            let early = next_step(desired, task.as_ref(), wait, &early_age);
+            let late = next_step(desired, task.as_ref(), wait, &late_age);
             let cell = if early == late {
                 short(early).to_owned()
             } else {
@@ -232,9 +232,9 @@ fn diff_classifies_added_removed_updated_and_unchanged() {
     let huge = diff(running, &new, u32::MAX, &[]);
     assert_eq!(huge.add.len(), 3);
     let active = |i| i == 6;
-    let strange = irrelevant(&[range(0, 7), range(6, 6)], active, 5);
+    let strange = irrelevant_instances(&[range(0, 7), range(6, 6)], active, 5);
     assert_eq!(strange, BTreeSet::from([5, 7]));
-    let many = irrelevant(&[range(0, u32::MAX), range(9, u32::MAX)], active, 5);
+    let many = irrelevant_instances(&[range(0, u32::MAX), range(9, u32::MAX)], active, 5);
     assert_eq!(many.len(), 100);
 }
 
@@ -242,7 +242,7 @@ fn diff_classifies_added_removed_updated_and_unchanged() {
 fn groups(strategy: &UpdateStrategy, forward: bool, total: usize) -> Vec<usize> {
     let (mut idle, mut sizes) = (total, Vec::new());
     while idle > 0 {
-        let size = next_group(strategy, forward, total, idle, 0).min(idle);
+        let size = free_slots(strategy, forward, total, idle, 0).min(idle);
         sizes.push(size);
         idle -= size;
     }
@@ -252,14 +252,14 @@ fn groups(strategy: &UpdateStrategy, forward: bool, total: usize) -> Vec<usize> 
 #[test]
 fn batch_sizes_follow_the_strategy() {
     let queue = UpdateStrategy::Queue { group_size: 3 };
-    assert_eq!(next_group(&queue, true, 9, 9, 1), 2);
-    assert_eq!(next_group(&queue, true, 9, 5, 3), 0);
+    assert_eq!(free_slots(&queue, true, 9, 9, 1), 2);
+    assert_eq!(free_slots(&queue, true, 9, 5, 3), 0);
     let autopause = false;
     let batch = UpdateStrategy::Batch {
         group_size: 3,
         autopause,
     };
-    assert_eq!(next_group(&batch, true, 9, 5, 1), 0);
+    assert_eq!(free_slots(&batch, true, 9, 5, 1), 0);
     assert_eq!(groups(&batch, true, 8), [3, 3, 2]);
     let group_sizes = vec![1, 2, 3];
     let variable = UpdateStrategy::VariableBatch {
@@ -270,7 +270,7 @@ fn batch_sizes_follow_the_strategy() {
     assert_eq!(groups(&variable, false, 11), [2, 3, 3, 2, 1]);
     assert_eq!(groups(&variable, false, 12), [3, 3, 3, 2, 1]);
     assert_eq!(groups(&variable, false, 2), [1, 1]);
-    assert_eq!(next_group(&variable, true, 11, 8, 1), 0);
+    assert_eq!(free_slots(&variable, true, 11, 8, 1), 0);
 }
 
 /// A simulated job with one task per instance.
@@ -379,7 +379,7 @@ impl Job {
     fn turn(&mut self, updater: &mut Updater, changed: &[InstanceId]) -> Turn {
         let turn = updater.evaluate(changed.iter().copied(), self);
         for act in &turn.actions {
-            match act.need {
+            match act.step {
                 NextStep::Kill => {
                     self.tasks.remove(&act.instance);
                 }
@@ -596,7 +596,7 @@ fn history(seed: u64) -> (TurnOutcome, bool) {
         let acted = turn
             .actions
             .iter()
-            .filter(|a| matches!(a.need, NextStep::Kill | NextStep::Add));
+            .filter(|a| matches!(a.step, NextStep::Kill | NextStep::Add));
         changed.extend(acted.map(|a| a.instance));
         // Instances that the update has taken down and not yet restored.
         let should = old.min(new);

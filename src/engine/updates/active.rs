@@ -57,7 +57,7 @@ impl ActiveUpdates {
         self.term_start = now.mono;
         for record in tables.updates().active() {
             let last = record.events().last();
-            if let Some(at) = last.and_then(|event| super::recovered(event, now)) {
+            if let Some(at) = last.and_then(|event| super::assumed_pulse(event, now)) {
                 pulses.insert(record.key().clone(), at);
             }
             self.roll(tables, record);

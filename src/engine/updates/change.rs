@@ -1,7 +1,7 @@
 //! Commands for active updates.
 
 use super::super::step::Step;
-use super::{lacks_pulse, set_status, timeout};
+use super::{lacks_pulse, pulse_timeout, set_status};
 use crate::command::UpdateChange;
 use aurora_domain::update::{awaiting, can_transition, paused, resumed};
 use aurora_model::{PulseStatus, UpdateKey, UpdateStatus};
@@ -54,7 +54,7 @@ pub(super) fn pulse(step: &mut Step<'_>, key: &UpdateKey) -> Reply {
     };
     let status = record.status();
     // The sender can stop if the update has ended, or never needed pulses.
-    if !status.is_active() || timeout(record.update()).is_none() {
+    if !status.is_active() || pulse_timeout(record.update()).is_none() {
         return finished();
     }
     step.context.pulses.insert(key.clone(), step.now.mono);

@@ -38,7 +38,7 @@ use aurora_storage::{Op, UpdateOp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Time of each update's last pulse. Kept only in memory; see [`recovered`] for what a new leader assumes.
+/// Time of each update's last pulse. Kept only in memory; see [`assumed_pulse`] for what a new leader assumes.
 pub(super) type Pulses = BTreeMap<UpdateKey, Instant>;
 
 /// Executes an update command.
@@ -60,7 +60,7 @@ pub(super) fn run(step: &mut Step<'_>, command: &UpdateCommand) -> Result<Reply,
 }
 
 /// Returns the pulse timeout, or `None` if the update does not require pulses.
-fn timeout(update: &JobUpdate) -> Option<Duration> {
+fn pulse_timeout(update: &JobUpdate) -> Option<Duration> {
     let ms = u64::try_from(update.settings.block_if_no_pulses_after_ms).unwrap_or(0);
     if ms == 0 {
         return None;
@@ -69,20 +69,20 @@ fn timeout(update: &JobUpdate) -> Option<Duration> {
 }
 
 /// Returns the time at which the last pulse expires, or `None` if the update does not require pulses.
-fn pulse_ends(update: &JobUpdate, pulses: &Pulses) -> Option<Instant> {
-    let timeout = timeout(update)?;
+fn pulse_expiry(update: &JobUpdate, pulses: &Pulses) -> Option<Instant> {
+    let timeout = pulse_timeout(update)?;
     let last = pulses.get(&update.key);
     Some(last.map_or(Instant::ZERO, |last| *last + timeout))
 }
 
 /// Whether an update requires pulses and the last one has expired.
 fn lacks_pulse(update: &JobUpdate, pulses: &Pulses, now: Now) -> bool {
-    pulse_ends(update, pulses).is_some_and(|ends| ends <= now.mono)
+    pulse_expiry(update, pulses).is_some_and(|ends| ends <= now.mono)
 }
 
 /// Returns the pulse time that a new leader assumes. The update's last event counts as a pulse, unless it records a
 /// missing one.
-fn recovered(event: &UpdateEvent, now: Now) -> Option<Instant> {
+fn assumed_pulse(event: &UpdateEvent, now: Now) -> Option<Instant> {
     if event.status.is_awaiting_pulse() {
         return None;
     }

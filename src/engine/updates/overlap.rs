@@ -38,7 +38,11 @@ impl UpdatedJob<'_> {
     ) -> &'t Arc<ScheduledTask> {
         let tables = &self.engine.head;
         if let Some(new) = replacement(tables, task.job(), task.instance) {
-            return if self.is_due(task, new) { task } else { new };
+            return if self.must_take_over(task, new) {
+                task
+            } else {
+                new
+            };
         }
         // A switch waits between its batches instead, so that an open connection does not delay its verdict.
         if self.record.update().settings.switch {
@@ -54,7 +58,7 @@ impl UpdatedJob<'_> {
     }
 
     /// Whether `new` must take over from `old` now.
-    fn is_due(&self, old: &ScheduledTask, new: &ScheduledTask) -> bool {
+    fn must_take_over(&self, old: &ScheduledTask, new: &ScheduledTask) -> bool {
         debug_assert!(new.is_secondary, "a replacement is a secondary task");
         debug_assert_eq!(
             old.instance, new.instance,

@@ -96,7 +96,7 @@ impl UpdatedJob<'_> {
     }
 
     /// Whether a new port is blocked, or has had a route for less than `delay`.
-    fn has_doubtful_port(&self, delay: Duration) -> bool {
+    fn has_unconfirmed_port(&self, delay: Duration) -> bool {
         let (age, term) = (self.age(self.record.created()), self.term_age());
         // After a failover, the agents may get their first route table only after a delay.
         let routed_for = if age > term {
@@ -121,12 +121,12 @@ impl UpdatedJob<'_> {
         {
             return false;
         }
-        self.has_doubtful_port(REPORT_DELAY)
+        self.has_unconfirmed_port(REPORT_DELAY)
     }
 
     /// Whether no instance may be done because of a new port.
     pub(super) fn waits_for_ports(&self) -> bool {
-        self.has_doubtful_port(REPORT_DELAY_MIN)
+        self.has_unconfirmed_port(REPORT_DELAY_MIN)
     }
 }
 

@@ -8,7 +8,7 @@ use crate::jobs::per_host;
 use crate::jobs::per_host::Connections;
 use crate::tasks::readiness::ReadinessUpdate;
 use aurora_domain::quota;
-use aurora_domain::update::{Diff, diff, irrelevant};
+use aurora_domain::update::{Diff, diff, irrelevant_instances};
 use aurora_model::{
     InstanceConfig, JobKey, JobUpdate, UpdateEvent, UpdateKey, UpdateSettings, UpdateStatus,
 };
@@ -39,7 +39,7 @@ pub(super) fn start(
     let update = Arc::new(planned(step, request, &diff, user));
     check_quota(step, &update)?;
     check_no_active_update(step, job)?;
-    let status = match super::timeout(&update) {
+    let status = match super::pulse_timeout(&update) {
         Some(_) => UpdateStatus::RollForwardAwaitingPulse,
         None => UpdateStatus::RollingForward,
     };
@@ -71,7 +71,7 @@ fn changes(step: &Step<'_>, request: &UpdateRequest) -> Result<Diff, Reply> {
     let (tables, job) = (&step.tables, &request.config.job);
     let (only, count) = (&request.settings.only, request.instance_count);
     let active = |i| tables.active_instance(job, i).is_some();
-    let irrelevant_ids = irrelevant(only, active, count);
+    let irrelevant_ids = irrelevant_instances(only, active, count);
     if !irrelevant_ids.is_empty() {
         let ids: Vec<String> = irrelevant_ids.iter().map(ToString::to_string).collect();
         return Err(Reply::invalid(format!(

@@ -184,7 +184,7 @@ impl UpdatedJob<'_> {
     }
 
     /// Returns a notice if a watch that counts requests has seen none, or not those of every host.
-    pub(super) fn lack_of_traffic(&self) -> Option<String> {
+    pub(super) fn unchecked_traffic_notice(&self) -> Option<String> {
         let mut notices = Vec::new();
         for (agent, _) in self.silent_hosts() {
             let host = self.engine.head.hosts().find(|host| host.agent == *agent);

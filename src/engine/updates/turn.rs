@@ -5,7 +5,7 @@ use super::super::step::{Outgoing, Step};
 use super::active::{Protection, Rolling};
 use super::overlap;
 use super::view::UpdatedJob;
-use super::{instance_counter, lacks_pulse, pulse_ends, set_status, set_status_after};
+use super::{instance_counter, lacks_pulse, pulse_expiry, set_status, set_status_after};
 use crate::command::SlaRequest;
 use crate::hosts::maintenance::Coordination;
 use crate::placement::affinity::fits_in_place;
@@ -67,18 +67,18 @@ impl Engine {
         let Some(mut rolling) = self.leader.updates.rolling.remove(job) else {
             return;
         };
-        let mut after = TurnEffects::default();
+        let mut effects = TurnEffects::default();
         if rolling.pulse_check <= now.mono
-            && let Some(ends) = pulse_ends(update, &self.context.pulses)
+            && let Some(ends) = pulse_expiry(update, &self.context.pulses)
         {
             rolling.pulse_check = ends;
-            after.later.push((ends.since(now.mono), None));
+            effects.later.push((ends.since(now.mono), None));
         }
         if rolling.next_poll <= now.mono
             && let Some(polled) = rolling.updater.polled()
         {
             rolling.next_poll = now.mono + POLL_INTERVAL;
-            after.later.push((POLL_INTERVAL, None));
+            effects.later.push((POLL_INTERVAL, None));
             instances.extend(polled);
         }
         let view = UpdatedJob::new(self, &record, now);
@@ -90,7 +90,7 @@ impl Engine {
         let explanation = view.explain_outcome(&turn.outcome);
         let absent_standbys = view.absent_standbys();
         let mut step = Step::new(now, &mut self.context, &self.head);
-        apply_turn(&mut step, &mut rolling, &record, &turn, &mut after);
+        apply_turn(&mut step, &mut rolling, &record, &turn, &mut effects);
         if turn.outcome == TurnOutcome::Working {
             overlap::kill(&mut step, absent_standbys);
         }
@@ -102,9 +102,13 @@ impl Engine {
             explanation.as_deref(),
         );
         self.leader.updates.rolling.insert(job.clone(), rolling);
-        query_coordinators(&mut step, &mut self.leader.coordination, after.sla_requests);
+        query_coordinators(
+            &mut step,
+            &mut self.leader.coordination,
+            effects.sla_requests,
+        );
         let done = step.done();
-        for (pause, instance) in after.later {
+        for (pause, instance) in effects.later {
             self.leader
                 .updates
                 .mark_at(now.mono + pause, job.clone(), instance);
@@ -113,7 +117,7 @@ impl Engine {
         let is_per_host = desired.any(|group| group.config.runtime.is_per_host);
         let hold = self.context.options.update_affinity;
         if let Some(hold) = hold.or(is_per_host.then_some(PER_HOST_HOLD)) {
-            self.reserve_for_updates(now, after.reserved, hold);
+            self.reserve_for_updates(now, effects.reserved, hold);
         }
         self.apply_step(now, done);
     }
@@ -133,7 +137,7 @@ struct TurnEffects {
 /// The output lists of an instance action.
 struct ActionOutputs<'n> {
     events: &'n mut Vec<InstanceUpdateEvent>,
-    after: &'n mut TurnEffects,
+    effects: &'n mut TurnEffects,
 }
 
 /// Sends coordinator requests. A request to a busy coordinator is retried at the next attempt.
@@ -151,7 +155,7 @@ fn query_coordinators(
 }
 
 /// Counts attempts to kill an instance that an SLA policy protects.
-fn count(step: &mut Step<'_>, what: &str, task: &ScheduledTask) {
+fn count_sla_kill(step: &mut Step<'_>, what: &str, task: &ScheduledTask) {
     let name = format!("updates_sla_kill_{what}_{}", task.job());
     step.context.count_job(task.job(), name, 1);
 }
@@ -162,7 +166,7 @@ fn apply_turn(
     rolling: &mut Rolling,
     record: &UpdateRecord,
     turn: &Turn,
-    after: &mut TurnEffects,
+    effects: &mut TurnEffects,
 ) {
     debug_assert!(rolling.key == *record.key(), "a turn belongs to one update");
     let mut events = Vec::new();
@@ -170,7 +174,7 @@ fn apply_turn(
         if let Some(action) = act.event
             && must_record(rolling, record, &events, act.instance, action)
         {
-            events.push(event(step, record, act.instance, action, None));
+            events.push(instance_event(step, record, act.instance, action, None));
         }
         // A failed update changes no further instances in this direction.
         if matches!(turn.outcome, TurnOutcome::Failed(_)) {
@@ -183,14 +187,14 @@ fn apply_turn(
             overlap::hand_back(step, record, act.instance);
         }
         // The instance is done, has failed, or has given up its turn.
-        if act.need == NextStep::Nothing {
+        if act.step == NextStep::Nothing {
             overlap::kill_secondary(step, &rolling.key.job, act.instance);
         }
-        let notes = ActionOutputs {
+        let outputs = ActionOutputs {
             events: &mut events,
-            after,
+            effects,
         };
-        apply_action(step, rolling, record, act, notes);
+        apply_action(step, rolling, record, act, outputs);
     }
     if !events.is_empty() {
         for event in &events {
@@ -263,7 +267,7 @@ fn skip_penalty(step: &mut Step<'_>, rolling: &Rolling, instance: InstanceId) {
     }
 }
 
-pub(super) fn event(
+pub(super) fn instance_event(
     step: &Step<'_>,
     record: &UpdateRecord,
     instance: InstanceId,
@@ -284,12 +288,12 @@ fn apply_action(
     rolling: &mut Rolling,
     record: &UpdateRecord,
     act: &InstanceAction,
-    mut notes: ActionOutputs<'_>,
+    mut outputs: ActionOutputs<'_>,
 ) {
     let instance = act.instance;
-    match act.need {
+    match act.step {
         NextStep::Nothing | NextStep::Wait => {}
-        NextStep::Watch(rest) => notes.after.later.push((rest, Some(instance))),
+        NextStep::Watch(rest) => outputs.effects.later.push((rest, Some(instance))),
         NextStep::Add => {
             if let Some(config) = rolling.updater.target(instance).cloned() {
                 step.add_tasks(&config, std::iter::once(instance), Cause::Update.into());
@@ -310,7 +314,7 @@ fn apply_action(
                 .active_instance(&record.key().job, instance)
                 .cloned()
             {
-                replace(step, rolling, record, &task, &mut notes);
+                replace(step, rolling, record, &task, &mut outputs);
             }
         }
     }
@@ -322,7 +326,7 @@ fn replace(
     rolling: &mut Rolling,
     record: &UpdateRecord,
     task: &Arc<ScheduledTask>,
-    notes: &mut ActionOutputs<'_>,
+    outputs: &mut ActionOutputs<'_>,
 ) {
     let (instance, settings) = (task.instance, &record.update().settings);
     let next = rolling.updater.target(instance).cloned();
@@ -335,7 +339,7 @@ fn replace(
     {
         return;
     }
-    if !is_allowed(step, rolling, record, task, notes) {
+    if !passes_sla_check(step, rolling, record, task, outputs) {
         return;
     }
     let is_placed = overlap::hand_over(step, task);
@@ -358,9 +362,9 @@ fn replace(
     if settings.switch && task.status == ScheduleStatus::Running {
         let action = rolling.updater.direction().started();
         let text = "No second task fits beside the previous one, so that stops first.";
-        notes
+        outputs
             .events
-            .push(event(step, record, instance, action, Some(text)));
+            .push(instance_event(step, record, instance, action, Some(text)));
     }
     // Without a reservation, another job could take the room between the stop and the start.
     if let Some(agent) = &task.agent
@@ -368,19 +372,19 @@ fn replace(
         && (next.runtime.is_per_host || fits_in_place(&task.config, &next))
     {
         let key = (task.job().clone(), instance);
-        notes.after.reserved.push((key, agent.clone()));
+        outputs.effects.reserved.push((key, agent.clone()));
     }
 }
 
 /// Whether a task may be killed now. If not, schedules a retry.
-fn is_allowed(
+fn passes_sla_check(
     step: &mut Step<'_>,
     rolling: &mut Rolling,
     record: &UpdateRecord,
     task: &Arc<ScheduledTask>,
-    notes: &mut ActionOutputs<'_>,
+    outputs: &mut ActionOutputs<'_>,
 ) -> bool {
-    let Some(policy) = policy(rolling, record, task.instance) else {
+    let Some(policy) = sla_policy(rolling, record, task.instance) else {
         return true;
     };
     let instance = task.instance;
@@ -394,10 +398,10 @@ fn is_allowed(
     }
     let text = "Checking SLA before continuing.";
     if protection.is_none() && !has_event(record, instance, action, text) {
-        let notice = event(step, record, instance, action, Some(text));
-        notes.events.push(notice);
+        let notice = instance_event(step, record, instance, action, Some(text));
+        outputs.events.push(notice);
     }
-    count(step, "attempt", task);
+    count_sla_kill(step, "attempt", task);
     let permit = match protection {
         Some(Protection::Granted) => Permit::Granted,
         _ if task.status.is_assigned() => {
@@ -413,13 +417,13 @@ fn is_allowed(
     if permit == Permit::Granted {
         rolling.protected.remove(&instance);
         let text = "SLA check passed, continuing.";
-        let notice = event(step, record, instance, action, Some(text));
-        notes.events.push(notice);
-        count(step, "success", task);
+        let notice = instance_event(step, record, instance, action, Some(text));
+        outputs.events.push(notice);
+        count_sla_kill(step, "success", task);
         return true;
     }
     if let Permit::Coordinator { url, status_key } = permit {
-        notes.after.sla_requests.push(SlaRequest {
+        outputs.effects.sla_requests.push(SlaRequest {
             task: Arc::clone(task),
             url,
             status_key,
@@ -435,7 +439,7 @@ fn is_allowed(
     let until = step.now.mono + pause;
     let rejected = Protection::Denied(pause, until);
     rolling.protected.insert(instance, rejected);
-    notes.after.later.push((pause, Some(instance)));
+    outputs.effects.later.push((pause, Some(instance)));
     false
 }
 
@@ -452,7 +456,7 @@ pub(super) fn has_event(
 }
 
 /// Returns the SLA policy that the update must respect for an instance, if any.
-fn policy(rolling: &Rolling, record: &UpdateRecord, instance: InstanceId) -> Option<SlaPolicy> {
+fn sla_policy(rolling: &Rolling, record: &UpdateRecord, instance: InstanceId) -> Option<SlaPolicy> {
     let update = record.update();
     if !update.settings.sla_aware {
         return None;

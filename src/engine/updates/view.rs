@@ -100,7 +100,7 @@ impl<'a> UpdatedJob<'a> {
     pub(super) fn explain_outcome(&self, outcome: &TurnOutcome) -> Option<String> {
         match outcome {
             TurnOutcome::Failed(failure) => Some(self.explain(failure)),
-            TurnOutcome::Succeeded => self.lack_of_traffic(),
+            TurnOutcome::Succeeded => self.unchecked_traffic_notice(),
             TurnOutcome::Pause | TurnOutcome::Working => None,
         }
     }

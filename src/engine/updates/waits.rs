@@ -1,7 +1,7 @@
 //! Update events that explain why instances are pending.
 
 use super::super::Engine;
-use super::turn::{event, has_event};
+use super::turn::{has_event, instance_event};
 use aurora_base::clock::Now;
 use aurora_domain::placement::PendingReason;
 use aurora_storage::{Op, UpdateOp};
@@ -52,7 +52,7 @@ impl Engine {
         self.run_step(now, |step| {
             let events = instances.into_iter();
             let events = events
-                .map(|instance| event(step, &record, instance, action, Some(&text)))
+                .map(|instance| instance_event(step, &record, instance, action, Some(&text)))
                 .collect();
             step.apply(Op::Update(UpdateOp::InstanceEvents { key, events }));
         });

@@ -44,7 +44,7 @@ impl Updater {
     }
 
     /// Returns the failure of an instance that is not going to run its target configuration in time.
-    pub(super) fn obstacle(
+    pub(super) fn stalled_instance_failure(
         &self,
         instance: InstanceId,
         unplaceable_since: Option<Instant>,
@@ -105,7 +105,7 @@ impl Updater {
     }
 
     /// Returns the failure of an update that has been blocked by a down `instance` for too long.
-    pub(super) fn blockage(
+    pub(super) fn blocked_update_failure(
         &self,
         instance: InstanceId,
         job: &impl JobView,

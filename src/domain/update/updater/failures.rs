@@ -125,7 +125,7 @@ impl Updater {
     }
 
     /// Returns the last failure, if more instances have failed than the update allows.
-    pub(super) fn exceeded_total(&self) -> Option<&UpdateFailure> {
+    pub(super) fn update_failure(&self) -> Option<&UpdateFailure> {
         if self.instances.failed_count() <= self.max_failed {
             return None;
         }
@@ -133,7 +133,7 @@ impl Updater {
     }
 
     /// Returns the failure of an instance that has failed more often than the update allows.
-    pub(super) fn exceeded_limit(
+    pub(super) fn instance_failure(
         &self,
         instance: InstanceId,
         job: &impl JobView,

@@ -2,7 +2,7 @@
 
 use super::instances::Stage;
 use super::{Direction, Updater};
-use crate::update::strategy::next_group;
+use crate::update::strategy::free_slots;
 use crate::update::{Availability, InjectedBug, JobView};
 use aurora_model::{InstanceId, ScheduleStatus, ScheduledTask};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ impl Group {
     }
 }
 
-pub(super) fn states(job: &impl JobView) -> BTreeMap<InstanceId, Availability> {
+pub(super) fn availabilities(job: &impl JobView) -> BTreeMap<InstanceId, Availability> {
     // A task that is being killed needs its replacement now, even if its host has not received the order.
     let of_task = |task: &ScheduledTask| match task.status {
         ScheduleStatus::Killing => Availability::Down,
@@ -56,7 +56,7 @@ impl Updater {
     /// Returns up to `slots` idle instances, or more if none of them is serving.
     pub(super) fn guarded_group(&self, slots: usize, job: &impl JobView) -> Group {
         debug_assert!(slots > 0, "a full batch needs no group");
-        let states = states(job);
+        let states = availabilities(job);
         let state = |i: &InstanceId| states.get(i).copied().unwrap_or(Availability::Down);
         let mut idle = Vec::from(self.instances.idle().clone());
         if self.starts_together() {
@@ -148,7 +148,7 @@ impl Updater {
         if job.has_replacement(instance) {
             return false;
         }
-        let down = self.down(&states(job));
+        let down = self.down(&availabilities(job));
         !self.may_go_down(instance, job.availability(&task), &down, job)
     }
 
@@ -216,6 +216,6 @@ impl Updater {
         }
         let forward = self.direction == Direction::Forward;
         let left = self.instances.idle().len() + self.instances.working().len();
-        next_group(&self.strategy, forward, self.batched, left, 0)
+        free_slots(&self.strategy, forward, self.batched, left, 0)
     }
 }

@@ -8,8 +8,8 @@ mod switch;
 
 pub use failures::LOSSES_TOLERATED;
 
-use super::instance::{NextStep, need};
-use super::strategy::next_group;
+use super::instance::{NextStep, next_step};
+use super::strategy::free_slots;
 use super::{Availability, JobView};
 use aurora_base::clock::{Instant, Timestamp};
 use aurora_model::{
@@ -103,7 +103,7 @@ impl UpdateHistory {
 pub struct InstanceAction {
     pub instance: InstanceId,
     /// The step to perform.
-    pub need: NextStep,
+    pub step: NextStep,
     /// The event to record, unless it is a duplicate. Completion is recorded only for an instance that has an earlier
     /// event.
     pub event: Option<UpdateAction>,
@@ -266,11 +266,11 @@ impl Updater {
         let mut actions = Vec::new();
         for instance in changed {
             if self.is_working(instance) {
-                let need = self.need(instance, job);
-                if need == NextStep::Kill && self.must_yield(instance, job) {
+                let step = self.next_step(instance, job);
+                if step == NextStep::Kill && self.must_yield(instance, job) {
                     actions.push(self.requeue(instance, job.now()));
                 } else {
-                    self.advance(instance, need, job, &mut actions);
+                    self.advance(instance, step, job, &mut actions);
                 }
             }
         }
@@ -278,7 +278,7 @@ impl Updater {
         // The room of a batch shows only once the standbys of the previous one have been killed.
         let ends_batch = self.switches && !actions.is_empty();
         let outcome = loop {
-            if let Some(failure) = self.exceeded_total().or(traffic_failure.as_ref()) {
+            if let Some(failure) = self.update_failure().or(traffic_failure.as_ref()) {
                 if self.must_finish_replacing(job) {
                     break TurnOutcome::Working;
                 }
@@ -296,15 +296,19 @@ impl Updater {
                 if !actions.is_empty() {
                     break TurnOutcome::Working;
                 }
-                let failure = blocker.and_then(|instance| self.blockage(instance, job));
+                let failure =
+                    blocker.and_then(|instance| self.blocked_update_failure(instance, job));
                 break failure.map_or(TurnOutcome::Working, TurnOutcome::Failed);
             }
-            let group: Vec<_> = instances.iter().map(|i| (*i, self.need(*i, job))).collect();
+            let group: Vec<_> = instances
+                .iter()
+                .map(|i| (*i, self.next_step(*i, job)))
+                .collect();
             if self.must_pause_before(&group) {
                 break TurnOutcome::Pause;
             }
-            for (instance, need) in group {
-                self.begin(instance, need, job, &mut actions);
+            for (instance, step) in group {
+                self.begin(instance, step, job, &mut actions);
             }
         };
         Turn { actions, outcome }
@@ -325,7 +329,7 @@ impl Updater {
     fn next_group(&self, job: &impl JobView) -> Group {
         let is_forward = self.direction == Direction::Forward;
         let (idle, working) = (self.instances.idle(), self.instances.working().len());
-        let slots = next_group(
+        let slots = free_slots(
             &self.strategy,
             is_forward,
             self.batched,
@@ -351,14 +355,17 @@ impl Updater {
         is_requested && self.direction == Direction::Forward
     }
 
-    fn need(&self, instance: InstanceId, job: &impl JobView) -> NextStep {
+    fn next_step(&self, instance: InstanceId, job: &impl JobView) -> NextStep {
         let target = self.target(instance);
         let task = job.active_task(instance);
         let task = task.as_deref();
         if self.is_excused(instance, task, job) {
             return NextStep::Nothing;
         }
-        match (need(target, task, self.min_wait, &|at| job.age(at)), task) {
+        match (
+            next_step(target, task, self.min_wait, &|at| job.age(at)),
+            task,
+        ) {
             (NextStep::Kill, Some(old)) => self.step_for_old_task(old, job),
             (NextStep::Nothing, _) if !self.may_finish(task, job) => NextStep::Wait,
             (step, _) => step,
@@ -425,7 +432,7 @@ impl Updater {
     fn begin(
         &mut self,
         instance: InstanceId,
-        need: NextStep,
+        step: NextStep,
         job: &impl JobView,
         actions: &mut Vec<InstanceAction>,
     ) {
@@ -434,12 +441,12 @@ impl Updater {
             Some(Stage::Idle),
             "a group has only idle instances"
         );
-        if need == NextStep::Nothing {
+        if step == NextStep::Nothing {
             self.finish(instance, Stage::Unchanged, job);
             let event = Some(self.direction.done());
             actions.push(InstanceAction {
                 instance,
-                need,
+                step,
                 event,
             });
             return;
@@ -448,10 +455,10 @@ impl Updater {
         let event = Some(self.direction.started());
         actions.push(InstanceAction {
             instance,
-            need: NextStep::Wait,
+            step: NextStep::Wait,
             event,
         });
-        self.advance(instance, need, job, actions);
+        self.advance(instance, step, job, actions);
     }
 
     /// Moves an instance that needs nothing more to `stage`, unless its task is left on a failed host.
@@ -470,7 +477,7 @@ impl Updater {
         self.instances.set_stage(instance, Stage::Idle);
         InstanceAction {
             instance,
-            need: NextStep::Nothing,
+            step: NextStep::Nothing,
             event: None,
         }
     }
@@ -495,7 +502,7 @@ impl Updater {
     fn advance(
         &mut self,
         instance: InstanceId,
-        need: NextStep,
+        step: NextStep,
         job: &impl JobView,
         actions: &mut Vec<InstanceAction>,
     ) {
@@ -504,10 +511,10 @@ impl Updater {
             "only a working instance advances"
         );
         let mut unplaceable_since = None;
-        let mut failure = self.exceeded_limit(instance, job);
-        if failure.is_none() && need == NextStep::Wait {
+        let mut failure = self.instance_failure(instance, job);
+        if failure.is_none() && step == NextStep::Wait {
             unplaceable_since = self.unplaceable_since(instance, job);
-            failure = self.obstacle(instance, unplaceable_since, job);
+            failure = self.stalled_instance_failure(instance, unplaceable_since, job);
         }
         let event = match failure {
             Some(failure) if !self.is_restored(&failure, job) => {
@@ -515,18 +522,18 @@ impl Updater {
                 self.last_failure = failure;
                 self.direction.failed()
             }
-            None if need != NextStep::Nothing => {
+            None if step != NextStep::Nothing => {
                 // If the quota rejects a replacement, no task changes, so only a poll tries again.
-                let is_polled = matches!(need, NextStep::StartBeside | NextStep::Wait);
+                let is_polled = matches!(step, NextStep::StartBeside | NextStep::Wait);
                 let stage = Stage::Working {
                     is_polled,
                     unplaceable_since,
                 };
                 self.instances.set_stage(instance, stage);
-                if need != NextStep::Wait {
+                if step != NextStep::Wait {
                     actions.push(InstanceAction {
                         instance,
-                        need,
+                        step,
                         event: None,
                     });
                 }
@@ -539,7 +546,7 @@ impl Updater {
         };
         actions.push(InstanceAction {
             instance,
-            need: NextStep::Nothing,
+            step: NextStep::Nothing,
             event: Some(event),
         });
     }

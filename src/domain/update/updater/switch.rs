@@ -1,7 +1,7 @@
 //! The rules of an update with `switch`, whose replacements start and take over as one batch.
 
 use super::Updater;
-use super::guard::{Group, states};
+use super::guard::{Group, availabilities};
 use crate::update::{Availability, Direction, JobView};
 use aurora_model::{InstanceId, ScheduledTask};
 use std::time::Duration;
@@ -77,7 +77,7 @@ impl Updater {
                 return Group::default();
             }
         }
-        let states = states(job);
+        let states = availabilities(job);
         let state = |id: &InstanceId| states.get(id).copied().unwrap_or(Availability::Down);
         kept.sort_by_key(state);
         let down = kept.partition_point(|id| state(id) == Availability::Down);
