@@ -102,24 +102,30 @@ impl Engine {
             explanation.as_deref(),
         );
         self.leader.updates.rolling.insert(job.clone(), rolling);
-        query_coordinators(
-            &mut step,
-            &mut self.leader.coordination,
-            effects.sla_requests,
-        );
+        let coordination = &mut self.leader.coordination;
+        query_coordinators(&mut step, coordination, effects.sla_requests);
         let done = step.done();
         for (pause, instance) in effects.later {
             self.leader
                 .updates
                 .mark_at(now.mono + pause, job.clone(), instance);
         }
-        let mut desired = update.desired.iter();
-        let is_per_host = desired.any(|group| group.config.runtime.is_per_host);
-        let hold = self.context.options.update_affinity;
-        if let Some(hold) = hold.or(is_per_host.then_some(PER_HOST_HOLD)) {
+        if let Some(hold) = self.reservation_time(&record) {
             self.reserve_for_updates(now, effects.reserved, hold);
         }
         self.apply_step(now, done);
+    }
+
+    /// Returns for how long the host of a stopped task is reserved for its replacement, if at all.
+    fn reservation_time(&self, record: &UpdateRecord) -> Option<Duration> {
+        if let Some(configured) = self.context.options.update_affinity {
+            return Some(configured);
+        }
+        let desired = record.update().desired.as_ref()?;
+        if desired.config.runtime.is_per_host {
+            return Some(PER_HOST_HOLD);
+        }
+        None
     }
 }
 

@@ -362,13 +362,11 @@ impl Updater {
         if self.is_excused(instance, task, job) {
             return NextStep::Nothing;
         }
-        match (
-            next_step(target, task, self.min_wait, &|at| job.age(at)),
-            task,
-        ) {
+        let step = next_step(target, task, self.min_wait, &|at| job.age(at));
+        match (step, task) {
             (NextStep::Kill, Some(old)) => self.step_for_old_task(old, job),
             (NextStep::Nothing, _) if !self.may_finish(task, job) => NextStep::Wait,
-            (step, _) => step,
+            _ => step,
         }
     }
 
