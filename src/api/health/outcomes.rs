@@ -121,6 +121,10 @@ pub(super) fn of_update(
     if status == UpdateStatus::Failed && update.is_restart() {
         return None;
     }
+    // `aurora stop` aborts a first deploy, whose version stays current. `aurora start` then runs it after all.
+    if status == UpdateStatus::Aborted && !is_mixed && is_started_anew(states, update) {
+        return None;
+    }
     // A later deploy found that the job runs what its file says.
     let confirmed_at = record.application().and_then(|it| it.confirmed_at);
     if !is_mixed && confirmed_at > Some(update.modified()) {
@@ -140,6 +144,17 @@ pub(super) fn of_update(
         format!("last update {what}")
     };
     Some(explain(states, update, &summary))
+}
+
+/// Whether an update only added instances, and the job now runs entirely on tasks that were created after its end.
+fn is_started_anew(states: &JobStates<'_>, update: &UpdateRecord) -> bool {
+    if !update.update().initial.is_empty() {
+        return false;
+    }
+    let tasks = states.tables.active_tasks_of_job(&update.key().job);
+    let created = tasks.filter_map(|task| task.events.first());
+    let oldest = created.map(|event| event.at).min();
+    oldest.is_some_and(|at| at > update.modified())
 }
 
 /// Adds the failure that ended an update. The instance and the kind of failure are public, unlike messages.

@@ -230,6 +230,26 @@ fn mixed_versions_are_reported_until_they_end() {
     );
 }
 
+#[test]
+fn aborted_first_deploy_is_not_reported_after_a_later_start() {
+    for (created, is_reported) in [(-1, true), (1, false)] {
+        let mut cluster = Cluster::new();
+        cluster.add_update(aurora_model::UpdateStatus::Aborted);
+        let task = tasks::task(0, S::Running, at(created).as_ms(), |it| {
+            it.is_service = true
+        });
+        let config = JobVersion::configuration(&task.config, 1);
+        cluster.tables.apply(&Op::RestoreTask(task)).unwrap();
+        let mut version = JobVersion::new(config, "ann", at(-1), VersionOutcome::Aborted);
+        (version.number, version.update) = (1, Some("u".into()));
+        let put = Op::Version(VersionOp::Put(Arc::new(version)));
+        cluster.tables.apply(&put).unwrap();
+        let causes = cluster.health(2).causes;
+        let is_found = causes.iter().any(|it| it.summary.contains("was aborted"));
+        assert_eq!(is_found, is_reported, "task created at {created}");
+    }
+}
+
 fn ended(failed: u32) -> CronOutcome {
     CronOutcome::Ended {
         started: at(-10),
