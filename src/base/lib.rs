@@ -15,6 +15,7 @@ pub mod config_file;
 pub mod durable;
 pub mod format;
 pub mod frame;
+pub mod http_body;
 pub mod init_script;
 pub mod injected_bug;
 pub mod kernel_file;

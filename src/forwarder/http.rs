@@ -3,6 +3,7 @@
 //! It only observes. Whenever the framing is in doubt it returns [`Opaque`], and the connection is forwarded as plain
 //! TCP from then on.
 
+use aurora_base::http_body::{Decoder, Dialect, Framing, is_bodiless, is_interim};
 use aurora_model::Traffic;
 use httparse::{Header, Status};
 use std::collections::VecDeque;
@@ -23,8 +24,8 @@ pub struct Opaque;
 /// The state of both directions.
 #[derive(Debug, Default)]
 pub struct Tracker {
-    requests: Framing,
-    responses: Framing,
+    requests: Messages,
+    responses: Messages,
     pending: VecDeque<Request>,
     /// All request bytes since the connection was idle, while they are few and unanswered.
     replay: Option<Vec<u8>>,
@@ -96,7 +97,10 @@ impl Tracker {
                 is_head: method == "HEAD",
                 is_last: !is_persistent(head.version, head.headers),
             });
-            Ok(Some((length, body(head.headers)?.unwrap_or(Part::Head))))
+            Ok(Some((
+                length,
+                body(head.headers)?.unwrap_or(Framing::EMPTY),
+            )))
         })?;
         self.replay
             .take_if(|_| self.request_bytes > REPLAY_BYTES_MAX);
@@ -118,8 +122,8 @@ impl Tracker {
                 return Ok(None);
             };
             let code = head.code.unwrap_or_default();
-            if matches!(code, 100 | 102..=199) {
-                return Ok(Some((length, Part::Head)));
+            if is_interim(code) {
+                return Ok(Some((length, Framing::EMPTY)));
             }
             self.answered.responses += 1;
             self.answered.errors += u64::from(code >= 500);
@@ -130,8 +134,8 @@ impl Tracker {
             if request.is_last || !is_persistent(head.version, head.headers) {
                 return Err(Opaque);
             }
-            if request.is_head || code == 204 || code == 304 {
-                return Ok(Some((length, Part::Head)));
+            if request.is_head || is_bodiless(code) {
+                return Ok(Some((length, Framing::EMPTY)));
             }
             // A response without a length ends with the connection.
             Ok(Some((length, body(head.headers)?.ok_or(Opaque)?)))
@@ -162,52 +166,35 @@ fn is_persistent(minor_version: Option<u8>, headers: &[Header<'_>]) -> bool {
 }
 
 /// Returns the kind of body that follows the headers, if they specify one.
-fn body(headers: &[Header<'_>]) -> Result<Option<Part>, Opaque> {
+fn body(headers: &[Header<'_>]) -> Result<Option<Framing>, Opaque> {
     let mut lengths = values(headers, "content-length");
     match (values(headers, "transfer-encoding").last(), lengths.next()) {
         (None, None) => Ok(None),
         (Some(coding), None) if coding.eq_ignore_ascii_case(b"chunked") => {
-            Ok(Some(Part::ChunkSize))
+            Ok(Some(Framing::Chunked))
         }
         (None, Some(length)) if lengths.all(|other| other == length) => {
-            let digits = str::from_utf8(length)
-                .ok()
-                .filter(|it| !it.starts_with('+'));
-            match digits.and_then(|it| it.parse().ok()).ok_or(Opaque)? {
-                0 => Ok(Some(Part::Head)),
-                length => Ok(Some(Part::Body(length))),
-            }
+            Framing::parse_length(length).map(Some).ok_or(Opaque)
         }
         _ => Err(Opaque),
     }
 }
 
-/// The part of a message that the next byte belongs to. Numbers are remaining bytes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Part {
-    #[default]
-    Head,
-    Body(u64),
-    ChunkSize,
-    Chunk(u64),
-    ChunkEnd,
-    Trailer,
-}
-
-/// The length of a complete head or line and the part after it, or `None` if more bytes are needed.
-type Parsed = Result<Option<(usize, Part)>, Opaque>;
+/// The length of a complete head and the framing of its body, or `None` if more bytes are needed.
+type Parsed = Result<Option<(usize, Framing)>, Opaque>;
 
 /// The position in one direction's stream of messages.
 #[derive(Debug, Default)]
-struct Framing {
-    part: Part,
-    /// An incomplete head or line.
+struct Messages {
+    /// An incomplete head.
     partial: Vec<u8>,
+    /// An incomplete body.
+    body: Option<Decoder>,
 }
 
-impl Framing {
+impl Messages {
     fn is_at_boundary(&self) -> bool {
-        self.part == Part::Head && self.partial.is_empty()
+        self.body.is_none() && self.partial.is_empty()
     }
 
     fn observe(
@@ -216,34 +203,19 @@ impl Framing {
         mut parse_head: impl FnMut(&[u8]) -> Parsed,
     ) -> Result<(), Opaque> {
         while let [first, ..] = bytes {
-            let used = match self.part {
+            let used = match &mut self.body {
+                Some(body) => body.skip(bytes).map_err(|_| Opaque)?,
                 // Some clients send an empty line after a body.
-                Part::Head if self.partial.is_empty() && b"\r\n".contains(first) => 1,
-                Part::Head => self.parse(bytes, &mut parse_head)?,
-                Part::Body(left) => self.skip(bytes, left, Part::Body, Part::Head),
-                Part::ChunkSize => self.parse(bytes, chunk_size)?,
-                Part::Chunk(left) => self.skip(bytes, left, Part::Chunk, Part::ChunkEnd),
-                Part::ChunkEnd => self.parse(bytes, |it| line(it, Part::ChunkSize, None))?,
-                Part::Trailer => {
-                    self.parse(bytes, |it| line(it, Part::Head, Some(Part::Trailer)))?
-                }
+                None if self.partial.is_empty() && b"\r\n".contains(first) => 1,
+                None => self.parse(bytes, &mut parse_head)?,
             };
+            self.body.take_if(|body| body.is_done());
             bytes = &bytes[used..];
         }
         Ok(())
     }
 
-    fn skip(&mut self, bytes: &[u8], left: u64, same: fn(u64) -> Part, next: Part) -> usize {
-        let used = left.min(bytes.len() as u64);
-        self.part = if used == left {
-            next
-        } else {
-            same(left - used)
-        };
-        used as usize
-    }
-
-    /// Parses a head or line, which may have started in an earlier read. Returns the number of `bytes` consumed.
+    /// Parses a head, which may have started in an earlier read. Returns the number of `bytes` consumed.
     fn parse(
         &mut self,
         bytes: &[u8],
@@ -263,8 +235,9 @@ impl Framing {
             }
         };
         match parsed {
-            Some((length, part)) => {
-                (self.part, self.partial) = (part, Vec::new());
+            Some((length, framing)) => {
+                self.partial = Vec::new();
+                self.body = Some(Decoder::new(framing, Dialect::Relay));
                 return length.checked_sub(earlier).ok_or(Opaque);
             }
             None if earlier + bytes.len() == HEAD_BYTES_MAX => return Err(Opaque),
@@ -272,31 +245,6 @@ impl Framing {
             None => {}
         }
         Ok(bytes.len())
-    }
-}
-
-fn chunk_size(bytes: &[u8]) -> Parsed {
-    // httparse accepts a missing size, and line feeds in an extension. Backends disagree about both.
-    let Some(end) = bytes.iter().position(|byte| *byte == b'\n') else {
-        return Ok(None);
-    };
-    let parsed = complete(httparse::parse_chunk_size(&bytes[..=end]))?;
-    match parsed
-        .filter(|_| bytes[0].is_ascii_hexdigit())
-        .ok_or(Opaque)?
-    {
-        (length, 0) => Ok(Some((length, Part::Trailer))),
-        (length, size) => Ok(Some((length, Part::Chunk(size)))),
-    }
-}
-
-/// Parses a line. A non-empty line is an error unless `after_text` is set.
-fn line(bytes: &[u8], after_empty: Part, after_text: Option<Part>) -> Parsed {
-    match bytes.iter().position(|byte| *byte == b'\n') {
-        None => Ok(None),
-        Some(1) if bytes[0] == b'\r' => Ok(Some((2, after_empty))),
-        Some(0) => Err(Opaque),
-        Some(end) => Ok(Some((end + 1, after_text.ok_or(Opaque)?))),
     }
 }
 

@@ -162,7 +162,7 @@ pub(crate) fn check(input: &[u8]) {
     }
 }
 
-/// Whether the forwarder, whose framing is a separate implementation, finds exactly `count` requests.
+/// Whether the forwarder, which has its own rules for heads, finds exactly `count` requests.
 fn has_requests(input: &[u8], count: usize) -> Result<bool, Opaque> {
     let mut tracker = Tracker::default();
     tracker.observe_request(input)?;

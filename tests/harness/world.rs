@@ -1,6 +1,6 @@
 //! A scheduler and an agent as real processes, in a temporary directory.
 
-use aurora_net::http1::chunked::Decoder;
+use aurora_base::http_body::{Decoder, Dialect, Framing};
 use aurora_testkit::temp_dir;
 use std::fs;
 use std::io::{Read, Write};
@@ -434,7 +434,7 @@ pub fn exchange(port: u16, request: &[u8]) -> std::io::Result<(u16, String, Vec<
         .ok_or_else(cut)?;
     let mut body = response[end + 4..].to_vec();
     if head.contains("transfer-encoding: chunked") {
-        let mut decoder = Decoder::new(usize::MAX);
+        let mut decoder = Decoder::new(Framing::Chunked, Dialect::Strict);
         let chunks = std::mem::take(&mut body);
         if decoder.decode(&chunks, &mut body).is_err() || !decoder.is_done() {
             return Err(cut());

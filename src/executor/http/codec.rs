@@ -3,9 +3,10 @@
 //! Health checks connect to arbitrary servers, so decoding is lenient: lines may end without a carriage return, invalid
 //! header lines are skipped, and a truncated body is accepted.
 
+use aurora_base::http_body::{self, Dialect, Framing, is_bodiless, is_interim};
 use std::fmt::Display;
 
-/// Size limit for incomplete headers or an incomplete chunk size line.
+/// Size limit for incomplete headers.
 const PENDING_BYTES_MAX: usize = 64 << 10;
 pub(crate) const NOT_HTTP: &str = "the response is not HTTP";
 
@@ -44,15 +45,12 @@ pub(crate) struct Decoder {
     /// Set once the headers are complete. A streaming caller may drain the body.
     pub(crate) response: Option<Response>,
     pending: Vec<u8>,
-    /// Bytes left in the body or the current chunk; `usize::MAX` if the body ends with the connection.
-    left: usize,
-    /// Whether another chunk follows.
-    is_chunked: bool,
+    body: Option<http_body::Decoder>,
 }
 
 impl Decoder {
     pub(crate) fn is_complete(&self) -> bool {
-        self.response.is_some() && self.left == 0 && !self.is_chunked
+        self.response.is_some() && self.body.as_ref().is_some_and(http_body::Decoder::is_done)
     }
 
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<(), &'static str> {
@@ -65,28 +63,13 @@ impl Decoder {
             .ok_or(NOT_HTTP)
     }
 
-    /// Decodes the headers, a chunk size or body bytes, and returns the number of bytes consumed.
+    /// Decodes the headers or body bytes, and returns the number of bytes consumed.
     fn step(&mut self) -> Result<usize, &'static str> {
-        let Some(response) = &mut self.response else {
+        let (Some(response), Some(body)) = (&mut self.response, &mut self.body) else {
             return self.decode_head();
         };
-        if self.left > 0 || !self.is_chunked {
-            let count = self.left.min(self.pending.len());
-            response.body.extend_from_slice(&self.pending[..count]);
-            self.left -= count;
-            return Ok(count);
-        }
-        let Some(end) = self.pending.iter().position(|it| *it == b'\n') else {
-            return Ok(0);
-        };
-        let line = String::from_utf8_lossy(&self.pending[..end]);
-        let size = line.split(';').next().unwrap_or_default().trim();
-        // An empty line ends the previous chunk. An invalid size ends the body.
-        if !size.is_empty() {
-            self.left = usize::from_str_radix(size, 16).unwrap_or(0);
-            self.is_chunked = self.left > 0;
-        }
-        Ok(end + 1)
+        body.decode(&self.pending, &mut response.body)
+            .map_err(|_| NOT_HTTP)
     }
 
     fn decode_head(&mut self) -> Result<usize, &'static str> {
@@ -101,8 +84,7 @@ impl Decoder {
             return Ok(0);
         };
         let status = head.code.ok_or(NOT_HTTP)?;
-        if matches!(status, 100 | 102..=199) {
-            // An interim response; the final one follows.
+        if is_interim(status) {
             return Ok(length);
         }
         let header = |name: &str| {
@@ -114,11 +96,14 @@ impl Decoder {
         };
         let coding = header("transfer-encoding").unwrap_or_default();
         let announced = header("content-length").and_then(|it| it.parse().ok());
-        (self.left, self.is_chunked) = match status {
-            204 | 304 => (0, false),
-            _ if coding.to_ascii_lowercase().ends_with("chunked") => (0, true),
-            _ => (announced.unwrap_or(usize::MAX), false),
+        let framing = if is_bodiless(status) {
+            Framing::EMPTY
+        } else if coding.to_ascii_lowercase().ends_with("chunked") {
+            Framing::Chunked
+        } else {
+            announced.map_or(Framing::End, Framing::Length)
         };
+        self.body = Some(http_body::Decoder::new(framing, Dialect::Lenient));
         let (location, body) = (header("location"), Vec::new());
         self.response = Some(Response {
             status,

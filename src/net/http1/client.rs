@@ -2,15 +2,15 @@
 //!
 //! There is no pooling, and redirects and retries are left to the caller, because only it knows when they are safe.
 
-use super::chunked::Decoder;
 use super::encode::{self, EncodeError};
-use super::head::{self, Framing, ResponseHead, Scan};
+use super::head::{self, ResponseHead, Scan};
 use super::message::{Headers, Method};
 use super::socket::Socket;
 use super::wire::{Fill, Wire};
 use crate::rt;
 use crate::tls::ClientTls;
 use aurora_base::clock::{self, Instant};
+use aurora_base::http_body::{Decoder, Dialect, Framing};
 use futures_lite::{AsyncRead, AsyncWrite};
 use smol::Async;
 use std::borrow::Cow;
@@ -107,20 +107,11 @@ pub struct Incoming {
     pub body: Vec<u8>,
 }
 
-/// The state of a body that is being read.
-#[derive(Debug)]
-enum BodyState {
-    Chunked(Box<Decoder>),
-    Done,
-    End,
-    Length(u64),
-}
-
 /// A connection to a server.
 pub struct Client<S> {
     wire: Wire<S>,
     limits: ClientLimits,
-    reading: BodyState,
+    reading: Decoder,
     keep_alive: bool,
 }
 
@@ -196,7 +187,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
         Self {
             wire: Wire::new(stream),
             limits,
-            reading: BodyState::Done,
+            reading: Decoder::new(Framing::EMPTY, Dialect::Strict),
             keep_alive: true,
         }
     }
@@ -204,7 +195,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
     /// Returns whether another request may be sent: the last response was read completely, and the server keeps the
     /// connection open.
     pub fn is_reusable(&self) -> bool {
-        self.keep_alive && matches!(self.reading, BodyState::Done)
+        self.keep_alive && self.reading.is_done()
     }
 
     /// Sends a request and returns the complete response.
@@ -300,13 +291,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
                 continue;
             }
             self.keep_alive = head.keep_alive;
-            self.reading = match head.framing {
-                _ if method == Method::Head => BodyState::Done,
-                Framing::Length(0) => BodyState::Done,
-                Framing::Length(length) => BodyState::Length(length),
-                Framing::Chunked => BodyState::Chunked(Box::new(Decoder::new(usize::MAX))),
-                Framing::End => BodyState::End,
+            let framing = match method {
+                Method::Head => Framing::EMPTY,
+                _ => head.framing,
             };
+            self.reading = Decoder::new(framing, Dialect::Strict);
             return Ok(head);
         }
     }
@@ -351,44 +340,23 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
 
     /// Appends the next part of the body to `out`, waiting if necessary. Returns false at the end of the body.
     async fn read_chunk(&mut self, until: Instant, out: &mut Vec<u8>) -> Result<bool, ClientError> {
-        if matches!(self.reading, BodyState::Done) {
+        if self.reading.is_done() {
             return Ok(false);
         }
         if self.wire.buf.is_empty() {
             let filled = self.wire.fill(until, None).await?;
-            if matches!((&filled, &self.reading), (Fill::Eof, BodyState::End)) {
-                self.reading = BodyState::Done;
+            if matches!(filled, Fill::Eof) {
+                self.reading.handle_close();
+            }
+            if self.reading.is_done() {
                 return Ok(false);
             }
             expect_bytes(filled, "body", self.limits.body_timeout)?;
         }
-        let taken = match &mut self.reading {
-            BodyState::Chunked(decoder) => decoder
-                .decode(&self.wire.buf, out)
-                .map_err(|error| ClientError::Malformed(error.to_string()))?,
-            BodyState::Length(left) => {
-                let have = self.wire.buf.len();
-                let count = usize::try_from(*left).map_or(have, |left| left.min(have));
-                out.extend_from_slice(&self.wire.buf[..count]);
-                *left -= count as u64;
-                count
-            }
-            BodyState::Done | BodyState::End => {
-                out.extend_from_slice(&self.wire.buf);
-                self.wire.buf.len()
-            }
-        };
+        let taken = self.reading.decode(&self.wire.buf, out);
+        let taken = taken.map_err(|error| ClientError::Malformed(error.to_string()))?;
         self.wire.consume(taken);
-        let done = match &self.reading {
-            BodyState::Chunked(decoder) => decoder.is_done(),
-            BodyState::Length(left) => *left == 0,
-            BodyState::Done => true,
-            BodyState::End => false,
-        };
-        if done {
-            self.reading = BodyState::Done;
-        }
-        Ok(!done)
+        Ok(!self.reading.is_done())
     }
 }
 

@@ -1,10 +1,9 @@
 //! One server connection: reads requests and writes responses in order.
 
 use super::budget::{Budget, FREE_BYTES, PIECE_BYTES, Reservation, SMALL_BODY_BYTES};
-use super::chunked::{ChunkError, Decoder};
 use super::disconnect::DisconnectWatcher;
 use super::encode::{self, Delimit, EncodeError, Frame};
-use super::head::{self, Framing, RequestHead, Scan};
+use super::head::{self, RequestHead, Scan};
 use super::message::{Body, Handler, HandlerOutcome, Method, Request, Response, Version};
 use super::peer::Peer;
 use super::server::Shared;
@@ -12,6 +11,7 @@ use super::upload::{CONTINUE, UploadSource};
 use super::wire::{Fill, Stop, Wire};
 use crate::rt::Shutdown;
 use aurora_base::clock::{self, Instant};
+use aurora_base::http_body::{ChunkError, Decoder, Dialect, Framing};
 use futures_lite::future::yield_now;
 use futures_lite::{AsyncRead, AsyncReadExt, AsyncWrite, FutureExt};
 use std::io;
@@ -62,8 +62,6 @@ struct ReceivedHead {
 /// A body that is being read.
 struct PartialBody {
     bytes: Vec<u8>,
-    /// The Content-Length; `None` if the body is chunked.
-    length: Option<usize>,
     decoder: Decoder,
     /// Whether the peer still waits for `100 Continue`.
     expects_continue: bool,
@@ -330,8 +328,7 @@ where
         }
         let mut body = PartialBody {
             bytes: Vec::new(),
-            length,
-            decoder: Decoder::new(max),
+            decoder: Decoder::new(framing, Dialect::Strict).with_chunked_limit(max),
             expects_continue,
             deadline: clock::now() + limits.body_timeout,
             unreserved_head: Some(head_bytes),
@@ -385,19 +382,9 @@ where
         }
         let PartialBody { bytes, decoder, .. } = body;
         loop {
-            let done = match body.length {
-                Some(length) => {
-                    let count = self.wire.buf.len().min(length - bytes.len());
-                    bytes.extend_from_slice(&self.wire.buf[..count]);
-                    self.wire.consume(count);
-                    bytes.len() == length
-                }
-                None => {
-                    let taken = decoder.decode(&self.wire.buf, bytes);
-                    self.wire.consume(taken.map_err(chunk_rejection)?);
-                    decoder.is_done()
-                }
-            };
+            let taken = decoder.decode(&self.wire.buf, bytes);
+            self.wire.consume(taken.map_err(chunk_rejection)?);
+            let done = decoder.is_done();
             if done || bytes.len() > bytes_max {
                 return Ok(done);
             }

@@ -4,6 +4,7 @@
 
 use super::message::{Headers, Method, Version};
 use aurora_base::address::UrlParts;
+use aurora_base::http_body::{Framing, is_bodiless};
 use std::fmt;
 use std::mem::MaybeUninit;
 
@@ -126,17 +127,6 @@ pub(crate) fn is_bare_http10_line(buf: &[u8]) -> bool {
     })
 }
 
-/// How a body is delimited.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Framing {
-    /// By the chunked transfer coding.
-    Chunked,
-    /// By closing the connection (responses only).
-    End,
-    /// By its length in bytes; zero if there is no body.
-    Length(u64),
-}
-
 #[derive(Clone, Debug)]
 pub(crate) struct RequestHead {
     pub method: Method,
@@ -200,7 +190,7 @@ pub(crate) fn parse_request(head: &[u8]) -> Result<RequestHead, HeadError> {
         method,
         target,
         version,
-        framing: summary.framing.unwrap_or(Framing::Length(0)),
+        framing: summary.framing.unwrap_or(Framing::EMPTY),
         keep_alive: summary.keep_alive(version),
         expects_continue: summary.expects_continue && version == Version::Http11,
         headers,
@@ -230,7 +220,7 @@ pub(crate) fn parse_response(head: &[u8]) -> Result<ResponseHead, HeadError> {
     let (headers, offsets) = collect(head, raw.headers);
     let summary = HeaderSummary::read(&headers, &offsets, version)?;
     let framing = match summary.framing {
-        _ if matches!(status, 100..=199 | 204 | 304) => Framing::Length(0),
+        _ if status < 200 || is_bodiless(status) => Framing::EMPTY,
         Some(framing) => framing,
         None => Framing::End,
     };
@@ -402,13 +392,8 @@ impl HeaderSummary {
             Some(_) => return Err(fault(Fault::MalformedLength, at)),
             None => {}
         }
-        if value.is_empty() || !value.bytes().all(|byte| byte.is_ascii_digit()) {
-            return Err(fault(Fault::MalformedLength, at));
-        }
-        let length = value
-            .parse()
-            .map_err(|_| fault(Fault::MalformedLength, at))?;
-        self.framing = Some(Framing::Length(length));
+        let framing = Framing::parse_length(value.as_bytes());
+        self.framing = Some(framing.ok_or(fault(Fault::MalformedLength, at))?);
         Ok(())
     }
 

@@ -1,10 +1,10 @@
 //! Tests of the head parsers with examples, and with random and mutated input.
 
 use super::head::{
-    Fault, Framing, HEADERS_MAX, HeadError, Scan, is_bare_http10_line, parse_request,
-    parse_response,
+    Fault, HEADERS_MAX, HeadError, Scan, is_bare_http10_line, parse_request, parse_response,
 };
 use super::message::{Method, Version};
+use aurora_base::http_body::Framing;
 use aurora_base::rng::Rng;
 use proptest::prelude::*;
 

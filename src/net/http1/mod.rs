@@ -4,8 +4,8 @@
 //! writes its responses. All limits are in [`Limits`]: no input from a peer can make the codec exceed them, and every
 //! wait has a timeout.
 //!
-//! The parsers ([`head`], [`chunked`]) are pure functions over bytes and perform no I/O. [`serve`] runs the accept
-//! loop, with one fiber per connection.
+//! The parsers ([`head`], [`aurora_base::http_body`]) perform no I/O. [`serve`] runs the accept loop, with one fiber
+//! per connection.
 //!
 //! The codec is strict wherever leniency would help an attacker: it rejects bare line feeds, conflicting body lengths,
 //! unknown transfer codings, a missing or repeated Host in HTTP/1.1, and CR, LF or NUL in response headers. It is
@@ -18,7 +18,6 @@
 //! This module must not depend on tide, routes or anything specific to Aurora.
 
 mod budget;
-pub mod chunked;
 pub mod client;
 mod connection;
 mod date;
