@@ -7,8 +7,10 @@
 mod cursor;
 mod log;
 mod merge;
+mod rotation;
 mod start;
 mod timestamp;
 
 pub use log::{Log, LogFiles, Segment, stream_name};
 pub use merge::{Merge, Merged};
+pub use rotation::{open_rotated, rotated_name};

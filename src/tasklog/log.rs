@@ -3,8 +3,11 @@
 use aurora_executor::log_index::{IndexReader, ReadAt};
 use aurora_executor::mask::Mask;
 use aurora_protocol::task_calls::Output;
+use std::fs::File;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 /// One output stream of one process.
 pub struct Log {
@@ -44,6 +47,31 @@ pub struct Segment {
     pub modified_ms: i64,
     /// The inode in the name of its index, if known.
     pub inode: Option<u64>,
+}
+
+impl Segment {
+    /// Describes a file on this host.
+    pub fn of_file(file: File, run: u32) -> io::Result<Self> {
+        let meta = file.metadata()?;
+        let born = meta.created().ok();
+        let born = born.and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+        let born = born.map_or(0, |it| it.as_nanos() as u64);
+        let seconds_ms = meta.mtime().saturating_mul(1_000);
+        Ok(Self {
+            id: meta.ino().wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ born,
+            file: Box::new(file),
+            run,
+            length: meta.len(),
+            modified_ms: seconds_ms.saturating_add(meta.mtime_nsec() / 1_000_000),
+            inode: Some(meta.ino()),
+        })
+    }
+
+    /// Reads up to `count` of the bytes that the file had when it was opened.
+    pub fn read(&self, offset: u64, count: u64) -> io::Result<Vec<u8>> {
+        let left = self.length.saturating_sub(offset);
+        self.file.read_part(offset, count.min(left))
+    }
 }
 
 /// The name of the newest file of an output.

@@ -1,10 +1,9 @@
 //! Follows a log as it grows and is rotated, without missing or repeating a line.
 
-use super::sandbox::{open_file, read_part};
+use super::sandbox::open_file;
 use aurora_html::ansi;
-use std::fs::File;
+use aurora_tasklog::{Segment, open_rotated, rotated_name};
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// Size of the initial tail, and maximum size of one response.
@@ -45,20 +44,34 @@ pub(super) struct Part {
     pub(super) has_gap: bool,
 }
 
+/// Opens a file. Its ID is the inode, which browsers and schedulers send back.
+fn open(root: &Path, path: &str) -> io::Result<Segment> {
+    let mut file = Segment::of_file(open_file(root, path)?, 0)?;
+    file.id = file.inode.unwrap_or(file.id);
+    Ok(file)
+}
+
+/// Opens `path` and the rotated files of `stem`, oldest first. Starts at `inode` if that still exists.
+fn open_from(root: &Path, path: &str, stem: &str, inode: u64) -> Vec<Segment> {
+    open_rotated(Some(inode), |number| match number {
+        0 => open(root, path).ok(),
+        1..=ROTATED_MAX => open(root, &rotated_name(stem, number)).ok(),
+        _ => None,
+    })
+}
+
 /// Returns the tail of a log, starting at a line boundary.
 pub(super) fn end(root: &Path, path: &str) -> io::Result<Part> {
-    let file = open_file(root, path)?;
-    let size = file.metadata()?.len();
-    let start = size.saturating_sub(CHUNK);
+    let file = open(root, path)?;
+    let start = file.length.saturating_sub(CHUNK);
     let mut part = part_of(&file, start)?;
     if start > 0 {
         part.text = from_line(part.text);
         part.has_gap = true;
-    } else if let Ok(before) = open_file(root, &format!("{path}.1")) {
+    } else if let Ok(before) = open(root, &rotated_name(path, 1)) {
         // The log was rotated recently, so the relevant lines may be in the previous file.
-        let length = before.metadata()?.len();
-        let start = length.saturating_sub(CHUNK - size);
-        let bytes = read_part(&before, start, None)?;
+        let start = before.length.saturating_sub(CHUNK - file.length);
+        let bytes = before.read(start, CHUNK)?;
         let text = String::from_utf8_lossy(&bytes).into_owned();
         let text = if start > 0 { from_line(text) } else { text };
         part.text.insert_str(0, &text);
@@ -76,63 +89,46 @@ fn from_line(mut text: String) -> String {
 
 /// Returns the output after a position. Finishes a rotated file before moving to the next one.
 pub(super) fn after(root: &Path, path: &str, position: LogOffset) -> io::Result<Part> {
-    let current = open_file(root, path)?;
-    let meta = current.metadata()?;
-    if meta.ino() == position.inode {
-        if position.offset <= meta.len() {
-            return part_of(&current, position.offset);
-        }
-        // The file was truncated in place.
+    let files = open_from(root, path, path, position.inode);
+    let [file, newer @ ..] = files.as_slice() else {
+        return Err(io::ErrorKind::NotFound.into());
+    };
+    let is_deleted = file.id != position.inode;
+    let is_truncated = newer.is_empty() && position.offset > file.length;
+    if is_deleted || is_truncated {
         return Ok(Part {
             has_gap: true,
-            ..part_of(&current, 0)?
+            ..part_of(file, 0)?
         });
     }
-    let mut newer = current;
-    for number in 1..=ROTATED_MAX {
-        let Ok(file) = open_file(root, &format!("{path}.{number}")) else {
-            break;
-        };
-        if file.metadata()?.ino() == position.inode {
-            let part = part_of(&file, position.offset)?;
-            return if part.text.is_empty() {
-                part_of(&newer, 0)
-            } else {
-                Ok(part)
-            };
-        }
-        newer = file;
+    let part = part_of(file, position.offset)?;
+    match newer.first() {
+        Some(next) if part.text.is_empty() => part_of(next, 0),
+        _ => Ok(part),
     }
-    // Continue with the oldest remaining file; its predecessors were deleted.
-    Ok(Part {
-        has_gap: true,
-        ..part_of(&newer, 0)?
-    })
 }
 
 /// Opens `path`, or the file with this `inode` if rotation has renamed it since.
-pub(super) fn reopen(root: &Path, path: &str, inode: Option<u64>) -> io::Result<File> {
+pub(super) fn reopen(root: &Path, path: &str, inode: Option<u64>) -> io::Result<Segment> {
     let Some(inode) = inode else {
-        return open_file(root, path);
+        return open(root, path);
     };
     let (stem, _) = (path.rsplit_once('.'))
         .filter(|(_, number)| number.parse::<u32>().is_ok())
         .unwrap_or((path, ""));
-    let rotated = (1..=ROTATED_MAX).map(|number| format!("{stem}.{number}"));
-    std::iter::once(path.to_owned())
-        .chain(rotated)
-        .filter_map(|name| open_file(root, &name).ok())
-        .find(|file| file.metadata().is_ok_and(|meta| meta.ino() == inode))
+    open_from(root, path, stem, inode)
+        .into_iter()
+        .find(|file| file.id == inode)
         .ok_or_else(|| io::ErrorKind::NotFound.into())
 }
 
-fn part_of(file: &File, offset: u64) -> io::Result<Part> {
-    let mut bytes = read_part(file, offset, Some(CHUNK))?;
+fn part_of(file: &Segment, offset: u64) -> io::Result<Part> {
+    let mut bytes = file.read(offset, CHUNK)?;
     bytes.truncate(complete_utf8_length(&bytes));
     bytes.truncate(ansi::complete_length(&bytes));
     Ok(Part {
         next: LogOffset {
-            inode: file.metadata()?.ino(),
+            inode: file.id,
             offset: offset + bytes.len() as u64,
         },
         text: String::from_utf8_lossy(&bytes).into_owned(),
@@ -199,6 +195,19 @@ mod tests {
             position = LogOffset::parse(&part.next.text()).unwrap();
         }
         assert_eq!(seen, "b\nc\nd\n");
+    }
+
+    #[test]
+    fn unfinished_rotation_is_not_a_gap() {
+        let temp = log("a\n");
+        let root = temp.path();
+        let position = end(root, "out").unwrap().next;
+        fs::write(root.join("out"), "a\nb\n").unwrap();
+        rotate(root, "c\n");
+        fs::rename(root.join("out.1"), root.join("out.2")).unwrap();
+        let part = after(root, "out", position).unwrap();
+        assert_eq!((part.text.as_str(), part.has_gap), ("b\n", false));
+        assert_eq!(after(root, "out", part.next).unwrap().text, "c\n");
     }
 
     #[test]

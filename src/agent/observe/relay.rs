@@ -1,7 +1,6 @@
 //! Serves the observer's task pages and sandbox files to the scheduler, which has authorized the request.
 
 use super::pages::PageRequest;
-use super::sandbox::read_part;
 use super::scheduler_url::SchedulerUrl;
 use super::target::Target;
 use super::tasks::{self, TaskView};
@@ -15,7 +14,6 @@ use aurora_protocol::observer::{
 use aurora_protocol::task_calls::{MESSAGE_BYTES_MAX, TaskResponse};
 use smol::lock::Semaphore;
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -114,10 +112,9 @@ fn respond(inner: &Inner, call: ObserverCall) -> TaskResponse {
 
 fn read(task: &TaskView, path: &str, inode: Option<u64>, offset: u64) -> io::Result<ObserverReply> {
     let file = follow::reopen(&task.sandbox, path, inode)?;
-    let meta = file.metadata()?;
     Ok(ObserverReply::Chunk(FileChunk {
-        inode: meta.ino(),
-        size: meta.len(),
-        bytes: read_part(&file, offset, Some(CHUNK_BYTES_MAX))?,
+        inode: file.id,
+        size: file.length,
+        bytes: file.read(offset, CHUNK_BYTES_MAX)?,
     }))
 }

@@ -1,10 +1,10 @@
 //! File access confined to a sandbox, whose owner may create symlinks that lead out of it.
 
 use aurora_executor::confined::open_as_owner;
+use aurora_executor::log_index::ReadAt;
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
 
 /// Maximum number of bytes read for one response.
@@ -94,16 +94,7 @@ pub(crate) fn open_file(root: &Path, path: &str) -> io::Result<File> {
 pub(crate) fn read_part(file: &File, offset: u64, length: Option<u64>) -> io::Result<Vec<u8>> {
     let left = file.metadata()?.len().saturating_sub(offset);
     let length = length.unwrap_or(u64::MAX).min(CHUNK_BYTES_MAX).min(left);
-    let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
-    let mut read = 0;
-    while read < bytes.len() {
-        match file.read_at(&mut bytes[read..], offset + read as u64)? {
-            0 => break,
-            n => read += n,
-        }
-    }
-    bytes.truncate(read);
-    Ok(bytes)
+    file.read_part(offset, length)
 }
 
 #[cfg(test)]

@@ -1,20 +1,15 @@
 //! Finds and opens the files of a log.
 //!
-//! A log consists of the files of its runs, and within a run the rotated ones come first. Rotation only ever increases
-//! a file's number, and a rotated file is never written again. The files of a run are therefore opened from newest to
-//! oldest: none is missed during renames, and all but the newest are complete.
+//! A log consists of the files of its runs, and within a run the rotated ones come first.
 
 use crate::observe::sandbox::{self, Opened};
 use aurora_executor::log_index::{self, IndexReader};
 use aurora_executor::paths;
 use aurora_protocol::task_calls::Output;
-use aurora_tasklog::{LogFiles, Segment, stream_name};
-use std::collections::BTreeSet;
+use aurora_tasklog::{LogFiles, Segment, open_rotated, rotated_name, stream_name};
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::time::UNIX_EPOCH;
 
 /// The files of one output of one process on this host.
 pub(super) struct LocalFiles {
@@ -31,30 +26,6 @@ impl LocalFiles {
         };
         sandbox::open_file(&self.sandbox, &path)
     }
-
-    fn open_once(&self, run: u32, wanted: Option<u64>) -> io::Result<Vec<Segment>> {
-        let mut segments: Vec<Segment> = Vec::new();
-        let mut is_after_gap = false;
-        for number in 0.. {
-            let name = match number {
-                0 => stream_name(self.output).to_owned(),
-                number => format!("{}.{number}", stream_name(self.output)),
-            };
-            match self.open_file(run, &name) {
-                Ok(file) => {
-                    segments.push(segment(file, run)?);
-                    is_after_gap = false;
-                }
-                // During rotation, one number is temporarily unused.
-                Err(_) if !is_after_gap => is_after_gap = true,
-                Err(_) => break,
-            }
-            if segments.last().is_some_and(|it| Some(it.id) == wanted) {
-                break;
-            }
-        }
-        Ok(segments)
-    }
 }
 
 impl LogFiles for LocalFiles {
@@ -65,16 +36,10 @@ impl LogFiles for LocalFiles {
     }
 
     fn open(&self, run: u32, wanted: Option<u64>) -> io::Result<Vec<Segment>> {
-        let mut segments = self.open_once(run, wanted)?;
-        if wanted.is_some() && segments.last().map(|it| it.id) != wanted {
-            // A second pass finds a file that was just being renamed.
-            segments = self.open_once(run, wanted)?;
-        }
-        // A file renamed during the scan was opened more than once. Its last name determines its position.
-        let mut seen = BTreeSet::new();
-        segments.reverse();
-        segments.retain(|segment| seen.insert(segment.id));
-        Ok(segments)
+        Ok(open_rotated(wanted, |number| {
+            let name = rotated_name(stream_name(self.output), number);
+            Segment::of_file(self.open_file(run, &name).ok()?, run).ok()
+        }))
     }
 
     fn runs(&self) -> io::Result<Vec<u32>> {
@@ -94,20 +59,4 @@ impl LogFiles for LocalFiles {
         runs.sort_unstable();
         Ok(runs)
     }
-}
-
-fn segment(file: File, run: u32) -> io::Result<Segment> {
-    let meta = file.metadata()?;
-    let born = meta.created().ok();
-    let born = born.and_then(|it| it.duration_since(UNIX_EPOCH).ok());
-    let born = born.map_or(0, |it| it.as_nanos() as u64);
-    let seconds_ms = meta.mtime().saturating_mul(1_000);
-    Ok(Segment {
-        id: meta.ino().wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ born,
-        file: Box::new(file),
-        run,
-        length: meta.len(),
-        modified_ms: seconds_ms.saturating_add(meta.mtime_nsec() / 1_000_000),
-        inode: Some(meta.ino()),
-    })
 }
