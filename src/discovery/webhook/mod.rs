@@ -5,7 +5,6 @@
 
 mod config;
 mod event;
-mod guard;
 mod notify;
 mod post;
 mod queue;

@@ -1,10 +1,9 @@
 //! Posts health notifications. The caller schedules retries, because it stores what was delivered.
 
-use super::guard::{Forbidden, Guard};
 use super::post::{Outcome, agent, post};
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
-use aurora_net::web::{self, Web};
+use aurora_net::web::{self, Forbidden, Guard, Web};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
@@ -39,7 +38,7 @@ impl NotificationSender {
         web.bypass_proxy_for_loopback();
         Self {
             for_operator: agent(web, TIMEOUT),
-            for_jobs: agent(Web::filtered(Arc::new(Guard { allowed })), TIMEOUT),
+            for_jobs: agent(Web::filtered(Guard { allowed }), TIMEOUT),
             pauses: Arc::default(),
             hasher: RandomState::new(),
         }

@@ -6,6 +6,7 @@
 
 mod connect;
 mod forward;
+mod guard;
 mod no_proxy;
 mod proxies;
 mod retry_after;
@@ -16,6 +17,7 @@ mod tls;
 pub(crate) mod trust;
 mod user_info;
 
+pub use guard::{Forbidden, Guard};
 pub use retry_after::retry_after;
 pub use socket::Dialer;
 
@@ -37,17 +39,7 @@ pub struct Web {
     skips_verification: bool,
     /// Replaces the network for all requests.
     socket: Option<Arc<dyn Dialer>>,
-    filter: Option<Arc<dyn AddressFilter>>,
-}
-
-/// Restricts the addresses that requests connect to.
-pub trait AddressFilter: std::fmt::Debug + Send + Sync {
-    /// Checks one result of name resolution.
-    ///
-    /// # Errors
-    ///
-    /// Becomes the error of the request, unless another address passes.
-    fn check(&self, address: std::net::SocketAddr) -> Result<(), ureq::Error>;
+    filter: Option<Guard>,
 }
 
 impl Web {
@@ -66,7 +58,7 @@ impl Web {
 
     /// For untrusted URLs. Connections use exactly the addresses that passed `filter`, so a changing DNS record
     /// cannot evade it. Proxies are not used, because they would resolve the name again.
-    pub fn filtered(filter: Arc<dyn AddressFilter>) -> Self {
+    pub fn filtered(filter: Guard) -> Self {
         Self {
             filter: Some(filter),
             ..Self::without_proxies()

@@ -4,7 +4,6 @@
 //! ports behind its firewall, and the cloud metadata service with the host's credentials.
 
 use aurora_base::advice::set_setting;
-use aurora_net::web::AddressFilter;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
@@ -19,7 +18,7 @@ const METADATA_V6: [[u16; 2]; 2] = [[0xfd00, 0xec2], [0xfd20, 0xce]];
 
 /// The error for a forbidden address. It names only the address class, because the address may be secret.
 #[derive(Debug)]
-pub(super) struct Forbidden {
+pub struct Forbidden {
     class: &'static str,
     allowed: Vec<SocketAddr>,
 }
@@ -44,8 +43,9 @@ impl std::error::Error for Forbidden {}
 
 /// An address filter that permits other hosts and the listed exceptions.
 #[derive(Debug)]
-pub(super) struct Guard {
-    pub(super) allowed: Vec<SocketAddr>,
+pub struct Guard {
+    /// The setting `notify_allowed_addresses`.
+    pub allowed: Vec<SocketAddr>,
 }
 
 impl Guard {
@@ -70,10 +70,9 @@ impl Guard {
             None => Ok(()),
         }
     }
-}
 
-impl AddressFilter for Guard {
-    fn check(&self, address: SocketAddr) -> Result<(), ureq::Error> {
+    /// Checks one result of name resolution.
+    pub(super) fn check(&self, address: SocketAddr) -> Result<(), ureq::Error> {
         let verdict = self.verdict(address, is_own);
         verdict.map_err(|error| ureq::Error::Other(error.into()))
     }
