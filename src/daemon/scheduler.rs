@@ -495,8 +495,14 @@ fn loop_options(
 ) -> aurora_scheduler::Options {
     // Mesos agents do not use the key.
     let agents_key = plan.mesos.is_none().then_some(&plan.agents_key.1);
+    let health = settings.health.clone();
+    let allowed = move || health.get().allowed_addresses.clone();
     aurora_scheduler::Options {
-        coordinators: Some(coordinator::start(&plan.cluster, plan.coordinator_timeout)),
+        coordinators: Some(coordinator::start(
+            &plan.cluster,
+            plan.coordinator_timeout,
+            allowed,
+        )),
         engine: plan.engine.clone(),
         queue: QUEUE,
         address: advertised.http.clone(),

@@ -220,7 +220,7 @@ table! {
     native_log_zk_group_path: Text = "", supported,
         "ZooKeeper path for replica discovery; ignored if -native_log_peers is set";
     notify_allowed_addresses: Text = "", supported,
-        "Comma-separated IP:PORT pairs that a job's Notify may use even if they are loopback, link-local or on the scheduler's host";
+        "Comma-separated IP:PORT pairs that a job's URLs may use even if they are loopback, link-local or on the scheduler's host";
     notify_format: Text = "", supported,
         "Format of the messages to -notify_url: json (the default; also for Slack, Mattermost and Discord), ntfy, google-chat or teams";
     notify_url: Text = "", supported,

@@ -38,7 +38,7 @@ impl NotificationSender {
         web.bypass_proxy_for_loopback();
         Self {
             for_operator: agent(web, TIMEOUT),
-            for_jobs: agent(Web::filtered(Guard { allowed }), TIMEOUT),
+            for_jobs: agent(Web::filtered(Guard::new(allowed)), TIMEOUT),
             pauses: Arc::default(),
             hasher: RandomState::new(),
         }

@@ -1,4 +1,4 @@
-//! Restricts the destinations of a job's notifications.
+//! Restricts the destinations of a job's URLs: those of its notifications and of its SLA coordinator.
 //!
 //! The request comes from the leader, so it could reach targets that only that host can: services that trust loopback,
 //! ports behind its firewall, and the cloud metadata service with the host's credentials.
@@ -45,10 +45,27 @@ impl std::error::Error for Forbidden {}
 #[derive(Debug)]
 pub struct Guard {
     /// The setting `notify_allowed_addresses`.
-    pub allowed: Vec<SocketAddr>,
+    allowed: Vec<SocketAddr>,
+    permits_own_host: bool,
 }
 
 impl Guard {
+    /// Creates a guard that rejects every restricted address except the `allowed` ones.
+    pub fn new(allowed: Vec<SocketAddr>) -> Self {
+        Self {
+            allowed,
+            permits_own_host: false,
+        }
+    }
+
+    /// Also permits this host, except at a link-local or metadata address.
+    pub fn permit_own_host(self) -> Self {
+        Self {
+            permits_own_host: true,
+            ..self
+        }
+    }
+
     fn verdict(
         &self,
         address: SocketAddr,
@@ -59,6 +76,10 @@ impl Guard {
         if self.allowed.iter().any(is_same) {
             return Ok(());
         }
+        // Servers print `http://0.0.0.0:PORT` as their URL, which Linux connects to loopback.
+        if self.permits_own_host && (ip.is_loopback() || ip.is_unspecified()) {
+            return Ok(());
+        }
         let ip = embedded_ipv4(ip).map_or(ip, IpAddr::V4);
         let forbidden = |class| Forbidden {
             class,
@@ -66,7 +87,9 @@ impl Guard {
         };
         match restricted_class(ip) {
             Some(class) => Err(forbidden(class)),
-            None if is_own(ip) => Err(forbidden("an address of the scheduler's host")),
+            None if !self.permits_own_host && is_own(ip) => {
+                Err(forbidden("an address of the scheduler's host"))
+            }
             None => Ok(()),
         }
     }
@@ -131,12 +154,25 @@ mod tests {
 
     /// Classifies an address without opening a socket.
     fn verdict(address: &str) -> &'static str {
-        let guard = Guard {
-            allowed: vec!["127.0.0.1:8065".parse().unwrap()],
-        };
+        let guard = Guard::new(vec!["127.0.0.1:8065".parse().unwrap()]);
         let is_own = |ip: IpAddr| ip == IpAddr::from([10, 0, 0, 1]);
         let verdict = guard.verdict(address.parse().unwrap(), is_own);
         verdict.map_or_else(|it| it.class, |()| "allowed")
+    }
+
+    #[test]
+    fn permitting_the_own_host_keeps_the_other_restrictions() {
+        let guard = Guard::new(vec!["169.254.1.1:81".parse().unwrap()]).permit_own_host();
+        // With `ip_nonlocal_bind`, every address appears to be local.
+        let permits = |address: &str| guard.verdict(address.parse().unwrap(), |_| true).is_ok();
+        for address in "127.0.0.1:80 [::1]:80 0.0.0.0:80 10.0.0.1:80 169.254.1.1:81".split(' ') {
+            assert!(permits(address), "{address}");
+        }
+        for address in
+            "169.254.1.1:80 [fd00:ec2::254]:80 224.0.0.1:80 [64:ff9b::7f00:1]:80".split(' ')
+        {
+            assert!(!permits(address), "{address}");
+        }
     }
 
     #[test]

@@ -48,20 +48,13 @@ impl Web {
         Self::new(|name| std::env::var(name).ok())
     }
 
-    /// Like [`Self::from_env`], for servers inside the cluster's network.
-    pub fn without_proxies() -> Self {
-        Self {
-            proxies: Proxies::new(&|_| None),
-            ..Self::from_env()
-        }
-    }
-
     /// For untrusted URLs. Connections use exactly the addresses that passed `filter`, so a changing DNS record
     /// cannot evade it. Proxies are not used, because they would resolve the name again.
     pub fn filtered(filter: Guard) -> Self {
         Self {
             filter: Some(filter),
-            ..Self::without_proxies()
+            proxies: Proxies::new(&|_| None),
+            ..Self::from_env()
         }
     }
 

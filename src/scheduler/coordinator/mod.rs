@@ -10,10 +10,11 @@ use async_channel::{Receiver, Sender, bounded};
 use aurora_base::clock;
 use aurora_engine::command::{SlaDecision, SlaReply, SlaRequest};
 use aurora_net::rt;
-use aurora_net::web::{self, Web};
+use aurora_net::web::{self, Forbidden, Guard, Web};
 use aurora_thrift::convert::scheduled_task_to_wire;
 use aurora_thrift::protocol::plain_json;
 use serde_json::Value;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use ureq::http::Uri;
@@ -27,25 +28,36 @@ const REPLIES_MAX: usize = 16;
 const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 
 /// Starts the fiber that queries coordinators. `limit` is the timeout of an entire request
-/// (`-sla_coordinator_timeout`).
-pub fn start(cluster: &str, limit: Duration) -> SlaCoordinators {
+/// (`-sla_coordinator_timeout`). `allowed` returns the current exceptions to the address guard.
+pub fn start(
+    cluster: &str,
+    limit: Duration,
+    allowed: impl Fn() -> Vec<SocketAddr> + Send + 'static,
+) -> SlaCoordinators {
     let (requests, queue) = rt::queue(QUEUE);
     let (response, replies) = bounded(REPLIES_MAX);
     let cluster: Arc<str> = cluster.into();
-    rt::spawn("coordinators", serve(cluster, limit, queue, response)).detach();
+    rt::spawn(
+        "coordinators",
+        serve(cluster, limit, allowed, queue, response),
+    )
+    .detach();
     SlaCoordinators { requests, replies }
 }
 
 async fn serve(
     cluster: Arc<str>,
     limit: Duration,
+    allowed: impl Fn() -> Vec<SocketAddr>,
     requests: Receiver<SlaRequest>,
     replies: Sender<SlaReply>,
 ) {
     while let Ok(sla_request) = requests.recv().await {
         let (cluster, replies) = (Arc::clone(&cluster), replies.clone());
+        // COMPAT: existing jobs have coordinators on the scheduler's host, and a denial would stall their updates.
+        let guard = Guard::new(allowed()).permit_own_host();
         let querying = async move {
-            let decision = query(&cluster, limit, &sla_request).await;
+            let decision = query(&cluster, limit, guard, &sla_request).await;
             let task = sla_request.task.id.clone();
             if replies.send(SlaReply { task, decision }).await.is_err() {
                 log::debug!("the scheduler stopped before a coordinator responded");
@@ -56,11 +68,16 @@ async fn serve(
 }
 
 /// Sends one request and logs the outcome.
-async fn query(cluster: &str, limit: Duration, sla_request: &SlaRequest) -> SlaDecision {
+async fn query(
+    cluster: &str,
+    limit: Duration,
+    guard: Guard,
+    sla_request: &SlaRequest,
+) -> SlaDecision {
     let (job, instance) = (sla_request.task.job(), sla_request.task.instance);
     let key = format!("{cluster}/{job}/{instance}");
     let start = clock::now();
-    let response = post(&key, limit, sla_request).await;
+    let response = post(&key, limit, guard, sla_request).await;
     let (decision, reason) = match response {
         Ok(true) => (SlaDecision::Granted, "yes".to_owned()),
         Ok(false) => (SlaDecision::Denied, "no".to_owned()),
@@ -88,24 +105,33 @@ enum Failure {
 
 impl From<ureq::Error> for Failure {
     fn from(error: ureq::Error) -> Self {
-        Self::Unreachable(web::explain(&error, None))
+        let reason = web::explain(&error, None);
+        match error {
+            ureq::Error::Other(other) if other.is::<Forbidden>() => Self::Malformed(reason),
+            _ => Self::Unreachable(reason),
+        }
     }
 }
 
-async fn post(key: &str, limit: Duration, sla_request: &SlaRequest) -> Result<bool, Failure> {
+async fn post(
+    key: &str,
+    limit: Duration,
+    guard: Guard,
+    sla_request: &SlaRequest,
+) -> Result<bool, Failure> {
     let (uri, body) = (request_uri(&sla_request.url, key)?, body(key, sla_request)?);
-    let response = rt::unblock(move || send(uri, &body, limit)).await?;
+    let response = rt::unblock(move || send(uri, &body, limit, guard)).await?;
     decision(&response, &sla_request.status_key)
 }
 
 /// Posts `body` and returns the body of the response. Blocks.
-fn send(uri: Uri, body: &str, limit: Duration) -> Result<Vec<u8>, Failure> {
+fn send(uri: Uri, body: &str, limit: Duration, guard: Guard) -> Result<Vec<u8>, Failure> {
     let config = ureq::Agent::config_builder()
         .timeout_global(Some(limit))
         .http_status_as_error(false)
         .max_redirects(0)
         .user_agent("Aurora");
-    let request = Web::without_proxies().agent(config).post(uri);
+    let request = Web::filtered(guard).agent(config).post(uri);
     let mut response = request.content_type("application/json").send(body)?;
     match response.status().as_u16() {
         200 => Ok(response
@@ -200,6 +226,22 @@ mod tests {
     }
 
     #[test]
+    fn forbidden_address_gets_no_connection() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        // This guard forbids loopback, so that even a failing test reaches only its own listener.
+        let guard = Guard::new(Vec::new());
+        let uri = request_uri(&url, "a").unwrap();
+        let result = send(uri, "{}", Duration::from_secs(60), guard);
+        let Err(Failure::Malformed(reason)) = &result else {
+            panic!("{result:?}");
+        };
+        assert!(reason.contains("notify_allowed_addresses"), "{reason}");
+        assert!(listener.accept().is_err());
+    }
+
+    #[test]
     fn plain_http_needs_status_200_within_the_timeout() {
         use std::io::{BufRead, BufReader, Write};
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -222,6 +264,7 @@ mod tests {
                 request_uri(&url, "a").unwrap(),
                 "{}",
                 Duration::from_millis(ms),
+                Guard::new(Vec::new()).permit_own_host(),
             )
         };
         assert_eq!(post(60_000).unwrap(), b"yes");
