@@ -8,13 +8,13 @@ use super::hosts::rename::HostNames;
 use super::hosts::strays::Strays;
 use super::jobs::cron::CronQueue;
 use super::jobs::per_host::PerHostJobs;
-use super::placement::affinity::Affinity;
 use super::placement::holds::Holds;
 use super::placement::launches::Launches;
 use super::placement::limit_counts::LimitCounts;
 use super::placement::memory::MeasuredMemory;
 use super::placement::pending::Pending;
 use super::placement::preempt::Preemption;
+use super::placement::reservations::Reservations;
 use super::placement::revocable::Revocable;
 use super::tasks::resume_tasks::ResumeTasks;
 use super::tasks::routes::Routes;
@@ -69,7 +69,7 @@ pub(super) struct LeaderState {
     /// The latest report of each agent in this term.
     pub(super) contacts: Arc<BTreeMap<AgentId, ContactReport>>,
     pub(super) preemption: Preemption,
-    pub(super) affinity: Affinity,
+    pub(super) reservations: Reservations,
     pub(super) limit_counts: LimitCounts,
     pub(super) holds: Holds,
     pub(super) memory: MeasuredMemory,

@@ -16,6 +16,14 @@ pub struct Demand<'a> {
     pub need: Resources,
 }
 
+impl<'a> Demand<'a> {
+    /// Returns the requirements of a task whose executor takes `overhead`.
+    pub fn new(config: &'a TaskConfig, overhead: Resources) -> Self {
+        let need = needs(config, overhead);
+        Self { config, need }
+    }
+}
+
 /// Returns the resources that a task occupies on a host, including the executor overhead.
 #[inline]
 pub fn needs(config: &TaskConfig, overhead: Resources) -> Resources {

@@ -2,8 +2,9 @@
 
 use super::store;
 use crate::Engine;
-use crate::placement::capacity::{is_revocable, needs};
+use crate::placement::capacity::is_revocable;
 use crate::placement::pending::Group;
+use crate::placement::room::{Claimant, Obstacle};
 use crate::step::Step;
 use aurora_base::clock::Now;
 use aurora_domain::placement::{
@@ -230,7 +231,7 @@ impl Engine {
             )));
         };
         let agent_host = self.available_host(now, task, pin);
-        let agent_host = agent_host.and_then(|it| self.check_capacity(task, it).map(|()| it));
+        let agent_host = agent_host.and_then(|it| self.check_capacity(now, task, it).map(|()| it));
         Some(agent_host.map_err(|reason| {
             let names: Vec<_> = pin.directories.keys().map(|it| format!("'{it}'")).collect();
             let (names, host) = (names.join(", "), &pin.host);
@@ -272,13 +273,12 @@ impl Engine {
             return Err(format!("{other} is still using the repository"));
         }
         let agent = &agent_host.agent;
-        if self.leader.strays.blocks(agent, task.job()) {
-            return Err("the host is still stopping a lost task".to_owned());
-        }
-        if let Some(conflict) =
-            crate::placement::fixed_ports::conflict(&self.head, agent, &task.config)
-        {
-            return Err(conflict);
+        let group = self.leader.pending.group_of(task).unwrap_or_default();
+        let room = self.room(now);
+        let obstacle = room.obstacle(agent, &task.config, Claimant::Pinned { group });
+        // A task that is in the way comes first, because the removal of a directory may be waiting for it.
+        if let Some(obstacle @ (Obstacle::Stray | Obstacle::Port(_))) = obstacle {
+            return Err(obstacle.to_string());
         }
         for directory in &task.config.runtime.data {
             match pin.directories.get(&directory.name) {
@@ -291,15 +291,8 @@ impl Engine {
                 _ => {}
             }
         }
-        if self.leader.failing.is_closed(agent, &task.config, now) {
-            return Err("the host is paused because it recently lost a task".to_owned());
-        }
-        if self.leader.launches.busy.contains(agent) {
-            return Err("the host is still starting other tasks".to_owned());
-        }
-        let group = self.leader.pending.group_of(task).unwrap_or_default();
-        if self.leader.preemption.is_reserved_for_others(agent, group) {
-            return Err("the host is reserved for a task that preempts others".to_owned());
+        if let Some(obstacle) = obstacle {
+            return Err(obstacle.to_string());
         }
         Ok(agent_host)
     }
@@ -310,18 +303,20 @@ impl Engine {
         *agent == pin.agent && assigned.is_none_or(|assigned| assigned == agent)
     }
 
-    fn check_capacity(&self, task: &ScheduledTask, agent_host: &AgentHost) -> Result<(), String> {
+    fn check_capacity(
+        &self,
+        now: Now,
+        task: &ScheduledTask,
+        agent_host: &AgentHost,
+    ) -> Result<(), String> {
         let (config, options) = (&*task.config, &self.context.options);
-        let need = needs(config, options.executor_overhead);
         let limits = self.leader.limit_counts.get(&self.head, config);
         let free = || {
-            let left = self.leader.revocable.left(&self.head, agent_host, options);
-            let (leader, agent) = (&self.leader, &agent_host.agent);
-            left.seen_by(is_revocable(config, options), options.revocable)
-                .minus(leader.strays.held(agent, options.executor_overhead))
-                .minus(leader.holds.held_against(&self.head, agent, task))
+            let (room, holds) = (self.room(now), &self.leader.holds);
+            let unused = room.unused(agent_host, is_revocable(config, options));
+            unused.minus(holds.held_against(&self.head, &agent_host.agent, task))
         };
-        let demand = Demand { config, need };
+        let demand = Demand::new(config, options.executor_overhead);
         match evaluate(&demand, &agent_host.candidate(), limits.as_ref(), free) {
             None => Ok(()),
             Some(Rejection::Drained | Rejection::Draining) => {

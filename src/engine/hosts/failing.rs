@@ -173,7 +173,7 @@ impl Engine {
     }
 
     /// Lets groups that skipped the host retry it.
-    fn reopen(&mut self, now: Now, agent: &AgentId) {
+    pub(crate) fn reopen(&mut self, now: Now, agent: &AgentId) {
         self.leader.hosts.touch(agent);
         self.on_capacity_freed(now);
     }

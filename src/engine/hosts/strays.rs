@@ -143,14 +143,10 @@ fn fits(
     task: &ScheduledTask,
 ) -> bool {
     let (tables, options, config) = (&step.tables, &step.context.options, &*task.config);
-    let demand = Demand {
-        config,
-        need: needs(config, options.executor_overhead),
-    };
+    let demand = Demand::new(config, options.executor_overhead);
     let host = agent_host.candidate();
     let limits = count_limits(tables, config);
-    let left = revocable.left(tables, agent_host, options);
-    let free = || left.seen_by(is_revocable(config, options), options.revocable);
+    let free = || revocable.free_for(tables, agent_host, is_revocable(config, options), options);
     let load = tables.load(&agent_host.agent);
     let is_taken = |port: &u16| load.is_some_and(|load| load.has_port(*port));
     evaluate(&demand, &host, limits.as_ref(), free).is_none() && !task.ports.values().any(is_taken)

@@ -1,18 +1,11 @@
 //! Task placement attempts.
 
-use super::affinity::{Affinity, Reserved};
-use super::capacity::{is_revocable, needs};
-use super::fixed_ports;
-use super::holds::Holds;
-use super::launches::Launches;
-use super::memory::MeasuredMemory;
+use super::capacity::is_revocable;
 use super::pending::Group;
-use super::preempt::Preemption;
-use super::revocable::Revocable;
+use super::room::{Claimant, Room};
 use super::spread::Spread;
 use crate::Engine;
 use crate::hosts::drain_guard::follows_drain;
-use crate::hosts::failing::FailingAgents;
 use crate::hosts::strays::Strays;
 use crate::jobs::builds::Builds;
 use crate::options::EngineOptions;
@@ -21,11 +14,11 @@ use crate::timers::Timer;
 use crate::updates::is_switching;
 use aurora_base::clock::{Instant, Now};
 use aurora_domain::placement::{
-    AgentHost, Demand, HostIndex, Limits, NearestFit, Scan, Search, assign_ports,
+    AgentHost, Demand, HostIndex, Limits, NearestFit, Scan, Search, VetoKind, assign_ports,
+    evaluate,
 };
-use aurora_model::{InstanceKey, NamedPorts, ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_model::{InstanceKey, NamedPorts, Resources, ScheduleStatus, ScheduledTask, TaskConfig};
 use aurora_storage::Tables;
-use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,12 +32,17 @@ struct GroupSearch<'a> {
     is_revocable: bool,
     limits: Option<Limits>,
     spread: Spread<'a>,
+    builds: Builds,
     scan: Scan,
     /// Time of the last full scan.
     scanned: Instant,
     nearest: NearestFit,
     /// The host index's change number when preemption last found no capacity.
     searched: Option<u64>,
+    /// Number of tasks that this attempt has placed.
+    placed: usize,
+    /// The instances among them that have a reservation to release.
+    placed_with_reservation: Vec<InstanceKey>,
 }
 
 impl<'a> GroupSearch<'a> {
@@ -55,16 +53,15 @@ impl<'a> GroupSearch<'a> {
         config: &'a TaskConfig,
         limits: Option<Limits>,
         options: &EngineOptions,
+        tables: &Tables,
     ) -> Self {
         let mut search = Self {
             group: id,
-            demand: Demand {
-                config,
-                need: needs(config, options.executor_overhead),
-            },
+            demand: Demand::new(config, options.executor_overhead),
             is_revocable: is_revocable(config, options),
             limits,
             spread: Spread::new(&config.job, group.tasks.len()),
+            builds: Builds::of(tables, config),
             scan: Scan {
                 seen: group.seen,
                 rejected: group.rejected,
@@ -73,11 +70,14 @@ impl<'a> GroupSearch<'a> {
             scanned: group.scanned,
             nearest: group.nearest.clone(),
             searched: group.searched,
+            placed: 0,
+            placed_with_reservation: Vec::new(),
         };
         if now.mono.since(search.scanned) >= RESCAN_INTERVAL {
             (search.scan.seen, search.scan.rejected) = (0, 0);
             (search.scanned, search.nearest) = (now.mono, NearestFit::default());
         }
+        // A task that has left a rack lifts the limit for all hosts in it, although they have not changed.
         if let (Some(limits), Some(before)) = (&search.limits, &group.limits)
             && limits.is_below(before)
         {
@@ -92,6 +92,60 @@ impl<'a> GroupSearch<'a> {
             limits.add(&agent_host.attributes);
         }
         self.spread.add(&agent_host.agent);
+        self.placed += 1;
+    }
+
+    /// Finds a host for an unpinned task.
+    fn find<'h>(
+        &mut self,
+        room: &Room<'_>,
+        hosts: &'h HostIndex,
+        task: &ScheduledTask,
+    ) -> Placement<'h> {
+        let request = Request {
+            room,
+            demand: self.demand,
+            limits: self.limits.as_ref(),
+            is_revocable: self.is_revocable,
+            needs_measured_memory: task.is_secondary && is_switching(room.tables, task.job()),
+        };
+        if let Some(placement) = request.on_reserved_host(hosts, task) {
+            return placement;
+        }
+        let claimant = Claimant::Unpinned { group: self.group };
+        let rank = |host: &AgentHost| {
+            let left = room.leader.revocable.left(room.tables, host, room.options);
+            (left.own, left.revocable)
+        };
+        let (builds, spread) = (&self.builds, &self.spread);
+        let instances = |host: &AgentHost| spread.instances(room.tables, &host.agent);
+        let search = |only_preferred: bool, nearest: &mut NearestFit, scan: &mut Scan| {
+            let query = Search {
+                demand: request.demand,
+                limits: request.limits,
+                free: |host: &AgentHost| request.free(host),
+                skip: |host: &AgentHost| {
+                    request.is_closed(host, claimant)
+                        || (only_preferred && !builds.is_preferred(&host.agent))
+                },
+                order: &room.options.offer_order,
+                rank: &rank,
+                instances: &instances,
+            };
+            hosts.find(&query, nearest, scan)
+        };
+        // A task starts sooner on a host that has its build. After a drain, it prefers a host that passed the probe.
+        if self.demand.config.runtime.has_build() || follows_drain(room.tables, task) {
+            // The hosts that this pass skips have not vetoed the group, so its progress is discarded.
+            let (mut nearest, mut scan) = (NearestFit::default(), self.scan.clone());
+            if let Some(host) = search(true, &mut nearest, &mut scan) {
+                return Placement::Host(host);
+            }
+        }
+        match search(false, &mut self.nearest, &mut self.scan) {
+            Some(host) => Placement::Host(host),
+            None => Placement::Nowhere,
+        }
     }
 }
 
@@ -105,96 +159,56 @@ enum Placement<'e> {
     Nowhere,
 }
 
-/// The engine state that placement depends on.
-struct PlacementContext<'e> {
-    now: Now,
-    options: &'e EngineOptions,
-    hosts: &'e HostIndex,
-    affinity: &'e Affinity,
-    builds: &'e Builds,
-    failing: &'e FailingAgents,
-    launches: &'e Launches,
-    strays: &'e Strays,
-    holds: &'e Holds,
-    memory: &'e MeasuredMemory,
-    preemption: &'e Preemption,
-    revocable: &'e Revocable,
+/// What one unpinned task asks of a host.
+struct Request<'a> {
+    room: &'a Room<'a>,
+    demand: Demand<'a>,
+    limits: Option<&'a Limits>,
+    is_revocable: bool,
+    /// A switch runs a second set of tasks, which can exhaust a host although their reservations fit.
+    needs_measured_memory: bool,
 }
 
-impl<'e> PlacementContext<'e> {
-    fn find(
+impl Request<'_> {
+    fn free(&self, host: &AgentHost) -> Resources {
+        let Room { leader, tables, .. } = *self.room;
+        let held = leader.holds.held(tables, &host.agent, self.demand.config);
+        self.room.unused(host, self.is_revocable).minus(held)
+    }
+
+    fn is_closed(&self, host: &AgentHost, claimant: Claimant) -> bool {
+        let Room { leader, tables, .. } = *self.room;
+        let (agent, config) = (&host.agent, self.demand.config);
+        if self.room.obstacle(agent, config, claimant).is_some() {
+            return true;
+        }
+        if self.needs_measured_memory && leader.memory.room(tables, agent, &config.job) == 0 {
+            return true;
+        }
+        // A stray of another job may still listen on a port that is free in the tables.
+        let mut ports = config.runtime.fixed_ports();
+        ports.any(|port| leader.strays.has_port(agent, port))
+    }
+
+    /// Tries the host that an update has reserved for the task. Returns `None` if any host may be used.
+    fn on_reserved_host<'h>(
         &self,
-        search: &mut GroupSearch<'_>,
+        hosts: &'h HostIndex,
         task: &ScheduledTask,
-        tables: &Tables,
-    ) -> Placement<'e> {
-        let (demand, limits) = (&search.demand, search.limits.as_ref());
-        let left = |agent_host: &AgentHost| self.revocable.left(tables, agent_host, self.options);
-        let rank = |agent_host: &AgentHost| {
-            let left = left(agent_host);
-            (left.own, left.revocable)
-        };
-        let is_revocable = search.is_revocable;
-        let free = |agent_host: &AgentHost| {
-            let held = self
-                .strays
-                .held(&agent_host.agent, self.options.executor_overhead);
-            let left = left(agent_host).seen_by(is_revocable, self.options.revocable);
-            let reserved = self.holds.held(tables, &agent_host.agent, demand.config);
-            left.minus(held).minus(reserved)
-        };
-        let is_extra = task.is_secondary && is_switching(tables, task.job());
-        let is_closed = |agent_host: &AgentHost| {
-            let config = demand.config;
-            if is_extra && self.memory.room(tables, &agent_host.agent, &config.job) == 0 {
-                return true;
-            }
-            self.failing.is_closed(&agent_host.agent, config, self.now)
-                || self.launches.busy.contains(&agent_host.agent)
-                || self.strays.blocks(&agent_host.agent, &config.job)
-                || fixed_ports::holder(tables, &agent_host.agent, config).is_some()
-                || config
-                    .runtime
-                    .fixed_ports()
-                    .any(|port| self.strays.has_port(&agent_host.agent, port))
-        };
-        match self.affinity.check(task, self.hosts, demand, limits, free) {
-            Reserved::Fits(agent_host) if !is_closed(agent_host) => {
-                return Placement::Host(agent_host);
-            }
-            Reserved::Waits => return Placement::Later,
-            Reserved::Fits(_) | Reserved::Nothing => {}
+    ) -> Option<Placement<'h>> {
+        let agent = self.room.leader.reservations.host_of_instance(task)?;
+        let host = hosts.get(agent)?;
+        if !host.connected {
+            return None;
         }
-        let group = search.group;
-        // A task starts sooner on a host that has its build, which may even fail on another. A drain has probed hosts.
-        let is_selective =
-            Cell::new(demand.config.runtime.has_build() || follows_drain(tables, task));
-        let query = Search {
-            demand: *demand,
-            limits,
-            free,
-            skip: |agent_host: &AgentHost| {
-                self.preemption
-                    .is_reserved_for_others(&agent_host.agent, group)
-                    || self.affinity.is_reserved(&agent_host.agent)
-                    || is_closed(agent_host)
-                    || is_selective.get() && !self.builds.is_preferred(&agent_host.agent)
-            },
-            order: &self.options.offer_order,
-            rank: &rank,
-            instances: &|it| search.spread.instances(tables, &it.agent),
-        };
-        if is_selective.get() {
-            let (mut nearest, mut scan) = (NearestFit::default(), search.scan.clone());
-            if let Some(host) = self.hosts.find(&query, &mut nearest, &mut scan) {
-                return Placement::Host(host);
-            }
-            is_selective.set(false);
+        let free = || self.free(host);
+        match evaluate(&self.demand, &host.candidate(), self.limits, free) {
+            // Waiting for a drained host would only delay the update.
+            Some(rejection) if rejection.kind() == VetoKind::Maintenance => None,
+            Some(_) => Some(Placement::Later),
+            None if self.is_closed(host, Claimant::Returning) => None,
+            None => Some(Placement::Host(host)),
         }
-        let found = self
-            .hosts
-            .find(&query, &mut search.nearest, &mut search.scan);
-        found.map_or(Placement::Nowhere, Placement::Host)
     }
 }
 
@@ -213,35 +227,26 @@ impl Engine {
         let tried = tasks.len();
         self.leader.limit_counts.track(&self.head, &config);
         let limits = self.limits_for_unpinned(&config);
-        let mut search = GroupSearch::resume(now, id, group, &config, limits, &options);
+        let mut search = GroupSearch::resume(now, id, group, &config, limits, &options, &self.head);
         let pinned = self.place_pinned(now, group);
         let pinned = pinned.map(|found| found.ok().cloned());
-        let builds = Builds::of(&self.head, &config);
-        let mut placed: Vec<InstanceKey> = Vec::new();
         let mut step = Step::in_place(now, &mut self.context, &mut self.head);
         for task in tasks {
-            let task = step.tables.task(task);
-            let task = task.filter(|task| task.status == ScheduleStatus::Pending);
-            let Some(task) = task.cloned() else {
-                continue;
+            let task = match step.tables.task(task) {
+                Some(task) if task.status == ScheduleStatus::Pending => Arc::clone(task),
+                _ => continue,
             };
-            let context = PlacementContext {
+            let room = Room {
                 now,
                 options: &options,
-                hosts: &self.leader.hosts,
-                affinity: &self.leader.affinity,
-                builds: &builds,
-                failing: &self.leader.failing,
-                launches: &self.leader.launches,
-                strays: &self.leader.strays,
-                holds: &self.leader.holds,
-                memory: &self.leader.memory,
-                preemption: &self.leader.preemption,
-                revocable: &self.leader.revocable,
+                leader: &self.leader,
+                tables: &step.tables,
             };
             let placement = match &pinned {
-                Some(only) => only.as_ref().map_or(Placement::Nowhere, Placement::Host),
-                None => context.find(&mut search, &task, &step.tables),
+                Some(Some(host_of_data)) => Placement::Host(host_of_data),
+                // The task waits for its data, or for the host that has it.
+                Some(None) => Placement::Nowhere,
+                None => search.find(&room, &self.leader.hosts, &task),
             };
             let agent_host = match placement {
                 Placement::Host(agent_host) => agent_host,
@@ -261,27 +266,41 @@ impl Engine {
             if let Some(at) = self.leader.failing.record_placement(&agent, &config, now) {
                 self.leader.timers.set(at, Timer::Pause { agent });
             }
-            placed.push((config.job.clone(), task.instance));
+            if self.leader.reservations.host_of_instance(&task).is_some() {
+                let instance = (config.job.clone(), task.instance);
+                search.placed_with_reservation.push(instance);
+            }
         }
         let done = step.done();
-        self.end_attempt(now, search, tried, &placed, done);
+        self.end_attempt(now, search, tried, done);
     }
 
-    /// Fails an attempt without a search if every host has vetoed the group and none has improved since, or if a secret
-    /// is unavailable. Returns whether the attempt was skipped.
+    /// Whether every host has vetoed a group, and a search would only repeat those vetoes.
+    fn is_stuck(&self, now: Now, group: &Group) -> bool {
+        // A limit can be lifted, and data can become available, without a change to any host.
+        if group.limits.is_some() || !group.config.runtime.data.is_empty() {
+            return false;
+        }
+        // Searches skip reserved hosts, but one of them may be reserved for a task of this group.
+        if self.leader.reservations.count_for_instances() > 0 {
+            return false;
+        }
+        if now.mono.since(group.scanned) >= RESCAN_INTERVAL {
+            return false;
+        }
+        !self.leader.hosts.has_improved_since(group.rejected)
+    }
+
+    /// Fails an attempt without a search if the group is stuck or lacks a secret. Returns whether it did.
     fn skip_attempt(&mut self, now: Now, id: u64) -> bool {
-        let is_stuck = |group: &&Group| {
-            group.limits.is_none()
-                && group.config.runtime.data.is_empty()
-                && now.mono.since(group.scanned) < RESCAN_INTERVAL
-                && !self.leader.hosts.has_improved_since(group.rejected)
-                && self.leader.affinity.len() == 0
-        };
-        let must_wait =
-            |group: &&Group| is_stuck(group) || self.unavailable_secrets(&group.config).is_some();
-        let Some(group) = self.leader.pending.get(id).filter(must_wait) else {
+        let Some(group) = self.leader.pending.get(id) else {
             return false;
         };
+        let must_wait =
+            self.is_stuck(now, group) || self.unavailable_secrets(&group.config).is_some();
+        if !must_wait {
+            return false;
+        }
         let tried = group
             .tasks
             .len()
@@ -293,12 +312,9 @@ impl Engine {
 
     /// Records an attempt in the metrics and schedules the group's next one.
     fn postpone(&mut self, now: Now, id: u64, scan: &Scan, tried: usize, placed: usize) {
-        let last = self
-            .leader
-            .pending
-            .get(id)
-            .map(|g| g.penalty)
-            .unwrap_or_default();
+        debug_assert!(placed <= tried, "a task is placed at most once");
+        let group = self.leader.pending.get(id);
+        let last = group.map_or(Duration::ZERO, |it| it.penalty);
         self.count_attempt(scan, last, tried, placed);
         let options = &self.context.options;
         let penalty = match placed {
@@ -309,24 +325,17 @@ impl Engine {
     }
 
     /// Applies the step of an attempt that covered `tried` tasks, and schedules the group's next attempt.
-    fn end_attempt(
-        &mut self,
-        now: Now,
-        search: GroupSearch<'_>,
-        tried: usize,
-        placed: &[InstanceKey],
-        done: StepResult,
-    ) {
+    fn end_attempt(&mut self, now: Now, search: GroupSearch<'_>, tried: usize, done: StepResult) {
         let id = search.group;
-        self.postpone(now, id, &search.scan, tried, placed.len());
+        self.postpone(now, id, &search.scan, tried, search.placed);
         if let Some(group) = self.leader.pending.get_mut(id) {
             (group.seen, group.rejected) = (search.scan.seen, search.scan.rejected);
             (group.scanned, group.nearest) = (search.scanned, search.nearest);
             (group.limits, group.searched) = (search.limits, search.searched);
         }
         self.apply_step(now, done);
-        self.end_reservations(now, placed);
-        if placed.is_empty() {
+        self.end_reservations(now, &search.placed_with_reservation);
+        if search.placed == 0 {
             self.report_pending_to_update(now, id);
         }
     }
@@ -370,11 +379,11 @@ pub(crate) fn free_ports(
     let rng = &mut step.context.rng;
     let mut ports = assign_ports(&config.port_names, &agent_host.ports, taken, rng)?;
     // In a private network, the agent substitutes the targets.
+    if config.runtime.has_private_network() {
+        return Some(ports);
+    }
     for exposed in &config.runtime.expose {
-        if let Some(port) = exposed
-            .target
-            .filter(|_| !config.runtime.has_private_network())
-        {
+        if let Some(port) = exposed.target {
             ports.insert(exposed.name.clone(), port);
         }
     }

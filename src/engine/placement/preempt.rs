@@ -5,12 +5,10 @@
 //! found is skipped until a host changes.
 //!
 //! Upstream caches search results until the group's next failed attempt. Here the attempt comes first and the result is
-//! used in the same step: the victims are killed, and their host is reserved for the group until one of its tasks is
-//! placed there or the reservation expires. The reservation is extended while victims are still stopping.
+//! used in the same step: the victims are killed, and their host is [reserved](super::reservations) for the group.
 
-use super::capacity::{is_revocable, needs};
-use super::holds::Holds;
-use super::revocable::Revocable;
+use super::capacity::is_revocable;
+use super::room::{Claimant, Room};
 use crate::step::{Reason, Step};
 use crate::timers::Timer;
 use crate::{Engine, EngineOptions};
@@ -18,8 +16,7 @@ use aurora_base::clock::{Instant, Now};
 use aurora_domain::placement::{AgentHost, Demand, Limits, evaluate, mismatch};
 use aurora_domain::preemption::{Index, Preemptor, VictimFilter, choose};
 use aurora_model::{AgentId, Cause, ScheduleStatus, ScheduledTask, TaskConfig, TaskId};
-use aurora_storage::Tables;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,19 +24,9 @@ use std::time::Duration;
 const GROUPS_PER_BATCH: usize = 4;
 const BATCH_DELAY: Duration = Duration::from_millis(20);
 
-/// Extension of a reservation while victims are still stopping.
-const EXTENSION: Duration = Duration::from_secs(10);
-
 /// Maximum number of candidate hosts whose tasks are examined for one group in one search. If that many are unsuitable,
 /// the rest are unlikely to fit.
 const CANDIDATES_MAX: usize = 20_000;
-
-/// The reservation of a host for a group.
-#[derive(Debug)]
-struct Reservation {
-    group: u64,
-    until: Instant,
-}
 
 /// In-memory preemption state. A new leader starts a new search.
 #[derive(Debug, Default)]
@@ -49,31 +36,14 @@ pub(crate) struct Preemption {
     /// Groups that the current search has not reached yet.
     queue: VecDeque<u64>,
     next_search: Instant,
-    reservations: BTreeMap<AgentId, Reservation>,
     /// The host of the last victims. The next search starts after it.
     after: Option<AgentId>,
 }
 
 impl Preemption {
-    /// Whether a host is reserved for a different group.
-    pub(crate) fn is_reserved_for_others(&self, agent: &AgentId, group: u64) -> bool {
-        let reservation = self.reservations.get(agent);
-        reservation.is_some_and(|reservation| reservation.group != group)
-    }
-
-    /// Returns the number of reserved hosts.
-    pub(crate) fn reserved(&self) -> usize {
-        self.reservations.len()
-    }
-
     /// Returns the index if it has been built, so that callers can keep it up to date.
     pub(crate) fn index(&mut self) -> Option<&mut Index> {
         self.index.as_mut()
-    }
-
-    fn reserved_for(&self, group: u64) -> usize {
-        let all = self.reservations.values();
-        all.filter(|reservation| reservation.group == group).count()
     }
 }
 
@@ -113,46 +83,33 @@ fn count_search(step: &mut Step<'_>, config: &TaskConfig, found: usize, waiting:
     step.context.count("preemptor_unmatched_tasks", unmatched);
 }
 
-/// The search for preemption victims on one host.
-struct Victims<'a> {
-    demand: &'a Demand<'a>,
-    options: &'a EngineOptions,
-    revocable: &'a Revocable,
-    holds: &'a Holds,
-}
-
-impl Victims<'_> {
-    /// Returns the tasks to preempt to free enough capacity on a host, if there are any.
-    fn find(
-        &self,
-        agent_host: &AgentHost,
-        limits: Option<&Limits>,
-        tables: &Tables,
-    ) -> Option<Vec<Arc<ScheduledTask>>> {
-        let (config, options) = (self.demand.config, self.options);
-        let host = agent_host.candidate();
-        if mismatch(self.demand, &host, limits).is_some() {
-            return None;
-        }
-        let eligible = VictimFilter {
-            waiting: config,
-            tiers: &options.tiers,
-        };
-        let is_revocable = is_revocable(config, options);
-        let left = self.revocable.left(tables, agent_host, options);
-        let held = self
-            .holds
-            .held_by_others(tables, &agent_host.agent, &config.job);
-        let left = left.seen_by(is_revocable, options.revocable).minus(held);
-        let tasks = tables.tasks_on_agent(&agent_host.agent);
-        let tasks = tasks.filter(|it| !self.holds.covers(tables, it));
-        let freed = |victim: &TaskConfig| {
-            self.revocable
-                .freed(&agent_host.agent, victim, is_revocable, options)
-        };
-        let victims = choose(&eligible, &self.demand.need, left, tasks, freed);
-        victims.filter(|victims| !victims.is_empty())
+/// Returns the tasks to preempt on a host. Empty if preemption would not help there, or is not needed.
+fn find_victims(
+    room: &Room<'_>,
+    host: &AgentHost,
+    demand: &Demand<'_>,
+    limits: Option<&Limits>,
+) -> Vec<Arc<ScheduledTask>> {
+    let (leader, tables, options) = (room.leader, room.tables, room.options);
+    let (agent, config) = (&host.agent, demand.config);
+    if !host.connected || room.obstacle(agent, config, Claimant::Preemptor).is_some() {
+        return Vec::new();
     }
+    if mismatch(demand, &host.candidate(), limits).is_some() {
+        return Vec::new();
+    }
+    let eligible = VictimFilter {
+        waiting: config,
+        tiers: &options.tiers,
+    };
+    let (revocable, is_revocable) = (&leader.revocable, is_revocable(config, options));
+    // Strays are already being killed, so their resources count as free.
+    let free = revocable.free_for(tables, host, is_revocable, options);
+    let held = leader.holds.held_by_others(tables, agent, &config.job);
+    let tasks = tables.tasks_on_agent(agent);
+    let tasks = tasks.filter(|it| !leader.holds.covers(tables, it));
+    let freed = |victim: &TaskConfig| revocable.freed(agent, victim, is_revocable, options);
+    choose(&eligible, &demand.need, free.minus(held), tasks, freed).unwrap_or_default()
 }
 
 impl Engine {
@@ -189,14 +146,16 @@ impl Engine {
         let Some(group) = self.leader.pending.get(id) else {
             return false;
         };
+        // A task without its secrets could not start in the room of its victims.
         if self.unavailable_secrets(&group.config).is_some() {
             return false;
         }
         if group.searched == Some(self.leader.hosts.latest()) {
-            // Rechecking the limits also counts as work.
+            // No host has changed since the last search failed, so only lower limit counts can help.
             if group.limits.is_none() {
                 return false;
             }
+            // Rechecking the limits also counts as work.
             if !group.have_limits_fallen(&self.leader.limit_counts, &self.head) {
                 return true;
             }
@@ -208,14 +167,12 @@ impl Engine {
             return true;
         };
         let config = Arc::clone(&group.config);
-        let wanted = options.preemption_batch;
-        let wanted = wanted.saturating_sub(self.leader.preemption.reserved_for(id));
-        let waiting = group.tasks.values().filter(|task| {
-            let task = self.head.task(task);
-            let task = task.filter(|task| task.status == ScheduleStatus::Pending);
-            task.is_some_and(|task| self.has_waited(task, now))
-        });
-        let waiting: Vec<TaskId> = waiting.take(wanted).cloned().collect();
+        let reserved = self.leader.reservations.hosts_of_group(id).count();
+        let wanted = options.preemption_batch.saturating_sub(reserved);
+        let tasks = group.tasks.values().filter_map(|it| self.head.task(it));
+        let waiting =
+            tasks.filter(|it| it.status == ScheduleStatus::Pending && self.has_waited(it, now));
+        let waiting: Vec<TaskId> = waiting.take(wanted).map(|it| it.id.clone()).collect();
         if waiting.is_empty() {
             return true;
         }
@@ -223,16 +180,18 @@ impl Engine {
         let found = self.free_capacity(now, id, &config, &waiting);
         let latest = self.leader.hosts.latest();
         if let Some(group) = self.leader.pending.get_mut(id) {
-            group.searched = (found == 0).then_some(latest);
+            group.searched = if found == 0 { Some(latest) } else { None };
         }
         true
     }
 
     fn has_waited(&self, task: &ScheduledTask, now: Now) -> bool {
-        let since = task.last_event_at().unwrap_or_default();
         // A secondary task gets its room from the task that it replaces.
-        !task.is_secondary
-            && self.context.ages.of(now, since) >= self.context.options.preemption_delay
+        if task.is_secondary {
+            return false;
+        }
+        let since = task.last_event_at().unwrap_or_default();
+        self.context.ages.of(now, since) >= self.context.options.preemption_delay
     }
 
     fn build_index(&mut self, options: &EngineOptions) {
@@ -240,10 +199,9 @@ impl Engine {
             return;
         }
         let mut index = Index::new(options.tiers.clone(), options.executor_overhead);
-        self.leader
-            .hosts
-            .iter()
-            .for_each(|agent_host| index.set_host(agent_host));
+        for agent_host in self.leader.hosts.iter() {
+            index.set_host(agent_host);
+        }
         for agent in self.head.loaded_agents() {
             for task in self.head.tasks_on_agent(agent) {
                 index.change(None, Some(task));
@@ -265,15 +223,14 @@ impl Engine {
         let Some(index) = &self.leader.preemption.index else {
             return 0;
         };
-        let need = needs(config, options.executor_overhead);
-        let demand = Demand { config, need };
+        let demand = Demand::new(config, options.executor_overhead);
         let (only, mut limits) = match self.leader.pending.get(id).and_then(|it| self.pinned(it)) {
             Some((task, pin)) => {
                 let agent_host = self.available_host(now, task, pin).ok();
                 let only: BTreeSet<_> = agent_host.iter().map(|it| it.agent.clone()).collect();
                 (Some(only), self.leader.limit_counts.get(&self.head, config))
             }
-            // It waits for the owner of its data, not for room.
+            // The task waits for another job to create the data that it shares, not for room.
             None if config.runtime.shared_data().next().is_some() => return 0,
             None => (
                 self.leader.hosts.only(config),
@@ -299,26 +256,19 @@ impl Engine {
             let Some(task) = waiting.get(found.len()) else {
                 break;
             };
-            let agent_host = self.leader.hosts.get(agent).filter(|agent_host| {
-                agent_host.connected
-                    && !self.leader.preemption.reservations.contains_key(agent)
-                    && !self.leader.affinity.is_reserved(agent)
-                    && !self.leader.failing.is_closed(agent, config, now)
-                    && !self.leader.strays.blocks(agent, &config.job)
-                    && super::fixed_ports::holder(&step.tables, agent, config).is_none()
-            });
-            let Some(agent_host) = agent_host else {
+            let Some(agent_host) = self.leader.hosts.get(agent) else {
                 continue;
             };
-            let victims = Victims {
-                demand: &demand,
+            let room = Room {
+                now,
                 options: &options,
-                revocable: &self.leader.revocable,
-                holds: &self.leader.holds,
+                leader: &self.leader,
+                tables: &step.tables,
             };
-            let Some(victims) = victims.find(agent_host, limits.as_ref(), &step.tables) else {
+            let victims = find_victims(&room, agent_host, &demand, limits.as_ref());
+            if victims.is_empty() {
                 continue;
-            };
+            }
             preempt(&mut step, config, task, &victims);
             if let Some(limits) = &mut limits {
                 limits.add(&agent_host.attributes);
@@ -328,7 +278,8 @@ impl Engine {
         count_search(&mut step, config, found.len(), waiting.len());
         let done = step.done();
         for agent in &found {
-            self.reserve(now, agent.clone(), id);
+            self.leader.preemption.after = Some(agent.clone());
+            self.reserve_for_group(agent.clone(), id, now.mono + options.reservation);
         }
         self.apply_step(now, done);
         found.len()
@@ -342,83 +293,20 @@ impl Engine {
         limits: Option<&Limits>,
     ) -> bool {
         let (leader, options) = (&self.leader, &self.context.options);
-        let busy = leader.launches.busy.iter();
-        let busy = busy.filter(|it| only.is_none_or(|only| only.contains(*it)));
-        busy.filter_map(|it| leader.hosts.get(it)).any(|it| {
-            let left = leader.revocable.left(&self.head, it, options);
-            let free = || left.seen_by(is_revocable(demand.config, options), options.revocable);
-            it.connected && evaluate(demand, &it.candidate(), limits, free).is_none()
-        })
-    }
-
-    fn reserve(&mut self, now: Now, agent: AgentId, group: u64) {
-        let until = now.mono + self.context.options.reservation;
-        self.leader.preemption.after = Some(agent.clone());
-        let reservation = Reservation { group, until };
-        self.leader.timers.set(
-            until,
-            Timer::Reservation {
-                agent: agent.clone(),
-            },
-        );
-        self.leader
-            .preemption
-            .reservations
-            .insert(agent, reservation);
-    }
-
-    /// Releases a reservation if it has expired and no victim is still stopping.
-    pub(crate) fn reservation_expires(&mut self, now: Now, agent: &AgentId) {
-        let Some(reservation) = self.leader.preemption.reservations.get_mut(agent) else {
-            return;
-        };
-        if reservation.until > now.mono {
-            return;
-        }
-        let ends = |task: &Arc<ScheduledTask>| task.status == ScheduleStatus::Preempting;
-        if self.head.tasks_on_agent(agent).any(ends) {
-            reservation.until = now.mono + EXTENSION;
-            let agent = agent.clone();
-            let until = reservation.until;
-            return self.leader.timers.set(until, Timer::Reservation { agent });
-        }
-        self.context
-            .count("reservation_cache_expiration_removals", 1);
-        self.release_host(now, agent.clone());
-    }
-
-    /// Releases the reservations that are no longer needed after a task stops pending. `agent` is where it was placed,
-    /// if anywhere.
-    pub(crate) fn release_group_reservations(
-        &mut self,
-        now: Now,
-        group: u64,
-        agent: Option<&AgentId>,
-    ) {
-        let taken = agent.filter(|agent| {
-            let reservation = self.leader.preemption.reservations.get(*agent);
-            reservation.is_some_and(|reservation| reservation.group == group)
-        });
-        if let Some(agent) = taken {
-            self.context.count("reservation_cache_explicit_removals", 1);
-            self.release_host(now, agent.clone());
-        }
-        if self.leader.pending.get(group).is_none() {
-            let of_group = self.leader.preemption.reservations.iter();
-            let of_group = of_group.filter(|(_, reservation)| reservation.group == group);
-            let agents: Vec<AgentId> = of_group.map(|(agent, _)| agent.clone()).collect();
-            for agent in agents {
-                self.release_host(now, agent);
+        let (revocable, is_revocable) = (&leader.revocable, is_revocable(demand.config, options));
+        for agent in &leader.launches.busy {
+            if only.is_some_and(|only| !only.contains(agent)) {
+                continue;
+            }
+            let Some(host) = leader.hosts.get(agent) else {
+                continue;
+            };
+            let free = || revocable.free_for(&self.head, host, is_revocable, options);
+            if host.connected && evaluate(demand, &host.candidate(), limits, free).is_none() {
+                return true;
             }
         }
-    }
-
-    fn release_host(&mut self, now: Now, agent: AgentId) {
-        self.context.count("reservation_cache_removals", 1);
-        self.leader.preemption.reservations.remove(&agent);
-        // Groups that skipped this host may retry it.
-        self.leader.hosts.touch(&agent);
-        self.on_capacity_freed(now);
+        false
     }
 }
 

@@ -32,7 +32,7 @@ impl RemainingResources {
     }
 
     /// The part that a task may use.
-    pub(crate) fn seen_by(&self, is_revocable: bool, rules: RevocableRules) -> Resources {
+    fn seen_by(&self, is_revocable: bool, rules: RevocableRules) -> Resources {
         if is_revocable {
             self.own.minus(rules.part(self.own)).plus(self.revocable)
         } else {
@@ -93,6 +93,18 @@ impl Revocable {
         }
     }
 
+    /// Returns the free resources of a host that a revocable or non-revocable task may use.
+    pub(crate) fn free_for(
+        &self,
+        tables: &Tables,
+        host: &AgentHost,
+        is_revocable: bool,
+        options: &EngineOptions,
+    ) -> Resources {
+        let left = self.left(tables, host, options);
+        left.seen_by(is_revocable, options.revocable)
+    }
+
     /// Returns the resources that killing `victim` would free for a revocable or non-revocable task.
     pub(crate) fn freed(
         &self,
@@ -102,12 +114,12 @@ impl Revocable {
         options: &EngineOptions,
     ) -> Resources {
         let held = needs(victim, options.executor_overhead);
-        let same = is_revocable(victim, options) == for_revocable;
-        if same || !self.offered.contains_key(agent) {
-            held
-        } else {
-            held.minus(options.revocable.part(held))
+        let is_same_share = is_revocable(victim, options) == for_revocable;
+        if is_same_share || !self.offered.contains_key(agent) {
+            return held;
         }
+        // A revocable victim frees disk for a regular task, for example, but its CPU returns to the revocable share.
+        held.minus(options.revocable.part(held))
     }
 }
 

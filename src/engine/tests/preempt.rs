@@ -124,9 +124,9 @@ fn reservation_is_released_when_its_task_is_killed() {
     run_all(&mut world);
     world.pass(Duration::from_secs(300));
     world.turn();
-    assert_eq!(world.engine.leader.preemption.reserved(), 1);
+    assert_eq!(world.engine.leader.reservations.count_for_groups(), 1);
     world.command(None, &super::world::kill("high"));
-    assert_eq!(world.engine.leader.preemption.reserved(), 0);
+    assert_eq!(world.engine.leader.reservations.count_for_groups(), 0);
     world.pass(Duration::from_secs(400));
     run_all(&mut world);
     assert_eq!(count(&world, "low", S::Running), 4);

@@ -8,7 +8,7 @@ use super::view::UpdatedJob;
 use super::{instance_counter, lacks_pulse, pulse_expiry, set_status, set_status_after};
 use crate::command::SlaRequest;
 use crate::hosts::maintenance::Coordination;
-use crate::placement::affinity::fits_in_place;
+use crate::placement::reservations::fits_in_place;
 use crate::step::Reason;
 use aurora_base::clock::Now;
 use aurora_domain::sla::{Permit, may_kill};

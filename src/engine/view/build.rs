@@ -202,11 +202,11 @@ impl Engine {
         );
         all.insert(
             "reservation_cache_size".into(),
-            count(self.leader.preemption.reserved()),
+            count(self.leader.reservations.count_for_groups()),
         );
         all.insert(
             "update_affinity_cache_size".into(),
-            count(self.leader.affinity.len()),
+            count(self.leader.reservations.count_for_instances()),
         );
         all.extend(self.maintenance_countdowns());
         let leads = i64::from(self.is_leading());

@@ -174,11 +174,7 @@ impl<'a> Trial<'a> {
             self.record(agent_host, &rejection);
             return false;
         }
-        let holder = fixed_ports::holder(&self.cluster.tables, agent, config);
-        let held = holder
-            .filter(|(_, task)| !self.leaves(task))
-            .map(|(port, _)| port);
-        if let Some(port) = held.or(used.and(config.runtime.fixed_ports().next())) {
+        if let Some(port) = self.taken_port(agent) {
             self.other = Some(format!("only one task per host can listen on port {port}"));
             return false;
         }
@@ -190,6 +186,21 @@ impl<'a> Trial<'a> {
                 .for_each(|it| it.add(&agent_host.attributes));
         }
         true
+    }
+
+    /// Returns a fixed port of the job that will not be free on a host.
+    fn taken_port(&self, agent: &AgentId) -> Option<u16> {
+        let config = self.demand.config;
+        if let Some(conflict) = fixed_ports::conflict(&self.cluster.tables, agent, config)
+            && !self.leaves(conflict.holder)
+        {
+            return Some(conflict.port);
+        }
+        // An earlier instance of this trial has all of the job's fixed ports.
+        if self.used.contains_key(agent) {
+            return config.runtime.fixed_ports().next();
+        }
+        None
     }
 
     /// Whether a task is assumed to free its resources.

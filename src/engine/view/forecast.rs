@@ -7,7 +7,8 @@ use crate::command::{Command, UpdateRequest};
 use crate::hosts::strays::Strays;
 use crate::jobs::expose;
 use crate::jobs::per_host::Connections;
-use crate::placement::capacity::{is_revocable, needs};
+use crate::placement::capacity::is_revocable;
+use crate::placement::fixed_ports;
 use crate::placement::holds::Holds;
 use crate::placement::memory::MeasuredMemory;
 use crate::placement::revocable::Revocable;
@@ -94,34 +95,55 @@ impl Forecast {
     /// Whether a pending task will be placed without intervention: after a failover or an agent restart, once other
     /// tasks have stopped, or by preemption.
     pub fn will_place(&self, task: &ScheduledTask) -> bool {
+        // The task shares data that is on another host, or that no task is creating.
         if crate::data::check_shared(&self.tables, &task.config, task.instance).is_err()
             && !crate::data::awaits_shared(&self.tables, &task.config, task.instance)
         {
             return false;
         }
         let config = &*task.config;
-        let demand = Demand {
-            config,
-            need: needs(config, self.options.executor_overhead),
-        };
+        let demand = Demand::new(config, self.options.executor_overhead);
         let limits = self.lasting_limits(config);
-        let preempts = self.options.preemption_initial_delay.is_some();
-        let fits = |agent_host: &AgentHost| {
-            let capacity = || self.eventual_capacity(agent_host, config, preempts);
-            let holder =
-                crate::placement::fixed_ports::holder(&self.tables, &agent_host.agent, config);
-            holder.is_none_or(|(_, task)| is_stopping(task))
-                && evaluate(&demand, &agent_host.candidate(), limits.as_ref(), capacity).is_none()
-        };
         let pin = self.tables.pin_of(task);
         // A replacement usually fits where the previous task runs, and on a full cluster only there.
         let own = task.agent.as_ref().and_then(|it| self.hosts.get(it));
-        let hosts = own.into_iter().chain(self.hosts.values());
-        let hosts =
-            hosts.filter(|it| pin.is_none_or(|pin| pin.agent == it.agent || pin.host == *it.host));
-        let mut candidates = hosts.filter(|it| it.connected || self.expects_agents);
-        candidates.any(|agent_host| fits(agent_host))
-            || self.expects_agents && self.has_unseen_hosts()
+        for host in own.into_iter().chain(self.hosts.values()) {
+            if !self.is_expected(host) {
+                continue;
+            }
+            // The task's data is on another host.
+            if let Some(pin) = pin
+                && pin.agent != host.agent
+                && pin.host != *host.host
+            {
+                continue;
+            }
+            if let Some(conflict) = fixed_ports::conflict(&self.tables, &host.agent, config)
+                && !is_stopping(conflict.holder)
+            {
+                continue;
+            }
+            let capacity = || self.eventual_capacity(host, config, self.preempts());
+            if evaluate(&demand, &host.candidate(), limits.as_ref(), capacity).is_none() {
+                return true;
+            }
+        }
+        self.expects_unseen_hosts()
+    }
+
+    /// Whether a host is connected or may be about to reconnect.
+    pub(super) fn is_expected(&self, host: &AgentHost) -> bool {
+        host.connected || self.expects_agents
+    }
+
+    /// Whether hosts of unknown size may be about to connect, as after a failover. Any task might fit on them.
+    fn expects_unseen_hosts(&self) -> bool {
+        self.expects_agents && self.has_unseen_hosts()
+    }
+
+    /// Whether preemption is enabled.
+    pub(super) fn preempts(&self) -> bool {
+        self.options.preemption_initial_delay.is_some()
     }
 
     /// Whether a pending task will be placed if `other` is stopped.
@@ -151,21 +173,18 @@ impl Forecast {
 
     /// Returns how many more tasks will fit, up to `wanted` in total and `most` on each host.
     fn room(&self, config: &TaskConfig, wanted: u32, most: impl Fn(&AgentId) -> u64) -> u32 {
-        let need = needs(config, self.options.executor_overhead);
-        let (demand, mut limits) = (Demand { config, need }, self.lasting_limits(config));
+        let demand = Demand::new(config, self.options.executor_overhead);
+        let mut limits = self.lasting_limits(config);
         let mut count = 0;
-        for agent_host in self
-            .hosts
-            .values()
-            .filter(|it| it.connected || self.expects_agents)
-        {
+        for agent_host in self.hosts.values().filter(|it| self.is_expected(it)) {
             let host = agent_host.candidate();
             let mut free = self.eventual_capacity(agent_host, config, false);
             for _ in 0..most(&agent_host.agent) {
                 if count == wanted || evaluate(&demand, &host, limits.as_ref(), || free).is_some() {
                     break;
                 }
-                (count, free) = (count + 1, free.minus(need));
+                count += 1;
+                free = free.minus(demand.need);
                 if let Some(limits) = &mut limits {
                     limits.add(&agent_host.attributes);
                 }
@@ -174,7 +193,7 @@ impl Forecast {
                 return count;
             }
         }
-        if self.expects_agents && self.has_unseen_hosts() {
+        if self.expects_unseen_hosts() {
             return wanted;
         }
         count
@@ -248,18 +267,22 @@ impl Forecast {
             waiting: config,
             tiers: &self.options.tiers,
         };
-        let held = self
-            .holds
-            .held_by_others(&self.tables, &agent_host.agent, &config.job);
         let (holds, tables) = (&self.holds, &self.tables);
-        let leaves = |it: &ScheduledTask| {
-            let is_own = *it.job() == config.job;
-            let is_freed = if is_stopping(it) {
-                is_own || !holds.will_keep(tables, it)
-            } else {
-                preempts && victims.can_preempt(&it.config)
-            };
-            is_freed && (is_own || !holds.covers(tables, it))
+        let held = holds.held_by_others(tables, &agent_host.agent, &config.job);
+        let leaves = |task: &ScheduledTask| {
+            let exits = is_stopping(task) || (preempts && victims.can_preempt(&task.config));
+            if !exits {
+                return false;
+            }
+            // A job may use its own holds.
+            if *task.job() == config.job {
+                return true;
+            }
+            // A restarting database, for example, keeps its room for its next task.
+            if is_stopping(task) && holds.will_keep(tables, task) {
+                return false;
+            }
+            !holds.covers(tables, task)
         };
         self.capacity_without(agent_host, config, leaves)
             .minus(held)
@@ -274,20 +297,12 @@ impl Forecast {
     ) -> Resources {
         let options = &*self.options;
         let is_revocable = is_revocable(config, options);
-        let tasks = self.tables.tasks_on_agent(&agent_host.agent);
-        let leaving = tasks.filter(|it| leaves(it));
-        let left = self.revocable.left(&self.tables, agent_host, options);
-        leaving.fold(
-            left.seen_by(is_revocable, options.revocable),
-            |capacity, task| {
-                capacity.plus(self.revocable.freed(
-                    &agent_host.agent,
-                    &task.config,
-                    is_revocable,
-                    options,
-                ))
-            },
-        )
+        let (agent, revocable) = (&agent_host.agent, &self.revocable);
+        let mut capacity = revocable.free_for(&self.tables, agent_host, is_revocable, options);
+        for task in self.tables.tasks_on_agent(agent).filter(|it| leaves(it)) {
+            capacity = capacity.plus(revocable.freed(agent, &task.config, is_revocable, options));
+        }
+        capacity
     }
 }
 

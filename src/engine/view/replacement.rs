@@ -31,7 +31,8 @@ impl Forecast {
         let (mut found, mut nearest, mut other) = (Vec::new(), NearestFit::default(), None);
         for host in hosts {
             let obstacle = match &host.profile.state {
-                AgentState::Ready => fixed_ports::conflict(&self.tables, &host.agent, config),
+                AgentState::Ready => fixed_ports::conflict(&self.tables, &host.agent, config)
+                    .map(|it| it.to_string()),
                 AgentState::Draining => Some("its agent is shutting down".to_owned()),
                 AgentState::DiskPressure(reason) => Some(reason.clone()),
             };
