@@ -124,6 +124,9 @@ impl Engine {
             return None;
         }
         let host = self.leader.hosts.get(task.agent.as_ref()?)?;
+        if !host.connected || !host.can_run(&task.config) {
+            return None;
+        }
         // A task never starts without its secrets. It times out, and its replacement waits for them.
         let secrets = secrets::reader(&self.head, &self.context.options);
         let (values, runtime) = (secrets.values(&task.config).ok()?, &task.config.runtime);
@@ -133,18 +136,16 @@ impl Engine {
             .named_secrets
             .iter()
             .map(|it| entry(&it.name, &it.name));
-        (host.connected && host.can_run(&task.config)).then(|| {
-            Effect::Driver(DriverCommand::Launch {
-                agent: host.agent.clone(),
-                session: host.session,
-                order: Box::new(LaunchOrder {
-                    secret_values: variables.flatten().collect(),
-                    named_secret_values: named.flatten().collect(),
-                    ..order(task, &self.head, &self.context)
-                }),
-                task: Arc::clone(task),
-            })
-        })
+        Some(Effect::Driver(DriverCommand::Launch {
+            agent: host.agent.clone(),
+            session: host.session,
+            order: Box::new(LaunchOrder {
+                secret_values: variables.flatten().collect(),
+                named_secret_values: named.flatten().collect(),
+                ..order(task, &self.head, &self.context)
+            }),
+            task: Arc::clone(task),
+        }))
     }
 }
 
@@ -183,8 +184,12 @@ fn order(task: &ScheduledTask, tables: &Tables, context: &StepContext) -> Launch
     }
 }
 
-/// Only tasks with an HTTP port are told, because the agents of others may be too old for the field.
+/// Whether a task runs a version that its update has yet to prove.
 fn is_on_trial(task: &ScheduledTask, tables: &Tables) -> bool {
+    // Only tasks with an HTTP port are told, because the agents of others may be too old for the field.
+    if !task.config.runtime.has_http_port() {
+        return false;
+    }
     let Some(record) = tables.updates().active_of(task.job()) else {
         return false;
     };
@@ -192,7 +197,5 @@ fn is_on_trial(task: &ScheduledTask, tables: &Tables) -> bool {
     // Instances that are only added have a version that already runs.
     let mut others = tables.active_tasks_of_job(task.job());
     let is_known = update.initial.is_empty() && others.any(|it| !update.affects(it.instance));
-    task.config.runtime.has_http_port()
-        && update.desired_config(task.instance) == Some(&task.config)
-        && !is_known
+    update.desired_config(task.instance) == Some(&task.config) && !is_known
 }

@@ -28,7 +28,7 @@ use aurora_model::{
 };
 use foldhash::HashMap;
 use imbl::OrdMap;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::sync::Arc;
 
 /// Maximum number of hosts that [`HostIndex::only`] returns.
@@ -146,9 +146,19 @@ pub struct Search<'a, F, S> {
     pub instances: &'a dyn Fn(&AgentHost) -> usize,
 }
 
+/// Whether a host that has passed the filter is scheduled for maintenance.
+fn is_leaving(agent_host: &AgentHost) -> bool {
+    agent_host.mode != MaintenanceMode::None
+}
+
 impl<F, S> Search<'_, F, S> {
+    /// Whether only a host with fewer of the job's instances could rank before this one.
+    fn is_good_enough(&self, agent_host: &AgentHost) -> bool {
+        self.order.is_empty() && !is_leaving(agent_host)
+    }
+
     /// Whether `new` ranks before `known`. Hosts scheduled for maintenance rank last.
-    fn prefers(&self, new: (bool, &AgentHost), known: (bool, &AgentHost)) -> bool {
+    fn prefers(&self, new: &AgentHost, known: &AgentHost) -> bool {
         let ranked = |agent_host| {
             let (free, revocable) = (self.rank)(agent_host);
             Ranked {
@@ -158,11 +168,11 @@ impl<F, S> Search<'_, F, S> {
             }
         };
         let by_order = || {
-            let (new, known) = (ranked(new.1), ranked(known.1));
+            let (new, known) = (ranked(new), ranked(known));
             OfferOrder::compare(self.order, &new, &known)
         };
-        let by_instances = || (self.instances)(new.1).cmp(&(self.instances)(known.1));
-        let order = new.0.cmp(&known.0).then_with(by_order);
+        let by_instances = || (self.instances)(new).cmp(&(self.instances)(known));
+        let order = is_leaving(new).cmp(&is_leaving(known)).then_with(by_order);
         order.then_with(by_instances).is_lt()
     }
 }
@@ -271,6 +281,11 @@ impl HostIndex {
         (at.last, at.improved) = (self.changes, self.changes);
         self.by_change.insert(self.changes, (self.changes, *index));
         self.by_improvement.insert(self.changes, *index);
+        debug_assert_eq!(
+            self.by_change.len(),
+            self.by_improvement.len(),
+            "both orders list each connected host once"
+        );
     }
 
     /// Records a placement on the host. This moves it to the end but does not count as an improvement.
@@ -291,31 +306,32 @@ impl HostIndex {
     /// Returns the hosts that changed after `seen` and improved after `rejected`, ordered by last change, each with
     /// that change's sequence number.
     fn changed(&self, seen: u64, rejected: u64) -> impl Iterator<Item = (u64, &AgentHost)> {
-        let get = |index: &usize| &self.hosts[*index];
-        let improved = self
-            .by_improvement
-            .range(rejected + 1..)
-            .map(|(_, index)| index);
-        let mut few: Vec<(u64, &AgentHost)> = match rejected {
-            0 => Vec::new(),
-            _ => improved
-                .take(FEW_CHANGES + 1)
-                .map(get)
-                .map(|(at, agent_host)| (at.last, &**agent_host))
-                .collect(),
+        let (few, all) = match self.few_improved(seen, rejected) {
+            Some(few) => (few, btree_map::Range::default()),
+            None => (Vec::new(), self.by_change.range(seen + 1..)),
         };
-        let are_few = rejected > 0 && few.len() <= FEW_CHANGES;
-        if are_few {
-            few.retain(|(at, _)| *at > seen);
-            few.sort_unstable_by_key(|(at, _)| *at);
-        } else {
-            few.clear();
-        }
-        let all = self.by_change.range(seen + 1..);
         let open = all.filter(move |(_, (improved, _))| *improved > rejected);
-        let open = open.map(move |(at, (_, index))| (*at, &*get(index).1));
-        few.into_iter()
-            .chain((!are_few).then_some(open).into_iter().flatten())
+        let open = open.map(move |(at, (_, index))| (*at, &*self.hosts[*index].1));
+        few.into_iter().chain(open)
+    }
+
+    /// Computes [`Self::changed`] without visiting the hosts that only received tasks. `None` if many have improved.
+    fn few_improved(&self, seen: u64, rejected: u64) -> Option<Vec<(u64, &AgentHost)>> {
+        // For a new group, every host counts as improved.
+        if rejected == 0 {
+            return None;
+        }
+        let mut few = Vec::new();
+        for (_, index) in self.by_improvement.range(rejected + 1..) {
+            if few.len() == FEW_CHANGES {
+                return None;
+            }
+            let (at, agent_host) = &self.hosts[*index];
+            few.push((at.last, &**agent_host));
+        }
+        few.retain(|(at, _)| *at > seen);
+        few.sort_unstable_by_key(|(at, _)| *at);
+        Some(few)
     }
 
     /// Whether any connected host has improved after change number `since`.
@@ -353,8 +369,10 @@ impl HostIndex {
             Some((count, sets))
         });
         let (count, sets) = demanded.min_by_key(|(count, _)| *count)?;
-        let few = count <= FEW_HOSTS;
-        few.then(|| sets.into_iter().flatten().cloned().collect())
+        if count > FEW_HOSTS {
+            return None;
+        }
+        Some(sets.into_iter().flatten().cloned().collect())
     }
 
     fn index_attributes(&mut self, agent: &AgentId, attributes: &[Attribute], present: bool) {
@@ -388,10 +406,11 @@ impl HostIndex {
         F: Fn(&AgentHost) -> Resources,
         S: Fn(&AgentHost) -> bool,
     {
-        let mut last_resort: Option<(bool, &AgentHost)> = None;
+        let mut best: Option<&AgentHost> = None;
         let mut lookahead = SPREAD_LOOKAHEAD;
         for (at, agent_host) in self.changed(scan.seen, scan.rejected) {
-            if search.order.is_empty() && last_resort.is_some_and(|(is_leaving, _)| !is_leaving) {
+            debug_assert!(agent_host.connected, "only connected hosts are offered");
+            if best.is_some_and(|it| search.is_good_enough(it)) {
                 if lookahead == 0 {
                     break;
                 }
@@ -399,7 +418,7 @@ impl HostIndex {
             }
             if (search.skip)(agent_host) {
                 // Safe to skip next time too, because releasing a reservation counts as a change.
-                if last_resort.is_none() {
+                if best.is_none() {
                     scan.seen = at;
                 }
                 continue;
@@ -408,14 +427,11 @@ impl HostIndex {
             let host = agent_host.candidate();
             let free = || (search.free)(agent_host);
             let Some(rejection) = evaluate(&search.demand, &host, search.limits, free) else {
-                let is_leaving = agent_host.mode != MaintenanceMode::None;
-                if !is_leaving && search.order.is_empty() && (search.instances)(agent_host) == 0 {
+                if search.is_good_enough(agent_host) && (search.instances)(agent_host) == 0 {
                     return Some(agent_host);
                 }
-                let is_first =
-                    last_resort.is_none_or(|known| search.prefers((is_leaving, agent_host), known));
-                if is_first {
-                    last_resort = Some((is_leaving, agent_host));
+                if best.is_none_or(|known| search.prefers(agent_host, known)) {
+                    best = Some(agent_host);
                 }
                 continue;
             };
@@ -423,15 +439,15 @@ impl HostIndex {
             met.hosts += 1;
             met.vetoes += rejection.count() as u64;
             // Only a contiguous prefix of rejections may be skipped next time.
-            if last_resort.is_none() {
+            if best.is_none() {
                 scan.seen = at;
             }
             nearest.offer(&rejection);
         }
-        if last_resort.is_none() {
+        if best.is_none() {
             scan.rejected = self.changes;
         }
-        last_resort.map(|(_, agent_host)| agent_host)
+        best
     }
 }
 

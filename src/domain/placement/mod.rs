@@ -34,7 +34,7 @@ pub fn assign_ports(
     let mut used: BTreeSet<u16> = BTreeSet::new();
     // If drawing fails, list the free ports once for all remaining names, since a task may need hundreds.
     let mut listed: Option<Vec<u16>> = None;
-    for name in names {
+    for (index, name) in names.iter().enumerate() {
         let is_free = |port: u16| !taken(port) && !used.contains(&port);
         let drawn = match listed {
             None => drawn(ports, rng, is_free),
@@ -51,7 +51,10 @@ pub fn assign_ports(
                 free.swap_remove(rng.index(free.len()))
             }
         };
-        used.insert(port);
+        // Only later names read the set, so a task with one port does not allocate it.
+        if index + 1 < names.len() {
+            used.insert(port);
+        }
         given.insert(name.clone(), port);
     }
     Some(given)

@@ -27,15 +27,16 @@ impl<'a> Demand<'a> {
 /// Returns the resources that a task occupies on a host, including the executor overhead.
 #[inline]
 pub fn needs(config: &TaskConfig, overhead: Resources) -> Resources {
-    match crate::temporary::reservation(config) {
-        (resources, 0) => resources,
-        // Otherwise the executors alone would limit a host to 100 tasks per core.
-        (resources, _) if resources.cpus.0 == 0 => Resources {
-            cpus: resources.cpus,
-            ..resources.plus(overhead)
-        },
-        (resources, _) => resources.plus(overhead),
+    let (resources, executors) = crate::temporary::reservation(config);
+    if executors == 0 {
+        return resources;
     }
+    let mut need = resources.plus(overhead);
+    // If a task reserves no CPU, neither does its executor. That would limit a host to 100 tasks per core.
+    if resources.cpus.0 == 0 {
+        need.cpus = resources.cpus;
+    }
+    need
 }
 
 /// A candidate host.
@@ -66,10 +67,16 @@ pub struct Limits(BTreeMap<String, OrdMap<String, i64>>);
 impl Limits {
     /// Creates empty counts for the task's limit constraints, or `None` if it has none.
     pub fn of(config: &TaskConfig) -> Option<Self> {
-        let limited = config.constraints.iter();
-        let limited = limited.filter(|c| matches!(c.kind, ConstraintKind::Limit(_)));
-        let names: BTreeMap<_, _> = limited.map(|c| (c.name.clone(), OrdMap::new())).collect();
-        (!names.is_empty()).then_some(Self(names))
+        let mut names = BTreeMap::new();
+        for constraint in &config.constraints {
+            if matches!(constraint.kind, ConstraintKind::Limit(_)) {
+                names.insert(constraint.name.clone(), OrdMap::new());
+            }
+        }
+        if names.is_empty() {
+            return None;
+        }
+        Some(Self(names))
     }
 
     /// Counts one more task of the job on a host with these attributes.
@@ -335,11 +342,14 @@ pub fn evaluate<'a>(
     limits: Option<&Limits>,
     free: impl FnOnce() -> Resources,
 ) -> Option<Rejection<'a>> {
-    mismatch(demand, host, limits).or_else(|| {
-        let (need, free) = (demand.need, free());
-        let is_short = missing(&need, &free).next().is_some();
-        is_short.then_some(Rejection::Short { need, free })
-    })
+    if let Some(rejection) = mismatch(demand, host, limits) {
+        return Some(rejection);
+    }
+    let (need, free) = (demand.need, free());
+    if missing(&need, &free).next().is_some() {
+        return Some(Rejection::Short { need, free });
+    }
+    None
 }
 
 /// Returns why the host is not suitable regardless of its free resources, if there is such a reason.
@@ -372,6 +382,7 @@ pub fn mismatch<'a>(
     for constraint in constraints {
         if let ConstraintKind::Limit(limit) = constraint.kind {
             let name = &constraint.name;
+            // A host without a rack cannot be counted toward a limit per rack.
             if host.values(name).next().is_none() {
                 return Some(Rejection::Mismatch(name));
             }
@@ -399,14 +410,18 @@ fn is_dedicated_to_others(config: &TaskConfig, attributes: &[Attribute]) -> bool
 
 /// Returns the name of the first value constraint that does not hold.
 fn violated_value<'a>(config: &'a TaskConfig, attributes: &[Attribute]) -> Option<&'a str> {
-    config.constraints.iter().find_map(|constraint| {
+    for constraint in &config.constraints {
         let ConstraintKind::Value { negated, values } = &constraint.kind else {
-            return None;
+            continue;
         };
         let named = attributes.iter().filter(|a| a.name == constraint.name);
         let has_value = named.flat_map(|a| &a.values).any(|it| values.contains(it));
-        (has_value == *negated).then_some(constraint.name.as_str())
-    })
+        let is_satisfied = if *negated { !has_value } else { has_value };
+        if !is_satisfied {
+            return Some(constraint.name.as_str());
+        }
+    }
+    None
 }
 
 /// Returns the insufficient resources. Each score is the shortfall in thousandths of a large host's capacity.

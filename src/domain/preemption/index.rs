@@ -21,11 +21,10 @@ impl HeldResources {
         self.tasks += 1;
     }
 
-    /// Subtracts a task's share. Returns whether no task is left.
-    fn take(&mut self, amount: Resources) -> bool {
+    /// Subtracts a task's share.
+    fn take(&mut self, amount: Resources) {
         self.sum = self.sum.minus(amount);
         self.tasks = self.tasks.saturating_sub(1);
-        self.tasks == 0
     }
 }
 
@@ -66,6 +65,14 @@ pub struct Preemptor<'a> {
     pub after: Option<&'a AgentId>,
 }
 
+/// Returns the agent whose resources a task occupies.
+fn occupied_agent(task: &ScheduledTask) -> Option<&AgentId> {
+    if !task.status.is_assigned() {
+        return None;
+    }
+    task.agent.as_ref()
+}
+
 impl Index {
     /// Creates an empty index. `overhead` is the executor overhead per task.
     pub fn new(tiers: Tiers, overhead: Resources) -> Self {
@@ -99,18 +106,16 @@ impl Index {
 
     /// Applies a change of a task.
     pub fn change(&mut self, before: Option<&ScheduledTask>, after: Option<&ScheduledTask>) {
-        let place = |task: Option<&ScheduledTask>| {
-            let task = task.filter(|task| task.status.is_assigned());
-            task.and_then(|task| task.agent.clone())
-        };
-        if place(before) == place(after) {
+        let old = before.and_then(occupied_agent);
+        let new = after.and_then(occupied_agent);
+        if old == new {
             return;
         }
-        if let (Some(task), Some(agent)) = (before, place(before)) {
-            self.remove(&task.config, &agent);
+        if let (Some(task), Some(agent)) = (before, old) {
+            self.remove(&task.config, agent);
         }
-        if let (Some(task), Some(agent)) = (after, place(after)) {
-            self.add(&task.config, &agent);
+        if let (Some(task), Some(agent)) = (after, new) {
+            self.add(&task.config, agent);
         }
     }
 
@@ -148,30 +153,41 @@ impl Index {
                 of_role.priorities.remove(&config.priority);
             }
         }
-        if of_role
-            .agents
-            .get_mut(agent)
-            .is_some_and(|held| held.take(amount))
-        {
-            of_role.agents.remove(agent);
+        if let Some(held) = of_role.agents.get_mut(agent) {
+            held.take(amount);
+            if held.tasks == 0 {
+                of_role.agents.remove(agent);
+            }
         }
         if of_role.agents.is_empty() {
             self.roles.remove(&key);
         }
     }
 
+    /// Returns the usage of a task's role, if it includes a task of lower priority.
+    fn outranked_usage(&self, config: &TaskConfig, preemptible: bool) -> Option<&RoleUsage> {
+        let role: Arc<str> = Arc::from(config.job.role());
+        let of_role = self.roles.get(&(role, preemptible))?;
+        let (lowest, _) = of_role.priorities.first_key_value()?;
+        if *lowest >= config.priority {
+            return None;
+        }
+        Some(of_role)
+    }
+
     /// Returns the distinct hosts on which preempting all eligible victims might free enough resources.
     pub fn candidates<'a>(&'a self, preemptor: &Preemptor<'a>) -> Vec<&'a AgentId> {
         let preemptible = VictimFilter::tier(&self.tiers, preemptor.config).preemptible;
-        let role: Arc<str> = Arc::from(preemptor.config.job.role());
-        let of_role = self.roles.get(&(role, preemptible)).filter(|of_role| {
-            let lowest = of_role.priorities.first_key_value();
-            lowest.is_some_and(|(lowest, _)| *lowest < preemptor.config.priority)
-        });
+        let of_role = self.outranked_usage(preemptor.config, preemptible);
+        // A preemptible task finds victims only in its own role.
         if preemptible && of_role.is_none() {
             return Vec::new();
         }
         let fits = |agent: &AgentId, on_agent: &AgentUsage| {
+            // The host is too small even when empty, or is disconnected.
+            if !on_agent.total.fits(&preemptor.need) {
+                return false;
+            }
             let mut capacity = on_agent.total.minus(on_agent.used.sum);
             // Subtraction saturates ports at zero; the victims' ports are added regardless.
             if !preemptible {
@@ -182,11 +198,14 @@ impl Index {
             {
                 capacity = capacity.plus(held.sum);
             }
-            on_agent.total.fits(&preemptor.need) && capacity.fits(&preemptor.need)
+            capacity.fits(&preemptor.need)
         };
         let fitting = |agent: &AgentId| {
             let (agent, on_agent) = self.agents.get_key_value(agent)?;
-            fits(agent, on_agent).then_some(agent)
+            if !fits(agent, on_agent) {
+                return None;
+            }
+            Some(agent)
         };
         let mut found: Vec<&AgentId> = match (preemptor.only, of_role) {
             (Some(only), _) => only.iter().filter_map(fitting).collect(),

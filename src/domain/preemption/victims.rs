@@ -22,18 +22,17 @@ impl VictimFilter<'_> {
 
     /// Whether `victim` may be preempted.
     pub fn can_preempt(&self, victim: &TaskConfig) -> bool {
-        let waiting = Self::tier(self.tiers, self.waiting).preemptible;
-        let other = Self::tier(self.tiers, victim).preemptible;
-        match (waiting, other) {
-            // It would free nothing.
-            _ if victim.runtime.temporary.is_some() => false,
-            (false, true) => true,
-            (true, false) => false,
-            (true, true) | (false, false) => {
-                victim.job.role() == self.waiting.job.role()
-                    && self.waiting.priority > victim.priority
-            }
+        // A run or a build reserves only ports, so killing it would free nothing.
+        if victim.runtime.temporary.is_some() {
+            return false;
         }
+        let is_waiting_preemptible = Self::tier(self.tiers, self.waiting).preemptible;
+        let is_victim_preemptible = Self::tier(self.tiers, victim).preemptible;
+        if is_waiting_preemptible != is_victim_preemptible {
+            return is_victim_preemptible;
+        }
+        // Each role chooses its own priorities, so they mean nothing to another.
+        victim.job.role() == self.waiting.job.role() && self.waiting.priority > victim.priority
     }
 }
 
@@ -75,6 +74,7 @@ pub fn choose<'a>(
     if !capacity.fits(need) {
         return None;
     }
+    // A task that was chosen for its CPU is spared if a later one, chosen for its memory, frees enough of both.
     chosen.retain(|(held, _)| {
         let without = capacity.minus(*held);
         // Subtraction saturates ports at zero.
@@ -84,12 +84,9 @@ pub fn choose<'a>(
         }
         !spared
     });
-    Some(
-        chosen
-            .into_iter()
-            .map(|(_, task)| Arc::clone(task))
-            .collect(),
-    )
+    debug_assert!(capacity.fits(need), "sparing victims leaves enough room");
+    let tasks = chosen.into_iter().map(|(_, task)| Arc::clone(task));
+    Some(tasks.collect())
 }
 
 #[cfg(test)]

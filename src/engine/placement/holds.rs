@@ -42,11 +42,14 @@ fn is_placed(tables: &Tables, job: &JobKey, instance: InstanceId) -> bool {
     task.is_some_and(|it| it.status.is_assigned())
 }
 
-/// Whether a task is of a kind whose resources are reserved after it. A preempted one must give them up.
+/// Whether the resources of a task may be held after it has ended.
 fn is_eligible(tables: &Tables, task: &ScheduledTask) -> bool {
+    if !tables.is_pinned(task) && !is_guarded(tables, task.job()) {
+        return false;
+    }
+    // A victim's room belongs to the task that preempted it.
     let mut states = task.events.iter().map(|event| event.status);
-    (tables.is_pinned(task) || is_guarded(tables, task.job()))
-        && !states.any(|status| status == ScheduleStatus::Preempting)
+    !states.any(|status| status == ScheduleStatus::Preempting)
 }
 
 impl Holds {
@@ -64,26 +67,35 @@ impl Holds {
             if is_placed(tables, &pin.job, pin.instance) {
                 continue;
             }
-            let last = newest_first(&pin.job).find(|it| it.instance == pin.instance);
-            last.inspect(|it| holds.add(tables, it));
+            if let Some(last) = newest_first(&pin.job).find(|it| it.instance == pin.instance) {
+                holds.add(tables, last);
+            }
         }
         for update in tables.updates().active() {
-            let ended = newest_first(&update.key().job);
-            let ended = ended.take_while(|it| it.last_event_at() >= Some(update.created()));
-            ended.for_each(|it| holds.add(tables, it));
+            for task in newest_first(&update.key().job) {
+                // This task and all further ones ended before the update began.
+                if task.last_event_at() < Some(update.created()) {
+                    break;
+                }
+                holds.add(tables, task);
+            }
         }
         holds
     }
 
     /// Reserves the resources of a terminated task if its instance needs them.
     fn add(&mut self, tables: &Tables, task: &ScheduledTask) {
-        let need = needs(&task.config, self.overhead);
-        if let Some(agent) = &task.agent
-            && is_eligible(tables, task)
-            && self.is_needed(tables, &key_of(task), need)
-        {
+        let Some(agent) = &task.agent else {
+            return;
+        };
+        if !is_eligible(tables, task) {
+            return;
+        }
+        let (key, need) = (key_of(task), needs(&task.config, self.overhead));
+        if self.is_needed(tables, &key, need) {
             let on_agent = self.by_agent.entry(agent.clone()).or_default();
-            let held = on_agent.entry(key_of(task)).or_default();
+            let held = on_agent.entry(key).or_default();
+            // A smaller new version that crashes must not shrink the room for the rollback.
             *held = held.max_each(need);
         }
     }
@@ -91,10 +103,13 @@ impl Holds {
     /// Whether an instance is about to get another task, or may be rolled back to a larger one.
     fn is_needed(&self, tables: &Tables, (job, instance): &InstanceKey, held: Resources) -> bool {
         match tables.active_instance(job, *instance) {
+            // The new task is placed. If it is smaller, a rollback needs the difference.
             Some(task) if task.status.is_assigned() => {
                 is_guarded(tables, job) && !needs(&task.config, self.overhead).fits(&held)
             }
+            // The next task is pending or throttled.
             Some(task) => tables.is_pinned(task) || is_guarded(tables, job),
+            // An update has killed the old task and has yet to add the new one.
             None => tables.updates().active_of(job).is_some(),
         }
     }
@@ -107,8 +122,11 @@ impl Holds {
         counts: impl Fn(&InstanceKey) -> bool,
     ) -> Resources {
         let none = Resources::default();
+        let Some(on_agent) = self.by_agent.get(agent) else {
+            return none;
+        };
         let mut by_job = BTreeMap::new();
-        for (key, held) in self.by_agent.get(agent).into_iter().flatten() {
+        for (key, held) in on_agent {
             if counts(key) && self.is_needed(tables, key, *held) {
                 let (total, vacant) = by_job.entry(&key.0).or_insert((none, none));
                 *total = total.plus(*held);
@@ -117,13 +135,18 @@ impl Holds {
                 }
             }
         }
-        let unused = by_job.into_iter().map(|(job, (total, vacant))| {
-            let tasks = tables.tasks_on_agent(agent);
-            let within = tasks.filter(|it| it.job() == job && self.covers(tables, it));
-            let used = within.map(|it| needs(&it.config, self.overhead));
-            used.fold(total, Resources::minus).max_each(vacant)
-        });
-        unused.fold(none, Resources::plus)
+        let mut sum = none;
+        for (job, (mut unused, vacant)) in by_job {
+            // The host's load already includes the new tasks that run within these holds.
+            for task in tables.tasks_on_agent(agent) {
+                if task.job() == job && self.covers(tables, task) {
+                    unused = unused.minus(needs(&task.config, self.overhead));
+                }
+            }
+            // An instance that is not placed keeps its whole hold, however many of the job's new tasks run here.
+            sum = sum.plus(unused.max_each(vacant));
+        }
+        sum
     }
 
     /// Whether a new task of an update runs within the larger holds of its job, so that its exit frees nothing.
@@ -132,22 +155,33 @@ impl Holds {
             return false;
         };
         let (job, need) = (task.job(), needs(&task.config, self.overhead));
-        let update = tables.updates().active_of(job).map(|it| it.update());
+        let Some(record) = tables.updates().active_of(job) else {
+            return false;
+        };
+        let desired = record.update().desired.as_ref().map(|it| &it.config);
+        // A task of the old version has its own room.
+        if desired != Some(&task.config) {
+            return false;
+        }
         let mut own = holds.range((job.clone(), 0)..=(job.clone(), InstanceId::MAX));
-        update.and_then(|it| Some(&it.desired.as_ref()?.config)) == Some(&task.config)
-            && own.any(|(key, held)| !need.fits(held) && self.is_needed(tables, key, *held))
+        own.any(|(key, held)| !need.fits(held) && self.is_needed(tables, key, *held))
     }
 
     /// Whether the resources of a stopping task will stay reserved for its instance.
     pub(crate) fn will_keep(&self, tables: &Tables, task: &ScheduledTask) -> bool {
-        let is_replaced = || match task.status {
-            _ if task.is_secondary => {
-                self.is_needed(tables, &key_of(task), needs(&task.config, self.overhead))
-            }
-            ScheduleStatus::Killing => tables.updates().active_of(task.job()).is_some(),
-            _ => true,
-        };
-        is_eligible(tables, task) && is_replaced()
+        if !is_eligible(tables, task) {
+            return false;
+        }
+        // With `overlap`, the instance already has its other task.
+        if task.is_secondary {
+            return self.is_needed(tables, &key_of(task), needs(&task.config, self.overhead));
+        }
+        // Only an update replaces a killed task.
+        if task.status == ScheduleStatus::Killing {
+            return tables.updates().active_of(task.job()).is_some();
+        }
+        // A restarted or drained task is rescheduled.
+        true
     }
 
     /// Returns the resources that are reserved for other jobs.
@@ -163,8 +197,11 @@ impl Holds {
     /// Returns the reserved resources that an unpinned task may not use. Such instances of a job share their holds.
     pub(crate) fn held(&self, tables: &Tables, agent: &AgentId, config: &TaskConfig) -> Resources {
         self.sum(tables, agent, |(job, instance)| {
-            *job != config.job
-                || !config.runtime.data.is_empty() && tables.data().get(job, *instance).is_some()
+            if *job != config.job {
+                return true;
+            }
+            // A new instance must not take the room of a sibling whose data is on this host.
+            !config.runtime.data.is_empty() && tables.data().get(job, *instance).is_some()
         })
     }
 
@@ -178,19 +215,23 @@ impl Holds {
     ) -> Resources {
         let (key, need) = (key_of(task), needs(&task.config, self.overhead));
         let own = self.by_agent.get(agent).and_then(|it| it.get(&key));
-        let fits = own.is_some_and(|own| own.fits(&need));
-        self.sum(tables, agent, |other| !fits && *other != key)
+        if own.is_some_and(|own| own.fits(&need)) {
+            return Resources::default();
+        }
+        self.sum(tables, agent, |other| *other != key)
     }
 }
 
 impl Engine {
     /// Creates a hold when a task leaves its host.
     pub(crate) fn follow_holds(&mut self, change: &TaskChange) {
-        let is_on_host = |task: &&ScheduledTask| task.status.is_assigned();
-        if let Some(task) = change.before.as_deref().filter(is_on_host)
-            && change.after.as_deref().filter(is_on_host).is_none()
-        {
-            self.leader.holds.add(&self.head, task);
+        let Some(before) = &change.before else {
+            return;
+        };
+        let after = change.after.as_ref();
+        let is_on_host = after.is_some_and(|it| it.status.is_assigned());
+        if before.status.is_assigned() && !is_on_host {
+            self.leader.holds.add(&self.head, before);
         }
     }
 

@@ -8,19 +8,23 @@ use crate::apply_step::MAX_RETRIED_GROUPS;
 use crate::{Engine, TaskChange};
 use aurora_base::clock::Now;
 use aurora_model::{AgentId, ScheduleStatus, ScheduledTask};
-use std::collections::{BTreeMap, BTreeSet};
+use foldhash::HashMap;
+use std::collections::BTreeSet;
 
 /// The launches that agents have not reported on.
 #[derive(Debug, Default)]
 pub(crate) struct Launches {
-    counts: BTreeMap<AgentId, usize>,
+    /// A hash map, because every launch looks up its agent twice.
+    counts: HashMap<AgentId, usize>,
     /// The agents that get no further tasks.
     pub(crate) busy: BTreeSet<AgentId>,
 }
 
 fn launching_agent(task: Option<&ScheduledTask>) -> Option<&AgentId> {
-    let task = task.filter(|it| it.status == ScheduleStatus::Assigned)?;
-    task.agent.as_ref()
+    match task {
+        Some(task) if task.status == ScheduleStatus::Assigned => task.agent.as_ref(),
+        _ => None,
+    }
 }
 
 impl Engine {
@@ -38,7 +42,9 @@ impl Engine {
         if let Some(agent) = launching_agent(change.before.as_deref())
             && let Some(count) = counts.get_mut(agent)
         {
+            // A task that the previous leader assigned was never counted.
             *count = count.saturating_sub(1);
+            // Reopening just below the limit would retry all groups after every single start.
             if *count <= limit / 2 && busy.remove(agent) {
                 self.leader.hosts.touch(agent);
                 if self.leader.pending.len() <= MAX_RETRIED_GROUPS {

@@ -39,10 +39,14 @@ impl LimitCounts {
 
     /// Applies a step, whose result is `tables`.
     pub(crate) fn follow(&mut self, tables: &Tables, ops: &[Op], changes: &[TaskChange]) {
+        if self.by_job.is_empty() {
+            return;
+        }
         // Attributes rarely change, so the counts are rebuilt on demand.
         let changes_host = |op: &Op| matches!(op, Op::SetHost(_) | Op::RemoveHost { .. });
-        if self.by_job.is_empty() || ops.iter().any(changes_host) {
-            return self.by_job.clear();
+        if ops.iter().any(changes_host) {
+            self.by_job.clear();
+            return;
         }
         for change in changes {
             self.follow_task(tables, change);
@@ -78,7 +82,11 @@ impl LimitCounts {
 
 /// The host whose resources a task holds.
 fn host_of<'t>(tables: &'t Tables, task: &ScheduledTask) -> Option<&'t HostAttributes> {
-    let name = task.host.as_ref().filter(|_| task.status.is_assigned())?;
+    // A terminal task still names its host.
+    if !task.status.is_assigned() {
+        return None;
+    }
+    let name = task.host.as_ref()?;
     tables.host(name).map(|host| &**host)
 }
 

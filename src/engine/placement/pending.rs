@@ -90,8 +90,12 @@ impl Pending {
         self.next += 1;
         let position = self.next;
         // A task with data may be pinned to a host of its own, so it must not hold up others.
-        let shared = task.config.runtime.data.is_empty();
-        let known = shared.then(|| of_job.groups.iter().find(alike)).flatten();
+        let known = if task.config.runtime.data.is_empty() {
+            of_job.groups.iter().find(alike)
+        } else {
+            None
+        };
+        // A new group takes the position of its first task as its id.
         let id = known.copied().unwrap_or(position);
         if id == position {
             of_job.groups.push(id);
@@ -121,7 +125,8 @@ impl Pending {
         let of_job = self.by_job.get_mut(task.job())?;
         let (id, position) = of_job.positions.remove(&task.id)?;
         let group = self.groups.get_mut(&id)?;
-        group.tasks.remove(&position);
+        let removed = group.tasks.remove(&position);
+        debug_assert_eq!(removed.as_ref(), Some(&task.id), "positions match groups");
         if !group.tasks.is_empty() {
             return Some(id);
         }
@@ -156,10 +161,16 @@ impl Pending {
         if due > now {
             return None;
         }
-        let taken = self.bucket.take(now);
-        self.blocks += u64::from(!taken && !self.is_blocked);
-        self.is_blocked = !taken;
-        taken.then_some(id)
+        if self.bucket.take(now) {
+            self.is_blocked = false;
+            return Some(id);
+        }
+        // One wait counts once, however often the event loop asks.
+        if !self.is_blocked {
+            self.is_blocked = true;
+            self.blocks += 1;
+        }
+        None
     }
 
     /// The next time at which [`Pending::take_due`] returns a group.
@@ -180,7 +191,8 @@ impl Pending {
     /// Schedules a group's next attempt `penalty` from now.
     pub(crate) fn postpone(&mut self, now: Instant, id: u64, penalty: Duration) {
         if let Some(group) = self.groups.get_mut(&id) {
-            self.due.remove(&(group.due, id));
+            let was_scheduled = self.due.remove(&(group.due, id));
+            debug_assert!(was_scheduled, "every group has a next attempt");
             group.penalty = penalty;
             group.due = now + penalty;
             self.due.insert((group.due, id));

@@ -34,6 +34,7 @@ impl<'a> Spread<'a> {
 
     /// Counts a task that has just been assigned.
     pub(crate) fn add(&mut self, agent: &AgentId) {
+        debug_assert!(self.pending > 0, "only tasks of the group are placed");
         self.pending -= 1;
         if let Some(Some(counts)) = self.counts.get_mut() {
             *counts.entry(agent.clone()).or_default() += 1;
@@ -51,14 +52,15 @@ impl<'a> Spread<'a> {
         let new: Vec<_> = secondary
             .filter(|it| it.status != ScheduleStatus::Killing)
             .collect();
-        if active > self.pending || !new.is_empty() {
-            let tasks = tables.active_tasks_of_job(self.job);
-            let staying = tasks.filter(|task| new.iter().all(|it| it.instance != task.instance));
-            for agent in staying
-                .chain(new.iter().copied())
-                .filter_map(|it| it.agent.clone())
-            {
-                *counts.entry(agent).or_default() += 1;
+        // All tasks of a new job are in this group, so none has a host.
+        if active <= self.pending && new.is_empty() {
+            return Some(counts);
+        }
+        let tasks = tables.active_tasks_of_job(self.job);
+        let staying = tasks.filter(|task| new.iter().all(|it| it.instance != task.instance));
+        for task in staying.chain(new.iter().copied()) {
+            if let Some(agent) = &task.agent {
+                *counts.entry(agent.clone()).or_default() += 1;
             }
         }
         Some(counts)

@@ -54,7 +54,11 @@ impl MaxResources {
             PendingReason::Insufficient(kind) => Some(self.explain(*kind, requested)),
             PendingReason::Text(_) => None,
         });
-        Some(texts.collect::<Vec<_>>().join("; ")).filter(|it| !it.is_empty())
+        let texts: Vec<String> = texts.collect();
+        if texts.is_empty() {
+            return None;
+        }
+        Some(texts.join("; "))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::Engine;
 use crate::expiry::OFFER_INTERVAL;
+use crate::placement::fixed_ports;
 use crate::placement::pending::Group;
 use crate::updates;
 use crate::view::AgentViews;
@@ -28,7 +29,10 @@ pub(super) fn nearest_reasons<'a>(
     config: &TaskConfig,
 ) -> Vec<PendingReason> {
     let mut reasons = nearest.reasons();
-    let hosts = hosts.take_while(|_| config.needs_namespaces());
+    // Agents explain only why they cannot run images, build steps or isolated tasks.
+    if !config.needs_namespaces() {
+        return reasons;
+    }
     let obstacles = hosts.filter(|it| it.connected).filter_map(|it| {
         let lacking = it.profile.capabilities.lacking(config)?;
         Some((
@@ -118,46 +122,42 @@ impl Engine {
         if self.leader.hosts.connected() == 0 {
             return vec![PendingReason::Text("No host is connected".to_owned())];
         }
-        let closed = self
-            .leader
-            .failing
-            .closed(&group.config, now)
-            .take(LISTED_MAX);
-        let hosts = closed.filter_map(|agent| self.leader.hosts.get(agent));
-        let paused = hosts.map(|agent_host| {
-            let host = &agent_host.host;
-            format!("Host {host} is paused: it lost the last task started on it")
-        });
-        let busy = self.leader.launches.busy.iter().take(LISTED_MAX);
-        let hosts = busy.filter_map(|agent| self.leader.hosts.get(agent));
-        let starting = hosts.map(|it| format!("Host {} is still starting other tasks", it.host));
-        let paused = paused.chain(starting);
-        let blocked = self.leader.strays.blocked(&group.config.job);
-        let hosts = blocked.filter_map(|agent| self.leader.hosts.get(agent));
-        let hosts = hosts
-            .filter(|agent_host| agent_host.connected)
-            .take(LISTED_MAX);
-        let stopping = hosts.map(|it| format!("Host {} is still stopping a lost task", it.host));
-        let has_fixed_ports = group.config.runtime.fixed_ports().next().is_some();
-        let hosts = self.leader.hosts.iter().take_while(|_| has_fixed_ports);
-        let taken = hosts
-            .filter(|agent_host| agent_host.connected)
-            .filter_map(|agent_host| {
-                let conflict = crate::placement::fixed_ports::conflict(
-                    &self.head,
-                    &agent_host.agent,
-                    &group.config,
-                )?;
-                Some(format!("Host {}: {conflict}", agent_host.host))
-            });
-        let stopping = stopping.chain(taken.take(LISTED_MAX));
-        let missing_user = self.missing_user(group.config.job.role());
-        let reasons = nearest_reasons(&group.nearest, self.leader.hosts.iter(), &group.config)
-            .into_iter()
-            .chain(missing_user);
+        let config = &*group.config;
+        let mut reasons = nearest_reasons(&group.nearest, self.leader.hosts.iter(), config);
+        reasons.extend(self.missing_user(config.job.role()));
+        let skipped = self.skipped_hosts(config, now);
+        reasons.extend(skipped.into_iter().map(PendingReason::Text));
         reasons
-            .chain(paused.chain(stopping).map(PendingReason::Text))
-            .collect()
+    }
+
+    /// Describes a few hosts for each kind of obstacle. A search skips them, so they are not in its nearest fit.
+    fn skipped_hosts(&self, config: &TaskConfig, now: Now) -> Vec<String> {
+        let (leader, hosts) = (&self.leader, &self.leader.hosts);
+        let mut texts = Vec::new();
+        let paused = leader.failing.closed(config, now).take(LISTED_MAX);
+        for AgentHost { host, .. } in paused.filter_map(|it| hosts.get(it)) {
+            texts.push(format!(
+                "Host {host} is paused: it lost the last task started on it"
+            ));
+        }
+        let busy = leader.launches.busy.iter().take(LISTED_MAX);
+        for AgentHost { host, .. } in busy.filter_map(|it| hosts.get(it)) {
+            texts.push(format!("Host {host} is still starting other tasks"));
+        }
+        let blocked = leader.strays.blocked(&config.job);
+        let blocked = blocked.filter_map(|it| hosts.get(it));
+        for AgentHost { host, .. } in blocked.filter(|it| it.connected).take(LISTED_MAX) {
+            texts.push(format!("Host {host} is still stopping a lost task"));
+        }
+        // Only a job with fixed ports pays for visiting all hosts.
+        if config.runtime.fixed_ports().next().is_some() {
+            let taken = hosts.iter().filter(|it| it.connected).filter_map(|it| {
+                let conflict = fixed_ports::conflict(&self.head, &it.agent, config)?;
+                Some(format!("Host {}: {conflict}", it.host))
+            });
+            texts.extend(taken.take(LISTED_MAX));
+        }
+        texts
     }
 
     /// Lists the hosts on which a role's user does not exist.
@@ -168,6 +168,9 @@ impl Engine {
             .without_user(role)
             .map(|it| &*it.host)
             .collect();
+        if hosts.is_empty() {
+            return None;
+        }
         hosts.sort_unstable();
         let others = hosts.len().saturating_sub(LISTED_WITHOUT_USER_MAX);
         hosts.truncate(LISTED_WITHOUT_USER_MAX);
@@ -175,7 +178,7 @@ impl Engine {
         if others > 0 {
             named.push_str(&format!(" and {others} more hosts"));
         }
-        (!hosts.is_empty()).then(|| PendingReason::Text(missing_user_reason(role, &named)))
+        Some(PendingReason::Text(missing_user_reason(role, &named)))
     }
 
     fn counters(&self) -> BTreeMap<String, i64> {

@@ -3,11 +3,9 @@
 use super::amounts::MaxResources;
 use super::build::nearest_reasons;
 use super::forecast::{Forecast, is_stopping};
-use crate::placement::capacity::{is_revocable, needs};
+use crate::placement::capacity::is_revocable;
 use crate::placement::fixed_ports;
-use aurora_domain::placement::{
-    AgentHost, Demand, Host, Limits, NearestFit, PendingReason, Rejection,
-};
+use aurora_domain::placement::{AgentHost, Demand, Limits, NearestFit, PendingReason, Rejection};
 use aurora_domain::placement::{evaluate, missing_user_reason};
 use aurora_domain::preemption::VictimFilter;
 use aurora_model::{
@@ -48,7 +46,11 @@ impl Forecast {
         // With several limits, another choice of hosts may fit more instances. Revocable resources come and go.
         let is_uncertain = limits.count() > 1 && obstacle(Remedy::Nothing, 1).is_none();
         if is_uncertain || self.has_unseen_hosts() || is_revocable(config, &self.options) {
-            return Some(found).filter(|_| !self.expects_agents);
+            // Right after a failover, an agent that is about to connect may have the room.
+            if self.expects_agents {
+                return None;
+            }
+            return Some(found);
         }
         for (assumed, next) in [
             (Remedy::Waiting, Remedy::StoppingServices),
@@ -79,10 +81,9 @@ struct Trial<'a> {
 
 impl<'a> Trial<'a> {
     fn new(cluster: &'a Forecast, config: &'a TaskConfig, assumed: Remedy) -> Self {
-        let need = needs(config, cluster.options.executor_overhead);
         Self {
             cluster,
-            demand: Demand { config, need },
+            demand: Demand::new(config, cluster.options.executor_overhead),
             assumed,
             limits: Limits::of(config),
             used: BTreeMap::new(),
@@ -120,13 +121,13 @@ impl<'a> Trial<'a> {
         if hosts.peek().is_none() {
             return self.run(1);
         }
-        hosts.find(|it| !self.place(it)).map_or(Ok(()), |it| {
-            Err(format!(
-                "does not fit on host {}: {}",
-                it.host,
-                self.reason("")
-            ))
-        })
+        for host in hosts {
+            if !self.place(host) {
+                let reason = self.reason("");
+                return Err(format!("does not fit on host {}: {reason}", host.host));
+            }
+        }
+        Ok(())
     }
 
     fn hosts(&self) -> impl Iterator<Item = &'a AgentHost> + use<'a> {
@@ -143,13 +144,14 @@ impl<'a> Trial<'a> {
             .filter(|it| it.agent == pin.agent || crate::data::is_successor(it, pin));
         let fits = match hosts.max_by_key(|it| (it.connected, it.agent == pin.agent)) {
             Some(host) => self.place(host),
+            // The host of the data is down, and may have room when it returns.
             None => self.assumed >= Remedy::Waiting,
         };
         if fits {
             return Ok(());
         }
-        let (DataPin { instance, host, .. }, reason) =
-            (pin, self.reason("its agent is not connected"));
+        let DataPin { instance, host, .. } = pin;
+        let reason = self.reason("its agent is not connected");
         Err(format!(
             "does not fit on host {host}, which has the data of instance {instance}: {reason}"
         ))
@@ -161,12 +163,9 @@ impl<'a> Trial<'a> {
         let no_users = BTreeSet::new();
         let mut host = agent_host.candidate();
         if self.assumed >= Remedy::Waiting {
-            let (mode, missing_users) = (MaintenanceMode::None, &no_users);
-            host = Host {
-                mode,
-                missing_users,
-                ..host
-            };
+            // Maintenance ends, and the operator creates the role's user.
+            host.mode = MaintenanceMode::None;
+            host.missing_users = &no_users;
         }
         let used = self.used.get(agent).copied();
         let free = used.unwrap_or_else(|| self.capacity(agent_host));
@@ -181,9 +180,9 @@ impl<'a> Trial<'a> {
         // The instances of a batch job can run one after another.
         if config.is_service {
             self.used.insert(agent, free.minus(need));
-            self.limits
-                .iter_mut()
-                .for_each(|it| it.add(&agent_host.attributes));
+            if let Some(limits) = &mut self.limits {
+                limits.add(&agent_host.attributes);
+            }
         }
         true
     }
@@ -210,11 +209,18 @@ impl<'a> Trial<'a> {
             waiting,
             tiers: &options.tiers,
         };
-        *task.job() == waiting.job
-            || is_stopping(task)
-            || options.preemption_initial_delay.is_some() && victims.can_preempt(&task.config)
-            || self.assumed >= Remedy::Waiting && !task.config.is_service
-            || self.assumed >= Remedy::StoppingServices
+        // The deploy replaces the job's own tasks.
+        if *task.job() == waiting.job || is_stopping(task) {
+            return true;
+        }
+        if self.cluster.preempts() && victims.can_preempt(&task.config) {
+            return true;
+        }
+        match self.assumed {
+            Remedy::Nothing => false,
+            Remedy::Waiting => !task.config.is_service,
+            Remedy::StoppingServices | Remedy::OtherHosts => true,
+        }
     }
 
     fn capacity(&self, agent_host: &AgentHost) -> Resources {

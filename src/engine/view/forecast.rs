@@ -132,7 +132,7 @@ impl Forecast {
     }
 
     /// Whether a host is connected or may be about to reconnect.
-    pub(super) fn is_expected(&self, host: &AgentHost) -> bool {
+    fn is_expected(&self, host: &AgentHost) -> bool {
         host.connected || self.expects_agents
     }
 

@@ -17,11 +17,12 @@ impl View {
             Some(Cause::AgentLost) => before.status == ScheduleStatus::Partitioned,
             _ => false,
         };
-        let host = || cluster.tables.host(task.host.as_ref()?);
-        if task.status != ScheduleStatus::Lost
-            || !is_presumed
-            || host().is_none_or(|it| it.agent != *agent)
-        {
+        if task.status != ScheduleStatus::Lost || !is_presumed {
+            return false;
+        }
+        // The host was removed, or another agent has taken its name.
+        let stored = task.host.as_ref().and_then(|it| cluster.tables.host(it));
+        if stored.is_none_or(|it| it.agent != *agent) {
             return false;
         }
         if cluster.strays.contains(agent, &task.id) {
@@ -31,6 +32,7 @@ impl View {
             // A Mesos agent is known only from its offers, so its absence means nothing.
             return cluster.options.agent_reconnect_timeout.is_some();
         };
+        // An agent that has been connected since the loss would have reported the task as a stray.
         let (now, left) = (cluster.taken_at, self.disconnects.get(agent));
         let was_back = left.is_some_and(|at| now.mono.since(*at) < now.wall.since(end.at));
         !host.connected && !was_back

@@ -22,10 +22,11 @@ impl Forecast {
             return Err("No other host is connected and active".to_owned());
         }
         let config = &*task.config;
-        let need = needs(config, self.options.executor_overhead);
-        let (demand, mut limits) = (Demand { config, need }, self.lasting_limits(config));
+        let demand = Demand::new(config, self.options.executor_overhead);
+        let mut limits = self.lasting_limits(config);
+        // The drained task gives up its slot, so another host of its rack may take the replacement.
         let own = task.host.as_ref().and_then(|it| self.tables.host(it));
-        if let Some((limits, own)) = limits.as_mut().zip(own) {
+        if let (Some(limits), Some(own)) = (&mut limits, own) {
             limits.remove(&own.attributes);
         }
         let (mut found, mut nearest, mut other) = (Vec::new(), NearestFit::default(), None);
@@ -40,9 +41,8 @@ impl Forecast {
                 other = Some(format!("Host {}: {obstacle}", host.host));
                 continue;
             }
-            match evaluate(&demand, &host.candidate(), limits.as_ref(), || {
-                self.available(host, config)
-            }) {
+            let free = || self.available(host, config);
+            match evaluate(&demand, &host.candidate(), limits.as_ref(), free) {
                 None => found.push(*host),
                 Some(Rejection::MissingUser) => {
                     other = Some(missing_user_reason(config.job.role(), &host.host))
@@ -68,12 +68,14 @@ impl Forecast {
             config,
             need: Resources::default(),
         };
-        let limits = self.lasting_limits(config);
+        let Some(limits) = self.lasting_limits(config) else {
+            return false;
+        };
         let is_excluded = |host: &&AgentHost| {
             let rejection = evaluate(
                 &demand,
                 &host.candidate(),
-                limits.as_ref(),
+                Some(&limits),
                 Resources::default,
             );
             matches!(
@@ -87,8 +89,7 @@ impl Forecast {
                     .iter()
                     .any(|it| task.agent.as_ref() == Some(&it.agent))
         };
-        limits.is_some()
-            && hosts.iter().all(is_excluded)
+        hosts.iter().all(is_excluded)
             && self.tables.active_tasks_of_job(&config.job).any(runs_there)
     }
 
@@ -99,24 +100,25 @@ impl Forecast {
         config: &TaskConfig,
         others: &[Arc<TaskConfig>],
     ) -> bool {
+        if others.is_empty() {
+            return false;
+        }
         let excludes = |other: &Arc<TaskConfig>| {
             let shares_limit = other.job == config.job && Limits::of(config).is_some();
             let mut ports = other.runtime.fixed_ports();
             shares_limit || ports.any(|port| config.runtime.fixed_ports().any(|it| it == port))
         };
+        if others.iter().any(excludes) {
+            return true;
+        }
         let need = |it: &TaskConfig| needs(it, self.options.executor_overhead);
         let total = others
             .iter()
             .fold(need(config), |sum, it| sum.plus(need(it)));
-        !others.is_empty()
-            && (others.iter().any(excludes) || !self.available(host, config).fits(&total))
+        !self.available(host, config).fits(&total)
     }
 
     fn available(&self, host: &AgentHost, config: &TaskConfig) -> Resources {
-        self.eventual_capacity(
-            host,
-            config,
-            self.options.preemption_initial_delay.is_some(),
-        )
+        self.eventual_capacity(host, config, self.preempts())
     }
 }
