@@ -100,7 +100,7 @@ pub fn is_key_from_image(key: &SecretKey, file: &Path) -> bool {
 
 /// Returns the facts that differ if `file` was written on another machine, whose address does not lead here. Blocks
 /// while that is resolved.
-pub fn is_impostor(file: &Path, address: &str) -> Option<String> {
+pub fn evidence_of_clone(file: &Path, address: &str) -> Option<String> {
     let before = fs::read_to_string(file).ok()?;
     let facts = differences(&before, &describe(file.parent()?, address).ok()?)?;
     let original = before.lines().next()?.strip_prefix("name ")?;

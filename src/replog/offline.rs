@@ -83,7 +83,7 @@ pub fn check_original(path: &Path, address: &str) -> Result<(), CopiedLog> {
     let file = aurora_net::keyring::machine_file(path);
     let has_peers =
         |_: &String| read(path, |_| ()).is_ok_and(|it| it.is_some_and(|it| it.member_count > 1));
-    match aurora_net::machine::is_impostor(&file, address).filter(has_peers) {
+    match aurora_net::machine::evidence_of_clone(&file, address).filter(has_peers) {
         None => Ok(()),
         Some(facts) => Err(CopiedLog {
             path: path.to_owned(),

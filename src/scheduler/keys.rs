@@ -63,7 +63,7 @@ fn envelope(replica_key: &SecretKey) -> HostKey {
 #[derive(Debug, Default)]
 pub struct Revocation {
     /// The removed daemons whose keys still work.
-    pub leaving: Vec<Arc<HostKeyRecord>>,
+    pub to_revoke: Vec<Arc<HostKeyRecord>>,
     /// The hosts and members that a rotation would lock out, because they have no key of their own.
     pub keyless: Vec<String>,
 }
@@ -75,20 +75,20 @@ impl Revocation {
         let has_left = |it: &&Arc<HostKeyRecord>| {
             let is_member =
                 matches!(&it.owner, KeyOwner::Member(at) if members.contains(&at.as_str()));
-            it.state == KeyState::Leaving && !is_member
+            it.state == KeyState::AwaitingRevocation && !is_member
         };
-        let leaving = Vec::from_iter(keys.all().filter(has_left).cloned());
+        let to_revoke = Vec::from_iter(keys.all().filter(has_left).cloned());
         let agents = tables.hosts().filter(|_| has_agents);
         let agents = agents.map(|it| (it.host.as_str(), KeyOwner::Agent(it.agent.clone())));
         let members = members
             .iter()
             .map(|it| (*it, KeyOwner::Member((*it).to_owned())));
-        let is_own = |key: &str| !key.is_empty() && leaving.iter().all(|it| it.public != key);
+        let is_own = |key: &str| !key.is_empty() && to_revoke.iter().all(|it| it.public != key);
         let keyless = members
             .chain(agents)
             .filter(|(_, it)| !keys.get(it).is_some_and(|it| is_own(&it.public)));
         let keyless = keyless.map(|(name, _)| name.to_owned()).collect();
-        Self { leaving, keyless }
+        Self { to_revoke, keyless }
     }
 }
 
@@ -234,7 +234,7 @@ impl Keys {
     fn prepare(
         &self,
         tables: &Tables,
-        leaving: &[Arc<HostKeyRecord>],
+        to_revoke: &[Arc<HostKeyRecord>],
         replaces_all: bool,
     ) -> Option<KeyCommand> {
         let is_member = |it: &Arc<HostKeyRecord>| matches!(it.owner, KeyOwner::Member(_));
@@ -244,9 +244,9 @@ impl Keys {
             self.keyring.ring(),
         );
         let members = tables.keys().all().take_while(|it| is_member(it));
-        let members = members.filter(|it| it.state != KeyState::Revoked && !leaving.contains(it));
+        let members = members.filter(|it| it.state != KeyState::Revoked && !to_revoke.contains(it));
         ring.members = members.map(|it| it.public.clone()).collect();
-        if replaces_all || leaving.iter().any(is_member) {
+        if replaces_all || to_revoke.iter().any(is_member) {
             let key = SecretKey::random(KeyKind::Replica);
             ring.keys.insert(0, hex::encode(key.bytes()));
             ring.keys.truncate(HISTORY_MAX);
@@ -271,7 +271,7 @@ impl Keys {
             after,
             rotation: Arc::new(rotation),
             agent_key: self.agent.is_some().then(|| agent_key.fingerprint()),
-            revoked: leaving.iter().map(|it| it.owner.clone()).collect(),
+            revoked: to_revoke.iter().map(|it| it.owner.clone()).collect(),
         })
     }
 }
@@ -290,7 +290,7 @@ pub struct KeyKeeper {
     /// The last rotation of this term whose key all secrets are known to use.
     resealed: Mutex<Option<Arc<Rotation>>>,
     /// When this leader first saw each departing member.
-    departing: Mutex<BTreeMap<String, clock::Instant>>,
+    announced: Mutex<BTreeMap<String, clock::Instant>>,
     change: Notify,
     turn: smol::lock::Mutex<()>,
 }
@@ -298,7 +298,7 @@ pub struct KeyKeeper {
 impl KeyKeeper {
     /// Creates the keeper, which does nothing until it [runs](Self::run).
     pub fn new(keys: Arc<Keys>, scheduler: Handle, log: LogHandle) -> Self {
-        let (presented, resealed, departing, change, turn) = Default::default();
+        let (presented, resealed, announced, change, turn) = Default::default();
         Self {
             succession: Succession::new(Arc::clone(&keys.keyring), scheduler.clone(), log.clone()),
             keys,
@@ -306,7 +306,7 @@ impl KeyKeeper {
             log,
             presented,
             resealed,
-            departing,
+            announced,
             change,
             turn,
         }
@@ -337,13 +337,13 @@ impl KeyKeeper {
             if !self.scheduler.is_ready() {
                 self.presented.lock().clear();
                 self.resealed.lock().take();
-                self.departing.lock().clear();
+                self.announced.lock().clear();
             } else if self.log.feature_level() >= HostKeyRecord::LEVEL
                 && let Err(error) = self.settle(false, None).await
             {
                 log::debug!("cannot update the keys: {error}");
             }
-            if self.keys.repair() && self.departing.lock().is_empty() {
+            if self.keys.repair() && self.announced.lock().is_empty() {
                 change.await;
             } else {
                 change.or(rt::sleep(REPAIR_INTERVAL)).await;
@@ -416,8 +416,9 @@ impl KeyKeeper {
                 .get(&new.owner)
                 .filter(|it| it.state != KeyState::Revoked);
             // The removal of a member has recorded the name of its host, which may not be that in its address.
-            let is_renamed =
-                |old: &HostKeyRecord| old.state != KeyState::Departing && old.host != new.host;
+            let is_renamed = |old: &HostKeyRecord| {
+                old.state != KeyState::RemovalAnnounced && old.host != new.host
+            };
             old.is_none_or(|old| old.public != new.public || is_renamed(old))
         }));
         if !records.is_empty() {
@@ -431,8 +432,8 @@ impl KeyKeeper {
         self.complete_removals(&addresses).await?;
         let tables = self.scheduler.tables();
         let found = Revocation::of(&tables, &addresses, self.keys.agent.is_some());
-        if found.keyless.is_empty() && (replaces_all || !found.leaving.is_empty()) {
-            let command = self.keys.prepare(&tables, &found.leaving, replaces_all);
+        if found.keyless.is_empty() && (replaces_all || !found.to_revoke.is_empty()) {
+            let command = self.keys.prepare(&tables, &found.to_revoke, replaces_all);
             self.submit(request, command.ok_or(KeyError::Encryption)?)
                 .await?;
         }
@@ -463,21 +464,22 @@ impl KeyKeeper {
     /// that has not come that far in time is withdrawn.
     async fn complete_removals(&self, members: &[&str]) -> Result<(), KeyError> {
         let (tables, now) = (self.scheduler.tables(), clock::now());
-        let earlier = std::mem::take(&mut *self.departing.lock());
-        let departing = tables
+        let earlier = std::mem::take(&mut *self.announced.lock());
+        let announced = tables
             .keys()
             .all()
-            .filter(|it| it.state == KeyState::Departing);
-        for record in Vec::from_iter(departing.cloned()) {
+            .filter(|it| it.state == KeyState::RemovalAnnounced);
+        for record in Vec::from_iter(announced.cloned()) {
             let KeyOwner::Member(address) = &record.owner else {
                 continue;
             };
             let since = earlier.get(address).copied().unwrap_or(now);
             let is_member = members.contains(&address.as_str());
             if is_member && now.since(since) > REMOVAL_TIMEOUT {
-                self.submit(None, KeyCommand::Stay(address.clone())).await?;
+                self.submit(None, KeyCommand::WithdrawRemoval(address.clone()))
+                    .await?;
             } else if is_member {
-                self.departing.lock().insert(address.clone(), since);
+                self.announced.lock().insert(address.clone(), since);
             } else {
                 // The request was checked before the member left.
                 for pin in tables.data().iter().filter(|it| it.host == record.host) {

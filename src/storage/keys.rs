@@ -22,9 +22,9 @@ pub enum KeyState {
     #[default]
     Active,
     /// The removal of a member's host has begun. The leader completes it once the member has left the log.
-    Departing,
+    RemovalAnnounced,
     /// The owner was removed, but the keys that it holds still work.
-    Leaving,
+    AwaitingRevocation,
     /// Those keys were replaced. The record tells the owner so when it returns.
     Revoked,
 }
@@ -131,7 +131,7 @@ impl HostKeys {
 
 tagged_enum! {
     KeyOwner { 0 Member(address), 1 Agent(id) }
-    KeyState { 0 Active, 1 Leaving, 2 Revoked, 3 Departing }
+    KeyState { 0 Active, 1 AwaitingRevocation, 2 Revoked, 3 RemovalAnnounced }
 }
 tagged_struct! {
     HostKeyRecord { 0 owner, 1 host, 2 public, 3 state }

@@ -52,7 +52,7 @@ impl TaskHost {
             // On a full disk, a directory stays due, and each new generation causes another survey.
             if marks && marked_at.is_none_or(|it| clock::now().since(it) > MARK_PAUSE) {
                 *marked_at = Some(clock::now());
-                shared.data.mark(&|it| shared.is_alive(it));
+                shared.data.advance_due(&|it| shared.is_alive(it));
             }
             let copies = shared.data.survey();
             drop(marked_at);

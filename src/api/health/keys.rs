@@ -44,7 +44,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let (mut found, tables) = (Vec::new(), facts.tables);
     let members = Vec::from_iter(facts.members.iter().filter_map(|it| it.address.as_deref()));
     let due = Revocation::of(tables, &members, !facts.leader.uses_mesos);
-    for record in due.leaving.iter().filter(|_| !due.keyless.is_empty()) {
+    for record in due.to_revoke.iter().filter(|_| !due.keyless.is_empty()) {
         let summary = format!(
             "the removed host {} still holds the cluster's keys",
             record.host

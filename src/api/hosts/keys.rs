@@ -154,7 +154,7 @@ impl Api {
         }
         // An agent on the same host stays.
         let (address, host) = (name.to_owned(), name.to_owned());
-        let leave = AdminCommand::Keys(KeyCommand::Leave { address, host });
+        let leave = AdminCommand::Keys(KeyCommand::AnnounceRemoval { address, host });
         let origin = Origin {
             request_id: None,
             ..origin
@@ -172,7 +172,7 @@ impl Api {
                     .settle(false, None)
                     .await
                     .map_err(|it| respond::transient(it.to_string()))?;
-                (!found.leaving.is_empty() && !found.keyless.is_empty())
+                (!found.to_revoke.is_empty() && !found.keyless.is_empty())
                     .then(|| locked_out(&found.keyless))
             }
             Err(reason) => Some(reason),

@@ -242,7 +242,7 @@ impl Api {
             Err(_) => Ok(()),
         };
         // ORDER: afterwards, nothing may be left that connects the host with its scheduler.
-        announce(KeyCommand::Leave {
+        announce(KeyCommand::AnnounceRemoval {
             address: address.to_owned(),
             host: host.to_owned(),
         })
@@ -250,7 +250,7 @@ impl Api {
         match members.remove(address).await {
             Ok(summary) => Ok(summary),
             Err(MemberRemovalError::Rejected(reason)) => {
-                announce(KeyCommand::Stay(address.to_owned())).await?;
+                announce(KeyCommand::WithdrawRemoval(address.to_owned())).await?;
                 Err(respond::invalid(format!(
                     "The quorum needs its scheduler: {reason}"
                 )))

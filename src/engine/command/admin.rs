@@ -112,14 +112,14 @@ pub enum KeyCommand {
     /// Records the keys that daemons have presented.
     Record(Vec<HostKeyRecord>),
     /// Announces the removal of a member, whose key is revoked once it has left the log.
-    Leave {
+    AnnounceRemoval {
         /// Its peer address.
         address: String,
         /// The name of its host.
         host: String,
     },
     /// Withdraws that announcement for the member with this address.
-    Stay(String),
+    WithdrawRemoval(String),
     /// Drops the record of an address that a member no longer has.
     Forget(KeyOwner),
     /// Replaces the shared keys, and encrypts the secrets again.

@@ -15,17 +15,17 @@ use std::sync::Arc;
 pub(crate) fn run(step: &mut Step<'_>, command: &KeyCommand) -> Result<(), Reply> {
     match command {
         KeyCommand::Record(records) => records.iter().for_each(|it| record(step, it)),
-        KeyCommand::Leave { address, host } => {
-            leave(
+        KeyCommand::AnnounceRemoval { address, host } => {
+            mark_removal(
                 step,
                 KeyOwner::Member(address.clone()),
                 host,
-                KeyState::Departing,
+                KeyState::RemovalAnnounced,
             );
         }
-        KeyCommand::Stay(address) => {
+        KeyCommand::WithdrawRemoval(address) => {
             let old = step.tables.keys().get(&KeyOwner::Member(address.clone()));
-            if let Some(old) = old.filter(|it| it.state == KeyState::Departing) {
+            if let Some(old) = old.filter(|it| it.state == KeyState::RemovalAnnounced) {
                 let (old, state) = (HostKeyRecord::clone(old), KeyState::Active);
                 step.apply(Op::SetHostKey(Arc::new(HostKeyRecord { state, ..old })));
             }
@@ -74,7 +74,7 @@ fn record(step: &mut Step<'_>, new: &HostKeyRecord) {
     let is_revoked = old
         .as_ref()
         .is_some_and(|it| it.state == KeyState::Revoked && it.public == new.public);
-    let leaving = old.filter(|it| it.state == KeyState::Leaving);
+    let leaving = old.filter(|it| it.state == KeyState::AwaitingRevocation);
     let stays_out = match &new.owner {
         KeyOwner::Member(_) => leaving.is_some(),
         KeyOwner::Agent(agent) if !step.tables.keys().permits(agent, Some(&new.public)) => return,
@@ -97,7 +97,7 @@ fn record(step: &mut Step<'_>, new: &HostKeyRecord) {
         },
     };
     let state = if stays_out {
-        KeyState::Leaving
+        KeyState::AwaitingRevocation
     } else {
         KeyState::Active
     };
@@ -107,9 +107,9 @@ fn record(step: &mut Step<'_>, new: &HostKeyRecord) {
     })));
 }
 
-fn leave(step: &mut Step<'_>, owner: KeyOwner, host: &str, state: KeyState) {
+fn mark_removal(step: &mut Step<'_>, owner: KeyOwner, host: &str, state: KeyState) {
     let old = step.tables.keys().get(&owner);
-    if old.is_none_or(|it| matches!(it.state, KeyState::Active | KeyState::Departing)) {
+    if old.is_none_or(|it| matches!(it.state, KeyState::Active | KeyState::RemovalAnnounced)) {
         step.apply(Op::SetHostKey(Arc::new(HostKeyRecord {
             public: old.map(|it| it.public.clone()).unwrap_or_default(),
             owner,
@@ -121,7 +121,7 @@ fn leave(step: &mut Step<'_>, owner: KeyOwner, host: &str, state: KeyState) {
 
 fn revoke(step: &mut Step<'_>, owners: &[KeyOwner]) {
     let records = owners.iter().filter_map(|it| step.tables.keys().get(it));
-    let records = records.filter(|it| it.state == KeyState::Leaving);
+    let records = records.filter(|it| it.state == KeyState::AwaitingRevocation);
     for old in Vec::from_iter(records.map(|it| HostKeyRecord::clone(it))) {
         step.apply(Op::SetHostKey(Arc::new(HostKeyRecord {
             state: KeyState::Revoked,
@@ -186,7 +186,7 @@ pub(crate) fn remove_host(step: &mut Step<'_>, host: &str, agents: &BTreeSet<Age
     let named = step.tables.keys().all().filter(|it| it.host == host);
     let named = named.map(|it| it.owner.clone());
     for owner in Vec::from_iter(named.chain(agents.iter().cloned().map(KeyOwner::Agent))) {
-        leave(step, owner, host, KeyState::Leaving);
+        mark_removal(step, owner, host, KeyState::AwaitingRevocation);
     }
     remove_invitations(step, |it| {
         it.claim.as_ref().is_some_and(|it| it.host == host)

@@ -1,6 +1,6 @@
 //! Ends the builds that nothing needs any more.
 
-use super::builds::{is_build, standing, started};
+use super::builds::{config_to_keep_built, is_build, started};
 use crate::Engine;
 use crate::step::{Reason, Step};
 use aurora_base::clock::Now;
@@ -25,7 +25,7 @@ pub(crate) fn renew(step: &mut Step<'_>, key: &JobKey, job: &JobKey) {
 fn is_used(tables: &Tables, job: &JobKey, build: &TaskConfig) -> bool {
     let current = tables
         .stored_record(job)
-        .and_then(|it| standing(tables, it));
+        .and_then(|it| config_to_keep_built(tables, it));
     let update = tables.updates().active_of(job);
     let desired = update.and_then(|it| Some(&*it.update().desired.as_ref()?.config));
     let running = tables.active_tasks_of_job(job).map(|it| &*it.config);

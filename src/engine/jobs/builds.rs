@@ -169,7 +169,10 @@ pub(crate) fn is_build(task: &ScheduledTask) -> bool {
 }
 
 /// Returns the configuration of a job with a build, if it can start a task without a command from its user.
-pub(super) fn standing<'r>(tables: &Tables, record: &'r JobRecord) -> Option<&'r TaskConfig> {
+pub(super) fn config_to_keep_built<'r>(
+    tables: &Tables,
+    record: &'r JobRecord,
+) -> Option<&'r TaskConfig> {
     let (job, config) = (record.key(), &*record.current().job.task);
     if !config.runtime.has_build() {
         return None;
@@ -185,7 +188,7 @@ pub(super) fn standing<'r>(tables: &Tables, record: &'r JobRecord) -> Option<&'r
 pub(crate) fn records(tables: &Tables) -> BTreeSet<JobKey> {
     let configs = tables
         .stored_records()
-        .filter_map(|it| standing(tables, it));
+        .filter_map(|it| config_to_keep_built(tables, it));
     let tasks = configs.flat_map(|it| Builds::of(tables, it).ended.into_values());
     tasks.map(|it| it.job().clone()).collect()
 }
@@ -216,7 +219,7 @@ impl View {
 
     /// Describes a failure of the job's build on a host that may have to run it, and whether it was only interrupted.
     pub fn failed_build(&self, tables: &Tables, record: &JobRecord) -> Option<(String, bool)> {
-        let (config, connections) = (standing(tables, record)?, self.connections());
+        let (config, connections) = (config_to_keep_built(tables, record)?, self.connections());
         let instances = 0..record.current().job.instance_count;
         let hosts = build_hosts(tables, &connections, config, instances);
         let builds = Builds::of(tables, config);
@@ -246,7 +249,7 @@ impl Engine {
         self.end_abandoned_builds(now);
         let (tables, connections) = (self.head.clone(), self.connections(now));
         for record in tables.stored_records() {
-            let Some(config) = standing(&tables, record) else {
+            let Some(config) = config_to_keep_built(&tables, record) else {
                 continue;
             };
             let builds = Builds::of(&tables, config);

@@ -32,7 +32,7 @@ impl DataStore {
     }
 
     /// [Advances](Self::advance) the directories that are due.
-    pub(in crate::host) fn mark(&self, is_alive: IsAlive<'_>) {
+    pub(in crate::host) fn advance_due(&self, is_alive: IsAlive<'_>) {
         for instance in self.instances() {
             let written = instance
                 .join(USER_FILE)

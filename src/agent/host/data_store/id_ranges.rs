@@ -22,13 +22,13 @@ const FIRST_ID: u32 = 0x7800_0000;
 const RANGE_COUNT: u32 = 2_046;
 
 /// IDs that are already allocated on the host.
-struct Claim {
+struct Allocation {
     ids: Range<u64>,
     name: String,
     file: &'static str,
 }
 
-impl Claim {
+impl Allocation {
     fn overlaps(&self, range: IdRange) -> bool {
         self.ids.start <= u64::from(*range.ids().end()) && u64::from(range.first) < self.ids.end
     }
@@ -51,8 +51,8 @@ fn parse_account(line: &str) -> Option<(&str, Range<u64>)> {
     Some((name, id..id + 1))
 }
 
-fn host_claims() -> io::Result<Vec<Claim>> {
-    let mut claims = Vec::new();
+fn host_allocations() -> io::Result<Vec<Allocation>> {
+    let mut allocations = Vec::new();
     for file in ["/etc/passwd", "/etc/group", "/etc/subuid", "/etc/subgid"] {
         let parse = if file.starts_with("/etc/sub") {
             parse_range
@@ -62,10 +62,10 @@ fn host_claims() -> io::Result<Vec<Claim>> {
         let bytes = fs::read(file).missing_ok()?.unwrap_or_default();
         for (name, ids) in String::from_utf8_lossy(&bytes).lines().filter_map(parse) {
             let name = name.to_owned();
-            claims.push(Claim { ids, name, file });
+            allocations.push(Allocation { ids, name, file });
         }
     }
-    Ok(claims)
+    Ok(allocations)
 }
 
 /// Whether a directory service uses the first ID. Such services cannot be enumerated.
@@ -104,7 +104,8 @@ pub(super) fn find(data_dir: &Path, role: &str) -> Option<IdRange> {
 
 /// Returns the range of a role, and durably assigns one if it has none. The error is the task's failure message.
 pub(in crate::host) fn assign(data_dir: &Path, role: &str) -> Result<IdRange, String> {
-    let assigned = host_claims().and_then(|claims| assign_among(data_dir, role, &claims));
+    let assigned =
+        host_allocations().and_then(|allocations| assign_among(data_dir, role, &allocations));
     assigned.map_err(|error| {
         let path = data_dir.join(FILE);
         format!(
@@ -114,7 +115,7 @@ pub(in crate::host) fn assign(data_dir: &Path, role: &str) -> Result<IdRange, St
     })
 }
 
-fn assign_among(data_dir: &Path, role: &str, claims: &[Claim]) -> io::Result<IdRange> {
+fn assign_among(data_dir: &Path, role: &str, allocations: &[Allocation]) -> io::Result<IdRange> {
     match create_parents(data_dir) {
         // Another task is starting concurrently.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
@@ -125,9 +126,9 @@ fn assign_among(data_dir: &Path, role: &str, claims: &[Claim]) -> io::Result<IdR
     let mut all = read(data_dir)?;
     if let Some((_, range)) = all.iter().find(|(name, _)| name == role) {
         // Another range would orphan the role's data, so the operator has to decide.
-        return match claims.iter().find(|it| it.overlaps(*range)) {
+        return match allocations.iter().find(|it| it.overlaps(*range)) {
             None => Ok(*range),
-            Some(Claim { name, file, .. }) => Err(io::Error::other(format!(
+            Some(Allocation { name, file, .. }) => Err(io::Error::other(format!(
                 "its range from {} overlaps the IDs of '{name}' in {file}. Change those, or delete the role's line \
                  to get a new range",
                 range.first
@@ -141,7 +142,7 @@ fn assign_among(data_dir: &Path, role: &str, claims: &[Claim]) -> io::Result<IdR
     });
     let is_free = |range: &IdRange| {
         all.iter().all(|(_, other)| other != range)
-            && !claims.iter().any(|it| it.overlaps(*range))
+            && !allocations.iter().any(|it| it.overlaps(*range))
             && !is_in_directory_service(*range)
     };
     let range = candidates.find(is_free).ok_or_else(|| {
@@ -165,10 +166,10 @@ mod tests {
     use super::*;
     use aurora_testkit::temp_dir;
 
-    fn claim(line: &str) -> Claim {
+    fn allocation(line: &str) -> Allocation {
         let (name, ids) = parse_range(line).unwrap();
         let (name, file) = (name.to_owned(), "/etc/subuid");
-        Claim { ids, name, file }
+        Allocation { ids, name, file }
     }
 
     #[test]
@@ -190,15 +191,15 @@ mod tests {
     fn ranges_avoid_the_ids_of_the_host() {
         let (one, other) = (temp_dir("id-ranges"), temp_dir("id-ranges"));
         let preferred = assign_among(one.path(), "shop", &[]).unwrap();
-        let claims = [claim(&format!("ann:{}:1", preferred.ids().end()))];
-        let avoided = assign_among(other.path(), "shop", &claims).unwrap();
+        let allocations = [allocation(&format!("ann:{}:1", preferred.ids().end()))];
+        let avoided = assign_among(other.path(), "shop", &allocations).unwrap();
         assert_eq!(avoided.first, preferred.first + IdRange::SIZE);
-        let error = assign_among(one.path(), "shop", &claims).unwrap_err();
+        let error = assign_among(one.path(), "shop", &allocations).unwrap_err();
         assert!(
             error.to_string().contains("'ann' in /etc/subuid"),
             "{error}"
         );
-        let error = assign_among(one.path(), "mail", &[claim("all:100000:4000000000")]);
+        let error = assign_among(one.path(), "mail", &[allocation("all:100000:4000000000")]);
         assert!(error.unwrap_err().to_string().contains("are in use"));
         assert_eq!(parse_account("ann:x:7:8::/:"), Some(("ann", 7..8)));
     }

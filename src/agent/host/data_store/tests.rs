@@ -42,7 +42,7 @@ impl Fixture {
     fn advance(&self) {
         let record = fs::File::open(self.path(PG).with_file_name(".user")).unwrap();
         record.set_modified(std::time::UNIX_EPOCH).unwrap();
-        self.store.mark(&|_| true);
+        self.store.advance_due(&|_| true);
     }
 
     fn generation(&self) -> u64 {
@@ -287,7 +287,7 @@ fn shared_directory_is_never_created_and_blocks_nobody() {
 fn survey_adopts_a_directory_and_advances_it_while_its_task_runs() {
     let fixture = Fixture::new();
     let generation = |is_alive| {
-        fixture.store.mark(&|_| is_alive);
+        fixture.store.advance_due(&|_| is_alive);
         fixture.store.survey()[0].generation
     };
     fixture.open(&order("old")).unwrap();
@@ -396,7 +396,7 @@ fn copies_from_the_current_run_become_outdated() {
     assert!(error.contains("older copy"), "{error}");
     // The task has ended unnoticed, as while the agent was down.
     fixture.shell(&format!("rmdir {PG}; mv current {PG}"));
-    fixture.store.mark(&|_| false);
+    fixture.store.advance_due(&|_| false);
     fs::remove_file(fixture.path(PG).with_file_name(".user")).unwrap();
     assert_eq!(fixture.generation(), 3);
 }
@@ -434,7 +434,7 @@ fn attribute_of_release_0_6_is_replaced_once() {
     let record = serde_json::json!({"task": "task-0", "task_dir": "/t", "names": ["pg"], "records": {"pg":
         {"id": 7, "generation": 3, "has_attribute": true, "was_mounted": false, "parent": parent}}});
     fs::write(path.with_file_name(".user"), record.to_string()).unwrap();
-    fixture.store.mark(&|_| true);
+    fixture.store.advance_due(&|_| true);
     fixture.advance();
     let mut value = [0; 64];
     let length = rustix::fs::getxattr(&path, name, &mut value[..]).unwrap();

@@ -167,8 +167,8 @@ fn key_ops() -> Vec<Op> {
     };
     let states = [
         (&member, KeyState::Active),
-        (&member, KeyState::Departing),
-        (&agent, KeyState::Leaving),
+        (&member, KeyState::RemovalAnnounced),
+        (&agent, KeyState::AwaitingRevocation),
         (&agent, KeyState::Revoked),
     ];
     let mut ops = Vec::from(states.map(set));
