@@ -20,7 +20,8 @@ pub struct DataPin {
     pub directories: BTreeMap<String, DataState>,
     /// The identity and generation of each directory that has them.
     pub claims: BTreeMap<String, DataClaim>,
-    /// The task that the last generations were issued to, until it reports that it has written them.
+    /// The last task that was assigned with new generations. Cleared when it reports that it has opened the
+    /// directories, which writes those generations to the disk.
     pub opener: Option<TaskId>,
 }
 
@@ -38,6 +39,24 @@ pub enum DataState {
 }
 
 impl DataPin {
+    /// Returns a pin without directories. It needs at least one before it is stored.
+    pub fn new(job: JobKey, instance: InstanceId, agent: AgentId, host: String) -> Self {
+        Self {
+            job,
+            instance,
+            agent,
+            host,
+            directories: BTreeMap::new(),
+            claims: BTreeMap::new(),
+            opener: None,
+        }
+    }
+
+    /// Whether the directory `name` is in this state.
+    pub fn has_state(&self, name: &str, state: &DataState) -> bool {
+        self.directories.get(name) == Some(state)
+    }
+
     /// Returns the job and instance.
     pub fn key(&self) -> InstanceKey {
         (self.job.clone(), self.instance)
@@ -101,7 +120,11 @@ impl DataPins {
         let key = pin.key();
         self.remove(&key);
         let on_agent = self.by_agent.entry(pin.agent.clone()).or_default();
-        on_agent.insert(key.clone());
+        let previous = on_agent.insert(key.clone());
+        debug_assert!(
+            previous.is_none(),
+            "the index by agent has kept a removed pin"
+        );
         if pin.names_in(&DataState::Removing).next().is_some() {
             self.removing.insert(key.clone());
         }
@@ -112,6 +135,10 @@ impl DataPins {
         let Some(old) = self.pins.remove(key) else {
             return;
         };
+        debug_assert!(
+            self.by_agent.contains_key(&old.agent),
+            "every pin is indexed by its agent"
+        );
         self.removing.remove(key);
         if let Some(on_agent) = self.by_agent.get_mut(&old.agent) {
             on_agent.remove(key);

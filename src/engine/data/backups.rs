@@ -8,28 +8,32 @@ use aurora_model::{
 };
 use aurora_storage::{DataPin, DataState, Tables};
 
-/// Returns the instances of a cron job's next run. A backup follows the directories, since their job may be scaled.
+/// Returns the instances of a cron job's next run. A backup job runs one for each instance that has the directory,
+/// since the owning job may have been scaled after the backup was scheduled.
 pub fn cron_instances(tables: &Tables, job: &JobConfiguration) -> Vec<InstanceId> {
     let Some((owner, name)) = job.task.runtime.backed_up() else {
         return (0..job.instance_count).collect();
     };
-    // A rehearsal has the real secrets, and must not add copies to the original's repository.
-    let Some(owner) = job.key.sibling(owner).filter(|_| !tables.is_rehearsal()) else {
+    // A cluster that rehearses a restore has the real secrets, and would write to the real cluster's repository.
+    if tables.is_rehearsal() {
+        return Vec::new();
+    }
+    let Some(owner) = job.key.sibling(owner) else {
         return Vec::new();
     };
     let needs_task = job.task.runtime.backup.iter().any(|it| it.dump.is_some());
     let running = tables.active_instances(&owner);
     let mut instances = Vec::new();
     for pin in tables.data().of_job(&owner) {
-        // Its last dump stays. A job that does not run at all still fails its backup, so that somebody notices.
-        let is_scaled_away = needs_task && !running.is_empty() && !running.contains(&pin.instance);
-        if !is_scaled_away
-            && pin
-                .directories
-                .get(name)
-                .is_some_and(|it| *it != DataState::Removing)
-        {
-            instances.push(pin.instance);
+        // A dump needs a running task, so an instance that was scaled away keeps its last dump. If no instance runs,
+        // the backup is attempted and fails, so that somebody notices.
+        let is_scaled_away = !running.is_empty() && !running.contains(&pin.instance);
+        if needs_task && is_scaled_away {
+            continue;
+        }
+        match pin.directories.get(name) {
+            None | Some(DataState::Removing) => {}
+            Some(_) => instances.push(pin.instance),
         }
     }
     instances
@@ -76,9 +80,13 @@ pub fn predates_restore(tables: &Tables, pin: &DataPin) -> bool {
 pub(super) fn latest_in_repository(tables: &Tables, config: &TaskConfig) -> Option<BackupRecord> {
     let (secret, mut records) = (config.runtime.repository_secret()?, Vec::new());
     for job in tables.cron_jobs().map(|it| &it.job) {
-        if job.key.role() == config.job.role()
-            && job.task.runtime.repository_secret() == Some(secret)
-            && let Some((owner, name)) = job.task.runtime.backed_up()
+        // Secrets belong to a role, so the same name in another role is another secret.
+        if job.key.role() != config.job.role()
+            || job.task.runtime.repository_secret() != Some(secret)
+        {
+            continue;
+        }
+        if let Some((owner, name)) = job.task.runtime.backed_up()
             && let Some(owner) = job.key.sibling(owner)
         {
             records.extend(
@@ -104,14 +112,18 @@ pub(super) fn handle_report(step: &mut Step<'_>, report: &TaskReport) {
             return;
         };
         let mut pin = DataPin::clone(pin);
-        if let Some(claim) = pin.claims.get_mut(name).filter(|it| it.id == *id) {
-            let old = claim.backup;
-            claim.backup = BackupRecord {
-                saved_at: result.saved_at.or(old.saved_at),
-                checked_at: result.checked_at.or(old.checked_at),
-                ..*result
-            };
-            store(step, pin);
+        let Some(claim) = pin.claims.get_mut(name) else {
+            continue;
+        };
+        // The directory was replaced since this backup, as by `aurora data restore`.
+        if claim.id != *id {
+            continue;
         }
+        claim.backup = BackupRecord {
+            saved_at: result.saved_at.or(claim.backup.saved_at),
+            checked_at: result.checked_at.or(claim.backup.checked_at),
+            ..*result
+        };
+        store(step, pin);
     }
 }

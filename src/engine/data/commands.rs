@@ -48,21 +48,30 @@ pub(super) fn check_unused(
     if InjectedBug::MoveDataInUse.is_on() {
         return Ok(());
     }
-    let beside =
+    check_not_shared(step, pin, name)?;
+    if is_restarted {
+        return Ok(());
+    }
+    check_owner_stopped(step, pin, name)
+}
+
+/// Rejects a directory that a task of another job uses, such as a backup or `aurora run`.
+fn check_not_shared(step: &Step<'_>, pin: &DataPin, name: &str) -> Result<(), Reply> {
+    let is_sibling =
         |it: &&JobKey| (it.role(), it.environment()) == (pin.job.role(), pin.job.environment());
-    let jobs = step.tables.jobs_from(None).map(|it| it.0).filter(beside);
+    let jobs = step
+        .tables
+        .jobs_from(None)
+        .map(|it| it.0)
+        .filter(is_sibling);
     let tasks = jobs.filter_map(|job| step.tables.active_instance(job, pin.instance));
     for task in tasks {
         if task
             .shared_data_in_use()
             .any(|(owner, it)| owner == pin.job.name() && it == name)
         {
-            let verb = task
-                .config
-                .runtime
-                .temporary
-                .as_ref()
-                .map_or("stop", |_| "killall");
+            let is_temporary = task.config.runtime.temporary.is_some();
+            let verb = if is_temporary { "killall" } else { "stop" };
             return Err(Reply::invalid(format!(
                 "Data '{name}' of {}/{} is in use by {}. Wait for that job, or stop it with 'aurora job {verb}'.",
                 pin.job,
@@ -71,27 +80,33 @@ pub(super) fn check_unused(
             )));
         }
     }
-    let task = step.tables.active_instance(&pin.job, pin.instance);
-    match task.filter(|task| !is_restarted && task.config.runtime.own_data().any(|it| it == name)) {
-        None => Ok(()),
-        Some(task) if task.status == ScheduleStatus::Killing => Err(Reply::invalid(format!(
+    Ok(())
+}
+
+fn check_owner_stopped(step: &Step<'_>, pin: &DataPin, name: &str) -> Result<(), Reply> {
+    let Some(task) = step.tables.active_instance(&pin.job, pin.instance) else {
+        return Ok(());
+    };
+    // An update has dropped the directory from the job.
+    if !task.config.runtime.own_data().any(|it| it == name) {
+        return Ok(());
+    }
+    if task.status == ScheduleStatus::Killing {
+        return Err(Reply::invalid(format!(
             "Data '{name}' of {}/{} is in use by a KILLING task. Wait until it has stopped, or until 'aurora host \
              list' reports its host as dead. If only the agent is down, start it.",
             pin.job, pin.instance
-        ))),
-        Some(task) => Err(Reply::invalid(format!(
-            "Data '{name}' of {}/{} is in use by a {} task. Stop it first with 'aurora job stop' or \
-             'aurora {}'.",
-            pin.job,
-            pin.instance,
-            task.status,
-            if task.config.runtime.is_per_host {
-                "host drain"
-            } else {
-                "job kill"
-            }
-        ))),
+        )));
     }
+    let command = if task.config.runtime.is_per_host {
+        "host drain"
+    } else {
+        "job kill"
+    };
+    Err(Reply::invalid(format!(
+        "Data '{name}' of {}/{} is in use by a {} task. Stop it first with 'aurora job stop' or 'aurora {command}'.",
+        pin.job, pin.instance, task.status
+    )))
 }
 
 fn remove(
@@ -121,24 +136,31 @@ fn remove(
         step.outbox.push(Outgoing::RemoveData(pin.key()));
         store(step, pin);
     }
-    is_found.then(Reply::ok).ok_or_else(|| not_found(job))
+    if !is_found {
+        return Err(not_found(job));
+    }
+    Ok(Reply::ok())
 }
 
 /// Whether the instance has a task that can be restarted on the copy that `agent` has.
 fn is_waiting(step: &Step<'_>, pin: &DataPin, agent: &AgentId) -> bool {
-    let task = step.tables.active_instance(&pin.job, pin.instance);
-    task.is_some_and(|task| match task.status {
+    let Some(task) = step.tables.active_instance(&pin.job, pin.instance) else {
+        return false;
+    };
+    match task.status {
+        // The task has no host yet, and can follow its data, unless it belongs to a per-host job.
         ScheduleStatus::Pending | ScheduleStatus::Throttled => {
             pin.agent == *agent || !is_per_host(&step.tables, &pin.job)
         }
-        // It could still open its directories, so they must stay on its host.
+        // The task has not opened its directories yet, but could at any moment, so they must stay on its host.
         ScheduleStatus::Assigned | ScheduleStatus::Starting => {
             pin.agent == *agent && pin.opener.as_ref() == Some(&task.id)
         }
         _ => false,
-    })
+    }
 }
 
+/// Returns the pin as it is after a move to `agent`.
 pub(super) fn moved(old: &DataPin, agent: &AgentId, host: &str) -> DataPin {
     let mut pin = old.clone();
     (pin.agent, pin.host) = (agent.clone(), host.to_owned());
@@ -171,11 +193,14 @@ pub(crate) fn check_one_per_host(
     agent: &AgentId,
     host: &str,
 ) -> Result<(), Reply> {
+    if !is_per_host(tables, job) {
+        return Ok(());
+    }
     let other = tables
         .data()
         .of_job(job)
         .find(|it| it.instance != instance && (it.agent == *agent || it.host == host));
-    if let Some(other) = other.filter(|_| is_per_host(tables, job)) {
+    if let Some(other) = other {
         return Err(Reply::invalid(format!(
             "Job {job} has one instance per host, and {host} already has the data of instance {0}, so one of the two \
              would stay unused. To replace it, stop the job, copy what you need, and delete it with \
@@ -246,9 +271,9 @@ pub(super) fn plan_move(
             )));
         }
         *state = DataState::Exists;
-        // Below that level, no copy is checked.
+        // Below this feature level, agents use any copy, so `--accept` has nothing to override.
         if accept && step.context.level >= DataClaim::LEVEL {
-            // It gets a new identity, so that no other copy can pass for it.
+            // Without an ID, the accepted copy gets a new one at its next launch, which invalidates all other copies.
             let DataClaim { issued, backup, .. } =
                 pin.claims.get(name).copied().unwrap_or_default();
             let claim = DataClaim {

@@ -14,7 +14,6 @@ use aurora_model::{
     DataClaim, Incoming, IncomingStep, InstanceId, JobKey, ScheduledTask, TaskConfig,
 };
 use aurora_storage::{DataPin, DataState, Reply, Tables};
-use std::collections::BTreeMap;
 
 fn owner_of(config: &TaskConfig) -> Option<JobKey> {
     config.job.sibling(config.runtime.incoming_owner()?)
@@ -28,9 +27,11 @@ pub(crate) fn place<'c>(
     config: &TaskConfig,
 ) -> Result<&'c AgentHost, Reply> {
     let (tables, instance) = (&step.tables, task.instance);
-    let owner = owner_of(config).filter(|_| !config.runtime.data.is_empty());
-    let owner =
-        owner.ok_or_else(|| Reply::invalid(format!("Job {} has no data.", task.config.job)))?;
+    let no_data = || Reply::invalid(format!("Job {} has no data.", task.config.job));
+    if config.runtime.data.is_empty() {
+        return Err(no_data());
+    }
+    let owner = owner_of(config).ok_or_else(no_data)?;
     let failed = |reason: String| rejection(&owner, instance, &reason);
     let pin = tables.data().get(&owner, instance);
     let pinned = pin.and_then(|pin| pinned_among(pin, tables, |it| connections.get(it)));
@@ -50,12 +51,8 @@ pub(crate) fn place<'c>(
     let host = first_for_data(hosts, &task.config, config).map_err(failed)?;
     check_one_per_host(tables, &owner, instance, &host.agent, &host.host)?;
     if let Some(pin) = pin {
-        check_pin(
-            step,
-            pin,
-            task,
-            pinned.is_some_and(|it| it.agent != host.agent),
-        )?;
+        let leaves_live_host = pinned.is_some_and(|it| it.agent != host.agent);
+        check_pin(step, pin, task, leaves_live_host)?;
     }
     Ok(host)
 }
@@ -66,7 +63,7 @@ fn rejection(owner: &JobKey, instance: InstanceId, reason: &str) -> Reply {
     ))
 }
 
-/// A pin is permanent, so a new one avoids the hosts of the job's other instances.
+/// Counts a job's pins on a host. A pin is permanent, so a new one avoids the hosts of the job's other instances.
 pub(crate) fn pins_on(tables: &Tables, job: &JobKey, host: &AgentHost) -> usize {
     tables
         .data()
@@ -75,7 +72,8 @@ pub(crate) fn pins_on(tables: &Tables, job: &JobKey, host: &AgentHost) -> usize 
         .count()
 }
 
-/// The constraints of `job` may still name its old host, so they only have to admit it to a dedicated one.
+/// Returns the first host that suits `job`, or else the first that suits `config`, the task that brings the data. The
+/// job's constraints may still name the host that the data leaves, but only they can admit it to a dedicated host.
 pub(super) fn first_for_data<'c>(
     hosts: Vec<&'c AgentHost>,
     job: &TaskConfig,
@@ -100,6 +98,7 @@ fn check_pin(
     };
     for (name, state) in &pin.directories {
         let forget = format!("'aurora data remove --forget {owner}/{instance} {name}'");
+        // An instance has one pin, so restoring only some directories on another host would strand the rest.
         if leaves_live_host && !names.contains(name) && is_declared(&step.tables, pin, name) {
             return Err(failed(format!(
                 "'{name}' would stay behind on {}. Run 'aurora data move' first, or give it up with {forget}",
@@ -119,11 +118,13 @@ fn check_pin(
     Ok(())
 }
 
+/// Whether the job still declares a directory. Without a record of the job, any directory may be needed.
 fn is_declared(tables: &Tables, pin: &DataPin, name: &String) -> bool {
-    tables.job_record(&pin.job).is_none_or(|record| {
-        let runtime = &record.current().job.task.runtime;
-        runtime.own_data().any(|it| it == name)
-    })
+    let Some(record) = tables.job_record(&pin.job) else {
+        return true;
+    };
+    let runtime = &record.current().job.task.runtime;
+    runtime.own_data().any(|it| it == name)
 }
 
 /// Whether a task is about to replace directories that an instance with `config` uses.
@@ -156,25 +157,19 @@ pub(crate) fn follow_finished(step: &mut Step<'_>, task: &ScheduledTask) {
     ) else {
         return;
     };
+    // A move keeps the identities of the directories, whereas a restore assigns new ones.
     if incoming.source().is_some() {
         if let Some(old) = step.tables.data().get(&job, task.instance).cloned() {
             super::moves::finish(step, &old, &incoming.filled, agent, host);
         }
         return;
     }
-    let mut pin = DataPin {
-        job,
-        instance: task.instance,
-        agent: agent.clone(),
-        host: host.to_string(),
-        directories: BTreeMap::new(),
-        claims: BTreeMap::new(),
-        opener: None,
-    };
+    let mut pin = DataPin::new(job, task.instance, agent.clone(), host.to_string());
     if let Some(old) = step.tables.data().get(&pin.job, pin.instance) {
         pin.claims.clone_from(&old.claims);
         pin.directories.clone_from(&old.directories);
-        // A directory without a backup is now missing. The job waits until a person decides to start it empty.
+        // After a restore on another host, a declared directory without a backup is missing there. It stays in the
+        // pin, so that the job waits until a person decides to start it empty.
         if old.agent != pin.agent {
             pin.directories
                 .retain(|name, _| is_declared(&step.tables, old, name));

@@ -34,6 +34,10 @@ use std::sync::Arc;
 fn store(step: &mut Step<'_>, mut pin: DataPin) {
     pin.claims
         .retain(|name, _| pin.directories.contains_key(name));
+    debug_assert!(
+        pin.claims.values().all(|it| it.confirmed <= it.issued),
+        "the next launch must get a generation above the confirmed one"
+    );
     let stored = step.tables.data().get(&pin.job, pin.instance);
     if pin.directories.is_empty() {
         let DataPin { job, instance, .. } = pin;
@@ -43,20 +47,25 @@ fn store(step: &mut Step<'_>, mut pin: DataPin) {
     }
 }
 
+/// Whether a pin identifies the current copy. If the data has moved since a backup, the backup's pin would start the
+/// job on the copy that was left behind.
+fn survives_restore(pin: &DataPin) -> bool {
+    if InjectedBug::RestoreOldPins.is_on() {
+        return false;
+    }
+    pin.claims
+        .values()
+        .any(|claim| claim.confirmed > 0 || claim.is_accepted)
+}
+
 /// Marks all directories of a backup as existing. Since the backup, an unconfirmed one may have been created, and
 /// a removed one created again.
 ///
 /// A restore does not change the disks, so what `head` knows about their generations stays.
 pub(crate) fn restore<'a>(backup: &'a Tables, head: &'a Tables) -> impl Iterator<Item = Op> + 'a {
-    let is_known = |pin: &&Arc<DataPin>| {
-        let mut claims = pin.claims.values();
-        claims.any(|it| it.confirmed > 0 || it.is_accepted) && !InjectedBug::RestoreOldPins.is_on()
-    };
-    // A later pin of the same instance replaces the backup's.
-    let pins = backup
-        .data()
-        .iter()
-        .chain(head.data().iter().filter(is_known));
+    let newer = head.data().iter().filter(|pin| survives_restore(pin));
+    // ORDER: if both have a pin for an instance, the one from `head` is applied last and wins.
+    let pins = backup.data().iter().chain(newer);
     pins.map(|pin| {
         let mut pin = DataPin::clone(pin);
         for state in pin.directories.values_mut() {

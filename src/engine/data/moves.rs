@@ -33,24 +33,20 @@ pub(crate) fn start(
     let old = tables.data().get(job, instance);
     let source = old.and_then(|it| pinned_among(it, tables, |it| connections.get(it)));
     let target = connections.get(&pin.agent).filter(|it| it.connected);
-    let Some(source) =
-        source.filter(|it| it.agent != pin.agent && can_copy(it) && target.is_none_or(can_copy))
-    else {
-        let last = tables
-            .moves_of(job, instance)
-            .max_by_key(|it| it.last_event_at());
-        if source.is_none()
-            && last.is_some_and(|it| {
-                it.status != ScheduleStatus::Finished && it.host.as_deref() == Some(host)
-            })
-        {
-            return Err(Reply::invalid(format!(
-                "The copy of {job}/{instance} is incomplete, and the old host is not connected. Repeat the command \
-                 once it is, or use 'aurora data restore --host' or --accept."
-            )));
-        }
+    let Some(source) = source else {
+        // The old host is not connected, so the user must have brought the data, as by moving its disk.
+        check_no_incomplete_copy(tables, job, instance, host)?;
         return move_to(step, job, instance, host, false);
     };
+    // The data is already on the requested host.
+    if source.agent == pin.agent {
+        return move_to(step, job, instance, host, false);
+    }
+    // With an older release on either host, the user copies the files.
+    let can_both_copy = can_copy(source) && target.is_none_or(can_copy);
+    if !can_both_copy {
+        return move_to(step, job, instance, host, false);
+    }
     let failed = |reason: String| {
         Reply::invalid(format!(
             "Cannot copy the data of {job}/{instance}: {reason}."
@@ -58,7 +54,7 @@ pub(crate) fn start(
     };
     let target = target.ok_or_else(|| failed(format!("host {host} is not connected")))?;
     let incoming = Incoming {
-        // The same until a task uses the data, so that another attempt finds the files of this one.
+        // The ID changes only when a task uses the data, so a repeated command resumes an interrupted copy.
         id: pin
             .claims
             .values()
@@ -74,24 +70,47 @@ pub(crate) fn start(
     Ok(Reply::ok())
 }
 
-/// Omits the earlier content of directories, which would otherwise multiply with every move.
-fn names_to_copy(tables: &Tables, pin: &DataPin) -> Vec<String> {
-    let record = tables.stored_record(&pin.job);
-    let is_replaced = |name: &String| {
-        let current = name.rsplit_once(Incoming::REPLACED_INFIX);
-        current.is_some_and(|(it, _)| pin.directories.contains_key(it))
-            && record.is_none_or(|it| {
-                it.current()
-                    .job
-                    .task
-                    .runtime
-                    .own_data()
-                    .all(|it| it != name)
-            })
+/// Rejects a move of only the pin if the last attempt to copy the data to `host` did not finish.
+fn check_no_incomplete_copy(
+    tables: &Tables,
+    job: &JobKey,
+    instance: InstanceId,
+    host: &str,
+) -> Result<(), Reply> {
+    let moves = tables.moves_of(job, instance);
+    let Some(last) = moves.max_by_key(|it| it.last_event_at()) else {
+        return Ok(());
     };
+    if last.status == ScheduleStatus::Finished || last.host.as_deref() != Some(host) {
+        return Ok(());
+    }
+    Err(Reply::invalid(format!(
+        "The copy of {job}/{instance} is incomplete, and the old host is not connected. Repeat the command \
+         once it is, or use 'aurora data restore --host' or --accept."
+    )))
+}
+
+/// Whether `name` holds the earlier content of another directory, which a restore or a move has set aside.
+fn is_set_aside(tables: &Tables, pin: &DataPin, name: &str) -> bool {
+    let Some((current, _)) = name.rsplit_once(Incoming::REPLACED_INFIX) else {
+        return false;
+    };
+    if !pin.directories.contains_key(current) {
+        return false;
+    }
+    let Some(record) = tables.stored_record(&pin.job) else {
+        return true;
+    };
+    // A job that declares this very name uses the directory like any other.
+    let runtime = &record.current().job.task.runtime;
+    runtime.own_data().all(|it| it != name)
+}
+
+/// Omits the directories that were set aside, which would otherwise multiply with every move.
+fn names_to_copy(tables: &Tables, pin: &DataPin) -> Vec<String> {
     pin.directories
         .keys()
-        .filter(|it| !is_replaced(it))
+        .filter(|name| !is_set_aside(tables, pin, name))
         .cloned()
         .collect()
 }

@@ -26,7 +26,8 @@ pub enum SharedDataError {
     Elsewhere { data: String, host: String },
 }
 
-/// Whether an agent takes over a pin whose own agent is disconnected. A clone would start on a second copy.
+/// Whether an agent takes over a pin whose own agent is disconnected, as after a reset of the host's work directory.
+/// A clone of the machine has the same name too, but its task would run on a second copy of the data.
 pub(crate) fn is_successor(host: &AgentHost, pin: &DataPin) -> bool {
     *host.host == pin.host && (!host.profile.is_clone || InjectedBug::CloneIsSuccessor.is_on())
 }
@@ -53,17 +54,16 @@ pub(crate) fn pinned_among<'m>(
 
 /// Pins the instance of a task that is being assigned, and records the directories that the task may create.
 pub(crate) fn pin(step: &mut Step<'_>, task: &ScheduledTask, agent: &AgentId, host: &str) {
+    debug_assert!(
+        task.config.runtime.own_data().next().is_some(),
+        "a task without data of its own would erase the pin of its instance"
+    );
     let mut pin = match step.tables.own_pin(task) {
         Some(pin) => DataPin::clone(pin),
-        None => DataPin {
-            job: parent(&task.config).unwrap_or_else(|| task.job().clone()),
-            instance: task.instance,
-            agent: agent.clone(),
-            host: host.to_owned(),
-            directories: BTreeMap::new(),
-            claims: BTreeMap::new(),
-            opener: None,
-        },
+        None => {
+            let job = parent(&task.config).unwrap_or_else(|| task.job().clone());
+            DataPin::new(job, task.instance, agent.clone(), host.to_owned())
+        }
     };
     for name in task.config.runtime.own_data() {
         let state = match pin.directories.get(name) {
@@ -78,14 +78,18 @@ pub(crate) fn pin(step: &mut Step<'_>, task: &ScheduledTask, agent: &AgentId, ho
 
 /// Issues the next generation of its own directories to a task that was just assigned.
 pub(crate) fn issue(step: &mut Step<'_>, task: &ScheduledTask, agent_host: &AgentHost) {
-    let is_supported = step.context.level >= DataClaim::LEVEL && checks_identity(agent_host);
-    let Some(pin) = step.tables.own_pin(task).filter(|_| is_supported) else {
+    // During an upgrade, older schedulers could not read a generation, and an older agent would not write it.
+    if step.context.level < DataClaim::LEVEL || !checks_identity(agent_host) {
+        return;
+    }
+    let Some(pin) = step.tables.own_pin(task) else {
         return;
     };
     let mut pin = DataPin::clone(pin);
     for name in task.config.runtime.own_data() {
         let claim = pin.claims.entry(name.clone()).or_default();
         if claim.id == 0 {
+            // Zero means that the directory has no identity, so a new ID is odd.
             claim.id = step.context.rng.next_u64() | 1;
         }
         claim.issued = claim.issued.saturating_add(1);
@@ -109,7 +113,8 @@ pub(crate) fn claims(tables: &Tables, task: &ScheduledTask) -> BTreeMap<String, 
             None => tables.own_pin(task),
         };
         let mut claim = *pin?.claims.get(&it.name)?;
-        // A first backup must not replace the vanished repository of the others.
+        // A directory's first backup expects the repository that the other backups have used. If that has vanished,
+        // the backup fails instead of creating an empty one in its place.
         if claim.backup.repository == 0
             && let Some(other) = crate::data::backups::latest_in_repository(tables, &task.config)
         {
@@ -166,13 +171,26 @@ pub fn awaits_shared(tables: &Tables, config: &TaskConfig, instance: InstanceId)
 
 /// Whether a run must take the place of an instance's first task, because one of its directories does not exist yet.
 pub(crate) fn needs_creation(step: &Step<'_>, job: &TaskConfig, instance: InstanceId) -> bool {
+    if step.context.level < aurora_model::Backup::LEVEL {
+        return false;
+    }
+    // The instance has a task on a host, and only one task at a time may own its directories.
+    if let Some(task) = step.tables.active_instance(&job.job, instance)
+        && task.status.is_assigned()
+    {
+        return false;
+    }
     let pin = step.tables.own_pin_for(job, instance);
-    let states = || job.runtime.own_data().map(|it| pin?.directories.get(it));
-    let task = step.tables.active_instance(&job.job, instance);
-    step.context.level >= aurora_model::Backup::LEVEL
-        && task.is_none_or(|it| !it.status.is_assigned())
-        && states().any(|it| it.is_none())
-        && states().flatten().all(|it| *it == DataState::Exists)
+    let mut is_any_missing = false;
+    for name in job.runtime.own_data() {
+        match pin.and_then(|it| it.directories.get(name)) {
+            None => is_any_missing = true,
+            Some(DataState::Exists) => {}
+            // A creation or removal is unresolved, and assigning the run would mark the directory as existing.
+            Some(_) => return false,
+        }
+    }
+    is_any_missing
 }
 
 /// Returns the directories that must already exist when the task starts.
@@ -182,7 +200,7 @@ pub(crate) fn existing(tables: &Tables, task: &ScheduledTask) -> BTreeSet<String
     };
     let own = DataState::Unconfirmed(task.id.clone());
     let names = task.config.runtime.data.iter().map(|it| &it.name);
-    let existing = names.filter(|name| pin.directories.get(*name) != Some(&own));
+    let existing = names.filter(|name| !pin.has_state(name, &own));
     existing.cloned().collect()
 }
 
@@ -222,13 +240,11 @@ impl Engine {
         group: &Group,
     ) -> Option<Result<&AgentHost, PendingReason>> {
         let Some((task, pin)) = self.pinned(group) else {
+            // Without a pin, any host will do, unless the task shares a directory that its owner has yet to create.
             group.config.runtime.shared_data().next()?;
             let task = self.head.task(group.tasks.values().next()?)?;
-            return Some(Err(PendingReason::Text(
-                check_shared(&self.head, &task.config, task.instance)
-                    .err()?
-                    .to_string(),
-            )));
+            let error = check_shared(&self.head, &task.config, task.instance).err()?;
+            return Some(Err(PendingReason::Text(error.to_string())));
         };
         let agent_host = self.available_host(now, task, pin);
         let agent_host = agent_host.and_then(|it| self.check_capacity(now, task, it).map(|()| it));
@@ -263,6 +279,7 @@ impl Engine {
             );
         };
         check_shared(&self.head, &task.config, task.instance).map_err(|it| it.to_string())?;
+        // An agent that was rolled back to an older release would start the task on any copy.
         if !pin.claims.is_empty() && !checks_identity(agent_host) {
             return Err(Capability::DataIdentity.missing_reason().to_owned());
         }

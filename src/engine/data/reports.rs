@@ -7,12 +7,12 @@ use aurora_base::clock::Now;
 use aurora_domain::placement::AgentHost;
 use aurora_domain::update::InjectedBug;
 use aurora_model::{
-    AgentId, Capability, InstanceKey, RuntimeConfig, TaskId, TaskReport, TaskState,
+    AgentId, Capability, InstanceKey, RuntimeConfig, ScheduledTask, TaskId, TaskReport, TaskState,
 };
 use aurora_protocol::data::{DataKey, DataOrder, DataReport};
 use aurora_protocol::driver::DriverCommand;
 use aurora_storage::{DataPin, DataState};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// Confirms or drops the directories that the reported task was to create.
 ///
@@ -23,13 +23,18 @@ pub(crate) fn handle_report(step: &mut Step<'_>, agent: &AgentId, report: &TaskR
     let pins = step.tables.data();
     let has_run = matches!(report.state, TaskState::Running | TaskState::Finished);
     let has_data = report.has_data || has_run;
-    if pins.is_empty() || !has_data && !report.state.is_terminal() {
+    if pins.is_empty() {
+        return;
+    }
+    // The task is still being prepared, and may or may not create its directories.
+    if !has_data && !report.state.is_terminal() {
         return;
     }
     let unconfirmed = DataState::Unconfirmed(report.task.clone());
     let task = step.tables.task(&report.task);
     let pin = match task {
         Some(task) if task.agent.as_ref() == Some(agent) => step.tables.own_pin(task),
+        // The task is not assigned to this agent, whose report therefore says nothing about the pinned copy.
         Some(_) => None,
         // The task was pruned while its agent was disconnected.
         None => pins
@@ -44,25 +49,8 @@ pub(crate) fn handle_report(step: &mut Step<'_>, agent: &AgentId, report: &TaskR
         for state in states.filter(|state| **state == unconfirmed) {
             *state = DataState::Exists;
         }
-        if pin.opener.take_if(|it| *it == report.task).is_some()
-            && !InjectedBug::ForgetGeneration.is_on()
-        {
-            for name in task.iter().flat_map(|it| it.config.runtime.own_data()) {
-                if let Some(claim) = pin.claims.get_mut(name) {
-                    (claim.confirmed, claim.is_accepted) = (claim.issued, false);
-                }
-            }
-        }
-        for claim in pin.claims.values_mut() {
-            claim.raise(
-                report
-                    .generations
-                    .get(&claim.id)
-                    .copied()
-                    .unwrap_or_default(),
-            );
-        }
-        // A successor agent has found the directories.
+        confirm_generations(&mut pin, task.map(|it| &**it), report);
+        // After a reset of its work directory, the host has a new agent ID. That agent has now found the directories.
         if task.is_some_and(|task| task.status.is_assigned()) {
             pin.agent = agent.clone();
         }
@@ -70,6 +58,29 @@ pub(crate) fn handle_report(step: &mut Step<'_>, agent: &AgentId, report: &TaskR
         pin.directories.retain(|_, state| *state != unconfirmed);
     }
     store(step, pin);
+}
+
+/// Records the generations that a task has written. From then on, agents reject older copies.
+fn confirm_generations(pin: &mut DataPin, task: Option<&ScheduledTask>, report: &TaskReport) {
+    // A late report of an earlier task must not confirm the generations that were issued to its replacement.
+    let is_opener = pin.opener.as_ref() == Some(&report.task);
+    if is_opener {
+        pin.opener = None;
+    }
+    if is_opener && !InjectedBug::ForgetGeneration.is_on() {
+        for name in task.iter().flat_map(|it| it.config.runtime.own_data()) {
+            if let Some(claim) = pin.claims.get_mut(name) {
+                claim.confirmed = claim.issued;
+                claim.is_accepted = false;
+            }
+        }
+    }
+    // The agent also advances generations on its own, as when the task ends.
+    for claim in pin.claims.values_mut() {
+        if let Some(generation) = report.generations.get(&claim.id) {
+            claim.raise(*generation);
+        }
+    }
 }
 
 /// Updates the pins of an agent that has connected, after its task reports were applied.
@@ -141,15 +152,19 @@ impl Engine {
         let [Some(pin), Some(committed)] = pins else {
             return Vec::new();
         };
-        // A lost task may still use the directories; the order follows when it has exited.
-        let agent_host = pinned_host(pin, &self.head, &self.leader.hosts)
-            .filter(|it| supports_data(it) && !self.leader.strays.blocks(&it.agent, job));
-        let Some(agent_host) = agent_host else {
+        let Some(agent_host) = pinned_host(pin, &self.head, &self.leader.hosts) else {
             return Vec::new();
         };
+        if !supports_data(agent_host) {
+            return Vec::new();
+        }
+        // A lost task may still use the directories; the order follows when it has exited.
+        if self.leader.strays.blocks(&agent_host.agent, job) {
+            return Vec::new();
+        }
         let names = pin.names_in(&DataState::Removing);
-        let names =
-            names.filter(|name| committed.directories.get(*name) == Some(&DataState::Removing));
+        // A failover can undo a removal that is not committed yet, but cannot bring deleted files back.
+        let names = names.filter(|name| committed.has_state(name, &DataState::Removing));
         let order = |name: &String| {
             let (job, instance, name) = (job.clone(), *instance, name.clone());
             Effect::Driver(DriverCommand::Data {
@@ -190,28 +205,24 @@ impl Engine {
                         Some(pin) if is_here(&step, pin) => DataPin::clone(pin),
                         // The old copy after a move, or the new one before it.
                         Some(_) => continue,
-                        None => DataPin {
-                            job: key.job,
-                            instance: key.instance,
-                            agent: agent.clone(),
-                            host: agent_host.host.to_string(),
-                            directories: BTreeMap::new(),
-                            claims: BTreeMap::new(),
-                            opener: None,
-                        },
+                        None => DataPin::new(
+                            key.job,
+                            key.instance,
+                            agent.clone(),
+                            agent_host.host.to_string(),
+                        ),
                     };
                     pin.directories.entry(key.name).or_insert(DataState::Exists);
                     store(&mut step, pin);
                 }
             }
             DataReport::Removed { key, error } => {
-                let pin = step.tables.data().get(&key.job, key.instance);
-                let is_awaited = |pin: &DataPin| {
-                    pin.directories.get(&key.name) == Some(&DataState::Removing)
-                        && is_here(&step, pin)
-                };
-                let pin = pin.map(|pin| DataPin::clone(pin)).filter(is_awaited);
-                if let Some(mut pin) = pin {
+                // A late reply must not affect a directory that was forgotten, and then created again.
+                if let Some(pin) = step.tables.data().get(&key.job, key.instance)
+                    && pin.has_state(&key.name, &DataState::Removing)
+                    && is_here(&step, pin)
+                {
+                    let mut pin = DataPin::clone(pin);
                     match error.map(DataState::RemovalFailed) {
                         Some(failed) => pin.directories.insert(key.name, failed),
                         None => pin.directories.remove(&key.name),

@@ -15,7 +15,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Bounds of the interval, which doubles after a change: a busy host skips a survey, or reports the earlier sizes.
+/// Bounds of the interval between surveys. It is short after a change, since a busy host may skip the first survey or
+/// report outdated sizes, and then doubles.
 const INTERVAL_MIN: Duration = Duration::from_secs(5);
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// Delay of a survey after a change, so that one survey covers many.
@@ -32,7 +33,7 @@ pub struct Survey {
     is_clone: bool,
     is_stuck: bool,
     copies: BTreeMap<DataKey, DataCopy>,
-    /// The pins when it was requested. Later generations may not have been written yet.
+    /// The pins at the time of the request. After a later launch, the current pins would make a good copy look old.
     pins: DataPins,
 }
 
@@ -44,6 +45,19 @@ pub(crate) struct Surveys {
     unanswered: BTreeMap<AgentId, Instant>,
     /// The time of the next survey, and the delay before it.
     due: BTreeMap<AgentId, (Instant, Duration)>,
+}
+
+impl Surveys {
+    /// Records a request to an agent. Returns the time since its first unanswered request.
+    fn record_request(&mut self, now: Instant, agent: &AgentId, pins: &DataPins) -> Duration {
+        // The next reply may be to an earlier request, and must then be compared with the pins of that time.
+        let earlier = self.requested.get(agent);
+        if earlier.is_none_or(|(at, _)| now.since(*at) > REPLY_TIMEOUT) {
+            self.requested.insert(agent.clone(), (now, pins.clone()));
+        }
+        let first = self.unanswered.entry(agent.clone()).or_insert(now);
+        now.since(*first)
+    }
 }
 
 /// What the connected hosts have of one directory.
@@ -82,31 +96,41 @@ fn key_of(pin: &DataPin, name: &str) -> DataKey {
 }
 
 impl Survey {
+    /// Returns why a task could not use this host's copy of a directory.
     fn fault(&self, key: &DataKey) -> Option<String> {
-        let pin = self
-            .pins
-            .get(&key.job, key.instance)
-            .filter(|it| it.host == self.host)?;
-        pin.directories
-            .get(&key.name)
-            .filter(|it| **it == DataState::Exists)?;
+        let pin = self.pins.get(&key.job, key.instance)?;
+        // The survey predates the move to this host.
+        if pin.host != self.host {
+            return None;
+        }
+        // A directory that is being created or removed may be absent.
+        if !pin.has_state(&key.name, &DataState::Exists) {
+            return None;
+        }
         if self.is_stuck {
             return Some(
                 "its host cannot read its data directories, as when a mount hangs".to_owned(),
             );
         }
         let Some(copy) = self.copies.get(key) else {
-            // Without an identity, only the last task's directories are reported.
-            let is_known = pin.claims.get(&key.name).is_some_and(|it| it.confirmed > 0);
-            return (is_known && self.copies.len() < COPIES_PER_REPORT)
-                .then(|| "it is missing".to_owned());
+            // The agent omits a directory without an identity if the last task did not declare it.
+            if pin.claims.get(&key.name)?.confirmed == 0 {
+                return None;
+            }
+            // The report is full, so the directory may have been cut off.
+            if self.copies.len() >= COPIES_PER_REPORT {
+                return None;
+            }
+            return Some("it is missing".to_owned());
         };
         if copy.fault.is_some() {
             return copy.fault.clone();
         }
-        pin.claims
-            .get(&key.name)?
-            .mismatch((copy.id != 0).then_some((copy.id, copy.generation)))
+        let stamp = match copy.id {
+            0 => None,
+            id => Some((id, copy.generation)),
+        };
+        pin.claims.get(&key.name)?.mismatch(stamp)
     }
 }
 
@@ -117,7 +141,9 @@ impl View {
         let has_reported = self.data_surveys.contains_key(&pin.agent);
         for (agent, survey) in &self.data_surveys {
             let copy = survey.copies.get(&key);
-            if *agent == pin.agent || !has_reported && !survey.is_clone && survey.host == pin.host {
+            // After a reset of its work directory, the pinned host reports under a new agent ID.
+            let is_successor = !has_reported && !survey.is_clone && survey.host == pin.host;
+            if *agent == pin.agent || is_successor {
                 (found.pinned, found.fault) = (copy, survey.fault(&key));
             } else {
                 found
@@ -152,25 +178,29 @@ impl Engine {
 
     fn schedule_survey(&mut self, now: Now, agent: &AgentId, delay: Duration) {
         let (due, at) = (&mut self.leader.surveys.due, now.mono + delay);
-        if self.leader.hosts.get(agent).is_some_and(checks_identity)
-            && due.get(agent).is_none_or(|(_, pending)| delay < *pending)
-        {
-            due.insert(agent.clone(), (at, delay));
-            self.leader.timers.set(
-                at,
-                Timer::Survey {
-                    agent: agent.clone(),
-                },
-            );
+        if !self.leader.hosts.get(agent).is_some_and(checks_identity) {
+            return;
         }
+        // A stream of changes must not keep postponing the survey that the first one has scheduled.
+        if let Some((_, pending)) = due.get(agent)
+            && *pending <= delay
+        {
+            return;
+        }
+        due.insert(agent.clone(), (at, delay));
+        let agent = agent.clone();
+        self.leader.timers.set(at, Timer::Survey { agent });
     }
 
     /// Requests a survey, unless another timer has replaced this one.
     pub(crate) fn request_survey(&mut self, now: Now, agent: AgentId) {
         let surveys = &mut self.leader.surveys;
-        let Some(&(_, delay)) = surveys.due.get(&agent).filter(|(at, _)| *at <= now.mono) else {
+        let Some(&(at, delay)) = surveys.due.get(&agent) else {
             return;
         };
+        if at > now.mono {
+            return;
+        }
         surveys.due.remove(&agent);
         let Some(agent_host) = self
             .leader
@@ -187,20 +217,8 @@ impl Engine {
             .get(&agent)
             .is_some_and(|it| !it.copies.is_empty());
         if has_copies || !self.head.data().is_empty() {
-            if surveys
-                .requested
-                .get(&agent)
-                .is_none_or(|(at, _)| now.mono.since(*at) > REPLY_TIMEOUT)
-            {
-                surveys
-                    .requested
-                    .insert(agent.clone(), (now.mono, self.head.data().clone()));
-            }
-            if now
-                .mono
-                .since(*surveys.unanswered.entry(agent.clone()).or_insert(now.mono))
-                > STUCK_AFTER
-            {
+            let silence = surveys.record_request(now.mono, &agent, self.head.data());
+            if silence > STUCK_AFTER {
                 let (host, pins) = (agent_host.host.to_string(), self.head.data().clone());
                 let stuck = Survey {
                     host,
@@ -235,21 +253,11 @@ impl Engine {
         self.leader.surveys.unanswered.remove(agent);
         let requested = self.leader.surveys.requested.remove(agent);
         let pins = requested.map_or_else(|| self.head.data().clone(), |(_, pins)| pins);
-        for DataCopy {
-            key,
-            id,
-            generation,
-            ..
-        } in &copies
-        {
-            let pin = pins
-                .get(&key.job, key.instance)
-                .filter(|it| it.agent != *agent && it.host != host);
-            let claim = pin.and_then(|it| it.claims.get(&key.name));
-            if claim.is_some_and(|it| it.mismatch(Some((*id, *generation))).is_some()) {
+        for copy in &copies {
+            if is_superseded(copy, &pins, agent, &host) {
                 let order = DataOrder::Supersede {
-                    key: key.clone(),
-                    generation: *generation,
+                    key: copy.key.clone(),
+                    generation: copy.generation,
                 };
                 self.effects.push_back(Effect::Driver(DriverCommand::Data {
                     agent: agent.clone(),
@@ -274,6 +282,21 @@ impl Engine {
     }
 }
 
+/// Whether the copy on `agent` is outdated and its instance is pinned elsewhere, as on the old host after a move.
+fn is_superseded(copy: &DataCopy, pins: &DataPins, agent: &AgentId, host: &str) -> bool {
+    let Some(pin) = pins.get(&copy.key.job, copy.key.instance) else {
+        return false;
+    };
+    // On the pinned host, an outdated copy is reported as a fault instead.
+    if pin.agent == *agent || pin.host == host {
+        return false;
+    }
+    let Some(claim) = pin.claims.get(&copy.key.name) else {
+        return false;
+    };
+    claim.mismatch(Some((copy.id, copy.generation))).is_some()
+}
+
 /// Raises a pin to the generation of a copy, on whichever host it is. A directory without an identity in its pin takes
 /// that of the pinned copy.
 fn follow_copy(step: &mut Step<'_>, agent: &AgentId, copy: &DataCopy) {
@@ -282,11 +305,14 @@ fn follow_copy(step: &mut Step<'_>, agent: &AgentId, copy: &DataCopy) {
         instance,
         name,
     } = &copy.key;
-    let pin = step.tables.data().get(job, *instance);
-    let Some(pin) = pin.filter(|_| copy.id != 0 && step.context.level >= DataClaim::LEVEL) else {
+    // The copy has no identity, or the log cannot store one until the upgrade is complete.
+    if copy.id == 0 || step.context.level < DataClaim::LEVEL {
+        return;
+    }
+    let Some(pin) = step.tables.data().get(job, *instance) else {
         return;
     };
-    let is_adoptable = pin.agent == *agent && pin.directories.get(name) == Some(&DataState::Exists);
+    let is_adoptable = pin.agent == *agent && pin.has_state(name, &DataState::Exists);
     let mut claim = match pin.claims.get(name) {
         Some(claim) if claim.id == copy.id && claim.confirmed < copy.generation => *claim,
         None if is_adoptable => DataClaim {
