@@ -34,7 +34,7 @@ fn is_used(tables: &Tables, job: &JobKey, build: &TaskConfig) -> bool {
 }
 
 impl Engine {
-    /// Ends such builds, and schedules the next review if any build is active.
+    /// Ends the builds that nothing needs, and schedules the next review if any build is active.
     pub(super) fn end_abandoned_builds(&mut self, now: Now) {
         let tables = self.head.clone();
         self.context
@@ -73,13 +73,18 @@ impl Engine {
     /// Whether a task's host is disconnected, and another one has the result.
     fn is_left_behind(&self, now: Now, task: &ScheduledTask) -> bool {
         let host_of = |it: &ScheduledTask| self.leader.hosts.get(it.agent.as_ref()?);
-        if !task.config.runtime.has_build_steps() || host_of(task).is_some_and(|it| it.connected) {
+        // Only the results of steps can be copied from another host.
+        if !task.config.runtime.has_build_steps() {
+            return false;
+        }
+        if host_of(task).is_some_and(|it| it.connected) {
             return false;
         }
         let left = task
             .agent
             .as_ref()
             .and_then(|it| self.leader.disconnects.get(it));
+        // The agent may only be restarting.
         if left.is_some_and(|at| now.mono.since(*at) < BUILD_HOST_GRACE) {
             return false;
         }
@@ -91,13 +96,17 @@ impl Engine {
                     .name(task.config.container.has_image()),
             )
         };
-        // No other host can replace one of another platform, so that gets time to return.
+        // A result for x86 is of no use to an ARM host, so a host of another platform gets more time to return.
         let is_overdue = !self.expects_agents(now);
         let mut finished = self
             .head
             .tasks_of_job(task.job())
             .filter(|it| it.status == ScheduleStatus::Finished);
-        finished.any(|it| is_overdue || platform(task).is_some() && platform(it) == platform(task))
+        if is_overdue {
+            return finished.next().is_some();
+        }
+        let needed = platform(task);
+        needed.is_some() && finished.any(|it| platform(it) == needed)
     }
 
     /// A deploy that was interrupted and repeated waits for the build of its first attempt.
@@ -124,9 +133,11 @@ impl Engine {
             return false;
         }
         let age = self.context.ages.of(now, started(task).unwrap_or_default());
+        // The build or this leader is so new that the client's first heartbeat may not have arrived.
         if age.min(now.mono.since(self.leader.leading_since)) < CLIENT_TIMEOUT {
             return true;
         }
+        // Every client that supports steps sends heartbeats, so this one is gone.
         if task.config.runtime.has_build_steps() {
             return false;
         }

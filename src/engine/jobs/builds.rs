@@ -23,7 +23,8 @@ use std::time::Duration;
 /// Delays before a build that nothing waits for is repeated, after it failed and after it was interrupted.
 const RETRY_FAILED: Duration = Duration::from_secs(3_600);
 const RETRY_INTERRUPTED: Duration = Duration::from_secs(30);
-/// While the clock is behind the start of a change, no outcome is recent enough for it.
+/// Minimum delay between attempts on a host. After the clock was set back, each attempt seems to predate the update or
+/// drain that waits for it, and would be repeated at once.
 const RETRY_MIN: Duration = Duration::from_secs(3);
 
 /// The state of one build on all hosts.
@@ -34,7 +35,7 @@ pub(crate) struct Builds {
     active: BTreeSet<AgentId>,
 }
 
-/// What the hosts of a job can offer to a change that is about to stop its tasks.
+/// The state of a build on the hosts that an update or a drain waits for.
 #[derive(Default)]
 pub(crate) struct Progress {
     /// The hosts whose build has yet to end.
@@ -53,21 +54,26 @@ impl Builds {
             .temporary_tasks_of(&config.job)
             .filter(|it| is_build(it))
         {
-            let Some(agent) = (task.agent.clone()).filter(|_| has_same_build(&task.config, config))
-            else {
+            let Some(agent) = task.agent.clone() else {
                 continue;
             };
-            let was_drained = task.events.iter().any(|it| it.cause == Some(Cause::Drain));
-            // A host that returns only has to receive the result.
-            let was_left =
-                config.runtime.has_build_steps() && cause(task) == Some(Cause::AgentLost);
-            let known = builds.ended.get(&agent);
+            if !has_same_build(&task.config, config) {
+                continue;
+            }
             if task.status.is_active() {
                 builds.active.insert(agent);
-            } else if !was_drained
-                && !was_left
-                && known.is_none_or(|it| it.last_event_at() <= task.last_event_at())
-            {
+                continue;
+            }
+            // A drain stopped this attempt, which says nothing about whether the host can build.
+            if task.events.iter().any(|it| it.cause == Some(Cause::Drain)) {
+                continue;
+            }
+            // The host was unreachable. When it returns, it only has to receive the steps' results from another one.
+            if config.runtime.has_build_steps() && cause(task) == Some(Cause::AgentLost) {
+                continue;
+            }
+            let known = builds.ended.get(&agent);
+            if known.is_none_or(|it| it.last_event_at() <= task.last_event_at()) {
                 builds.ended.insert(agent, Arc::clone(task));
             }
         }
@@ -78,7 +84,7 @@ impl Builds {
         (self.ended.get(agent)).is_some_and(|it| it.status == ScheduleStatus::Finished)
     }
 
-    /// Whether placement should try a host first: it is ready, or else no attempt has failed there.
+    /// Whether placement should try a host first: it has the build, or no host has it and this one has not failed.
     pub(crate) fn is_preferred(&self, agent: &AgentId) -> bool {
         if self.ended.contains_key(agent) {
             return self.is_ready(agent);
@@ -90,15 +96,23 @@ impl Builds {
         self.ended.get(agent).map(Arc::as_ref)
     }
 
-    /// Describes the latest build on a host if it did not succeed. A host without the role's user runs no task either.
+    /// Describes the latest build on a host if it did not succeed.
     pub(crate) fn failure(&self, agent: &AgentId) -> Option<String> {
-        let task = self.ended.get(agent).filter(|_| !self.is_ready(agent))?;
-        let event = (task.events.last()).filter(|it| it.cause != Some(Cause::MissingUser))?;
+        let task = self.ended.get(agent)?;
+        debug_assert!(!task.status.is_active(), "an active build has no outcome");
+        if task.status == ScheduleStatus::Finished {
+            return None;
+        }
+        let event = task.events.last()?;
+        // A host without the role's user gets no task of the job either, so it does not need the build.
+        if event.cause == Some(Cause::MissingUser) {
+            return None;
+        }
         let message = event.message.as_deref().unwrap_or("Build interrupted.");
         Some(format!("on {}: {message}", task.host.as_ref()?))
     }
 
-    /// Only the outcomes that `counts` accepts are final, so that each change gets a new attempt.
+    /// A host is pending until it has an outcome that `counts`. An update thus repeats a build that failed before it.
     pub(crate) fn progress(
         &self,
         hosts: &[&AgentHost],
@@ -106,7 +120,9 @@ impl Builds {
     ) -> Progress {
         let mut progress = Progress::default();
         for AgentHost { agent, .. } in hosts {
-            if self.active.contains(agent) || !self.ended.get(agent).is_some_and(|it| counts(it)) {
+            let has_outcome =
+                !self.active.contains(agent) && self.latest(agent).is_some_and(&counts);
+            if !has_outcome {
                 progress.pending.push(agent.clone());
             } else if progress.failure.is_none() {
                 progress.failure = self.failure(agent);
@@ -115,29 +131,43 @@ impl Builds {
         progress
     }
 
-    /// Starts the build on those of `agents` that run no other build of the role, since builds reserve no resources.
+    fn can_start_on(&self, step: &Step<'_>, config: &TaskConfig, agent: &AgentId) -> bool {
+        let is_busy = if config.runtime.has_build() {
+            // Builds reserve no resources, so a role runs only one at a time on each host.
+            let mut tasks = step.tables.tasks_on_agent(agent);
+            tasks.any(|it| is_build(it) && it.job().role() == config.job.role())
+        } else {
+            // A probe runs no command, so it waits only for an identical probe.
+            self.active.contains(agent)
+        };
+        if is_busy {
+            return false;
+        }
+        let ended_at = self.latest(agent).and_then(|it| it.last_event_at());
+        ended_at.is_none_or(|at| step.age(at) >= RETRY_MIN)
+    }
+
+    /// Starts the build on those of `agents` that are free for it.
     pub(crate) fn start(&self, step: &mut Step<'_>, config: &TaskConfig, agents: &[AgentId]) {
         let (connections, role) = (step.context.connections.clone(), config.job.role());
-        let idle = agents.iter().filter(|agent| {
-            let mut tasks = step.tables.tasks_on_agent(agent);
-            let ended = self.ended.get(*agent).and_then(|it| it.last_event_at());
-            let is_busy = if config.runtime.has_build() {
-                tasks.any(|it| is_build(it) && it.job().role() == role)
-            } else {
-                self.active.contains(*agent)
-            };
-            !is_busy && ended.is_none_or(|at| step.age(at) >= RETRY_MIN)
-        });
+        let idle = agents
+            .iter()
+            .filter(|agent| self.can_start_on(step, config, agent));
         let hosts = Vec::from_iter(idle.filter_map(|it| connections.get(it)));
         if hosts.is_empty() || check_limit(step, role, true).is_err() {
             return;
         }
-        let key = key(&config.job, &format!("{:.8}", step.context.rng.uuid()));
-        let Some(key) = key.filter(|it| step.tables.job(it).is_none()) else {
+        let suffix = format!("{:.8}", step.context.rng.uuid());
+        let Some(key) = key(&config.job, &suffix) else {
             return;
         };
+        // The random name is taken. The next attempt draws another one.
+        if step.tables.job(&key).is_some() {
+            return;
+        }
         let mut config = Arc::new(build_config(config, &key));
-        // A token may have been revoked since the deploy. For steps, another version would be another build.
+        // Use the latest secrets, since a token for a package index may have been revoked after the deploy. Steps
+        // keep their versions, which are part of the key under which tasks look for the result.
         if !config.runtime.has_build_steps() {
             // Unreadable secrets are reported elsewhere.
             config = secrets::with_current_versions(step, &config).unwrap_or(config);
@@ -154,7 +184,7 @@ fn key(job: &JobKey, suffix: &str) -> Option<JobKey> {
     JobKey::new(job.role(), job.environment(), &name).ok()
 }
 
-/// An attempt from before a change may have failed for a reason that the user has fixed since.
+/// Returns when a task was created.
 pub(crate) fn started(task: &ScheduledTask) -> Option<Timestamp> {
     task.events.first().map(|it| it.at)
 }
@@ -184,7 +214,7 @@ pub(super) fn config_to_keep_built<'r>(
     (is_serving || tables.cron_job(job).is_some()).then_some(config)
 }
 
-/// Returns the keys of the temporary tasks that must stay as a record.
+/// Returns the keys of the temporary tasks that must not be pruned, because they record which host has a build.
 pub(crate) fn records(tables: &Tables) -> BTreeSet<JobKey> {
     let configs = tables
         .stored_records()
@@ -209,12 +239,13 @@ impl View {
                 .iter()
                 .map(|(name, hosts)| format!("{name} ({})", hosts.join(", "))),
         );
-        (groups.len() > 1).then(|| {
-            format!(
-                "each kind of host gets a build of its own, and the results may differ: {}",
-                groups.join("; ")
-            )
-        })
+        if groups.len() <= 1 {
+            return None;
+        }
+        Some(format!(
+            "each kind of host gets a build of its own, and the results may differ: {}",
+            groups.join("; ")
+        ))
     }
 
     /// Describes a failure of the job's build on a host that may have to run it, and whether it was only interrupted.
@@ -230,7 +261,8 @@ impl View {
                 status => Some((builds.failure(&it.agent)?, status == ScheduleStatus::Lost)),
             }
         });
-        failures.min_by_key(|it| it.1)
+        // A real failure takes precedence over an interruption.
+        failures.min_by_key(|(_, is_interrupted)| *is_interrupted)
     }
 }
 

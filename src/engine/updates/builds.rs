@@ -6,8 +6,52 @@ use crate::jobs::builds::{Builds, started};
 use crate::tasks::temporary::build_hosts;
 use aurora_base::clock::Now;
 use aurora_domain::temporary::has_same_build;
-use aurora_model::{ScheduleStatus, UpdateFailure, UpdateFailureCause, UpdateStatus};
-use aurora_storage::UpdateRecord;
+use aurora_model::{ScheduleStatus, TaskConfig, UpdateFailure, UpdateFailureCause, UpdateStatus};
+use aurora_storage::{Tables, UpdateRecord};
+
+/// Whether the hosts must have the build of `new` before the update continues.
+fn needs_build_first(
+    tables: &Tables,
+    record: &UpdateRecord,
+    new: &TaskConfig,
+    was_waiting: bool,
+) -> bool {
+    if !new.runtime.has_build() {
+        return false;
+    }
+    // A rollback does not need the new build.
+    if record.status() != UpdateStatus::RollingForward {
+        return false;
+    }
+    // The wait only precedes the first change of an instance.
+    if !record.instance_events().is_empty() {
+        return false;
+    }
+    let update = record.update();
+    // An update that only adds instances stops no task, so the new tasks can wait for the build themselves.
+    if update.initial.is_empty() {
+        return false;
+    }
+    // A wait that has begun needs its closing event, even if the drain that caused it is over.
+    if was_waiting {
+        return true;
+    }
+    for old in &update.initial {
+        if !has_same_build(&old.config, new) {
+            return true;
+        }
+        // Other constraints may select hosts that have never needed this build.
+        if old.config.constraints != new.constraints {
+            return true;
+        }
+    }
+    // The replacement of a task on a host in maintenance starts on another host, which may lack the build.
+    tables
+        .active_tasks_of_job(&record.key().job)
+        .filter(|task| update.affects(task.instance))
+        .filter_map(|task| task.host.as_ref())
+        .any(|host| tables.maintenance(host).is_some())
+}
 
 impl Engine {
     /// Returns whether the update must skip this turn. If the build has failed, it is rolled back with no task changed.
@@ -15,31 +59,17 @@ impl Engine {
         let (key, update, status) = (record.key(), record.update(), record.status());
         let last = record.events().last();
         let was_waiting = last.is_some_and(|it| it.waits_for_build);
-        let mut hosts = self
-            .head
-            .active_tasks_of_job(&key.job)
-            .filter(|it| update.affects(it.instance))
-            .filter_map(|it| it.host.as_ref());
-        let mut must_move = || hosts.any(|it| self.head.maintenance(it).is_some());
-        let desired = update.desired.as_ref().filter(|new| {
-            new.config.runtime.has_build()
-                && status == UpdateStatus::RollingForward
-                && record.instance_events().is_empty()
-                && (update.initial.iter()).any(|old| {
-                    !has_same_build(&old.config, &new.config)
-                        || old.config.constraints != new.config.constraints
-                        || was_waiting
-                        || must_move()
-                })
-        });
-        drop(hosts);
-        let Some(desired) = desired else {
+        let Some(desired) = &update.desired else {
             return false;
         };
+        if !needs_build_first(&self.head, record, &desired.config, was_waiting) {
+            return false;
+        }
         self.context.connections = self.connections(now);
         let (config, connections) = (&desired.config, &self.context.connections);
         let hosts = build_hosts(&self.head, connections, config, desired.instances());
         let builds = Builds::of(&self.head, config);
+        // A failure from before this update does not count, since the user may have fixed its cause.
         let progress = builds.progress(&hosts, |it| {
             it.status == ScheduleStatus::Finished || started(it) >= Some(record.created())
         });
@@ -56,7 +86,7 @@ impl Engine {
                 return set_status_after(step, key, status, None, Some(&message), failure);
             }
             builds.start(step, config, &progress.pending);
-            // The second event also restarts the progress deadline.
+            // The event at the end of the wait also restarts the update's progress deadline.
             match (was_waiting, is_waiting) {
                 (false, true) => {
                     let mut event =

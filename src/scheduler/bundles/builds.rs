@@ -97,8 +97,18 @@ impl BuildRelay {
     fn role_of(&self, task: &str, proven: Option<&str>) -> Option<String> {
         let tables = self.scheduler.tables();
         let task = tables.task(&TaskId::new(task))?;
-        let is_own = task.status.is_active() && tables.keys().permits(task.agent.as_ref()?, proven);
-        (is_own && self.scheduler.is_ready()).then(|| task.job().role().to_owned())
+        if !task.status.is_active() {
+            return None;
+        }
+        // A host must not read the results of a role by naming a task of another host.
+        if !tables.keys().permits(task.agent.as_ref()?, proven) {
+            return None;
+        }
+        // Only the leader is connected to the agents.
+        if !self.scheduler.is_ready() {
+            return None;
+        }
+        Some(task.job().role().to_owned())
     }
 
     /// Returns the source of a move and the call to it. A task can read only the instance that it moves.
@@ -121,10 +131,11 @@ impl BuildRelay {
         if location != Location::Nowhere {
             return link.send(&encode(&location)).await;
         }
-        // Another host may have been chosen meanwhile.
+        // `Nowhere` tells the host to run the step. Ask again under the lock, so that two hosts cannot both get it.
         let _choice = self.choice.lock().await;
         let location = choose(self.survey(call, excluded).await);
         link.send(&encode(&location)).await?;
+        // The host closes the connection once it reports the step as running. Keep the lock until then.
         drop(rt::timeout(STATE_TIMEOUT, link.request()).await);
         Ok(())
     }
@@ -142,7 +153,7 @@ impl BuildRelay {
                     (agent.connected || may_return)
                         && agent.profile.capabilities.has(Capability::BuildSteps)
                 }
-                // It may be about to connect to this leader.
+                // After a failover, a host that has the result may not have connected to this leader yet.
                 None => clock::now() < view.reconnect_deadline,
             };
             if is_asked {
@@ -157,6 +168,7 @@ impl BuildRelay {
         let mut answers = Vec::new();
         for (agent, host, response) in calls {
             let state = response.join().await.and_then(|it| decode(&it)).ok();
+            // The asking host has given up on these agents, because they were silent or sent a damaged copy.
             let is_ignored =
                 excluded.contains(&agent) && matches!(state, None | Some(StepState::Stored(_)));
             if !is_ignored {
