@@ -15,15 +15,30 @@ use aurora_base::sync::Mutex;
 use aurora_base::tagged::{Decoder, Encoder};
 use aurora_base::{durable, tagged_enum, tagged_struct};
 use smol::net::TcpStream;
-use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use std::{fmt, fs};
+use std::{fmt, fs, io};
 
 const MESSAGE_BYTES_MAX: usize = 1 << 16;
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Why a key file of a replica could not be read or written.
+#[derive(Debug, thiserror::Error)]
+enum FileError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Key(#[from] keys::KeyError),
+    #[error("no key")]
+    EmptyRing,
+    #[error("{error}; {copy} has the new key")]
+    StoredElsewhere {
+        error: keys::KeyError,
+        copy: PathBuf,
+    },
+}
 
 /// The replica keys of a cluster, and who may have them.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -143,7 +158,7 @@ fn clone_marker(log: &Path) -> PathBuf {
     keys::with_suffix(log, "host-key.cloned")
 }
 
-fn open_host_key(log: &Path, address: &str) -> Result<HostKey, Box<dyn Error>> {
+fn open_host_key(log: &Path, address: &str) -> Result<HostKey, FileError> {
     let file = keys::with_suffix(log, "host-key");
     let record = machine_file(log);
     let name = record.file_name().unwrap_or_default().to_string_lossy();
@@ -212,8 +227,11 @@ impl Keyring {
     /// installed stays. Returns whether it does. Blocks while the files are written.
     pub fn adopt(&self, ring: Ring) -> bool {
         let mut own = self.ring.lock();
-        let is_successor = ring.keys.contains(&own.keys[0]);
-        let Some(newest) = ring.keys().next().filter(|_| is_successor) else {
+        debug_assert!(!own.keys.is_empty(), "a replica always has a key");
+        if !ring.keys.contains(&own.keys[0]) {
+            return false;
+        }
+        let Some(newest) = ring.keys().next() else {
             return false;
         };
         if *own != ring {
@@ -234,10 +252,13 @@ impl Keyring {
 
     /// Writes the files again if that has failed, as on a full disk. Returns whether they are current. Blocks.
     pub fn repair(&self) -> bool {
-        !self.is_unsaved.load(Ordering::Relaxed) || self.store(&self.ring.lock()).is_ok()
+        if !self.is_unsaved.load(Ordering::Relaxed) {
+            return true;
+        }
+        self.store(&self.ring.lock()).is_ok()
     }
 
-    fn store(&self, ring: &Ring) -> Result<(), Box<dyn Error>> {
+    fn store(&self, ring: &Ring) -> Result<(), FileError> {
         self.is_unsaved.store(true, Ordering::Relaxed);
         let name = self
             .ring_file
@@ -249,12 +270,12 @@ impl Keyring {
         if !fs::read(&self.ring_file).is_ok_and(|it| it == bytes) {
             durable::write(directory, &name, &bytes)?;
         }
-        let newest = ring.keys().next().ok_or("no key")?;
+        let newest = ring.keys().next().ok_or(FileError::EmptyRing)?;
         let copy = self.ring_file.with_extension("replica.key");
         if let Err(error) = keys::update(&self.key_file, &newest) {
-            // Operators need a file to keep for restores.
+            // The key file may be read-only. Operators still need the new key in a file, to restore backups with it.
             keys::update(&copy, &newest)?;
-            return Err(format!("{error}; {} has the new key", copy.display()).into());
+            return Err(FileError::StoredElsewhere { error, copy });
         }
         if copy != self.key_file {
             drop(fs::remove_file(copy));
@@ -269,6 +290,7 @@ impl Keyring {
             return Renewal::Unknown;
         };
         match request(address, self.ticket(&host.public()), host).await {
+            // The other replica's ring lacks this one's key, so it is no successor.
             Renewal::Replica(ring) if !self.adopt(ring.clone()) => Renewal::Unknown,
             Renewal::Removed => {
                 self.is_revoked.store(true, Ordering::Relaxed);
@@ -293,6 +315,7 @@ impl Keyring {
             let (ring, other) = (self.ring(), other.clone());
             let serving = async move {
                 let id = incoming.read_token_id().await?;
+                // The host may have missed several rotations, so its ticket can be from any earlier key.
                 let tickets = Vec::from_iter(ring.keys().map(|key| derive_ticket(&key, id)));
                 let (mut connection, _slot) = incoming.handshake_any(&tickets, 0).await?;
                 let renewal = match connection.host().filter(|it| ticket_id(it) == id) {

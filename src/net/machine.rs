@@ -48,8 +48,7 @@ fn describe(directory: &Path, host: &str) -> io::Result<String> {
     ];
     let ids = HARDWARE_FILES.map(|file| read(file).trim_matches(['\0', '\n']).to_lowercase());
     lines.extend(ids.iter().map(|id| format!("hardware {id}")));
-    // A clone has the same bridges and tunnels. A container has nothing else.
-    // The scheduler's service has no netlink sockets.
+    // Read sysfs, because the scheduler's service may not open netlink sockets.
     let links = Vec::from_iter(
         fs::read_dir("/sys/class/net")
             .into_iter()
@@ -57,6 +56,7 @@ fn describe(directory: &Path, host: &str) -> io::Result<String> {
             .flatten()
             .map(|it| it.path()),
     );
+    // Bridges and tunnels keep their addresses in a clone, so they count only without a card, as in a container.
     let is_card = |link: &PathBuf| link.join("device").exists();
     let has_card = links.iter().any(is_card);
     let links = links.iter().filter(|it| !has_card || is_card(it));
@@ -70,7 +70,7 @@ fn describe(directory: &Path, host: &str) -> io::Result<String> {
     Ok(lines.join("\n") + "\n")
 }
 
-/// Returns the facts that differ. An unknown fact does not.
+/// Returns the facts that differ. One that is missing on either side, such as an unreadable hardware ID, does not.
 fn changes(before: &str, now: &str) -> Facts {
     let (mut before, now) = (parse(before), parse(now));
     before.retain(|fact, old| now.get(fact).is_some_and(|new| new.is_disjoint(old)));
@@ -80,7 +80,11 @@ fn changes(before: &str, now: &str) -> Facts {
 /// Returns the facts that differ, if they indicate another machine.
 fn differences(before: &str, now: &str) -> Option<String> {
     let changed = changes(before, now);
-    (changed.len() > 1).then(|| Vec::from_iter(changed.into_keys()).join(", "))
+    // One change, such as a new name or network card, also happens to the original.
+    if changed.len() <= 1 {
+        return None;
+    }
+    Some(Vec::from_iter(changed.into_keys()).join(", "))
 }
 
 /// Whether any fact differs from the record `name`.
@@ -92,10 +96,15 @@ pub fn has_changed(directory: &Path, name: &str, host: &str) -> bool {
 /// Whether the packages generated `key` on another machine, whose disk was then copied to this one.
 pub fn is_key_from_image(key: &SecretKey, file: &Path) -> bool {
     let origin = fs::read_to_string(keys::with_suffix(file, "origin")).unwrap_or_default();
+    // The packages did not generate this key: an operator, a join or a rotation has installed it.
+    if !origin.starts_with(&format!("key {}\n", hex::encode(&key.bytes()[..4]))) {
+        return false;
+    }
     let name = nix::unistd::gethostname().unwrap_or_default();
-    let is_other = |now: String| differences(&origin, &now).is_some();
-    origin.starts_with(&format!("key {}\n", hex::encode(&key.bytes()[..4])))
-        && describe(file, &name.to_string_lossy()).is_ok_and(is_other)
+    let Ok(now) = describe(file, &name.to_string_lossy()) else {
+        return false;
+    };
+    differences(&origin, &now).is_some()
 }
 
 /// Returns the facts that differ if `file` was written on another machine, whose address does not lead here. Blocks
@@ -110,7 +119,11 @@ pub fn evidence_of_clone(file: &Path, address: &str) -> Option<String> {
     // Many systems resolve their own name to a loopback address, and so do their clones.
     let is_here =
         |it: SocketAddr| !it.ip().is_loopback() && resolves_to_local_host(&it.ip().to_string());
-    (!found.into_iter().flatten().any(is_here)).then_some(facts)
+    // This machine has taken over the original's address, so it is a replacement and not a second copy.
+    if found.into_iter().flatten().any(is_here) {
+        return None;
+    }
+    Some(facts)
 }
 
 /// Records this machine in the file `name`. If that file was written on another machine, first calls `disown` to drop

@@ -55,8 +55,26 @@ struct Sealed {
 
 tagged_struct!(Sealed { 0 ring, 1 agent_key });
 
+/// Returns the key pair that encrypts [`Sealed`]. Every holder of the replica key can derive it.
 fn envelope(replica_key: &SecretKey) -> HostKey {
     SecretKey::from_bytes(KeyKind::Host, replica_key.derive("aurora rotation 1")).into()
+}
+
+/// Whether the key that a daemon has presented differs from its record.
+fn needs_recording(tables: &Tables, new: &HostKeyRecord) -> bool {
+    let Some(old) = tables.keys().get(&new.owner) else {
+        return true;
+    };
+    if old.public != new.public {
+        return true;
+    }
+    match old.state {
+        // A removed daemon has connected with the current keys, as after joining again.
+        KeyState::Revoked => true,
+        // The announcement has recorded the name of the member's host, which may not be the one in its address.
+        KeyState::RemovalAnnounced => false,
+        KeyState::Active | KeyState::AwaitingRevocation => old.host != new.host,
+    }
 }
 
 /// A rotation that removals require.
@@ -78,16 +96,26 @@ impl Revocation {
             it.state == KeyState::AwaitingRevocation && !is_member
         };
         let to_revoke = Vec::from_iter(keys.all().filter(has_left).cloned());
-        let agents = tables.hosts().filter(|_| has_agents);
-        let agents = agents.map(|it| (it.host.as_str(), KeyOwner::Agent(it.agent.clone())));
-        let members = members
-            .iter()
-            .map(|it| (*it, KeyOwner::Member((*it).to_owned())));
-        let is_own = |key: &str| !key.is_empty() && to_revoke.iter().all(|it| it.public != key);
-        let keyless = members
-            .chain(agents)
-            .filter(|(_, it)| !keys.get(it).is_some_and(|it| is_own(&it.public)));
-        let keyless = keyless.map(|(name, _)| name.to_owned()).collect();
+        let has_own_key = |owner: KeyOwner| {
+            let Some(record) = keys.get(&owner) else {
+                return false;
+            };
+            // A key that a removed daemon also has, as after copying a disk, must not receive the new keys.
+            !record.public.is_empty() && to_revoke.iter().all(|it| it.public != record.public)
+        };
+        let mut keyless = Vec::new();
+        for &address in members {
+            if !has_own_key(KeyOwner::Member(address.to_owned())) {
+                keyless.push(address.to_owned());
+            }
+        }
+        if has_agents {
+            for host in tables.hosts() {
+                if !has_own_key(KeyOwner::Agent(host.agent.clone())) {
+                    keyless.push(host.host.clone());
+                }
+            }
+        }
         Self { to_revoke, keyless }
     }
 }
@@ -136,6 +164,7 @@ impl Keys {
         self.cipher.add(key.derive(SecretCipher::KEY_LABEL), name);
     }
 
+    /// Decrypts a rotation with a replica key that this scheduler has, or else with the one that it was granted.
     fn open(&self, rotation: &Rotation) -> Option<Sealed> {
         let granted = || {
             let host = self.keyring.host.as_ref()?;
@@ -156,17 +185,18 @@ impl Keys {
     /// Returns the agent key that has replaced this scheduler's in `tables`.
     pub(crate) fn successor(&self, tables: &Tables) -> Option<SecretKey> {
         let (rotation, (own, _)) = tables.keys().rotation().zip(self.agent.as_ref())?;
-        let is_retired = rotation.retired_agent_keys.contains(&own.fingerprint());
-        from_hex(
-            KeyKind::Agent,
-            &self.open(rotation).filter(|_| is_retired)?.agent_key,
-        )
+        // The key is already the current one, or an operator has installed another one, which stays.
+        if !rotation.retired_agent_keys.contains(&own.fingerprint()) {
+            return None;
+        }
+        from_hex(KeyKind::Agent, &self.open(rotation)?.agent_key)
     }
 
     /// Switches to the keys of the last committed rotation. Returns the agent key's fingerprint if that has changed.
     pub(crate) fn follow(&self, tables: &Tables) -> Option<String> {
         let (rotation, own) = (tables.keys().rotation()?, self.keyring.key.bytes());
         let last = self.followed.lock().replace((Arc::clone(rotation), own));
+        // The same rotation is examined again only with another replica key: after a renewal, it may be readable.
         if last.is_some_and(|(last, key)| Arc::ptr_eq(&last, rotation) && key == own) {
             return None;
         }
@@ -193,14 +223,21 @@ impl Keys {
 
     /// Writes the key files that a rotation could not write. Returns whether all are current.
     fn repair(&self) -> bool {
-        let is_due = self.is_unsaved.swap(false, Ordering::Relaxed);
-        let has_failed = is_due
-            && self
-                .agent
-                .as_ref()
-                .is_some_and(|(key, file)| keys::update(file, key).is_err());
-        self.is_unsaved.fetch_or(has_failed, Ordering::Relaxed);
-        self.keyring.repair() && !has_failed
+        let is_agent_key_saved = self.repair_agent_key();
+        self.keyring.repair() && is_agent_key_saved
+    }
+
+    fn repair_agent_key(&self) -> bool {
+        if !self.is_unsaved.swap(false, Ordering::Relaxed) {
+            return true;
+        }
+        if let Some((key, file)) = &self.agent
+            && keys::update(file, key).is_err()
+        {
+            self.is_unsaved.store(true, Ordering::Relaxed);
+            return false;
+        }
+        true
     }
 
     /// Responds to a host that is not a member. The key and the host's state come from the same tables.
@@ -229,7 +266,7 @@ impl Keys {
         self.keyring.ticket(public)
     }
 
-    /// Generates new keys. The replica key stays unless `replaces_all` is set or a scheduler is leaving, because
+    /// Generates new keys. The replica key stays unless `replaces_all` is set or a scheduler was removed, because
     /// operators keep a copy of it.
     fn prepare(
         &self,
@@ -237,6 +274,12 @@ impl Keys {
         to_revoke: &[Arc<HostKeyRecord>],
         replaces_all: bool,
     ) -> Option<KeyCommand> {
+        debug_assert!(
+            to_revoke
+                .iter()
+                .all(|it| it.state == KeyState::AwaitingRevocation),
+            "a rotation locks out only removed daemons"
+        );
         let is_member = |it: &Arc<HostKeyRecord>| matches!(it.owner, KeyOwner::Member(_));
         let after = tables.keys().rotation().cloned();
         let (mut rotation, mut ring) = (
@@ -289,7 +332,7 @@ pub struct KeyKeeper {
     presented: Mutex<BTreeMap<AgentId, (String, String)>>,
     /// The last rotation of this term whose key all secrets are known to use.
     resealed: Mutex<Option<Arc<Rotation>>>,
-    /// When this leader first saw each departing member.
+    /// When this leader first saw the announcement of each member's removal, by peer address.
     announced: Mutex<BTreeMap<String, clock::Instant>>,
     change: Notify,
     turn: smol::lock::Mutex<()>,
@@ -329,7 +372,7 @@ impl KeyKeeper {
         self.keys.keyring.key.fingerprint()
     }
 
-    /// Settles after every change, until it is dropped.
+    /// Calls [`Self::settle`] whenever the log changes or an agent connects, until the future is dropped.
     pub async fn run(&self) {
         loop {
             let change = self.log.on_activity().or(self.change.listen());
@@ -365,11 +408,11 @@ impl KeyKeeper {
         let reply = self
             .scheduler
             .submit(request.map(str::to_owned), command)
-            .await;
-        let reply = reply?;
-        (reply.code == ReplyCode::Ok)
-            .then_some(())
-            .ok_or(KeyError::Rejected(reply.messages))
+            .await?;
+        if reply.code != ReplyCode::Ok {
+            return Err(KeyError::Rejected(reply.messages));
+        }
+        Ok(())
     }
 
     /// Records new keys. Then rotates if a removal requires it or `replaces_all` is set, unless that would lock out a
@@ -410,20 +453,11 @@ impl KeyKeeper {
             public,
             state,
         });
-        let records = Vec::from_iter(records.filter(|new| {
-            let old = tables
-                .keys()
-                .get(&new.owner)
-                .filter(|it| it.state != KeyState::Revoked);
-            // The removal of a member has recorded the name of its host, which may not be that in its address.
-            let is_renamed = |old: &HostKeyRecord| {
-                old.state != KeyState::RemovalAnnounced && old.host != new.host
-            };
-            old.is_none_or(|old| old.public != new.public || is_renamed(old))
-        }));
+        let records = Vec::from_iter(records.filter(|new| needs_recording(&tables, new)));
         if !records.is_empty() {
             self.submit(None, KeyCommand::Record(records)).await?;
         }
+        // A key that an agent has presented in the meantime stays for the next call.
         self.presented
             .lock()
             .retain(|agent, it| presented.get(agent) != Some(it));
@@ -432,7 +466,8 @@ impl KeyKeeper {
         self.complete_removals(&addresses).await?;
         let tables = self.scheduler.tables();
         let found = Revocation::of(&tables, &addresses, self.keys.agent.is_some());
-        if found.keyless.is_empty() && (replaces_all || !found.to_revoke.is_empty()) {
+        let is_rotation_due = replaces_all || !found.to_revoke.is_empty();
+        if is_rotation_due && found.keyless.is_empty() {
             let command = self.keys.prepare(&tables, &found.to_revoke, replaces_all);
             self.submit(request, command.ok_or(KeyError::Encryption)?)
                 .await?;
@@ -441,7 +476,8 @@ impl KeyKeeper {
         Ok(found)
     }
 
-    /// A renamed scheduler keeps its key, and would get the next keys under its former address after its removal.
+    /// Drops the record of a scheduler's former address. It has the same public key, so the scheduler would still be
+    /// granted new keys through it after being removed under its current address.
     async fn forget_former_addresses(&self, members: &[&str]) -> Result<(), KeyError> {
         let tables = self.scheduler.tables();
         let records = tables.keys().all().filter_map(|it| match &it.owner {
@@ -481,7 +517,7 @@ impl KeyKeeper {
             } else if is_member {
                 self.announced.lock().insert(address.clone(), since);
             } else {
-                // The request was checked before the member left.
+                // The removal was checked for data on the host before the member left, and cannot be rejected now.
                 for pin in tables.data().iter().filter(|it| it.host == record.host) {
                     log::warn!(
                         "forgetting the data of {}/{} on the removed host {}",
@@ -508,11 +544,12 @@ impl KeyKeeper {
     async fn reseal(&self) -> Result<(), KeyError> {
         loop {
             let tables = self.scheduler.tables();
-            let rotation = tables.keys().rotation();
-            let Some(rotation) = rotation.filter(|_| self.resealed.lock().as_ref() != rotation)
-            else {
+            let Some(rotation) = tables.keys().rotation() else {
                 return Ok(());
             };
+            if self.resealed.lock().as_ref() == Some(rotation) {
+                return Ok(());
+            }
             let mut secrets = tables.sealed_values();
             let is_done = !secrets.any(|old| {
                 let new = self.keys.cipher.reseal(old, &rotation.replica_key);

@@ -106,10 +106,10 @@ impl HostKeys {
     /// Whether a peer that has proven this public key may act as `agent`. Anyone may while the agent has no active
     /// record.
     pub fn permits(&self, agent: &AgentId, proven: Option<&str>) -> bool {
-        let record = self.get(&KeyOwner::Agent(agent.clone()));
-        record.is_none_or(|it| {
-            it.state != KeyState::Active || it.public == proven.unwrap_or_default()
-        })
+        let Some(record) = self.get(&KeyOwner::Agent(agent.clone())) else {
+            return true;
+        };
+        record.state != KeyState::Active || record.public == proven.unwrap_or_default()
     }
 
     pub(crate) fn set(&mut self, record: &Arc<HostKeyRecord>) {

@@ -30,7 +30,7 @@ impl LinkKeys {
 
     /// Returns the keys that all hosts share, the preferred one first.
     pub(super) fn shared(&self) -> Vec<SecretValue> {
-        // The accepted key comes last, and is the one that other hosts most likely have.
+        // The last candidate is the key that a scheduler has accepted, so other hosts most likely have it too.
         let keys = self.key.candidates().0.into_iter().rev();
         keys.map(|it| SecretValue(it.derive(KEY_LABEL).to_vec()))
             .collect()
@@ -61,6 +61,7 @@ impl LinkKeys {
         hosts
     }
 
+    /// Returns the ID and the key of the links between this host and the one with this public key.
     fn pair(&self, public: &str) -> Option<(u64, SecretValue)> {
         let secret = self.key.host()?.agree(public)?;
         let id = u64::from_be_bytes(*secret.derive(ID_LABEL).first_chunk()?);

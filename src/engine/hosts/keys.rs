@@ -1,14 +1,14 @@
 //! Records the keys of hosts, and applies rotations of the shared keys.
 //!
-//! A removal only marks the host's keys as leaving. The leader rotates whenever it finds such a mark, so a crash
-//! between the two cannot leave a removed host in.
+//! A removal only marks the host's keys for revocation. The leader rotates whenever it finds such a mark, so a crash
+//! between the two cannot leave a removed host with keys that work.
 
 use crate::command::KeyCommand;
 use crate::step::Step;
 use aurora_model::AgentId;
 use aurora_storage::keys::{HostKeyRecord, KeyOwner, KeyState, Rotation};
 use aurora_storage::secrets::StoredSecret;
-use aurora_storage::{ClusterBackup, Invitation, Op, RemovedHost, Reply, ReplyCode, Tables};
+use aurora_storage::{ClusterBackup, Invitation, Op, Reply, ReplyCode, Tables};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -25,9 +25,11 @@ pub(crate) fn run(step: &mut Step<'_>, command: &KeyCommand) -> Result<(), Reply
         }
         KeyCommand::WithdrawRemoval(address) => {
             let old = step.tables.keys().get(&KeyOwner::Member(address.clone()));
-            if let Some(old) = old.filter(|it| it.state == KeyState::RemovalAnnounced) {
-                let (old, state) = (HostKeyRecord::clone(old), KeyState::Active);
-                step.apply(Op::SetHostKey(Arc::new(HostKeyRecord { state, ..old })));
+            if let Some(old) = old
+                && old.state == KeyState::RemovalAnnounced
+            {
+                let old = HostKeyRecord::clone(old);
+                store(step, old, KeyState::Active);
             }
         }
         KeyCommand::Forget(owner) => step.apply(Op::RemoveHostKey(owner.clone())),
@@ -51,12 +53,11 @@ pub(crate) fn run(step: &mut Step<'_>, command: &KeyCommand) -> Result<(), Reply
         }
         KeyCommand::Reseal => reseal_batch(step),
         KeyCommand::ConfirmSaved(fingerprint) => {
-            let last = step
-                .tables
-                .keys()
-                .rotation()
-                .filter(|it| it.replica_key == *fingerprint);
-            if let Some(last) = last.map(|it| Rotation::clone(it)) {
+            // The operator's copy is of no use if another rotation has replaced that key since.
+            if let Some(last) = step.tables.keys().rotation()
+                && last.replica_key == *fingerprint
+            {
+                let last = Rotation::clone(last);
                 step.apply(Op::SetRotation(Arc::new(Rotation {
                     unsaved_since: None,
                     ..last
@@ -67,68 +68,92 @@ pub(crate) fn run(step: &mut Step<'_>, command: &KeyCommand) -> Result<(), Reply
     Ok(())
 }
 
-/// An agent keeps its first key until it is removed. A member may have a new one, as it has authenticated with the
-/// replica key.
+/// Records the key that a daemon has presented.
 fn record(step: &mut Step<'_>, new: &HostKeyRecord) {
+    match &new.owner {
+        KeyOwner::Member(_) => record_member(step, new),
+        KeyOwner::Agent(agent) => record_agent(step, agent, new),
+    }
+}
+
+/// A member may change its key, since it has authenticated with the replica key. That does not undo its removal.
+fn record_member(step: &mut Step<'_>, new: &HostKeyRecord) {
+    let state = match step.tables.keys().get(&new.owner) {
+        Some(old) if old.state == KeyState::AwaitingRevocation => KeyState::AwaitingRevocation,
+        _ => KeyState::Active,
+    };
+    store(step, new.clone(), state);
+}
+
+fn record_agent(step: &mut Step<'_>, agent: &AgentId, new: &HostKeyRecord) {
+    // An agent keeps its first key until it is removed, so that no other host can take its ID.
+    if !step.tables.keys().permits(agent, Some(&new.public)) {
+        return;
+    }
     let old = step.tables.keys().get(&new.owner).cloned();
-    let is_revoked = old
-        .as_ref()
-        .is_some_and(|it| it.state == KeyState::Revoked && it.public == new.public);
-    let leaving = old.filter(|it| it.state == KeyState::AwaitingRevocation);
-    let stays_out = match &new.owner {
-        KeyOwner::Member(_) => leaving.is_some(),
-        KeyOwner::Agent(agent) if !step.tables.keys().permits(agent, Some(&new.public)) => return,
-        // It reads the key file of a scheduler that stays, so another rotation would not keep it out.
-        KeyOwner::Agent(agent) if is_revoked && step.tables.removed_hosts().is_retired(agent) => {
+    if step.tables.removed_hosts().is_retired(agent) {
+        // A removed agent that still connects after its revocation reads the key file of a scheduler on its machine.
+        // Another rotation would not keep it out.
+        let is_revoked =
+            old.is_some_and(|it| it.state == KeyState::Revoked && it.public == new.public);
+        if !is_revoked {
+            store(step, new.clone(), KeyState::AwaitingRevocation);
+        }
+        return;
+    }
+    if let Some(old) = old
+        && old.state == KeyState::AwaitingRevocation
+    {
+        // Connecting again with the same key does not undo a removal.
+        if old.public == new.public {
+            store(step, new.clone(), KeyState::AwaitingRevocation);
             return;
         }
-        KeyOwner::Agent(agent) if step.tables.removed_hosts().is_retired(agent) => true,
-        KeyOwner::Agent(agent) => match leaving {
-            // The agent has joined again, but its former keys still have to be revoked.
-            Some(old) if old.public != new.public => {
-                let owner = KeyOwner::Agent(AgentId::new(&format!("{agent}-{}", old.public)));
-                step.apply(Op::SetHostKey(Arc::new(HostKeyRecord {
-                    owner,
-                    ..HostKeyRecord::clone(&old)
-                })));
-                false
-            }
-            old => old.is_some(),
-        },
-    };
-    let state = if stays_out {
-        KeyState::AwaitingRevocation
-    } else {
-        KeyState::Active
-    };
-    step.apply(Op::SetHostKey(Arc::new(HostKeyRecord {
-        state,
-        ..new.clone()
-    })));
+        // The agent has joined again with a new key. Its former key moves to a record of its own, to be revoked.
+        let mut former = HostKeyRecord::clone(&old);
+        former.owner = KeyOwner::Agent(AgentId::new(&format!("{agent}-{}", old.public)));
+        store(step, former, KeyState::AwaitingRevocation);
+    }
+    store(step, new.clone(), KeyState::Active);
+}
+
+fn store(step: &mut Step<'_>, record: HostKeyRecord, state: KeyState) {
+    step.apply(Op::SetHostKey(Arc::new(HostKeyRecord { state, ..record })));
 }
 
 fn mark_removal(step: &mut Step<'_>, owner: KeyOwner, host: &str, state: KeyState) {
-    let old = step.tables.keys().get(&owner);
-    if old.is_none_or(|it| matches!(it.state, KeyState::Active | KeyState::RemovalAnnounced)) {
-        step.apply(Op::SetHostKey(Arc::new(HostKeyRecord {
-            public: old.map(|it| it.public.clone()).unwrap_or_default(),
-            owner,
-            host: host.to_owned(),
+    debug_assert!(
+        matches!(
             state,
-        })));
-    }
+            KeyState::RemovalAnnounced | KeyState::AwaitingRevocation
+        ),
+        "a removal neither activates a key nor revokes it without a rotation"
+    );
+    let public = match step.tables.keys().get(&owner) {
+        // Removing a host twice must not cause a second rotation.
+        Some(old) if matches!(old.state, KeyState::AwaitingRevocation | KeyState::Revoked) => {
+            return;
+        }
+        Some(old) => old.public.clone(),
+        // A daemon without a key of its own still holds the shared keys.
+        None => String::new(),
+    };
+    step.apply(Op::SetHostKey(Arc::new(HostKeyRecord {
+        owner,
+        host: host.to_owned(),
+        public,
+        state,
+    })));
 }
 
 fn revoke(step: &mut Step<'_>, owners: &[KeyOwner]) {
     let records = owners.iter().filter_map(|it| step.tables.keys().get(it));
     let records = records.filter(|it| it.state == KeyState::AwaitingRevocation);
     for old in Vec::from_iter(records.map(|it| HostKeyRecord::clone(it))) {
-        step.apply(Op::SetHostKey(Arc::new(HostKeyRecord {
-            state: KeyState::Revoked,
-            ..old
-        })));
+        store(step, old, KeyState::Revoked);
     }
-    // A claimed token would yield the new keys, and its host may have been renamed since.
+    // A removed host could fetch the new keys with its join token. It may have claimed that under another name, so
+    // all claimed tokens are deleted.
     remove_invitations(step, |it| it.claim.is_some());
     store_cluster_backup(step, ClusterBackup::clone(step.tables.cluster_backup()));
     reseal_batch(step);
@@ -195,30 +220,31 @@ pub(crate) fn remove_host(step: &mut Step<'_>, host: &str, agents: &BTreeSet<Age
 
 /// Returns the changes to a backup that keep the current keys, so that a restore undoes no revocation.
 pub(crate) fn restore(backup: &Tables, head: &Tables) -> Vec<Op> {
-    // A copy of a cluster, such as a rehearsal, may get a backup from after the original's next rotation.
-    let mut retired = backup
-        .keys()
-        .rotation()
-        .into_iter()
-        .flat_map(|it| &it.retired_agent_keys);
-    let is_behind = retired.any(|it| Some(it.as_str()) == head.agent_key());
-    let rotation = head.keys().rotation().filter(|_| !is_behind).cloned();
-    let outdated = backup.keys().all().filter(|_| rotation.is_some());
-    let mut ops = Vec::from_iter(outdated.map(|it| Op::RemoveHostKey(it.owner.clone())));
-    ops.extend(head.keys().all().cloned().map(Op::SetHostKey));
-    ops.extend(
-        backup
-            .invitations()
-            .filter(|_| rotation.is_some())
-            .map(|it| Op::RemoveInvitation { id: it.id }),
-    );
-    if rotation.is_some() {
-        let readmit = |it: &Arc<RemovedHost>| Op::ReadmitHost {
-            host: it.host.clone(),
-        };
-        ops.extend(backup.removed_hosts().all().map(readmit));
-        ops.extend(head.removed_hosts().all().cloned().map(Op::SetRemovedHost));
+    let current_keys = head.keys().all().cloned().map(Op::SetHostKey);
+    // Without a rotation, nothing has been revoked.
+    let Some(rotation) = head.keys().rotation() else {
+        return current_keys.collect();
+    };
+    // A copy of a cluster, such as a rehearsal, may get a backup from after the original's next rotation. The backup's
+    // rotation is then the newer one, and stays.
+    if let Some(theirs) = backup.keys().rotation()
+        && let Some(own) = head.agent_key()
+        && theirs.retired_agent_keys.iter().any(|it| it == own)
+    {
+        return current_keys.collect();
     }
-    ops.extend(rotation.map(Op::SetRotation));
+    let outdated = backup.keys().all();
+    let mut ops = Vec::from_iter(outdated.map(|it| Op::RemoveHostKey(it.owner.clone())));
+    ops.extend(current_keys);
+    // A host that was removed since the backup may hold one of the backup's join tokens.
+    for invitation in backup.invitations() {
+        ops.push(Op::RemoveInvitation { id: invitation.id });
+    }
+    for removed in backup.removed_hosts().all() {
+        let host = removed.host.clone();
+        ops.push(Op::ReadmitHost { host });
+    }
+    ops.extend(head.removed_hosts().all().cloned().map(Op::SetRemovedHost));
+    ops.push(Op::SetRotation(Arc::clone(rotation)));
     ops
 }
