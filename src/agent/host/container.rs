@@ -144,7 +144,7 @@ fn view_and_users(shared: &Shared, order: &Order) -> Result<RootSpec, String> {
         root.view = Some(super::isolation::view(&shared.config, order)?);
     }
     if order.runtime.image_process.is_some() {
-        root.ids = Some(id_ranges::assign(data_dir, &order.role)?);
+        root.ids = Some(id_ranges::assign(data_dir, &order.role).map_err(|it| it.to_string())?);
     }
     if order.runtime.backup.is_some() {
         root.backup = super::backups::access(data_dir, order);

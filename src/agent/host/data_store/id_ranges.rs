@@ -12,7 +12,7 @@ use nix::unistd::{Gid, Group, Uid, User};
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// In the data directory; has the format of `/etc/subuid`.
 const FILE: &str = ".id-ranges";
@@ -20,6 +20,15 @@ const FILE: &str = ".id-ranges";
 const FIRST_ID: u32 = 0x7800_0000;
 /// The last range ends below the IDs that systemd reserves, and below 2^31, which some programs misread.
 const RANGE_COUNT: u32 = 2_046;
+
+/// Why a role has no range. The text is the task's failure message.
+#[derive(Debug, thiserror::Error)]
+#[error("Cannot assign user IDs to role '{role}' in {file}: {cause}")]
+pub(in crate::host) struct AssignError {
+    role: String,
+    file: PathBuf,
+    cause: io::Error,
+}
 
 /// IDs that are already allocated on the host.
 struct Allocation {
@@ -74,19 +83,29 @@ fn is_in_directory_service(range: IdRange) -> bool {
         || matches!(Group::from_gid(Gid::from_raw(range.first)), Ok(Some(_)))
 }
 
+/// Parses a line of [`FILE`], which an operator may have edited.
+fn parse_assignment(line: &str, earlier: &[(String, IdRange)]) -> Option<(String, IdRange)> {
+    let (role, ids) = parse_range(line)?;
+    let first = u32::try_from(ids.start).ok()?;
+    // Lower IDs belong to the host's own users, and some programs misread higher ones.
+    if !(IdRange::SIZE..1 << 31).contains(&first) {
+        return None;
+    }
+    if !first.is_multiple_of(IdRange::SIZE) || ids.end - ids.start != u64::from(IdRange::SIZE) {
+        return None;
+    }
+    // Two roles with the same range could read each other's data.
+    if earlier.iter().any(|(_, other)| other.first == first) {
+        return None;
+    }
+    Some((role.to_owned(), IdRange { first }))
+}
+
 fn read(data_dir: &Path) -> io::Result<Vec<(String, IdRange)>> {
     let text = fs::read_to_string(data_dir.join(FILE)).missing_ok()?;
     let mut all: Vec<(String, IdRange)> = Vec::new();
     for line in text.unwrap_or_default().lines().filter(|it| !it.is_empty()) {
-        let parsed = parse_range(line).and_then(|(role, ids)| {
-            let first = u32::try_from(ids.start).ok()?;
-            let is_valid = (IdRange::SIZE..1 << 31).contains(&first)
-                && first.is_multiple_of(IdRange::SIZE)
-                && ids.end - ids.start == u64::from(IdRange::SIZE)
-                && all.iter().all(|(_, other)| other.first != first);
-            is_valid.then(|| (role.to_owned(), IdRange { first }))
-        });
-        all.push(parsed.ok_or_else(|| {
+        all.push(parse_assignment(line, &all).ok_or_else(|| {
             io::Error::other(format!(
                 "invalid line {line:?}; expected ROLE:FIRST:65536, where FIRST is a multiple of 65536 that no other \
                  line has"
@@ -102,16 +121,14 @@ pub(super) fn find(data_dir: &Path, role: &str) -> Option<IdRange> {
     all.into_iter().find(|it| it.0 == role).map(|it| it.1)
 }
 
-/// Returns the range of a role, and durably assigns one if it has none. The error is the task's failure message.
-pub(in crate::host) fn assign(data_dir: &Path, role: &str) -> Result<IdRange, String> {
+/// Returns the range of a role, and durably assigns one if it has none.
+pub(in crate::host) fn assign(data_dir: &Path, role: &str) -> Result<IdRange, AssignError> {
     let assigned =
         host_allocations().and_then(|allocations| assign_among(data_dir, role, &allocations));
-    assigned.map_err(|error| {
-        let path = data_dir.join(FILE);
-        format!(
-            "Cannot assign user IDs to role '{role}' in {}: {error}",
-            path.display()
-        )
+    assigned.map_err(|cause| AssignError {
+        role: role.to_owned(),
+        file: data_dir.join(FILE),
+        cause,
     })
 }
 
@@ -151,6 +168,10 @@ fn assign_among(data_dir: &Path, role: &str, allocations: &[Allocation]) -> io::
              ROLE:FIRST:65536 with a free range"
         ))
     })?;
+    debug_assert!(
+        range.first.is_multiple_of(IdRange::SIZE),
+        "an unaligned range would make the file unreadable"
+    );
     all.push((role.to_owned(), range));
     let line = |(role, range): &(String, IdRange)| format!("{role}:{}:65536\n", range.first);
     durable::write(

@@ -24,10 +24,15 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(2 * 3_600);
 const INTERRUPTED: &str =
     "the new copy is gone, after a reboot or another attempt. Repeat the command.";
 
-/// The files are synced only when they are installed, so those from before a reboot must not be found.
+/// Names the staging directory. The name includes the boot ID, because files are synced only when they are installed,
+/// and those from before a power failure may be truncated.
 pub(super) fn directory_name(incoming: &Incoming) -> String {
     // A client chooses the ID of a restore, whose tasks must not reach the files of a move.
-    let kind = incoming.source().map_or("", |_| "move-");
+    let kind = if incoming.source().is_some() {
+        "move-"
+    } else {
+        ""
+    };
     format!("{PREFIX}{kind}{:x}-{:.8}", incoming.id, proc::boot_id())
 }
 
@@ -60,12 +65,7 @@ fn set_aside(path: &Path, name: &str, user: &mut LastUser) -> io::Result<()> {
     );
     let kept = path.with_file_name(super::store::escape(&name));
     fs::rename(path, &kept)?;
-    let mut record = stamp::write(
-        &kept,
-        Rng::from_os().next_u64() | 1,
-        Incoming::GENERATION,
-        None,
-    )?;
+    let mut record = stamp::write(&kept, Rng::from_os().next_u64() | 1, Incoming::GENERATION)?;
     record.is_replaced = true;
     user.records.insert(name, record);
     Ok(())
@@ -86,7 +86,7 @@ fn sync(path: &Path) -> Result<(), OpenError> {
 pub(super) struct Arrival<'a> {
     pub(super) name: &'a String,
     pub(super) stamp: Option<stamp::Stamp>,
-    /// Otherwise it is already in place.
+    /// Whether it is in the staging directory. Otherwise an earlier attempt or an operator has put it in place.
     pub(super) is_staged: bool,
 }
 
@@ -109,14 +109,18 @@ impl DataStore {
                 stamp::read(&path, record),
                 order.data_claims.get(name).copied().unwrap_or_default(),
             );
-            // A move skips generations.
+            // A launch normally gets the next generation. After a move, the scheduler skips several.
             let is_moved = found.is_none_or(|(_, it)| claim.issued.saturating_sub(it) > 1);
             let is_copy =
                 is_moved || claim.is_accepted || record.is_none_or(|it| it.is_copied(&path));
-            if is_copy
-                && claim.mismatch(found).is_none()
-                && metadata(&path)?.is_some_and(|it| it.is_dir())
-            {
+            if !is_copy {
+                continue;
+            }
+            // Opening the directory will reject this copy anyway.
+            if claim.mismatch(found).is_some() {
+                continue;
+            }
+            if metadata(&path)?.is_some_and(|it| it.is_dir()) {
                 sync(&path)?;
             }
         }
@@ -130,6 +134,10 @@ impl DataStore {
         directory: &DataDirectory,
         has_image_user: bool,
     ) -> Result<(), OpenError> {
+        debug_assert!(
+            order.runtime.is_incoming(directory),
+            "only a directory that the task replaces is staged"
+        );
         let incoming = order.runtime.incoming().expect("the directory is incoming");
         let instance = parent_of(&self.root, order, directory);
         self.check_parents(&instance)?;
@@ -147,7 +155,8 @@ impl DataStore {
         );
         let prepare = || {
             create_parents(&staging)?;
-            // The task of a backup job does not know whom the owner admits.
+            // A task that restores files has the backup job's configuration, which does not say what user the owning
+            // job runs as. It therefore leaves the access to an existing instance as it is.
             if is_new || order.runtime.backup.is_none() {
                 parents::close(&instance, order, has_image_user)?;
             }
@@ -158,12 +167,12 @@ impl DataStore {
                     Some(&order.identity).filter(|it| it.is_switched),
                 )?;
             }
-            match id_ranges::find(&self.root, &order.role)
-                .filter(|_| order.runtime.backup.is_none())
+            if let Some(ids) = id_ranges::find(&self.root, &order.role)
+                && order.runtime.backup.is_none()
             {
-                Some(ids) => parents::unmap(&staging, std::slice::from_ref(&path), order, ids),
-                None => Ok(()),
+                return parents::unmap(&staging, std::slice::from_ref(&path), order, ids);
             }
+            Ok(())
         };
         prepare().map_err(failed(&path))
     }
@@ -259,7 +268,7 @@ impl DataStore {
                 let mark = |at| {
                     arrival
                         .stamp
-                        .map(|(id, generation)| stamp::write(at, id, generation, None))
+                        .map(|(id, generation)| stamp::write(at, id, generation))
                 };
                 if arrival.is_staged {
                     mark(new).transpose()?;
@@ -276,7 +285,7 @@ impl DataStore {
                     user.names.push(name.clone());
                 }
             }
-            // Also syncs the renames.
+            // Writing the file syncs the instance's directory, and with it the renames above.
             user.write(instance)
         };
         replace().map_err(failed(instance))
@@ -313,9 +322,14 @@ impl DataStore {
         is_alive: IsAlive<'_>,
         is_due: impl Fn(&Path) -> bool,
     ) {
-        for staging in staged_in(instance).filter(|_| self.check_parents(instance).is_ok()) {
+        for staging in staged_in(instance) {
+            // Another user could redirect the deletion with a symlink.
+            if self.check_parents(instance).is_err() {
+                continue;
+            }
             let guard = self.pause();
             if self.readers.is_in_use(&staging, is_alive) {
+                // Restart the time after which it counts as abandoned.
                 let now = nix::sys::time::TimeSpec::UTIME_NOW;
                 drop(File::open(&staging).map(|it| nix::sys::stat::futimens(it, &now, &now)));
                 continue;
@@ -323,7 +337,7 @@ impl DataStore {
             let removed = instance.join(format!("{REMOVED}{}", Rng::from_os().uuid()));
             if is_due(&staging) && fs::rename(&staging, removed).is_ok() {
                 drop(guard);
-                // The error is logged.
+                // `purge` logs its error.
                 self.purge(instance).unwrap_or_default();
             }
         }

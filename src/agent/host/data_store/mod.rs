@@ -45,7 +45,7 @@ pub(super) fn add_paths(order: &mut Order, root: &Path) {
         let mut path = store::path_of(root, order, directory).display().to_string();
         if order.has_own_root() {
             let host_path = path;
-            // A new directory appears where it will be, because programs record their paths.
+            // A directory that a restore is filling is mounted at its final path, because programs record paths.
             let usual =
                 store::parent_of(root, order, directory).join(store::escape(&directory.name));
             path = directory
@@ -73,9 +73,9 @@ pub(super) fn add_paths(order: &mut Order, root: &Path) {
 
 /// Whether a path of the host is one of the order's own data directories, or a shared one that an image already owns.
 pub(super) fn is_own(order: &Order, root: &Path, path: &Path, ids: Option<IdRange>) -> bool {
-    let is_mapped = || {
-        path.metadata()
-            .is_ok_and(|found| ids.is_some_and(|it| it.ids().contains(&found.uid())))
+    let is_mapped = || match (path.metadata(), ids) {
+        (Ok(found), Some(ids)) => ids.ids().contains(&found.uid()),
+        _ => false,
     };
     let mut directories = order.runtime.data.iter();
     directories.any(|it| {
@@ -86,13 +86,15 @@ pub(super) fn is_own(order: &Order, root: &Path, path: &Path, ids: Option<IdRang
 
 /// Whether the files of a directory have the owners that an image gave them under a Docker engine.
 pub(super) fn has_engine_owners(path: &Path, ids: IdRange) -> bool {
-    let is_sealed = path
-        .parent()
-        .is_some_and(|it| parents::is_sealed(it).unwrap_or(false));
-    is_sealed
-        && path
-            .metadata()
-            .is_ok_and(|it| !ids.ids().contains(&it.uid()))
+    let Some(instance) = path.parent() else {
+        return false;
+    };
+    // Running as a user of a Docker image seals the instance.
+    if !parents::is_sealed(instance).unwrap_or(false) {
+        return false;
+    }
+    path.metadata()
+        .is_ok_and(|it| !ids.ids().contains(&it.uid()))
 }
 
 /// Advances the generations of the directories that `task` has used, and returns them. Blocks.
@@ -104,15 +106,17 @@ pub(super) fn close(
     is_alive: users::IsAlive<'_>,
 ) -> Option<BTreeMap<u64, u64>> {
     data.readers.remove(task);
+    // A task of a restore or a move works on new directories, which get their generation when they are installed.
     if order.runtime.incoming().is_some() {
         return None;
     }
     let instance = store::instance_of(root, order);
     for directory in order.runtime.data.iter().filter(|it| it.of.is_some()) {
+        // A task that shares a directory, such as `aurora run`, may have written to it too.
         let owner = store::parent_of(root, order, directory);
         data.advance(&owner, false, is_alive, |_| true);
     }
-    // Only a survey knows whether the feature level allows new identities.
+    // No directory is adopted here: only the order for a survey says whether the feature level allows identities.
     data.advance(&instance, false, is_alive, |last| last == task);
     let records = users::LastUser::read(&instance)
         .ok()??

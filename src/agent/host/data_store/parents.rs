@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 /// The mode of an instance's directory once root in a Docker container could create setuid programs in its data.
 const SEALED_MODE: u32 = 0o700;
 
-/// Whether only an operator may let a user of the host in again.
+/// Whether an instance is closed to all other users, as by [`SEALED_MODE`]. Only an operator may open it again.
 pub(super) fn is_sealed(instance: &Path) -> io::Result<bool> {
     Ok(instance.metadata()?.mode() & 0o077 == 0)
 }
@@ -32,7 +32,9 @@ pub(super) fn close(instance: &Path, order: &Order, has_image_user: bool) -> io:
         return Ok(());
     }
     let user = &order.identity;
-    if has_id_range(order) || order.container.has_image() && user.uid == 0 {
+    let is_root_in_image = order.container.has_image() && user.uid == 0;
+    // Such a task reaches its data through a mount, so no user of the host needs to enter.
+    if has_id_range(order) || is_root_in_image {
         return barrier::admit_nobody(instance);
     }
     // Some programs open the parent of their directory, to sync it.
@@ -93,7 +95,7 @@ impl DataStore {
     pub(in crate::host) fn close_all(&self) {
         let instances = self.instances().into_iter();
         for instance in instances.filter(|it| barrier::is_open(it)) {
-            // ORDER: a dead mount must block this lookup, and not the holder of the lock.
+            // ORDER: before the lock. A dead mount blocks forever, and with the lock would block all launches.
             let Some((uid, gid)) = self.user_of(&instance) else {
                 continue;
             };

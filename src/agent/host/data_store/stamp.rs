@@ -118,15 +118,20 @@ impl Record {
     /// Whether this describes a directory that lacks the attribute.
     fn applies_to(&self, path: &Path) -> bool {
         let is_mounted = is_mounted(path);
-        let is_unmounted = self.was_mounted && !is_mounted;
+        // The record was copied along with the directory, by a tool that drops attributes.
         if self.parent != parent_inode(path) {
-            !self.is_unmounted(path)
-        } else if is_mounted && !self.was_mounted {
-            // Its files were moved to a disk of their own.
-            !is_empty(path)
-        } else {
-            !self.has_attribute && self.anchor.is_none() && !is_unmounted
+            return !self.is_unmounted(path);
         }
+        // A disk was mounted here since. If it has files, they were moved to it.
+        if is_mounted && !self.was_mounted {
+            return !is_empty(path);
+        }
+        // The disk is gone, and this is only its mount point.
+        if self.was_mounted && !is_mounted {
+            return false;
+        }
+        // If the recorded directory had an attribute, this is another one. Otherwise the file system supports none.
+        !self.has_attribute && self.anchor.is_none()
     }
 
     /// Returns the anchor if the directory is the one that this record continues, or was copied along with it.
@@ -136,12 +141,19 @@ impl Record {
             id: self.id,
             generation: anchor.generation,
         };
-        let is_replaced = self.parent == parent_inode(path) && anchor.inode != inode(path);
-        (read_attribute(path) == Some(expected) && !is_replaced).then_some(anchor)
+        // Only the directory was replaced, as by an earlier `cp -a` of it, which may have the same attribute.
+        if self.parent == parent_inode(path) && anchor.inode != inode(path) {
+            return None;
+        }
+        if read_attribute(path) != Some(expected) {
+            return None;
+        }
+        Some(anchor)
     }
 
     /// Whether the attribute should be written again, although the generation stays.
     pub(super) fn needs_refresh(&self, path: &Path, is_in_use: bool) -> bool {
+        // A new record would lose the mark that a move has left this copy behind.
         if self.is_superseded {
             return false;
         }
@@ -149,8 +161,12 @@ impl Record {
         if self.has_attribute {
             return matches!(read_attribute(path), Some(Attribute::Old(..)));
         }
-        let is_behind = |anchor: Anchor| anchor.generation < self.generation;
-        !is_in_use && self.anchor_in(path).is_some_and(is_behind)
+        // Writing the attribute would make a running `tar` fail.
+        if is_in_use {
+            return false;
+        }
+        self.anchor_in(path)
+            .is_some_and(|anchor| anchor.generation < self.generation)
     }
 
     /// `marked` is the generation in the attribute, if there is one.
@@ -172,33 +188,38 @@ impl Record {
 }
 
 /// Returns the identity and generation of a directory, if it has them.
-pub(super) fn read(path: &Path, record: Option<&Record>) -> Option<(u64, u64)> {
-    let record = match read_attribute(path) {
-        None => record.filter(|it| it.applies_to(path))?,
-        Some(Attribute::Old(id, generation) | Attribute::Current { id, generation }) => {
-            match record.filter(|it| it.anchor_in(path).is_some()) {
-                Some(record) => record,
-                None => return Some((id, generation)),
-            }
-        }
+pub(super) fn read(path: &Path, record: Option<&Record>) -> Option<Stamp> {
+    let Some(attribute) = read_attribute(path) else {
+        let record = record.filter(|it| it.applies_to(path))?;
+        return Some((record.id, record.generation));
     };
-    Some((record.id, record.generation))
+    // The record is ahead of the attribute if the generation advanced while a task used the directory.
+    if let Some(record) = record
+        && record.anchor_in(path).is_some()
+    {
+        return Some((record.id, record.generation));
+    }
+    let (Attribute::Old(id, generation) | Attribute::Current { id, generation }) = attribute;
+    Some((id, generation))
 }
 
-/// Gives a directory an identity and generation. Returns the record to store beside it.
-///
-/// `in_use` is the previous record if a task may be reading the directory. That stays untouched if the record can be
-/// continued.
-pub(super) fn write(
+/// Like [`write()`], for a directory that a task may be reading. Leaves the attribute alone if `old` can be continued.
+pub(super) fn write_in_use(
     path: &Path,
     id: u64,
     generation: u64,
-    in_use: Option<&Record>,
+    old: &Record,
 ) -> io::Result<Record> {
-    let continued = in_use.filter(|it| it.id == id);
-    if let Some(anchor) = continued.and_then(|it| it.anchor_in(path)) {
+    if old.id == id
+        && let Some(anchor) = old.anchor_in(path)
+    {
         return Ok(Record::new(path, id, generation, Some(anchor.generation)));
     }
+    write(path, id, generation)
+}
+
+/// Gives a directory an identity and generation. Returns the record to store beside it.
+pub(super) fn write(path: &Path, id: u64, generation: u64) -> io::Result<Record> {
     let value = serde_json::to_vec(&Attribute::Current { id, generation })?;
     let written = File::open(path).and_then(|directory| {
         fsetxattr(&directory, attribute(), &value, XattrFlags::empty())?;
@@ -214,6 +235,7 @@ pub(super) fn write(
     };
     let marked = match (written, read_attribute(path)) {
         (Ok(()), _) => Some(generation),
+        // The record alone is enough, unless an old attribute remains and would contradict it.
         (Err(error), None) if is_denied(&error) => None,
         (Err(error), _) => return Err(error),
     };

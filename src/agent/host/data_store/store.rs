@@ -10,7 +10,7 @@ use aurora_base::rng::Rng;
 use aurora_base::sync::Mutex;
 use aurora_executor::confined::remove_tree;
 use aurora_executor::engine::EngineSpec;
-use aurora_model::{DataDirectory, is_identifier};
+use aurora_model::{DataClaim, DataDirectory, is_identifier};
 use aurora_protocol::data::DataKey;
 use aurora_protocol::order::{Identity, Order};
 use nix::unistd::Uid;
@@ -96,26 +96,47 @@ pub(in crate::host) fn instance_of(root: &Path, order: &Order) -> PathBuf {
     instance_path(root, job, order.instance)
 }
 
+/// The name of the job that owns one of an order's directories.
+fn owner_of<'a>(order: &'a Order, directory: &'a DataDirectory) -> &'a str {
+    match &directory.of {
+        Some(owner) => owner,
+        None => order.runtime.data_owner(&order.job),
+    }
+}
+
 /// The parent of one of an order's directories, which may belong to another job.
 pub(in crate::host) fn parent_of(root: &Path, order: &Order, directory: &DataDirectory) -> PathBuf {
-    let job = directory
-        .of
-        .as_deref()
-        .unwrap_or(order.runtime.data_owner(&order.job));
+    let job = owner_of(order, directory);
     instance_path(root, [&order.role, &order.environment, job], order.instance)
 }
 
 /// The path on the host of one of an order's directories.
 pub(in crate::host) fn path_of(root: &Path, order: &Order, directory: &DataDirectory) -> PathBuf {
     let mut parent = parent_of(root, order, directory);
-    if let Some(incoming) = order
-        .runtime
-        .incoming()
-        .filter(|_| order.runtime.is_incoming(directory))
+    if let Some(incoming) = order.runtime.incoming()
+        && order.runtime.is_incoming(directory)
     {
         parent.push(super::incoming::directory_name(incoming));
     }
     parent.join(escape(&directory.name))
+}
+
+/// Whether a directory is the old copy from before a move. The claim alone does not show that if the pin was forgotten,
+/// or restored from a backup that predates the move.
+fn is_left_behind(record: &stamp::Record, claim: &DataClaim, found: Option<stamp::Stamp>) -> bool {
+    if !record.is_superseded {
+        return false;
+    }
+    // An operator has chosen this copy with `aurora data move --accept`.
+    if claim.is_accepted {
+        return false;
+    }
+    // A new pin has no generation that could prove the directory current.
+    if claim.confirmed == 0 {
+        return true;
+    }
+    // With another stamp, the directory was replaced since it was marked, as by copying the data back.
+    found == Some((record.id, record.generation))
 }
 
 /// Rejects a directory that must exist and is missing, or that is not the current copy.
@@ -132,47 +153,41 @@ fn check_current(
     );
     if metadata(&path)?.is_none() {
         let must_exist = directory.of.is_some() || order.existing_data.contains(&name);
-        return if must_exist {
-            Err(OpenError::Missing { name, host, path })
-        } else {
-            Ok(())
-        };
+        if must_exist {
+            return Err(OpenError::Missing { name, host, path });
+        }
+        return Ok(());
     }
     let (record, claim) = (
         last.and_then(|it| it.records.get(&name)),
         order.data_claims.get(&name),
     );
+    // The scheduler knows no identity to compare with, as for a directory from an earlier release.
     let Some(mut claim) = claim.copied() else {
         return Ok(());
     };
-    // The pin may have been forgotten, or restored from a backup that predates the move.
     let found = stamp::read(&path, record);
-    let is_superseded = !claim.is_accepted
-        && record.is_some_and(|it| {
-            it.is_superseded && (claim.confirmed == 0 || found == Some((it.id, it.generation)))
-        });
-    // The scheduler learns of a generation only with the next survey.
+    let is_left_behind = record.is_some_and(|it| is_left_behind(it, &claim, found));
+    // The record may be ahead of the scheduler, which learns of a generation only with the next survey. A snapshot
+    // from between the two is outdated as well.
     if let Some(record) = record.filter(|it| it.id == claim.id) {
         claim.confirmed = claim.confirmed.max(record.generation);
     }
-    // Accepting one directory must not let its sibling start empty.
+    // `aurora data move --accept` waives the identities of all directories of an instance. If the disk of one of them
+    // is not mounted, the task must still not start on the empty mount point.
     let is_unmounted =
         order.existing_data.contains(&name) && record.is_some_and(|it| it.is_unmounted(&path));
     if is_unmounted {
         return Err(OpenError::Missing { name, host, path });
     }
-    let superseded = || {
-        is_superseded.then(|| {
+    let reason = match claim.mismatch(found) {
+        Some(reason) => reason,
+        None if is_left_behind => {
             "a move has left it behind; keep it until the current copy is in use".to_owned()
-        })
+        }
+        None => return Ok(()),
     };
-    let Some(reason) = claim.mismatch(found).or_else(superseded) else {
-        return Ok(());
-    };
-    let job = directory
-        .of
-        .as_deref()
-        .unwrap_or(order.runtime.data_owner(&order.job));
+    let job = owner_of(order, directory);
     let instance = format!(
         "{}/{}/{job}/{}",
         order.role, order.environment, order.instance
@@ -198,8 +213,10 @@ fn take_file_system(path: &Path, user: &Identity) -> io::Result<()> {
 }
 
 pub(super) fn directory_path(instance: &Path, name: &str) -> Result<PathBuf, OpenError> {
-    let path = is_identifier(name).then(|| instance.join(escape(name)));
-    path.ok_or_else(|| unusable(instance, format!("{name:?} is not a valid name")))
+    if !is_identifier(name) {
+        return Err(unusable(instance, format!("{name:?} is not a valid name")));
+    }
+    Ok(instance.join(escape(name)))
 }
 
 pub(super) fn metadata(path: &Path) -> Result<Option<Metadata>, OpenError> {
@@ -339,6 +356,7 @@ impl DataStore {
             check_current(order, directory, &path, last.as_ref())?;
             let may_be_empty = !order.existing_data.contains(name)
                 || order.data_claims.get(name).is_some_and(|it| it.is_accepted);
+            // An operator has mounted a new disk for this directory.
             if may_be_empty && stamp::is_mounted(&path) && stamp::is_empty(&path) {
                 take_file_system(&path, &order.identity).map_err(failed(&path))?;
             }
@@ -349,6 +367,7 @@ impl DataStore {
             }
             paths.push(path);
         }
+        // After a restart of the agent, a task may open its directories again, and must not wait for itself.
         if last.as_ref().is_none_or(|last| last.task != order.task) {
             LastUser::check_gone(last.as_ref(), &paths, is_alive, task_dir.parent())?;
         }
@@ -358,7 +377,9 @@ impl DataStore {
         }
         parents::close(&instance, order, has_image_user).map_err(failed(&instance))?;
         let owner = Some(&order.identity).filter(|it| it.is_switched);
-        if let Some(user) = owner.filter(|_| !order.container.has_image())
+        // A task in an image reaches its directories through mounts, and not through their parents.
+        if let Some(user) = owner
+            && !order.container.has_image()
             && let Some(closed) = access_check::blocking_ancestor(&instance, user)
         {
             let (name, closed) = (&user.user, closed.display());
@@ -375,21 +396,46 @@ impl DataStore {
         }
         let mut user = LastUser::of(order, task_dir);
         user.records = last.map(|it| it.records).unwrap_or_default();
-        for (name, path) in order.runtime.own_data().zip(&paths) {
-            if let Some(claim) = order.data_claims.get(name) {
-                let old = user.records.get(name);
-                let found = stamp::read(path, old).filter(|(id, _)| *id == claim.id);
-                let generation = found
-                    .map_or(0, |(_, it)| it.saturating_add(1))
-                    .max(claim.issued);
-                let in_use = old.filter(|_| self.readers.is_in_use(path, is_alive));
-                let record =
-                    stamp::write(path, claim.id, generation, in_use).map_err(failed(path))?;
-                user.records.insert(name.clone(), record);
-            }
-        }
-        // Also syncs the renames.
+        self.write_generations(order, &paths, &mut user, is_alive)?;
+        // Writing the file syncs the instance's directory, and with it the renames above.
         user.write(&instance).map_err(failed(&instance))
+    }
+
+    /// Gives the order's own directories, which are at `paths`, their next generation, and records that in `user`.
+    fn write_generations(
+        &self,
+        order: &Order,
+        paths: &[PathBuf],
+        user: &mut LastUser,
+        is_alive: IsAlive<'_>,
+    ) -> Result<(), OpenError> {
+        debug_assert_eq!(
+            order.runtime.own_data().count(),
+            paths.len(),
+            "each of the task's own directories has a path"
+        );
+        for (name, path) in order.runtime.own_data().zip(paths) {
+            let Some(claim) = order.data_claims.get(name) else {
+                continue;
+            };
+            let old = user.records.get(name);
+            let generation = match stamp::read(path, old) {
+                // This agent may have advanced the directory beyond the generation that the scheduler has issued.
+                Some((id, current)) if id == claim.id => {
+                    current.saturating_add(1).max(claim.issued)
+                }
+                _ => claim.issued,
+            };
+            let record = match old {
+                Some(old) if self.readers.is_in_use(path, is_alive) => {
+                    stamp::write_in_use(path, claim.id, generation, old)
+                }
+                _ => stamp::write(path, claim.id, generation),
+            };
+            user.records
+                .insert(name.clone(), record.map_err(failed(path))?);
+        }
+        Ok(())
     }
 
     /// Checks a directory of another job. Nothing is recorded, so its owner never waits for this task.
@@ -408,7 +454,7 @@ impl DataStore {
         let owner = found
             .ok_or_else(|| unusable(&path, "not a directory"))?
             .uid();
-        // It reads the files of all the role's users, through a mount.
+        // The owner does not matter to a backup, whose mount lets it read the files of all the role's users.
         if order.runtime.backup.is_some() {
             return Ok(());
         }
@@ -423,7 +469,8 @@ impl DataStore {
                           jobs as users of their images, or neither.";
             return Err(unusable(&path, reason));
         }
-        // After a move, this task may come first, and the copy may be open or admit a user ID of the old host.
+        // After a move, this task may run before the owner's. The copied instance directory may then still be open to
+        // all users, or admit a user ID of the old host.
         if !order.container.has_image()
             && user.uid != 0
             && let Err(error) = parents::close(&instance, order, false)
@@ -506,7 +553,7 @@ impl DataStore {
     pub(in crate::host) fn purge_all(&self) {
         for instance in self.instances() {
             if retired(&instance).next().is_some() && self.check_parents(&instance).is_ok() {
-                // The error is logged.
+                // `purge` logs its error.
                 self.purge(&instance).unwrap_or_default();
             }
         }

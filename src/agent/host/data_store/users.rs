@@ -82,41 +82,59 @@ impl LastUser {
             return Ok(());
         }
         let all = proc::all().map_err(failed(Path::new("/proc")))?;
-        // In a container, the task directory has another path.
-        let inode = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
         let others = tasks.into_iter().flat_map(subdirectories);
         let others = others.filter(|it| last.is_none_or(|last| last.task_dir != *it));
         let others: BTreeMap<_, _> = others.filter_map(|it| Some((inode(&it)?, it))).collect();
-        let is_executor = |pid: &i32| {
-            let link = PathBuf::from(format!("/proc/{pid}/cwd"));
-            // Other working directories may be on a dead mount.
-            let is_candidate = fs::read_link(&link).is_ok_and(|it| {
-                it.parent() == tasks || it.to_string_lossy().starts_with(PRIVATE_PREFIX)
-            });
-            let other = is_candidate.then(|| others.get(&inode(&link)?)).flatten();
-            other.is_some_and(|it| {
-                TaskDirectory::at(it.clone())
-                    .is_executor_alive()
-                    .unwrap_or(false)
-            })
-        };
-        let executors = all.iter().map(|it| it.pid).filter(is_executor).collect();
+        let pids = all.iter().map(|it| it.pid);
+        let executors = pids
+            .filter(|pid| is_live_executor(*pid, tasks, &others))
+            .collect();
         let of_live_tasks = proc::with_descendants(&all, executors);
         for process in all.iter().filter(|it| !of_live_tasks.contains(&it.pid)) {
             let base = PathBuf::from(format!("/proc/{}", process.pid));
-            // Any user may enter the directory of a task, but only these can write to its data.
+            // Any user may enter the directory of a task, but only root and the data's owners can write to the data.
             let may_write = |uid| uid == 0 || directories.iter().any(|it| it.1 == uid);
             let is_leftover = last.is_some_and(|it| points_into(&base.join("cwd"), &it.task_dir))
                 && user_of(&base).is_some_and(may_write);
-            if u32::try_from(process.pid) != Ok(std::process::id())
-                && (is_leftover || has_open(&base, &directories))
-                && !has_terminal(&base)
-            {
+            // The agent itself opens the directories, as when it measures them.
+            if u32::try_from(process.pid) == Ok(std::process::id()) {
+                continue;
+            }
+            let is_user = is_leftover || has_open(&base, &directories);
+            if is_user && !has_terminal(&base) {
                 return Err(OpenError::InUse(format!("process {}", process.pid)));
             }
         }
         Ok(())
     }
+}
+
+fn inode(path: &Path) -> Option<(u64, u64)> {
+    let found = path.metadata().ok()?;
+    Some((found.dev(), found.ino()))
+}
+
+/// Whether a process works in one of the task directories in `by_inode`, and that task's executor is alive. Inodes are
+/// compared, because a task directory has another path in a container.
+fn is_live_executor(
+    pid: i32,
+    tasks: Option<&Path>,
+    by_inode: &BTreeMap<(u64, u64), PathBuf>,
+) -> bool {
+    let link = PathBuf::from(format!("/proc/{pid}/cwd"));
+    let Ok(target) = fs::read_link(&link) else {
+        return false;
+    };
+    // Any other working directory may be on a dead mount, where reading its inode would block.
+    if target.parent() != tasks && !target.to_string_lossy().starts_with(PRIVATE_PREFIX) {
+        return false;
+    }
+    let Some(directory) = inode(&link).and_then(|it| by_inode.get(&it)) else {
+        return false;
+    };
+    TaskDirectory::at(directory.clone())
+        .is_executor_alive()
+        .unwrap_or(false)
 }
 
 /// Whether a link in `/proc` leads into `directory`, even if that was deleted.

@@ -16,6 +16,7 @@ const OPEN: OFlags = OFlags::NOFOLLOW
     .union(OFlags::NONBLOCK)
     .union(OFlags::NOCTTY);
 const ACL_PREFIX: &[u8] = b"system.posix_acl_";
+const ACL_TAG_USER: u8 = 0x02;
 const CAPABILITY: &[u8] = b"security.capability";
 /// The kernel's limit on a value, and on the list of names.
 const XATTR_BYTES_MAX: usize = 64 << 10;
@@ -84,7 +85,7 @@ pub(super) fn write(
     }
     // ORDER: a change of the owner clears capabilities and the setuid bit.
     fchown(&file, Some(wanted.uid), Some(wanted.gid))?;
-    // It may have inherited an ACL.
+    // The new file may have inherited an ACL from its directory, which the original does not have.
     for name in extended(&file)?.keys() {
         fs::fremovexattr(&file, &name[..])?;
     }
@@ -133,7 +134,7 @@ impl Owners {
         {
             // The format of `linux/posix_acl_xattr.h`: a version, then entries with a tag, permissions and an ID.
             for entry in acl.get_mut(4..).unwrap_or_default().chunks_exact_mut(8) {
-                let role = if entry[0] == 0x02 {
+                let role = if entry[0] == ACL_TAG_USER {
                     self.user
                 } else {
                     self.group
@@ -150,10 +151,18 @@ impl Owners {
             role.is_none_or(|it| it.1 != id)
                 && self.range.is_none_or(|it| !it.1.ids().contains(&id))
         };
-        !self.is_root_only
-            && (file.mode & 0o4000 != 0 && is_foreign(file.uid, self.user)
-                || file.mode & 0o2000 != 0 && is_foreign(file.gid, self.group)
-                || file.extended.contains_key(CAPABILITY))
+        if self.is_root_only {
+            return false;
+        }
+        let is_setuid = file.mode & 0o4000 != 0;
+        if is_setuid && is_foreign(file.uid, self.user) {
+            return true;
+        }
+        let is_setgid = file.mode & 0o2000 != 0;
+        if is_setgid && is_foreign(file.gid, self.group) {
+            return true;
+        }
+        file.extended.contains_key(CAPABILITY)
     }
 }
 

@@ -105,7 +105,11 @@ impl Walk<'_> {
             return Ok(());
         };
         let child = from.and_then(|it| path(&it.path).strip_prefix(at).ok()?.iter().next());
-        let offset = from.filter(|_| child.is_none()).map_or(0, |it| it.offset);
+        let offset = match (from, child) {
+            // The previous page ended in this very entry, as in the middle of a large file.
+            (Some(from), None) => from.offset,
+            _ => 0,
+        };
         if child.is_none() && offset == 0 {
             if self.ends_before(at, 0) {
                 return Ok(());
@@ -156,7 +160,7 @@ impl Walk<'_> {
                     .into_vec(),
             ),
             FileType::Fifo => Kind::Pipe,
-            // No process can listen on it again.
+            // A copy of a socket is useless: a server has to create a new one to listen.
             FileType::Socket => return Ok(None),
             _ => return Err(attributes::unsupported("it is a device")),
         };
@@ -185,6 +189,10 @@ impl Walk<'_> {
         let mut has_more = true;
         while has_more && self.page.next.is_none() {
             let names = self.names(at, &after).map_err(named(at))?;
+            debug_assert!(
+                names.len() <= NAMES_MAX,
+                "a larger batch would end the listing early"
+            );
             has_more = names.len() == NAMES_MAX;
             for name in names {
                 self.visit(&at.join(&name), None)?;

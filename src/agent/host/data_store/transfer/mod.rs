@@ -32,6 +32,8 @@ pub(in crate::host) enum MoveError {
     Open(#[from] OpenError),
     #[error(transparent)]
     Io(#[from] io::Error),
+    #[error(transparent)]
+    Ids(#[from] id_ranges::AssignError),
     #[error(
         "Neither host has the current copy of '{0}'. Mount or restore it, or use the new host's copy with --accept."
     )]
@@ -71,8 +73,10 @@ impl Move<'_> {
         store.add_reader(order);
         let result = self.receive(&instance);
         store.readers.remove(&TaskId::new(&order.task));
-        // The next attempt continues an interrupted copy.
-        if !matches!(&result, Err(MoveError::Io(it)) if it.kind() == ErrorKind::NotConnected) {
+        // After a lost connection the files stay, so that the next attempt can continue the copy.
+        let is_interrupted =
+            matches!(&result, Err(MoveError::Io(it)) if it.kind() == ErrorKind::NotConnected);
+        if !is_interrupted {
             store.discard_incoming(&instance, is_alive, |_| true);
         }
         result
@@ -137,7 +141,7 @@ impl Move<'_> {
             return Err(MoveError::Changed("its generation".to_owned()));
         }
         progress("Syncing the disk.".to_owned());
-        // A source without the data does not know whom to admit.
+        // If the source has no directory left, as after its disk was moved here, it has no permissions to copy.
         if !original.directories.is_empty() {
             parents::close_like(instance, order, original.barrier)?;
         }
@@ -145,10 +149,10 @@ impl Move<'_> {
         Ok(summary.join(" "))
     }
 
-    fn owners(&self, original: &Original) -> io::Result<Owners> {
+    fn owners(&self, original: &Original) -> Result<Owners, MoveError> {
         let (own, is_sealed) = (&self.order.identity, original.barrier == Barrier::Sealed);
-        // The user of a Docker image may have the role's ID by chance.
-        let role = original.user.filter(|_| !is_sealed);
+        // The user of a Docker image may have the role's ID by chance, and must keep that number on this host.
+        let role = if is_sealed { None } else { original.user };
         let range = original.first_id.map(|first| {
             id_ranges::assign(&self.store.root, &self.order.role)
                 .map(|own| (IdRange { first }, own))
@@ -156,7 +160,7 @@ impl Move<'_> {
         Ok(Owners {
             user: role.map(|it| (it.0, own.uid)),
             group: role.map(|it| (it.1, own.gid)),
-            range: range.transpose().map_err(io::Error::other)?,
+            range: range.transpose()?,
             is_root_only: is_sealed,
         })
     }

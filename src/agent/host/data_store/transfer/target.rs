@@ -43,7 +43,11 @@ fn content_bytes(item: &Item) -> u64 {
 /// Removes what may differ in a faithful copy: inode numbers, and the precision of times.
 fn comparable(mut item: Item, counts_links: bool) -> Item {
     match &mut item.part {
-        Part::Begin(Kind::File { inode, .. }) => *inode = inode.and(counts_links.then_some((0, 0))),
+        // Keep only the fact that the file has several names.
+        Part::Begin(Kind::File {
+            inode: Some(inode), ..
+        }) if counts_links => *inode = (0, 0),
+        Part::Begin(Kind::File { inode, .. }) => *inode = None,
         Part::End(Attributes { modified, .. }) => modified.1 = 0,
         Part::Begin(_) | Part::Block { .. } => {}
     }
@@ -185,8 +189,11 @@ fn prepare(root: &Root, links: &Root, item: &Item) -> io::Result<Option<FileRang
             digest,
         } => {
             let found = listing::read_block(&root.open_file(at)?, offset, length)?;
-            let is_missing = listing::is_zero(&found) || Sha256::of(found).digest() != digest;
-            Ok(is_missing.then(|| FileRange {
+            // An earlier attempt, or another name of the same file, has already written this block.
+            if !listing::is_zero(&found) && Sha256::of(found).digest() == digest {
+                return Ok(None);
+            }
+            Ok(Some(FileRange {
                 path: item.path.clone(),
                 offset,
                 length,
@@ -199,7 +206,7 @@ fn prepare(root: &Root, links: &Root, item: &Item) -> io::Result<Option<FileRang
 fn create(root: &Root, links: &Root, at: &Path, kind: &Kind) -> io::Result<()> {
     let entry = root.entry(at)?;
     match kind {
-        // An unprivileged agent obeys the mode that an earlier attempt or another name has set.
+        // An earlier attempt may have made the entry read-only, which would stop an agent that is not root.
         Kind::Directory => Ok(fchmod(entry.create_directory()?, Mode::RWXU)?),
         Kind::File { size, inode } => {
             if entry.file_type() != Some(FileType::RegularFile) {
