@@ -24,7 +24,7 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// A host that has a result waits until its task is this old to learn whether the others prefer another one. The delays
 /// that a silent host causes thus do not add up over steps and queued tasks.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
-/// The wait of a task that is older.
+/// The wait for that answer once the task is older than [`CONFIRM_TIMEOUT`].
 const CONFIRM_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 /// A host that is connected, but answers no call for this long, no longer holds up a step.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -61,6 +61,11 @@ impl<'a> Steps<'a> {
             recipe = order::step_key(order, step, &recipe);
             earlier = key + &pointer.result.digest;
             self.layers.push(pointer.layer);
+            debug_assert_eq!(
+                self.usage.steps.len(),
+                self.layers.len(),
+                "each finished step has one log and one layer"
+            );
         }
         if self.builder.only_builds() {
             return Ok(());
@@ -148,7 +153,7 @@ impl<'a> Steps<'a> {
                 .is_executor_alive()
                 .unwrap_or(false)
         {
-            // A previous agent started it.
+            // The step still runs from before a restart of the agent, and nothing would collect its result.
             discard(
                 &builder.task.shared,
                 &store.directory(step_key),
@@ -169,11 +174,14 @@ impl<'a> Steps<'a> {
         let (mut excluded, mut transfers, mut answered_at) = (Vec::new(), 0, clock::now());
         loop {
             let (location, connection) = self.locate(&link, &excluded).await;
-            if !matches!(&location, Location::Unknown(silent) if !silent.is_empty()) {
+            let is_any_host_silent =
+                matches!(&location, Location::Unknown(silent) if !silent.is_empty());
+            if !is_any_host_silent {
                 answered_at = clock::now();
             }
             match location {
                 Location::Nowhere => {
+                    // ORDER: once the connection closes, the leader answers other hosts, which must find it running.
                     let _running = builder.store().announce(key);
                     drop(connection);
                     return self.run(step, step_key, key).await;
@@ -216,7 +224,7 @@ impl<'a> Steps<'a> {
                     }
                 },
             }
-            // Each poll reaches all hosts.
+            // The leader forwards each poll to all hosts, so polls get rarer during a long step.
             builder
                 .pause((clock::now().since(start) / 10).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX))
                 .await?;
@@ -317,7 +325,7 @@ impl<'a> Steps<'a> {
         self.report(message).await;
         let outcome = self.execute(step, step_key, key).await;
         let sandbox = self.builder.store().directory(step_key).sandbox();
-        // Otherwise the files go with the step's directory.
+        // If this fails, the garbage collector deletes the files later, along with the step's directory.
         rt::unblock(move || layers::clear(&sandbox))
             .await
             .unwrap_or_default();
@@ -332,6 +340,10 @@ impl<'a> Steps<'a> {
     ) -> Result<Pointer, Unbuilt> {
         let (builder, parent) = (self.builder, self.builder.order);
         let (store, key) = (builder.store(), key.to_owned());
+        debug_assert!(
+            store.is_claimed(step_key),
+            "a step runs only in a claimed directory"
+        );
         let (directory, cache) = (store.directory(step_key), self.provide_cache().await?);
         let order = order::derive_step(parent, step, step_key, &store.directory(&cache).sandbox());
         let order = builder.create(order, &directory).await?;
@@ -340,8 +352,11 @@ impl<'a> Steps<'a> {
         let (own, own_order, own_lower) = (directory.clone(), order.clone(), lower.clone());
         let assembling = builder.on_disk(move |store| {
             store.assemble(&own, &own_order, &own_lower)?;
-            let is_copy = !store.mounts(&own_order);
-            is_copy.then(|| layers::scan(&own.sandbox())).transpose()
+            // overlayfs records what the step changes. In a copy, only a comparison with this scan shows that.
+            if store.mounts(&own_order) {
+                return Ok(None);
+            }
+            layers::scan(&own.sandbox()).map(Some)
         });
         let before = assembling.await?;
         let cause = builder.execute(&order, &directory).await?;
@@ -379,7 +394,7 @@ impl<'a> Steps<'a> {
                     &manifest,
                 )?;
             }
-            // Keeps the log for as long as the result.
+            // With this marker, the garbage collector keeps the step's log for as long as its result.
             directory.write_file(BUILT, &[])?;
             store.release_cache(&cache)?;
             store.set_pointer(&key, &pointer).map(|()| pointer)
@@ -424,7 +439,7 @@ impl<'a> Steps<'a> {
         let _claim = builder.claim(&key).await?;
         if !builder.store().is_complete(&key) {
             let directory = builder.store().create_private(&key)?;
-            // The thread of a killed task may still be writing to its own.
+            // The name is random, because the thread of a killed task may still be unpacking the same uploads.
             let staging = directory.join(Rng::from_os().uuid());
             let mut order = builder.order.clone();
             (order.uris, order.runtime.files, order.disk_mb) = (Vec::new(), uploads, 0);

@@ -63,7 +63,12 @@ pub(crate) fn log_directories(
             1 => Build::PROCESS.to_owned(),
             _ => format!("{} {number}", Build::PROCESS),
         };
-        if order::is_key(&key) && process.map_or(is_own, |it| it == Build::PROCESS) {
+        let is_selected = match process {
+            Some(process) => process == Build::PROCESS,
+            // The logs of a task omit a build that it has merely reused.
+            None => is_own,
+        };
+        if is_selected && order::is_key(&key) {
             all.push((name, TaskDirectory::at(root.join(key))));
         }
     }
@@ -272,7 +277,7 @@ pub(super) fn missing_output(
     ))
 }
 
-/// Otherwise `pip install` in one task would change every job that shares the build, and every later version.
+/// Protects a result. Otherwise `pip install` in one task would change it for every job and version that shares it.
 fn make_read_only(top: PathBuf) -> io::Result<()> {
     let mut pending = vec![top];
     while let Some(path) = pending.pop() {
@@ -350,10 +355,14 @@ pub(super) async fn collect(shared: Arc<Shared>, is_space_low: bool, watcher: Wa
     }
     let idle = rt::unblock(move || host.builds.idle()).await;
     for key in build_store::due(idle, clock::wall(), is_space_low) {
-        // ORDER: a new user either is seen here, or sees the claim.
-        if let Some(_claim) = store.claim(&key).filter(|_| !store.is_used(&key))
-            && let Err(error) = discard(&shared, &store.directory(&key), watcher).await
-        {
+        let Some(_claim) = store.claim(&key) else {
+            continue;
+        };
+        // ORDER: after the claim. A task that starts to use the build is either seen here, or waits for the claim.
+        if store.is_used(&key) {
+            continue;
+        }
+        if let Err(error) = discard(&shared, &store.directory(&key), watcher).await {
             log::warn!("cannot remove build {key}: {error}");
         }
     }

@@ -14,7 +14,8 @@ impl BuildStore {
     pub(in crate::host) fn open_cache(&self, key: &str, order: &Order) -> io::Result<()> {
         let (directory, boot) = (self.directory(key), boot_id());
         let marker = fs::read_to_string(directory.path().join(BUILT));
-        if !marker.is_ok_and(|it| it.is_empty() || it == boot) {
+        let is_intact = marker.is_ok_and(|it| it.is_empty() || it == boot);
+        if !is_intact {
             super::remove(&directory)?;
             self.create_private(key)?;
             directory.create(Some(&order.identity))?;
@@ -26,13 +27,16 @@ impl BuildStore {
         durable::write(directory.path(), BUILT, boot.as_bytes())
     }
 
+    /// Syncs a cache after a step, so that it stays valid across a reboot.
     pub(in crate::host) fn release_cache(&self, key: &str) -> io::Result<()> {
-        // Another step may be writing to it, or opening it.
-        match self.claim(key) {
-            Some(_claim) if self.running.lock().len() <= 1 => {
-                super::mark_built(self.directory(key).path())
-            }
-            _ => Ok(()),
+        // Another step is opening the cache.
+        let Some(_claim) = self.claim(key) else {
+            return Ok(());
+        };
+        // Another step runs besides the caller's, and may be writing to the cache.
+        if self.running.lock().len() > 1 {
+            return Ok(());
         }
+        super::mark_built(self.directory(key).path())
     }
 }

@@ -69,7 +69,8 @@ impl BuildStore {
         self.root.join(layer).join(TREE)
     }
 
-    /// Names the layer of a result. A copy with another owner or other marks would be unusable.
+    /// Names the layer of a result. The name covers the owner of the files, and whether removed files are marked for
+    /// overlayfs, because a layer is unusable once either changes.
     pub(in crate::host) fn point_to(
         &self,
         order: &Order,
@@ -94,7 +95,11 @@ impl BuildStore {
     pub(in crate::host) fn pointer(&self, key: &str) -> Option<Pointer> {
         let bytes = self.directory(key).read_file(BUILT).ok()?;
         let pointer: Pointer = serde_json::from_slice(&bytes).ok()?;
-        (is_key(&pointer.layer) && self.is_complete(&pointer.layer)).then_some(pointer)
+        // The garbage collector may have removed the layer before its pointer.
+        if !is_key(&pointer.layer) || !self.is_complete(&pointer.layer) {
+            return None;
+        }
+        Some(pointer)
     }
 
     pub(in crate::host) fn set_pointer(&self, key: &str, pointer: &Pointer) -> io::Result<()> {
@@ -105,7 +110,7 @@ impl BuildStore {
         )
     }
 
-    /// Whether the sandbox of an order is mounted. An engine mounts only plain directories.
+    /// Whether the sandbox of an order is mounted. A Docker engine mounts only plain directories.
     pub(in crate::host) fn mounts(&self, order: &Order) -> bool {
         !order.container.is_docker() && self.has_overlay()
     }
@@ -243,7 +248,7 @@ impl BuildStore {
             Removals::Apply
         };
         if let Err(error) = manifest.write(&Root::beneath(&tree)?, removals, content) {
-            // The disk may be full.
+            // The disk may be full, so free the space of the partial layer at once.
             return remove_tree(&directory).and(Err(error));
         }
         if user.is_switched {
@@ -253,12 +258,20 @@ impl BuildStore {
         super::mark_built(&directory)
     }
 
+    /// Returns the result that a call asks for, if its role may have it.
+    fn pointer_for(&self, call: &BuildCall) -> Option<Pointer> {
+        // The key comes from another host, and becomes part of a path.
+        if !is_key(&call.key) {
+            return None;
+        }
+        self.pointer(&call.key).filter(|it| it.role == call.role)
+    }
+
     /// Answers the leader.
     pub(in crate::host) fn serve(&self, call: &BuildCall) -> Vec<u8> {
         // ORDER: a step stores its outcome before it stops counting as running.
         let is_running = self.running.lock().contains(&call.key);
-        let pointer = is_key(&call.key).then(|| self.pointer(&call.key)).flatten();
-        match (&call.query, pointer.filter(|it| it.role == call.role)) {
+        match (&call.query, self.pointer_for(call)) {
             (BuildQuery::State { .. }, Some(pointer)) => encode(&StepState::Stored(pointer.result)),
             (BuildQuery::State { .. }, None) if is_running => encode(&StepState::Running),
             (BuildQuery::State { age_ms }, None) => encode(
@@ -282,8 +295,14 @@ impl BuildStore {
             return None;
         }
         let verdict = self.directory(key).read_verdict().ok()??;
-        let is_recent = clock::wall().as_ms().abs_diff(verdict.at_ms) <= age_ms;
-        (verdict.state == TaskStateRecord::Failed && is_recent).then_some(verdict.message)?
+        if verdict.state != TaskStateRecord::Failed {
+            return None;
+        }
+        // The failure predates the task that asks, which gets a new attempt.
+        if clock::wall().as_ms().abs_diff(verdict.at_ms) > age_ms {
+            return None;
+        }
+        verdict.message
     }
 
     fn read(&self, layer: &str, query: &ChunkQuery) -> io::Result<Vec<u8>> {

@@ -108,6 +108,7 @@ impl Manifest {
                 continue;
             }
             changes.insert(name.clone(), item.clone());
+            // A hard link cannot lead into another layer, so its target is included even if that is unchanged.
             if let Kind::HardLink(first) = &item.kind {
                 changes.insert(first.clone(), self.0[first].clone());
             }
@@ -122,6 +123,7 @@ impl Manifest {
                     })
                 )
             };
+            // The removal of a directory covers its content, so only the topmost removed entry is recorded.
             if !self.0.contains_key(name) && parents(name).all(is_directory) {
                 changes.insert(
                     name.clone(),

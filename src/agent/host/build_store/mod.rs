@@ -99,13 +99,17 @@ pub(super) struct Claim<'a>(&'a Mutex<BTreeSet<String>>, &'a str);
 impl<'a> Claim<'a> {
     fn take(set: &'a Mutex<BTreeSet<String>>, key: &'a str) -> Option<Self> {
         let is_free = set.lock().insert(key.to_owned());
-        is_free.then(|| Self(set, key))
+        if !is_free {
+            return None;
+        }
+        Some(Self(set, key))
     }
 }
 
 impl Drop for Claim<'_> {
     fn drop(&mut self) {
-        self.0.lock().remove(self.1);
+        let was_held = self.0.lock().remove(self.1);
+        debug_assert!(was_held, "only its claim releases a key");
     }
 }
 
@@ -117,7 +121,7 @@ pub(super) struct LastUse {
     at: Timestamp,
 }
 
-/// A removal begins with the order.
+/// Whether a build is complete. A directory without its order is the remainder of an interrupted removal.
 pub(super) fn is_built(directory: &TaskDirectory) -> bool {
     directory.has_order() && directory.path().join(BUILT).exists()
 }
@@ -225,12 +229,13 @@ impl BuildStore {
         }
     }
 
-    /// Blocks.
+    /// Records when the task's job last used each of its directories, and releases them. Blocks.
     pub(super) fn remove_user(&self, task: &TaskId) {
         let Some((job, mut usage)) = self.users.lock().get(task).cloned() else {
             return;
         };
-        // These are counted separately, so that failed deploys do not evict the result that a revert needs.
+        // Results on which a task ran stably are also counted on their own, so that a series of failed deploys does
+        // not evict the result that a revert needs.
         if usage
             .since_ms
             .is_some_and(|at| clock::wall().since(Timestamp(at)) >= STABLE_RUN)
@@ -329,7 +334,7 @@ impl BuildStore {
                 }));
             }
             if all.len() == count {
-                // A previous agent started it for a task that has ended since.
+                // A build that runs without a user is from before a restart of the agent, and is due at once.
                 let is_orphan = self.directory(&key).is_executor_alive().unwrap_or(false);
                 let at = if is_orphan { Timestamp(0) } else { at };
                 all.push(LastUse {
@@ -363,9 +368,11 @@ pub(super) fn due(mut uses: Vec<LastUse>, now: Timestamp, is_space_low: bool) ->
     {
         let rank = job.map(|job| *counts.entry(job).and_modify(|it| *it += 1).or_insert(0));
         let idle_max = match rank {
+            // A job keeps only its latest upload or cache, and none while disk space is low.
             Some(0) if is_scratch && !is_space_low => IDLE_MAX_SCRATCH,
             Some(rank) if rank < kept_per_job && !is_scratch => kept_for,
             Some(_) => Duration::ZERO,
+            // No job has used it, as after a failed build. Its log stays for a while.
             None if is_space_low => IDLE_MIN / 60,
             None => IDLE_MIN,
         };

@@ -65,6 +65,7 @@ pub(in crate::host) fn assign(order: &mut Order, store: &BuildStore) {
     let mut hash = Sha256::of(context.to_string());
     hash.update(Encoder::message(Vec::new()).finish(build));
     hash.update(Encoder::message(Vec::new()).finish(&order.container.without_published_ports()));
+    // COMPAT: these settings are hashed only if they are set, so that existing builds keep their keys.
     if order.runtime.rebuild_id != 0 {
         hash.update(order.runtime.rebuild_id.to_le_bytes());
     }
@@ -209,7 +210,8 @@ pub(in crate::host) fn upload_key(order: &Order, uploads: &[Bundle]) -> String {
     ]))
 }
 
-/// A cache may hold compiled packages, and files of the image's user.
+/// Returns the key of a job's cache. It covers the platform and the image, because a cache may hold compiled packages
+/// and files of the image's user.
 pub(in crate::host) fn cache_key(order: &Order) -> String {
     let context = step_key(order, &Build::default(), "");
     key_of(&json!([
@@ -257,7 +259,7 @@ pub(in crate::host) fn is_key(text: &str) -> bool {
     text.len() == KEY_DIGITS && text.bytes().all(|it| it.is_ascii_hexdigit())
 }
 
-/// Lists what a build inherits, so that a new job field does not reach it by default.
+/// Returns the order of a build. Each inherited field is listed, so that a new job field does not reach it by default.
 pub(in crate::host) fn derive(parent: &Order, build: &Build, key: &str, sandbox: &Path) -> Order {
     let (parent, build) = (parent.clone(), build.clone());
     let mut named_secrets = parent.runtime.named_secrets;
