@@ -7,7 +7,9 @@ use aurora_access::Caller;
 use aurora_base::terminal::escape_line;
 use aurora_model::{AgentId, JobKey, ScheduleStatus, ScheduledTask};
 use aurora_net::rt;
-use aurora_protocol::inspection::{DATABASE_NOTE, Inspection, SEARCH_TIMEOUT, TASKS_PER_CALL};
+use aurora_protocol::inspection::{
+    DATABASE_NOTE, Inspection, InspectionCall, InspectionScope, SEARCH_TIMEOUT, TASKS_PER_CALL,
+};
 use aurora_protocol::task_calls::{IDLE_TIMEOUT, TaskCall, TaskResponse};
 use aurora_scheduler::bundles::CallAgent;
 use aurora_storage::Tables;
@@ -41,7 +43,11 @@ impl fmt::Debug for Inspector {
 
 impl Inspector {
     /// Returns the results in the order of their instances.
-    async fn inspect<'a>(&self, mut tasks: Vec<&'a ScheduledTask>) -> Vec<Inspected<'a>> {
+    async fn inspect<'a>(
+        &self,
+        mut tasks: Vec<&'a ScheduledTask>,
+        scope: InspectionScope,
+    ) -> Vec<Inspected<'a>> {
         let Ok(_permit) = rt::timeout(RESPONSE_TIMEOUT, self.permits.acquire()).await else {
             return Vec::new();
         };
@@ -56,8 +62,9 @@ impl Inspector {
         let mut calls = Vec::new();
         for (agent, mut ids) in by_agent {
             ids.truncate(TASKS_PER_CALL);
+            let request = TaskCall::Inspect(InspectionCall { tasks: ids, scope });
             // The call's own timeout would close the connection, which logs and commands share.
-            let call = (self.call)(agent.clone(), TaskCall::Inspect(ids).encode(), IDLE_TIMEOUT);
+            let call = (self.call)(agent.clone(), request.encode(), IDLE_TIMEOUT);
             calls.push((
                 agent,
                 rt::spawn("inspection", rt::timeout(RESPONSE_TIMEOUT, call)),
@@ -115,12 +122,15 @@ impl Api {
             let selected = BTreeSet::from_iter(args.instances.iter().map(|it| i64::from(*it)));
             tasks.retain(|it| selected.contains(&i64::from(it.instance)));
         }
-        if only.is_some() {
+        let scope = if only.is_some() {
             tasks.sort_by_key(|it| it.instance);
             tasks.truncate(SAMPLE_INSTANCES);
-        }
+            InspectionScope::Databases
+        } else {
+            InspectionScope::All
+        };
         let mut by_job = BTreeMap::<_, Vec<_>>::new();
-        for (task, found) in inspector.inspect(tasks).await {
+        for (task, found) in inspector.inspect(tasks, scope).await {
             by_job.entry(task.job()).or_default().push((task, found));
         }
         let notes = by_job
@@ -139,7 +149,8 @@ impl Api {
     ) -> Option<String> {
         let mut tasks = running_services(tables, job);
         tasks.retain(|it| it.instance >= first);
-        let results = self.inspector.as_ref()?.inspect(tasks).await;
+        let inspector = self.inspector.as_ref()?;
+        let results = inspector.inspect(tasks, InspectionScope::Databases).await;
         let note = database_note(&results)?;
         Some(format!("{}. {}", note.detail?, note.remedy?))
     }

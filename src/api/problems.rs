@@ -75,8 +75,11 @@ impl Api {
         let problems = if let Ok(tables) = self.scheduler.read().await {
             notes = health::ports::open_ports(&tables, &self.scheduler.view());
             notes.extend(health::data_backups::notes(&tables));
-            // The caller may be verifying a fix, which the regular reports would show only after a minute.
-            self.scheduler.usage().refresh();
+            // The caller may be verifying a fix, which the regular reports would show only after a minute. A command
+            // that is about to stop one job must not make every host measure all its tasks.
+            if args.job.is_none() {
+                self.scheduler.usage().refresh();
+            }
             if args.inspect == Some(true) {
                 inspected = self.inspection_notes(caller, &tables, args).await;
             }

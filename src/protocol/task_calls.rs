@@ -69,8 +69,8 @@ pub enum TaskCall {
     Build(crate::builds::BuildCall),
     /// Read data that is being moved. Only schedulers send it, and the response is not a [`TaskResponse`].
     Data(crate::data_transfer::DataCall),
-    /// Inspect the tasks with these IDs. Only schedulers send it.
-    Inspect(Vec<String>),
+    /// Inspect running tasks. Only schedulers send it.
+    Inspect(crate::inspection::InspectionCall),
 }
 
 /// The response to a [`TaskCall`].

@@ -323,7 +323,7 @@ thrift_struct! {
     GetProblems {
         // Adds the notes for which agents must inspect running services.
         1 inspect "inspect": opt bool,
-        // Limits the inspection to the first instances of one job.
+        // Limits the inspection to databases in the first instances of one job.
         2 job "job": opt JobKey,
         // Unless it is empty, the other instances are skipped.
         3 instances "instances": set i32,

@@ -72,8 +72,8 @@ impl CallHandler {
                 let (response, _permit) = self.relay.serve(call).await;
                 (response, self.response_permits.acquire_arc().await)
             }
-            Ok(TaskCall::Inspect(tasks)) => {
-                let response = TaskResponse::Inspected(self.host.inspect(tasks).await);
+            Ok(TaskCall::Inspect(call)) => {
+                let response = TaskResponse::Inspected(self.host.inspect(call).await);
                 (response, self.response_permits.acquire_arc().await)
             }
             Ok(TaskCall::Build(call)) => {

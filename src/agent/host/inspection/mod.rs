@@ -9,7 +9,7 @@ use crate::limits::TaskMeter;
 use aurora_base::clock;
 use aurora_model::TaskId;
 use aurora_net::rt;
-use aurora_protocol::inspection::{Inspection, SEARCH_TIMEOUT};
+use aurora_protocol::inspection::{Inspection, InspectionCall, InspectionScope, SEARCH_TIMEOUT};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ use std::sync::Arc;
 const PATH_BYTES_MAX: usize = 1_024;
 
 impl TaskHost {
-    /// Inspects tasks in this order, until [`SEARCH_TIMEOUT`].
-    pub(crate) async fn inspect(&self, tasks: Vec<String>) -> Vec<Inspection> {
+    /// Inspects tasks until [`SEARCH_TIMEOUT`].
+    pub(crate) async fn inspect(&self, call: InspectionCall) -> Vec<Inspection> {
         let deadline = clock::now() + SEARCH_TIMEOUT;
         let shared = Arc::clone(&self.shared);
         let guard = shared.inspecting.lock_arc().await;
@@ -27,10 +27,10 @@ impl TaskHost {
             let _guard = guard;
             let meters = BTreeMap::from_iter(shared.limiter.meters());
             let mut found = Vec::new();
-            for task in tasks.iter().take_while(|_| clock::now() < deadline) {
+            for task in call.tasks.iter().take_while(|_| clock::now() < deadline) {
                 let task = TaskId::new(task);
                 if let Some(meter) = meters.get(&task) {
-                    found.extend(inspect_task(&shared, &task, meter));
+                    found.extend(inspect_task(&shared, &task, meter, call.scope));
                 }
             }
             found
@@ -39,14 +39,18 @@ impl TaskHost {
     }
 }
 
-fn inspect_task(shared: &Shared, task: &TaskId, meter: &TaskMeter) -> Option<Inspection> {
+fn inspect_task(
+    shared: &Shared,
+    task: &TaskId,
+    meter: &TaskMeter,
+    scope: InspectionScope,
+) -> Option<Inspection> {
     let directory = shared.with(task, |it| it.directory.clone())?;
-    let order = directory.read_order().ok()??;
-    // An update of the host does not change the libraries of an image.
-    let replaced_library = if order.container.has_image() {
-        None
-    } else {
-        libraries::find(&meter.processes()?, &shared.config.work_dir)
+    let replaced_library = match scope {
+        InspectionScope::Databases => None,
+        // An update of the host does not change the libraries of an image.
+        InspectionScope::All if directory.read_order().ok()??.container.has_image() => None,
+        InspectionScope::All => libraries::find(&meter.processes()?, &shared.config.work_dir),
     };
     Some(Inspection {
         task: task.to_string(),
