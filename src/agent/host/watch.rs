@@ -283,7 +283,6 @@ impl Watch {
                 is_killed = true;
             }
             let ending_since = killed_at.into_iter().chain(failed.map(|it| it.0)).min();
-            let deadline = ending_since.map_or(Instant::NEVER, |at| at + self.timeout());
             let mut buffer = [0; 64];
             let read = async { Event::Read(stream.read(&mut buffer).await) };
             let woken = async {
@@ -291,7 +290,7 @@ impl Watch {
                 Event::Woken
             };
             let timer = async {
-                rt::sleep_until(deadline).await;
+                self.wait_until_overdue(ending_since).await;
                 Event::Timeout
             };
             match read.or(woken).or(timer).await {
@@ -330,18 +329,29 @@ impl Watch {
         }
     }
 
-    fn timeout(&self) -> Duration {
+    /// Completes once the executor should have stopped a task that is ending.
+    async fn wait_until_overdue(&self, ending_since: Option<Instant>) {
+        let Some(since) = ending_since else {
+            return std::future::pending().await;
+        };
         let config = &self.task.shared.config;
         let stop = match self.stop_timeout {
             // The executor has the same timeout and needs a moment to act.
             Some(own) => own + SLACK,
             None => config.stop_timeout.max(config.kill_wait),
         };
+        rt::sleep_until(since + stop).await;
+        // Few tasks get this far. Reading the order earlier would delay the kills of other tasks.
+        rt::sleep_until(since + stop + self.read_extra_stop_time()).await;
+    }
+
+    /// Returns the time that the job adds to the host's timeout.
+    fn read_extra_stop_time(&self) -> Duration {
         let order = self.task.directory.read_order().ok().flatten();
         let runtime = order.map(|it| it.runtime).unwrap_or_default();
         // Draining connections must not shorten the time for the shutdown itself.
         let drain = runtime.expose.iter().map(readiness::drain_time).max();
-        stop + runtime.stop_timeout() + drain.unwrap_or_default()
+        runtime.stop_timeout() + drain.unwrap_or_default()
     }
 
     /// Kills an executor that has not terminated its task in time.
