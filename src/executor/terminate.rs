@@ -34,9 +34,15 @@ impl Terminator {
     pub(super) fn signal_children(&mut self, stop_signals: &BTreeMap<i32, Signal>) {
         let own = nix::unistd::getpid().as_raw();
         let is_first = self.first.is_none();
-        self.first
-            .get_or_insert_with(|| proc::descendants_of(own).unwrap_or_default());
-        for process in children_to_stop(own) {
+        let children = if is_first {
+            let all = self
+                .first
+                .insert(proc::descendants_of(own).unwrap_or_default());
+            ready_to_stop(all.iter().filter(|it| it.parent == own).copied().collect())
+        } else {
+            children_to_stop(own)
+        };
+        for process in children {
             let custom = stop_signals.get(&process.session).filter(|_| is_first);
             if is_first && proc::discards_signal(process.pid, *custom.unwrap_or(&Signal::SIGTERM)) {
                 self.unhandled = Some(process);
@@ -113,9 +119,12 @@ impl Terminator {
     }
 }
 
-/// The live children of a process, except those that read the output of another one.
 fn children_to_stop(parent: i32) -> Vec<ProcessStat> {
-    let mut children = proc::children_of(parent).unwrap_or_default();
+    ready_to_stop(proc::children_of(parent).unwrap_or_default())
+}
+
+/// Keeps the live children, except those that read the output of another one.
+fn ready_to_stop(mut children: Vec<ProcessStat>) -> Vec<ProcessStat> {
     children.retain(|process| !process.is_zombie);
     if children.len() > 1 {
         let listeners = pipe_readers(&children);
