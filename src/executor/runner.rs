@@ -18,7 +18,7 @@ use super::memory::MemoryCgroup;
 use super::mesos::{AgentLink, AgentOrder, DiskLimit};
 use super::network::{HELPER_EXITED, TaskNetwork, wait_for_agent};
 use super::os::{Children, Output, Program, Spawn, peek, proc, reap, signal_group};
-use super::os::{has_connections, interest, release_unused_memory, wait_ready};
+use super::os::{has_connections, interest, release_unused_memory, wait_ready, yield_to_waiting};
 use super::paths::{LOGS, SHARED_MEMORY_LIMIT};
 use super::probe::Probe;
 use super::process_setup::ProcessSetup;
@@ -50,6 +50,8 @@ const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time that a freshly forked process gets to become such a filter.
 const FILTER_STARTUP_TIME: Duration = Duration::from_millis(20);
 const OUTPUT_DRAIN_INTERVAL: Duration = Duration::from_millis(5);
+/// Longest pause after the first stop signal, on an overloaded host.
+const STOP_YIELD_MAX: Duration = Duration::from_millis(200);
 /// The signal number of SIGKILL.
 const KILLED: i32 = 9;
 /// The exit status of a shell whose command was killed by SIGKILL.
@@ -540,21 +542,25 @@ impl Runner {
                         signal_group(*pid, Signal::SIGKILL);
                     }
                 }
-                Effect::Terminate => {
-                    let signals = &self.start.definition.stop_signals;
-                    let image = self
-                        .start
-                        .setup
-                        .image
-                        .as_ref()
-                        .and_then(|it| it.stop_signal);
-                    let signal = |run: &Run| signals[run.process].or(image);
-                    let runs = self.runs.iter();
-                    let custom = runs.filter_map(|(pid, run)| Some((*pid, signal(run)?)));
-                    self.terminator.signal_children(&custom.collect());
-                }
+                Effect::Terminate => self.terminate(),
                 Effect::TerminateAll => self.terminator.signal_all(),
             }
+        }
+    }
+
+    fn terminate(&mut self) {
+        let definition = &self.start.definition;
+        let image = self.start.setup.image.as_ref();
+        let of_image = image.and_then(|it| it.stop_signal);
+        let signal = |run: &Run| definition.stop_signals[run.process].or(of_image);
+        let runs = self.runs.iter();
+        let custom = runs.filter_map(|(pid, run)| Some((*pid, signal(run)?)));
+        let had_signaled = self.terminator.has_signaled();
+        self.terminator.signal_children(&custom.collect());
+        // Cleaning up costs several times as much as signaling. When many tasks stop together, it would keep the other
+        // executors from sending their signals. The pause must leave the task most of its grace period.
+        if !had_signaled && self.terminator.has_signaled() {
+            yield_to_waiting(STOP_YIELD_MAX.min(definition.task.kill_wait / 10));
         }
     }
 
