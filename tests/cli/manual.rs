@@ -44,9 +44,14 @@ const PROGRAMS: &[(&str, &str)] = &[
 
 /// Returns the path and content of each page.
 fn pages() -> Vec<(PathBuf, String)> {
-    let mut paths: Vec<PathBuf> = ["README.md", "packaging/README.md", "src/README.md"]
-        .map(|page| Path::new(ROOT).join(page))
-        .into();
+    let mut paths: Vec<PathBuf> = [
+        "README.md",
+        "packaging/README.md",
+        "src/README.md",
+        "src/GLOSSARY.md",
+    ]
+    .map(|page| Path::new(ROOT).join(page))
+    .into();
     let directory = fs::read_dir(Path::new(ROOT).join("packaging/manual")).unwrap();
     paths.extend(directory.map(|entry| entry.unwrap().path()));
     paths.retain(|path| path.extension().is_some_and(|it| it == "md"));
