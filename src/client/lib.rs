@@ -30,6 +30,7 @@ pub mod session;
 pub mod stdout;
 mod task;
 mod temporary;
+mod timeouts;
 pub mod transport;
 mod tty;
 mod uptime;

@@ -3,14 +3,12 @@
 use crate::context::Context;
 use crate::exit::{CommandError, Exit};
 use crate::session::Session;
+use crate::timeouts;
 use crate::transport::scheduler::{Retry, expect_ok};
 use aurora_thrift::api::ResponseCode;
 use aurora_thrift::service::{NoArguments, Request, StageRecovery};
-use std::time::Duration;
 
 const RESTORE_FAILURE: &str = "The backup was not restored:";
-/// The leader exits after a restore, but its port may stay open for a moment.
-const EXIT_DELAY: Duration = Duration::from_millis(500);
 
 /// The restore of one backup: [`Restore::stage`], then [`Restore::complete`].
 pub(crate) struct Restore<'r> {
@@ -65,7 +63,7 @@ impl Restore<'_> {
         session
             .ctx
             .print("The backup is committed. The leader is restarting; waiting for the next one.");
-        session.ctx.time().sleep(EXIT_DELAY);
+        session.ctx.time().sleep(timeouts::LEADER_EXIT_DELAY);
         let probe = Request::GetRoleSummary(Box::new(NoArguments));
         if let Err(error) = session.call(self.cluster, &probe, Retry::Always) {
             let message = format!(

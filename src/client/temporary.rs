@@ -6,6 +6,7 @@ use super::key::ClusterJob;
 use super::session::Session;
 use super::task::{config_of, host_of, is_active, message_of};
 use super::transport::scheduler::Retry;
+use crate::timeouts;
 use aurora_base::clock::{Instant, Timestamp};
 use aurora_base::format;
 use aurora_thrift::api::{
@@ -15,7 +16,6 @@ use aurora_thrift::api::{
 use aurora_thrift::service::Request;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
-use std::time::Duration;
 
 /// One task of a build or a run.
 #[derive(Clone, Debug)]
@@ -99,9 +99,6 @@ pub(crate) fn listing(tasks: &[TemporaryTask], now: Timestamp) -> Option<Vec<Str
     (!tasks.is_empty()).then_some(lines)
 }
 
-/// A third of the time after which the scheduler ends the build of a silent client.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
-
 /// Tells the scheduler that this client still waits for a build.
 pub(crate) struct Heartbeat {
     request: Request,
@@ -112,7 +109,7 @@ impl Heartbeat {
     pub(crate) fn send_if_due(&mut self, session: &mut Session<'_, '_>, cluster: &str) {
         let now = session.ctx.time().now();
         if now >= self.due && session.call(cluster, &self.request, Retry::Always).is_ok() {
-            self.due = now + HEARTBEAT_INTERVAL;
+            self.due = now + timeouts::BUILD_HEARTBEAT_INTERVAL;
         }
     }
 }
@@ -190,7 +187,6 @@ pub(crate) fn follow(
     key: &ClusterJob,
     expected: ScheduleStatus,
 ) -> Result<Option<String>, CommandError> {
-    const POLL_INTERVAL: Duration = Duration::from_millis(200);
     let mut shown = String::new();
     loop {
         let task = session
@@ -212,6 +208,6 @@ pub(crate) fn follow(
         if task.status == Some(expected) {
             return Ok(None);
         }
-        session.ctx.time().sleep(POLL_INTERVAL);
+        session.ctx.time().sleep(timeouts::TEMPORARY_POLL_INTERVAL);
     }
 }

@@ -6,18 +6,15 @@ use super::hosts::{mode, named};
 use super::sla::{Domain, Sla, groups};
 use super::{Admin, AdminResult, fail};
 use crate::exit::CommandError;
+use crate::timeouts;
 use aurora_thrift::api::MaintenanceMode;
 use nix::unistd::{AccessFlags, access};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 /// Jobs with fewer instances are ignored.
 const MIN_COUNT: usize = 20;
-
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
 
 fn limit(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Result<Sla, CommandError> {
     let option = |name: &str| given.option(name);
@@ -110,14 +107,14 @@ fn drain(
             .iter()
             .filter(|s| s.mode == Some(MaintenanceMode::Drained));
         let drained: BTreeSet<String> = drained.filter_map(|s| s.host.clone()).collect();
-        if drained.len() == statuses.len() || time.now().since(start) >= DRAIN_TIMEOUT {
+        if drained.len() == statuses.len() || time.now().since(start) >= timeouts::ADMIN_DRAIN {
             for status in &statuses {
                 let host = status.host.clone().unwrap_or_default();
                 admin.info(&format!("{host} is in state: {}", mode(status)));
             }
             return Ok(drained);
         }
-        time.sleep(POLL_INTERVAL);
+        time.sleep(timeouts::ADMIN_DRAIN_POLL_INTERVAL);
     }
 }
 

@@ -6,9 +6,10 @@ use crate::files;
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::session::{JobSource, Session};
+use crate::timeouts;
 use crate::transport::scheduler::Retry;
 use crate::wait::rollout::batch::describe_failure;
-use crate::wait::rollout::{DEFAULT_TIMEOUT, job_build};
+use crate::wait::rollout::job_build;
 use crate::wait::{TargetState, first_launch_failure, has_privileged_role, wait};
 use aurora_thrift::service::{CreateJob, Request};
 use serde_json::json;
@@ -25,7 +26,7 @@ pub(crate) fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
         )));
     }
     files::upload(session, &job)?;
-    job_build::provide(session, key, &job.config, DEFAULT_TIMEOUT)?;
+    job_build::provide(session, key, &job.config, timeouts::ROLLOUT)?;
     session
         .ctx
         .info(&format!("Creating job {}", key.job.name()));

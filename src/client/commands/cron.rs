@@ -9,8 +9,9 @@ use crate::key::ClusterJob;
 use crate::plan::cron_job::{CronJob, CronStatus, warn_about_time_zone};
 use crate::render::history::time;
 use crate::session::{JobSource, Session};
+use crate::timeouts;
 use crate::transport::scheduler::{Retry, expect_ok};
-use crate::wait::rollout::{DEFAULT_TIMEOUT, job_build};
+use crate::wait::rollout::job_build;
 use aurora_base::clock::Timestamp;
 use aurora_base::format;
 use aurora_thrift::api::JobKind;
@@ -30,7 +31,7 @@ pub(crate) fn schedule(session: &mut Session<'_, '_>, args: &CronSchedule) -> Ou
         )));
     }
     files::upload(session, &job)?;
-    job_build::provide(session, key, &job.config, DEFAULT_TIMEOUT)?;
+    job_build::provide(session, key, &job.config, timeouts::ROLLOUT)?;
     let request = Request::ScheduleCronJob(Box::new(ScheduleCronJob {
         deployment: None,
         description: Some(job.config.clone()),

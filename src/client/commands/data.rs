@@ -8,6 +8,7 @@ use crate::names::InstanceName;
 use crate::names::default_cluster;
 use crate::plan::current::{data_directories, job_of};
 use crate::session::Session;
+use crate::timeouts;
 use crate::transport::scheduler::Retry;
 use aurora_base::{clock, format, terminal};
 use aurora_model::JobKey;
@@ -16,11 +17,6 @@ use aurora_thrift::service::Request;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
-use std::time::Duration;
-
-/// Timeout and polling interval of `remove` while it waits for the hosts.
-const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) fn text(value: &Option<String>) -> &str {
     value.as_deref().unwrap_or_default()
@@ -339,7 +335,7 @@ fn wait_for_removal(
     selection: &Selection<'_>,
 ) -> Result<Vec<DataStatus>, CommandError> {
     let time = session.ctx.time();
-    let deadline = time.now() + REMOVE_TIMEOUT;
+    let deadline = time.now() + timeouts::DATA_REMOVE;
     let is_queued = |it: &DataStatus| it.usage == Some(DataUsage::Removing);
     loop {
         let mut left = selection.fetch(session)?;
@@ -347,6 +343,6 @@ fn wait_for_removal(
         if time.now() >= deadline || !left.iter().any(|it| is_queued(it) && it.is_host_connected) {
             return Ok(left);
         }
-        time.sleep(POLL_INTERVAL);
+        time.sleep(timeouts::DATA_POLL_INTERVAL);
     }
 }

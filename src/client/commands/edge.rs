@@ -7,6 +7,7 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::names;
 use crate::session::Session;
+use crate::timeouts;
 use aurora_base::format;
 use aurora_model::RuntimeConfig;
 use aurora_model::edge::{
@@ -16,9 +17,6 @@ use aurora_net::tls;
 use aurora_net::web::{self, Web};
 use aurora_thrift::api::{GetJobStatuses, JobStatus};
 use serde_json::{Value, json};
-use std::time::Duration;
-
-const ACME_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) fn run(session: &mut Session<'_, '_>, verb: &EdgeVerb) -> Outcome {
     match verb {
@@ -167,7 +165,8 @@ pub(super) fn check_acme_server(
     }
     let mut web = Web::from_env();
     web.trust_also(&tls::parse_certificates("acme_ca_file", authority).unwrap_or_default());
-    let agent = web.agent(ureq::Agent::config_builder().timeout_global(Some(ACME_TIMEOUT)));
+    let agent =
+        web.agent(ureq::Agent::config_builder().timeout_global(Some(timeouts::ACME_REQUEST)));
     let cause = match agent
         .get(url)
         .call()

@@ -8,8 +8,9 @@ use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::session::{Session, instance_of, show_instances, wire_instances};
 use crate::task::{config_of, is_per_host};
+use crate::timeouts;
 use crate::transport::scheduler::Retry;
-use crate::wait::{KILL_TIMEOUT, TargetState, await_temporary_kills, wait};
+use crate::wait::{TargetState, await_temporary_kills, wait};
 use aurora_thrift::api::{ACTIVE_STATES, ScheduleStatus, ScheduledTask};
 use aurora_thrift::service::{KillTasks, Request};
 use serde_json::json;
@@ -88,7 +89,7 @@ pub(crate) fn kill_all(session: &mut Session<'_, '_>, args: &KillAll) -> Outcome
         }
     }
     if !temporary.is_empty() {
-        await_temporary_kills(session, key, KILL_TIMEOUT)?;
+        await_temporary_kills(session, key, timeouts::JOB_KILL)?;
         session.ctx.print("Successfully killed builds and runs");
     }
     finish(session, key, args.open_browser, "Job killall succeeded")
@@ -157,7 +158,7 @@ fn kill_unbatched(
         options.key,
         instances,
         TargetState::Terminal,
-        Some(KILL_TIMEOUT),
+        Some(timeouts::JOB_KILL),
     )?
     .is_empty()
     {
@@ -204,7 +205,13 @@ fn kill_in_batches(
         let batch: BTreeSet<u32> = listed.iter().copied().collect();
         send(session, options, Some(&batch))?;
         let goal = TargetState::Terminal;
-        let late = wait(session, options.key, Some(&batch), goal, Some(KILL_TIMEOUT))?;
+        let late = wait(
+            session,
+            options.key,
+            Some(&batch),
+            goal,
+            Some(timeouts::JOB_KILL),
+        )?;
         // Scripts expect one line per batch.
         let parts = listed.chunks(options.batch_size);
         let (late, ended): (Vec<&[u32]>, Vec<_>) =

@@ -14,6 +14,7 @@ use crate::render::name_instances;
 use crate::session::{Session, instance_of, task_query};
 use crate::task::{config_of, host_of, id_of, is_active};
 use crate::temporary::{self, TemporaryTask};
+use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_model::job_data::JobData;
 use aurora_protocol::log_details::LogOptions;
@@ -26,26 +27,13 @@ use aurora_thrift::api::{ScheduledTask, TaskQuery};
 use aurora_thrift::service::{GetTasksStatus, Request};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
-use std::time::Duration;
 
 /// Number of lines of each log that `--follow` starts with.
 const LINES_BEFORE: u32 = 10;
-/// Long-poll timeout of a log request.
-const WAIT_MS: u32 = 2_000;
-/// Minimum interval between polls for new tasks, and between requests to an unreachable host.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Ratio of idle time to polling time, which bounds the cost of polling for new tasks.
 const POLL_COST_FACTOR: u32 = 20;
-/// Delay after a small response, so that further output is batched into one request.
-const BATCH_DELAY: Duration = Duration::from_millis(40);
 /// Size below which a response counts as small.
 const SMALL_BYTES: usize = 32 << 10;
-/// Time without active tasks after which a job counts as finished. There may be a gap between two tasks of an instance.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time that a task's log waits for the rest of its predecessor's log if that host is unreachable.
-const PREDECESSOR_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time to wait for the rest of a log on an unreachable host after the job has finished.
-const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Explanation for missing timestamps with `--timestamps`.
 const NO_TIMES: &str = "some lines have no timestamp: the executor, agent or scheduler is older than 0.4.0, \
                         or the log's index was removed";
@@ -148,7 +136,7 @@ impl<'a> Reader<'a> {
             seen: BTreeSet::new(),
             since_ms: since_ms.transpose()?,
             is_active: false,
-            next_poll: session.ctx.time().now() + POLL_INTERVAL,
+            next_poll: session.ctx.time().now() + timeouts::LOG_POLL_INTERVAL,
             quiet_since: None,
             has_new_output: true,
             round: 0,
@@ -181,7 +169,8 @@ impl<'a> Reader<'a> {
         let tasks = session.tasks(key, &[], instances.as_ref(), Exit::Api)?;
         self.note_tasks(&tasks);
         let now = time.now();
-        self.next_poll = now + (now.since(began) * POLL_COST_FACTOR).max(POLL_INTERVAL);
+        self.next_poll =
+            now + (now.since(began) * POLL_COST_FACTOR).max(timeouts::LOG_POLL_INTERVAL);
         self.report_terminated(session.ctx);
         Ok(())
     }
@@ -254,7 +243,7 @@ impl<'a> Reader<'a> {
             if !self.args.follow || self.has_ended(session.ctx) {
                 return Ok(false);
             }
-            time.sleep(POLL_INTERVAL / 4);
+            time.sleep(timeouts::LOG_POLL_INTERVAL / 4);
         } else {
             let mut bytes = 0;
             for log in fetch_logs(session, self.spec, query)? {
@@ -265,7 +254,7 @@ impl<'a> Reader<'a> {
             }
             self.has_new_output = bytes > 0;
             if self.args.follow && (1..SMALL_BYTES).contains(&bytes) {
-                time.sleep(BATCH_DELAY);
+                time.sleep(timeouts::LOG_BATCH_DELAY);
             }
         }
         if self.args.follow {
@@ -303,7 +292,7 @@ impl<'a> Reader<'a> {
             if task.end.is_some()
                 && task
                     .unreachable
-                    .is_none_or(|(since, _)| now.since(since) < PREDECESSOR_TIMEOUT)
+                    .is_none_or(|(since, _)| now.since(since) < timeouts::LOG_PREDECESSOR)
             {
                 busy.insert(task.instance);
             }
@@ -318,7 +307,9 @@ impl<'a> Reader<'a> {
             due.truncate(1);
         }
         let until_preview = self.printer.deadline().map(|at| at.since(now).as_millis());
-        let wait_ms = until_preview.map_or(WAIT_MS, |ms| ms.clamp(1, WAIT_MS.into()) as u32);
+        let wait_ms = until_preview.map_or(timeouts::LOG_WAIT_MS, |ms| {
+            ms.clamp(1, timeouts::LOG_WAIT_MS.into()) as u32
+        });
         LogQuery {
             tasks: due.into_iter().map(|it| it.from.clone()).collect(),
             process: self.args.process.clone(),
@@ -353,7 +344,7 @@ impl<'a> Reader<'a> {
                     .note(ctx, &format!("the log of {name} is unavailable: {reason}"));
             }
             let since = task.unreachable.map_or(now, |(since, _)| since);
-            task.unreachable = Some((since, now + POLL_INTERVAL));
+            task.unreachable = Some((since, now + timeouts::LOG_POLL_INTERVAL));
             return true;
         }
         task.unreachable = None;
@@ -424,9 +415,9 @@ impl<'a> Reader<'a> {
             .map(|it| format!("{} on {}", it.instance, it.host))
             .collect();
         if left.is_empty() {
-            return quiet >= IDLE_TIMEOUT;
+            return quiet >= timeouts::LOG_IDLE;
         }
-        if quiet < UNREACHABLE_TIMEOUT {
+        if quiet < timeouts::LOG_UNREACHABLE {
             return false;
         }
         self.is_incomplete = true;

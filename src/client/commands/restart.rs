@@ -12,9 +12,10 @@ use crate::plan::notes::warn_about_database;
 use crate::render::name_instances;
 use crate::session::{Session, instance_of, show_instances, task_query, wire_instances};
 use crate::task::{config_of, expected, id_of};
+use crate::timeouts;
 use crate::transport::scheduler::Retry;
 use crate::tty::InterruptNotice;
-use crate::wait::rollout::{DEFAULT_TIMEOUT, service};
+use crate::wait::rollout::service;
 use crate::wait::{Pace, Waiter};
 use aurora_base::clock::Instant;
 use aurora_base::format;
@@ -178,7 +179,7 @@ fn switch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), Command
         _ => None,
     };
     let update = update.ok_or_else(|| CommandError::missing("update key"))?;
-    service::await_update(session, key, &update, DEFAULT_TIMEOUT)
+    service::await_update(session, key, &update, timeouts::ROLLOUT)
 }
 
 fn rolling(

@@ -10,10 +10,11 @@ use crate::key::{ClusterJob, KeyError};
 use crate::plan::current::{current_version, versions};
 use crate::plan::step::Kind;
 use crate::session::Session;
+use crate::timeouts;
 use crate::transport::scheduler::Retry;
+use crate::wait::rollout::job_build;
 use crate::wait::rollout::service::{self, Reached};
 use crate::wait::rollout::watches::Watches;
-use crate::wait::rollout::{DEFAULT_TIMEOUT, job_build};
 use aurora_thrift::api::{DeployedChange, GetJobVersionsResult, ResponseResult, RevertJob};
 use aurora_thrift::service::Request;
 
@@ -142,7 +143,7 @@ fn begin(
         .key
         .ok_or_else(|| CommandError::missing("update key"))?;
     session.ctx.report("update", update.id.clone());
-    if service::await_serving(session, key, &update, DEFAULT_TIMEOUT)? == Reached::Serving {
+    if service::await_serving(session, key, &update, timeouts::ROLLOUT)? == Reached::Serving {
         session.ctx.print(&format!("{key}: serving"));
         watches.add(key, &update);
     }
@@ -151,7 +152,7 @@ fn begin(
 
 fn await_verdicts(session: &mut Session<'_, '_>, mut watches: Watches) -> Result<(), CommandError> {
     while let Some((key, update)) = watches.next_ended(session)? {
-        service::await_update(session, &key, &update, DEFAULT_TIMEOUT)?;
+        service::await_update(session, &key, &update, timeouts::ROLLOUT)?;
     }
     Ok(())
 }
@@ -180,7 +181,7 @@ fn build_version(
             // Otherwise it would inherit that of the current version.
             runtime.rebuild_id.get_or_insert(0);
         }
-        job_build::provide(session, key, &config, DEFAULT_TIMEOUT)
+        job_build::provide(session, key, &config, timeouts::ROLLOUT)
             .map_err(|it| CommandError::new(it.exit, it.message + remedy))?;
     }
     Ok(())

@@ -8,17 +8,11 @@ use crate::key::ClusterJob;
 use crate::session::{Session, instance_of};
 use crate::task::{config_of, host_of, id_of, is_active, message_of};
 use crate::temporary::start_run;
-use aurora_base::backoff::Backoff;
+use crate::timeouts;
 use aurora_base::terminal::escape_line;
 use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
 use nix::sys::signal::Signal;
 use std::time::Duration;
-
-const POLL: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_millis(400));
-/// A faster start prints nothing.
-const QUIET_WAIT: Duration = Duration::from_secs(2);
-/// Time for the end of a task to reach the scheduler.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs the command, and returns its exit status.
 pub(crate) fn run(session: &mut Session<'_, '_>, args: &Run) -> Outcome {
@@ -62,7 +56,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, args: &Run) -> Outcome {
 fn interruption(session: &mut Session<'_, '_>, key: &ClusterJob) -> Option<String> {
     use ScheduleStatus::{Draining, Failed, Killing, Lost};
     let time = session.ctx.time();
-    let deadline = time.now() + REPORT_TIMEOUT;
+    let deadline = time.now() + timeouts::RUN_END_REPORT;
     while time.now() < deadline {
         let task = session.tasks(key, &[], None, Exit::Api).ok()?.pop()?;
         if task.status != Some(ScheduleStatus::Running) {
@@ -71,7 +65,7 @@ fn interruption(session: &mut Session<'_, '_>, key: &ClusterJob) -> Option<Strin
                 .find(|it| matches!(it.status, Some(Draining | Failed | Killing | Lost)))?
                 .message;
         }
-        time.sleep(REPORT_TIMEOUT / 10);
+        time.sleep(timeouts::RUN_END_REPORT / 10);
     }
     None
 }
@@ -103,11 +97,11 @@ pub(super) fn wait_until_running(
             return Err(CommandError::new(Exit::Api, text));
         }
         let progress = format!("Starting on {host}. {}", message.unwrap_or_default());
-        if time.now().since(started) >= QUIET_WAIT && progress != shown {
+        if time.now().since(started) >= timeouts::RUN_PROGRESS_DELAY && progress != shown {
             session.ctx.print_error(progress.trim_end());
             shown = progress;
         }
-        delay = POLL.double(delay);
+        delay = timeouts::RUN_POLL_BACKOFF.double(delay);
         time.sleep(delay);
     }
 }

@@ -12,10 +12,11 @@ use crate::plan::updates::{active, ambiguous, submit, summaries, update_details}
 use crate::render::diff::ranges;
 use crate::render::update as render;
 use crate::session::Session;
+use crate::timeouts;
 use crate::transport::scheduler::Retry;
 use crate::wait::pending;
+use crate::wait::rollout::job_build;
 use crate::wait::rollout::service::explain;
-use crate::wait::rollout::{DEFAULT_TIMEOUT, job_build};
 use crate::wait::{Pace, Waiter};
 use aurora_thrift::api::{
     ACTIVE_JOB_UPDATE_STATES, GetJobUpdateDiffResult, JobUpdateKey, JobUpdateQuery,
@@ -25,10 +26,6 @@ use aurora_thrift::service::{
     AbortJobUpdate, PauseJobUpdate, Request, ResumeJobUpdate, RollbackJobUpdate,
 };
 use std::collections::BTreeSet;
-use std::time::Duration;
-
-/// Polling interval for updates.
-const POLL: Duration = Duration::from_secs(5);
 
 pub(crate) fn start(session: &mut Session<'_, '_>, args: &UpdateStart) -> Outcome {
     let intent = UpdateIntent::to_start(session, args)?;
@@ -39,7 +36,7 @@ pub(crate) fn start(session: &mut Session<'_, '_>, args: &UpdateStart) -> Outcom
     agree_on_switch(update.request.settings.get_or_insert_default(), &diff, key)?;
     show_diff(session, &diff);
     files::upload(session, &job)?;
-    job_build::provide(session, key, &job.config, DEFAULT_TIMEOUT)?;
+    job_build::provide(session, key, &job.config, timeouts::ROLLOUT)?;
     session
         .ctx
         .info(&format!("Starting update for: {}", key.job.name()));
@@ -195,7 +192,8 @@ fn wait_for(
     goal: JobUpdateStatus,
 ) -> Outcome {
     let mut last = None;
-    Waiter::new(session, Pace::Fixed(POLL), true).until(session, |session, waiter| {
+    let pace = Pace::Fixed(timeouts::UPDATE_POLL_INTERVAL);
+    Waiter::new(session, pace, true).until(session, |session, waiter| {
         let query = JobUpdateQuery {
             key: Some(update.clone()),
             ..JobUpdateQuery::default()

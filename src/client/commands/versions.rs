@@ -11,8 +11,9 @@ use crate::render::history::time;
 use crate::render::name_instances;
 use crate::render::to_json;
 use crate::session::Session;
+use crate::timeouts;
 use crate::transport::scheduler::{Retry, details};
-use crate::wait::rollout::{DEFAULT_TIMEOUT, batch, service};
+use crate::wait::rollout::{batch, service};
 use crate::wait::{self, Stopping};
 use aurora_base::format;
 use aurora_model::JobCondition;
@@ -23,10 +24,6 @@ use aurora_thrift::api::{
 use aurora_thrift::service::Request;
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
-use std::time::Duration;
-
-/// Exceeds the scheduler's default timeout, after which it marks the task as lost.
-const KILL_TIMEOUT: Duration = Duration::from_secs(330);
 
 pub(crate) fn versions(session: &mut Session<'_, '_>, args: &JobVersions) -> Outcome {
     let key = resolve(session, &args.job)?;
@@ -113,7 +110,7 @@ pub(crate) fn scale(session: &mut Session<'_, '_>, args: &JobScale) -> Outcome {
     if !is_growing {
         await_killed(session, &key)?;
     } else if before.kind == Some(JobKind::Service) && before.state != Some(JobState::Stopped) {
-        service::await_running(session, &key, DEFAULT_TIMEOUT)?;
+        service::await_running(session, &key, timeouts::ROLLOUT)?;
     }
     finish(session, &key)
 }
@@ -152,7 +149,7 @@ pub(crate) fn start(session: &mut Session<'_, '_>, args: &JobStart) -> Outcome {
     await_free_instances(session, &key)?;
     submit(session, &key, &Request::StartJob(arguments(&key)))?;
     match kind {
-        Some(JobKind::Service) => service::await_running(session, &key, DEFAULT_TIMEOUT)?,
+        Some(JobKind::Service) => service::await_running(session, &key, timeouts::ROLLOUT)?,
         Some(JobKind::Batch) => await_batch(session, &key)?,
         Some(JobKind::Cron) | None => {}
     }
@@ -182,7 +179,7 @@ pub(super) fn await_stop(
     key: &ClusterJob,
 ) -> Result<(), CommandError> {
     await_killed(session, key)?;
-    wait::await_temporary_kills(session, key, KILL_TIMEOUT)
+    wait::await_temporary_kills(session, key, timeouts::JOB_STOP)
 }
 
 pub(super) fn arguments(key: &ClusterJob) -> Box<JobArguments> {
@@ -249,7 +246,8 @@ fn await_free_instances(
 /// Waits until the tasks that are being killed have exited, which frees their instances.
 fn await_killed(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
     let status = |it: &_| format!("waiting for {} to exit", name_instances(it));
-    let Some((late, limit)) = wait::await_kills(session, key, KILL_TIMEOUT, Stopping::All, status)?
+    let Some((late, limit)) =
+        wait::await_kills(session, key, timeouts::JOB_STOP, Stopping::All, status)?
     else {
         return Ok(());
     };
@@ -265,7 +263,7 @@ fn await_batch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), Co
     if status(session, key)?.state != Some(JobState::Succeeded) {
         let tasks = session.tasks(key, &[], None, Exit::Api)?;
         // The count is 0 because instances that finished before a stop may have been pruned.
-        batch::attach(session, key, 0, &tasks, DEFAULT_TIMEOUT)?;
+        batch::attach(session, key, 0, &tasks, timeouts::ROLLOUT)?;
     }
     match status(session, key)?.state {
         Some(JobState::Succeeded) => Ok(()),

@@ -12,6 +12,7 @@ use super::plan::current::{data_directories, job_of, versions};
 use super::session::{Session, instance_of, task_query};
 use super::transport::http::HttpTransport;
 use super::transport::scheduler::Transport;
+use crate::timeouts;
 use aurora_base::clock::{Instant, Timestamp};
 use aurora_base::rng::Rng;
 use aurora_model::JobKey;
@@ -32,8 +33,6 @@ use target::{Kind, Target};
 pub(crate) const WORD: &str = "--complete";
 /// The candidate for which the shell substitutes file names.
 const FILES: &str = ":files";
-/// Short, because the user's shell blocks meanwhile.
-const COMPLETION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A clock whose `sleep` skips past every deadline, which disables retries.
 struct NoWaitClock(Cell<Instant>);
@@ -93,7 +92,7 @@ fn query(target: Target, settings: Settings) -> BTreeSet<String> {
             }
         }
     });
-    std::iter::from_fn(|| found.recv_timeout(COMPLETION_TIMEOUT).ok())
+    std::iter::from_fn(|| found.recv_timeout(timeouts::SHELL_COMPLETION).ok())
         .flatten()
         .collect()
 }

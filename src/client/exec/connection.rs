@@ -1,6 +1,7 @@
 //! Requests for a running command. Each thread has its own connection.
 
 use super::{Event, Shared, signals};
+use crate::timeouts;
 use crate::transport::http::HttpTransport;
 use crate::transport::scheduler::Transport;
 use crate::tty;
@@ -17,13 +18,6 @@ use std::sync::mpsc::sync_channel;
 use std::thread;
 use std::time::Duration;
 
-pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// Time without a response after which the agent will have terminated the command.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Must be well below the time that the agent waits for a client to reconnect.
-const KEEPALIVE_MS: u32 = 2_000;
-/// Timeout for the agent to confirm that the command has terminated.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(6);
 /// Ctrl-C on a terminal in raw mode.
 const CTRL_C: u8 = 3;
 
@@ -85,12 +79,12 @@ impl Connection {
                 Ok(progress) => return Ok(progress),
                 Err(CallError::Permanent(reason)) => return Err(reason),
                 Err(CallError::Transient(reason)) => {
-                    if shared.is_over() || clock::now().since(since) > RESPONSE_TIMEOUT {
+                    if shared.is_over() || clock::now().since(since) > timeouts::EXEC_RESPONSE {
                         return Err(format!("connection lost: {reason}"));
                     }
                 }
             }
-            thread::sleep(RETRY_INTERVAL);
+            thread::sleep(timeouts::EXEC_RETRY_INTERVAL);
         }
     }
 
@@ -123,8 +117,11 @@ impl Connection {
     pub(super) fn keep_alive(mut self) {
         let mut work = Work::KeepAlive;
         while !self.shared.is_over() {
-            let next = clock::now() + Duration::from_millis(KEEPALIVE_MS.into());
-            if self.call(self.step(work.clone(), KEEPALIVE_MS)).is_err() {
+            let next = clock::now() + Duration::from_millis(timeouts::EXEC_KEEPALIVE_MS.into());
+            if self
+                .call(self.step(work.clone(), timeouts::EXEC_KEEPALIVE_MS))
+                .is_err()
+            {
                 // Older schedulers and agents treat any step as a keepalive.
                 work = Work::Continue;
             }
@@ -189,6 +186,8 @@ impl Connection {
             }
             drop(done);
         });
-        finished.recv_timeout(CLOSE_TIMEOUT).unwrap_or_default();
+        finished
+            .recv_timeout(timeouts::EXEC_CLOSE)
+            .unwrap_or_default();
     }
 }

@@ -12,12 +12,13 @@ use super::exit::{CommandError, Exit};
 pub(crate) use super::names::InstanceName;
 use super::session::Session;
 use super::tty::{self, RawMode};
+use crate::timeouts;
 use aurora_base::rng::Rng;
 use aurora_base::sync::Mutex;
 use aurora_protocol::task_calls::{
     CommandCall, CommandOutput, Output, TaskCall, TaskResponse, Terminal, WAIT_MS_MAX, Work,
 };
-use connection::{Connection, RETRY_INTERVAL, progress_of};
+use connection::{Connection, progress_of};
 use std::io::Read;
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
@@ -27,9 +28,6 @@ use std::thread;
 use std::time::Duration;
 pub(crate) use target::{Selection, TargetTask};
 
-/// Time for an agent to reconnect, as it does whenever its offer changes.
-const START_TIMEOUT: Duration = Duration::from_secs(5);
-const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
 const STDERR_BYTES_MAX: usize = 8 << 10;
 
 /// An event of a running command.
@@ -135,7 +133,7 @@ impl RemoteCommand {
             session,
             cluster,
             &first,
-            START_TIMEOUT,
+            timeouts::EXEC_START,
         )?)
         .map_err(|reason| failed(&instance_name, &reason))?;
         shared.is_connected.store(true, Ordering::Relaxed);
@@ -196,7 +194,7 @@ pub(crate) fn capture(
             session,
             cluster,
             &TaskCall::Command(step.clone()),
-            FAILOVER_TIMEOUT,
+            timeouts::EXEC_FAILOVER,
         )?;
         let progress =
             progress_of(response).map_err(|reason| failed("its temporary task", &reason))?;
@@ -238,7 +236,9 @@ fn call_when_reachable(
     let deadline = time.now() + timeout;
     loop {
         match session.call_tasks(cluster, call)? {
-            TaskResponse::Unreachable(_) if time.now() < deadline => time.sleep(RETRY_INTERVAL),
+            TaskResponse::Unreachable(_) if time.now() < deadline => {
+                time.sleep(timeouts::EXEC_RETRY_INTERVAL)
+            }
             response => return Ok(response),
         }
     }

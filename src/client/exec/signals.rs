@@ -2,6 +2,7 @@
 
 use super::connection::Connection;
 use super::{Event, Shared};
+use crate::timeouts;
 use crate::tty;
 use aurora_protocol::task_calls::Terminal;
 use nix::sys::signal::{SigSet, Signal, raise};
@@ -10,13 +11,6 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::thread;
 use std::time::Duration;
-
-/// Grace period for the command to exit after SIGTERM or SIGHUP.
-const TERMINATION_GRACE: Duration = Duration::from_secs(5);
-/// Time for the main thread to react to an interrupt. It may be blocked on a pipe.
-const EXIT_GRACE: Duration = Duration::from_secs(1);
-/// How often the size of the terminal is checked. macOS discards a SIGWINCH that has no handler.
-const RESIZE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Handles the signals in `held`, which are blocked. Unless `forwards` is set, each one interrupts the client.
 pub(super) fn start(
@@ -40,7 +34,7 @@ pub(super) fn start(
             let delay = match signal {
                 Signal::SIGWINCH => continue,
                 _ if !is_forwarded => Duration::ZERO,
-                Signal::SIGHUP | Signal::SIGTERM => TERMINATION_GRACE,
+                Signal::SIGHUP | Signal::SIGTERM => timeouts::EXEC_TERMINATION_GRACE,
                 _ => continue,
             };
             let shared = Arc::clone(&shared);
@@ -56,7 +50,7 @@ fn forward(shared: &Arc<Shared>, queued: &Receiver<Signal>, mut terminal: Option
     let mut connection = None;
     let mut number = 0;
     loop {
-        let signal = match queued.recv_timeout(RESIZE_INTERVAL) {
+        let signal = match queued.recv_timeout(timeouts::TERMINAL_RESIZE_INTERVAL) {
             Ok(signal) => signal,
             Err(RecvTimeoutError::Timeout) => Signal::SIGWINCH,
             Err(RecvTimeoutError::Disconnected) => return,
@@ -85,7 +79,7 @@ pub(super) fn interrupt(shared: &Arc<Shared>, signal: Signal) {
     shared.interrupt.store(signal as i32, Ordering::Relaxed);
     // If the queue is full, the main thread sees the flag before it waits again.
     drop(shared.events.try_send(Event::Interrupted(signal as i32)));
-    thread::sleep(EXIT_GRACE);
+    thread::sleep(timeouts::INTERRUPT_GRACE);
     shared.close();
     let _guard = aurora_archive::block_staging();
     let unblocked = SigSet::from(signal).thread_unblock();

@@ -1,6 +1,7 @@
 //! The Python process that runs job files, their hooks, and plug-ins.
 
 use super::{FileError, LoadError};
+use crate::timeouts;
 use nix::sys::signal::SigSet;
 use serde_json::{Map, Value, json};
 use std::ffi::{OsStr, OsString};
@@ -12,8 +13,6 @@ use std::time::Duration;
 
 /// Version of the loader protocol.
 const VERSION: u32 = 1;
-/// Timeout for Python to exit after its last response.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum response size in bytes.
 const MAX_RESPONSE_BYTES: u64 = 256 * 1024 * 1024;
 
@@ -233,7 +232,7 @@ impl LoaderProcess {
     /// Waits for Python to exit, or kills it. Returns its exit status.
     fn shut_down(&mut self, responded: bool) -> String {
         self.requests = None;
-        if !responded || self.responses.recv_timeout(EXIT_TIMEOUT).is_err() {
+        if !responded || self.responses.recv_timeout(timeouts::PYTHON_EXIT).is_err() {
             // It may have exited in the meantime.
             self.child.kill().ok();
         }

@@ -5,13 +5,10 @@ use super::rules::{JobFile, RawJob, ValidationError};
 use super::source_map::{SourceLocation, SourceMap};
 use super::{LoadError, LoadRequest, LoadedKey};
 use crate::render::to_json;
+use crate::timeouts;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::time::Duration;
-
-/// Timeout for running a job file.
-const TIME_LIMIT: Duration = Duration::from_secs(120);
 
 /// The loader's response, documented in `loader/main.py`.
 #[derive(Deserialize)]
@@ -79,7 +76,7 @@ pub(super) fn evaluate(
         "bindings": request.bindings,
         "exports": exports,
     });
-    from_response(request, loader.call(message, Some(TIME_LIMIT))?)
+    from_response(request, loader.call(message, Some(timeouts::JOB_FILE_RUN))?)
 }
 
 /// Resolves the references of the last file again, with complete keys.
@@ -89,7 +86,10 @@ pub(super) fn complete_keys(
     request: &LoadRequest,
     loader: &mut Loader,
 ) -> Result<(), LoadError> {
-    let response = loader.call(json!({"do": "complete", "keys": keys}), Some(TIME_LIMIT))?;
+    let response = loader.call(
+        json!({"do": "complete", "keys": keys}),
+        Some(timeouts::JOB_FILE_RUN),
+    )?;
     let old = std::mem::replace(file, from_response(request, response)?);
     (file.hooks, file.application) = (old.hooks, old.application);
     Ok(())

@@ -2,6 +2,7 @@
 
 use crate::context::{Context, Settings};
 use crate::exit::CommandError;
+use crate::timeouts;
 use serde::{Deserialize, Serialize};
 use std::collections::hash_map::DefaultHasher;
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -9,10 +10,6 @@ use std::hash::{Hash, Hasher};
 use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-
-/// Retention period of plans.
-const RETENTION: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// A previewed update. It contains neither the job file nor the job configuration.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,7 +67,10 @@ impl Plan {
             .create(directory)?;
         for entry in fs::read_dir(directory)?.flatten() {
             let age = entry.metadata().and_then(|data| data.modified());
-            if age.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > RETENTION)) {
+            if age.is_ok_and(|time| {
+                time.elapsed()
+                    .is_ok_and(|age| age > timeouts::PLAN_RETENTION)
+            }) {
                 fs::remove_file(entry.path())?;
             }
         }

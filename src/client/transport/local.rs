@@ -1,5 +1,6 @@
 //! The socket of the local scheduler. The kernel identifies the caller there, so no credentials are needed.
 
+use crate::timeouts;
 use aurora_base::address::UrlParts;
 use nix::unistd::{User, geteuid};
 use std::fs::File;
@@ -7,7 +8,6 @@ use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
-use std::time::Duration;
 
 /// Socket path of the packaged scheduler.
 pub(crate) const SOCKET: &str = "/run/aurora/scheduler.sock";
@@ -25,7 +25,7 @@ pub(crate) fn has_trusted_scheduler(url: &str) -> bool {
 }
 
 fn is_open(address: &SocketAddr) -> bool {
-    TcpStream::connect_timeout(address, Duration::from_secs(1)).is_ok()
+    TcpStream::connect_timeout(address, timeouts::LOCAL_CONNECT).is_ok()
 }
 
 /// Returns whether a scheduler is meant to listen on `socket`. A restart may remove the file and its directory.

@@ -6,6 +6,7 @@
 
 use crate::context::Context;
 use crate::exit::{CommandError, Exit};
+use crate::timeouts;
 use aurora_base::rng::Rng;
 use aurora_base::secret::hide;
 use aurora_thrift::api::{Response, ResponseCode, ResponseResult};
@@ -17,20 +18,9 @@ use std::io;
 use std::time::Duration;
 use thiserror::Error;
 
-/// Total time to keep retrying a call.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(600);
-/// Time to keep retrying a scheduler that has never responded. A restart takes less, and retrying does not fix a wrong
-/// address.
-const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(120);
 /// COMPAT: 0.1.0 schedulers report an uninitialized log only by this text; see [`Reply::is_initialized`].
 const UNINITIALIZED_0_1: &str = "Replica in EMPTY status";
 const FILES_UPLOAD: &str = "the upload of Files";
-/// Delays between attempts; the last one repeats.
-const BACKOFF: [Duration; 3] = [
-    Duration::from_secs(1),
-    Duration::from_secs(2),
-    Duration::from_secs(5),
-];
 
 /// Error returned when a call gets no response.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -463,7 +453,8 @@ impl Scheduler {
                 ));
                 last = description;
             }
-            ctx.time().sleep(BACKOFF[attempts.min(BACKOFF.len() - 1)]);
+            let delays = timeouts::CALL_RETRY_DELAYS;
+            ctx.time().sleep(delays[attempts.min(delays.len() - 1)]);
             attempts += 1;
         }
     }
@@ -480,7 +471,7 @@ impl Scheduler {
         Ok(TransientError {
             description: format!("The scheduler at {uri} deferred the request: {detail}"),
             action: "retrying",
-            limit: RETRY_TIMEOUT,
+            limit: timeouts::CALL_RETRY,
         })
     }
 
@@ -505,7 +496,7 @@ impl Scheduler {
                 Ok(TransientError {
                     description: format!("The scheduler at {uri} is unavailable: {reason}"),
                     action: "waiting for an election or for capacity",
-                    limit: RETRY_TIMEOUT,
+                    limit: timeouts::CALL_RETRY,
                 })
             }
             TransportError::Broken(reason)
@@ -514,7 +505,7 @@ impl Scheduler {
                 Ok(TransientError {
                     description: format!("Lost the connection to the scheduler at {uri}: {reason}"),
                     action: "retrying",
-                    limit: RETRY_TIMEOUT,
+                    limit: timeouts::CALL_RETRY,
                 })
             }
             TransportError::Broken(reason) => Err(CommandError::new(
@@ -555,7 +546,7 @@ impl Scheduler {
             TransientError {
                 description,
                 action: "waiting for it to become available",
-                limit: RETRY_TIMEOUT,
+                limit: timeouts::CALL_RETRY,
             }
         } else {
             TransientError {
@@ -563,7 +554,7 @@ impl Scheduler {
                 action: "check that it is running and that scheduler_uri in clusters.json is correct. \
                        On a new server, install the package aurora: aurora-tools starts no scheduler. \
                        Retrying in case it is restarting",
-                limit: FIRST_CONTACT_TIMEOUT,
+                limit: timeouts::FIRST_CONTACT,
             }
         }
     }

@@ -3,6 +3,7 @@
 use super::http::HttpTransport;
 use super::scheduler::{BundleStatus, Download, Reply, Transport, TransportError, Upload};
 use crate::context::Settings;
+use crate::timeouts;
 use aurora_base::address::HostPort;
 use aurora_thrift::service::Request;
 use aurora_zookeeper::member::{Member, PREFIX};
@@ -11,9 +12,6 @@ use std::time::Duration;
 
 /// URI scheme of a ZooKeeper location.
 pub(crate) const SCHEME: &str = "zk://";
-
-/// Lookup timeout, the same as upstream's.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Creates a transport for `uri`, which may be a ZooKeeper location.
 pub(crate) fn transport(uri: &str, settings: &Settings) -> Box<dyn Transport> {
@@ -41,8 +39,8 @@ pub(crate) fn web_ui_url(uri: String) -> String {
 pub(crate) fn find(location: &str) -> Result<String, String> {
     let ensemble =
         Ensemble::parse(location).map_err(|expected| format!("zk: expected {expected}"))?;
-    let members =
-        read_children(&ensemble, "/", PREFIX, LOOKUP_TIMEOUT).map_err(|error| error.to_string())?;
+    let members = read_children(&ensemble, "/", PREFIX, timeouts::ZOOKEEPER_LOOKUP)
+        .map_err(|error| error.to_string())?;
     // A new leader removes the entry of its predecessor, so the first one is current.
     let leader = members.iter().find_map(|member| Member::decode(member));
     let leader =

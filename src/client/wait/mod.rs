@@ -11,7 +11,7 @@ use super::session::{Session, instance_of};
 use super::task::{id_of, newest, stop_timeout, was_skipped};
 use super::wait::pending::reasons;
 use super::wait::progress::Progress;
-use aurora_base::backoff::Backoff;
+use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_base::format;
 use aurora_base::terminal::escape_line;
@@ -21,30 +21,10 @@ use aurora_thrift::api::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The first interval of [`Pace::Backoff`].
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const POLL_BACKOFF: Backoff = Backoff::new(POLL_INTERVAL, Duration::from_secs(10));
-/// Minimum and maximum interval of [`Pace::Adaptive`].
-const POLL_MIN: Duration = Duration::from_millis(50);
-const POLL_MAX: Duration = Duration::from_secs(1);
 /// The interval is the time since the last change divided by this, so that short waits finish promptly.
 const IDLE_DIVISOR: u32 = 20;
 /// The interval is at least this multiple of the time that a poll takes, which is long for large jobs.
 const COST_FACTOR: u32 = 5;
-/// Timeout for a kill: the sum of upstream's backoff delays.
-pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(254);
-
-/// Delay before querying the scheduler for pending reasons.
-const REASON_DELAY: Duration = Duration::from_secs(3);
-/// Interval between checks for unreachable hosts, for which the scheduler computes the job's whole status.
-const HOST_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Interval at which a wait for an unreachable host reports its duration.
-const REMINDER_SECS: u64 = 30;
-
-/// How long the scheduler may take to try another host before a pending task counts as stuck.
-const PENDING_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a busy host may take to accept or reject a new task before the client stops watching.
-const LAUNCH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The intervals between polls.
 #[derive(Clone, Copy, Debug)]
@@ -109,9 +89,10 @@ impl Waiter {
             Pace::Adaptive => {
                 let idle = now.since(self.changed_at) / IDLE_DIVISOR;
                 let cost = now.since(self.polled_at) * COST_FACTOR;
-                idle.max(cost).clamp(POLL_MIN, POLL_MAX)
+                idle.max(cost)
+                    .clamp(timeouts::ADAPTIVE_POLL_MIN, timeouts::ADAPTIVE_POLL_MAX)
             }
-            Pace::Backoff => POLL_BACKOFF.double(self.delay),
+            Pace::Backoff => timeouts::TASK_POLL_BACKOFF.double(self.delay),
             Pace::Fixed(interval) => interval,
         };
         time.sleep(self.delay);
@@ -143,14 +124,16 @@ impl Waiter {
     fn host_problem(&mut self, session: &mut Session<'_, '_>, key: &ClusterJob) -> Option<String> {
         let now = session.ctx.time().now();
         if now >= self.host_check_due {
-            self.host_check_due = now + HOST_CHECK_INTERVAL;
+            self.host_check_due = now + timeouts::HOST_CHECK_INTERVAL;
             let since = self.host_problem.as_ref().map_or(now, |(_, since)| *since);
             self.host_problem = unreachable_hosts(session, key).map(|message| (message, since));
         }
         let (message, since) = self.host_problem.as_ref()?;
         // Without a terminal, each change of the text is logged.
-        let waited =
-            Duration::from_secs(now.since(*since).as_secs() / REMINDER_SECS * REMINDER_SECS);
+        let waited = Duration::from_secs(
+            now.since(*since).as_secs() / timeouts::HOST_REMINDER_SECS
+                * timeouts::HOST_REMINDER_SECS,
+        );
         if waited.is_zero() {
             return Some(message.clone());
         }
@@ -163,7 +146,7 @@ impl Waiter {
         session: &mut Session<'_, '_>,
         key: &ClusterJob,
     ) -> Option<String> {
-        if self.elapsed(session) < REASON_DELAY {
+        if self.elapsed(session) < timeouts::PENDING_REASON_DELAY {
             return None;
         }
         let problem = self.host_problem(session, key);
@@ -228,7 +211,9 @@ pub(crate) fn wait(
         match rejection.filter(|_| limit.is_none()) {
             None => rejected_since = None,
             // Another host may accept the role, so give the scheduler time to try it.
-            Some(message) if waited >= *rejected_since.get_or_insert(waited) + PENDING_TIMEOUT => {
+            Some(message)
+                if waited >= *rejected_since.get_or_insert(waited) + timeouts::TASK_PENDING =>
+            {
                 return Err(CommandError::failure(format!(
                     "{key} is still pending. {message}"
                 )));
@@ -239,7 +224,7 @@ pub(crate) fn wait(
         let pending = states
             .values()
             .any(|status| *status == ScheduleStatus::Pending);
-        if pending && waited >= REASON_DELAY {
+        if pending && waited >= timeouts::PENDING_REASON_DELAY {
             let reasons: BTreeSet<String> = reasons(session, key)?.into_values().collect();
             if !reasons.is_empty() {
                 let reasons: Vec<String> = reasons.into_iter().collect();
@@ -294,7 +279,7 @@ pub(crate) fn await_kills(
             return Ok(Some(Some((instances, limit))));
         }
         let mut text = format!("{}: {}", key.job.name(), status(&instances));
-        if waiter.elapsed(session) >= REASON_DELAY
+        if waiter.elapsed(session) >= timeouts::PENDING_REASON_DELAY
             && let Some(problem) = waiter.host_problem(session, key)
         {
             text.push_str(&format!(" ({problem})"));
@@ -349,9 +334,10 @@ pub(crate) fn await_temporary_kills(
 pub(crate) fn first_launch_failure(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
-) -> Result<Option<String>, CommandError> {
-    Waiter::new(session, Pace::Fixed(POLL_INTERVAL), false).until(session, |session, waiter| {
-        let tasks = session.tasks(key, &[], Some(&BTreeSet::from([0])), Exit::Api)?;
+) -> Outcome<Option<String>> {
+    let pace = Pace::Fixed(timeouts::TASK_POLL_INTERVAL);
+    Waiter::new(session, pace, false).until(session, |session, waiter| {
+        let tasks = session.tasks(key, &[], Some(&BTreeSet::from([0])))?;
         let failure = launch_failure(&tasks);
         let is_launching = newest_states(&tasks)
             .values()
@@ -361,8 +347,8 @@ pub(crate) fn first_launch_failure(
         }
         // Report this only after a timeout, because another host may have the user.
         let waited = waiter.elapsed(session);
-        let is_late = waited >= LAUNCH_TIMEOUT
-            || (waited >= PENDING_TIMEOUT && !reasons(session, key)?.is_empty());
+        let is_late = waited >= timeouts::TASK_LAUNCH
+            || (waited >= timeouts::TASK_PENDING && !reasons(session, key)?.is_empty());
         Ok(is_late.then(|| missing_user(&tasks).map(escape_line)))
     })
 }

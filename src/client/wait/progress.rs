@@ -1,12 +1,9 @@
 //! Progress display for long waits.
 
 use crate::context::Context;
+use crate::timeouts;
 use aurora_base::terminal;
 use indicatif::{ProgressBar, ProgressStyle};
-use std::time::Duration;
-
-/// Interval between spinner frames.
-const TICK: Duration = Duration::from_millis(120);
 
 /// A status line on the terminal, cleared on drop. Without a terminal, each change is logged.
 pub(crate) struct Progress {
@@ -44,7 +41,7 @@ impl Progress {
                 bar.set_message(terminal::escape_line(text));
                 if is_first {
                     // Ticking any earlier would briefly show an empty line.
-                    bar.enable_steady_tick(TICK);
+                    bar.enable_steady_tick(timeouts::SPINNER_INTERVAL);
                 }
             }
             None if self.logged => ctx.info(text),

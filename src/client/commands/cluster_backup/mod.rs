@@ -8,14 +8,12 @@ use crate::args::BackupSetup;
 use crate::context::Context;
 use crate::exit::{CommandError, Exit};
 use crate::session::Session;
+use crate::timeouts;
 use crate::transport::scheduler::Retry;
 use aurora_base::clock::Timestamp;
 use aurora_base::format;
 use aurora_thrift::api::{GetClusterBackupResult, SecretText, StartClusterBackup};
 use aurora_thrift::service::Request;
-use std::time::Duration;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) fn setup(session: &mut Session<'_, '_>, args: &BackupSetup) -> Result<(), CommandError> {
     let cluster = host::cluster(session, args.cluster.as_ref())?;
@@ -60,7 +58,7 @@ pub(super) fn back_up(
     session.call_ok(&cluster, &request, Retry::ById, (Exit::Api, heading))?;
     session.ctx.info("Waiting for the leader's backup");
     loop {
-        session.ctx.time().sleep(POLL_INTERVAL);
+        session.ctx.time().sleep(timeouts::BACKUP_POLL_INTERVAL);
         let state = fetch(session, &cluster)?;
         if let Some(rejection) = state.rejection {
             return Err(CommandError::failure(format!("{heading}\n{rejection}")));

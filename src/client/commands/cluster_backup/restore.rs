@@ -1,11 +1,12 @@
 //! `aurora backup restore --from`: prepares this host, and then restores the state and the data.
 
-use super::{POLL_INTERVAL, credentials};
+use super::credentials;
 use crate::args::{self, BackupRestore, Invocation, needs_server};
 use crate::commands::{self, host};
 use crate::context::Context;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::session::Session;
+use crate::timeouts;
 use crate::transport::zookeeper;
 use aurora_base::rng::Rng;
 use aurora_restic::Repository;
@@ -16,11 +17,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::Duration;
 use tempfile::TempDir;
-
-const AGENT_TIMEOUT: Duration = Duration::from_secs(30);
-const RESTART_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The backup to prepare a host for.
 #[derive(Debug)]
@@ -144,7 +141,9 @@ fn restore_state(
         // The scheduler exits after a restore, and an init script does not start it again.
         let (_running, ended) = mpsc::sync_channel::<()>(0);
         scope.spawn(move || {
-            while ended.recv_timeout(RESTART_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            while ended.recv_timeout(timeouts::RESTORE_RESTART_INTERVAL)
+                == Err(RecvTimeoutError::Timeout)
+            {
                 start_scheduler();
             }
         });
@@ -154,9 +153,9 @@ fn restore_state(
 
 fn wait_for_agent(session: &mut Session<'_, '_>, cluster: &str) -> Result<(), CommandError> {
     let time = session.ctx.time();
-    let deadline = time.now() + AGENT_TIMEOUT;
+    let deadline = time.now() + timeouts::RESTORE_AGENT;
     while time.now() < deadline {
-        time.sleep(POLL_INTERVAL);
+        time.sleep(timeouts::BACKUP_POLL_INTERVAL);
         let found = host::fetch(session, cluster, None)?;
         let mut agents = found
             .hosts

@@ -8,7 +8,8 @@ use crate::key::ClusterJob;
 use crate::names::{JobName, statuses};
 use crate::plan::current::{current_version, versions};
 use crate::session::{JobSource, Session};
-use crate::wait::rollout::{DEFAULT_TIMEOUT, service};
+use crate::timeouts;
+use crate::wait::rollout::service;
 use aurora_model::RuntimeConfig;
 use aurora_thrift::api::{GetJobStatuses, JobConfiguration, JobState};
 use aurora_thrift::convert::runtime_config;
@@ -134,7 +135,7 @@ pub(super) fn start(session: &mut Session<'_, '_>, jobs: &[&Job], waits: bool) -
     if waits && failures.is_empty() {
         for job in jobs.iter().filter(|it| it.is_service) {
             failures.extend(
-                service::await_running(session, &job.key, DEFAULT_TIMEOUT)
+                service::await_running(session, &job.key, timeouts::ROLLOUT)
                     .err()
                     .map(|it| it.message),
             );

@@ -18,10 +18,11 @@ use crate::plan::step::{Action, Kind, Step};
 use crate::plan::{application, data, fit, image_users, load, render, uploads};
 use crate::render::layout::Color;
 use crate::session::Session;
+use crate::timeouts;
 use crate::transport::scheduler::Retry;
 use crate::tty::InterruptNotice;
 use crate::wait::rollout::service::{self, Reached};
-use crate::wait::rollout::{DEFAULT_TIMEOUT, batch, job_build, restarts};
+use crate::wait::rollout::{batch, job_build, restarts};
 use apply::Rollout;
 use aurora_base::rng::Rng;
 use aurora_thrift::service::{Request, ScheduleCronJob};
@@ -32,7 +33,7 @@ use std::time::Duration;
 pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     let timeout = args
         .timeout
-        .map_or(DEFAULT_TIMEOUT, |it| Duration::from_secs(it.0));
+        .map_or(timeouts::ROLLOUT, |it| Duration::from_secs(it.0));
     check_options(args, timeout)?;
     let file = load::jobs(session, args)?;
     let lacks_edition = file.lacks_edition;

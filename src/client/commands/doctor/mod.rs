@@ -10,6 +10,7 @@ use crate::context::Settings;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::render::history::time;
 use crate::session::Session;
+use crate::timeouts;
 use crate::transport::local;
 use crate::transport::scheduler;
 use crate::transport::scheduler::{Scheduler, TransportError};
@@ -27,14 +28,6 @@ use std::time::Duration;
 /// The exit status for a critical problem, and for every failure of the command itself.
 pub(crate) const CRITICAL: Exit = Exit::Child(2);
 pub(crate) const WARNING: Exit = Exit::Child(1);
-
-/// Must exceed the time that a follower waits for a leader.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
-/// For a request that a scheduler answers by itself.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Covers an election, and a restart by systemd.
-const RETRY_PERIOD: Duration = Duration::from_secs(5);
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 const DAEMON_DOWN: &str = "daemon_down";
 const UNREACHABLE: &str = "scheduler_unreachable";
@@ -188,7 +181,7 @@ struct Report {
 fn query(session: &mut Session<'_, '_>, cluster: &str, uri: &str, settings: &Settings) -> Report {
     let mut scheduler = session.connect_to(uri.to_owned(), settings);
     let time = session.ctx.time();
-    let deadline = time.now() + RETRY_PERIOD;
+    let deadline = time.now() + timeouts::DOCTOR_RETRY;
     loop {
         let started = time.now();
         // monit runs this in every cycle, and ignores notes.
@@ -199,7 +192,7 @@ fn query(session: &mut Session<'_, '_>, cluster: &str, uri: &str, settings: &Set
                 inspect,
                 ..GetProblems::default()
             },
-            RESPONSE_TIMEOUT,
+            timeouts::DOCTOR_RESPONSE,
         );
         let last_url = scheduler.last_url().unwrap_or_default().to_owned();
         let mut report = Report {
@@ -227,15 +220,15 @@ fn query(session: &mut Session<'_, '_>, cluster: &str, uri: &str, settings: &Set
                     return report;
                 }
                 // A hung scheduler whose backlog is full no longer accepts connections.
-                report.is_one_sided =
-                    is_broken || !uri.contains(',') && time.now() >= started + PROBE_TIMEOUT;
+                report.is_one_sided = is_broken
+                    || !uri.contains(',') && time.now() >= started + timeouts::DOCTOR_PROBE;
             }
         }
         if report.has_leader || time.now() >= deadline {
-            session.set_connection(cluster, scheduler.without_retries(quotes::TIMEOUT));
+            session.set_connection(cluster, scheduler.without_retries(timeouts::DOCTOR_QUOTE));
             return report;
         }
-        time.sleep(RETRY_INTERVAL);
+        time.sleep(timeouts::DOCTOR_RETRY_INTERVAL);
     }
 }
 
@@ -264,8 +257,13 @@ fn is_hung(session: &mut Session<'_, '_>, uri: &str, settings: &Settings) -> boo
     let time = session.ctx.time();
     let started = time.now();
     // A timer may fire slightly early.
-    get_problems(&mut scheduler, GetProblems::default(), PROBE_TIMEOUT).is_err()
-        && time.now() >= started + PROBE_TIMEOUT / 2
+    get_problems(
+        &mut scheduler,
+        GetProblems::default(),
+        timeouts::DOCTOR_PROBE,
+    )
+    .is_err()
+        && time.now() >= started + timeouts::DOCTOR_PROBE / 2
 }
 
 fn diagnose(uri: &str, error: &TransportError) -> Problem {

@@ -8,14 +8,12 @@ use crate::key::ClusterJob;
 use crate::names;
 use crate::session::Session;
 use crate::task::id_of;
+use crate::timeouts;
 use crate::wait::rollout::failure::output;
 use aurora_model::ProblemKind;
 use aurora_thrift::api::{JobProblemKind, Problem};
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-/// The timeout of each request, and the time after which no further quote is started.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 /// More would bury the other problems.
 const QUOTES_MAX: usize = 5;
 
@@ -39,7 +37,7 @@ pub(super) fn fetch(
     problems: &[Problem],
 ) -> BTreeMap<usize, String> {
     let time = session.ctx.time();
-    let deadline = time.now() + TIMEOUT;
+    let deadline = time.now() + timeouts::DOCTOR_QUOTE;
     let in_time = problems
         .iter()
         .enumerate()

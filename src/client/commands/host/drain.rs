@@ -1,10 +1,11 @@
 //! `aurora host drain`: starts the scheduler's paced drain, and follows it.
 
-use super::{POLL_INTERVAL, agent_host, cluster, fetch, only};
+use super::{agent_host, cluster, fetch, only};
 use crate::args::HostDrain;
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::session::Session;
+use crate::timeouts;
 use crate::transport::scheduler::Retry;
 use crate::tty::InterruptNotice;
 use crate::wait::progress::Progress;
@@ -16,10 +17,6 @@ use aurora_thrift::service::{DrainHosts, Request, SlaDrainHosts};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Time after which the scheduler ignores SLA policies, as with `aurora_admin sla_host_drain`.
-const SLA_TIMEOUT_SECS: i64 = 7 * 86_400;
-/// How long to wait for the last replacements once the host is empty.
-const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of instances in the progress line and in the final report.
 const PROGRESS_MAX: usize = 3;
 const REPORT_MAX: usize = 50;
@@ -34,7 +31,7 @@ fn request(host: &str, is_forced: bool) -> Request {
     Request::SlaDrainHosts(Box::new(SlaDrainHosts {
         hosts,
         default_sla_policy: Some(no_policy),
-        timeout_secs: SLA_TIMEOUT_SECS,
+        timeout_secs: timeouts::DRAIN_SLA_SECS,
     }))
 }
 
@@ -115,7 +112,7 @@ fn follow(
         if state.is_drained {
             let waited = time.now().since(*drained_at.get_or_insert(time.now()));
             let is_starting = |it: &DrainingInstance| it.waits_for == Some(DrainWait::Starting);
-            if waited >= REPLACEMENT_TIMEOUT || !state.instances.iter().any(is_starting) {
+            if waited >= timeouts::DRAIN_REPLACEMENT || !state.instances.iter().any(is_starting) {
                 return Ok(state);
             }
         }
@@ -123,7 +120,7 @@ fn follow(
             return Ok(state);
         }
         progress.show(session.ctx, &text);
-        time.sleep(POLL_INTERVAL);
+        time.sleep(timeouts::HOST_POLL_INTERVAL);
     }
 }
 

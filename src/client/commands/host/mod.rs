@@ -9,6 +9,7 @@ use crate::args::{HostActivate, HostRemove, HostVerb};
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::names::default_cluster;
 use crate::session::Session;
+use crate::timeouts;
 use crate::transport::scheduler;
 use crate::transport::scheduler::Retry;
 use crate::wait::progress::Progress;
@@ -19,11 +20,6 @@ use aurora_thrift::api::{
 };
 use aurora_thrift::service::{EndMaintenance, Request};
 use std::path::Path;
-use std::time::Duration;
-
-/// Must exceed the duration of a failover.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) fn run(session: &mut Session<'_, '_>, verb: &HostVerb) -> Outcome {
     match verb {
@@ -88,7 +84,7 @@ fn fetch_settled(
     host: Option<&str>,
 ) -> Result<ListHostsResult, CommandError> {
     let time = session.ctx.time();
-    let deadline = time.now() + LEADER_TIMEOUT;
+    let deadline = time.now() + timeouts::LEADER_WAIT;
     let mut progress = Progress::new(session.ctx, false);
     loop {
         let found = fetch(session, cluster, host)?;
@@ -96,7 +92,7 @@ fn fetch_settled(
             return Ok(found);
         }
         progress.show(session.ctx, "Waiting for a leader");
-        time.sleep(POLL_INTERVAL);
+        time.sleep(timeouts::HOST_POLL_INTERVAL);
     }
 }
 
@@ -193,7 +189,7 @@ fn remove(session: &mut Session<'_, '_>, args: &HostRemove) -> Outcome {
             break response;
         }
         session.ctx.info(&scheduler::details(&response));
-        session.ctx.time().sleep(POLL_INTERVAL);
+        session.ctx.time().sleep(timeouts::HOST_POLL_INTERVAL);
     };
     session.ctx.report("host", args.host.as_str());
     print_outcome(session, response, &format!("Cannot remove {}:", args.host))

@@ -4,13 +4,12 @@ use super::project::Project;
 use crate::defaults::DEFAULT_ENVIRONMENT;
 use crate::exit::CommandError;
 use crate::session::Session;
+use crate::timeouts;
 use crate::transport::scheduler::details;
 use aurora_thrift::api::{GetApplication, GetApplicationResult, GetJobStatusesResult};
 use aurora_thrift::service::Request;
-use std::time::Duration;
 
 const FIRST_PORT: i32 = 8000;
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A job of the starter file.
 pub(super) struct Job {
@@ -38,8 +37,10 @@ impl Deployed {
         let cluster = session.default_cluster()?;
         let (scheduler, _) = session.connect(&cluster)?;
         // No retries, because a project can be set up before its cluster runs.
-        let response =
-            scheduler.call_once(&Request::GetJobStatuses(Box::default()), RESPONSE_TIMEOUT);
+        let response = scheduler.call_once(
+            &Request::GetJobStatuses(Box::default()),
+            timeouts::INIT_RESPONSE,
+        );
         let response = response.map_err(|error| CommandError::failure(error.to_string()))?;
         let rejected = CommandError::failure(details(&response));
         let found = response

@@ -3,16 +3,11 @@
 //! It is buffered until it is complete, so that other logs cannot split it. If that takes long, as with a progress bar,
 //! it is previewed in the meantime.
 
+use crate::timeouts;
 use aurora_base::clock::Instant;
-use std::time::Duration;
 
 /// Longer lines are previewed only once, and never as JSON.
 const SHORT_BYTES_MAX: usize = 4 << 10;
-/// Delay for a preview that other output is unlikely to interrupt.
-const QUICK_DELAY: Duration = Duration::from_millis(250);
-const NORMAL_DELAY: Duration = Duration::from_secs(2);
-/// Delay for a line that was more likely truncated by the program's output buffer than meant to be displayed.
-const SLOW_DELAY: Duration = Duration::from_secs(5);
 /// The longest color sequence that is held back until it is complete.
 const ESCAPE_BYTES_MAX: usize = 32;
 
@@ -67,13 +62,13 @@ impl Unfinished {
         }
         let (is_first, is_json) = (self.shown == 0, audience == OutputKind::Json);
         let delay = if as_overwritten(displayable).len() > SHORT_BYTES_MAX {
-            (is_first && !is_json).then_some(SLOW_DELAY)?
+            (is_first && !is_json).then_some(timeouts::SLOW_PREVIEW_DELAY)?
         } else if is_json && !self.bytes.contains(&b'\r') {
-            SLOW_DELAY
+            timeouts::SLOW_PREVIEW_DELAY
         } else if is_first && audience == OutputKind::OneInstance {
-            QUICK_DELAY
+            timeouts::QUICK_PREVIEW_DELAY
         } else {
-            NORMAL_DELAY
+            timeouts::PREVIEW_DELAY
         };
         Some(self.since + delay)
     }

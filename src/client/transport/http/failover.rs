@@ -1,15 +1,12 @@
 //! Chooses the scheduler that gets a request.
 
 use super::{HttpRequest, HttpResponse, HttpTransport, is_denied};
+use crate::timeouts;
 use crate::transport::auth::Authentication;
 use crate::transport::local;
 use crate::transport::scheduler::TransportError;
 use aurora_base::clock;
 use std::os::unix::net::UnixStream;
-use std::time::Duration;
-
-/// The least time between two returns to the local scheduler. If it is cut off from its peers, each takes seconds.
-const RETURN_INTERVAL: Duration = Duration::from_secs(30);
 
 impl HttpTransport {
     /// Prefers the socket, because no port can identify the Unix user.
@@ -69,7 +66,7 @@ impl HttpTransport {
         let now = clock::now();
         if self
             .returned_at
-            .is_none_or(|at| now.since(at) >= RETURN_INTERVAL)
+            .is_none_or(|at| now.since(at) >= timeouts::LOCAL_RETURN_INTERVAL)
         {
             self.current = home;
             self.returned_at = Some(now);

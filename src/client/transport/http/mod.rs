@@ -8,6 +8,7 @@ use super::local;
 use super::scheduler::{BundleStatus, Download, Reply, Transport, TransportError, Upload};
 use super::tunnel::{self, Tunnel};
 use crate::context::Settings;
+use crate::timeouts;
 use aurora_base::address::UrlParts;
 use aurora_base::clock::Instant;
 use aurora_net::web::Web;
@@ -41,11 +42,6 @@ const MAX_REPLY: u64 = 1 << 31;
 /// Maximum number of bytes shown from an error response.
 const MAX_REASON: u64 = 500;
 const MAX_REDIRECTS: usize = 5;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Applies while another scheduler is untried, so that a dead host does not stall every command.
-const FAILOVER_TIMEOUT: Duration = Duration::from_secs(2);
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
-const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// A connection to the schedulers of one cluster. It follows redirects to the leader.
 pub struct HttpTransport {
@@ -70,7 +66,7 @@ pub struct HttpTransport {
     current: usize,
     /// Number of other endpoints that the first request has not tried.
     untried: usize,
-    /// Whether an endpoint has exceeded [`FAILOVER_TIMEOUT`].
+    /// Whether an endpoint has exceeded [`timeouts::FAILOVER`].
     has_skipped: bool,
     /// Index of the endpoint on this host, which the socket serves.
     home: Option<usize>,
@@ -126,7 +122,7 @@ impl HttpTransport {
             unusable,
             default_credentials: DefaultCredentials::Unused,
             last_url: None,
-            response_timeout: RESPONSE_TIMEOUT,
+            response_timeout: timeouts::RESPONSE,
         }
     }
 
@@ -225,8 +221,8 @@ impl HttpTransport {
         request: http::Request<B>,
     ) -> ConfigBuilder<HttpCrateScope<B>> {
         let timeout = match self.untried {
-            0 => CONNECT_TIMEOUT,
-            _ => FAILOVER_TIMEOUT,
+            0 => timeouts::CONNECT,
+            _ => timeouts::FAILOVER,
         };
         agent
             .configure_request(request)
@@ -256,7 +252,7 @@ impl HttpTransport {
             Method::Get => agent.run(self.configure(agent, request.body(())?).build()),
             Method::Download(_) => {
                 let request = self.configure(agent, request.body(())?);
-                agent.run(request.timeout_per_read(Some(RESPONSE_TIMEOUT)).build())
+                agent.run(request.timeout_per_read(Some(timeouts::RESPONSE)).build())
             }
             Method::Head => {
                 let request = request.method(http::Method::HEAD).body(())?;
@@ -285,8 +281,8 @@ impl HttpTransport {
                     .header(header::EXPECT, "100-continue")
                     .body(ureq::SendBody::from_reader(&mut body))?;
                 let request = self.configure(agent, request);
-                let request = request.timeout_await_100(Some(CONNECT_TIMEOUT));
-                agent.run(request.timeout_send_body(Some(UPLOAD_TIMEOUT)).build())
+                let request = request.timeout_await_100(Some(timeouts::CONNECT));
+                agent.run(request.timeout_send_body(Some(timeouts::UPLOAD)).build())
             }
         }
     }
@@ -491,8 +487,8 @@ pub(crate) fn config() -> ConfigBuilder<AgentScope> {
         .http_status_as_error(false)
         .max_redirects(0)
         .max_redirects_will_error(false)
-        .timeout_connect(Some(CONNECT_TIMEOUT))
-        .timeout_recv_response(Some(RESPONSE_TIMEOUT))
+        .timeout_connect(Some(timeouts::CONNECT))
+        .timeout_recv_response(Some(timeouts::RESPONSE))
         .user_agent("Aurora V2")
 }
 

@@ -3,6 +3,7 @@
 //! A frame consists of a kind (1 byte), a stream ID and a length (4 bytes each, big-endian), and a payload. Each stream
 //! may have [`WINDOW`] unacknowledged data frames, so a stalled reader delays no other stream. There is no half-close.
 
+use crate::timeouts;
 use aurora_base::sync::Mutex;
 use nix::sys::signal::SigSet;
 use std::collections::BTreeMap;
@@ -14,7 +15,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 const OPEN: u8 = 0;
 /// The reply to `OPEN`. Its payload is an error message, or empty.
@@ -25,7 +25,6 @@ const CLOSE: u8 = 4;
 
 const PAYLOAD_BYTES_MAX: usize = 64 << 10;
 const WINDOW: usize = 32;
-const OPEN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Spawns a thread with all signals blocked. `task exec` reads signals from a signalfd, which requires every thread to
 /// block them.
@@ -81,7 +80,7 @@ impl Mux {
         let opening = || {
             let lost = || io::Error::other("the ssh connection was lost");
             self.send(OPEN, id, &[]).map_err(|_| lost())?;
-            let error = outlet.payloads.recv_timeout(OPEN_TIMEOUT);
+            let error = outlet.payloads.recv_timeout(timeouts::TUNNEL_OPEN);
             let error = error.map_err(|_| lost())?;
             if !error.is_empty() {
                 return Err(io::Error::other(String::from_utf8_lossy(&error)));

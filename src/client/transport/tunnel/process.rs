@@ -3,6 +3,7 @@
 use super::mux::{self, Mux};
 use super::{DIAL_STDIO, Destination, GREETING};
 use crate::exit::{CommandError, Exit};
+use crate::timeouts;
 use crate::transport::ssh_options;
 use aurora_base::sync::Mutex;
 use nix::sys::signal::{SigSet, Signal, kill};
@@ -16,7 +17,6 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, LazyLock};
-use std::time::Duration;
 
 /// The hidden command that prepares its process and then executes ssh, since `pre_exec` is unsafe.
 pub(super) const EXEC_SSH: &str = "exec-ssh";
@@ -37,8 +37,6 @@ const OPTIONS: [&str; 7] = [
 
 /// Maximum number of bytes skipped before the greeting.
 const NOISE_BYTES_MAX: u64 = 1 << 20;
-/// Time for ssh to exit after its input is closed, and again after SIGTERM.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 struct Running {
     pid: Pid,
@@ -59,7 +57,8 @@ pub(crate) fn disable_prompts() {
 pub(super) fn stop_all() {
     let all = std::mem::take(&mut *RUNNING.lock());
     for it in all {
-        let is_running = || it.exited.recv_timeout(EXIT_TIMEOUT) == Err(RecvTimeoutError::Timeout);
+        let is_running =
+            || it.exited.recv_timeout(timeouts::SSH_EXIT) == Err(RecvTimeoutError::Timeout);
         it.stdio.shutdown(Shutdown::Write).unwrap_or_default();
         for signal in [Signal::SIGTERM, Signal::SIGKILL] {
             if is_running() {
@@ -113,7 +112,7 @@ fn supervise(
     drop(watchdog);
     // With a timeout, because a `ProxyCommand` may keep the pipe open.
     errors_relayed
-        .recv_timeout(EXIT_TIMEOUT / 4)
+        .recv_timeout(timeouts::SSH_EXIT / 4)
         .unwrap_or_default();
     if !is_greeted {
         let reason = explain(destination, status.code());

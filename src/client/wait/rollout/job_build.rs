@@ -9,6 +9,7 @@ use crate::key::ClusterJob;
 use crate::session::Session;
 use crate::task::{host_of, id_of, is_active, message_of, was_skipped};
 use crate::temporary;
+use crate::timeouts;
 use aurora_base::terminal::escape_line;
 use aurora_protocol::log_details::LogOptions;
 use aurora_protocol::task_calls::{
@@ -48,7 +49,7 @@ pub(crate) fn provide(
     }
     let has_steps = step_count(config) > 0;
     let (builder, mut heartbeat) = temporary::start_build(session, key, config)?;
-    let mut watch = Watch::new(session, &builder, timeout.max(super::DEFAULT_TIMEOUT));
+    let mut watch = Watch::new(session, &builder, timeout.max(timeouts::ROLLOUT));
     let mut output = BuildOutput::default();
     loop {
         let tasks = watch.poll(session)?;

@@ -12,8 +12,3 @@ mod running;
 pub(crate) mod service;
 mod watch;
 pub(crate) mod watches;
-
-use std::time::Duration;
-
-/// Default timeout for a task to be scheduled or to become ready.
-pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(300);

@@ -5,6 +5,7 @@ use crate::key::ClusterJob;
 use crate::render::diff::ranges;
 use crate::session::{Session, instance_of, task_query};
 use crate::task::{ended_ids, host_of, id_of, label, message_of, was_skipped};
+use crate::timeouts;
 use crate::wait::pending;
 use crate::wait::{Pace, Waiter};
 use aurora_base::clock::Instant;
@@ -12,15 +13,6 @@ use aurora_thrift::api::{GetPendingReasonResult, PendingReason, ScheduleStatus, 
 use aurora_thrift::service::{GetPendingReason, Request};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// Delay before querying the scheduler for a task's pending reason.
-const REASON_DELAY: Duration = Duration::from_secs(1);
-/// Delay before checking whether the host of a task is reachable.
-const HOST_CHECK_DELAY: Duration = Duration::from_secs(3);
-/// Time for which a permanent reason must persist. Covers the lag of the scheduler's view and of agents' user lookups.
-const UNPLACEABLE_GRACE: Duration = Duration::from_secs(3);
-/// The same for schedulers before 0.3.0, which do not report whether a reason is temporary.
-const UNPLACEABLE_GRACE_OLD: Duration = Duration::from_secs(30);
 
 /// A task that will not start.
 pub(super) enum Obstacle {
@@ -105,7 +97,8 @@ impl<'k> Watch<'k> {
         let now = session.ctx.time().now();
         self.observe(now, awaited);
         let is_late = |task: &&ScheduledTask| {
-            task.status == Some(ScheduleStatus::Pending) && self.age(now, task) >= REASON_DELAY
+            task.status == Some(ScheduleStatus::Pending)
+                && self.age(now, task) >= timeouts::ROLLOUT_REASON_DELAY
         };
         let reasons = if awaited.iter().any(is_late) {
             pending_reasons(session, self.key)?
@@ -118,7 +111,7 @@ impl<'k> Watch<'k> {
             states(awaited, &reasons)
         );
         let awaits_its_host = |task: &&ScheduledTask| {
-            host_of(task).is_some() && self.age(now, task) >= HOST_CHECK_DELAY
+            host_of(task).is_some() && self.age(now, task) >= timeouts::HOST_CHECK_DELAY
         };
         if awaited.iter().any(awaits_its_host)
             && let Some(problem) = self.waiter.host_problem(session, self.key)
@@ -186,8 +179,8 @@ impl<'k> Watch<'k> {
         let text = || reason.and_then(pending::describe);
         let grace = reason.and_then(|reason| match reason.is_temporary {
             Some(true) => None,
-            Some(false) => Some(UNPLACEABLE_GRACE),
-            None => Some(UNPLACEABLE_GRACE_OLD),
+            Some(false) => Some(timeouts::UNPLACEABLE_GRACE),
+            None => Some(timeouts::UNPLACEABLE_GRACE_OLD),
         });
         match grace {
             Some(grace) if now.since(*observed.unplaceable_since.get_or_insert(now)) >= grace => {

@@ -4,12 +4,9 @@ use crate::exit::CommandError;
 use crate::key::ClusterJob;
 use crate::plan::updates::{status_of, update_details};
 use crate::session::Session;
+use crate::timeouts;
 use crate::wait::{Pace, Waiter};
 use aurora_thrift::api::{JobUpdateKey, JobUpdateStatus};
-use std::time::Duration;
-
-/// Short, because the other jobs of an application go back only once a failure is noticed.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The updates that are being watched, in the order of their switches.
 #[derive(Default)]
@@ -55,7 +52,7 @@ impl Watches {
         if self.is_empty() {
             return Ok(None);
         }
-        let waiter = Waiter::new(session, Pace::Fixed(POLL_INTERVAL), true);
+        let waiter = Waiter::new(session, Pace::Fixed(timeouts::WATCH_POLL_INTERVAL), true);
         let ended = waiter.until(session, |session, waiter| {
             let ended = self.take_ended(session)?;
             if ended.is_none() {
