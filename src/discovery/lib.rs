@@ -5,4 +5,5 @@
 #![forbid(unsafe_code)]
 
 pub mod endpoints;
+mod timeouts;
 pub mod webhook;

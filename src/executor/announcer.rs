@@ -10,6 +10,7 @@ use super::flags::AnnouncerFlags;
 use super::journal;
 use super::mask::Mask;
 use super::os::Spawned;
+use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_base::config_file;
 use aurora_model::job_data::Announcement;
@@ -19,12 +20,6 @@ use aurora_zookeeper::{Access, Registration, RegistrationEvent, ensemble};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
-
-/// ZooKeeper session timeout; the same as in upstream's client.
-const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Maximum wait for deregistration at task exit. Session expiry removes the znode in any case.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Upstream's directory for announced tasks.
 const ROOT: &str = "/aurora";
@@ -76,7 +71,12 @@ impl Announcer {
         };
         let node = member.node(directory(flags, order, announcement)?, false);
         Ok(Some(Self {
-            registration: Registration::new(ensemble.clone(), &access, SESSION_TIMEOUT, node),
+            registration: Registration::new(
+                ensemble.clone(),
+                &access,
+                timeouts::ZOOKEEPER_SESSION,
+                node,
+            ),
             lookup: None,
             due: Some(*limit),
             due_at: Instant::NEVER,
@@ -167,7 +167,7 @@ impl Announcer {
     pub(super) fn leave(&mut self, now: Instant) {
         if !self.is_leaving() {
             self.registration.leave();
-            self.leave_deadline = now + LEAVE_TIMEOUT;
+            self.leave_deadline = now + timeouts::ZOOKEEPER_LEAVE;
         }
     }
 

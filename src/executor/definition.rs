@@ -6,6 +6,7 @@ use super::readiness::drain_time;
 use crate::supervise::{
     ExposedPorts, HealthPolicy, Lifecycle, PortPolicy, StatusCheck, TaskDefinition,
 };
+use crate::timeouts;
 use aurora_model::failure_text::HEALTH_CHECK;
 use aurora_model::job_data::{
     Announcement, FieldError, HealthCheck, HealthChecker, JobData, Process,
@@ -17,11 +18,6 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thiserror::Error;
-
-/// Time for exposed ports to become ready, unless the job sets one or has a longer `initial_interval_secs`.
-const READY_TIMEOUT: Duration = Duration::from_secs(120);
-/// Timeout of a readiness probe, unless the health check's is longer. Probes queue behind requests on a busy server.
-const PORT_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An error in the executor data of an order.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -195,7 +191,7 @@ impl Definition {
         for exposed in all {
             let unknown = || OrderDataError::UnknownPort(exposed.name.clone());
             let number = *self.ports.get(&exposed.name).ok_or_else(unknown)?;
-            let default = READY_TIMEOUT.max(health.initial_interval_secs);
+            let default = timeouts::READY.max(health.initial_interval_secs);
             self.task.exposed.ready_timeout = health.ready_timeout_secs.unwrap_or(default);
             self.task.exposed.ports.push(PortPolicy {
                 name: exposed.name.clone(),
@@ -205,7 +201,7 @@ impl Definition {
             let check = exposed.check.clone();
             self.probes.push(ProbeDefinition {
                 probe: HealthProbe::Port(PortProbe { number, check }),
-                timeout: PORT_PROBE_TIMEOUT.max(health.timeout_secs),
+                timeout: timeouts::PORT_PROBE.max(health.timeout_secs),
                 can_snooze: false,
             });
             if exposed.uses_proxy_protocol {
@@ -339,7 +335,7 @@ fn health_policy(health: &HealthCheck) -> HealthPolicy {
     let interval = health.interval_secs;
     HealthPolicy {
         // A zero interval would run checks in a busy loop.
-        interval: interval.max(Duration::from_millis(10)),
+        interval: interval.max(timeouts::HEALTH_CHECK_INTERVAL_MIN),
         grace_checks: if interval.is_zero() {
             0
         } else {

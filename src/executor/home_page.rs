@@ -7,6 +7,7 @@ use super::http::{Call, Method, NO_RESPONSE, NOT_HTTP, Response};
 use super::mask::Mask;
 use super::probe::{Outcome, describe};
 use crate::supervise::CheckId;
+use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_model::ExposedPort;
 use aurora_protocol::order::Order;
@@ -14,15 +15,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const PATH: &str = "/";
-/// The timeout of a request. It doubles whenever it expires, because the first request may load the application.
-const TIMEOUT_MIN: Duration = Duration::from_secs(3);
-const TIMEOUT_MAX: Duration = Duration::from_secs(48);
-/// Time for which a starting server may close connections. PostgreSQL and Redis do that to every HTTP request.
-const CLOSING_MAX: Duration = Duration::from_secs(5);
-/// Time for which a task of an accepted version waits for a status below 500. Its other paths may work.
-const ERRORS_MAX: Duration = Duration::from_secs(10);
-/// Minimum interval between requests to the previous version.
-const COMPARISON_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The state of one port's first readiness.
 #[derive(Debug)]
@@ -76,7 +68,7 @@ impl HomePage {
             exposed: exposed.clone(),
             is_on_trial: order.is_on_trial,
             next_comparison: has_previous.then_some(Instant::ZERO),
-            timeout: TIMEOUT_MIN,
+            timeout: timeouts::HOME_PAGE_MIN,
             closing_since: None,
             errors_since: None,
             own_error: None,
@@ -113,7 +105,7 @@ impl HomePage {
             return Next::Done(None);
         }
         let erring = now.since(*self.errors_since.get_or_insert(now));
-        if !self.is_on_trial && erring >= ERRORS_MAX {
+        if !self.is_on_trial && erring >= timeouts::HOME_PAGE_ERRORS_MAX {
             return Next::Done(None);
         }
         let description = describe(&call.url(mask), &response, mask);
@@ -121,7 +113,7 @@ impl HomePage {
             return Next::Done(Some(description));
         }
         // The exposed port leads to the previous version, since this task gets no traffic yet.
-        self.next_comparison = Some(now + COMPARISON_INTERVAL);
+        self.next_comparison = Some(now + timeouts::HOME_PAGE_COMPARISON_INTERVAL);
         match Call::begin(
             Method::Get,
             self.exposed.port,
@@ -139,14 +131,17 @@ impl HomePage {
 
     fn handle_failure(&mut self, now: Instant, call: &Call, reason: &str) -> String {
         if now >= call.deadline() {
-            self.timeout = (self.timeout * 2).min(TIMEOUT_MAX);
+            self.timeout = (self.timeout * 2).min(timeouts::HOME_PAGE_MAX);
         }
         if reason != NO_RESPONSE {
             self.closing_since = None;
         }
         let symptom = match reason {
             NOT_HTTP => Some("its reply is not HTTP"),
-            NO_RESPONSE if now.since(*self.closing_since.get_or_insert(now)) >= CLOSING_MAX => {
+            NO_RESPONSE
+                if now.since(*self.closing_since.get_or_insert(now))
+                    >= timeouts::HOME_PAGE_CLOSING_MAX =>
+            {
                 Some("its reply is not HTTP: it closes the connection")
             }
             _ => None,

@@ -57,6 +57,7 @@ pub mod states;
 pub mod supervise;
 pub mod task_files;
 mod terminate;
+mod timeouts;
 mod wrong_port;
 
 pub use startup::main;

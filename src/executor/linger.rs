@@ -4,6 +4,7 @@
 //! (`RemoveIPC=`), unless the user lingers. A private IPC namespace would hide a task's objects from the role's other
 //! tasks and logins, and could not protect a task that is already running.
 
+use crate::timeouts;
 use aurora_base::clock;
 use aurora_base::init_script::has_systemd;
 use aurora_model::Container;
@@ -13,7 +14,6 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 #[derive(Debug, thiserror::Error)]
 #[error(
@@ -30,8 +30,6 @@ const SYSTEMD_DIR: &str = "/var/lib/systemd/linger";
 const ELOGIND_DIR: &str = "/var/lib/elogind/linger";
 /// logind exempts system users. `/etc/login.defs` may lower this limit.
 const SYSTEM_UID_MAX: u32 = 999;
-const LOGINCTL_TIMEOUT: Duration = Duration::from_secs(3);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Whether a logout could delete the user's objects in the host's IPC namespace.
 pub fn applies_to(user: &Identity) -> bool {
@@ -116,13 +114,13 @@ fn loginctl(arguments: &[&str]) -> io::Result<String> {
     command.arg("--no-ask-password").args(arguments);
     command.stdin(Stdio::null()).stdout(Stdio::piped());
     let mut child = command.stderr(Stdio::piped()).spawn()?;
-    let deadline = clock::now() + LOGINCTL_TIMEOUT;
+    let deadline = clock::now() + timeouts::LOGINCTL;
     while child.try_wait()?.is_none() {
         if clock::now() >= deadline {
             child.kill().and_then(|()| child.wait())?;
             return Err(io::ErrorKind::TimedOut.into());
         }
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep(timeouts::LOGINCTL_POLL_INTERVAL);
     }
     let output = child.wait_with_output()?;
     let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();

@@ -8,6 +8,7 @@
 //! before 0.6.0 read only the first.
 
 use super::paths;
+use crate::timeouts;
 use aurora_base::{frame, terminal};
 use aurora_model::ExposedPort;
 use std::collections::BTreeSet;
@@ -24,13 +25,10 @@ const PROBE_CHARS_MAX: usize = 300;
 const IPV6_OFFSET: usize = PROBE_OFFSET + frame::HEADER_BYTES + PROBE_CHARS_MAX * 4;
 /// Two bytes per port. The frame ends within the file's first block.
 const IPV6_BYTES_MAX: usize = 2_048;
-/// Maximum drain time. Together with the kill timeouts, it stays below the five minutes after which the scheduler and
-/// systemd time out a stopping task.
-const DRAIN_MAX: Duration = Duration::from_secs(120);
 
 /// How long open connections to this port may delay the stop signal.
 pub fn drain_time(exposed: &ExposedPort) -> Duration {
-    Duration::from_secs(exposed.drain_secs.into()).min(DRAIN_MAX)
+    Duration::from_secs(exposed.drain_secs.into()).min(timeouts::DRAIN_MAX)
 }
 
 /// The content of the file.

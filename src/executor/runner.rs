@@ -28,6 +28,7 @@ use super::states;
 use super::terminate::{Terminator, is_draining_output};
 use super::wrong_port::TaskSockets;
 use crate::supervise::{CheckId, Effect, Endpoint, Exit, KillReason, Run, Supervisor};
+use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_model::TaskState;
 use aurora_protocol::order::Order;
@@ -37,21 +38,7 @@ use nix::sys::signalfd::SignalFd;
 use std::collections::BTreeMap;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-/// Timeout for a request to a shutdown endpoint.
-const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Delay between attempts to write the checkpoint.
-const WRITE_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Time after the start of a process at which the executor is probably idle.
-const RELEASE_DELAY: Duration = Duration::from_secs(1);
-/// Time that a filter such as `tee` gets to drain the output of an exited process before it is killed.
-const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time that a freshly forked process gets to become such a filter.
-const FILTER_STARTUP_TIME: Duration = Duration::from_millis(20);
-const OUTPUT_DRAIN_INTERVAL: Duration = Duration::from_millis(5);
-/// Longest pause after the first stop signal, on an overloaded host.
-const STOP_YIELD_MAX: Duration = Duration::from_millis(200);
 /// The signal number of SIGKILL.
 const KILLED: i32 = 9;
 /// The exit status of a shell whose command was killed by SIGKILL.
@@ -271,7 +258,7 @@ impl Runner {
                 if self.write_retry_at.is_none() {
                     journal::note(format_args!("cannot write the checkpoint: {error}"));
                 }
-                self.write_retry_at = Some(now + WRITE_RETRY_DELAY);
+                self.write_retry_at = Some(now + timeouts::CHECKPOINT_RETRY_DELAY);
             }
         }
     }
@@ -391,11 +378,11 @@ impl Runner {
                 Exit::Signal(signal) => ProcessEvent::Killed { signal },
             };
             let end = clock::now();
-            while clock::now() < end + OUTPUT_DRAIN_TIMEOUT
-                && is_draining_output(pid, clock::now() < end + FILTER_STARTUP_TIME)
+            while clock::now() < end + timeouts::OUTPUT_DRAIN
+                && is_draining_output(pid, clock::now() < end + timeouts::OUTPUT_FILTER_START)
             {
                 self.logs.pump();
-                std::thread::sleep(OUTPUT_DRAIN_INTERVAL);
+                std::thread::sleep(timeouts::OUTPUT_DRAIN_INTERVAL);
             }
             self.logs.finish_run(run);
             self.record_process(run, event);
@@ -560,7 +547,7 @@ impl Runner {
         // Cleaning up costs several times as much as signaling. When many tasks stop together, it would keep the other
         // executors from sending their signals. The pause must leave the task most of its grace period.
         if !had_signaled && self.terminator.has_signaled() {
-            yield_to_waiting(STOP_YIELD_MAX.min(definition.task.kill_wait / 10));
+            yield_to_waiting(timeouts::STOP_YIELD_MAX.min(definition.task.kill_wait / 10));
         }
     }
 
@@ -629,7 +616,7 @@ impl Runner {
         let now = clock::now();
         match started {
             Ok(spawned) => {
-                self.release_at = Some(now + RELEASE_DELAY);
+                self.release_at = Some(now + timeouts::MEMORY_RELEASE_DELAY);
                 self.runs.insert(spawned.pid, run);
                 self.pids.insert(run, spawned.pid);
                 let start_ticks = proc::stat(spawned.pid).map_or(0, |stat| stat.start_ticks);
@@ -726,7 +713,13 @@ impl Runner {
             };
             let port = endpoints.port;
             let is_proxied = self.start.definition.proxied_ports.contains(&port);
-            Call::begin(Method::Post, port, path, is_proxied, now + ENDPOINT_TIMEOUT)
+            Call::begin(
+                Method::Post,
+                port,
+                path,
+                is_proxied,
+                now + timeouts::SHUTDOWN_ENDPOINT,
+            )
         });
         match call {
             Some(Ok(call)) => self.call = Some(call),

@@ -5,6 +5,7 @@
 //! for a restarted agent.
 
 use super::listener;
+use crate::timeouts;
 use aurora_base::tagged::{Decoder, Encoder};
 use aurora_model::{LaunchOrder, SecretValue};
 use aurora_protocol::order::Order;
@@ -16,11 +17,6 @@ use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
-use std::time::Duration;
-
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// Short, because the executor's loop waits for the write.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The values of a task's secrets, by environment variable or by reference, which no variable name can equal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -65,7 +61,7 @@ impl Secrets {
         let (_, hard) = getrlimit(Resource::RLIMIT_CORE)?;
         setrlimit(Resource::RLIMIT_CORE, 0, hard)?;
         let mut stream = UnixStream::connect(socket)?;
-        stream.set_read_timeout(Some(READ_TIMEOUT))?;
+        stream.set_read_timeout(Some(timeouts::SECRETS_READ))?;
         let mut bytes = Vec::new();
         stream.read_to_end(&mut bytes)?;
         Self::decode(order, &bytes)
@@ -124,7 +120,11 @@ impl SecretServer {
     /// Serves pending connections. Errors are ignored here; the peer reports them.
     pub(super) fn poll(&self) {
         while let Ok((mut stream, _)) = self.socket.accept() {
-            if is_own_user(&stream) && stream.set_write_timeout(Some(WRITE_TIMEOUT)).is_ok() {
+            if is_own_user(&stream)
+                && stream
+                    .set_write_timeout(Some(timeouts::SECRETS_WRITE))
+                    .is_ok()
+            {
                 stream.write_all(&self.secrets.encode()).unwrap_or_default();
             }
         }

@@ -5,15 +5,13 @@
 use super::definition::Definition;
 use super::os::{ListeningSocket, listening_sockets, proc};
 use crate::supervise::CheckId;
+use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_model::ExposedPort;
 use aurora_model::failure_text::WRONG_LISTENER;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::time::Duration;
 
-/// Interval between scans of `/proc`. Most tasks are ready before the first one.
-const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// Keeps the remedy within the length limit of a probe result.
 const LISTED_MAX: usize = 4;
 
@@ -38,7 +36,7 @@ impl TaskSockets {
     ) -> Option<String> {
         let exposed = exposed.get(check.0.checked_sub(definition.task.checks.len())?)?;
         let number = *definition.ports.get(&exposed.name)?;
-        if now >= *self.due.get_or_insert(now + SCAN_INTERVAL) {
+        if now >= *self.due.get_or_insert(now + timeouts::PORT_SCAN_INTERVAL) {
             self.scan(now);
         }
         if self.reachable.contains(&number) {
@@ -58,7 +56,7 @@ impl TaskSockets {
 
     fn scan(&mut self, now: Instant) {
         *self = Self {
-            due: Some(now + SCAN_INTERVAL),
+            due: Some(now + timeouts::PORT_SCAN_INTERVAL),
             ..Self::default()
         };
         let processes = proc::descendants_of(std::process::id().cast_signed()).unwrap_or_default();

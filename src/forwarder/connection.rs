@@ -15,9 +15,10 @@ use crate::control::Backend;
 use crate::dial::Dialer;
 use crate::http::Tracker;
 use crate::link::{Link, Signal};
-use crate::pool::{Pool, RETRY_INTERVAL};
+use crate::pool::Pool;
 use crate::socket::{Position, Socket};
 use crate::source::Origin;
+use crate::timeouts;
 use crate::trust::{LinkKey, Trust};
 use aurora_base::clock::Instant;
 use aurora_model::Traffic;
@@ -26,20 +27,6 @@ use std::io;
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
-/// How long a client waits for a backend.
-const HOLD_TIMEOUT: Duration = Duration::from_secs(30);
-/// Allows one retransmitted SYN.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// Time for the handshake of a link, and for the other host's connection to the task.
-const LINK_TIMEOUT: Duration = Duration::from_secs(3);
-/// Replaces the backend's own keep-alive timeout while an HTTP client has no backend.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
-/// Time for one side to read more of the last data of the other, which has failed. The reset would discard it.
-const LINGER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Interval between checks whether another host has gone silent.
-const SILENCE_INTERVAL: Duration = Duration::from_secs(10);
-/// A request that is closed unanswered after more than this may be a long poll, and does not count as failed.
-const UNANSWERED_AGE_MAX: Duration = Duration::from_secs(2);
 /// Reads per direction before other connections get their turn.
 const READS_PER_TURN: usize = 8;
 
@@ -140,10 +127,10 @@ impl Connection {
         now: Instant,
     ) -> Self {
         let (state, timeout) = match (client.link(), is_http) {
-            (Some(_), _) => (State::Accepting, LINK_TIMEOUT),
-            (None, true) => (State::Idle, IDLE_TIMEOUT),
+            (Some(_), _) => (State::Accepting, timeouts::LINK),
+            (None, true) => (State::Idle, timeouts::CLIENT_IDLE),
             // Other protocols connect immediately, because their server may send first.
-            (None, false) => (State::Held, HOLD_TIMEOUT),
+            (None, false) => (State::Held, timeouts::CLIENT_HOLD),
         };
         Self {
             port,
@@ -151,7 +138,7 @@ impl Connection {
             origin,
             state,
             deadline: Some(now + timeout),
-            hold_until: now + HOLD_TIMEOUT,
+            hold_until: now + timeouts::CLIENT_HOLD,
             replay: Vec::new(),
             http: is_http.then(Tracker::default),
             rejections: 0,
@@ -235,7 +222,7 @@ impl Connection {
     }
 
     fn hold(&mut self, now: Instant) {
-        (self.state, self.hold_until) = (State::Held, now + HOLD_TIMEOUT);
+        (self.state, self.hold_until) = (State::Held, now + timeouts::CLIENT_HOLD);
     }
 
     fn await_open(&mut self, context: &mut Context<'_>) -> Option<Progress> {
@@ -285,7 +272,7 @@ impl Connection {
         let Some(backend) = pool.pick(now, |it| {
             context.dialer.source(it, self.origin, now).is_some()
         }) else {
-            self.enter(State::Held, now, RETRY_INTERVAL);
+            self.enter(State::Held, now, timeouts::RETRY_INTERVAL);
             return Some(Progress::Blocked);
         };
         self.rejections = 0;
@@ -312,7 +299,7 @@ impl Connection {
                 self.enter(
                     State::Connecting(Box::new(upstream)),
                     context.now,
-                    CONNECT_TIMEOUT,
+                    timeouts::BACKEND_CONNECT,
                 );
             }
             Err(error) => self.note_failure(&backend, &error, context),
@@ -360,7 +347,7 @@ impl Connection {
                     upstream.socket.send(&std::mem::take(&mut self.replay));
                 }
                 let is_remote = upstream.is_remote() || self.has_remote_link();
-                self.deadline = is_remote.then(|| context.now + SILENCE_INTERVAL);
+                self.deadline = is_remote.then(|| context.now + timeouts::SILENCE_CHECK_INTERVAL);
                 self.state = State::Connected(upstream);
             }
             Ok(false) if !self.is_due(context.now) => {
@@ -427,7 +414,7 @@ impl Connection {
                 link.ok_or_else(|| io::Error::other("the agent has no key"))?,
                 greeting,
             );
-            self.deadline = Some(context.now + LINK_TIMEOUT);
+            self.deadline = Some(context.now + timeouts::LINK);
         }
         if socket.is_revoked(&context.dialer.trust) {
             return Err(io::Error::other("its host was removed"));
@@ -456,7 +443,7 @@ impl Connection {
     ) -> Option<Progress> {
         let now = context.now;
         if self.is_due(now) {
-            self.deadline = Some(now + SILENCE_INTERVAL);
+            self.deadline = Some(now + timeouts::SILENCE_CHECK_INTERVAL);
             if upstream.is_remote() {
                 upstream.socket.check_silence(now);
             } else if self.has_remote_link() {
@@ -498,7 +485,7 @@ impl Connection {
                 // The backend closes connections right after accepting them: keep the hold timeout running.
                 self.note_failure(&upstream.backend, &socket.error(), context);
             } else {
-                self.enter(State::Idle, context.now, IDLE_TIMEOUT);
+                self.enter(State::Idle, context.now, timeouts::CLIENT_IDLE);
             }
             return true;
         }
@@ -510,7 +497,7 @@ impl Connection {
         let is_dropped = !is_missed && http.is_unanswered();
         let Some(requests) = http.retry().filter(|_| is_missed) else {
             let is_client_waiting = !self.client.is_eof && !self.client.is_broken;
-            let is_prompt = context.now.since(upstream.sent_at) <= UNANSWERED_AGE_MAX;
+            let is_prompt = context.now.since(upstream.sent_at) <= timeouts::UNANSWERED_AGE_MAX;
             if is_dropped && is_client_waiting && is_prompt {
                 let unanswered = Traffic {
                     unanswered: 1,
@@ -553,12 +540,13 @@ impl Connection {
         let acknowledged = other.acknowledged();
         upstream.stalled.take_if(|it| it.0 != acknowledged);
         let waited = now.since(upstream.stalled.get_or_insert((acknowledged, now)).1);
-        self.deadline = Some(now + waited.clamp(Duration::from_millis(1), RETRY_INTERVAL));
-        if waited >= LINGER_TIMEOUT && broken.is_complete() {
+        self.deadline =
+            Some(now + waited.clamp(timeouts::LINGER_POLL_MIN, timeouts::RETRY_INTERVAL));
+        if waited >= timeouts::LINGER && broken.is_complete() {
             // The kernel delivers the rest to a slow reader.
             other.close();
         }
-        broken.is_eof && other.is_delivered() || waited >= LINGER_TIMEOUT
+        broken.is_eof && other.is_delivered() || waited >= timeouts::LINGER
     }
 
     /// Returns whether more data may be pending. EOF is read only after all data is written.

@@ -1,12 +1,11 @@
 //! Counts how the requests of each task end, and reports that while an update watches them.
 
+use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_model::{TaskId, Traffic};
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-/// A period ends once it is this old and has this many requests. A quiet service thus keeps a sample from long ago.
-const PERIOD_MIN: Duration = Duration::from_secs(5);
+/// A period lasts until it has this many requests. A quiet service thus keeps a sample from long ago.
 const PERIOD_REQUESTS_MIN: u64 = 20;
 
 /// The latest requests of the tasks behind one port.
@@ -28,7 +27,7 @@ impl Counts {
             since: now,
             ..Periods::default()
         });
-        if now.since(periods.since) >= PERIOD_MIN
+        if now.since(periods.since) >= timeouts::COUNTS_PERIOD_MIN
             && periods.current.requests() >= PERIOD_REQUESTS_MIN
         {
             periods.previous = std::mem::take(&mut periods.current);
@@ -67,6 +66,7 @@ impl Counts {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
 
     fn reported(counts: &mut Counts) -> Vec<u64> {
         let mut found = Vec::new();

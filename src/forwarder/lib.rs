@@ -27,6 +27,7 @@ mod socket;
 mod source;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 mod trust;
 
 pub use networks::{HELPER_MODE, Networks, serve_sockets};

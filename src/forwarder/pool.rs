@@ -2,15 +2,10 @@
 
 use crate::control::{Address, Backend, Route};
 use crate::counts::Counts;
+use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_model::TaskId;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
-
-/// How long a backend is avoided after a failed connection attempt.
-const AVOID_FOR: Duration = Duration::from_secs(5);
-/// Interval between attempts on a failing backend when there is no other.
-pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The backends of one port, used round-robin.
 #[derive(Debug, Default)]
@@ -63,7 +58,7 @@ impl Pool {
             indexes.find(|index| {
                 let it = &self.backends[*index];
                 it.is_fallback == is_fallback
-                    && rest(it).is_none_or(|rest| rest >= AVOID_FOR)
+                    && rest(it).is_none_or(|rest| rest >= timeouts::BACKEND_AVOIDANCE)
                     && is_usable(it)
             })
         };
@@ -74,7 +69,7 @@ impl Pool {
                 .zip(0..)
                 .filter(|(it, _)| is_usable(it));
             let (longest_rest, index) = usable.map(|(it, index)| (rest(it), index)).max()?;
-            (longest_rest? >= RETRY_INTERVAL).then_some(index)
+            (longest_rest? >= timeouts::RETRY_INTERVAL).then_some(index)
         })?;
         self.next = index + 1;
         let backend = self.backends[index].clone();
@@ -125,10 +120,13 @@ mod tests {
         pool.note_failure(&fallback, now);
         assert_eq!(pool.pick(now, |_| true), None);
         // A client that cannot use a backend must not take its probe.
-        assert_eq!(pool.pick(now + RETRY_INTERVAL, |_| false), None);
-        assert_eq!(picks(&mut pool, now + RETRY_INTERVAL, 9).len(), 3);
+        assert_eq!(pool.pick(now + timeouts::RETRY_INTERVAL, |_| false), None);
+        assert_eq!(picks(&mut pool, now + timeouts::RETRY_INTERVAL, 9).len(), 3);
         pool.note_success(&backend(2));
-        assert_eq!(picks(&mut pool, now + 2 * AVOID_FOR, 4), [2, 1, 2, 2]);
+        assert_eq!(
+            picks(&mut pool, now + 2 * timeouts::BACKEND_AVOIDANCE, 4),
+            [2, 1, 2, 2]
+        );
         assert!(!pool.update(route(80, false, vec![backend(2)])));
     }
 }

@@ -8,6 +8,7 @@ use crate::networks::{BATCH, Networks};
 use crate::pool::Pool;
 use crate::socket::Socket;
 use crate::source::Origin;
+use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::share::{Capacity, ROOT};
 use aurora_model::{TaskId, TaskTraffic};
@@ -22,7 +23,6 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::ops::ControlFlow;
 use std::os::fd::{AsFd, OwnedFd};
-use std::time::Duration;
 
 const BUFFER_BYTES: usize = (64 << 10) + SLACK_BYTES;
 const EVENTS_PER_WAIT: usize = 256;
@@ -34,11 +34,6 @@ const HELD_MAX: usize = 4_096;
 const ANONYMOUS_MAX: usize = 1_024;
 /// File descriptors reserved for the control socket and new listeners.
 const RESERVED_DESCRIPTORS: usize = 64;
-/// Delay after running out of file descriptors. Clients wait in the backlog in the meantime.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-/// Minimum interval between reports of counts. It bounds how long a broken version keeps its traffic.
-const COUNTS_INTERVAL: Duration = Duration::from_millis(100);
 
 // An epoll token is an index, shifted left by two bits, and one of these kinds.
 const CLIENT: u64 = 0;
@@ -450,7 +445,7 @@ impl Forwarder {
     fn unwatch_listeners(&mut self) -> io::Result<()> {
         if self
             .paused_until
-            .replace(self.now + ACCEPT_BACKOFF)
+            .replace(self.now + timeouts::ACCEPT_BACKOFF)
             .is_none()
         {
             for listener in &self.listeners {
@@ -468,7 +463,7 @@ impl Forwarder {
 
     fn warn_of_overload(&mut self, warning: String) {
         if self.now >= self.next_overload_warning {
-            self.next_overload_warning = self.now + WARNING_INTERVAL;
+            self.next_overload_warning = self.now + timeouts::OVERLOAD_WARNING_INTERVAL;
             self.warnings.push(warning);
         }
     }
@@ -498,7 +493,7 @@ impl Forwarder {
         if !self.has_new_counts || self.now < self.next_counts {
             return;
         }
-        (self.has_new_counts, self.next_counts) = (false, self.now + COUNTS_INTERVAL);
+        (self.has_new_counts, self.next_counts) = (false, self.now + timeouts::COUNTS_INTERVAL);
         // The next agent gets all counts after its first commit.
         let Some(agent) = &self.agent else {
             return;

@@ -3,6 +3,7 @@
 use crate::link::{Decoded, Link, SLACK_BYTES, Signal};
 use crate::os::TcpInfo;
 use crate::source::{self, Origin};
+use crate::timeouts;
 use crate::trust::Trust;
 use aurora_base::clock::Instant;
 use nix::sys::socket::{setsockopt, sockopt::IpBindAddressNoPort};
@@ -17,14 +18,7 @@ use std::time::Duration;
 
 const FLAGS: SocketFlags = SocketFlags::CLOEXEC.union(SocketFlags::NONBLOCK);
 const BACKLOG: i32 = 4_096;
-/// Keepalive detects a dead peer within a minute.
-const KEEPALIVE_IDLE: Duration = Duration::from_secs(20);
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_PROBES: u32 = 3;
-/// Keepalive does not apply while data is unacknowledged, and the kernel retransmits for 15 minutes.
-const ACK_TIMEOUT_MS: u32 = 10_000;
-/// How long another host may send nothing, not even a keepalive probe.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(40);
 
 pub(crate) fn tcp_socket(is_ipv6: bool) -> io::Result<OwnedFd> {
     let family = if is_ipv6 {
@@ -40,8 +34,8 @@ pub(crate) fn tcp_socket(is_ipv6: bool) -> io::Result<OwnedFd> {
 fn keep_alive(socket: &OwnedFd, address: SocketAddr) -> io::Result<()> {
     if !address.ip().is_loopback() {
         sockopt::set_socket_keepalive(socket, true)?;
-        sockopt::set_tcp_keepidle(socket, KEEPALIVE_IDLE)?;
-        sockopt::set_tcp_keepintvl(socket, KEEPALIVE_INTERVAL)?;
+        sockopt::set_tcp_keepidle(socket, timeouts::KEEPALIVE_IDLE)?;
+        sockopt::set_tcp_keepintvl(socket, timeouts::KEEPALIVE_INTERVAL)?;
         sockopt::set_tcp_keepcnt(socket, KEEPALIVE_PROBES)?;
     }
     Ok(())
@@ -403,7 +397,7 @@ impl Socket {
             Some((segments, since))
                 if segments == info.segments && (expects_probes || info.is_retrying) =>
             {
-                if now.since(since) >= SILENCE_TIMEOUT {
+                if now.since(since) >= timeouts::SILENCE {
                     self.fail(Ending::Lost);
                 }
             }
@@ -415,7 +409,7 @@ impl Socket {
     /// only small amounts of data.
     pub(crate) fn set_ack_timeout(&mut self, is_on: bool) {
         if std::mem::replace(&mut self.has_ack_timeout, is_on) != is_on {
-            let timeout = if is_on { ACK_TIMEOUT_MS } else { 0 };
+            let timeout = if is_on { timeouts::ACK_MS } else { 0 };
             sockopt::set_tcp_user_timeout(&self.stream, timeout).unwrap_or_default();
         }
     }
@@ -482,7 +476,7 @@ mod tests {
 
     fn survives_silence(socket: &mut Socket) -> bool {
         socket.check_silence(Instant::ZERO);
-        socket.check_silence(Instant::ZERO + SILENCE_TIMEOUT);
+        socket.check_silence(Instant::ZERO + timeouts::SILENCE);
         !socket.is_broken
     }
 

@@ -4,14 +4,10 @@
 //! this host. Linux delivers them to a loopback destination too, so the backend may listen on loopback only.
 
 use crate::control::{Address, RELAY};
-use crate::pool::RETRY_INTERVAL;
+use crate::timeouts;
 use aurora_base::clock::Instant;
 use nix::sys::socket::SockaddrStorage;
 use std::net::IpAddr;
-use std::time::Duration;
-
-/// Minimum interval between two reports of a missing source address.
-const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Where a client is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,11 +65,12 @@ impl Sources {
         }
         if now >= self.expires {
             self.addresses = host_addresses();
-            self.expires = now + RETRY_INTERVAL;
+            self.expires = now + timeouts::RETRY_INTERVAL;
         }
         let found = self.addresses.iter().copied().find(is_suitable);
         if found.is_none() && now >= self.next_report {
-            (self.unserved, self.next_report) = (Some(backend), now + REPORT_INTERVAL);
+            (self.unserved, self.next_report) =
+                (Some(backend), now + timeouts::SOURCE_REPORT_INTERVAL);
         }
         found
     }

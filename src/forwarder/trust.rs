@@ -5,15 +5,12 @@
 //! it is replaced, it works only with the addresses of the remaining hosts.
 
 use crate::control::Host;
+use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_model::SecretValue;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// How long a replaced shared key opens links, because hosts do not all get a new key at once.
-const KEY_OVERLAP: Duration = Duration::from_secs(30);
 
 /// The key of one link.
 #[derive(Clone, Debug)]
@@ -61,7 +58,7 @@ impl Trust {
         }
         let previous = std::mem::replace(&mut self.shared, keys).into_iter();
         self.replaced
-            .extend(previous.map(|it| (it, now + KEY_OVERLAP)));
+            .extend(previous.map(|it| (it, now + timeouts::KEY_OVERLAP)));
         self.replaced
             .retain(|(key, expiry)| now < *expiry && !self.shared.contains(key));
     }
@@ -108,8 +105,11 @@ mod tests {
         for keys in [vec![key(1)], vec![key(2)], vec![]] {
             trust.set_shared(keys, start);
         }
-        trust.set_shared(vec![key(2)], start + KEY_OVERLAP / 2);
-        assert_eq!(trust.keys(start + KEY_OVERLAP / 2).shared, [key(2), key(1)]);
-        assert_eq!(trust.keys(start + KEY_OVERLAP).shared, [key(2)]);
+        trust.set_shared(vec![key(2)], start + timeouts::KEY_OVERLAP / 2);
+        assert_eq!(
+            trust.keys(start + timeouts::KEY_OVERLAP / 2).shared,
+            [key(2), key(1)]
+        );
+        assert_eq!(trust.keys(start + timeouts::KEY_OVERLAP).shared, [key(2)]);
     }
 }

@@ -9,6 +9,7 @@ use super::host_key::HostKey;
 use super::keys::{self, KeyKind, SecretKey};
 use super::listener::Incoming;
 use super::{Protocol, machine, rt};
+use crate::timeouts;
 use async_channel::Receiver;
 use aurora_base::missing::MissingOk;
 use aurora_base::sync::Mutex;
@@ -18,11 +19,9 @@ use smol::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 use std::{fmt, fs, io};
 
 const MESSAGE_BYTES_MAX: usize = 1 << 16;
-const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a key file of a replica could not be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -108,15 +107,21 @@ pub async fn request(address: &str, ticket: SecretKey, host: &Arc<HostKey>) -> R
         .with_host(Some(Arc::clone(host)));
     let exchange = async {
         let stream = TcpStream::connect(address).await?;
-        let mut connection =
-            frames::dial(stream, Protocol::Renew, &key, MESSAGE_BYTES_MAX, TIMEOUT).await?;
+        let mut connection = frames::dial(
+            stream,
+            Protocol::Renew,
+            &key,
+            MESSAGE_BYTES_MAX,
+            timeouts::KEY_RENEWAL,
+        )
+        .await?;
         Ok::<_, ConnectionError>(
             Decoder::message(&connection.reader.receive().await?)
                 .finish()
                 .ok(),
         )
     };
-    match rt::timeout(TIMEOUT, exchange).await {
+    match rt::timeout(timeouts::KEY_RENEWAL, exchange).await {
         Ok(Ok(Some(renewal))) => renewal,
         _ => Renewal::Unknown,
     }
@@ -327,7 +332,7 @@ impl Keyring {
                 connection.writer.send(&bytes).await
             };
             rt::spawn("renewal", async {
-                drop(rt::timeout(TIMEOUT, serving).await)
+                drop(rt::timeout(timeouts::KEY_RENEWAL, serving).await)
             })
             .detach();
         }

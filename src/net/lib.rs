@@ -28,6 +28,7 @@ pub mod os;
 mod preamble;
 pub mod rt;
 mod throttle;
+mod timeouts;
 pub mod tls;
 pub mod token;
 pub mod web;

@@ -11,6 +11,7 @@ use super::keys::SecretKey;
 use super::preamble::{PREAMBLE_BYTES, Protocol};
 use super::throttle::Throttle;
 use crate::rt::{self, QueueSender, Shutdown};
+use crate::timeouts;
 use async_channel::{Receiver, Sender, TrySendError};
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
@@ -49,14 +50,6 @@ impl Default for ListenLimits {
         }
     }
 }
-
-/// How long a new connection may be idle before it can be evicted, since its peer may be busy. A flood from one address
-/// delays other peers by this much for every `pending_per_address` connections in the accept queue, which is far below
-/// their timeout.
-const GRACE: Duration = Duration::from_millis(25);
-
-/// Delay after a failed accept, usually caused by running out of file descriptors.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The first bytes that API clients and browsers send.
 const HTTP_METHODS: [&[u8]; 3] = [b"GET ", b"HEAD ", b"POST "];
@@ -117,7 +110,7 @@ impl PeerListener {
     }
 
     async fn serve(&self) {
-        let throttle = Throttle::new(Duration::from_secs(10));
+        let throttle = Throttle::new(timeouts::REJECTION_LOG_INTERVAL);
         loop {
             let (stream, peer) = match self.listener.accept().await {
                 Ok(accepted) => accepted,
@@ -127,7 +120,7 @@ impl PeerListener {
                             "failed to accept a peer connection: {error} ({muted} similar messages suppressed)"
                         );
                     }
-                    rt::sleep(ACCEPT_BACKOFF).await;
+                    rt::sleep(timeouts::ACCEPT_BACKOFF).await;
                     continue;
                 }
             };
@@ -300,7 +293,8 @@ impl Pending {
         };
         let stream: Arc<Async<std::net::TcpStream>> = self.stream.clone().into();
         // Data that has arrived since will be read soon.
-        clock::now().since(since) >= GRACE && stream.get_ref().peek(&mut [0]).is_err()
+        clock::now().since(since) >= timeouts::EVICTION_GRACE
+            && stream.get_ref().peek(&mut [0]).is_err()
     }
 }
 
@@ -339,7 +333,7 @@ impl Slots {
             }
             // After the delay, other connections may have been idle long enough to be evicted.
             let change = async { self.change.1.recv().await.unwrap_or_default() };
-            change.or(rt::sleep(GRACE / 4)).await;
+            change.or(rt::sleep(timeouts::EVICTION_GRACE / 4)).await;
         }
     }
 

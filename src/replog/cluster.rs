@@ -3,6 +3,7 @@
 use super::handle::{Command, LogHandle, PublishedState};
 use super::peers::{Network, PeerInfo};
 use super::wire::{Change, Response, SchedulerSettings};
+use crate::timeouts;
 use aurora_base::{clock, version};
 use aurora_net::rt;
 use aurora_paxos::{ReplicaId, Status};
@@ -10,12 +11,7 @@ use futures_lite::future::Boxed;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
-use std::time::Duration;
 use thiserror::Error;
-
-/// Maximum time that a removal waits for the remaining voters to copy the owner's data.
-const COPY_TIMEOUT: Duration = Duration::from_secs(20);
-const COPY_RETRY: Duration = Duration::from_millis(200);
 
 /// Callbacks to the owner of a leading replica, used for membership decisions.
 pub trait Owner: Debug + Send + Sync {
@@ -229,14 +225,14 @@ impl LogHandle {
         let Some(owner) = owner.filter(|_| voters.iter().any(|it| it.address == leaving)) else {
             return Ok(());
         };
-        let deadline = clock::now() + COPY_TIMEOUT;
+        let deadline = clock::now() + timeouts::COPY;
         for voter in voters.iter().filter(|it| it.address != leaving) {
             while let Err(reason) = owner.copy_to(&voter.address).await {
                 if clock::now() >= deadline || self.leading().is_none() {
                     let address = &voter.address;
                     return Err(RemoveError::Unavailable(format!("{address}: {reason}")));
                 }
-                rt::sleep(COPY_RETRY).await;
+                rt::sleep(timeouts::COPY_RETRY_DELAY).await;
             }
         }
         Ok(())

@@ -4,6 +4,7 @@ use super::handle::{Command, Shared};
 use super::peers::Network;
 use super::report::report;
 use super::wire::{CONTROL_BYTES_MAX, Request, Response};
+use crate::timeouts;
 use async_channel::{Receiver, WeakSender};
 use aurora_base::clock;
 use aurora_net::Protocol;
@@ -15,16 +16,9 @@ use aurora_paxos::ReplicaId;
 use smol::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 /// Maximum number of concurrent control connections.
 const OPERATORS_MAX: usize = 16;
-/// Timeout for connecting and for the handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout of [`reach`].
-pub(super) const REACH_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout for idle connections.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The state needed to serve control requests.
 pub(super) struct Control {
@@ -64,7 +58,7 @@ pub(super) async fn serve(control: Control, incoming: Receiver<Incoming>) {
 impl Control {
     async fn serve_connection(&self, mut connection: Connection) {
         loop {
-            let received = rt::timeout(IDLE_TIMEOUT, connection.reader.receive()).await;
+            let received = rt::timeout(timeouts::CONTROL_IDLE, connection.reader.receive()).await;
             let Ok(Ok(bytes)) = received else {
                 return;
             };
@@ -74,7 +68,11 @@ impl Control {
                     text: error.to_string(),
                 },
             };
-            let sent = rt::timeout(IDLE_TIMEOUT, connection.writer.send(&reply.encode())).await;
+            let sent = rt::timeout(
+                timeouts::CONTROL_IDLE,
+                connection.writer.send(&reply.encode()),
+            )
+            .await;
             if !matches!(sent, Ok(Ok(()))) {
                 return;
             }
@@ -108,7 +106,7 @@ impl Control {
 }
 
 async fn connect(address: &str, key: &SecretKey) -> Result<Connection, String> {
-    let stream = rt::timeout(CONNECT_TIMEOUT, TcpStream::connect(address))
+    let stream = rt::timeout(timeouts::CONTROL_CONNECT, TcpStream::connect(address))
         .await
         .map_err(|late| late.to_string())?
         .map_err(|error| error.to_string())?;
@@ -117,7 +115,7 @@ async fn connect(address: &str, key: &SecretKey) -> Result<Connection, String> {
         Protocol::Control,
         key,
         CONTROL_BYTES_MAX,
-        CONNECT_TIMEOUT,
+        timeouts::CONTROL_CONNECT,
     )
     .await
     .map_err(|error| error.to_string())
@@ -139,7 +137,11 @@ pub(super) async fn send_request(
 
 /// Performs a [`Request::Reach`].
 pub(super) async fn reach(id: ReplicaId, address: &str, key: &SecretKey) -> Response {
-    let response = rt::timeout(REACH_TIMEOUT, send_request(address, key, &Request::Status)).await;
+    let response = rt::timeout(
+        timeouts::REACH,
+        send_request(address, key, &Request::Status),
+    )
+    .await;
     let text = match response {
         Ok(Ok(Response::Status(report))) if report.reporter.id == id => {
             return Response::Done {

@@ -14,6 +14,7 @@
 
 use super::torn::Torn;
 use super::{integrity, layout, reserve};
+use crate::timeouts;
 use aurora_base::advice;
 use aurora_logstore::store::{self, Batch, Changes, Store, StoreError, Usage, Visit};
 use aurora_logstore::stored::META_KEY;
@@ -24,7 +25,6 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Small, since data is read only once: at startup, during catch-up, or by a sweep.
 const CACHE_BYTES: u64 = 1 << 20;
@@ -43,8 +43,6 @@ const UNSYNCED_BYTES: usize = 256 << 10;
 /// at 4 and 30; one commit adds less than the difference.
 const SEALED_BUSY: usize = 2;
 const TABLES_BUSY: usize = 24;
-/// Polling interval while waiting for fjall's thread.
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Size of the probe file used to diagnose a failure of fjall's thread. Larger than any of its writes.
 const PROBE_BYTES: usize = 8 << 20;
 
@@ -203,7 +201,7 @@ impl FjallStore {
         while is_busy() {
             // Fails once the thread has exited with an error.
             self.database.persist(PersistMode::Buffer)?;
-            std::thread::sleep(POLL_INTERVAL);
+            std::thread::sleep(timeouts::FJALL_POLL_INTERVAL);
         }
         Ok(())
     }

@@ -32,6 +32,7 @@ mod report;
 mod reserve;
 mod run;
 mod successor;
+mod timeouts;
 pub mod tool;
 mod torn;
 mod wire;

@@ -3,6 +3,7 @@
 //! It waits on a blocking channel. A timed wait on an async channel would set a timer and wake the reactor thread for
 //! every commit.
 
+use crate::timeouts;
 use async_channel::Sender;
 use aurora_base::clock::{self, Instant};
 use aurora_logstore::disk::{CommitStats, Disk, DiskError};
@@ -12,7 +13,6 @@ use aurora_paxos::{Record, Run, Ticket, Value};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 /// Records to make durable.
 #[derive(Debug)]
@@ -47,13 +47,6 @@ const GROUP_RECORDS: usize = 4096;
 /// No more jobs are added to a commit of this size. Otherwise a backlog would be in memory three times over, and would
 /// not fit in the write-ahead file.
 const GROUP_BYTES: usize = 1 << 20;
-/// Maximum delay of deferred evidence while commits keep arriving.
-const ATTEST_WITHIN: Duration = Duration::from_millis(10);
-/// Delay of deferred evidence once the writer is idle.
-const ATTEST_IDLE: Duration = Duration::from_millis(2);
-/// Interval between disk usage reports. The query may block until a running commit completes, so only the writer makes
-/// it.
-const USAGE_INTERVAL: Duration = Duration::from_secs(1);
 /// Trimming the heap blocks commits and other threads' allocations, so under load it gets 1/`TRIM_SHARE` of the time.
 const TRIM_SHARE: u32 = 200;
 /// Maximum size of a merged run. Larger ones would cost more in allocation than they save.
@@ -110,7 +103,7 @@ fn write(
         let since = *behind_since.get_or_insert(now);
         if !disk.is_evidence_behind() {
             behind_since = None;
-        } else if now.since(since) >= ATTEST_WITHIN {
+        } else if now.since(since) >= timeouts::ATTEST_WITHIN {
             disk.attest().map_err(failed)?;
             behind_since = None;
         }
@@ -227,7 +220,7 @@ impl<'a> Meter<'a> {
 
     fn committed(&mut self, disk: &Disk, now: Instant) {
         self.is_behind = true;
-        if now.since(self.reported_at) >= USAGE_INTERVAL {
+        if now.since(self.reported_at) >= timeouts::DISK_USAGE_INTERVAL {
             self.reported_at = now;
             if now >= self.trim_due {
                 self.report(disk);
@@ -266,7 +259,7 @@ fn next_job(
     meter: &mut Meter<'_>,
 ) -> Result<Option<Job>, DiskError> {
     if disk.is_evidence_behind() {
-        match jobs.recv_timeout(ATTEST_IDLE) {
+        match jobs.recv_timeout(timeouts::ATTEST_IDLE) {
             Ok(job) => return Ok(Some(job)),
             Err(RecvTimeoutError::Timeout) => disk.attest()?,
             Err(RecvTimeoutError::Disconnected) => {
@@ -276,7 +269,7 @@ fn next_job(
         }
     }
     if meter.is_behind {
-        match jobs.recv_timeout(USAGE_INTERVAL) {
+        match jobs.recv_timeout(timeouts::DISK_USAGE_INTERVAL) {
             Ok(job) => return Ok(Some(job)),
             Err(RecvTimeoutError::Timeout) => meter.report(disk),
             Err(RecvTimeoutError::Disconnected) => return Ok(None),

@@ -4,6 +4,7 @@
 use super::access::Access;
 use super::ensemble::Ensemble;
 use super::session::{Event, Session, SessionError};
+use crate::timeouts;
 use aurora_base::backoff::Backoff;
 use aurora_base::clock::Instant;
 use aurora_base::rng::Rng;
@@ -14,15 +15,6 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::time::Duration;
-
-/// Minimum and maximum backoff after all servers have failed.
-const RECONNECT_DELAYS: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
-
-/// Minimum timeout for a server's handshake response.
-const HANDSHAKE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
-
-/// The handshake timeout until one has been missed. A starting server can accept a connection and never respond.
-const HANDSHAKE_TIMEOUT_FIRST: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ConnectionEvent {
@@ -60,7 +52,7 @@ impl Connection {
         Self {
             session: Session::new(timeout, access),
             ensemble,
-            reconnect_delay_max: RECONNECT_DELAYS.1,
+            reconnect_delay_max: timeouts::RECONNECT_DELAYS.1,
             timeout,
             addresses: Vec::new(),
             wants_addresses: false,
@@ -92,7 +84,7 @@ impl Connection {
     }
 
     fn backoff(&mut self, now: Instant) {
-        let pauses = Backoff::new(RECONNECT_DELAYS.0, self.reconnect_delay_max);
+        let pauses = Backoff::new(timeouts::RECONNECT_DELAYS.0, self.reconnect_delay_max);
         self.backoff = pauses.next(self.backoff, &mut self.rng);
         self.dial_at = now + self.backoff;
     }
@@ -198,9 +190,10 @@ impl Connection {
         while self.stream.is_none() && !self.wants_addresses && now >= self.dial_at {
             if let Some(address) = self.addresses.pop() {
                 let count = u32::try_from(self.ensemble.servers().len()).unwrap_or(u32::MAX);
-                let mut limit = (self.timeout / count.saturating_add(1)).max(HANDSHAKE_TIMEOUT_MIN);
+                let mut limit =
+                    (self.timeout / count.saturating_add(1)).max(timeouts::HANDSHAKE_MIN);
                 if !self.is_slow {
-                    limit = limit.min(HANDSHAKE_TIMEOUT_FIRST);
+                    limit = limit.min(timeouts::FIRST_HANDSHAKE);
                 }
                 (self.has_tried, self.handshake_deadline) = (true, now + limit);
                 self.stream = open(address).ok();

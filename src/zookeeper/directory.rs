@@ -5,16 +5,10 @@ use super::connection::{Connection, ConnectionEvent};
 use super::ensemble::Ensemble;
 use super::session::{Event, NO_NODE, Request, Response};
 use super::thread::{resolve, wait};
+use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
-
-/// Delay before a rejected request is sent again.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// A watcher must notice an election that follows an outage, so it reconnects sooner than an announcer.
-const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(1);
-/// Time allowed for closing the session.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The nodes to read.
 #[derive(Clone, Debug)]
@@ -89,7 +83,7 @@ impl DirectoryReader {
         let path = directory.ensemble.path(&directory.path);
         let timeout = directory.session_timeout;
         let mut connection = Connection::new(directory.ensemble, &directory.access, timeout);
-        connection.reconnect_delay_max = RECONNECT_DELAY_MAX;
+        connection.reconnect_delay_max = timeouts::WATCH_RECONNECT_DELAY_MAX;
         Self {
             connection,
             path,
@@ -135,7 +129,7 @@ impl DirectoryReader {
         if !self.connection.is_free() {
             return;
         }
-        let until = clock::now() + CLOSE_TIMEOUT;
+        let until = clock::now() + timeouts::WATCH_CLOSE;
         self.connection.session.submit(clock::now(), Request::Close);
         while self.connection.poll(clock::now()).is_none() && clock::now() < until {
             self.wait(until, None);
@@ -251,7 +245,7 @@ impl DirectoryReader {
                 (names, children)
             }
             (_, response) => {
-                self.step = Step::Retry(now + RETRY_DELAY);
+                self.step = Step::Retry(now + timeouts::WATCH_RETRY_DELAY);
                 return Some(WatchEvent::Error(response.explain()));
             }
         };

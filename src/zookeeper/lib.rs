@@ -22,6 +22,7 @@ mod read;
 mod registration;
 mod session;
 mod thread;
+mod timeouts;
 mod watch;
 mod wire;
 

@@ -8,13 +8,11 @@ use super::access::{Access, Acl};
 use super::connection::{Connection, ConnectionEvent};
 use super::ensemble::Ensemble;
 use super::session::{Event, NO_AUTH, NO_NODE, NODE_EXISTS, Request, Response};
+use crate::timeouts;
 use aurora_base::clock::Instant;
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
-
-/// Delay after the servers have rejected the node, the same as upstream's.
-const REJECTED_RETRY_DELAY: Duration = Duration::from_secs(15);
 
 /// A node to maintain: a member of the directory, with a sequence number from the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -288,7 +286,7 @@ impl Registration {
                 self.step = Step::Parent(part + 1);
             }
             (_, response) => {
-                self.step = Step::Rejected(now + REJECTED_RETRY_DELAY);
+                self.step = Step::Rejected(now + timeouts::REGISTRATION_RETRY_DELAY);
                 return Some(RegistrationEvent::Error(response.explain()));
             }
         }

@@ -1,6 +1,7 @@
 //! Runs a registration on a dedicated thread, for processes that have threads and name resolution.
 
 use super::registration::{Registration, RegistrationEvent};
+use crate::timeouts;
 use aurora_base::address::HostPort;
 use aurora_base::clock::{self, Instant};
 use nix::errno::Errno;
@@ -11,9 +12,6 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
-
-/// Timeout for closing the session.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Resolves names. A failure for one name does not affect the others.
 pub(super) fn resolve(names: &[(String, u16)]) -> Vec<SocketAddr> {
@@ -107,7 +105,7 @@ fn keep(
         drop(fds);
         if end == Instant::NEVER && matches!(ended.read(&mut [0]), Ok(0)) {
             registration.leave();
-            end = clock::now() + LEAVE_TIMEOUT;
+            end = clock::now() + timeouts::LEAVE;
         }
     }
 }

@@ -15,6 +15,7 @@ pub use config::WebhookConfig;
 pub use notify::{NotificationSender, UrlSource};
 pub use post::{Counters, Outcome};
 
+use crate::timeouts;
 use aurora_base::backoff::Backoff;
 use aurora_base::clock::{self, Instant};
 use aurora_base::rng::Rng;
@@ -27,10 +28,6 @@ use futures_lite::FutureExt;
 use post::Post;
 use queue::Queue;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Backoff between retries, and between connection attempts.
-const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 
 /// Delivers events until it is dropped.
 #[derive(Debug)]
@@ -49,7 +46,7 @@ struct Shared {
 impl Webhook {
     /// Starts the delivery fiber.
     pub fn start(config: WebhookConfig) -> Self {
-        Self::with_backoff(config, BACKOFF)
+        Self::with_backoff(config, timeouts::WEBHOOK_BACKOFF)
     }
 
     fn with_backoff(config: WebhookConfig, backoff: Backoff) -> Self {

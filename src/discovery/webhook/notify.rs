@@ -1,6 +1,7 @@
 //! Posts health notifications. The caller schedules retries, because it stores what was delivered.
 
 use super::post::{Outcome, agent, post};
+use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_net::web::{self, Forbidden, Guard, Web};
@@ -8,9 +9,6 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
-
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The origin of a URL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,8 +35,8 @@ impl NotificationSender {
         let mut web = Web::from_env();
         web.bypass_proxy_for_loopback();
         Self {
-            for_operator: agent(web, TIMEOUT),
-            for_jobs: agent(Web::filtered(Guard::new(allowed)), TIMEOUT),
+            for_operator: agent(web, timeouts::NOTIFICATION),
+            for_jobs: agent(Web::filtered(Guard::new(allowed)), timeouts::NOTIFICATION),
             pauses: Arc::default(),
             hasher: RandomState::new(),
         }

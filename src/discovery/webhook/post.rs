@@ -2,6 +2,7 @@
 
 use super::WebhookConfig;
 use super::event::Event;
+use crate::timeouts;
 use aurora_base::clock;
 use aurora_base::stats::{self, Counter};
 use aurora_net::web::{self, Web};
@@ -11,9 +12,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use ureq::typestate::WithBody;
 use ureq::{RequestBuilder, SendBody};
-
-/// The longest `Retry-After` that is honored, so that one response cannot make messages expire.
-const PAUSE_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// The result of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +34,9 @@ impl Outcome {
     fn of_response(status: u16, retry_after: Option<Duration>) -> Self {
         match (status, retry_after) {
             (200..=299, _) => Self::Delivered,
-            (429 | 503, Some(pause)) => Self::Throttled(status, pause.min(PAUSE_MAX)),
+            (429 | 503, Some(pause)) => {
+                Self::Throttled(status, pause.min(timeouts::RETRY_AFTER_MAX))
+            }
             (408 | 425 | 429 | 500..=599, _) => Self::Failed(status),
             _ => Self::Rejected(status),
         }

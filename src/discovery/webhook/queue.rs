@@ -6,6 +6,7 @@
 
 use super::event::Event;
 use super::post::Outcome;
+use crate::timeouts;
 use aurora_base::backoff::Backoff;
 use aurora_base::clock::Instant;
 use aurora_base::rng::Rng;
@@ -19,8 +20,6 @@ use std::time::Duration;
 const REQUESTS_MAX: usize = 8;
 /// Number of undelivered events before shares apply.
 const BACKLOG_COMMON: usize = 10_000;
-/// An event is dropped when it has waited this long.
-const AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// Maximum number of attempts for an event that gets a temporary error status.
 const ERROR_ATTEMPTS_MAX: u32 = 5;
 /// Maximum number of attempts for an event that gets no response. It is lower because the receiver has probably
@@ -119,7 +118,7 @@ impl Queue {
         };
         while self.sending.len() + self.retries_in_flight < limit {
             let delivery = self.take_retry(now).or_else(|| self.take_fresh())?;
-            if now.since(delivery.queued_at) >= AGE_MAX {
+            if now.since(delivery.queued_at) >= timeouts::EVENT_AGE_MAX {
                 self.dropped += 1;
                 continue;
             }
@@ -315,7 +314,7 @@ mod tests {
     fn backlog_is_bounded_in_size_and_age() {
         let mut queue = queue(std::iter::repeat_n(0, BACKLOG_COMMON + 10));
         assert_eq!((queue.poll_dropped(), queue.fresh[0].sequence), (10, 11));
-        assert!(queue.poll(at(0) + AGE_MAX).is_none());
+        assert!(queue.poll(at(0) + timeouts::EVENT_AGE_MAX).is_none());
         assert_eq!(queue.poll_dropped(), BACKLOG_COMMON as u64);
     }
 

@@ -5,6 +5,7 @@
 //! session.
 
 use crate::os::{Children, peek, proc, reap, signal_group, wait_ready};
+use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use nix::poll::{PollFd, PollFlags};
 use nix::sys::signal::{SigSet, Signal, kill};
@@ -12,13 +13,7 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::{Pid, getpid};
 use std::io;
 use std::os::fd::AsFd;
-use std::time::Duration;
 
-/// Time for background processes to flush their output after the command has exited.
-const LINGER: Duration = Duration::from_millis(300);
-/// Time between SIGHUP and SIGKILL.
-const GRACE: Duration = Duration::from_secs(2);
-const KILL_INTERVAL: Duration = Duration::from_millis(20);
 /// Rounds of SIGKILL, after which a process is considered stuck in the kernel.
 const KILL_ROUNDS: u32 = 500;
 
@@ -64,16 +59,16 @@ pub(super) fn supervise(child: i32) -> io::Result<u8> {
         let now = clock::now();
         phase = match phase {
             Phase::Running if is_hung_up => Phase::HangUp(now),
-            Phase::Running if status.is_some() => Phase::HangUp(now + LINGER),
+            Phase::Running if status.is_some() => Phase::HangUp(now + timeouts::COMMAND_LINGER),
             Phase::HangUp(due) if now >= due => {
                 // A stopped process could not act on SIGHUP.
                 signal_descendants(&[Signal::SIGHUP, Signal::SIGCONT]);
-                Phase::Kill(now + GRACE, 0)
+                Phase::Kill(now + timeouts::COMMAND_GRACE, 0)
             }
             Phase::Kill(_, KILL_ROUNDS) => break,
             Phase::Kill(due, round) if now >= due => {
                 signal_descendants(&[Signal::SIGKILL]);
-                Phase::Kill(now + KILL_INTERVAL, round + 1)
+                Phase::Kill(now + timeouts::COMMAND_KILL_INTERVAL, round + 1)
             }
             unchanged => unchanged,
         };

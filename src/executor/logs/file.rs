@@ -7,16 +7,14 @@ use super::clock::WriteTime;
 use crate::journal;
 use crate::log_index::{self, IndexEntry, IndexWriter};
 use crate::logger::Rotation;
+use crate::timeouts;
 use aurora_base::clock::Instant;
 use nix::libc::{O_NOFOLLOW, O_NONBLOCK};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-/// The delay before a failed write is retried.
-pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The unit in which files occupy disk space.
 pub(super) const DISK_BLOCK_BYTES: u64 = 4 << 10;
 /// Lines of an uninterrupted stream share an index entry for this long.
@@ -139,7 +137,7 @@ impl LogFile {
                 is_mid_line: false,
             }
         });
-        outage.retry_at = now + RETRY_DELAY;
+        outage.retry_at = now + timeouts::LOG_RETRY_DELAY;
         outage.discard(unwritten);
         self.file = None;
     }

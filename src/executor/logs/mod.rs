@@ -22,6 +22,7 @@ use super::definition::Definition;
 use super::journal;
 use super::os::{MappedBuffer, Output, reopenable_pipe};
 use crate::supervise::Run;
+use crate::timeouts;
 use aurora_base::clock::{Instant, both, now};
 use aurora_protocol::order::{Identity, Order};
 use clock::OutputClock;
@@ -32,19 +33,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind, PipeReader, PipeWriter, Read};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
-use std::time::Duration;
 use store::{LogStore, Source};
 
 /// Size of the copy buffer, equal to the default pipe capacity.
 const BUFFER_BYTES: usize = 64 << 10;
 /// This much of the buffer may stay resident.
 const RESIDENT_BYTES: usize = 4 << 10;
-/// The rest is released this long after its last use.
-const RELEASE_DELAY: Duration = Duration::from_secs(1);
-/// Time limit for one call of [`Logs::pump`].
-const PUMP_TIME: Duration = Duration::from_millis(50);
-/// A write that takes longer is followed by a pause.
-const SLOW_WRITE: Duration = Duration::from_millis(100);
 /// Reads per stream when its process exits: enough for the largest pipe, yet finite if a child keeps writing.
 const DRAIN_READS_MAX: usize = 32;
 /// Maximum number of streams that children of exited processes may hold open.
@@ -158,7 +152,10 @@ impl Logs {
             self.buffer.release();
         }
         self.collect_ready();
-        while self.paused_until.is_none() && now().since(start) < PUMP_TIME && self.copy_next() {}
+        while self.paused_until.is_none()
+            && now().since(start) < timeouts::LOG_PUMP
+            && self.copy_next()
+        {}
     }
 
     /// Copies the remaining output of a run whose process has exited.
@@ -260,11 +257,11 @@ impl Logs {
         }
         let end = now();
         let took = end.since(time.now);
-        if took >= SLOW_WRITE {
+        if took >= timeouts::SLOW_LOG_WRITE {
             self.paused_until = Some(end + took);
         }
         if count > RESIDENT_BYTES {
-            self.release_at = Some(end + RELEASE_DELAY);
+            self.release_at = Some(end + timeouts::LOG_BUFFER_RELEASE_DELAY);
         }
     }
 

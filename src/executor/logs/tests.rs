@@ -1,13 +1,13 @@
 //! Rotation, the cap, outages and the index, on real files.
 
 use super::clock::OutputClock;
-use super::file::RETRY_DELAY;
 use super::store::{LogStore, Source};
 use crate::log_index::{IndexReader, Stamp, file_name};
 use crate::logger::{Destination, Logger};
 use crate::recent_runs::RUNS_MAX;
 use crate::supervise::Run;
 use crate::supervise::limits::MB;
+use crate::timeouts;
 use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::rng::Rng;
 use aurora_testkit::{TempDir, temp_dir};
@@ -195,7 +195,7 @@ fn unwritable_log_drops_output_and_resumes_at_line_start() {
     logs.write("two\n");
     fs::remove_dir(logs.path("a/0/stdout.1")).unwrap();
     logs.write("thr");
-    logs.advance(RETRY_DELAY);
+    logs.advance(timeouts::LOG_RETRY_DELAY);
     logs.write("ee\nfour\n");
     assert_eq!(logs.read("a/0/stdout.1"), "first\n");
     assert_eq!(logs.read("a/0/stdout"), "four\n");

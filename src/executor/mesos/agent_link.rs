@@ -7,6 +7,7 @@
 use super::event_stream::EventStream;
 use crate::http::{Exchange, encode_request};
 use crate::journal;
+use crate::timeouts;
 use aurora_base::base64;
 use aurora_base::clock::{self, Instant};
 use aurora_base::rng::secret_bytes;
@@ -22,12 +23,6 @@ use std::time::Duration;
 use thiserror::Error;
 
 const PATH: &str = "/api/v1/executor";
-/// Delay between connection attempts.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Timeout for a call or a subscription.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Mesos' default recovery timeout, used if the agent specifies none.
-const DEFAULT_RECOVERY_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// The environment is not that of a Mesos executor.
 #[derive(Debug, Error)]
@@ -100,7 +95,7 @@ impl AgentLink {
             executor: required("MESOS_EXECUTOR_ID")?,
             token: optional("MESOS_EXECUTOR_AUTHENTICATION_TOKEN"),
             recovery: if checkpoints {
-                recovery.unwrap_or(DEFAULT_RECOVERY_TIMEOUT)
+                recovery.unwrap_or(timeouts::MESOS_RECOVERY)
             } else {
                 Duration::ZERO
             },
@@ -201,7 +196,7 @@ impl AgentLink {
             headers.push_str(&format!("Authorization: Bearer {token}\r\n"));
         }
         let request = encode_request(self.address, PATH, &headers, Some(&call.to_string()));
-        Exchange::start(self.address, request, now + RESPONSE_TIMEOUT)
+        Exchange::start(self.address, request, now + timeouts::MESOS_RESPONSE)
     }
 
     /// Makes as much progress as the sockets allow, and returns the orders received.
@@ -262,7 +257,7 @@ impl AgentLink {
             ));
         }
         (self.stream, self.call) = (None, None);
-        self.retry_at = now + RETRY_DELAY;
+        self.retry_at = now + timeouts::MESOS_RETRY_DELAY;
     }
 
     fn handle_event(&mut self, record: &[u8]) -> Option<AgentOrder> {

@@ -3,12 +3,10 @@
 use crate::disk_usage::DiskUsage;
 use crate::paths;
 use crate::supervise::limits::{Exceeded, check_disk};
+use crate::timeouts;
 use aurora_base::clock::Instant;
 use std::path::Path;
-use std::time::Duration;
 
-const INTERVAL_MIN: Duration = Duration::from_secs(10);
-const INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// The interval as a multiple of the duration of a measurement, so that large sandboxes are measured less often.
 const INTERVAL_FACTOR: u32 = 100;
 /// The sandbox, and the changes to an image.
@@ -28,7 +26,7 @@ impl DiskLimit {
     pub(crate) fn new(now: Instant, limit_mb: i64) -> Self {
         Self {
             limit_mb,
-            due: now + INTERVAL_MIN,
+            due: now + timeouts::DISK_CHECK_INTERVAL_MIN,
             remaining: Vec::new(),
             used_bytes: 0,
         }
@@ -53,7 +51,10 @@ impl DiskLimit {
             self.remaining.pop();
         }
         let exceeded = check_disk(self.limit_mb, self.used_bytes);
-        let interval = (now.since(self.due) * INTERVAL_FACTOR).clamp(INTERVAL_MIN, INTERVAL_MAX);
+        let interval = (now.since(self.due) * INTERVAL_FACTOR).clamp(
+            timeouts::DISK_CHECK_INTERVAL_MIN,
+            timeouts::DISK_CHECK_INTERVAL_MAX,
+        );
         self.due = exceeded.map_or(now + interval, |_| Instant::NEVER);
         exceeded
     }

@@ -6,6 +6,7 @@
 
 use super::HELPER_ID;
 use super::redirect::NetworkRecord;
+use crate::timeouts;
 use aurora_forwarder::TcpInfo;
 use rustix::net::{connect_unspec, sockopt};
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
@@ -19,9 +20,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The helper reports a timeout as an orderly end of the stream, so the agent resets the connection instead. The kernel
-/// keeps probing for this much longer, and gives up itself only if the agent is stopped.
-const RESET_MARGIN: Duration = Duration::from_secs(30);
 /// The kernel's limit for `TCP_KEEPCNT`.
 const PROBES_MAX: u32 = 127;
 
@@ -155,7 +153,7 @@ impl Settings {
     }
 
     fn apply(&self, stream: &TcpStream) -> io::Result<()> {
-        let margin = RESET_MARGIN
+        let margin = timeouts::KEEPALIVE_RESET_MARGIN
             .as_secs()
             .div_ceil(self.interval.as_secs().max(1)) as u32;
         sockopt::set_tcp_keepcnt(stream, PROBES_MAX.min(self.probes + margin))?;

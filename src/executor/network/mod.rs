@@ -21,6 +21,7 @@ pub use redirect::{ExposedPorts, PrivateNetwork};
 use crate::os::{create_network_namespace, on_own_thread, set_ids, set_loopback_up};
 use crate::os::{spawn_helper, unshare_mounts};
 use crate::paths;
+use crate::timeouts;
 use aurora_forwarder::dummy;
 use aurora_forwarder::nft::SYSTEM_PATH;
 use aurora_protocol::order::{Identity, Order};
@@ -49,8 +50,6 @@ const NAME_SERVER: &str = "192.0.0.3";
 /// Addresses that are reserved for documentation, so only a default route leads to them.
 const REMOTE_V4: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1));
 const REMOTE_V6: IpAddr = IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0, 0, 0, 0, 1));
-const START_TIMEOUT_MS: u16 = 30_000;
-const POLL_INTERVAL_MS: u16 = 5;
 const TUN: &str = "/dev/net/tun";
 
 /// The failure message of a task whose helper has exited.
@@ -112,11 +111,13 @@ pub(crate) fn wait_for_agent() -> Result<(), String> {
 
 /// Returns false on timeout.
 fn wait_until(is_done: impl Fn() -> bool) -> bool {
-    for _ in 0..START_TIMEOUT_MS / POLL_INTERVAL_MS {
+    for _ in 0..timeouts::NETWORK_START_MS / timeouts::NETWORK_POLL_INTERVAL_MS {
         if is_done() {
             return true;
         }
-        std::thread::sleep(Duration::from_millis(POLL_INTERVAL_MS.into()));
+        std::thread::sleep(Duration::from_millis(
+            timeouts::NETWORK_POLL_INTERVAL_MS.into(),
+        ));
     }
     false
 }
@@ -256,7 +257,7 @@ impl StartingHelper {
     /// Waits until the helper has configured its interface.
     fn wait(mut self) -> io::Result<PipeWriter> {
         let mut fds = [PollFd::new(self.ready.as_fd(), PollFlags::POLLIN)];
-        if poll(&mut fds, START_TIMEOUT_MS)? == 0 {
+        if poll(&mut fds, timeouts::NETWORK_START_MS)? == 0 {
             return Err(io::Error::other(format!("{HELPER} did not start in time")));
         }
         if self.ready.read_exact(&mut [0]).is_ok() {

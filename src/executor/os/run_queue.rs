@@ -1,11 +1,9 @@
 //! Yields the CPU to the processes that are waiting for it.
 
+use crate::timeouts;
 use aurora_base::kernel_file;
 use rustix::thread::sched_getaffinity;
 use std::time::Duration;
-
-/// How long the kernel typically lets a process run while others wait.
-const TIME_SLICE: Duration = Duration::from_millis(4);
 
 /// Sleeps for one time slice per waiting process, up to `limit`. Returns at once if the host is not overloaded.
 ///
@@ -15,7 +13,7 @@ pub(crate) fn yield_to_waiting(limit: Duration) {
     if let Ok(cpus) = sched_getaffinity(None)
         && let Some(waiting) = waiting_per_cpu(&loadavg, cpus.count())
     {
-        std::thread::sleep(limit.min(TIME_SLICE * waiting));
+        std::thread::sleep(limit.min(timeouts::TIME_SLICE * waiting));
     }
 }
 

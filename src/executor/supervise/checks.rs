@@ -5,13 +5,8 @@
 
 use super::definition::StatusCheck;
 use super::health::{Health, Verdict};
+use crate::timeouts;
 use aurora_base::clock::Instant;
-use std::time::Duration;
-
-/// Bounds of the delay before an early probe. The delay grows with the age of the task, because a probe may be
-/// expensive.
-const EARLY_DELAY_MIN: Duration = Duration::from_millis(100);
-const EARLY_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// Index of a check in the task's list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,7 +42,11 @@ struct Startup {
 impl Startup {
     /// Returns the time of the round after a failure: an early probe, if one fits before the `regular` round.
     fn schedule(&mut self, now: Instant, regular: Instant) -> Instant {
-        let early = now + (now.since(self.began) / 4).clamp(EARLY_DELAY_MIN, EARLY_DELAY_MAX);
+        let early = now
+            + (now.since(self.began) / 4).clamp(
+                timeouts::EARLY_PROBE_DELAY_MIN,
+                timeouts::EARLY_PROBE_DELAY_MAX,
+            );
         self.regular = (early < regular).then_some(regular);
         early.min(regular)
     }
@@ -170,6 +169,7 @@ impl Checks {
 mod tests {
     use super::*;
     use crate::supervise::HealthPolicy;
+    use std::time::Duration;
 
     /// Runs a check with the default timing against a task that is healthy from `healthy_ms` on. Returns the times of
     /// the probes in the first minute, and when the check passed or failed the task.

@@ -1,16 +1,11 @@
 //! Readiness of a task's exposed ports: when each is probed, and what the results mean.
 
 use super::definition::ExposedPorts;
+use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_model::failure_text::PORT_NOT_READY;
 use std::time::Duration;
 
-/// Bounds of the interval between probes until a port is ready for the first time. A deploy waits for that, so it is a
-/// tenth of the time so far.
-const STARTUP_INTERVAL_MIN: Duration = Duration::from_millis(10);
-const STARTUP_INTERVAL_MAX: Duration = Duration::from_millis(100);
-/// Interval between probes afterwards.
-const INTERVAL: Duration = Duration::from_secs(1);
 /// Number of consecutive failures that leave a port ready, because a busy server may respond late to one probe.
 const FAILURES_TOLERATED: u32 = 1;
 
@@ -84,10 +79,13 @@ impl PortChecks {
             (port.was_ready, port.failures) = (true, 0);
         }
         let interval = if port.was_ready {
-            INTERVAL
+            timeouts::PORT_PROBE_INTERVAL
         } else {
             let waited = now.since(self.started.unwrap_or(now));
-            (waited / 10).clamp(STARTUP_INTERVAL_MIN, STARTUP_INTERVAL_MAX)
+            (waited / 10).clamp(
+                timeouts::STARTUP_PROBE_INTERVAL_MIN,
+                timeouts::STARTUP_PROBE_INTERVAL_MAX,
+            )
         };
         port.due = Some(now + interval);
     }

@@ -5,6 +5,7 @@ use super::definition::TaskDefinition;
 use super::exit::Exit;
 use super::plan::{Phase, Plan, RunOutcome};
 use super::ports::PortChecks;
+use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_model::TaskState;
 use aurora_model::failure_text::TIMED_OUT;
@@ -12,20 +13,9 @@ use aurora_model::job_data::PlanError;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Interval between rounds of SIGTERM or SIGKILL while processes remain.
-const SIGNAL_INTERVAL: Duration = Duration::from_millis(100);
 /// Top-level processes get the time budget divided by this to stop their own children. After that, all processes are
 /// signaled.
 const LEADER_BUDGET_DIVISOR: u32 = 2;
-/// A process that survives SIGKILL for this long is considered stuck in the kernel, and the task terminates without it.
-const KILL_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time for external load balancers to pick up `/endpoints` before a task is stopped.
-const ENDPOINTS_DELAY: Duration = Duration::from_secs(1);
-/// Time for a new route table to reach the forwarders.
-const ROUTES_DELAY: Duration = Duration::from_millis(300);
-/// Bounds of the interval between checks for open connections. It grows, because a check lists all sockets.
-const DRAIN_POLL_MIN: Duration = Duration::from_millis(50);
-const DRAIN_POLL_MAX: Duration = Duration::from_millis(500);
 
 /// One run of one process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -323,7 +313,8 @@ impl Supervisor {
             return;
         };
         if has_connections {
-            let delay = (now.since(since) / 10).clamp(DRAIN_POLL_MIN, DRAIN_POLL_MAX);
+            let delay =
+                (now.since(since) / 10).clamp(timeouts::DRAIN_POLL_MIN, timeouts::DRAIN_POLL_MAX);
             let ports = self.definition().exposed.ports.iter();
             let ends = ports.map(|port| since + port.drain);
             let next_check = ends.max().map(|end| end.min(now + delay));
@@ -457,8 +448,8 @@ impl Supervisor {
         self.withdraw_starts(now);
         let definition = self.definition();
         let is_exposed = !definition.exposed.ports.is_empty();
-        let announced = definition.is_announced.then_some(ENDPOINTS_DELAY);
-        let delay = announced.max(is_exposed.then_some(ROUTES_DELAY));
+        let announced = definition.is_announced.then_some(timeouts::ENDPOINTS_DELAY);
+        let delay = announced.max(is_exposed.then_some(timeouts::ROUTES_DELAY));
         let Some(delay) = delay.filter(|_| self.is_running) else {
             return self.stop_processes(now);
         };
@@ -521,7 +512,7 @@ impl Supervisor {
         let halfway = now + budget / LEADER_BUDGET_DIVISOR;
         self.stage = Stage::Cleaning {
             until: now + budget,
-            next_round: now + SIGNAL_INTERVAL,
+            next_round: now + timeouts::SIGNAL_INTERVAL,
             signal_all_at: self.definition().signals_all.then_some(halfway),
         };
     }
@@ -531,8 +522,8 @@ impl Supervisor {
             self.effects.push_back(Effect::KillAll);
         }
         self.stage = Stage::Killing {
-            timeout_at: now + KILL_TIMEOUT,
-            next_round: now + SIGNAL_INTERVAL,
+            timeout_at: now + timeouts::KILL,
+            next_round: now + timeouts::SIGNAL_INTERVAL,
         };
     }
 
@@ -640,7 +631,7 @@ impl Supervisor {
                     });
                     self.stage = Stage::Cleaning {
                         until,
-                        next_round: now + SIGNAL_INTERVAL,
+                        next_round: now + timeouts::SIGNAL_INTERVAL,
                         signal_all_at: signal_all_at.filter(|_| !is_for_all),
                     };
                 }
@@ -664,7 +655,7 @@ impl Supervisor {
                     self.effects.push_back(Effect::KillAll);
                     self.stage = Stage::Killing {
                         timeout_at,
-                        next_round: now + SIGNAL_INTERVAL,
+                        next_round: now + timeouts::SIGNAL_INTERVAL,
                     };
                 }
             }

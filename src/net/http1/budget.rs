@@ -6,6 +6,7 @@
 use super::limits::Limits;
 use super::message::Response;
 use crate::rt::{self, Notify};
+use crate::timeouts;
 use async_channel::{Sender, bounded};
 use aurora_base::sync::Mutex;
 use futures_lite::FutureExt;
@@ -28,9 +29,6 @@ const MEDIUM_BYTES: usize = 1 << 20;
 
 /// Every connection may buffer this much. The connection limit bounds the total.
 pub(super) const FREE_BYTES: usize = 4 << 10;
-
-/// Interval at which a waiting request repeats its demand to the holders of reservations.
-const DEMAND_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Anonymous clients have their own pools, so that they cannot delay authenticated ones. Clones share the memory.
 #[derive(Clone, Debug)]
@@ -196,7 +194,9 @@ impl Pool {
                     return reservation;
                 }
                 self.state.demanded.notify_all();
-                released.or(rt::sleep(DEMAND_INTERVAL)).await;
+                released
+                    .or(rt::sleep(timeouts::BUDGET_DEMAND_INTERVAL))
+                    .await;
             }
         };
         rt::timeout(self.wait_timeout, waiting).await.ok()

@@ -10,15 +10,12 @@ use super::peer::Peer;
 use super::slots::Slots;
 use super::socket::Socket;
 use crate::rt::{self, Shutdown};
+use crate::timeouts;
 use async_channel::Sender;
 use futures_lite::future::yield_now;
 use futures_lite::{AsyncRead, AsyncWrite, FutureExt};
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Delay after a failed accept, usually caused by running out of file descriptors.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// State shared by all connections of a server.
 pub(super) struct Shared<H> {
@@ -145,7 +142,7 @@ async fn next(listener: &Listener) -> Option<(Socket, Peer)> {
         }
         Err(error) => {
             log::warn!("failed to accept an HTTP connection: {error}");
-            rt::sleep(ACCEPT_BACKOFF).await;
+            rt::sleep(timeouts::ACCEPT_BACKOFF).await;
             None
         }
     }

@@ -5,6 +5,7 @@
 //! time on that, so a quiet thread leaves the sockets to the reactor thread.
 
 use super::priority;
+use crate::timeouts;
 use aurora_base::clock;
 use futures_lite::{FutureExt, future};
 use smol::Executor;
@@ -13,11 +14,9 @@ use std::panic::catch_unwind;
 use std::sync::Once;
 use std::task::Poll;
 use std::thread::Builder;
-use std::time::Duration;
 
 /// The thread is busy if it wakes this often within one window.
 const BUSY_WAKES: u32 = 50;
-const WINDOW: Duration = Duration::from_millis(250);
 
 static EXECUTOR: Executor<'static> = Executor::new();
 
@@ -42,7 +41,7 @@ fn run_while_quiet() {
     let (mut began, mut wakes) = (clock::now(), 0);
     future::block_on(EXECUTOR.run(future::poll_fn(|_| {
         let now = clock::now();
-        if now.since(began) > WINDOW {
+        if now.since(began) > timeouts::ACTIVITY_WINDOW {
             (began, wakes) = (now, 0);
         }
         wakes += 1;
@@ -62,7 +61,7 @@ fn run_while_busy() {
     });
     let quiet = async {
         loop {
-            super::sleep(WINDOW).await;
+            super::sleep(timeouts::ACTIVITY_WINDOW).await;
             if wakes.take() < BUSY_WAKES {
                 return;
             }

@@ -4,13 +4,12 @@
 //! or exits. The most recently used thread is reused first, so that periodic work keeps only one alive.
 
 use super::priority;
+use crate::timeouts;
 use aurora_base::sync::Mutex;
 use std::collections::VecDeque;
 use std::thread::{self, Builder, Thread};
-use std::time::Duration;
 
 const THREADS_MAX: usize = 500;
-const IDLE_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Must not panic.
 pub(super) type Work = Box<dyn FnOnce() + Send>;
@@ -58,7 +57,7 @@ fn serve() {
         }
         state.idle.push(this.clone());
         drop(state);
-        thread::park_timeout(IDLE_TIMEOUT);
+        thread::park_timeout(timeouts::THREAD_IDLE);
         state = pool().lock();
         // Still listed means that no work was submitted for this thread.
         if let Some(index) = state.idle.iter().position(|it| it.id() == this.id()) {

@@ -19,6 +19,7 @@ pub use files::{TlsError, TlsFiles, leaf_expiry, parse_certificates, split_key_p
 pub use probe::served_validity;
 
 use crate::rt;
+use crate::timeouts;
 use aurora_base::address::strip_brackets;
 use aurora_base::clock;
 use aurora_base::sync::{Mutex, RwLock};
@@ -32,13 +33,6 @@ use futures_rustls::{TlsAcceptor, server::TlsStream};
 use std::fmt;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Interval between checks of the files.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
-
-/// How long before expiry a warning is logged.
-const RENEWAL_DUE: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// A server certificate and its TLS acceptor. Cheap to clone.
 #[derive(Clone)]
@@ -150,7 +144,7 @@ impl ServerTls {
         loop {
             let tls = self.clone();
             rt::unblock(move || tls.reload()).await;
-            rt::sleep(RELOAD_INTERVAL).await;
+            rt::sleep(timeouts::CERTIFICATE_RELOAD_INTERVAL).await;
         }
     }
 
@@ -196,7 +190,7 @@ impl ServerTls {
         let file = self.inner.files.certificate.display();
         if left <= 0 {
             log::error!("{file}: the certificate expired at {end}; clients will reject it");
-        } else if u128::from(left.unsigned_abs()) < RENEWAL_DUE.as_millis() {
+        } else if u128::from(left.unsigned_abs()) < timeouts::CERTIFICATE_RENEWAL_DUE.as_millis() {
             log::warn!("{file}: the certificate expires at {end}");
         } else {
             return;

@@ -2,6 +2,7 @@
 
 use super::network::Inner;
 use super::{foreign, link};
+use crate::timeouts;
 use crate::wire::{Claim, FRAME_BYTES_MAX, Frame, Hello, Rejection, WireError};
 use async_channel::Receiver;
 use aurora_base::backoff::Backoff;
@@ -19,14 +20,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
 
-/// Timeout for each of connecting, the handshake and the `Hello` exchange.
-const TIMEOUT: Duration = Duration::from_secs(2);
-/// Minimum and maximum backoff between attempts.
-const RETRY_MIN: Duration = Duration::from_millis(20);
-const RETRY_MAX: Duration = Duration::from_millis(500);
-/// Interval at which failed attempts are logged.
-const LOG_INTERVAL: Duration = Duration::from_secs(30);
-
 /// The reason why a connection attempt failed.
 #[derive(Debug, Error)]
 enum DialError {
@@ -40,7 +33,7 @@ enum DialError {
     Io(#[from] std::io::Error),
     #[error("the replica was rejected")]
     Rejected(Rejection),
-    #[error("timed out after {TIMEOUT:?}")]
+    #[error("timed out after {:?}", timeouts::PEER_CONNECT)]
     TimedOut,
     #[error("{0}")]
     Wire(#[from] WireError),
@@ -54,7 +47,7 @@ impl From<rt::TimedOut> for DialError {
 
 /// Redials `address` whenever no replica at that address is connected.
 pub(super) async fn keep_connected(inner: Arc<Inner>, address: Arc<str>, mut rng: Rng) {
-    let backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
+    let backoff = Backoff::new(timeouts::PEER_RETRY_MIN, timeouts::PEER_RETRY_MAX);
     let mut delay = Duration::ZERO;
     let mut logged_at = None;
     loop {
@@ -83,7 +76,9 @@ pub(super) async fn keep_connected(inner: Arc<Inner>, address: Arc<str>, mut rng
                     continue;
                 }
                 let now = clock::now();
-                if logged_at.is_none_or(|logged_at| now.since(logged_at) > LOG_INTERVAL) {
+                if logged_at
+                    .is_none_or(|logged_at| now.since(logged_at) > timeouts::PEER_LOG_INTERVAL)
+                {
                     logged_at = Some(now);
                     match renewal {
                         Renewal::Removed => log::error!(
@@ -118,17 +113,17 @@ fn log_failure(inner: &Inner, address: &str, error: &DialError) {
 
 /// Connects and exchanges `Hello` frames. Returns the ID of the replica at `address`.
 async fn dial(inner: &Arc<Inner>, address: &Arc<str>) -> Result<ReplicaId, DialError> {
-    let stream = rt::timeout(TIMEOUT, TcpStream::connect(&**address)).await??;
+    let stream = rt::timeout(timeouts::PEER_CONNECT, TcpStream::connect(&**address)).await??;
     let connection = frames::dial(
         stream,
         Protocol::Replica,
         &inner.keyring.key,
         FRAME_BYTES_MAX,
-        TIMEOUT,
+        timeouts::PEER_CONNECT,
     );
     let mut connection = connection.await?;
     send_hello(inner, &mut connection).await?;
-    let hello = match rt::timeout(TIMEOUT, receive_frame(&mut connection)).await?? {
+    let hello = match rt::timeout(timeouts::PEER_CONNECT, receive_frame(&mut connection)).await?? {
         Frame::Hello(hello) => hello,
         Frame::Rejected(rejection) => {
             link::report_rejection(inner, address, rejection.clone()).await;
@@ -155,7 +150,11 @@ async fn send_hello(inner: &Arc<Inner>, connection: &mut Connection) -> Result<(
 }
 
 async fn send(connection: &mut Connection, frame: &Frame) -> Result<(), DialError> {
-    rt::timeout(TIMEOUT, connection.writer.send(&frame.encode())).await??;
+    rt::timeout(
+        timeouts::PEER_CONNECT,
+        connection.writer.send(&frame.encode()),
+    )
+    .await??;
     Ok(())
 }
 
@@ -204,7 +203,9 @@ async fn reject_foreign(
     let mine = inner.claim();
     if hello.supports_join() {
         send(connection, &Frame::Claim(mine)).await?;
-        if let Frame::Claim(theirs) = rt::timeout(TIMEOUT, receive_frame(connection)).await?? {
+        if let Frame::Claim(theirs) =
+            rt::timeout(timeouts::PEER_CONNECT, receive_frame(connection)).await??
+        {
             inner.report_foreign(theirs).await;
         }
         return Ok(());
@@ -252,7 +253,7 @@ async fn accept(inner: Arc<Inner>, incoming: Incoming) {
         }
         Err(error) => return log::debug!("{peer}: {error}"),
     };
-    let greeted = match rt::timeout(TIMEOUT, receive_frame(&mut connection)).await {
+    let greeted = match rt::timeout(timeouts::PEER_CONNECT, receive_frame(&mut connection)).await {
         Ok(greeted) => greeted,
         Err(late) => Err(late.into()),
     };

@@ -3,6 +3,7 @@
 use super::network::{Inner, PeerEvent};
 use super::pace::Pacer;
 use super::queue::Queue;
+use crate::timeouts;
 use crate::wire::{Frame, Hello, Rejection};
 use async_channel::Sender;
 use aurora_base::clock;
@@ -12,13 +13,9 @@ use aurora_paxos::Body;
 use futures_lite::FutureExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
-/// Interval between keepalives on an idle connection.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(100);
 /// Number of keepalive intervals without received data before a connection is closed.
 const SILENT_INTERVALS: u32 = 10;
-const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A connection that both sides have admitted.
 #[derive(Debug)]
@@ -217,7 +214,7 @@ impl LinkWriter {
                 writer.feed(&Frame::Pulse(pulse).encode());
             }
             if now >= due {
-                due = now + KEEPALIVE_INTERVAL;
+                due = now + timeouts::KEEPALIVE_INTERVAL;
             }
             for message in batch {
                 let frame = Frame::Message(message);
@@ -231,7 +228,7 @@ impl LinkWriter {
                 continue;
             }
             sequence = pulse.sequence;
-            match rt::timeout(WRITE_TIMEOUT, writer.flush()).await {
+            match rt::timeout(timeouts::PEER_WRITE, writer.flush()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => {
                     hangup.hang_up();

@@ -5,6 +5,7 @@ use super::history::{self, PeerHistory};
 use super::link::{self, Established};
 use super::queue::Queue;
 use crate::handle::Shared;
+use crate::timeouts;
 use crate::wire::{Claim, Hello, Keepalive, MEMBERS_MAX, Profile, Rejection, SchedulerSettings};
 use async_channel::{Receiver, Sender};
 use aurora_base::clock::{self, Instant};
@@ -19,14 +20,11 @@ use aurora_net::rt::{Fiber, Worker};
 use aurora_paxos::{Message, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
-use std::time::Duration;
 
 /// Capacity of the channel for short messages and events.
 const EVENTS_MAX: usize = 1024;
 /// Capacity of the channel for messages with entries.
 const ENTRIES_MAX: usize = 32;
-/// Minimum interval between log lines for the same kind of rejection.
-const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Options for a [`Network`].
 #[derive(Debug)]
@@ -145,8 +143,8 @@ impl Network {
             started: clock::now(),
             events,
             entries,
-            wrong_key: Throttle::new(LOG_INTERVAL),
-            rejected: Throttle::new(LOG_INTERVAL),
+            wrong_key: Throttle::new(timeouts::PEER_LOG_INTERVAL),
+            rejected: Throttle::new(timeouts::PEER_LOG_INTERVAL),
             state: Mutex::new(State {
                 me: options.hello,
                 profile: Profile {

@@ -5,12 +5,9 @@
 //! The protocol tolerates late and lost messages, so only the last heartbeat of a burst is sent. A heartbeat that
 //! starts a read round is never delayed.
 
+use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_paxos::{Ballot, Body, Message};
-use std::time::Duration;
-
-/// Minimum interval between heartbeats of the same round: a tenth of an idle leader's heartbeat interval.
-const GAP: Duration = Duration::from_millis(5);
 
 /// Paces the heartbeats of one connection.
 #[derive(Debug, Default)]
@@ -35,7 +32,7 @@ impl Pacer {
                         self.held = Some(message);
                         continue;
                     }
-                    (self.sent, self.held) = (Some((series, now + GAP)), None);
+                    (self.sent, self.held) = (Some((series, now + timeouts::HEARTBEAT_GAP)), None);
                 }
                 Body::Write { .. } => {}
                 // A heartbeat delivered after `TimeoutNow` would abort the campaign that it started.
@@ -79,9 +76,15 @@ mod tests {
     #[test]
     fn first_heartbeat_is_sent_immediately_and_last_after_gap() {
         let mut pacer = holding();
-        assert_eq!(pacer.pass(START + GAP / 2, Vec::new()), []);
-        assert_eq!(pacer.deadline(), START + GAP);
-        assert_eq!(pacer.pass(START + GAP, Vec::new()), [beat(3, 0)]);
+        assert_eq!(
+            pacer.pass(START + timeouts::HEARTBEAT_GAP / 2, Vec::new()),
+            []
+        );
+        assert_eq!(pacer.deadline(), START + timeouts::HEARTBEAT_GAP);
+        assert_eq!(
+            pacer.pass(START + timeouts::HEARTBEAT_GAP, Vec::new()),
+            [beat(3, 0)]
+        );
         assert_eq!(pacer.deadline(), Instant::NEVER);
     }
 

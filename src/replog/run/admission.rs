@@ -9,6 +9,7 @@ use super::change::has_member_at;
 use crate::cluster::Owner;
 use crate::control;
 use crate::peers::{Network, PeerInfo};
+use crate::timeouts;
 use crate::wire::{Hello, Request, Response};
 use async_channel::Receiver;
 use aurora_base::clock::Instant;
@@ -17,15 +18,6 @@ use aurora_net::rt::{self, Fiber};
 use aurora_paxos::{Change, Member, Position, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
-
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Minimum and maximum interval between probes. The interval grows while nothing changes.
-const PROBE_INTERVAL: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(3));
-/// Maximum age of the probe that permits a promotion.
-const PROBE_AGE_MAX: Duration = Duration::from_secs(1);
-/// Time for which an obstacle must persist before it is logged.
-const LOG_DELAY: Duration = Duration::from_secs(2);
 
 /// The replicas that a learner is connected to, or its obstacle.
 type Probed = Result<BTreeSet<ReplicaId>, String>;
@@ -57,7 +49,7 @@ impl Learner {
     }
 
     fn is_ready(&self, now: Instant) -> bool {
-        let is_recent = |(at, _): &(Instant, Probed)| now.since(*at) < PROBE_AGE_MAX;
+        let is_recent = |(at, _): &(Instant, Probed)| now.since(*at) < timeouts::PROBE_AGE_MAX;
         self.obstacle.is_none() && self.probed.as_ref().is_some_and(is_recent)
     }
 
@@ -189,7 +181,7 @@ impl Runner {
         let obstacles: BTreeMap<ReplicaId, String> = learners
             .filter_map(|(id, learner)| Some((*id, self.obstacle(learner, connected)?)))
             .collect();
-        let has_lasted = now.since(self.admission.changed) >= LOG_DELAY;
+        let has_lasted = now.since(self.admission.changed) >= timeouts::OBSTACLE_LOG_DELAY;
         for (id, learner) in &mut self.admission.learners {
             learner.obstacle = obstacles.get(id).cloned();
             if let Some(obstacle) = &learner.obstacle
@@ -245,7 +237,7 @@ impl Runner {
         if now < admission.due {
             return;
         }
-        let (shortest, longest) = PROBE_INTERVAL;
+        let (shortest, longest) = timeouts::PROBE_INTERVAL;
         admission.due = now + (now.since(admission.changed) / 4).clamp(shortest, longest);
         for learner in admission.learners.values_mut() {
             if learner.probe.is_some() || !(is_needed || learner.obstacle.is_some()) {
@@ -264,7 +256,7 @@ impl Runner {
 async fn probe(hello: Arc<Hello>, key: SecretKey, owner: Option<Arc<dyn Owner>>) -> Probed {
     let address = &hello.address;
     let response = rt::timeout(
-        PROBE_TIMEOUT,
+        timeouts::PROBE,
         control::send_request(address, &key, &Request::Status),
     )
     .await;

@@ -7,6 +7,7 @@ use crate::error::OpenError;
 use crate::handle::{Command, LogEvent, ReplicaStatus};
 use crate::open;
 use crate::peers::{PeerEvent, PeerInfo};
+use crate::timeouts;
 use crate::wire::{Hello, Keepalive, Rejection, Response};
 use async_channel::TrySendError;
 use aurora_base::clock::{self, Instant};
@@ -17,9 +18,6 @@ use futures_lite::FutureExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The interval at which connected peers are checked for a leader.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A replica that has no on-disk state yet.
 pub(crate) struct Empty {
@@ -94,7 +92,7 @@ impl Empty {
                 ));
             }
             // A new leader is visible only in keepalives, which produce no events, so poll.
-            let poll = (!peers.is_empty()).then(|| now + POLL_INTERVAL);
+            let poll = (!peers.is_empty()).then(|| now + timeouts::LEADER_POLL_INTERVAL);
             match self.input(notice.min(poll.unwrap_or(Instant::NEVER))).await {
                 Input::Command(None | Some(Command::Close { .. })) => return self.close(),
                 Input::Command(Some(Command::Change { reply, .. })) => {

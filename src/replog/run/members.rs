@@ -6,6 +6,7 @@ use crate::handle::Command;
 use crate::open::LogOptions;
 use crate::peers::{PeerEvent, PeerInfo};
 use crate::removals::Removals;
+use crate::timeouts;
 use crate::wire::{Change, Hello, Keepalive, MemberSlot, Rejection, Response};
 use async_channel::{Sender, TrySendError};
 use aurora_base::clock::Instant;
@@ -16,26 +17,11 @@ use aurora_paxos::{Ballot, ChangeError, Configuration, Configured, Position, Rep
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
-/// Interval between maintenance checks.
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Check interval for a leader without connected peers or pending changes. Events still trigger an immediate check.
-const IDLE_INTERVAL: Duration = Duration::from_secs(30);
-/// Interval at which a pending change is resubmitted to the core.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum time that a change waits for a new replica to start and catch up.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Maximum time that the removal of a voter waits for a learner to become ready to replace it.
-const SUBSTITUTE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Grace period for duplicate-replica rejections, since connections of this replica's previous process may linger.
-const DUPLICATE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Maximum number of replicas tracked as new.
 const NEWCOMERS_MAX: usize = 64;
 /// Maximum number of learners listed in a `Hello`.
 const LEARNERS_ADVERTISED_MAX: usize = 16;
-/// Interval at which an unchanged waiting message is logged again.
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The membership as configured by the flags, and the pending changes.
 pub(crate) struct Members {
@@ -285,7 +271,7 @@ impl Members {
     /// Returns the reason why this replica must exit, if any.
     fn exit_reason(&self, now: Instant) -> Option<String> {
         if let Some((since, reason)) = &self.duplicate
-            && now.since(*since) > DUPLICATE_TIMEOUT
+            && now.since(*since) > timeouts::DUPLICATE_GRACE
         {
             return Some(reason.clone());
         }
@@ -294,10 +280,9 @@ impl Members {
 
     /// Logs a message, repeating an unchanged one at most once per interval.
     pub(super) fn log_throttled(&mut self, now: Instant, text: String) {
-        let is_new = self
-            .last_logged
-            .as_ref()
-            .is_none_or(|(at, last_logged)| *last_logged != text || now.since(*at) > LOG_INTERVAL);
+        let is_new = self.last_logged.as_ref().is_none_or(|(at, last_logged)| {
+            *last_logged != text || now.since(*at) > timeouts::WAITING_LOG_INTERVAL
+        });
         if is_new {
             log::info!("{text}");
             self.last_logged = Some((now, text));
@@ -405,9 +390,9 @@ impl Runner {
         let is_idle = known.is_empty() && self.handing_over.is_none() && self.members.is_idle();
         let is_settled = self.core.leading().is_some() && self.core.is_settled();
         self.members.due = match (is_idle, is_settled) {
-            (true, true) => aurora_net::rt::next_tick(IDLE_INTERVAL),
-            (true, false) => now + RETRY_INTERVAL,
-            (false, _) => now + CHECK_INTERVAL,
+            (true, true) => aurora_net::rt::next_tick(timeouts::IDLE_MAINTENANCE_INTERVAL),
+            (true, false) => now + timeouts::CHANGE_RETRY_INTERVAL,
+            (false, _) => now + timeouts::MAINTENANCE_INTERVAL,
         };
         if let Some(reason) = self.members.exit_reason(now) {
             log::error!("{reason}");
@@ -460,7 +445,9 @@ impl Runner {
     /// Logs the current configuration if it is new. A replica that is catching up passes through many old
     /// configurations and logs only the final one.
     fn log_configuration(&mut self, now: Instant) {
-        let is_due = |(since, _): &mut (Instant, Configured)| now.since(*since) >= CHECK_INTERVAL;
+        let is_due = |(since, _): &mut (Instant, Configured)| {
+            now.since(*since) >= timeouts::MAINTENANCE_INTERVAL
+        };
         let Some((_, configured)) = self.members.unlogged.take_if(is_due) else {
             return;
         };
@@ -607,7 +594,11 @@ impl Runner {
             return;
         };
         if now >= pending.deadline {
-            let text = format!("timed out after {CHANGE_TIMEOUT:?}: {}", pending.waits_for);
+            let text = format!(
+                "timed out after {:?}: {}",
+                timeouts::CHANGE,
+                pending.waits_for
+            );
             return self.finish_change(&Response::Failed { text });
         }
         if is_done(configuration, &pending.change) {
@@ -618,7 +609,7 @@ impl Runner {
         // The core may have dropped it in favor of an automatic change. Resubmitting a change in progress is harmless.
         if pending
             .requested
-            .is_some_and(|at| now.since(at) < RETRY_INTERVAL)
+            .is_some_and(|at| now.since(at) < timeouts::CHANGE_RETRY_INTERVAL)
         {
             return;
         }
@@ -629,7 +620,7 @@ impl Runner {
         let requested = match core_change(configuration, &pending.change, me, known) {
             Ok(aurora_paxos::Change::Remove { id }) => {
                 let substitute = self.admission.one_ready(now);
-                let may_wait = now + CHANGE_TIMEOUT < pending.deadline + SUBSTITUTE_TIMEOUT;
+                let may_wait = now + timeouts::CHANGE < pending.deadline + timeouts::SUBSTITUTE;
                 if substitute.is_none() && may_wait && !self.admission.is_empty() {
                     return;
                 }
@@ -665,7 +656,7 @@ impl Members {
         self.pending = Some(Pending {
             change,
             replies,
-            deadline: now + CHANGE_TIMEOUT,
+            deadline: now + timeouts::CHANGE,
             requested: None,
             waits_for: "the change has just started".to_owned(),
         });

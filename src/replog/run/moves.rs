@@ -7,6 +7,7 @@ use super::Runner;
 use super::change::has_member_at;
 use crate::control;
 use crate::peers::{Network, PeerInfo};
+use crate::timeouts;
 use crate::wire::{Request, Response};
 use async_channel::Receiver;
 use aurora_base::clock::Instant;
@@ -15,11 +16,6 @@ use aurora_net::rt::{self, Fiber};
 use aurora_paxos::{Change, ReplicaId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
-
-const SURVEY_INTERVAL: Duration = Duration::from_secs(1);
-/// Longer than the attempt of the other replica.
-const REQUEST_TIMEOUT: Duration = control::REACH_TIMEOUT.saturating_mul(2);
 
 /// The surveys in progress, by voter and new address.
 pub(super) type Moves = BTreeMap<(ReplicaId, Arc<str>), (Fiber<()>, Receiver<Verdict>)>;
@@ -112,7 +108,7 @@ impl Survey {
         };
         for at in observer {
             let sent = control::send_request(at, &self.key, &request);
-            if let Ok(Ok(response)) = rt::timeout(REQUEST_TIMEOUT, sent).await {
+            if let Ok(Ok(response)) = rt::timeout(timeouts::SURVEY_REQUEST, sent).await {
                 return Some((at, response));
             }
         }
@@ -237,7 +233,7 @@ fn start(survey: Survey, old: Arc<str>, new: Arc<str>) -> (Fiber<()>, Receiver<V
     let (done, verdict) = async_channel::bounded(1);
     let surveying = async move {
         drop(done.send(survey.decide(&old, &new).await).await);
-        rt::sleep(SURVEY_INTERVAL).await;
+        rt::sleep(timeouts::SURVEY_INTERVAL).await;
     };
     (rt::spawn("address survey", surveying), verdict)
 }

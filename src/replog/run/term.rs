@@ -3,13 +3,10 @@
 use super::Runner;
 use super::members::respond;
 use crate::handle::LogEvent;
+use crate::timeouts;
 use async_channel::Sender;
 use aurora_base::clock::Instant;
 use aurora_paxos::Ballot;
-use std::time::Duration;
-
-/// Timeout for a leadership transfer.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A leadership transfer in progress.
 pub(super) struct PendingHandOver {
@@ -39,7 +36,7 @@ impl Runner {
         }
         self.handing_over = Some(PendingHandOver {
             done,
-            deadline: now + HAND_OVER_TIMEOUT,
+            deadline: now + timeouts::HAND_OVER,
         });
     }
 

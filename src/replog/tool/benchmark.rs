@@ -3,6 +3,7 @@
 use super::setup::{ReplicaSetup, RunningReplica, reject_zookeeper};
 use super::{Failure, args, args::required};
 use crate::LogEvent;
+use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::rng::Rng;
 use aurora_base::units;
@@ -14,9 +15,6 @@ use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::time::Duration;
 
-/// Timeouts for starting the writer and for one append.
-const START_TIMEOUT: Duration = Duration::from_secs(15);
-const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of entries kept in load mode.
 const KEEP: u64 = 1_000_000;
 
@@ -48,7 +46,7 @@ pub(super) fn run(options: args::Benchmark, out: &mut dyn Write) -> Result<(), F
     };
     rt::block_on(async {
         let running = setup.open().await?;
-        let started = rt::timeout(START_TIMEOUT, leading(&running)).await;
+        let started = rt::timeout(timeouts::BENCHMARK_START, leading(&running)).await;
         let ballot = started
             .map_err(|_| Failure("Failed to start a log writer: timed out".to_owned()))??;
         let result = match work {
@@ -204,7 +202,7 @@ async fn replay(
             append(running, ballot, ticket, payload).await?;
             learned(running).await
         };
-        rt::timeout(APPEND_TIMEOUT, done)
+        rt::timeout(timeouts::BENCHMARK_APPEND, done)
             .await
             .map_err(|_| Failure("Failed to append: timed out".to_owned()))??;
         let took = clock::now().since(start);
@@ -330,7 +328,9 @@ impl Appender<'_> {
             Some(position) => position,
             None => {
                 let late = async {
-                    self.alarm.until(self.now + APPEND_TIMEOUT).await;
+                    self.alarm
+                        .until(self.now + timeouts::BENCHMARK_APPEND)
+                        .await;
                     Err(Failure("Failed to append: timed out".to_owned()))
                 };
                 learned(self.running).or(late).await?.1

@@ -3,6 +3,7 @@
 use super::args::{self, required};
 use super::{Failure, FileStore, load_key};
 use crate::control::send_request;
+use crate::timeouts;
 use crate::wire::{Change, MemberStatus, Request, Response, Role, StatusReport};
 use aurora_base::{clock, format, version};
 use aurora_net::keys::SecretKey;
@@ -12,17 +13,9 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Delay between attempts.
-const RETRY_DELAY: Duration = Duration::from_millis(300);
 /// Maximum number of redirects per attempt.
 const REDIRECTS_MAX: usize = 8;
-/// The default timeout of a change.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
-/// The default timeout of a status request.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time for which a failing check of file copies is retried, for example during an election.
-const COPIES_RETRY: Duration = Duration::from_secs(5);
 /// The feature level that introduced `Files`.
 const FILES_LEVEL: u32 = 3;
 
@@ -89,10 +82,10 @@ async fn request_with_retry(
         address.clone_from(&target.peer);
         redirects = 0;
         let is_status = matches!(request, Request::Status);
-        if is_status || clock::now() + RETRY_DELAY >= deadline {
+        if is_status || clock::now() + timeouts::TOOL_RETRY_DELAY >= deadline {
             return Err(Failure(reason));
         }
-        rt::sleep(RETRY_DELAY).await;
+        rt::sleep(timeouts::TOOL_RETRY_DELAY).await;
     }
 }
 
@@ -131,14 +124,14 @@ fn await_copies(target: &PeerTarget, files: FileStore, out: &mut dyn Write) -> R
             }
             Err(reason) => {
                 let problem = format!("cannot check the copies of Files content: {reason}");
-                let retry = counted_at.unwrap_or(start) + COPIES_RETRY;
+                let retry = counted_at.unwrap_or(start) + timeouts::TOOL_COPIES_RETRY;
                 (problem, retry.min(start + target.timeout))
             }
         };
         if clock::now() >= deadline {
             break problem;
         }
-        rt::block_on(rt::sleep(RETRY_DELAY));
+        rt::block_on(rt::sleep(timeouts::TOOL_RETRY_DELAY));
     };
     let advice = "Keep every scheduler's disk until files_missing_copies on the leader is 0";
     Ok(writeln!(out, "warning: {problem}. {advice}")?)
@@ -164,7 +157,12 @@ pub(super) fn add(
     files: FileStore,
 ) -> Result<(), Failure> {
     let address = required(options.member.as_ref(), "member")?.to_owned();
-    let target = PeerTarget::new(options.peer, options.key, options.timeout, CHANGE_TIMEOUT)?;
+    let target = PeerTarget::new(
+        options.peer,
+        options.key,
+        options.timeout,
+        timeouts::TOOL_CHANGE,
+    )?;
     change(&target, Change::Add { address }, out)?;
     await_copies(&target, files, out)
 }
@@ -176,7 +174,12 @@ pub(super) fn remove(
     files: FileStore,
 ) -> Result<(), Failure> {
     let member = required(options.member.as_ref(), "member")?.to_owned();
-    let target = PeerTarget::new(options.peer, options.key, options.timeout, CHANGE_TIMEOUT)?;
+    let target = PeerTarget::new(
+        options.peer,
+        options.key,
+        options.timeout,
+        timeouts::TOOL_CHANGE,
+    )?;
     await_copies(&target, files, out)?;
     change(&target, Change::Remove { member }, out)
 }
@@ -189,7 +192,12 @@ pub(super) fn replace(
 ) -> Result<(), Failure> {
     let member = required(options.member.as_ref(), "member")?.to_owned();
     let address = required(options.with.as_ref(), "with")?.to_owned();
-    let target = PeerTarget::new(options.peer, options.key, options.timeout, CHANGE_TIMEOUT)?;
+    let target = PeerTarget::new(
+        options.peer,
+        options.key,
+        options.timeout,
+        timeouts::TOOL_CHANGE,
+    )?;
     change(&target, Change::Replace { member, address }, out)?;
     await_copies(&target, files, out)
 }
@@ -199,7 +207,12 @@ pub(super) fn set_quorum(options: args::SetQuorum, out: &mut dyn Write) -> Resul
     let size = options
         .size
         .ok_or_else(|| Failure("Missing required option --size".to_owned()))?;
-    let target = PeerTarget::new(options.peer, options.key, options.timeout, CHANGE_TIMEOUT)?;
+    let target = PeerTarget::new(
+        options.peer,
+        options.key,
+        options.timeout,
+        timeouts::TOOL_CHANGE,
+    )?;
     change(&target, Change::Quorum { size }, out)
 }
 
@@ -207,7 +220,7 @@ pub(super) fn set_quorum(options: args::SetQuorum, out: &mut dyn Write) -> Resul
 pub(super) fn raise_level(options: args::RaiseLevel, out: &mut dyn Write) -> Result<(), Failure> {
     let level = version::feature_level();
     let peer = Some(options.peer);
-    let target = PeerTarget::new(peer, options.key, options.timeout, STATUS_TIMEOUT)?;
+    let target = PeerTarget::new(peer, options.key, options.timeout, timeouts::TOOL_STATUS)?;
     let raised = change(&target, Change::FeatureLevel { level }, &mut io::sink());
     raised.map_err(|Failure(reason)| {
         Failure(format!(
@@ -223,7 +236,7 @@ pub(super) fn raise_level(options: args::RaiseLevel, out: &mut dyn Write) -> Res
 pub(super) fn status(options: args::Status, out: &mut dyn Write) -> Result<(), Failure> {
     let target = PeerTarget {
         key: args::key(options.key.as_ref(), options.path.as_ref()),
-        ..PeerTarget::new(options.peer, None, options.timeout, STATUS_TIMEOUT)?
+        ..PeerTarget::new(options.peer, None, options.timeout, timeouts::TOOL_STATUS)?
     };
     let key = load(&target)?;
     let report = match rt::block_on(request_with_retry(&target, &key, &Request::Status))? {

@@ -4,11 +4,8 @@ use super::args;
 use super::setup::{ReplicaSetup, WitnessFiles, reject_zookeeper};
 use super::{Failure, args::required};
 use crate::LogEvent;
+use crate::timeouts;
 use aurora_net::rt;
-use std::time::Duration;
-
-/// Delay between attempts to transfer leadership.
-const HAND_OVER_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Runs until the disk fails or a peer rejects this replica. A signal terminates the process, which a replica survives
 /// like any other crash.
@@ -43,7 +40,7 @@ async fn serve(setup: ReplicaSetup, store_files: fn(WitnessFiles)) -> Result<(),
                 let log = running.log.clone();
                 let giving = async move {
                     while log.leading().is_some() && !log.is_alone() && !log.hand_over().await {
-                        rt::sleep(HAND_OVER_RETRY_DELAY).await;
+                        rt::sleep(timeouts::HAND_OVER_RETRY_DELAY).await;
                     }
                 };
                 rt::spawn("hand over", giving).detach();

@@ -2,6 +2,7 @@
 
 use super::{Failure, load_key};
 use crate::layout::{self, PathContent};
+use crate::timeouts;
 use crate::{LogEvent, LogHandle, LogOptions, NetworkSetup, Peers};
 use async_channel::Receiver;
 use aurora_base::address::HostPort;
@@ -14,14 +15,9 @@ use aurora_net::rt::{self, Shutdown, ShutdownTrigger};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// The default peer port.
 const PORT: u16 = 8083;
-/// Interval at which an uninitialized replica logs its status.
-const EMPTY_NOTICE: Duration = Duration::from_secs(5);
-/// Matches the default of the scheduler's `-feature_level_delay`.
-const FEATURE_LEVEL_DELAY: Duration = Duration::from_secs(12 * 3600);
 
 /// The settings of a replica, from the command-line options.
 #[derive(Debug)]
@@ -123,8 +119,8 @@ impl ReplicaSetup {
         let options = LogOptions {
             path,
             quorum_size,
-            empty_notice_interval: EMPTY_NOTICE,
-            feature_level_delay: FEATURE_LEVEL_DELAY,
+            empty_notice_interval: timeouts::EMPTY_NOTICE_INTERVAL,
+            feature_level_delay: timeouts::FEATURE_LEVEL_DELAY,
             peers: peers.addresses,
             join: Vec::new(),
             address: peers.own,
