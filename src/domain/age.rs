@@ -11,8 +11,7 @@ use aurora_base::clock::{Now, Timestamp};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The largest difference that does not count as a jump. Allows for clock adjustments and skew between hosts.
-pub const JUMP_TOLERANCE: Duration = Duration::from_secs(10);
+pub use crate::timeouts::JUMP_TOLERANCE;
 
 /// Maximum number of intervals kept.
 const INTERVALS_MAX: usize = 32;

@@ -14,6 +14,7 @@ pub mod preemption;
 pub mod quota;
 pub mod sla;
 pub mod temporary;
+mod timeouts;
 pub mod update;
 pub mod usage;
 pub mod validate;

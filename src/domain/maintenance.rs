@@ -5,11 +5,7 @@ use super::sla::{Permit, SlaRules, may_kill};
 use aurora_model::{MaintenanceRequest, ScheduleStatus, ScheduledTask};
 use std::time::Duration;
 
-/// A task that is pending for this long fits no host, so the job's other instances cannot move either.
-const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The longest wait for a replacement to run. A job that cannot start must not block maintenance.
-const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(180);
+use crate::timeouts;
 
 /// Returns the milliseconds until tasks are drained regardless of SLA policies. Zero or less means that the timeout has
 /// expired.
@@ -64,14 +60,14 @@ pub fn awaits_replacement<'a>(
     for other in tasks {
         let drains = other.events.iter().filter(|it| it.status == Draining);
         waited = drains.map(|it| age(it.at)).fold(waited, Duration::min);
-        let is_stuck = || other.last_event_at().map(age) >= Some(PLACEMENT_TIMEOUT);
+        let is_stuck = || other.last_event_at().map(age) >= Some(timeouts::DRAIN_PLACEMENT);
         match other.status {
             Pending if is_stuck() && other.config == task.config => return false,
             Running | Partitioned => {}
             status => is_any_down |= status.is_active(),
         }
     }
-    is_any_down && waited < REPLACEMENT_TIMEOUT
+    is_any_down && waited < timeouts::DRAIN_REPLACEMENT
 }
 
 #[cfg(test)]

@@ -8,11 +8,10 @@ use aurora_model::{
     RuntimeConfig, TaskConfig, Temporary,
 };
 
+pub use crate::timeouts::BUILD_HOST_GRACE;
+
 /// The only executor that implements a [`RuntimeConfig`], and so can run a temporary task.
 pub const EXECUTOR: &str = "AuroraExecutor";
-
-/// For this long a disconnected host keeps its part in a build. Agents reconnect whenever their offer changes.
-pub const BUILD_HOST_GRACE: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// A server that has just loaded a dump may have to write all of it when it stops.
 pub const FLUSH_TIMEOUT_SECS: u32 = 600;

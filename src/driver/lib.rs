@@ -4,3 +4,4 @@
 
 pub mod embedded;
 pub mod mesos;
+mod timeouts;

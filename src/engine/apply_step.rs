@@ -4,15 +4,11 @@ use super::expiry::has_timer;
 use super::step::{Outgoing, Step, StepResult};
 use super::timers::Timer;
 use super::{Engine, FULL_BATCH};
-use crate::TaskChange;
+use crate::{TaskChange, timeouts};
 use aurora_base::clock::Now;
 use aurora_model::{InstanceConfig, ScheduleStatus, ScheduledTask};
 use aurora_storage::{Op, UpdateOp, VersionOp};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Maximum retry delay of a group after capacity was freed.
-const RETRY_WITHIN: Duration = Duration::from_secs(1);
 
 /// Above this number of groups, freed capacity triggers no early retries.
 pub(super) const MAX_RETRIED_GROUPS: usize = 1_000;
@@ -58,7 +54,9 @@ impl Engine {
                 self.leader.updates.follow_op(&self.head, op, pulses);
             }
             if let Op::SetSecret(_) = op {
-                self.leader.pending.retry_soon(now.mono, RETRY_WITHIN);
+                self.leader
+                    .pending
+                    .retry_soon(now.mono, timeouts::FREED_CAPACITY_RETRY_MAX);
             }
             if let Op::SetMaintenance(request) = op {
                 let host = request.host.clone();
@@ -164,11 +162,13 @@ impl Engine {
     /// Runs at most once per second, and not at all if many groups are pending, since it would add work to every task
     /// termination.
     pub(super) fn on_capacity_freed(&mut self, now: Now) {
-        if now.mono.since(self.leader.last_retry_soon) >= RETRY_WITHIN
+        if now.mono.since(self.leader.last_retry_soon) >= timeouts::FREED_CAPACITY_RETRY_MAX
             && self.leader.pending.len() <= MAX_RETRIED_GROUPS
         {
             self.leader.last_retry_soon = now.mono;
-            self.leader.pending.retry_soon(now.mono, RETRY_WITHIN);
+            self.leader
+                .pending
+                .retry_soon(now.mono, timeouts::FREED_CAPACITY_RETRY_MAX);
         }
     }
 }

@@ -7,15 +7,7 @@ use aurora_base::clock::Now;
 use aurora_model::{Cause, ScheduleStatus, ScheduledTask, TaskId};
 use std::time::Duration;
 
-/// Interval between scans for expired history and cached replies.
-pub(super) const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(60);
-
-/// Interval at which connected hosts count as offered again. Monitoring expects `scheduler_resource_offers` to increase
-/// while hosts are connected, and to stall when the master that offers them is gone.
-pub(super) const OFFER_INTERVAL: Duration = Duration::from_secs(5);
-
-/// Delay before the next pruning step while work remains, so that pruning keeps up with terminating tasks.
-pub(super) const PRUNE_CONTINUE_DELAY: Duration = Duration::from_secs(1);
+use crate::timeouts;
 
 impl Engine {
     /// Sets the timer that a task's state requires.
@@ -74,9 +66,9 @@ impl Engine {
             Timer::Reconnect => self.reconnect_timeout_expires(),
             Timer::Housekeeping => {
                 let pause = if self.housekeeping(now) {
-                    PRUNE_CONTINUE_DELAY
+                    timeouts::PRUNE_CONTINUE_DELAY
                 } else {
-                    HOUSEKEEPING_INTERVAL
+                    timeouts::HOUSEKEEPING_INTERVAL
                 };
                 self.leader
                     .timers
@@ -96,7 +88,7 @@ impl Engine {
             Timer::Offers => {
                 self.leader
                     .timers
-                    .set(now.mono + OFFER_INTERVAL, Timer::Offers);
+                    .set(now.mono + timeouts::OFFER_INTERVAL, Timer::Offers);
                 if self.receives_host_events {
                     let connected = self.leader.hosts.connected() as u64;
                     self.context.count("scheduler_resource_offers", connected);
@@ -106,7 +98,7 @@ impl Engine {
             Timer::Pause { agent } => self.pause_ends(now, &agent),
             Timer::PruneUpdates => {
                 let interval = if self.prune_updates(now) {
-                    PRUNE_CONTINUE_DELAY
+                    timeouts::PRUNE_CONTINUE_DELAY
                 } else {
                     self.context.options.update_pruning_interval
                 };

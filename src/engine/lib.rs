@@ -29,6 +29,7 @@ mod tasks;
 mod term;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 mod timers;
 mod updates;
 mod versions;

@@ -1,7 +1,6 @@
 //! Start and end of a leadership term.
 
 use super::admin::restore::Restoring;
-use super::expiry::{HOUSEKEEPING_INTERVAL, OFFER_INTERVAL};
 use super::hosts::failing::FailingAgents;
 use super::hosts::maintenance::Coordination;
 use super::hosts::rename::HostNames;
@@ -32,8 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time for agents to connect to a new leader before drains continue.
-const DRAIN_RESUME_DELAY: Duration = Duration::from_secs(5);
+use crate::timeouts;
 
 /// The in-memory state of one term. It is replaced as a whole, so that nothing leaks into the next term.
 #[derive(Debug, Default)]
@@ -110,8 +108,10 @@ impl Engine {
         let at = |after: Duration| now.mono + after;
         self.leader
             .timers
-            .set(at(HOUSEKEEPING_INTERVAL), Timer::Housekeeping);
-        self.leader.timers.set(at(OFFER_INTERVAL), Timer::Offers);
+            .set(at(timeouts::HOUSEKEEPING_INTERVAL), Timer::Housekeeping);
+        self.leader
+            .timers
+            .set(at(timeouts::OFFER_INTERVAL), Timer::Offers);
         self.leader
             .timers
             .set(at(options.reconcile.0), Timer::Reconcile);
@@ -130,7 +130,7 @@ impl Engine {
         if self.head.maintenance_requests().next().is_some() {
             self.leader
                 .timers
-                .set(at(DRAIN_RESUME_DELAY), Timer::DrainPace);
+                .set(at(timeouts::DRAIN_RESUME_DELAY), Timer::DrainPace);
         }
         self.leader.timers.set(
             at(options.reconcile_implicitly.0),

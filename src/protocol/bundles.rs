@@ -11,14 +11,14 @@ use std::fmt;
 use std::io;
 use std::time::Duration;
 
+pub use crate::timeouts::FRAME_TIMEOUT;
+
 /// Size of a frame of content.
 pub const CHUNK_BYTES: usize = 64 << 10;
 /// Size limit of any frame.
 pub const MESSAGE_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of bundles in one request.
 pub const BATCH_MAX: usize = 1_000;
-/// Timeout for one frame. A transfer has no overall timeout.
-pub const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The name of a bundle. Digests are public, so each role has its own namespace. Both parts are safe as file names.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

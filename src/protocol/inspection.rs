@@ -1,10 +1,8 @@
 //! What an agent finds in running tasks, on request. The types are frozen.
 
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
 
-/// After this long, an agent responds with what it has found so far.
-pub const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
+pub use crate::timeouts::DATABASE_SEARCH as SEARCH_TIMEOUT;
 
 /// Maximum number of tasks in one call. Their paths must fit into one response.
 pub const TASKS_PER_CALL: usize = 400;

@@ -15,4 +15,5 @@ pub mod observer;
 pub mod order;
 pub mod routes;
 pub mod task_calls;
+mod timeouts;
 pub mod usage;

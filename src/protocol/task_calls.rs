@@ -11,14 +11,11 @@ use crate::log_details::{self, LogOptions, PartDetails};
 use crate::observer::{ObserverCall, ObserverReply};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
 use thiserror::Error;
 
-/// Interval between heartbeats on an idle call connection, in both directions.
-pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
-
-/// Time without any message after which the connection is considered dead.
-pub const IDLE_TIMEOUT: Duration = Duration::from_secs(180);
+pub use crate::timeouts::{
+    CALL_HEARTBEAT_INTERVAL as HEARTBEAT_INTERVAL, CALL_IDLE as IDLE_TIMEOUT,
+};
 
 /// Maximum size of a message between an agent and the relaying scheduler, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 4 << 20;

@@ -12,8 +12,9 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
-/// Maximum interval between two reports.
-pub const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+use crate::timeouts;
+
+pub use crate::timeouts::{FAILURE_WINDOW, REPORT_INTERVAL, STABLE_RUN};
 
 /// Maximum number of tasks in one report.
 pub const TASKS_PER_REPORT: usize = 10_000;
@@ -24,23 +25,14 @@ pub const DISKS_PER_REPORT: usize = 16;
 /// A disk with this much free space is not low on space, however large it is.
 pub const DISK_LOW_BYTES: u64 = 5 << 30;
 
-/// A run that lasts this long clears the failures of a process or an instance.
-pub const STABLE_RUN: Duration = Duration::from_secs(60);
-
 /// Consecutive failures that make a crash loop.
 pub const LOOP_FAILURES: usize = 3;
-
-/// Older failures of an instance do not count toward a crash loop.
-pub const FAILURE_WINDOW: Duration = Duration::from_secs(3_600);
 
 /// Returns the uptime that clears the failure of a task. Its successor must clearly outlast it, or a slow loop would
 /// clear between failures.
 pub fn stable_uptime(failed_after: Duration) -> Duration {
     STABLE_RUN.max(failed_after * 2)
 }
-
-/// A process that has not been restarted for this long has exhausted its retries.
-const RESTART_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The latest measurements of one agent. Replaces its previous report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -150,7 +142,7 @@ impl ProcessFailure {
     pub fn is_over(&self, now: Timestamp) -> bool {
         match self.restarted_at {
             Some(at) => now.since(at) >= STABLE_RUN,
-            None => now.since(self.at) >= RESTART_TIMEOUT,
+            None => now.since(self.at) >= timeouts::PROCESS_RESTART,
         }
     }
 

@@ -4,8 +4,8 @@
 //! uses a new key before that entry is committed. Agents, and members that missed the entry,
 //! [renew](aurora_net::keyring) their keys when the old ones are rejected.
 
-use crate::Handle;
 use crate::succession::Succession;
+use crate::{Handle, timeouts};
 use aurora_base::clock;
 use aurora_base::sync::Mutex;
 use aurora_base::tagged::{Decoder, Encoder};
@@ -25,7 +25,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 /// Why keys could not be recorded or rotated.
 #[derive(Debug, thiserror::Error)]
@@ -40,12 +39,6 @@ pub enum KeyError {
 
 /// Number of rotations that a host can miss.
 const HISTORY_MAX: usize = 500;
-/// Minimum interval between checks for new hosts and removals.
-const INTERVAL: Duration = Duration::from_millis(500);
-/// Time for a member to leave the log once its removal has begun.
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(120);
-/// Interval between attempts to write outdated key files.
-const REPAIR_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The content of [`Rotation::sealed`].
 struct Sealed {
@@ -376,7 +369,7 @@ impl KeyKeeper {
     pub async fn run(&self) {
         loop {
             let change = self.log.on_activity().or(self.change.listen());
-            rt::sleep(INTERVAL).await;
+            rt::sleep(timeouts::KEY_CHECK_INTERVAL).await;
             if !self.scheduler.is_ready() {
                 self.presented.lock().clear();
                 self.resealed.lock().take();
@@ -389,7 +382,7 @@ impl KeyKeeper {
             if self.keys.repair() && self.announced.lock().is_empty() {
                 change.await;
             } else {
-                change.or(rt::sleep(REPAIR_INTERVAL)).await;
+                change.or(rt::sleep(timeouts::KEY_REPAIR_INTERVAL)).await;
             }
         }
     }
@@ -511,7 +504,7 @@ impl KeyKeeper {
             };
             let since = earlier.get(address).copied().unwrap_or(now);
             let is_member = members.contains(&address.as_str());
-            if is_member && now.since(since) > REMOVAL_TIMEOUT {
+            if is_member && now.since(since) > timeouts::MEMBER_REMOVAL {
                 self.submit(None, KeyCommand::WithdrawRemoval(address.clone()))
                     .await?;
             } else if is_member {

@@ -14,6 +14,7 @@ mod metrics;
 mod port;
 mod run;
 pub mod succession;
+mod timeouts;
 pub mod usage;
 
 pub use backups::Backups;

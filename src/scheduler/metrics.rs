@@ -9,6 +9,8 @@ use aurora_net::rt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::timeouts;
+
 /// Publishes the `sla_*` metrics every `interval` while this scheduler leads.
 ///
 /// They are computed from a snapshot of the tables on another thread, so neither the event loop nor the reactor blocks.
@@ -47,12 +49,9 @@ pub async fn publish_sla(handle: Handle, wanted: MetricSelection, interval: Dura
     }
 }
 
-/// Delay before the metrics are first computed.
-const INITIAL_DELAY: Duration = Duration::from_secs(2);
-
 /// Publishes resource usage as `resources_*` and `quota_per_role_*` every `interval` while this scheduler leads.
 pub async fn publish_usage(handle: Handle, interval: Duration) {
-    rt::sleep(interval.min(INITIAL_DELAY)).await;
+    rt::sleep(interval.min(timeouts::FIRST_METRICS_DELAY)).await;
     loop {
         if let Ok(tables) = handle.read().await {
             let start = clock::now();
@@ -65,14 +64,14 @@ pub async fn publish_usage(handle: Handle, interval: Duration) {
             timed("task_stat_calculator_run", start);
             rt::sleep(interval).await;
         } else {
-            rt::sleep(interval.min(INITIAL_DELAY)).await;
+            rt::sleep(interval.min(timeouts::FIRST_METRICS_DELAY)).await;
         }
     }
 }
 
 /// Publishes the number of free task slots as `empty_slots_*` every `interval`.
 pub async fn publish_slots(handle: Handle, interval: Duration) {
-    rt::sleep(interval.min(INITIAL_DELAY)).await;
+    rt::sleep(interval.min(timeouts::FIRST_METRICS_DELAY)).await;
     loop {
         let view = handle.view();
         let start = clock::now();

@@ -6,7 +6,7 @@
 //! Either side may have rotated its keys since the backup, so any replica key of the ring authenticates a probe. An
 //! order needs the receiver's current key: a removed host has the earlier ones.
 
-use crate::Handle;
+use crate::{Handle, timeouts};
 use async_channel::Receiver;
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::sync::Mutex;
@@ -23,17 +23,8 @@ use futures_lite::FutureExt;
 use smol::net::TcpStream;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 const MESSAGE_BYTES_MAX: usize = 4096;
-const TIMEOUT: Duration = Duration::from_secs(3);
-/// A probe is not repeated, and a running cluster that responds too late does not prevent the restore.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause between attempts. With [`TIMEOUT`], it limits how long a scheduler leads after its return.
-const INTERVAL: Duration = Duration::from_secs(1);
-/// The same once the last restore is older than [`RECENT`].
-const LATE_INTERVAL: Duration = Duration::from_secs(15);
-const RECENT: Duration = Duration::from_secs(7 * 86_400);
 
 /// What was found at the address of a former scheduler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,7 +92,7 @@ impl Succession {
     pub async fn run(&self, connections: Receiver<Incoming>) {
         let serving = async {
             while let Ok(incoming) = connections.recv().await {
-                let serving = rt::timeout(TIMEOUT, self.clone().serve(incoming));
+                let serving = rt::timeout(timeouts::SUCCESSION_CALL, self.clone().serve(incoming));
                 rt::spawn("succession", async {
                     serving.await.ok().flatten().unwrap_or_default()
                 })
@@ -128,8 +119,13 @@ impl Succession {
             let orders = lost.into_iter().map(|(address, at)| (address, Some(at)));
             let states = self.call_all(orders.collect()).await;
             *self.states.lock() = states;
-            let is_recent = clock::wall().since(last) < RECENT;
-            rt::sleep(if is_recent { INTERVAL } else { LATE_INTERVAL }).await;
+            let is_recent = clock::wall().since(last) < timeouts::RECENT_RESTORE;
+            rt::sleep(if is_recent {
+                timeouts::SUCCESSION_INTERVAL
+            } else {
+                timeouts::SUCCESSION_LATE_INTERVAL
+            })
+            .await;
         }
     }
 
@@ -153,9 +149,11 @@ impl Succession {
     }
 
     async fn call(&self, address: &str, lost_at: Option<Timestamp>) -> FormerState {
-        let timeout = lost_at.map_or(PROBE_TIMEOUT, |_| TIMEOUT);
+        let timeout = lost_at.map_or(timeouts::SUCCESSION_PROBE, |_| timeouts::SUCCESSION_CALL);
         for key in self.keyring.ring().keys() {
-            let Ok(Ok(stream)) = rt::timeout(TIMEOUT, TcpStream::connect(address)).await else {
+            let Ok(Ok(stream)) =
+                rt::timeout(timeouts::SUCCESSION_CALL, TcpStream::connect(address)).await
+            else {
                 return FormerState::Unreachable;
             };
             let request = Request {

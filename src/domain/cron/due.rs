@@ -7,8 +7,7 @@ use aurora_base::units::{UnitError, parse_duration};
 use aurora_model::{MISSED_COUNT_MAX, TaskConfig};
 use std::time::Duration;
 
-/// A run that is at most this late is on time, regardless of the catch-up window.
-pub const ON_TIME: Duration = Duration::from_secs(10);
+pub use crate::timeouts::ON_TIME;
 
 /// The task metadata key that overrides the catch-up window for a job.
 pub const CATCH_UP_KEY: &str = "cron_catch_up_window";

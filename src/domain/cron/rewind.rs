@@ -7,8 +7,7 @@ use aurora_base::clock::Timestamp;
 use aurora_model::{CronJob, CronOutcome, CronTrigger};
 use std::time::Duration;
 
-/// A backward clock step of at least this size always reruns the repeated instants.
-const RERUN_THRESHOLD: Duration = Duration::from_secs(600);
+use crate::timeouts;
 
 /// Returns the job's new cursor after the clock was set back by at least `back`, or `None` if the current cursor is
 /// correct.
@@ -38,7 +37,7 @@ pub fn rewound(
             let next = schedule.next_after(zone, now)?;
             let apart = schedule.next_after(zone, next)?.since(next) / 2;
             let back = back.max(decided.since(now));
-            if back < apart.min(RERUN_THRESHOLD) {
+            if back < apart.min(timeouts::CRON_RERUN_THRESHOLD) {
                 return None;
             }
             now

@@ -5,8 +5,7 @@ use aurora_model::{InstanceId, ScheduledTask, TaskConfig, TaskId, UpdateFailure}
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time within which an agent is expected to reconnect after a disconnect or failover.
-pub const RECONNECT_GRACE: Duration = Duration::from_secs(30);
+pub use crate::timeouts::RECONNECT_GRACE;
 
 /// Whether an instance serves its clients. A guarded update takes instances in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

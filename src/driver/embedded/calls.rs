@@ -22,8 +22,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
 
-/// Timeout for an agent's hello.
-const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::timeouts;
+
 /// Maximum number of calls queued for one agent.
 const OUTBOX: usize = 16;
 
@@ -75,7 +75,7 @@ impl TaskCalls {
             key,
             cluster: std::sync::OnceLock::new(),
             agents: Mutex::default(),
-            handshake_errors: Throttle::new(Duration::from_secs(10)),
+            handshake_errors: Throttle::new(timeouts::AGENT_ERROR_LOG_INTERVAL),
         }));
         let own = calls.clone();
         let accepting = async move {
@@ -162,7 +162,7 @@ impl TaskCalls {
             writer,
             hangup,
         } = connection;
-        let CallMessage::Hello(agent) = receive(&mut reader, HELLO_TIMEOUT).await? else {
+        let CallMessage::Hello(agent) = receive(&mut reader, timeouts::AGENT_HELLO).await? else {
             return Err(LinkError::Unexpected);
         };
         let agent = AgentId::new(&agent);

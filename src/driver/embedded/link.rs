@@ -20,17 +20,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thiserror::Error;
 
+use crate::timeouts;
+
 /// Maximum number of tasks per agent.
 const TASKS_MAX: usize = 200_000;
 
 /// Number of buffered bytes that triggers a flush.
 const BATCH_BYTES: usize = 256 << 10;
-
-/// Heartbeat timeout for an agent that is waiting for a leader.
-const WAITING_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Maximum interval between two messages to an agent.
-const HEARTBEAT_MAX: Duration = Duration::from_secs(2);
 
 /// The reason why a connection was closed.
 #[derive(Debug, Error)]
@@ -256,7 +252,7 @@ async fn wait_for_change(
             Ok(None)
         };
         let received = async {
-            receive(&mut connection.reader, WAITING_TIMEOUT)
+            receive(&mut connection.reader, timeouts::WAITING_AGENT_SILENCE)
                 .await
                 .map(Some)
         };
@@ -548,7 +544,7 @@ impl Registration<'_> {
         orders: &Backlog<Vec<SchedulerMessage>>,
     ) -> Result<(), LinkError> {
         let timeout = self.shared.options.agent_timeout;
-        let heartbeat = (timeout / 4).min(HEARTBEAT_MAX);
+        let heartbeat = (timeout / 4).min(timeouts::AGENT_HEARTBEAT_MAX);
         loop {
             let quiet = async {
                 rt::tick(heartbeat).await;

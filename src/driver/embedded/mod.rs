@@ -38,8 +38,7 @@ use registry::Registry;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// Minimum interval between checks for membership changes.
-const MEMBERSHIP_INTERVAL: Duration = Duration::from_millis(500);
+use crate::timeouts;
 
 /// Options of the embedded driver.
 #[derive(Clone, Copy, Debug)]
@@ -108,8 +107,8 @@ impl EmbeddedDriver {
             key,
             options,
             registry: Registry::new(sender, events.clone()),
-            handshake_errors: Throttle::new(Duration::from_secs(10)),
-            rejections: Throttle::new(Duration::from_secs(10)),
+            handshake_errors: Throttle::new(timeouts::AGENT_ERROR_LOG_INTERVAL),
+            rejections: Throttle::new(timeouts::AGENT_ERROR_LOG_INTERVAL),
             usage: OnceLock::new(),
             cluster: OnceLock::new(),
         });
@@ -128,7 +127,7 @@ impl EmbeddedDriver {
         let following = async move {
             loop {
                 let change = source.on_change();
-                rt::sleep(MEMBERSHIP_INTERVAL).await;
+                rt::sleep(timeouts::MEMBERSHIP_INTERVAL).await;
                 shared.registry.refresh_cluster();
                 if let Some(change) = change {
                     change.await;

@@ -10,7 +10,8 @@ use aurora_net::http1::{Method, Socket};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+
+use crate::timeouts;
 
 #[derive(Debug, thiserror::Error)]
 pub enum AgentApiError {
@@ -32,9 +33,6 @@ pub enum AgentApiError {
         cause: String,
     },
 }
-
-/// Shorter than the timeout of a task call, so that the error names the agent.
-const TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Finds agents and connects to them.
 pub struct AgentApi {
@@ -181,8 +179,8 @@ impl AgentClient {
 
     async fn connect(&mut self) -> Result<Client<Socket>, ClientError> {
         let limits = ClientLimits {
-            connect_timeout: TIMEOUT,
-            head_timeout: TIMEOUT,
+            connect_timeout: timeouts::MESOS_AGENT_CALL,
+            head_timeout: timeouts::MESOS_AGENT_CALL,
             ..ClientLimits::default()
         };
         let transport = &self.shared.options.transport;

@@ -9,7 +9,6 @@
 use super::events::{AttributeValue, Event, InverseOffer, Offer, Status};
 use super::shares::Shares;
 use super::task_info::{Launch, TaskInfoError, TaskInfos};
-use aurora_base::backoff::Backoff;
 use aurora_base::clock::{self, Instant, Timestamp};
 use aurora_base::rng::Rng;
 use aurora_model::{
@@ -21,21 +20,12 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use crate::timeouts;
+
 /// A Mesos agent never changes its ID, so it has a single session.
 const SESSION: AgentSession = AgentSession(0);
 /// The attribute with which operators set a non-default observer port.
 const OBSERVER_PORT: &str = "observer_port";
-/// How long to wait for the remainder of an accepted offer. The master normally offers it again after a second.
-const REOFFER_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a launch waits for an offer from its host.
-const LAUNCH_TIMEOUT: Duration = Duration::from_secs(20);
-/// Interval between expiry checks.
-const TICK: Duration = Duration::from_secs(1);
-/// Backoff between reconciliation requests for tasks that the master has not reported yet.
-const RECONCILE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
-/// How long after registration the master may still be missing agents that are about to reregister. A new master knows
-/// no agents, and an agent can take more than a minute to notice that the old one is gone.
-const AGENT_REREGISTER_TIMEOUT: Duration = Duration::from_secs(120);
 /// The master's message for a task whose agent is unknown to it.
 const UNKNOWN: &str = "Reconciliation: Task is unknown";
 /// The error of an agent with default isolation for a task with an image.
@@ -200,7 +190,7 @@ impl Cluster {
         self.is_subscribed = true;
         self.unreconciled = self.tasks.keys().cloned().collect();
         self.next_reconcile = (now, Duration::ZERO);
-        self.complete_at = now + AGENT_REREGISTER_TIMEOUT;
+        self.complete_at = now + timeouts::AGENT_REREGISTRATION;
     }
 
     pub(super) fn disconnected(&mut self) {
@@ -232,7 +222,7 @@ impl Cluster {
                 agent, order, task, ..
             } => {
                 let waiting = &mut self.agents.entry(agent.clone()).or_default().waiting;
-                waiting.push_back((Launch { order, task }, now + LAUNCH_TIMEOUT));
+                waiting.push_back((Launch { order, task }, now + timeouts::LAUNCH_OFFER));
                 self.changed.insert(agent);
             }
             DriverCommand::Reconcile { tasks, .. } if tasks.is_empty() => {
@@ -503,7 +493,7 @@ impl Cluster {
 
     /// Starts all possible launches and reports changes. Call it once all pending input has been processed.
     pub(super) fn settle(&mut self, now: Instant) {
-        if now.since(self.ticked) >= TICK {
+        if now.since(self.ticked) >= timeouts::EXPIRY_INTERVAL {
             self.ticked = now;
             self.expire(now);
         }
@@ -520,7 +510,7 @@ impl Cluster {
     }
 
     pub(super) fn deadline(&self) -> Instant {
-        (self.ticked + TICK).min(self.next_reconcile.0)
+        (self.ticked + timeouts::EXPIRY_INTERVAL).min(self.next_reconcile.0)
     }
 
     fn reconcile_remaining(&mut self, now: Instant) {
@@ -531,7 +521,7 @@ impl Cluster {
             return;
         }
         self.reconcile(&left);
-        let delay = RECONCILE_BACKOFF.double(self.next_reconcile.1);
+        let delay = timeouts::RECONCILE_BACKOFF.double(self.next_reconcile.1);
         self.next_reconcile = (now + delay, delay);
     }
 
@@ -605,7 +595,7 @@ impl Cluster {
             return;
         };
         let offers = std::mem::take(&mut agent.offers);
-        agent.rest = Some((std::mem::take(&mut agent.shares), now + REOFFER_TIMEOUT));
+        agent.rest = Some((std::mem::take(&mut agent.shares), now + timeouts::REOFFER));
         let ids: Vec<Value> = offers
             .iter()
             .map(|held| json!({"value": held.id}))

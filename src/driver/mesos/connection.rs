@@ -16,16 +16,12 @@ use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
+use crate::timeouts;
+
 const PATH: &str = "/api/v1/scheduler";
 /// Maximum number of redirects before the leader search restarts.
 const REDIRECTS_MAX: usize = 5;
-/// The heartbeat interval of a master that does not report one.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 const MISSED_HEARTBEATS_MAX: u32 = 3;
-const HEARTBEAT_TIMEOUT_MAX: Duration = Duration::from_secs(600);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for a call to the master.
-const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Fragments of the master's errors that concern the subscription rather than the call.
 const UNKNOWN_FRAMEWORK: &str = "Framework cannot be found";
@@ -118,7 +114,7 @@ async fn probe(transport: &Transport, master: &Endpoint) -> Result<Client<Socket
         headers: &[],
         body: &[],
     };
-    let (phase, limit) = ("response", PROBE_TIMEOUT);
+    let (phase, limit) = ("response", timeouts::MASTER_PROBE);
     let response = rt::timeout(limit, client.call(&request)).await;
     response.map_err(|_| ClientError::TimedOut { phase, limit })??;
     if client.is_reusable() {
@@ -129,8 +125,8 @@ async fn probe(transport: &Transport, master: &Endpoint) -> Result<Client<Socket
 
 fn limits() -> ClientLimits {
     ClientLimits {
-        head_timeout: CALL_TIMEOUT,
-        body_timeout: HEARTBEAT_TIMEOUT_MAX,
+        head_timeout: timeouts::MASTER_CALL,
+        body_timeout: timeouts::MASTER_SILENCE_MAX,
         ..ClientLimits::default()
     }
 }
@@ -149,10 +145,10 @@ fn heartbeat_timeout(interval_seconds: f64) -> Duration {
     let interval = Duration::try_from_secs_f64(interval_seconds).ok();
     let interval = interval
         .filter(|it| !it.is_zero())
-        .unwrap_or(HEARTBEAT_INTERVAL);
+        .unwrap_or(timeouts::MASTER_HEARTBEAT_INTERVAL);
     interval
         .saturating_mul(MISSED_HEARTBEATS_MAX)
-        .min(HEARTBEAT_TIMEOUT_MAX)
+        .min(timeouts::MASTER_SILENCE_MAX)
 }
 
 impl Connection {
@@ -194,7 +190,7 @@ impl Connection {
                     stream: client,
                     records: RecordIo::default(),
                     calls: None,
-                    heartbeat_timeout: HEARTBEAT_INTERVAL * MISSED_HEARTBEATS_MAX,
+                    heartbeat_timeout: timeouts::MASTER_HEARTBEAT_INTERVAL * MISSED_HEARTBEATS_MAX,
                     received: clock::now(),
                 });
             }
@@ -329,7 +325,7 @@ async fn first_responsive(
 }
 
 async fn rejection(master: &Endpoint, status: u16, stream: &mut Client<Socket>) -> MesosError {
-    let body = rt::timeout(PROBE_TIMEOUT, stream.chunk()).await;
+    let body = rt::timeout(timeouts::MASTER_PROBE, stream.chunk()).await;
     let body = body.ok().and_then(Result::ok).flatten().unwrap_or_default();
     let body = String::from_utf8_lossy(&body);
     let advice = match status {

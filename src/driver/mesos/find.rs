@@ -10,7 +10,8 @@ use aurora_zookeeper::{Access, Directory, Ensemble, Watch, WatchEvent};
 use serde_json::Value;
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
+
+use crate::timeouts;
 
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidMaster {
@@ -25,9 +26,6 @@ pub enum InvalidMaster {
 
 /// The prefix of the masters' nodes. The one with the lowest sequence number leads.
 const NODE_PREFIX: &str = "json.info_";
-/// Shorter than the masters' 10 s: if a ZooKeeper server fails together with the leading master, the watch moves to
-/// another server before the election.
-const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 const FORMS: &str = "HOST:PORT, master@HOST:PORT, zk://HOST:PORT,HOST:PORT/PATH or file://PATH";
 
 /// The value of `-mesos_master_address`.
@@ -66,7 +64,7 @@ impl MasterAddress {
             ensemble: Ensemble::parse(servers).map_err(|_| FORMS)?,
             // Mesos makes its nodes world-readable, so credentials are optional.
             access: Access::of_credentials(credentials).unwrap_or_default(),
-            session_timeout: SESSION_TIMEOUT,
+            session_timeout: timeouts::ZOOKEEPER_SESSION,
             path: "/".to_owned(),
             prefix: NODE_PREFIX,
         }))

@@ -7,7 +7,6 @@ use super::find::{Detector, Master};
 use super::transport::Endpoint;
 use super::{MesosError, Shared};
 use async_channel::Receiver;
-use aurora_base::backoff::Backoff;
 use aurora_base::clock::{self, Instant};
 use aurora_base::rng::Rng;
 use aurora_net::rt;
@@ -18,15 +17,10 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Backoff between registration attempts. It stays short because a new master rejects subscriptions until it has
-/// recovered, and does not announce when that is.
-const RETRY_DELAYS: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+use crate::timeouts;
+
 /// Maximum number of pipelined calls. The master processes most calls in less than a round trip.
 const PIPELINED_CALLS_MAX: usize = 100;
-/// Interval between repeated log messages for the same error.
-const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(60);
-/// Delay between attempts to confirm leadership.
-const CONFIRM_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The master's error for the ID of a framework that it has removed.
 const REMOVED: &str = "Framework has been removed";
 /// The master's error for a scheduler whose framework another scheduler has taken over.
@@ -123,7 +117,7 @@ pub(super) async fn serve(
             return pending().await;
         }
         session.emit_all().await;
-        delay = RETRY_DELAYS.next(delay, &mut rng);
+        delay = timeouts::REGISTRATION_BACKOFF.next(delay, &mut rng);
         if rt::timeout(delay, tenure.ended()).await.is_ok() {
             delay = Duration::ZERO;
         }
@@ -160,7 +154,7 @@ struct ErrorThrottle {
 impl ErrorThrottle {
     fn warn(&mut self, reason: &str) {
         let now = clock::now();
-        if self.message != reason || now.since(self.at) >= LOG_REPEAT_INTERVAL {
+        if self.message != reason || now.since(self.at) >= timeouts::MASTER_ERROR_LOG_INTERVAL {
             log::warn!("not registered at -mesos_master_address: {reason}");
             (self.message, self.at) = (reason.to_owned(), now);
         }
@@ -258,7 +252,7 @@ impl Session {
                 Some(instead_of) => self.emit(DriverEvent::FrameworkNeeded { instead_of }).await,
                 None => {}
             }
-            rt::sleep(CONFIRM_RETRY_DELAY).await;
+            rt::sleep(timeouts::LEADERSHIP_RETRY_DELAY).await;
         }
     }
 

@@ -14,14 +14,13 @@ use aurora_thrift::protocol::binary::BinaryOutput;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+
+use crate::timeouts;
 
 /// The name of the default executor.
 pub const AURORA_EXECUTOR: &str = "AuroraExecutor";
 /// Where executors expect the image, relative to their directory. Upstream's API fixes the name.
 const IMAGE_MOUNT_POINT: &str = "taskfs";
-/// Time for the steps of a stop before and after its `stop_timeout_secs`.
-const SHUTDOWN_SLACK: Duration = Duration::from_secs(30);
 
 /// A program that runs tasks on Mesos agents.
 #[derive(Clone, Debug, PartialEq)]
@@ -136,7 +135,7 @@ impl TaskInfos {
                 });
                 if order.runtime.stop_timeout_secs > 0 {
                     // A Mesos agent that shuts an executor down destroys its container after this time.
-                    let grace = order.runtime.stop_timeout() + SHUTDOWN_SLACK;
+                    let grace = order.runtime.stop_timeout() + timeouts::SHUTDOWN_SLACK;
                     let nanoseconds = u64::try_from(grace.as_nanos()).unwrap_or(u64::MAX);
                     info["executor"]["shutdown_grace_period"] = json!({"nanoseconds": nanoseconds});
                 }

@@ -4,7 +4,7 @@ use super::{placement::checks_identity, store};
 use crate::step::Step;
 use crate::timers::Timer;
 use crate::view::View;
-use crate::{Effect, Engine};
+use crate::{Effect, Engine, timeouts};
 use aurora_base::clock::{Instant, Now};
 use aurora_model::{AgentId, DataClaim, InstanceId, JobKey};
 use aurora_protocol::data::{COPIES_PER_REPORT, DataCopy, DataKey, DataOrder};
@@ -14,17 +14,6 @@ use imbl::OrdMap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Bounds of the interval between surveys. It is short after a change, since a busy host may skip the first survey or
-/// report outdated sizes, and then doubles.
-const INTERVAL_MIN: Duration = Duration::from_secs(5);
-const INTERVAL_MAX: Duration = Duration::from_secs(60);
-/// Delay of a survey after a change, so that one survey covers many.
-const DELAY: Duration = Duration::from_millis(200);
-/// A host has skipped a survey that it has not responded to in this time.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
-/// A host that has not responded for this long cannot read its directories.
-const STUCK_AFTER: Duration = Duration::from_secs(100);
 
 /// The last report of one host.
 #[derive(Debug, Default)]
@@ -52,7 +41,7 @@ impl Surveys {
     fn record_request(&mut self, now: Instant, agent: &AgentId, pins: &DataPins) -> Duration {
         // The next reply may be to an earlier request, and must then be compared with the pins of that time.
         let earlier = self.requested.get(agent);
-        if earlier.is_none_or(|(at, _)| now.since(*at) > REPLY_TIMEOUT) {
+        if earlier.is_none_or(|(at, _)| now.since(*at) > timeouts::SURVEY_REPLY) {
             self.requested.insert(agent.clone(), (now, pins.clone()));
         }
         let first = self.unanswered.entry(agent.clone()).or_insert(now);
@@ -158,7 +147,7 @@ impl View {
 impl Engine {
     /// Schedules a survey of a host whose directories or pins may have changed.
     pub(crate) fn survey_soon(&mut self, now: Now, agent: &AgentId) {
-        self.schedule_survey(now, agent, DELAY);
+        self.schedule_survey(now, agent, timeouts::SURVEY_DELAY);
     }
 
     /// Schedules a survey of the hosts that have a copy of an instance's directories.
@@ -218,7 +207,7 @@ impl Engine {
             .is_some_and(|it| !it.copies.is_empty());
         if has_copies || !self.head.data().is_empty() {
             let silence = surveys.record_request(now.mono, &agent, self.head.data());
-            if silence > STUCK_AFTER {
+            if silence > timeouts::SURVEY_STUCK_AFTER {
                 let (host, pins) = (agent_host.host.to_string(), self.head.data().clone());
                 let stuck = Survey {
                     host,
@@ -237,7 +226,11 @@ impl Engine {
             };
             self.effects.push_back(Effect::Driver(command));
         }
-        self.schedule_survey(now, &agent, (delay * 2).clamp(INTERVAL_MIN, INTERVAL_MAX));
+        self.schedule_survey(
+            now,
+            &agent,
+            (delay * 2).clamp(timeouts::SURVEY_INTERVAL_MIN, timeouts::SURVEY_INTERVAL_MAX),
+        );
     }
 
     pub(super) fn record_survey(

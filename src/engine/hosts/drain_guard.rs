@@ -4,12 +4,12 @@
 //! there, so the [temporary task](crate::jobs::builds) of a build finds that out.
 
 use super::rename::is_former_name;
-use crate::Engine;
 use crate::jobs::builds::{Builds, cause, started};
 use crate::jobs::secrets;
 use crate::step::Step;
 use crate::tasks::temporary::{build_hosts, connected};
 use crate::view::Forecast;
+use crate::{Engine, timeouts};
 use aurora_base::clock::Timestamp;
 use aurora_domain::maintenance::remaining_ms;
 use aurora_domain::placement::AgentHost;
@@ -22,13 +22,9 @@ use aurora_storage::{Op, Reply, Tables, UpdateOp};
 use imbl::OrdMap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Maximum number of hosts that are probed at once, so that a large cluster does not pull an image everywhere.
 const TARGETS_MAX: usize = 5;
-/// Bounds of the delay before a failed probe is repeated. It grows with the age of the drain.
-const RETRY_MIN: Duration = Duration::from_secs(3);
-const RETRY_MAX: Duration = Duration::from_secs(60);
 
 /// Why a drain keeps the tasks of a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -263,7 +259,10 @@ fn await_probes(
     if step.context.level < Temporary::LEVEL {
         return None;
     }
-    let delay = (step.age(since) / 4).clamp(RETRY_MIN, RETRY_MAX);
+    let delay = (step.age(since) / 4).clamp(
+        timeouts::DRAIN_PROBE_RETRY_MIN,
+        timeouts::DRAIN_PROBE_RETRY_MAX,
+    );
     let (mut untried, mut due, mut failures) = (Vec::new(), Vec::new(), Vec::new());
     let capable = targets
         .iter()

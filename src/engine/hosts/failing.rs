@@ -5,26 +5,13 @@
 //! then a single trial task tests it. Because the task itself may be at fault, the pause applies only to identical
 //! tasks until the host also loses a task of a second job. This state exists only in memory and is reset on failover.
 
-use crate::Engine;
 use crate::timers::Timer;
-use aurora_base::backoff::Backoff;
+use crate::{Engine, timeouts};
 use aurora_base::clock::{Instant, Now};
 use aurora_model::{AgentId, ScheduleStatus, ScheduledTask, TaskConfig, TaskReport, TaskState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The initial and maximum backoff.
-const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
-
-/// Time that other tasks wait for the outcome of the trial task.
-const TRIAL_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// A task that is lost within this time after its start counts against its host.
-const EARLY_LOSS_WINDOW: Duration = Duration::from_secs(60);
-
-/// Time without losses after which a host's backoff is reset.
-const RESET_AFTER: Duration = Duration::from_secs(600);
 
 /// The recovery state of a host that has lost tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +60,7 @@ impl FailingAgents {
         let losses = self.0.get_mut(agent);
         let losses = losses.filter(|it| it.health != AgentHealth::Proven && it.apply_to(config))?;
         losses.health = AgentHealth::OnTrial;
-        losses.until = now.mono + TRIAL_TIMEOUT;
+        losses.until = now.mono + timeouts::FAILING_HOST_TRIAL;
         Some(losses.until)
     }
 
@@ -107,7 +94,8 @@ impl Engine {
         let began = before.last_event_at().unwrap_or_default();
         let is_launch = matches!(before.status, Assigned | Starting);
         let is_new = is_launch
-            || before.status == Running && self.context.ages.of(now, began) < EARLY_LOSS_WINDOW;
+            || before.status == Running
+                && self.context.ages.of(now, began) < timeouts::EARLY_LOSS_WINDOW;
         let losses = self.leader.failing.0.get_mut(agent);
         let losses =
             losses.filter(|it| it.health != AgentHealth::Proven && it.apply_to(&before.config));
@@ -141,7 +129,7 @@ impl Engine {
                 health: AgentHealth::Proven,
                 lost: Vec::new(),
             });
-        if now.mono.since(losses.last) >= RESET_AFTER {
+        if now.mono.since(losses.last) >= timeouts::FAILING_HOST_RESET {
             (losses.count, losses.pause) = (0, Duration::ZERO);
             losses.lost.clear();
         }
@@ -150,8 +138,7 @@ impl Engine {
         losses.lost.truncate(2);
         // Tasks placed before the first loss are counted together with it.
         if losses.count == 0 || now.mono >= losses.last + losses.pause {
-            let pauses = Backoff::new(BACKOFF_RANGE.0, BACKOFF_RANGE.1);
-            losses.pause = pauses.next(losses.pause, &mut self.context.rng);
+            losses.pause = timeouts::FAILING_HOST_BACKOFF.next(losses.pause, &mut self.context.rng);
             (losses.count, losses.last) = (losses.count + 1, now.mono);
         }
         losses.health = AgentHealth::Lost;

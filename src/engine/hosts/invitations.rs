@@ -2,13 +2,11 @@
 
 use crate::step::Step;
 use aurora_storage::{Invitation, InvitationClaim, Op, Reply};
-use std::time::Duration;
+
+use crate::timeouts;
 
 /// Maximum number of unexpired invitations.
 const INVITATIONS_MAX: usize = 10_000;
-
-/// Minimum time that a host has to retry an interrupted join.
-const REPEAT_PERIOD: Duration = Duration::from_secs(3600);
 
 /// Stores an invitation, and deletes the expired ones.
 pub(crate) fn create(step: &mut Step<'_>, invitation: &Invitation) -> Result<(), Reply> {
@@ -35,7 +33,7 @@ pub(crate) fn claim(step: &mut Step<'_>, id: u64, claim: &InvitationClaim) -> Re
     if invitation.claim.is_none() {
         super::removal::readmit(step, &claim.host);
         step.apply(Op::SetInvitation(Invitation {
-            expires: invitation.expires.max(now + REPEAT_PERIOD),
+            expires: invitation.expires.max(now + timeouts::JOIN_RETRY_PERIOD),
             claim: Some(claim.clone()),
             ..invitation
         }));

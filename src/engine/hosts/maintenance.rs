@@ -13,7 +13,7 @@ use super::rename::is_former_name;
 use crate::command::{SlaDecision, SlaReply, SlaRequest};
 use crate::step::{Outgoing, Reason, Step};
 use crate::timers::Timer;
-use crate::{Engine, StepContext};
+use crate::{Engine, StepContext, timeouts};
 use aurora_base::clock::Now;
 use aurora_base::rng::Rng;
 use aurora_base::stats::clean_name;
@@ -26,12 +26,8 @@ use aurora_model::{
 use aurora_storage::{Op, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 const DRAIN_MESSAGE: &str = "Draining machine for maintenance.";
-
-/// Interval between checks while a drain waits for a replacement.
-const PACE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The state of coordinator requests.
 #[derive(Debug, Default)]
@@ -285,7 +281,7 @@ impl Engine {
                 self.leader.coordination.is_pacing = true;
                 self.leader
                     .timers
-                    .set(now.mono + PACE_INTERVAL, Timer::DrainPace);
+                    .set(now.mono + timeouts::DRAIN_PACE_INTERVAL, Timer::DrainPace);
             }
             for query in remaining.queries {
                 if self.leader.coordination.admit(&query, step.context) {

@@ -4,17 +4,11 @@
 //! Such a scheduler still has a quorum, so it leads and would accept changes that never take effect. Only the agents
 //! know better. One agent with a wrong term must not stop a working cluster, so it counts only while none is connected.
 
-use crate::Engine;
 use crate::command::Command;
+use crate::{Engine, timeouts};
 use aurora_base::clock::{Instant, Now};
 use aurora_model::AgentId;
 use aurora_storage::{Reply, ReplyCode};
-use std::time::Duration;
-
-/// Longer than a deposed leader of an ensemble takes to step down. Its clients must retry instead of failing.
-const DEPOSED_GRACE: Duration = Duration::from_secs(5);
-/// Twice the longest interval at which a rejected agent retries.
-const EVIDENCE_LIFETIME: Duration = Duration::from_secs(60);
 
 /// What to do about a scheduler whose agents follow a later leader.
 pub const REPLACED_REMEDY: &str = "If the cluster was restored on another host, stop this scheduler, move its log away, \
@@ -31,12 +25,13 @@ impl Engine {
 
     pub(crate) fn outranked_since(&self, now: Now) -> Option<Instant> {
         let (first, last) = self.leader.outranked?;
-        (now.mono < last + EVIDENCE_LIFETIME).then_some(first)
+        (now.mono < last + timeouts::NEWER_LEADER_EVIDENCE).then_some(first)
     }
 
     /// Administrative commands are exempt: they include the remedies, and the alerts that report this state.
     pub(crate) fn reject_if_replaced(&self, now: Now, command: &Command) -> Option<Reply> {
-        let is_lasting = now.mono.since(self.outranked_since(now)?) >= DEPOSED_GRACE;
+        let is_lasting =
+            now.mono.since(self.outranked_since(now)?) >= timeouts::DEPOSED_LEADER_GRACE;
         (is_lasting && !matches!(command, Command::Admin(_))).then(|| {
             let cause = "The hosts follow a later leader than this scheduler, so the change would have no effect.";
             Reply::with(ReplyCode::Error, format!("{cause} {REPLACED_REMEDY}"))

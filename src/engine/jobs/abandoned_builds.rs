@@ -1,16 +1,12 @@
 //! Ends the builds that nothing needs any more.
 
 use super::builds::{config_to_keep_built, is_build, started};
-use crate::Engine;
 use crate::step::{Reason, Step};
+use crate::{Engine, timeouts};
 use aurora_base::clock::Now;
 use aurora_domain::temporary::{BUILD_HOST_GRACE, has_same_build};
 use aurora_model::{Cause, JobKey, ScheduleStatus, ScheduledTask, TaskConfig};
 use aurora_storage::Tables;
-use std::time::Duration;
-
-/// A client that has been silent for this long was interrupted. It covers a call to a host that does not respond.
-const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Records that a client waits for the tasks under `key`.
 pub(crate) fn renew(step: &mut Step<'_>, key: &JobKey, job: &JobKey) {
@@ -121,7 +117,7 @@ impl Engine {
 
     fn has_client(&self, now: Now, task: &ScheduledTask) -> bool {
         if let Some(at) = self.context.build_heartbeats.get(task.job()) {
-            return now.mono.since(*at) < CLIENT_TIMEOUT;
+            return now.mono.since(*at) < timeouts::BUILD_CLIENT_SILENCE;
         }
         // The scheduler's own builds have another cause. An anonymous client leaves no actor.
         let is_requested = |it: &ScheduledTask| {
@@ -134,7 +130,7 @@ impl Engine {
         }
         let age = self.context.ages.of(now, started(task).unwrap_or_default());
         // The build or this leader is so new that the client's first heartbeat may not have arrived.
-        if age.min(now.mono.since(self.leader.leading_since)) < CLIENT_TIMEOUT {
+        if age.min(now.mono.since(self.leader.leading_since)) < timeouts::BUILD_CLIENT_SILENCE {
             return true;
         }
         // Every client that supports steps sends heartbeats, so this one is gone.

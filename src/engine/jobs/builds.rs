@@ -6,11 +6,11 @@
 //! For a job without a build, a drain starts the same tasks as probes, which end after their preparation.
 
 use super::secrets;
-use crate::Engine;
 use crate::step::Step;
 use crate::tasks::temporary::{build_hosts, check_limit, launch};
 use crate::timers::Timer;
 use crate::view::View;
+use crate::{Engine, timeouts};
 use aurora_base::clock::{Now, Timestamp};
 use aurora_domain::placement::AgentHost;
 use aurora_domain::temporary::{build_config, has_same_build, name_prefix};
@@ -18,14 +18,6 @@ use aurora_model::{AgentId, Cause, JobKey, ScheduleStatus, ScheduledTask, TaskCo
 use aurora_storage::{JobRecord, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Delays before a build that nothing waits for is repeated, after it failed and after it was interrupted.
-const RETRY_FAILED: Duration = Duration::from_secs(3_600);
-const RETRY_INTERRUPTED: Duration = Duration::from_secs(30);
-/// Minimum delay between attempts on a host. After the clock was set back, each attempt seems to predate the update or
-/// drain that waits for it, and would be repeated at once.
-const RETRY_MIN: Duration = Duration::from_secs(3);
 
 /// The state of one build on all hosts.
 #[derive(Default)]
@@ -144,7 +136,7 @@ impl Builds {
             return false;
         }
         let ended_at = self.latest(agent).and_then(|it| it.last_event_at());
-        ended_at.is_none_or(|at| step.age(at) >= RETRY_MIN)
+        ended_at.is_none_or(|at| step.age(at) >= timeouts::BUILD_RETRY_MIN)
     }
 
     /// Starts the build on those of `agents` that are free for it.
@@ -270,7 +262,7 @@ impl Engine {
     /// Schedules one review for all the events of a second.
     pub(crate) fn review_builds_soon(&mut self, now: Now) {
         if self.head.temporary_jobs().next().is_some() && self.leader.build_review <= now.mono {
-            let at = now.mono + Duration::from_secs(1);
+            let at = now.mono + timeouts::BUILD_REVIEW_DELAY;
             self.leader.build_review = at;
             self.leader.timers.set(at, Timer::Builds);
         }
@@ -295,9 +287,9 @@ impl Engine {
                     // The host may have been upgraded or cleaned up while it was away.
                     ScheduleStatus::Finished => left.is_some_and(|at| now.mono.since(*at) < age),
                     ScheduleStatus::Lost if cause(task) != Some(Cause::MissingUser) => {
-                        age >= RETRY_INTERRUPTED
+                        age >= timeouts::INTERRUPTED_BUILD_RETRY
                     }
-                    _ => age >= RETRY_FAILED,
+                    _ => age >= timeouts::FAILED_BUILD_RETRY,
                 }
             };
             let instances = 0..record.current().job.instance_count;

@@ -6,7 +6,7 @@
 //! never stops a placed task, and only data binds an instance to its host.
 
 use crate::step::{Reason, Step};
-use crate::{Engine, TaskChange};
+use crate::{Engine, TaskChange, timeouts};
 use aurora_base::clock::{Instant, Now};
 use aurora_domain::placement::{AgentHost, satisfies};
 use aurora_domain::update::{Diff, RECONNECT_GRACE, diff};
@@ -18,10 +18,6 @@ use aurora_storage::{DataPin, JobState, Reply, Tables};
 use imbl::OrdMap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Interval at which instances follow the hosts.
-const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the leader knows about its agents. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -295,7 +291,7 @@ impl Engine {
         self.run_step(now, |step| {
             jobs.iter().for_each(|job| review(step, &connections, job));
         });
-        let next_review = now.mono + REVIEW_INTERVAL;
+        let next_review = now.mono + timeouts::PER_HOST_REVIEW_INTERVAL;
         self.leader.per_host = PerHostJobs { jobs, next_review };
     }
 }

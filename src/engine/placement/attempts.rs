@@ -4,7 +4,6 @@ use super::capacity::is_revocable;
 use super::pending::Group;
 use super::room::{Claimant, Room};
 use super::spread::Spread;
-use crate::Engine;
 use crate::hosts::drain_guard::follows_drain;
 use crate::hosts::strays::Strays;
 use crate::jobs::builds::Builds;
@@ -12,6 +11,7 @@ use crate::options::EngineOptions;
 use crate::step::{Step, StepResult};
 use crate::timers::Timer;
 use crate::updates::is_switching;
+use crate::{Engine, timeouts};
 use aurora_base::clock::{Instant, Now};
 use aurora_domain::placement::{
     AgentHost, Demand, HostIndex, Limits, NearestFit, Scan, Search, VetoKind, assign_ports,
@@ -21,9 +21,6 @@ use aurora_model::{InstanceKey, NamedPorts, Resources, ScheduleStatus, Scheduled
 use aurora_storage::Tables;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Interval after which a group rescans all hosts, so that its pending reasons stay current.
-const RESCAN_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The host search of a group. It resumes where the group's last attempt stopped.
 struct GroupSearch<'a> {
@@ -73,7 +70,7 @@ impl<'a> GroupSearch<'a> {
             placed: 0,
             placed_with_reservation: Vec::new(),
         };
-        if now.mono.since(search.scanned) >= RESCAN_INTERVAL {
+        if now.mono.since(search.scanned) >= timeouts::HOST_RESCAN_INTERVAL {
             (search.scan.seen, search.scan.rejected) = (0, 0);
             (search.scanned, search.nearest) = (now.mono, NearestFit::default());
         }
@@ -285,7 +282,7 @@ impl Engine {
         if self.leader.reservations.count_for_instances() > 0 {
             return false;
         }
-        if now.mono.since(group.scanned) >= RESCAN_INTERVAL {
+        if now.mono.since(group.scanned) >= timeouts::HOST_RESCAN_INTERVAL {
             return false;
         }
         !self.leader.hosts.has_improved_since(group.rejected)

@@ -6,7 +6,7 @@
 //! Holds are not stored: a new leader derives them from the terminal tasks.
 
 use super::capacity::needs;
-use crate::{Engine, TaskChange};
+use crate::{Engine, TaskChange, timeouts};
 use aurora_base::clock::{Instant, Now};
 use aurora_model::{
     AgentId, InstanceId, InstanceKey, JobKey, Resources, ScheduleStatus, ScheduledTask, TaskConfig,
@@ -14,10 +14,6 @@ use aurora_model::{
 use aurora_storage::Tables;
 use imbl::OrdMap;
 use std::collections::BTreeMap;
-use std::time::Duration;
-
-/// Minimum interval between scans for holds that are no longer needed.
-const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The resources that are reserved for instances on the hosts that they have left.
 #[derive(Clone, Debug, Default)]
@@ -238,7 +234,9 @@ impl Engine {
     /// Releases the holds that are no longer needed.
     pub(crate) fn review_holds(&mut self, now: Now) {
         let holds = &mut self.leader.holds;
-        if holds.by_agent.is_empty() || now.mono.since(holds.reviewed) < REVIEW_INTERVAL {
+        if holds.by_agent.is_empty()
+            || now.mono.since(holds.reviewed) < timeouts::HOLD_REVIEW_INTERVAL
+        {
             return;
         }
         holds.reviewed = now.mono;

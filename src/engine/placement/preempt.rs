@@ -11,18 +11,16 @@ use super::capacity::is_revocable;
 use super::room::{Claimant, Room};
 use crate::step::{Reason, Step};
 use crate::timers::Timer;
-use crate::{Engine, EngineOptions};
+use crate::{Engine, EngineOptions, timeouts};
 use aurora_base::clock::{Instant, Now};
 use aurora_domain::placement::{AgentHost, Demand, Limits, evaluate, mismatch};
 use aurora_domain::preemption::{Index, Preemptor, VictimFilter, choose};
 use aurora_model::{AgentId, Cause, ScheduleStatus, ScheduledTask, TaskConfig, TaskId};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Number of groups searched per batch, and the delay between batches.
 const GROUPS_PER_BATCH: usize = 4;
-const BATCH_DELAY: Duration = Duration::from_millis(20);
 
 /// Maximum number of candidate hosts whose tasks are examined for one group in one search. If that many are unsuitable,
 /// the rest are unlikely to fit.
@@ -136,7 +134,7 @@ impl Engine {
         let at = if self.leader.preemption.queue.is_empty() {
             self.leader.preemption.next_search
         } else {
-            now.mono + BATCH_DELAY
+            now.mono + timeouts::PREEMPTION_BATCH_DELAY
         };
         self.leader.timers.set(at, Timer::Preemption);
     }

@@ -8,15 +8,12 @@
 //! As in upstream, reservations expire, and are lost on failover. Neither is true of [holds](super::holds).
 
 use super::capacity::needs;
-use crate::Engine;
 use crate::timers::Timer;
+use crate::{Engine, timeouts};
 use aurora_base::clock::{Instant, Now};
 use aurora_model::{AgentId, InstanceKey, Resources, ScheduleStatus, ScheduledTask, TaskConfig};
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-/// Extension of a reservation while victims are still stopping.
-const EXTENSION: Duration = Duration::from_secs(10);
 
 /// The reserved hosts, with the times at which their reservations expire.
 #[derive(Debug, Default)]
@@ -170,7 +167,11 @@ impl Engine {
             .tasks_on_agent(agent)
             .any(|it| it.status == ScheduleStatus::Preempting);
         if has_victims {
-            self.reserve_for_group(agent.clone(), group, now.mono + EXTENSION);
+            self.reserve_for_group(
+                agent.clone(),
+                group,
+                now.mono + timeouts::RESERVATION_EXTENSION,
+            );
             return;
         }
         self.context

@@ -3,7 +3,7 @@
 //! A cluster may keep millions of terminal tasks, so no step scans all of them. Tasks are indexed by termination time,
 //! which puts the expired ones first. The search for jobs with too many tasks covers a limited number of jobs per step.
 
-use crate::Engine;
+use crate::{Engine, timeouts};
 use aurora_base::clock::{Now, Timestamp};
 use aurora_domain::age::{JUMP_TOLERANCE, is_ahead};
 use aurora_model::history::{Outcome, eviction_order};
@@ -11,14 +11,11 @@ use aurora_model::{JobKey, ScheduleStatus, ScheduledTask, TaskId};
 use aurora_storage::{CachedReply, Op, Tables};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Maximum number of terminal tasks removed per step.
 const PRUNE_BATCH_SIZE: usize = 1_000;
 /// Maximum number of jobs scanned per step.
 const SCAN_BATCH_SIZE: usize = 10_000;
-/// Upstream's retention period, for which large clusters are sized. Only a limited number of tasks outlive it.
-const OLD_AGE: Duration = Duration::from_secs(2 * 86_400);
 
 fn outcome(tables: &Tables, task: &ScheduledTask) -> Outcome {
     // Without its retry, a failed attempt would appear to be the result of its run.
@@ -156,7 +153,7 @@ impl Engine {
         let old = self
             .head
             .ended()
-            .take_while(|(at, _)| self.context.ages.of(now, *at) >= OLD_AGE)
+            .take_while(|(at, _)| self.context.ages.of(now, *at) >= timeouts::OLD_TASK_AGE)
             .filter(|(_, id)| !added.contains(id));
         let excess = self.excess(now, old, limit);
         prune.extend(excess.into_iter().take(room));

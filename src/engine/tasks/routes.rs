@@ -1,8 +1,8 @@
 //! Derives the route table from the committed tables and readiness.
 
 use super::readiness::Readiness;
-use crate::Engine;
 use crate::timers::Timer;
+use crate::{Engine, timeouts};
 use aurora_base::clock::{Now, Timestamp};
 use aurora_domain::update::{InjectedBug, resumed};
 use aurora_model::{
@@ -14,12 +14,6 @@ use aurora_storage::Tables;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Maximum time that a new leader waits for the agents of exposed tasks before building its first table. Their reports
-/// provide readiness and addresses, and forwarders keep their last table meanwhile. It exceeds an agent's maximum
-/// reconnect delay.
-const FIRST_TABLE_DELAY_MAX: Duration = Duration::from_secs(3);
 
 /// The state that determines when the route table is rebuilt.
 #[derive(Debug, Default)]
@@ -63,7 +57,7 @@ impl Engine {
             self.leader.routes.expected.extend(task.agent.clone());
         }
         if !self.leader.routes.expected.is_empty() {
-            let at = now.mono + FIRST_TABLE_DELAY_MAX;
+            let at = now.mono + timeouts::FIRST_ROUTES_DELAY_MAX;
             self.leader.timers.set(at, Timer::FirstRoutes);
         }
     }

@@ -3,7 +3,6 @@
 //! The step that creates such a task also assigns it, and it is never rescheduled. It is therefore never pending, and
 //! its agent ends it.
 
-use crate::Engine;
 use crate::command::{Command, TemporaryCommand, TemporaryKind, UpdateCommand};
 use crate::data::{self, check_shared, incoming, pinned_among};
 use crate::hosts::strays::Strays;
@@ -11,6 +10,7 @@ use crate::jobs::per_host::Connections;
 use crate::jobs::{abandoned_builds, builds, secrets};
 use crate::placement::attempts::free_ports;
 use crate::step::{Reason, Step};
+use crate::{Engine, timeouts};
 use aurora_base::clock::Now;
 use aurora_domain::placement::{
     AgentHost, Demand, PendingReason, Rejection, mismatch, missing_user_reason,
@@ -24,12 +24,9 @@ use aurora_storage::{JobState, Reply, ReplyCode, Tables};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Maximum number of concurrent builds of a role, and separately of its runs.
 const PER_ROLE_MAX: usize = 32;
-/// Time for a client to read the outcome and the logs after the last task has terminated.
-const RETENTION: Duration = Duration::from_secs(600);
 /// Number of builds, and separately of runs, that stay beyond that time as the history of a job.
 const HISTORY_PER_JOB: usize = 5;
 
@@ -317,7 +314,8 @@ impl Engine {
     pub(crate) fn prune_temporary_tasks(&mut self, now: Now) {
         let is_expired = |task: &Arc<ScheduledTask>| {
             let at = task.last_event_at().unwrap_or_default();
-            task.status.is_terminal() && self.context.ages.of(now, at) >= RETENTION
+            task.status.is_terminal()
+                && self.context.ages.of(now, at) >= timeouts::TEMPORARY_JOB_RETENTION
         };
         let tables = &self.head;
         let records = builds::records(tables);

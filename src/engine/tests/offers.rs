@@ -1,6 +1,6 @@
 //! Tests of drivers that report offers and tasks individually.
 
-use super::super::expiry::OFFER_INTERVAL;
+use super::super::timeouts::OFFER_INTERVAL;
 use super::world::{World, config, create, key, total};
 use aurora_model::{
     AgentId, AgentSession, MilliCpus, PortRange, Ports, Resources, ScheduleStatus as S, TaskState,

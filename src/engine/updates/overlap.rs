@@ -23,12 +23,7 @@ use aurora_storage::{Op, Tables, UpdateRecord};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time for a placement attempt, before the forecast is consulted.
-const PENDING_MIN: Duration = Duration::from_secs(1);
-
-/// Maximum time that a replacement stays pending although the forecast has room for it. The forecast ignores capacity
-/// that is merely reserved.
-const PENDING_MAX: Duration = Duration::from_secs(60);
+use crate::timeouts;
 
 impl UpdatedJob<'_> {
     /// Returns the task that the updater must look at, given the one that represents the instance.
@@ -93,7 +88,7 @@ impl UpdatedJob<'_> {
         new: &ScheduledTask,
         pending_for: Duration,
     ) -> bool {
-        if pending_for < PENDING_MIN {
+        if pending_for < timeouts::OVERLAP_PENDING_MIN {
             return false;
         }
         // Giving up an instance that was lost with its host frees no room, and drops its route.
@@ -101,7 +96,7 @@ impl UpdatedJob<'_> {
             return false;
         }
         // A long wait alone does not disprove the forecast: a missing host or secret may have only just arrived.
-        let is_overdue = pending_for >= PENDING_MAX && self.was_vetoed(new);
+        let is_overdue = pending_for >= timeouts::OVERLAP_PENDING_MAX && self.was_vetoed(new);
         if !is_overdue && self.has_room_for(new) {
             return false;
         }
@@ -135,7 +130,7 @@ impl UpdatedJob<'_> {
     pub(super) fn is_batch_ready(&self) -> bool {
         let is_awaited = |task: &Arc<ScheduledTask>| match task.status {
             ScheduleStatus::Pending => {
-                self.age(task.last_event_at().unwrap_or_default()) < PENDING_MIN
+                self.age(task.last_event_at().unwrap_or_default()) < timeouts::OVERLAP_PENDING_MIN
             }
             _ => self.availability(task) != Availability::Up,
         };

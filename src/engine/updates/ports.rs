@@ -15,12 +15,7 @@ use aurora_model::{
 use aurora_storage::UpdateRecord;
 use std::time::Duration;
 
-/// Time for the agents to report a port that they cannot open, before an old task is stopped. A port must also be
-/// blocked for this long, because an agent needs a moment to notice that a task has released it.
-const REPORT_DELAY: Duration = Duration::from_secs(3);
-
-/// Time for that report before an instance is done. It is shorter, because it delays successful deploys.
-const REPORT_DELAY_MIN: Duration = Duration::from_secs(1);
+use crate::timeouts;
 
 fn may_listen_on(task: &ScheduledTask, port: u16) -> bool {
     let config = &task.config;
@@ -100,7 +95,7 @@ impl UpdatedJob<'_> {
         let (age, term) = (self.age(self.record.created()), self.term_age());
         // After a failover, the agents may get their first route table only after a delay.
         let routed_for = if age > term {
-            term.saturating_sub(REPORT_DELAY)
+            term.saturating_sub(timeouts::PORT_REPORT_DELAY)
         } else {
             age
         };
@@ -121,12 +116,12 @@ impl UpdatedJob<'_> {
         {
             return false;
         }
-        self.has_unconfirmed_port(REPORT_DELAY)
+        self.has_unconfirmed_port(timeouts::PORT_REPORT_DELAY)
     }
 
     /// Whether no instance may be done because of a new port.
     pub(super) fn waits_for_ports(&self) -> bool {
-        self.has_unconfirmed_port(REPORT_DELAY_MIN)
+        self.has_unconfirmed_port(timeouts::PORT_REPORT_DELAY_MIN)
     }
 }
 
@@ -144,7 +139,7 @@ impl Engine {
             return false;
         };
         let since = *rolling.port_blocked_since.get_or_insert(now.mono);
-        if now.mono.since(since) < REPORT_DELAY {
+        if now.mono.since(since) < timeouts::PORT_REPORT_DELAY {
             return false;
         }
         debug_assert_eq!(

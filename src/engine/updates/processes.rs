@@ -10,10 +10,8 @@ use aurora_model::job_data::{JobData, Process, Task};
 use aurora_model::{AgentId, ScheduleStatus, ScheduledTask, TaskId, UpdateAction, UpdateStatus};
 use aurora_protocol::usage::{LOOP_FAILURES, ProcessFailure, STABLE_RUN};
 use aurora_storage::{Tables, UpdateRecord};
-use std::time::Duration;
 
-/// Time for a restarted process to fail again, and for the agent to report it.
-const WATCH_MIN: Duration = Duration::from_secs(3);
+use crate::timeouts;
 
 /// The process failures within a new task.
 #[derive(Debug)]
@@ -107,7 +105,7 @@ impl Engine {
             Some(known) if known.until > now.mono => known.since,
             Some(_) | None => now.mono,
         };
-        let watch = update.settings.min_wait().max(WATCH_MIN);
+        let watch = update.settings.min_wait().max(timeouts::PROCESS_WATCH_MIN);
         let restarting = Restarting {
             latest,
             counted,

@@ -12,11 +12,7 @@ use aurora_model::{
 };
 use std::time::Duration;
 
-/// Time for a new leader to send its first route table, and for the agents to reply with their counts.
-const FIRST_COUNTS_DELAY: Duration = Duration::from_secs(5);
-
-/// A host that has not repeated its counts for this long may be cut off, with failed requests that it cannot report.
-const SILENCE_MIN: Duration = TaskTraffic::REPEAT_INTERVAL.saturating_mul(3);
+use crate::timeouts;
 
 /// The requests of both versions of an update.
 #[derive(Default)]
@@ -110,7 +106,7 @@ impl UpdatedJob<'_> {
             if silence > self.age(self.record.created()) {
                 continue;
             }
-            if silence >= SILENCE_MIN && counts.iter().any(is_of_job) {
+            if silence >= timeouts::TRAFFIC_SILENCE_MIN && counts.iter().any(is_of_job) {
                 silent.push((agent.clone(), silence));
             }
         }
@@ -141,7 +137,7 @@ impl UpdatedJob<'_> {
             return true;
         }
         // Counts are not stored, so the agents must repeat them after a failover.
-        if self.has_new_leader() && self.term_age() < FIRST_COUNTS_DELAY {
+        if self.has_new_leader() && self.term_age() < timeouts::FIRST_TRAFFIC_DELAY {
             return true;
         }
         // Forwarders do not report during a pause, so they need time after a resume.
@@ -149,7 +145,7 @@ impl UpdatedJob<'_> {
         let (Some(last), Some(before)) = (events.next(), events.next()) else {
             return false;
         };
-        !before.status.is_rolling() && self.age(last.at) < FIRST_COUNTS_DELAY
+        !before.status.is_rolling() && self.age(last.at) < timeouts::FIRST_TRAFFIC_DELAY
     }
 
     /// Returns the failure of a new version whose requests are clearly worse than those of the old one.

@@ -24,14 +24,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the host of a per-host instance is reserved for its replacement, which would otherwise take a host that has
-/// joined meanwhile and leave this one without an instance. Other tasks may use the host meanwhile.
-const PER_HOST_HOLD: Duration = Duration::from_secs(90);
+use crate::timeouts;
 
 const PULSE_TIMEOUT_MESSAGE: &str = "Pulses from external service have timed out.";
-
-/// Interval between the turns of an update that has a progress deadline or uses `overlap`.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Engine {
     /// Advances all marked updates as far as possible.
@@ -60,7 +55,7 @@ impl Engine {
             return;
         }
         if self.hold_for_build(now, &record) {
-            let at = now.mono + POLL_INTERVAL;
+            let at = now.mono + timeouts::UPDATE_POLL_INTERVAL;
             return self.leader.updates.mark_at(at, job.clone(), None);
         }
         // The updater is taken out of the engine, so that it can change while it borrows the rest.
@@ -77,8 +72,8 @@ impl Engine {
         if rolling.next_poll <= now.mono
             && let Some(polled) = rolling.updater.polled()
         {
-            rolling.next_poll = now.mono + POLL_INTERVAL;
-            effects.later.push((POLL_INTERVAL, None));
+            rolling.next_poll = now.mono + timeouts::UPDATE_POLL_INTERVAL;
+            effects.later.push((timeouts::UPDATE_POLL_INTERVAL, None));
             instances.extend(polled);
         }
         let view = UpdatedJob::new(self, &record, now);
@@ -123,7 +118,7 @@ impl Engine {
         }
         let desired = record.update().desired.as_ref()?;
         if desired.config.runtime.is_per_host {
-            return Some(PER_HOST_HOLD);
+            return Some(timeouts::PER_HOST_HOLD);
         }
         None
     }

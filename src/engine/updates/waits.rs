@@ -5,10 +5,8 @@ use super::turn::{has_event, instance_event};
 use aurora_base::clock::Now;
 use aurora_domain::placement::PendingReason;
 use aurora_storage::{Op, UpdateOp};
-use std::time::Duration;
 
-/// Minimum pending time before a reason is recorded. Until then, the previous task may still be stopping.
-const REPORT_DELAY: Duration = Duration::from_secs(10);
+use crate::timeouts;
 
 impl Engine {
     /// Records a group's pending reasons in the update that is waiting for its tasks, once per reason.
@@ -39,7 +37,7 @@ impl Engine {
                 return false;
             }
             let since = task.last_event_at().unwrap_or_default();
-            if self.context.ages.of(now, since) < REPORT_DELAY {
+            if self.context.ages.of(now, since) < timeouts::PENDING_REASON_DELAY {
                 return false;
             }
             !has_event(&record, task.instance, action, &text)

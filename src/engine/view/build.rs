@@ -1,9 +1,9 @@
 //! The engine's part of the published view.
 
 use crate::Engine;
-use crate::expiry::OFFER_INTERVAL;
 use crate::placement::fixed_ports;
 use crate::placement::pending::Group;
+use crate::timeouts;
 use crate::updates;
 use crate::view::AgentViews;
 use crate::view::{AgentView, PendingGroup, View};
@@ -65,7 +65,7 @@ impl Engine {
         let reconnect_timeout = self.context.options.agent_reconnect_timeout;
         View {
             reconnect_deadline: self.leader.leading_since
-                + reconnect_timeout.unwrap_or(OFFER_INTERVAL * 2),
+                + reconnect_timeout.unwrap_or(timeouts::OFFER_INTERVAL * 2),
             disconnects: self.leader.disconnects.clone(),
             pending: pending.collect(),
             agents: self.agent_views(),

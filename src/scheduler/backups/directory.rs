@@ -23,14 +23,13 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use thiserror::Error;
 
+use crate::timeouts;
+
 /// The name prefix of backups.
 const PREFIX: &str = "scheduler-backup-";
 
 /// The name prefix of temporary files.
 const UNFINISHED: &str = "temp_";
-
-/// How long an upload is kept if its restore is not confirmed.
-const UPLOAD_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Backups contain job configurations, so they must not be world-readable.
 const FILE_MODE: u32 = 0o640;
@@ -224,7 +223,7 @@ impl BackupDirectory {
 
     /// Removes temporary files and the oldest backups beyond the retention count, except `new`.
     fn prune(&self, new: &str) {
-        self.remove_uploads(UPLOAD_LIFETIME);
+        self.remove_uploads(timeouts::BACKUP_UPLOAD_LIFETIME);
         let Ok(names) = self.all_names() else {
             return;
         };

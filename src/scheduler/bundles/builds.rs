@@ -3,7 +3,7 @@
 //! The agents are the only record, so a failover loses nothing, and a host that stays away no longer counts.
 
 use super::link::Link;
-use crate::Handle;
+use crate::{Handle, timeouts};
 use aurora_base::clock;
 use aurora_domain::temporary::BUILD_HOST_GRACE;
 use aurora_model::{AgentId, Capability, TaskId};
@@ -18,10 +18,6 @@ use futures_lite::future::Boxed;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
-
-const STATE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Shorter than the receiver's timeout for a frame.
-const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Sends an encoded task call to an agent, with a timeout.
 pub type CallAgent =
@@ -74,14 +70,14 @@ impl BuildRelay {
                     let call = self.data_call(&request.task, query);
                     let (source, call) =
                         call.ok_or_else(|| io::Error::other("the task moves no data"))?;
-                    link.send(&(self.call)(source, call.encode(), READ_TIMEOUT).await?)
+                    link.send(&(self.call)(source, call.encode(), timeouts::RELAYED_READ).await?)
                         .await?;
                 }
                 BuildAction::Read(agent, query) => {
                     let chunk = (self.call)(
                         AgentId::new(&agent),
                         call(BuildQuery::Read(query)),
-                        READ_TIMEOUT,
+                        timeouts::RELAYED_READ,
                     );
                     link.send(&chunk.await?).await?;
                 }
@@ -136,7 +132,7 @@ impl BuildRelay {
         let location = choose(self.survey(call, excluded).await);
         link.send(&encode(&location)).await?;
         // The host closes the connection once it reports the step as running. Keep the lock until then.
-        drop(rt::timeout(STATE_TIMEOUT, link.request()).await);
+        drop(rt::timeout(timeouts::BUILD_STATE, link.request()).await);
         Ok(())
     }
 
@@ -157,7 +153,8 @@ impl BuildRelay {
                 None => clock::now() < view.reconnect_deadline,
             };
             if is_asked {
-                let response = (self.call)(host.agent.clone(), call.to_vec(), STATE_TIMEOUT);
+                let response =
+                    (self.call)(host.agent.clone(), call.to_vec(), timeouts::BUILD_STATE);
                 calls.push((
                     host.agent.to_string(),
                     host.host.clone(),

@@ -13,9 +13,7 @@ use smol::net::TcpStream;
 use std::io;
 use std::time::Duration;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for a write or a response. On a slow link both wait for the socket's whole buffer to drain.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(120);
+use crate::timeouts;
 
 async fn within<T, E>(limit: Duration, work: impl Future<Output = Result<T, E>>) -> io::Result<T>
 where
@@ -40,14 +38,20 @@ impl Link {
     /// Connects to another scheduler.
     pub(super) async fn dial(address: &str, key: Option<&SecretKey>) -> io::Result<Self> {
         let key = key.ok_or_else(|| io::Error::other("this scheduler has no replica key"))?;
-        let stream = within(CONNECT_TIMEOUT, TcpStream::connect(address)).await?;
+        let stream = within(timeouts::BUNDLE_CONNECT, TcpStream::connect(address)).await?;
         let protocol = Protocol::ReplicaFiles;
-        let dialed = frames::dial(stream, protocol, key, MESSAGE_BYTES_MAX, CONNECT_TIMEOUT);
+        let dialed = frames::dial(
+            stream,
+            protocol,
+            key,
+            MESSAGE_BYTES_MAX,
+            timeouts::BUNDLE_CONNECT,
+        );
         dialed.await.map(Self).map_err(io::Error::other)
     }
 
     pub(super) async fn send(&mut self, frame: &[u8]) -> io::Result<()> {
-        within(DRAIN_TIMEOUT, self.0.writer.send(frame)).await
+        within(timeouts::BUNDLE_DRAIN, self.0.writer.send(frame)).await
     }
 
     pub(super) async fn call(&mut self, request: &Request) -> io::Result<Response> {
@@ -57,11 +61,11 @@ impl Link {
 
     /// Reads the response that follows sent content.
     pub(super) async fn acknowledgement(&mut self) -> io::Result<Response> {
-        decode(&within(DRAIN_TIMEOUT, self.0.reader.receive()).await?)
+        decode(&within(timeouts::BUNDLE_DRAIN, self.0.reader.receive()).await?)
     }
 
     pub(super) async fn request(&mut self) -> io::Result<Request> {
-        decode(&within(DRAIN_TIMEOUT, self.0.reader.receive()).await?)
+        decode(&within(timeouts::BUNDLE_DRAIN, self.0.reader.receive()).await?)
     }
 
     pub(super) async fn respond(&mut self, response: &Response) -> io::Result<()> {

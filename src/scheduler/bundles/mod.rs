@@ -32,8 +32,8 @@ pub use aurora_protocol::bundles::BundleId;
 pub use builds::CallAgent;
 pub use error::BundleError;
 
-use crate::Handle;
 use crate::backups::BackupDirectory;
+use crate::{Handle, timeouts};
 use async_channel::Receiver;
 use aurora_archive::Listing;
 use aurora_backup::{References, referenced_by};
@@ -53,9 +53,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use store::Store;
-
-/// How long a request waits for a repair, which then continues in the background.
-const REPAIR_WAIT: Duration = Duration::from_secs(10);
 
 /// Settings of the bundle store.
 #[derive(Clone, Debug)]
@@ -244,7 +241,7 @@ impl Bundles {
         let (bundles, id) = (self.clone(), id.clone());
         let replicating = async move { drop(done.send(bundles.replicate(&id).await).await) };
         rt::spawn("files replication", replicating).detach();
-        match rt::timeout(REPAIR_WAIT, result.recv()).await {
+        match rt::timeout(timeouts::BUNDLE_REPAIR_WAIT, result.recv()).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) | Err(_) => Err(BundleError::Unavailable(
                 "the content is still being copied between schedulers".to_owned(),

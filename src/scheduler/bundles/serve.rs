@@ -2,7 +2,7 @@
 
 use super::link::Link;
 use super::{BundleError, BundleId, Bundles};
-use crate::Handle;
+use crate::{Handle, timeouts};
 use async_channel::Receiver;
 use aurora_base::clock;
 use aurora_model::AgentId;
@@ -13,10 +13,6 @@ use aurora_protocol::bundles::{MESSAGE_BYTES_MAX, Request, Response};
 use aurora_storage::Tables;
 use aurora_storage::keys::KeyOwner;
 use std::pin::pin;
-use std::time::Duration;
-
-/// Interval between heartbeats to an agent that is waiting for a fetch.
-const HEARTBEAT: Duration = Duration::from_secs(5);
 
 impl Bundles {
     /// Serves the connections that authenticate with `key`. Without a key, all are rejected. A witness has no
@@ -73,7 +69,7 @@ impl Bundles {
         }
         let mut fetching = pin!(self.recover(&id));
         loop {
-            match rt::timeout(HEARTBEAT, &mut fetching).await {
+            match rt::timeout(timeouts::FETCH_HEARTBEAT_INTERVAL, &mut fetching).await {
                 Ok(Ok(_)) => return self.send(link, &id).await,
                 Ok(Err(error)) => return Ok(link.respond(&failure(error)).await?),
                 Err(_) => link.respond(&Response::Wait).await?,

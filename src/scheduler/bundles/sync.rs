@@ -6,7 +6,7 @@
 use super::link::{Link, rejection};
 use super::replicate::Peer;
 use super::{BundleError, BundleId, Bundles, references};
-use crate::Handle;
+use crate::{Handle, timeouts};
 use aurora_base::backoff::Backoff;
 use aurora_base::clock::{self, Instant};
 use aurora_base::stats;
@@ -17,17 +17,6 @@ use futures_lite::FutureExt;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Interval between syncs, unless the grace period is shorter.
-const SYNC_INTERVAL: Duration = Duration::from_secs(30);
-/// Maximum interval between syncs while copies are in progress. A member is not healthy until a sync has counted them.
-const REPAIR_INTERVAL_MAX: Duration = Duration::from_secs(8);
-/// Minimum interval between syncs with the same members.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Interval between checks for new members. It is short because a manually added member votes before it has its copies.
-const MEMBERS_INTERVAL: Duration = Duration::from_millis(200);
-/// Interval between verifications of each stored bundle.
-const SCRUB_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 
 /// One scheduler's state after a sync.
 #[derive(Clone, Copy, Debug)]
@@ -73,7 +62,7 @@ impl Bundles {
     async fn sync_and_wait(&self, scheduler: &Handle, retry: &mut Duration) -> bool {
         let began = clock::now();
         let Ok(tables) = scheduler.read().await else {
-            rt::sleep(POLL_INTERVAL).await;
+            rt::sleep(timeouts::BUNDLE_SYNC_INTERVAL_MIN).await;
             return true;
         };
         let ids: Arc<[BundleId]> = references(&tables).await.into_keys().collect();
@@ -120,25 +109,38 @@ impl Bundles {
                 .iter()
                 .flatten()
                 .any(|it| it.missing > lost_count);
-        let backoff = Backoff::new(POLL_INTERVAL, REPAIR_INTERVAL_MAX);
+        let backoff = Backoff::new(
+            timeouts::BUNDLE_SYNC_INTERVAL_MIN,
+            timeouts::BUNDLE_REPAIR_INTERVAL_MAX,
+        );
         *retry = if is_repairing {
             backoff.double(*retry)
         } else {
             Duration::ZERO
         };
-        let interval = if is_repairing { *retry } else { SYNC_INTERVAL };
+        let interval = if is_repairing {
+            *retry
+        } else {
+            timeouts::BUNDLE_SYNC_INTERVAL
+        };
+        self.wait_for_next_sync(began, interval, &peers).await;
+        true
+    }
+
+    /// Waits until `interval` after `began`, or until the peers change.
+    async fn wait_for_next_sync(&self, began: Instant, interval: Duration, peers: &[Peer]) {
         let due = began + interval.min(self.0.options.grace);
-        let due = due.max(clock::now() + POLL_INTERVAL);
+        let due = due.max(clock::now() + timeouts::BUNDLE_SYNC_INTERVAL_MIN);
         // A standalone scheduler polls slowly, since learners get their copies when they are admitted.
         let pause = if peers.is_empty() {
-            POLL_INTERVAL
+            timeouts::BUNDLE_SYNC_INTERVAL_MIN
         } else {
-            MEMBERS_INTERVAL
+            timeouts::BUNDLE_MEMBERS_INTERVAL
         };
         loop {
             rt::sleep(pause).await;
             if clock::now() >= due || self.peers().0 != peers {
-                return true;
+                return;
             }
         }
     }
@@ -248,7 +250,7 @@ impl Bundles {
         loop {
             synced.await;
             synced = self.0.repair.listen();
-            failed.retain(|_, at| clock::now().since(*at) < SCRUB_INTERVAL);
+            failed.retain(|_, at| clock::now().since(*at) < timeouts::BUNDLE_SCRUB_INTERVAL);
             self.0.lost.lock().retain(|id| failed.contains_key(id));
             let wanted = std::mem::take(&mut *self.0.wanted.lock());
             for id in wanted {
@@ -266,7 +268,8 @@ impl Bundles {
             }
             let store = Arc::clone(&self.0.store);
             let scrub = rt::unblock(move || {
-                let due = std::iter::from_fn(|| store.take_unverified(SCRUB_INTERVAL));
+                let due =
+                    std::iter::from_fn(|| store.take_unverified(timeouts::BUNDLE_SCRUB_INTERVAL));
                 Vec::from_iter(
                     due.inspect(|id| store.verify(id))
                         .filter(|id| !store.has(id)),

@@ -30,18 +30,11 @@ use aurora_storage::{Op, Tables};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+
+use crate::timeouts;
 
 /// The value of `-agent_key_replaces` for a log without a fingerprint.
 const NONE: &str = "none";
-
-/// Time that a key problem must persist before it is logged, because a scheduler that is catching up replays older
-/// keys.
-const LOG_DELAY: Duration = Duration::from_secs(1);
-/// Interval between repeated log messages.
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// Interval between attempts to hand over a term that this scheduler must not lead.
-const OFFER_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The event loop's information about this scheduler's agent key.
 #[derive(Clone, Debug)]
@@ -142,7 +135,7 @@ impl KeyCheck {
     fn log_obstacle(&mut self, now: Instant) {
         let is_due = self
             .logged_at
-            .is_none_or(|at| now.since(at) >= LOG_INTERVAL);
+            .is_none_or(|at| now.since(at) >= timeouts::KEY_PROBLEM_LOG_INTERVAL);
         if let Some(obstacle) = &self.obstacle
             && is_due
         {
@@ -174,7 +167,7 @@ impl<L: LogPort> Loop<L> {
         };
         let had_one = check.obstacle.is_some();
         check.set(now, check.key.obstacle(tables));
-        if now.since(check.since) >= LOG_DELAY {
+        if now.since(check.since) >= timeouts::KEY_PROBLEM_LOG_DELAY {
             check.log_obstacle(now);
         }
         let has_one = check.obstacle.is_some();
@@ -188,7 +181,7 @@ impl<L: LogPort> Loop<L> {
                 self.lead(ballot)
             }
             Some((ballot, at)) if now >= at => {
-                check.declined = Some((ballot, now + OFFER_INTERVAL));
+                check.declined = Some((ballot, now + timeouts::HANDOVER_OFFER_INTERVAL));
                 if !self.log.is_alone() {
                     let offer = hand_over(Arc::clone(&self.log), self.handover_sender.clone());
                     rt::spawn("offer the term", offer).detach();

@@ -1,6 +1,6 @@
 //! Leadership: starting, ending and handing over terms, and tracking the current leader.
 
-use super::{DRAIN_TIMEOUT, Loop, RunError};
+use super::{Loop, RunError};
 use crate::port::LogPort;
 use async_channel::Sender;
 use aurora_base::clock::{self, Instant};
@@ -9,11 +9,8 @@ use aurora_net::rt;
 use aurora_replog::Ballot;
 use aurora_storage::{Leader, Tables};
 use std::sync::Arc;
-use std::time::Duration;
 
-/// Timeout for another member to become ready to lead. After it, this scheduler remains the leader or, during shutdown,
-/// exits anyway.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
+use crate::timeouts;
 
 /// A term that this scheduler leads.
 #[derive(Clone, Copy, Debug)]
@@ -139,7 +136,7 @@ impl<L: LogPort> Loop<L> {
             }
             HandOver::No if now >= term.ends => {
                 log::info!("led for {max:?}; handing over leadership");
-                term.hand_over = HandOver::Draining(now + DRAIN_TIMEOUT);
+                term.hand_over = HandOver::Draining(now + timeouts::SHUTDOWN_DRAIN);
                 self.handle.set_ready(false);
             }
             HandOver::Draining(until) if self.engine.is_idle() || now >= until => {
@@ -183,7 +180,7 @@ impl<L: LogPort> Loop<L> {
         if self.term.is_none() || self.log.is_alone() {
             return;
         }
-        match rt::timeout(HANDOVER_TIMEOUT, self.log.hand_over()).await {
+        match rt::timeout(timeouts::HANDOVER, self.log.hand_over()).await {
             Ok(true) => log::info!("stepped down: handing over leadership to another scheduler"),
             Ok(false) | Err(_) => log::info!(
                 "no other scheduler is ready to take over; a new leader will be elected shortly if a quorum is running"
@@ -241,7 +238,7 @@ impl<L: LogPort> Loop<L> {
 }
 
 pub(super) async fn hand_over<L: LogPort>(log: Arc<L>, result: Sender<bool>) {
-    let went = rt::timeout(HANDOVER_TIMEOUT, log.hand_over()).await;
+    let went = rt::timeout(timeouts::HANDOVER, log.hand_over()).await;
     if result.send(went.unwrap_or(false)).await.is_err() {
         log::debug!("the scheduler stopped during a leadership handover");
     }

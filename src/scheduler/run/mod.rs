@@ -59,35 +59,17 @@ use std::time::Duration;
 use thiserror::Error;
 use writer::Write;
 
+use crate::timeouts;
+
 /// Maximum number of items taken from each queue per turn.
 const TAKEN_PER_TURN: usize = 256;
-/// Maximum time spent on agent events per turn. After a failover all agents report all their tasks, and clients should
-/// not have to wait for that. The rest of the turn is not counted; otherwise busy clients could starve agents until
-/// they time out.
-const AGENT_TIME_PER_TURN: Duration = Duration::from_millis(5);
 
-/// Maximum interval between turns, so that a health check can detect a stuck loop.
-const HEARTBEAT: Duration = Duration::from_millis(500);
-/// Maximum interval between turns of a standalone leader.
-const STANDALONE_HEARTBEAT: Duration = Duration::from_secs(5);
-
-/// Interval at which a follower checks for the current leader.
-const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Minimum interval between checks of the log's disk.
-const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-
-/// Minimum interval between views.
-const VIEW_INTERVAL: Duration = Duration::from_millis(100);
 /// Building views may take at most 1/`VIEW_SHARE` of the loop's time. A view lists every pending task, which is slow
 /// when there are a hundred thousand.
 const VIEW_SHARE: u32 = 20;
 
 /// Number of tasks at which the reclaimer thread pays off.
 const MANY_TASKS: usize = 10_000;
-
-/// Time that shutdown waits for log entries in flight.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The settings of the scheduler.
 #[derive(Clone, Debug)]
@@ -241,7 +223,7 @@ fn start_on<L: LogPort>(
         snapshot: None,
         next_token: 0,
         published_at: Instant::ZERO,
-        view_pause: VIEW_INTERVAL,
+        view_pause: timeouts::VIEW_INTERVAL,
         routes_due: Instant::ZERO,
         disk_check_due: Instant::ZERO,
         stale: true,
@@ -361,7 +343,7 @@ impl<L: LogPort> Loop<L> {
             };
             if matches!(input, Input::Shutdown) {
                 self.handle.set_ready(false);
-                end = clock::now() + DRAIN_TIMEOUT;
+                end = clock::now() + timeouts::SHUTDOWN_DRAIN;
             }
             let began = clock::now();
             self.check_disk(began);
@@ -387,9 +369,9 @@ impl<L: LogPort> Loop<L> {
             Instant::NEVER
         };
         let turn = match self.term {
-            None if !self.log.is_alone() => now + LEADER_POLL_INTERVAL,
-            Some(_) if self.log.is_alone() => rt::next_tick(STANDALONE_HEARTBEAT),
-            None | Some(_) => now + HEARTBEAT,
+            None if !self.log.is_alone() => now + timeouts::LEADER_POLL_INTERVAL,
+            Some(_) if self.log.is_alone() => rt::next_tick(timeouts::STANDALONE_TURN_INTERVAL_MAX),
+            None | Some(_) => now + timeouts::TURN_INTERVAL_MAX,
         };
         let deadline = self.engine.deadline().min(self.term_deadline());
         let deadline = deadline.min(self.routes_deadline());
@@ -417,7 +399,7 @@ impl<L: LogPort> Loop<L> {
         }
         let began = clock::now();
         for _ in 0..TAKEN_PER_TURN {
-            let is_late = agent_time + clock::now().since(began) >= AGENT_TIME_PER_TURN;
+            let is_late = agent_time + clock::now().since(began) >= timeouts::AGENT_TIME_PER_TURN;
             if self.engine.is_full() || is_late {
                 break;
             }
@@ -552,7 +534,7 @@ impl<L: LogPort> Loop<L> {
         if now < self.disk_check_due {
             return;
         }
-        self.disk_check_due = now + DISK_CHECK_INTERVAL;
+        self.disk_check_due = now + timeouts::DISK_CHECK_INTERVAL;
         let is_full = self.log.is_disk_full();
         match (self.engine.set_disk_full(is_full), is_full) {
             (false, true) => log::error!(

@@ -1,7 +1,8 @@
 //! Publishes the view and the tables.
 
-use super::{Loop, VIEW_INTERVAL, VIEW_SHARE};
+use super::{Loop, VIEW_SHARE};
 use crate::port::LogPort;
+use crate::timeouts;
 use aurora_base::clock;
 use aurora_engine::EngineOptions;
 use aurora_engine::view::Lifecycle;
@@ -59,7 +60,7 @@ impl<L: LogPort> Loop<L> {
             self.publish_tables(Arc::new(tables.clone()));
         }
         self.published_at = clock::now();
-        self.view_pause = VIEW_INTERVAL.max(timer.elapsed() * VIEW_SHARE);
+        self.view_pause = timeouts::VIEW_INTERVAL.max(timer.elapsed() * VIEW_SHARE);
         self.stale = false;
     }
 

@@ -4,12 +4,8 @@ use super::publish::WorkTimer;
 use super::{Loop, VIEW_SHARE};
 use crate::port::LogPort;
 use aurora_base::clock::{self, Instant};
-use std::time::Duration;
 
-/// Table builds faster than this are not rate limited, so that the table always precedes the kill orders.
-const CHEAP_BUILD: Duration = Duration::from_millis(5);
-/// Maximum delay of a table. A stopping task does not wait much longer for it.
-const DELAY_MAX: Duration = Duration::from_millis(200);
+use crate::timeouts;
 
 impl<L: LogPort> Loop<L> {
     /// Passes a changed route table to the driver.
@@ -26,8 +22,8 @@ impl<L: LogPort> Loop<L> {
             self.driver.set_routes(table);
         }
         let cost = timer.elapsed();
-        if cost > CHEAP_BUILD {
-            self.routes_due = began + (cost * VIEW_SHARE).min(DELAY_MAX);
+        if cost > timeouts::ROUTES_CHEAP_BUILD {
+            self.routes_due = began + (cost * VIEW_SHARE).min(timeouts::ROUTES_DELAY_MAX);
         }
     }
 

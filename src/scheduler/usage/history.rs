@@ -3,13 +3,10 @@
 use super::store::Totals;
 use aurora_base::clock::Instant;
 use std::collections::VecDeque;
-use std::time::Duration;
 
-/// The time span of a history.
-pub const HISTORY_SPAN: Duration = Duration::from_secs(3600);
+use crate::timeouts;
 
-/// A history has at most one point in each period of this length.
-const RESOLUTION: Duration = Duration::from_secs(30);
+pub use crate::timeouts::HISTORY_SPAN;
 
 /// Usage at one time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +46,9 @@ impl History {
     }
 
     pub(super) fn record(&mut self, now: Instant, totals: &Totals) {
-        let period = |at: Instant| at.since(Instant::ZERO).as_secs() / RESOLUTION.as_secs();
+        let period = |at: Instant| {
+            at.since(Instant::ZERO).as_secs() / timeouts::HISTORY_RESOLUTION.as_secs()
+        };
         self.0
             .retain(|it| period(it.at) != period(now) && now.since(it.at) <= HISTORY_SPAN);
         self.0.push_back(Point::new(now, totals));

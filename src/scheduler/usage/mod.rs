@@ -12,7 +12,7 @@ mod tests;
 pub use history::{HISTORY_SPAN, History, Point};
 pub use store::{Amounts, HISTORIES_MAX, HostUsage, JobUsage, TaskUsage, Totals, UsageStore};
 
-use crate::Handle;
+use crate::{Handle, timeouts};
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_engine::Readiness;
@@ -24,16 +24,6 @@ use aurora_protocol::usage::{UsageReport, UsageSink};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
-
-/// Minimum interval between refreshes.
-const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(3);
-
-/// Each agent extends that interval, which limits refreshes to ten reports a second.
-const REFRESH_INTERVAL_PER_AGENT: Duration = Duration::from_millis(100);
-
-/// How long [`Usage::refreshed`] waits for agents.
-const REFRESH_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The buffer. Cheap to clone; all clones share one state.
 #[derive(Clone, Default)]
@@ -104,7 +94,8 @@ impl Usage {
     /// Requests a report from all agents, unless that was done recently. Returns whether it did.
     pub fn refresh(&self) -> bool {
         let agents = u32::try_from(self.read(|it| it.hosts().count())).unwrap_or(u32::MAX);
-        let interval = REFRESH_INTERVAL_MIN.max(REFRESH_INTERVAL_PER_AGENT * agents);
+        let interval =
+            timeouts::USAGE_REFRESH_INTERVAL_MIN.max(timeouts::USAGE_REFRESH_PER_AGENT * agents);
         let now = clock::now();
         {
             let mut last = self.0.refreshed_at.lock();
@@ -132,7 +123,7 @@ impl Usage {
                 change.await;
             }
         };
-        let waited = rt::timeout(REFRESH_TIMEOUT, all_reported).await;
+        let waited = rt::timeout(timeouts::USAGE_REFRESH, all_reported).await;
         waited.unwrap_or_default();
     }
 }

@@ -4,6 +4,7 @@ use aurora_model::{JobKey, ScheduleStatus, TaskId};
 use aurora_protocol::usage::TaskSample;
 use aurora_storage::{Op, Tables};
 use aurora_testkit::tasks;
+use std::time::Duration;
 
 /// Tasks `t0` and `t1` of one job run on agents `a0` and `a1`.
 struct Fixture {

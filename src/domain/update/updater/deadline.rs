@@ -11,8 +11,7 @@ use aurora_model::{
 };
 use std::time::Duration;
 
-/// Time for which a task must fit no host. Covers the lag of the agents' user lookups.
-const UNPLACEABLE_GRACE: Duration = Duration::from_secs(3);
+use crate::timeouts;
 
 impl Updater {
     /// Returns the time since which the target of a waiting instance has fit no host, if it fits none now.
@@ -77,7 +76,7 @@ impl Updater {
         let grace = if is_kept {
             RECONNECT_GRACE
         } else {
-            UNPLACEABLE_GRACE
+            timeouts::UNPLACEABLE_GRACE
         };
         let is_unplaceable = unplaceable_since.is_some_and(|at| job.now().since(at) >= grace);
         if !is_unplaceable {
