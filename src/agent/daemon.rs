@@ -9,6 +9,7 @@ use super::resources::{self, ResourceSpec};
 use super::session::{self, AgentKey, Drain, SessionConfig, SessionStatus, Timing};
 use super::stop;
 use crate::read_policy::StoredReadPolicy;
+use crate::timeouts;
 use aurora_access::Access;
 use aurora_base::rng::Rng;
 use aurora_model::{AgentSession, Attribute, ObserverPort, Resources};
@@ -22,16 +23,9 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 use thiserror::Error;
 
 const DEFAULT_OBSERVER_PORT: u16 = 1338;
-
-/// Delay between attempts to bind the observer's port.
-const BIND_RETRY_DELAY: Duration = Duration::from_secs(2);
-
-/// Extra time allowed for killing all tasks, on top of the host's own timeouts.
-const KILL_SLACK: Duration = Duration::from_secs(10);
 
 /// Settings of an agent.
 #[derive(Clone, Debug)]
@@ -101,7 +95,7 @@ pub async fn run(
     mut report: impl FnMut(&str),
 ) -> Result<(), AgentError> {
     let (work_dir, hostname) = (options.host.work_dir.clone(), options.host.hostname.clone());
-    let kill_limit = options.host.kill_wait + options.host.stop_timeout + KILL_SLACK;
+    let kill_limit = options.host.kill_wait + options.host.stop_timeout + timeouts::KILL_ALL_SLACK;
     let docker_socket = Some(options.host.containers.docker_socket.clone());
     let executor = options.host.executor_path.clone();
     let bundles = BundleSource::new(options.key.clone());
@@ -283,7 +277,8 @@ async fn serve_observer(
                 is_logged = true;
                 log::error!(
                     "observer cannot listen on {address}: {error}; tasks are unaffected, retrying every \
-                     {BIND_RETRY_DELAY:?}. Use -observer_port to choose another port"
+                     {:?}. Use -observer_port to choose another port",
+                    timeouts::OBSERVER_BIND_RETRY_DELAY
                 );
             }
             Err(_) => {}
@@ -293,7 +288,7 @@ async fn serve_observer(
             true
         };
         let later = async {
-            rt::sleep(BIND_RETRY_DELAY).await;
+            rt::sleep(timeouts::OBSERVER_BIND_RETRY_DELAY).await;
             false
         };
         if is_stopped.or(later).await {

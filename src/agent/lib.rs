@@ -26,6 +26,7 @@ pub mod session;
 pub mod settings;
 mod share;
 mod stop;
+mod timeouts;
 
 pub use daemon::{AgentError, AgentOptions, run};
 pub use fetch::BundleSource;

@@ -1,6 +1,7 @@
 //! Passes a task's secrets to its executor. They exist only in memory, so a restarted agent no longer has them.
 
 use crate::host::TaskDirectory;
+use crate::timeouts;
 use aurora_base::missing::MissingOk;
 use aurora_executor::paths;
 use aurora_executor::secrets::{Secrets, is_own_user};
@@ -14,10 +15,8 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-/// Limits for reading from an executor's socket, which root in a Docker container can replace.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Root in a Docker container can replace the executor's socket.
 const RECOVERY_BYTES_MAX: u64 = 32 << 20;
 
 /// The message of a task whose launch a previous agent accepted. The scheduler replaces a lost task.
@@ -35,7 +34,7 @@ pub(crate) async fn recover(directory: &TaskDirectory, order: &Order) -> io::Res
             .await?;
         Secrets::decode(order, &bytes)
     };
-    rt::timeout(RECOVERY_TIMEOUT, read)
+    rt::timeout(timeouts::SECRET_RECOVERY, read)
         .await
         .map_err(|_| io::ErrorKind::TimedOut)?
 }

@@ -1,13 +1,11 @@
 //! A pool that roles share, and in which they wait for room.
 
+use crate::timeouts;
 use aurora_base::share::{Permit, Pool};
 use aurora_base::sync::Mutex;
 use aurora_net::rt;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
 pub(crate) struct WaitingPool {
@@ -28,7 +26,7 @@ impl WaitingPool {
         loop {
             match self.pool.take(role) {
                 Ok(permit) => return permit,
-                Err(_) => rt::sleep(POLL_INTERVAL).await,
+                Err(_) => rt::sleep(timeouts::PERMIT_POLL_INTERVAL).await,
             }
         }
     }

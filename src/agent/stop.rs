@@ -2,15 +2,11 @@
 
 use super::host::TaskHost;
 use super::session::Drain;
+use crate::timeouts;
 use aurora_base::clock;
 use aurora_net::rt::{self, Shutdown, ShutdownTrigger};
 use std::collections::BTreeSet;
 use std::time::Duration;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Covers a reconnect or a failover. It is short because the whole cluster may be shutting down.
-const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Closes the session after `exit`. At host shutdown, first stops all tasks and lets the session report them.
 pub(super) async fn before_exit(
@@ -29,10 +25,10 @@ pub(super) async fn before_exit(
         // The host forgets a task once the scheduler has stored its terminal state.
         let acknowledged = async {
             while !host.reports().is_empty() {
-                rt::sleep(POLL_INTERVAL).await;
+                rt::sleep(timeouts::KILL_ALL_POLL_INTERVAL).await;
             }
         };
-        if rt::timeout(ACKNOWLEDGEMENT_TIMEOUT, acknowledged)
+        if rt::timeout(timeouts::SHUTDOWN_ACKNOWLEDGEMENT, acknowledged)
             .await
             .is_err()
         {
@@ -65,6 +61,6 @@ pub(super) async fn kill_all(host: &TaskHost, timeout: Duration) {
                 log::debug!("{error}");
             }
         }
-        rt::sleep(POLL_INTERVAL).await;
+        rt::sleep(timeouts::KILL_ALL_POLL_INTERVAL).await;
     }
 }

@@ -2,16 +2,13 @@
 
 use crate::Credentials;
 use crate::credentials::CredentialError;
+use crate::timeouts;
 use crate::transport::printable;
 use serde_json::Value;
 use std::io::{self, Read, Write};
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, sync_channel};
-use std::time::Duration;
 
-/// Long enough to unlock a keychain.
-const TIMEOUT: Duration = Duration::from_secs(30);
-const STDERR_TIMEOUT: Duration = Duration::from_secs(1);
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 /// The output of a helper that has no credentials for the server.
 const NOT_FOUND: &str = "credentials not found";
@@ -43,12 +40,15 @@ fn run(command: &mut Command, server: &str) -> io::Result<Option<Credentials>> {
         drop(input.write_all(server.as_bytes()));
     }
     let (output, errors) = (collect(child.stdout.take()), collect(child.stderr.take()));
-    let output = output.recv_timeout(TIMEOUT);
-    let errors = errors.recv_timeout(STDERR_TIMEOUT).unwrap_or_default();
+    let limit = timeouts::CREDENTIAL_HELPER;
+    let output = output.recv_timeout(limit);
+    let errors = errors
+        .recv_timeout(timeouts::CREDENTIAL_HELPER_STDERR)
+        .unwrap_or_default();
     // Only the output matters, so do not wait for a helper that lingers.
     drop(child.kill());
     drop(child.wait());
-    let output = output.map_err(|_| io::Error::other(format!("timed out after {TIMEOUT:?}")))?;
+    let output = output.map_err(|_| io::Error::other(format!("timed out after {limit:?}")))?;
     let Ok(json) = serde_json::from_str::<Value>(&output) else {
         if output.contains(NOT_FOUND) || errors.contains(NOT_FOUND) {
             return Ok(None);

@@ -17,6 +17,7 @@ mod options;
 mod platform;
 mod reference;
 mod retry;
+mod timeouts;
 mod transport;
 
 pub use blob::BlobReader;

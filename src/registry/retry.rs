@@ -1,15 +1,10 @@
 //! Retry policy for failed requests.
 
 use crate::RegistryError;
-use aurora_base::backoff::Backoff;
+use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::rng::Rng;
 use std::time::Duration;
-
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(8));
-/// A longer `Retry-After` fails the request, so that users see the cause instead of a stalled task.
-const DELAY_MAX: Duration = Duration::from_secs(30);
-const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The remaining retries of one request.
 pub(crate) struct Retry {
@@ -22,10 +17,14 @@ pub(crate) struct Retry {
 
 impl Retry {
     pub(crate) fn new(is_interactive: bool) -> Self {
-        let (remaining, seconds) = if is_interactive { (2, 5) } else { (5, 150) };
+        let (remaining, budget) = if is_interactive {
+            (2, timeouts::INTERACTIVE_RETRY_BUDGET)
+        } else {
+            (5, timeouts::RETRY_BUDGET)
+        };
         Self {
             remaining,
-            budget: Duration::from_secs(seconds),
+            budget,
             start: clock::now(),
             delay: Duration::ZERO,
         }
@@ -38,10 +37,11 @@ impl Retry {
         is_cancelled: &dyn Fn() -> bool,
     ) -> Result<bool, RegistryError> {
         // Jitter keeps the hosts of a rollout from retrying together.
-        self.delay = BACKOFF.next(self.delay, &mut Rng::from_os());
+        self.delay = timeouts::RETRY_BACKOFF.next(self.delay, &mut Rng::from_os());
         let delay = self.delay.max(minimum);
         let elapsed = clock::now().since(self.start);
-        if self.remaining == 0 || delay > DELAY_MAX || elapsed + delay > self.budget {
+        if self.remaining == 0 || delay > timeouts::RETRY_DELAY_MAX || elapsed + delay > self.budget
+        {
             return Ok(false);
         }
         self.remaining -= 1;
@@ -50,7 +50,7 @@ impl Retry {
             if is_cancelled() {
                 return Err(RegistryError::Cancelled);
             }
-            std::thread::sleep(end.since(clock::now()).min(CANCEL_POLL_INTERVAL));
+            std::thread::sleep(end.since(clock::now()).min(timeouts::CANCEL_POLL_INTERVAL));
         }
         Ok(true)
     }

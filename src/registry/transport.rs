@@ -1,12 +1,12 @@
 //! Individual HTTP requests and the mapping of their errors.
 
+use crate::timeouts;
 use crate::{RegistryError, RegistryOptions};
 use aurora_base::terminal;
 use aurora_net::tls::TlsFailure;
 use aurora_net::web::{Web, explain, is_certificate_error, tls_failure};
 use serde_json::Value;
 use std::io::Read;
-use std::time::Duration;
 use ureq::http::{Method, Uri};
 use ureq::{Agent, Body};
 
@@ -93,18 +93,18 @@ pub(crate) struct Transport {
 impl Transport {
     pub(crate) fn new(options: &RegistryOptions) -> Self {
         let (connect, read) = if options.is_interactive {
-            (5, 15)
+            (timeouts::INTERACTIVE_CONNECT, timeouts::INTERACTIVE_READ)
         } else {
-            (15, 60)
+            (timeouts::CONNECT, timeouts::READ)
         };
         let agent = |mut web: Web| {
             let config = Agent::config_builder()
                 .http_status_as_error(false)
                 .max_redirects(0)
-                .timeout_resolve(Some(Duration::from_secs(connect)))
-                .timeout_connect(Some(Duration::from_secs(connect)))
-                .timeout_recv_response(Some(Duration::from_secs(read)))
-                .timeout_per_read(Some(Duration::from_secs(read)))
+                .timeout_resolve(Some(connect))
+                .timeout_connect(Some(connect))
+                .timeout_recv_response(Some(read))
+                .timeout_per_read(Some(read))
                 .user_agent("aurora");
             web.bypass_proxy_for_loopback();
             web.agent(config)

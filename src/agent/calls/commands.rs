@@ -2,6 +2,7 @@
 
 use super::running::RunningCommand;
 use crate::host::TaskHost;
+use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::share::{Capacity, ROOT};
 use aurora_base::sync::Mutex;
@@ -18,11 +19,6 @@ use std::time::Duration;
 const TASK_COMMANDS_MAX: usize = 64;
 /// The concurrent commands of a host. Each holds up to three of the link's calls.
 const HOST_COMMANDS: Capacity = Capacity::new(128);
-/// A client that has sent no step for this long is considered gone. Long enough to cover a failover.
-const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
-/// The timeout after the client has closed its connection during a step. A live client reconnects immediately.
-const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A command or its startup error, once known. Kept after the command is done, so that a retried step receives the same
 /// response, but then no longer counts toward the limits.
@@ -142,11 +138,11 @@ impl Commands {
                 } else if needs_task && !host.is_alive(&task) {
                     running.terminate();
                 }
-                rt::sleep(CHECK_INTERVAL).await;
+                rt::sleep(timeouts::COMMAND_POLL_INTERVAL).await;
             }
             drop(counted);
             if !is_gone {
-                rt::sleep(CLIENT_TIMEOUT).await;
+                rt::sleep(timeouts::CLIENT_IDLE).await;
             }
         }
         self.0.lock().slots.remove(&key);
@@ -160,10 +156,11 @@ fn is_client_gone(
     disconnected: Option<Instant>,
 ) -> bool {
     // A scheduler that stops or steps down also cancels steps. The client then needs time to find the next leader.
-    let by_client = |at: &Instant| disconnected.is_none_or(|it| at.since(it) > RECONNECT_TIMEOUT);
+    let by_client =
+        |at: &Instant| disconnected.is_none_or(|it| at.since(it) > timeouts::CLIENT_RECONNECT);
     let cancelled = cancelled.filter(by_client);
-    now.since(last_step) > CLIENT_TIMEOUT
-        || cancelled.is_some_and(|at| now.since(at) > RECONNECT_TIMEOUT)
+    now.since(last_step) > timeouts::CLIENT_IDLE
+        || cancelled.is_some_and(|at| now.since(at) > timeouts::CLIENT_RECONNECT)
 }
 
 async fn start(

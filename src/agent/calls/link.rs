@@ -3,6 +3,7 @@
 use super::CallHandler;
 use crate::host::TaskHost;
 use crate::session::{AgentKey, SessionStatus, Timing};
+use crate::timeouts;
 use async_channel::{Receiver, Sender};
 use aurora_base::backoff::Backoff;
 use aurora_base::rng::Rng;
@@ -24,8 +25,6 @@ use thiserror::Error;
 
 /// Maximum number of calls in flight. Most are long polls.
 const CALLS_MAX: usize = 512;
-/// Maximum reconnect backoff. Schedulers of earlier versions do not accept this connection.
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Error)]
 enum LinkError {
@@ -51,7 +50,7 @@ pub(crate) async fn run(
 ) {
     let handler = CallHandler::new(host);
     let mut rng = Rng::from_os();
-    let backoff = Backoff::new(timing.backoff_delay, BACKOFF_MAX);
+    let backoff = Backoff::new(timing.backoff_delay, timeouts::CALL_LINK_BACKOFF_MAX);
     let serving = async {
         let mut delay = Duration::ZERO;
         loop {

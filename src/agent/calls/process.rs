@@ -3,6 +3,7 @@
 use crate::containers::ContainerCommand;
 use crate::host::{CommandLaunch, ExecMethod};
 use crate::limits::{CommandCgroup, CommandKind};
+use crate::timeouts;
 use aurora_base::sync::Mutex;
 use aurora_executor::os::proc::{self, ProcessStat};
 use aurora_net::rt;
@@ -13,12 +14,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::ExitStatusExt;
 use std::process::Child;
-use std::time::Duration;
 
-/// Time between SIGHUP and SIGKILL. Longer than the executor's own grace period.
-const EXEC_GRACE: Duration = Duration::from_secs(4);
-/// Time for the copy helper to remove its staged files.
-const COPY_GRACE: Duration = Duration::from_secs(300);
 const UNKNOWN_STATUS: i32 = 255;
 
 pub(crate) struct CommandProcess {
@@ -95,11 +91,11 @@ impl CommandProcess {
         let escalate = async {
             termination.await;
             if self.is_copy() {
-                rt::sleep(COPY_GRACE).await;
+                rt::sleep(timeouts::COPY_GRACE).await;
             } else {
                 descendants.lock().extend(self.descendants());
                 self.signal(Signal::SIGHUP);
-                rt::sleep(EXEC_GRACE).await;
+                rt::sleep(timeouts::EXEC_GRACE).await;
                 descendants.lock().extend(self.descendants());
             }
             self.signal(Signal::SIGKILL);

@@ -7,6 +7,7 @@ use super::process::CommandProcess;
 use super::streams::Streams;
 use crate::host::CommandLaunch;
 use crate::os::Terminal;
+use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_net::rt::{self, Fiber, Notify};
@@ -25,10 +26,6 @@ use std::time::Duration;
 const BUFFERED_BYTES_MAX: usize = 2 * STEP_BYTES_MAX;
 /// Size of a single read.
 const READ_BYTES: usize = 64 << 10;
-/// Time to wait for more output, so that it can be batched.
-const BATCH_DELAY: Duration = Duration::from_millis(2);
-/// After a command exits, an output stream that stays idle this long is treated as closed.
-const OUTPUT_IDLE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The exit status of a command that was closed.
 const HUNG_UP: i32 = 128 + Signal::SIGHUP as i32;
@@ -164,7 +161,7 @@ impl RunningCommand {
             if is_over {
                 return;
             }
-            let is_silent = rt::timeout(OUTPUT_IDLE_TIMEOUT, progress).await.is_err();
+            let is_silent = rt::timeout(timeouts::OUTPUT_IDLE, progress).await.is_err();
             if is_silent && has_capacity {
                 return;
             }
@@ -272,7 +269,7 @@ impl RunningCommand {
             if !has_gathered && exit.is_none() && (1..STEP_BYTES_MAX / 2).contains(&bytes) {
                 // Bulk output arrives in many pieces, and one response per piece would be slow.
                 has_gathered = true;
-                rt::sleep(BATCH_DELAY).await;
+                rt::sleep(timeouts::OUTPUT_BATCH_DELAY).await;
                 continue;
             }
             if has_progress

@@ -1,6 +1,7 @@
 //! The cgroup of one task.
 
 use super::settings::{CgroupLimits, Controller, Version, settings};
+use crate::timeouts;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -9,14 +10,11 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 const PROCS: &str = "cgroup.procs";
 /// cgroup v1 only. Moving a single thread through this file avoids the global lock of `cgroup.procs`, which takes ten
 /// milliseconds or more on newer kernels.
 const TASKS: &str = "tasks";
-/// Interval between checks of processes that are being killed or frozen.
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Number of checks for a complete freeze before the processes are killed anyway.
 const FREEZE_POLLS_MAX: u32 = 50;
 
@@ -158,7 +156,7 @@ impl TaskCgroup {
             }
             self.kill_once();
             // Back off up to 100 ms.
-            std::thread::sleep(POLL_INTERVAL * round.clamp(1, 50));
+            std::thread::sleep(timeouts::CGROUP_POLL_INTERVAL * round.clamp(1, 50));
         }
         let count = self.processes().len();
         Err(io::Error::other(format!(
@@ -202,7 +200,7 @@ impl TaskCgroup {
                 if is_frozen(directory) {
                     break;
                 }
-                std::thread::sleep(POLL_INTERVAL);
+                std::thread::sleep(timeouts::CGROUP_POLL_INTERVAL);
             }
         }
         let mut pids = BTreeSet::new();

@@ -1,5 +1,6 @@
 //! A client for the Docker Engine API on its Unix socket. Also works with Podman.
 
+use crate::timeouts;
 use aurora_base::sync::Mutex;
 use aurora_base::{base64, percent};
 use aurora_net::http1::Method;
@@ -16,12 +17,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
 
-/// Timeout for connecting to the engine.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Response timeout. Creating and starting a container is slow on a busy host.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Idle timeout during an image pull.
-const PULL_IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum line length in a streamed response.
 const LINE_BYTES_MAX: usize = 1 << 20;
 /// The API version that requests are written for: the oldest that Docker 29 accepts.
@@ -136,7 +131,10 @@ impl Engine {
         &self,
         idle_timeout: Duration,
     ) -> Result<Client<Async<UnixStream>>, EngineError> {
-        let connecting = rt::timeout(CONNECT_TIMEOUT, Async::<UnixStream>::connect(&self.socket));
+        let connecting = rt::timeout(
+            timeouts::DOCKER_CONNECT,
+            Async::<UnixStream>::connect(&self.socket),
+        );
         let stream: io::Result<_> = match connecting.await {
             Ok(stream) => stream,
             Err(_) => Err(io::Error::from(io::ErrorKind::TimedOut)),
@@ -185,7 +183,7 @@ impl Engine {
             headers: &headers,
             body: body.as_bytes(),
         };
-        let mut client = self.connect(RESPONSE_TIMEOUT).await?;
+        let mut client = self.connect(timeouts::DOCKER_RESPONSE).await?;
         let response = client.call(&request).await;
         let response = response.map_err(|error| self.client_error(&error))?;
         parse_response(response.status, &response.body)
@@ -227,7 +225,7 @@ impl Engine {
             headers: &headers,
             body: b"",
         };
-        let mut client = self.connect(PULL_IDLE_TIMEOUT).await?;
+        let mut client = self.connect(timeouts::DOCKER_PULL_IDLE).await?;
         let head = client.begin(&request).await;
         let head = head.map_err(|error| self.client_error(&error))?;
         let mut rest = Vec::new();

@@ -5,6 +5,7 @@
 //! sends the exit status back over it. The agent therefore owns the pipes and terminals, as for any other task.
 
 use super::docker::{Docker, name_of};
+use crate::timeouts;
 use aurora_base::rng::Rng;
 use aurora_executor::enter::ENTER_CONTAINER;
 use aurora_executor::paths;
@@ -19,12 +20,7 @@ use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-/// Timeout for a command to start.
-const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// Interval between checks whether the command has failed to start.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The exit status of a command that was killed together with its supervisor.
 const KILLED: i32 = 128 + 9;
 
@@ -135,7 +131,7 @@ impl ContainerExec {
         };
         let exited = async {
             loop {
-                rt::sleep(POLL_INTERVAL).await;
+                rt::sleep(timeouts::DOCKER_EXEC_POLL_INTERVAL).await;
                 let ended = self.docker.exec_status(&exec_id).await;
                 if let Some(status) = ended.map_err(io::Error::other)? {
                     return Err(io::Error::other(format!(
@@ -145,7 +141,7 @@ impl ContainerExec {
                 }
             }
         };
-        let accepted = rt::timeout(START_TIMEOUT, accepting.or(exited)).await;
+        let accepted = rt::timeout(timeouts::DOCKER_EXEC_START, accepting.or(exited)).await;
         let (stream, pid) = accepted.map_err(io::Error::other)??;
         send_streams(&stream, streams.each_ref().map(AsRawFd::as_raw_fd))?;
         Ok(ContainerCommand { pid, stream })

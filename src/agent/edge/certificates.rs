@@ -1,9 +1,9 @@
 //! Checks the certificate of each domain with a handshake, which also makes Caddy obtain or renew it.
 
-use super::{Edge, POLL_INTERVAL, Sites};
+use super::{Edge, Sites};
 use crate::host::{TaskHost, log_tail};
 use crate::settings::Settings;
-use aurora_base::backoff::Backoff;
+use crate::timeouts;
 use aurora_base::clock::{self, Instant, Timestamp};
 use aurora_base::format::shorten;
 use aurora_executor::paths;
@@ -18,14 +18,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Caddy holds a handshake while it obtains the certificate.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const CONCURRENT_CHECKS: usize = 10;
-/// The longest interval between two checks. Let's Encrypt allows five failed validations per hour.
-const CHECK_INTERVAL: Duration = Duration::from_secs(30 * 60);
-const RETRY_DELAY: Duration = Duration::from_secs(10);
-const RETRIES: Backoff = Backoff::new(RETRY_DELAY, CHECK_INTERVAL);
-const EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 24 * 3_600);
 const LOG_BYTES: u64 = 256 << 10;
 const REASON_CHARS_MAX: usize = 300;
 
@@ -48,12 +41,13 @@ enum Attempt {
 
 impl Domain {
     fn record(&mut self, served: Result<Range<Timestamp>, String>, now: Timestamp) {
-        let mut delay = CHECK_INTERVAL;
+        let mut delay = timeouts::CERTIFICATE_CHECK_INTERVAL;
         self.fault = match served {
             Ok(validity) => {
                 // Caddy renews when a third is left. A private authority may issue certificates for only hours.
-                let notice = EXPIRY_NOTICE.min(validity.end.since(validity.start) / 6);
-                delay = (notice / 2).clamp(POLL_INTERVAL, delay);
+                let notice =
+                    timeouts::CERTIFICATE_EXPIRY_NOTICE.min(validity.end.since(validity.start) / 6);
+                delay = (notice / 2).clamp(timeouts::EDGE_POLL_INTERVAL, delay);
                 (validity.end.since(now) < notice).then(|| CertificateFault {
                     expiry: Some(validity.end),
                     reason: "it has not been renewed".to_owned(),
@@ -65,7 +59,7 @@ impl Domain {
             }),
         };
         if self.fault.is_some() {
-            self.retry_delay = RETRIES.double(self.retry_delay);
+            self.retry_delay = timeouts::CERTIFICATE_BACKOFF.double(self.retry_delay);
             delay = delay.min(self.retry_delay);
         } else {
             (self.retry_delay, self.attempt) = (Duration::ZERO, None);
@@ -78,7 +72,11 @@ impl Domain {
         match &self.attempt {
             Some(Attempt::Failed(reason)) => fault.reason.clone_from(reason),
             // The first check may only have started a slow attempt.
-            Some(Attempt::Succeeded) | None if self.retry_delay == RETRY_DELAY => return None,
+            Some(Attempt::Succeeded) | None
+                if self.retry_delay == timeouts::CERTIFICATE_RETRY_DELAY =>
+            {
+                return None;
+            }
             Some(Attempt::Succeeded) | None => {}
         }
         Some(fault)
@@ -113,7 +111,7 @@ pub(super) async fn watch(edge: &Edge, settings: &Settings, host: &TaskHost) -> 
         if last_sites.ports.is_empty() {
             change.await;
         } else {
-            rt::sleep(POLL_INTERVAL).await;
+            rt::sleep(timeouts::EDGE_POLL_INTERVAL).await;
         }
     }
 }
@@ -143,7 +141,7 @@ async fn check_due(sites: &Sites, domains: &mut BTreeMap<String, Domain>) {
 
 async fn check(name: String) -> Result<Range<Timestamp>, String> {
     let handshake = tls::served_validity((Ipv4Addr::LOCALHOST, edge::HTTPS_PORT).into(), &name);
-    match rt::timeout(HANDSHAKE_TIMEOUT, handshake).await {
+    match rt::timeout(timeouts::EDGE_HANDSHAKE, handshake).await {
         Ok(Ok(validity)) => Ok(validity),
         Ok(Err(error)) => Err(format!("the handshake with Caddy failed: {error}")),
         Err(_) => {

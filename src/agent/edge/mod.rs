@@ -12,6 +12,7 @@ pub(crate) use files::add_mounts;
 
 use crate::host::TaskHost;
 use crate::settings::Settings;
+use crate::timeouts;
 use aurora_base::sync::Mutex;
 use aurora_net::rt::{self, Notify};
 use futures_lite::FutureExt;
@@ -20,10 +21,6 @@ use std::convert::Infallible;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Interval between checks of the settings and of failing certificates, while the edge runs here.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What the edge of this host serves. Empty if the host has none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -87,7 +84,7 @@ impl Edge {
                 }
             }
             if wanted.is_some_and(|(sites, _)| sites.task.is_some()) {
-                change.or(rt::tick(POLL_INTERVAL)).await;
+                change.or(rt::tick(timeouts::EDGE_POLL_INTERVAL)).await;
             } else {
                 change.await;
             }

@@ -7,7 +7,7 @@ use super::extract::Guard;
 use super::sandbox::{Budget, FetchJob};
 use super::unpacked::Unpacked;
 use crate::session::{AgentKey, SessionStatus};
-use aurora_base::backoff::Backoff;
+use crate::timeouts;
 use aurora_base::sha256::Sha256;
 use aurora_executor::confined::{Root, as_user};
 use aurora_model::Bundle;
@@ -25,8 +25,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// Number of failed downloads after which the task fails. Time without a leader does not count.
 const ATTEMPTS_MAX: u32 = 30;
 
@@ -81,7 +79,7 @@ impl BundleSource {
         let (protocol, limit) = (Protocol::AgentFiles, MESSAGE_BYTES_MAX);
         let key = self.key.accepted();
         let key = key.ok_or_else(|| io::Error::other("no scheduler has accepted the agent key"))?;
-        let dialing = frames::dial(stream, protocol, &key, limit, CONNECT_TIMEOUT);
+        let dialing = frames::dial(stream, protocol, &key, limit, timeouts::BUNDLE_CONNECT);
         self.step(leader, dialing)
     }
 
@@ -116,7 +114,7 @@ impl BundleSource {
         let leader = loop {
             match self.leader() {
                 Some(leader) => break leader,
-                None => budget.sleep(RETRY_BACKOFF.double(Duration::ZERO))?,
+                None => budget.sleep(timeouts::BUNDLE_BACKOFF.double(Duration::ZERO))?,
             }
         };
         let mut transfer = || {
@@ -204,7 +202,7 @@ fn with_archive(
             Err(Cause::CacheUnusable) => cache = None,
             Err(cause @ Cause::Download(..)) if attempts < ATTEMPTS_MAX => {
                 attempts += 1;
-                delay = RETRY_BACKOFF.double(delay);
+                delay = timeouts::BUNDLE_BACKOFF.double(delay);
                 log::info!("files {id}: {cause}; retrying in {delay:?}");
                 budget.sleep(delay)?;
             }

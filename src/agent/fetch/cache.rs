@@ -10,6 +10,7 @@
 
 use super::error::Cause;
 use super::extract::Guard;
+use crate::timeouts;
 use aurora_base::missing::MissingOk;
 use aurora_base::sync::Mutex;
 use aurora_executor::confined::remove_tree;
@@ -21,10 +22,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Condvar, PoisonError};
-use std::time::Duration;
 
-/// Interval between cancellation checks while a task waits for a file.
-const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 const STICKY: u32 = 0o1000;
 
@@ -152,7 +150,9 @@ impl Cache {
                     Err(_) => return Ok(Lookup::Unusable),
                 },
                 Some(_) => {
-                    let waited = self.changed.wait_timeout(state, CANCEL_POLL_INTERVAL);
+                    let waited = self
+                        .changed
+                        .wait_timeout(state, timeouts::CANCEL_POLL_INTERVAL);
                     state = waited.unwrap_or_else(PoisonError::into_inner).0;
                     guard.check(0)?;
                 }

@@ -1,6 +1,7 @@
 //! Queries the source of a move through the leading scheduler. Everything blocks.
 
 use super::{BuildLink, LeaderConnection};
+use crate::timeouts;
 use aurora_base::clock;
 use aurora_net::rt;
 use aurora_protocol::builds::BuildAction;
@@ -8,11 +9,6 @@ use aurora_protocol::data_transfer::{DataQuery, DataResponse};
 use serde::de::DeserializeOwned;
 use std::cell::Cell;
 use std::io::{self, ErrorKind};
-use std::time::Duration;
-
-/// Covers a failover, or a restart of the source's agent.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
-const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) struct DataLink {
     link: BuildLink,
@@ -27,7 +23,7 @@ impl DataLink {
 
     /// The error is [`ErrorKind::NotConnected`] if the source stays unreachable, or the task is killed.
     pub(crate) fn call<T: DeserializeOwned>(&self, query: &DataQuery) -> io::Result<T> {
-        let deadline = clock::now() + RETRY_TIMEOUT;
+        let deadline = clock::now() + timeouts::DATA_CALL;
         while clock::now() < deadline && !(self.link.is_killed)() {
             match self.attempt(query) {
                 Ok(DataResponse::Found(found)) => return Ok(found),
@@ -37,7 +33,7 @@ impl DataLink {
                 Err(error) if error.kind() != ErrorKind::NotConnected => return Err(error),
                 Err(error) => log::debug!("task {}: {error}", self.link.task),
             }
-            rt::block_on(rt::sleep(RETRY_INTERVAL));
+            rt::block_on(rt::sleep(timeouts::DATA_CALL_RETRY_INTERVAL));
         }
         let message =
             "The old host does not respond. Once it is connected, repeat the command to continue.";

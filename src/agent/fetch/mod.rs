@@ -37,5 +37,5 @@ pub use bundles::BundleSource;
 pub(super) use bundles::TaskFiles;
 pub(super) use cache::Cache;
 pub(super) use data::DataLink;
-pub(super) use sandbox::{FetchJob, RETRY_DELAY, fetch};
+pub(super) use sandbox::{FetchJob, fetch};
 pub(super) use unpacked::Unpacked;

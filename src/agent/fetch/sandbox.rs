@@ -7,6 +7,7 @@ use super::error::{Cause, FetchError};
 use super::extract::{self, Guard};
 use super::source::{self, Source};
 use super::unpacked::Unpacked;
+use crate::timeouts;
 use aurora_base::backoff::Backoff;
 use aurora_base::clock::{self, Instant};
 use aurora_base::secret::hide;
@@ -22,18 +23,12 @@ use std::time::Duration;
 
 /// Fetch limit in MiB for a task without a disk limit.
 const DEFAULT_MIB: u64 = 1 << 10;
-/// Timeout for fetching all files of a task.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(600);
 /// Mode of fetched files, which are not executable. Archive members may be.
 const FILE_MODE: u32 = 0o644;
 
 const BUFFER_BYTES: usize = 64 << 10;
 /// Maximum number of attempts per remote file.
 const ATTEMPTS_MAX: u32 = 6;
-/// Initial retry delay. It doubles each time, which gives a server half a minute to recover.
-pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Interval between cancellation checks.
-const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Files to fetch for a task.
 #[derive(Clone, Debug)]
@@ -47,7 +42,7 @@ pub(crate) struct FetchJob {
     pub(crate) files: TaskFiles,
     /// The task's disk limit; zero means unlimited.
     pub(crate) disk_mb: i64,
-    /// Initial retry delay; usually [`RETRY_DELAY`].
+    /// Initial retry delay; usually [`timeouts::FETCH_RETRY_DELAY`].
     pub(crate) retry_delay: Duration,
     /// The fetch cache, if enabled.
     pub(crate) cache: Option<Arc<Cache>>,
@@ -74,7 +69,11 @@ impl Budget<'_> {
         let until = clock::now() + delay;
         while clock::now() < until {
             self.check(0)?;
-            std::thread::sleep(until.since(clock::now()).min(CANCEL_POLL_INTERVAL));
+            std::thread::sleep(
+                until
+                    .since(clock::now())
+                    .min(timeouts::CANCEL_POLL_INTERVAL),
+            );
         }
         Ok(())
     }
@@ -86,7 +85,7 @@ impl Guard for Budget<'_> {
             return Err(Cause::Cancelled);
         }
         if clock::now() >= self.deadline {
-            return Err(Cause::Timeout(FETCH_TIMEOUT.as_secs()));
+            return Err(Cause::Timeout(timeouts::FETCH.as_secs()));
         }
         self.left = self
             .left
@@ -113,7 +112,7 @@ pub(crate) fn fetch(job: &FetchJob) -> Result<Unpacked, FetchError> {
     let mut budget = Budget {
         left: mib << 20,
         mib,
-        deadline: clock::now() + FETCH_TIMEOUT,
+        deadline: clock::now() + timeouts::FETCH,
         is_cancelled: &job.is_cancelled,
     };
     for uri in &job.uris {

@@ -1,6 +1,7 @@
 //! Opens local files and HTTP resources.
 
 use super::error::Cause;
+use crate::timeouts;
 use aurora_executor::confined::{Root, as_user};
 use aurora_net::web::Web;
 use aurora_protocol::order::Identity;
@@ -9,13 +10,6 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::time::Duration;
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout for the response headers.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Idle timeout while reading a response, as in Mesos' fetcher.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An open file or response body.
 pub(super) struct Source {
@@ -40,9 +34,9 @@ pub(super) fn open_uri(uri: &str, identity: &Identity, limit: Duration) -> Resul
     }
     let config = ureq::Agent::config_builder()
         .http_status_as_error(false)
-        .timeout_connect(Some(CONNECT_TIMEOUT))
-        .timeout_recv_response(Some(RESPONSE_TIMEOUT))
-        .timeout_per_read(Some(IDLE_TIMEOUT))
+        .timeout_connect(Some(timeouts::FETCH_CONNECT))
+        .timeout_recv_response(Some(timeouts::FETCH_RESPONSE))
+        .timeout_per_read(Some(timeouts::FETCH_IDLE))
         .timeout_global(Some(limit))
         .user_agent("aurora-agent");
     let response = Web::from_env().agent(config).get(uri).call();

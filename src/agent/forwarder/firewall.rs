@@ -6,6 +6,7 @@
 
 use super::foreign_sockets::Endpoint;
 use super::guard::Guard;
+use crate::timeouts;
 use aurora_base::missing::MissingOk;
 use aurora_forwarder::nft;
 use aurora_model::AgentId;
@@ -22,12 +23,9 @@ use std::net::IpAddr;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Holds the name of the table while it may exist. The packages' scripts delete both at a purge or a downgrade.
 const MARKER_FILE: &str = "firewall";
-/// Other programs change many rules in a row.
-const SETTLE_TIME: Duration = Duration::from_millis(50);
 
 /// Remembers the UDP datagrams that were sent from closed ports, by remote address, remote port and local port. Any
 /// program may get such a port as its source port. Connection tracking would slow down all traffic of the host.
@@ -158,7 +156,7 @@ impl Firewall {
         };
         changes.readable().await.unwrap_or_default();
         self.is_suspect = true;
-        rt::sleep(SETTLE_TIME).await;
+        rt::sleep(timeouts::FIREWALL_SETTLE_TIME).await;
         // An overflow is reported once, and is a change too.
         let is_overflow = |error: &io::Error| error.raw_os_error() == Some(libc::ENOBUFS);
         while changes

@@ -3,6 +3,7 @@
 //! A job chooses its targets, and need not bind them. A firewall rule that matched only the port would let it cut off
 //! any service of the host, even one that starts later. The kernel does not announce new sockets, so they are polled.
 
+use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_executor::os::proc;
 use aurora_net::rt;
@@ -10,13 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, Ipv4Addr};
-use std::time::Duration;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A task may bind its port before the agent knows its processes, so a new socket is not foreign at once.
-const GRACE_PERIOD: Duration = Duration::from_millis(500);
-/// A socket that has been foreign for this long is not checked again.
-const SETTLE_PERIOD: Duration = Duration::from_secs(30);
 /// The state of a listener in `/proc/net/tcp`.
 const TCP_LISTEN: &str = "0A";
 
@@ -108,7 +103,7 @@ impl ForeignSockets {
             return std::future::pending().await;
         }
         loop {
-            rt::tick(POLL_INTERVAL).await;
+            rt::tick(timeouts::FOREIGN_SOCKET_POLL_INTERVAL).await;
             let next = self.scan(self.owners.clone()).await;
             self.sockets = next.sockets;
             if next.endpoints != self.endpoints {
@@ -136,13 +131,15 @@ impl ForeignSockets {
             let ownership = match self.sockets.get(&socket) {
                 Some(Ownership::Own) => Ownership::Own,
                 // Each check reads the descriptors of all the owner's processes.
-                Some(Ownership::ForeignAfter(time)) if *time + SETTLE_PERIOD <= now => {
+                Some(Ownership::ForeignAfter(time))
+                    if *time + timeouts::FOREIGN_SOCKET_SETTLED <= now =>
+                {
                     Ownership::ForeignAfter(*time)
                 }
                 _ if owner.holds(&socket) => Ownership::Own,
                 Some(known) => *known,
                 None if self.owners.contains_key(&port) => {
-                    Ownership::ForeignAfter(now + GRACE_PERIOD)
+                    Ownership::ForeignAfter(now + timeouts::FOREIGN_SOCKET_GRACE)
                 }
                 // A task starts only after the first scan of its target.
                 None => Ownership::ForeignAfter(now),

@@ -3,6 +3,7 @@
 use super::firewall::ClosedPorts;
 use super::foreign_sockets::Owner;
 use crate::host::ExposedTask;
+use crate::timeouts;
 use aurora_executor::network::{ExposedPorts, PrivateNetwork};
 use aurora_forwarder::control::Backend;
 use aurora_forwarder::host_addresses;
@@ -11,9 +12,6 @@ use aurora_net::rt;
 use aurora_protocol::routes::Route;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::time::Duration;
-
-const ADDRESS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) type Tasks = BTreeMap<TaskId, ExposedTask>;
 
@@ -101,7 +99,7 @@ impl Networks {
             return std::future::pending().await;
         }
         loop {
-            rt::tick(ADDRESS_POLL_INTERVAL).await;
+            rt::tick(timeouts::HOST_ADDRESS_POLL_INTERVAL).await;
             if rt::unblock(host_addresses).await != self.addresses {
                 return;
             }

@@ -28,6 +28,7 @@ mod sites;
 use crate::edge::Edge;
 use crate::host::{ExposedTasks, PortMonitor, TaskHost};
 use crate::session::{AgentKey, Routing};
+use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::frame;
 use aurora_base::tagged::{Decoder, Encoder};
@@ -52,16 +53,9 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::task::Poll;
-use std::time::Duration;
 
 const TABLE_FILE: &str = "routes";
 const RESERVED_FILE: &str = "reserved";
-/// Time for a program to listen again on a port that it held before the agent started.
-const RETURN_TIMEOUT: Duration = Duration::from_secs(120);
-/// Interval between attempts to bind a port, resolve a host or start a forwarder.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between attempts to close ports, each of which runs a program.
-const FIREWALL_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Keeps the forwarders of one work directory in sync with the route table.
 pub(crate) struct Supervisor {
@@ -113,7 +107,7 @@ impl Supervisor {
             edge: Edge::default(),
             foreign_sockets: ForeignSockets::default(),
             networks: Networks::default(),
-            listeners: Listeners::reserving(reserved, clock::now() + RETURN_TIMEOUT),
+            listeners: Listeners::reserving(reserved, clock::now() + timeouts::PORT_RESERVATION),
             resolver: Resolver::default(),
             reachability: Reachability::default(),
             processes: BTreeMap::new(),
@@ -239,7 +233,7 @@ impl Supervisor {
             self.edge.set_sites(self.sites(table, tasks));
         }
         if !open.is_empty() {
-            retry_at = retry_at.min(clock::now() + FIREWALL_RETRY_INTERVAL);
+            retry_at = retry_at.min(clock::now() + timeouts::FIREWALL_RETRY_INTERVAL);
         }
         blocked.extend(open);
         self.set_blocked(blocked);
@@ -343,7 +337,7 @@ impl Supervisor {
         is_complete &= self.configure(table, &current, active).await;
         let (unreachable, mut retry_at) = self.reachability.update(&current.routes);
         if !is_complete || !blocked.is_empty() {
-            retry_at = retry_at.min(clock::now() + RETRY_INTERVAL);
+            retry_at = retry_at.min(clock::now() + timeouts::FORWARDER_RETRY_INTERVAL);
         }
         blocked.extend(unreachable);
         (blocked, retry_at)
@@ -455,7 +449,7 @@ impl Supervisor {
         // The socket of a forwarder that has exited is gone by now. One that does not respond still accepts clients.
         if !self.processes.contains_key(&name) && !self.directory.join(&name).exists() {
             rt::sleep_until(self.next_start).await;
-            self.next_start = clock::now() + RETRY_INTERVAL;
+            self.next_start = clock::now() + timeouts::FORWARDER_RETRY_INTERVAL;
             let process = Process::start(&self.executable, &self.directory, &name).await?;
             log::info!("started the forwarder");
             self.processes.insert(name.clone(), process);

@@ -1,6 +1,7 @@
 //! Maintains the name servers and the TCP keepalive of running images.
 
 use crate::host::{ExposedTask, ExposedTasks};
+use crate::timeouts;
 use aurora_base::missing::MissingOk;
 use aurora_executor::network::{Keepalive, NetworkMembers, RESOLVER_FILE, update_resolver};
 use aurora_model::TaskId;
@@ -8,9 +9,6 @@ use aurora_net::rt;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fs;
-use std::time::Duration;
-
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 struct Image {
@@ -75,6 +73,6 @@ pub(super) async fn maintain(tasks: ExposedTasks) -> Infallible {
             });
             images = updated.await;
         }
-        rt::tick(POLL_INTERVAL).await;
+        rt::tick(timeouts::IMAGE_NETWORK_POLL_INTERVAL).await;
     }
 }

@@ -5,6 +5,7 @@ use super::listeners::Listeners;
 use super::local::{Networks, Targets};
 use crate::os;
 use crate::session::Routing;
+use crate::timeouts;
 use aurora_forwarder::control::{
     self, BACKENDS_PER_MESSAGE, HOSTS_PER_MESSAGE, Host, LISTENERS_PER_MESSAGE, Message, Route,
 };
@@ -23,11 +24,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 const SOCKET_SUFFIX: &str = ".sock";
 const STDERR_FILE: &str = "stderr";
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What a forwarder needs besides its sockets.
 #[derive(Clone, PartialEq)]
@@ -244,7 +243,7 @@ fn provide_source(backend: IpAddr) {
 }
 
 async fn with_timeout<T>(operation: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    rt::timeout(RESPONSE_TIMEOUT, operation)
+    rt::timeout(timeouts::FORWARDER_RESPONSE, operation)
         .await
         .map_err(io::Error::other)?
 }

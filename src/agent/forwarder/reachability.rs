@@ -1,5 +1,6 @@
 //! Checks that the link ports of other hosts accept connections, so that a firewall is reported before a client hangs.
 
+use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_forwarder::control::Route;
@@ -9,12 +10,7 @@ use smol::Async;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
-use std::time::Duration;
 
-/// Allows one retransmitted SYN.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
-const INTERVAL: Duration = Duration::from_secs(30);
-const FAILED_INTERVAL: Duration = Duration::from_secs(3);
 /// A route with instances on more hosts is not checked, which bounds the cost in a large cluster.
 const CHECKED_MAX: usize = 3;
 
@@ -78,15 +74,16 @@ impl Reachability {
     }
 
     async fn check(self, address: SocketAddr) {
-        let error = match rt::timeout(CONNECT_TIMEOUT, Async::<TcpStream>::connect(address)).await {
-            Ok(connected) => connected.err().map(|it| it.to_string()),
-            Err(_) => Some("timed out".to_owned()),
-        };
+        let error =
+            match rt::timeout(timeouts::LINK_CHECK, Async::<TcpStream>::connect(address)).await {
+                Ok(connected) => connected.err().map(|it| it.to_string()),
+                Err(_) => Some("timed out".to_owned()),
+            };
         let due = clock::now()
             + if error.is_some() {
-                FAILED_INTERVAL
+                timeouts::FAILED_LINK_CHECK_INTERVAL
             } else {
-                INTERVAL
+                timeouts::LINK_CHECK_INTERVAL
             };
         if let Some(entry) = self.0.0.lock().get_mut(&address) {
             *entry = (error, due);

@@ -1,5 +1,6 @@
 //! Resolves the hosts of backends in the background, so that a slow name server does not delay route tables.
 
+use crate::timeouts;
 use aurora_base::address::HostPort;
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
@@ -8,12 +9,6 @@ use futures_lite::FutureExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
-
-const CACHE_DURATION: Duration = Duration::from_secs(30);
-const FAILURE_CACHE_DURATION: Duration = Duration::from_secs(5);
-/// How long a route table waits for a new host's address.
-const FIRST_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 struct Entry {
@@ -62,7 +57,7 @@ impl Resolver {
         }
         drop(running);
         let finished = async { finished.recv().await.unwrap_or_default() };
-        finished.or(rt::sleep(FIRST_LOOKUP_TIMEOUT)).await;
+        finished.or(rt::sleep(timeouts::DNS_FIRST_LOOKUP)).await;
     }
 
     fn lookup(&self, host: &str, is_new: bool) {
@@ -75,7 +70,8 @@ impl Resolver {
             );
         }
         if let Some(entry) = self.cache.lock().get_mut(host) {
-            entry.expires = clock::now() + ip.map_or(FAILURE_CACHE_DURATION, |_| CACHE_DURATION);
+            entry.expires =
+                clock::now() + ip.map_or(timeouts::DNS_FAILURE_TTL, |_| timeouts::DNS_TTL);
             if ip.is_some() && ip != entry.ip {
                 entry.ip = ip;
                 self.change.notify_all();

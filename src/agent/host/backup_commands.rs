@@ -6,6 +6,7 @@ use super::host::TaskHost;
 use super::shared::Shared;
 use crate::calls::{CommandProcess, Streams};
 use crate::containers::{ExecSocket, send_streams};
+use crate::timeouts;
 use aurora_executor::backup::{self, SOCKET};
 use aurora_model::{Backup, TaskId, TaskState};
 use aurora_net::rt;
@@ -16,9 +17,7 @@ use smol::Async;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
-use std::time::Duration;
 
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Checks for an owner that is starting, as during a deploy or after a reboot.
 const OWNER_CHECKS: u32 = 30;
 
@@ -66,7 +65,7 @@ impl TaskHost {
         let (host, task) = (self.clone(), task.clone());
         let serve = async move {
             while host.shared.is_alive(&task) {
-                match rt::timeout(CHECK_INTERVAL, socket.listener.accept()).await {
+                match rt::timeout(timeouts::BACKUP_POLL_INTERVAL, socket.listener.accept()).await {
                     Ok(Ok((stream, _))) => {
                         if let Err(error) = host.run_for_backup(&order, &stream).await {
                             // The first byte takes the place of the streams.
@@ -76,7 +75,7 @@ impl TaskHost {
                                 .unwrap_or_default();
                         }
                     }
-                    Ok(Err(_)) => rt::sleep(CHECK_INTERVAL).await,
+                    Ok(Err(_)) => rt::sleep(timeouts::BACKUP_POLL_INTERVAL).await,
                     Err(_) => {}
                 }
             }
@@ -90,7 +89,7 @@ impl TaskHost {
             if let Some(owner) = rt::unblock(move || find_owner(&shared, &order)).await {
                 return Ok(owner);
             }
-            rt::sleep(CHECK_INTERVAL).await;
+            rt::sleep(timeouts::BACKUP_POLL_INTERVAL).await;
         }
         Err(io::Error::other("It has no running task on this host."))
     }

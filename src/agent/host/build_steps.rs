@@ -8,6 +8,7 @@ use super::builds::{Builder, Unbuilt, discard, fail, missing_output};
 use super::local_task::Prepared;
 use super::uploads::fetch_files;
 use crate::fetch::{BuildLink, LeaderConnection};
+use crate::timeouts;
 use aurora_base::clock;
 use aurora_base::rng::Rng;
 use aurora_executor::confined::remove_tree;
@@ -19,17 +20,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::Duration;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);
-/// A host that has a result waits until its task is this old to learn whether the others prefer another one. The delays
-/// that a silent host causes thus do not add up over steps and queued tasks.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
-/// The wait for that answer once the task is older than [`CONFIRM_TIMEOUT`].
-const CONFIRM_TIMEOUT_MIN: Duration = Duration::from_millis(500);
-/// A host that is connected, but answers no call for this long, no longer holds up a step.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
 const TRANSFERS_MAX: u32 = 30;
-const TRANSFER_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The progress of one task through the steps of its build.
 pub(super) struct Steps<'a> {
@@ -144,7 +135,7 @@ impl<'a> Steps<'a> {
             .await;
         } else if is_missing && !store.is_complete(&order::cache_key(builder.order)) {
             // A host that has the job's cache builds faster, so it gets to ask first.
-            builder.pause(POLL_INTERVAL).await?;
+            builder.pause(timeouts::BUILD_POLL_MIN).await?;
         }
         let _claims = (builder.claim(step_key).await?, builder.claim(&key).await?);
         if !store.is_complete(step_key)
@@ -186,7 +177,9 @@ impl<'a> Steps<'a> {
                     drop(connection);
                     return self.run(step, step_key, key).await;
                 }
-                Location::Unknown(silent) if clock::now().since(answered_at) > SILENCE_MAX => {
+                Location::Unknown(silent)
+                    if clock::now().since(answered_at) > timeouts::BUILD_SILENCE =>
+                {
                     excluded.extend(silent)
                 }
                 Location::Unknown(_) => {}
@@ -214,7 +207,7 @@ impl<'a> Steps<'a> {
                         if error.kind() == ErrorKind::NotConnected && transfers < TRANSFERS_MAX =>
                     {
                         transfers += 1;
-                        builder.pause(TRANSFER_RETRY_DELAY).await?;
+                        builder.pause(timeouts::BUILD_TRANSFER_RETRY_DELAY).await?;
                     }
                     Err(error) => {
                         return Err(io::Error::other(format!(
@@ -225,8 +218,9 @@ impl<'a> Steps<'a> {
                 },
             }
             // The leader forwards each poll to all hosts, so polls get rarer during a long step.
+            let delay = clock::now().since(start) / 10;
             builder
-                .pause((clock::now().since(start) / 10).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX))
+                .pause(delay.clamp(timeouts::BUILD_POLL_MIN, timeouts::BUILD_POLL_MAX))
                 .await?;
         }
     }
@@ -246,8 +240,8 @@ impl<'a> Steps<'a> {
         if let Some(Pointer { result, .. }) = own
             && !is_damaged
         {
-            let left = CONFIRM_TIMEOUT.saturating_sub(Duration::from_millis(age_ms));
-            return match rt::timeout(left.max(CONFIRM_TIMEOUT_MIN), asking).await {
+            let left = timeouts::BUILD_CONFIRM.saturating_sub(Duration::from_millis(age_ms));
+            return match rt::timeout(left.max(timeouts::BUILD_CONFIRM_MIN), asking).await {
                 Ok(Ok((stored @ Location::Stored { .. }, _))) => (stored, None),
                 _ => (
                     Location::Stored {

@@ -7,7 +7,7 @@ use super::build_store::{self, BuildStore, Claim, Usage, order};
 use super::directory::{History, TaskDirectory};
 use super::local_task::{LocalTask, Prepared, Watcher, report};
 use super::shared::Shared;
-use aurora_base::backoff::Backoff;
+use crate::timeouts;
 use aurora_base::missing::MissingOk;
 use aurora_base::{clock, format};
 use aurora_executor::confined::{Root, as_user, open_as_owner};
@@ -25,9 +25,6 @@ use std::time::Duration;
 
 /// Marks a task whose output is that of its build.
 const WAITED: &str = "building";
-const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(50));
-/// Each report counts as progress toward the deadline of an update.
-const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The outcome of a task that does not get its build.
 pub(super) struct Unbuilt(pub(super) Prepared);
@@ -101,7 +98,7 @@ impl Builder<'_> {
         let progress = async {
             let start = clock::now();
             loop {
-                rt::sleep(REPORT_INTERVAL).await;
+                rt::sleep(timeouts::BUILD_REPORT_INTERVAL).await;
                 let time = format::duration(clock::now().since(start));
                 self.report(format!("Building for {time}.")).await;
             }
@@ -131,7 +128,7 @@ impl Builder<'_> {
             if let Some(claim) = self.store().claim(key) {
                 return Ok(claim);
             }
-            delay = POLL_BACKOFF.double(delay);
+            delay = timeouts::BUILD_CLAIM_BACKOFF.double(delay);
             self.pause(delay).await?;
         }
     }

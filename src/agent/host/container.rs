@@ -4,7 +4,7 @@ use super::data_store::{self, id_ranges};
 use super::local_task::{Cancel, LocalTask, Prepared, report};
 use super::shared::Shared;
 use crate::containers::{DockerError, StartOptions, holds_socket, name_of};
-use aurora_base::backoff::Backoff;
+use crate::timeouts;
 use aurora_base::sync::Mutex;
 use aurora_base::{clock, durable};
 use aurora_executor::confined::remove_tree;
@@ -22,17 +22,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// Interval between checks whether a download has started.
-const PULL_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Delay before the first progress report of a pull. It doubles after each report.
-const PROGRESS_DELAY: Duration = Duration::from_secs(5);
-/// Timeout for an executor to claim its task once the container has started.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// Interval between checks for the executor's first record, and the number of checks between engine queries.
-const START_POLL_INTERVAL: Duration = Duration::from_millis(5);
 const POLLS_PER_ENGINE_QUERY: u32 = 50;
-/// Backoff between attempts to remove a container.
-const REMOVE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(60));
 
 fn to_prepared(error: DockerError) -> Prepared {
     match error {
@@ -56,10 +46,10 @@ async fn wait_for_image(
 ) -> Option<Prepared> {
     let reporting = async {
         while progress.lock().is_none() {
-            rt::sleep(PULL_POLL_INTERVAL).await;
+            rt::sleep(timeouts::PULL_POLL_INTERVAL).await;
         }
         report(task, order, format!("Pulling image '{image}'.")).await;
-        let mut delay = PROGRESS_DELAY;
+        let mut delay = timeouts::PULL_PROGRESS_DELAY;
         loop {
             rt::sleep(delay).await;
             delay *= 2;
@@ -275,7 +265,7 @@ pub(super) async fn start(
         }
         Ok(()) | Err(_) => {}
     }
-    let deadline = clock::now() + START_TIMEOUT;
+    let deadline = clock::now() + timeouts::CONTAINER_START;
     for poll in 1.. {
         // The task's watcher handles an unreadable checkpoint.
         let is_over = task.publish_updates().await.unwrap_or(true);
@@ -288,7 +278,7 @@ pub(super) async fn start(
                 return Err(DockerError::Invalid(start_failure(task)));
             }
         }
-        rt::sleep(START_POLL_INTERVAL).await;
+        rt::sleep(timeouts::CONTAINER_POLL_INTERVAL).await;
     }
     Ok(())
 }
@@ -342,7 +332,7 @@ fn remove(shared: &Arc<Shared>, directory: &Path) {
                 }
                 Err(error) => log::debug!("cannot remove container {name}, retrying: {error}"),
             }
-            delay = REMOVE_BACKOFF.double(delay);
+            delay = timeouts::CONTAINER_REMOVE_BACKOFF.double(delay);
             rt::sleep(delay).await;
         }
     };

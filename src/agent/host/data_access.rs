@@ -5,7 +5,7 @@ use super::data_store::transfer::Move;
 use super::local_task::{LocalTask, Prepared, report};
 use super::shared::Shared;
 use crate::fetch::DataLink;
-use aurora_base::backoff::Backoff;
+use crate::timeouts;
 use aurora_base::sync::Mutex;
 use aurora_base::{clock, durable};
 use aurora_model::{Incoming, TaskId};
@@ -18,12 +18,6 @@ use std::time::Duration;
 
 /// Marker file in a task directory: the task has opened its data directories.
 const OPENED: &str = "data";
-/// Backoff between attempts to open the directories.
-const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
-/// Shorter waits for the previous task are normal, and not reported.
-const QUIET_WAIT: Duration = Duration::from_secs(1);
-/// How long a task waits for a missing directory, which may be on a volume that is mounted late.
-const MISSING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sets [`has_data`](aurora_model::TaskReport::has_data) for a task that has opened its directories.
 pub(super) fn restore_flag(shared: &Shared, task: &TaskId, directory: &Path) {
@@ -74,15 +68,17 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
                 return Some(Prepared::Finished("The data is in place.".to_owned()));
             }
             Ok(()) => return None,
-            Err(OpenError::InUse(_)) if waited < QUIET_WAIT => String::new(),
+            Err(OpenError::InUse(_)) if waited < timeouts::DATA_QUIET_WAIT => String::new(),
             Err(error @ OpenError::InUse(_)) => error.to_string(),
             // A failure would release a new pin, which the remedy needs.
             Err(error @ OpenError::Mismatch { .. })
-                if waited < MISSING_TIMEOUT || order.existing_data.is_empty() =>
+                if waited < timeouts::DATA_MISSING || order.existing_data.is_empty() =>
             {
                 error.to_string()
             }
-            Err(error @ OpenError::Missing { .. }) if waited < MISSING_TIMEOUT => error.to_string(),
+            Err(error @ OpenError::Missing { .. }) if waited < timeouts::DATA_MISSING => {
+                error.to_string()
+            }
             Err(error) => return Some(Prepared::Failed(error.to_string())),
         };
         if !message.is_empty() && message != reported {
@@ -90,7 +86,7 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
             report(task, &order, message.clone()).await;
             reported = message;
         }
-        delay = RETRY.double(delay);
+        delay = timeouts::DATA_OPEN_BACKOFF.double(delay);
         task.wait_or_woken(delay).await;
     }
     Some(Prepared::Killed)
@@ -120,7 +116,7 @@ async fn receive(task: &LocalTask, order: &Arc<Order>) -> Prepared {
                 report(task, order, message).await;
             }
             // Each report is an entry in the log, and a task has a limited number of them.
-            rt::sleep(QUIET_WAIT.max(clock::now().since(started) / 30)).await;
+            rt::sleep(timeouts::DATA_QUIET_WAIT.max(clock::now().since(started) / 30)).await;
         }
     };
     match work.or(reporter).await {

@@ -1,19 +1,14 @@
 //! Executes the scheduler's orders about data directories.
 
-use super::data_store::ORDER_TIMEOUT;
 use super::data_store::store::OpenError;
 use super::host::TaskHost;
+use crate::timeouts;
 use aurora_base::clock;
 use aurora_net::rt;
 use aurora_protocol::data::{DIRECTORIES_PER_REPORT, DataKey, DataOrder, DataReport};
 use aurora_protocol::data_transfer::DataCall;
 use std::path::Path;
-use std::time::Duration;
 
-/// How long other orders wait for the sizes of directories. The next survey reports those that take longer.
-const SIZE_TIMEOUT: Duration = Duration::from_millis(100);
-/// Minimum interval between surveys that change generations.
-const MARK_PAUSE: Duration = Duration::from_secs(50);
 /// Maximum length of an error in a report, in characters.
 const ERROR_CHARS_MAX: usize = 1_000;
 
@@ -26,7 +21,9 @@ impl TaskHost {
             DataOrder::Supersede { key, generation } => {
                 let shared = self.shared.clone();
                 let marked = rt::unblock(move || shared.data.supersede(&key, generation));
-                rt::timeout(ORDER_TIMEOUT, marked).await.unwrap_or_default();
+                rt::timeout(timeouts::DATA_ORDER, marked)
+                    .await
+                    .unwrap_or_default();
                 Vec::new()
             }
             DataOrder::Remove(key) => {
@@ -50,7 +47,9 @@ impl TaskHost {
         let shared = self.shared.clone();
         let survey = rt::unblock(move || {
             // On a full disk, a directory stays due, and each new generation causes another survey.
-            if marks && marked_at.is_none_or(|it| clock::now().since(it) > MARK_PAUSE) {
+            if marks
+                && marked_at.is_none_or(|it| clock::now().since(it) > timeouts::DATA_MARK_PAUSE)
+            {
                 *marked_at = Some(clock::now());
                 shared.data.advance_due(&|it| shared.is_alive(it));
             }
@@ -58,7 +57,7 @@ impl TaskHost {
             drop(marked_at);
             copies
         });
-        let Ok(mut copies) = rt::timeout(ORDER_TIMEOUT, survey).await else {
+        let Ok(mut copies) = rt::timeout(timeouts::DATA_ORDER, survey).await else {
             return Vec::new();
         };
         let paths = Vec::from_iter(copies.iter().map(|it| it.path.clone().into()));
@@ -69,7 +68,7 @@ impl TaskHost {
             shared.data.discard_abandoned(&|it| shared.is_alive(it));
         });
         rt::spawn("data-sizes", measure).detach();
-        rt::timeout(SIZE_TIMEOUT, measured.recv())
+        rt::timeout(timeouts::DATA_SIZE, measured.recv())
             .await
             .map(drop)
             .unwrap_or_default();
@@ -83,7 +82,11 @@ impl TaskHost {
 
     async fn list_data(&self) -> Vec<DataReport> {
         let shared = self.shared.clone();
-        let listed = rt::timeout(ORDER_TIMEOUT, rt::unblock(move || shared.data.list())).await;
+        let listed = rt::timeout(
+            timeouts::DATA_ORDER,
+            rt::unblock(move || shared.data.list()),
+        )
+        .await;
         let Ok(keys) = listed else {
             log::warn!("listing the data directories timed out");
             return Vec::new();
@@ -106,7 +109,7 @@ impl TaskHost {
         let purge = rt::unblock(move || done.try_send(shared.data.purge(&instance)).is_ok());
         rt::spawn("data-purge", purge).detach();
         // Deleting a large tree is slow. It has already been renamed, so the deletion can finish in the background.
-        match rt::timeout(ORDER_TIMEOUT, result.recv()).await {
+        match rt::timeout(timeouts::DATA_ORDER, result.recv()).await {
             Ok(Ok(purged)) => purged,
             _ => Ok(()),
         }

@@ -1,6 +1,7 @@
 //! The tasks of this host that have ports to forward or close, or an image, for the forwarder's supervisor.
 
 use super::directory::{History, TaskDirectory};
+use crate::timeouts;
 use aurora_base::sync::Mutex;
 use aurora_executor::os::proc;
 use aurora_executor::readiness;
@@ -10,10 +11,6 @@ use aurora_protocol::order::Order;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// How long a task's start waits for the supervisor, which may be waiting for a forwarder that does not respond.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One such task.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -174,7 +171,7 @@ impl ExposedTasks {
                 change.await;
             }
         };
-        rt::timeout(APPLY_TIMEOUT, waiting)
+        rt::timeout(timeouts::FORWARDER_APPLY, waiting)
             .await
             .unwrap_or_default();
     }

@@ -12,8 +12,9 @@ use super::ports::{PortMonitor, host_ports};
 use super::sandboxes;
 use super::shared::{RetainedSandboxes, Shared};
 use super::watch::Watch;
-use super::{container, data_access, launch, limits, lingering, roles};
+use super::{container, data_access, launch, limits, lingering};
 use crate::settings::Settings;
+use crate::timeouts;
 use async_channel::Receiver;
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::sync::Mutex;
@@ -498,14 +499,14 @@ async fn check_lingering(shared: std::sync::Weak<Shared>) {
     while let Some(host) = shared.upgrade() {
         lingering::check(&host.lingering).await;
         drop(host);
-        rt::tick(lingering::CHECK_INTERVAL).await;
+        rt::tick(timeouts::LINGER_CHECK_INTERVAL).await;
     }
 }
 
 /// Repeats the user checks of a launch, until the host is closed.
 async fn watch_roles(shared: std::sync::Weak<Shared>) {
     loop {
-        rt::tick(roles::CHECK_INTERVAL).await;
+        rt::tick(timeouts::ROLE_CHECK_INTERVAL).await;
         let Some(host) = shared.upgrade() else { return };
         check_roles(host).await;
     }

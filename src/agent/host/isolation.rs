@@ -3,6 +3,7 @@
 use super::config::HostConfig;
 use super::directory::TaskDirectory;
 use crate::containers::holds_socket;
+use crate::timeouts;
 use aurora_executor::confined::{as_user, open_as_owner};
 use aurora_executor::root::{HostView, RootSpec};
 use aurora_executor::{log_dirs, paths};
@@ -10,7 +11,6 @@ use aurora_net::rt;
 use aurora_protocol::order::Order;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::path::Path;
-use std::time::Duration;
 
 /// The directories of the packages.
 const PACKAGED: [&str; 4] = [
@@ -20,8 +20,6 @@ const PACKAGED: [&str; 4] = [
     "/var/log/aurora",
 ];
 const TAIL_BYTES: u64 = 8 << 10;
-/// The output may name a path on a dead network mount.
-const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The error is the task's failure message. Blocks.
 pub(super) fn view(config: &HostConfig, order: &Order) -> Result<HostView, String> {
@@ -63,7 +61,7 @@ pub(super) fn view(config: &HostConfig, order: &Order) -> Result<HostView, Strin
 pub(super) async fn explain(directory: &TaskDirectory, message: String) -> String {
     let (directory, text) = (directory.clone(), message.clone());
     match rt::timeout(
-        EXPLAIN_TIMEOUT,
+        timeouts::ISOLATION_ADVICE,
         rt::unblock(move || advice(&directory, text)),
     )
     .await

@@ -3,6 +3,7 @@
 use super::disk_space::DiskSpaceMonitor;
 use super::shared::Shared;
 use crate::limits::OomKills;
+use crate::timeouts;
 use async_channel::Receiver;
 use aurora_base::clock;
 use aurora_model::TaskId;
@@ -12,12 +13,6 @@ use std::time::Duration;
 
 /// Minimum delay after a measurement, as a multiple of its duration.
 const IDLE_FACTOR: u32 = 20;
-/// Interval between the first memory samples of a task.
-const EARLY_MEMORY_INTERVAL: Duration = Duration::from_millis(250);
-/// Interval between checks of free disk space.
-const DISK_SPACE_INTERVAL: Duration = Duration::from_secs(2);
-/// The interval while space is ample. A failed write is detected immediately in any case.
-const AMPLE_DISK_SPACE_INTERVAL: Duration = Duration::from_secs(10);
 /// Rounds of SIGKILL for an orphaned cgroup.
 const STRAY_ROUNDS: u32 = 1_000;
 
@@ -78,12 +73,12 @@ pub(super) async fn watch_memory(shared: Weak<Shared>, starts: Receiver<()>, int
 
 /// Returns the delay before the next memory check, given the `age` of the youngest sampled task.
 fn memory_delay(age: Duration, interval: Duration) -> Duration {
-    (age / 2).max(EARLY_MEMORY_INTERVAL).min(interval)
+    (age / 2).max(timeouts::EARLY_MEMORY_INTERVAL).min(interval)
 }
 
 /// Checks free disk space until the host is closed.
 pub(super) async fn watch_disk_space(shared: Weak<Shared>) {
-    let mut interval = DISK_SPACE_INTERVAL;
+    let mut interval = timeouts::DISK_SPACE_INTERVAL;
     loop {
         rt::tick(interval).await;
         let Some(host) = shared.upgrade() else {
@@ -97,9 +92,9 @@ pub(super) async fn watch_disk_space(shared: Weak<Shared>) {
         };
         let (has_space, is_ample) = rt::unblock(check).await;
         interval = if is_ample {
-            AMPLE_DISK_SPACE_INTERVAL
+            timeouts::AMPLE_DISK_SPACE_INTERVAL
         } else {
-            DISK_SPACE_INTERVAL
+            timeouts::DISK_SPACE_INTERVAL
         };
         if !has_space {
             host.request_cleanup();

@@ -1,5 +1,6 @@
 //! Keeps the users of this host's tasks lingering: see [`linger`].
 
+use crate::timeouts;
 use async_channel::Sender;
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
@@ -12,16 +13,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 /// In the work directory. Has an empty file for each user that the agent made linger, so that a purge can undo that.
 const DIRECTORY: &str = "lingering";
 /// In a task's directory, so that the risk is still reported after a restart of the agent.
 const AT_RISK_FILE: &str = "shared-memory-at-risk";
-/// Shorter than the 10 seconds that logind waits after a logout.
-pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Interval between requests to logind for a user that does not linger.
-const RETRY_INTERVAL: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
 enum State {
@@ -136,7 +133,10 @@ async fn ensure(host: &Lingering, uid: u32) {
         State::Failed(name, at) => clock::now() >= *at || linger::is_enabled(name),
         State::Unnecessary(seen, at) if clock::now() < *at && *seen == logind_state() => return,
         State::Unnecessary(..) => {
-            let unchanged = State::Unnecessary(logind_state(), clock::now() + RETRY_INTERVAL);
+            let unchanged = State::Unnecessary(
+                logind_state(),
+                clock::now() + timeouts::LINGER_RETRY_INTERVAL,
+            );
             match rt::unblock(linger::removes_objects).await {
                 Ok(true) => true,
                 Ok(false) => {
@@ -178,7 +178,10 @@ fn logind_state() -> Option<SystemTime> {
 
 /// Also returns whether it restored the setting of an earlier agent. Blocks.
 fn enable(uid: u32, directory: &Path) -> (State, bool) {
-    let (retry, logind) = (clock::now() + RETRY_INTERVAL, logind_state());
+    let (retry, logind) = (
+        clock::now() + timeouts::LINGER_RETRY_INTERVAL,
+        logind_state(),
+    );
     let user = User::from_uid(uid.into()).inspect_err(|error| {
         log::error!("cannot enable lingering for uid {uid}: cannot look up the user: {error}")
     });

@@ -1,11 +1,11 @@
 //! One task on this host, as seen by its watcher fiber.
 
-use super::data_store::{self, ORDER_TIMEOUT};
+use super::data_store;
 use super::directory::{History, TaskDirectory, to_report};
 use super::shared::Shared;
 use crate::fetch::BuildLink;
+use crate::timeouts;
 use async_channel::Receiver;
-use aurora_base::backoff::Backoff;
 use aurora_base::clock;
 use aurora_base::clock::Instant;
 use aurora_executor::paths;
@@ -21,11 +21,6 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-
-/// Time for an executor to exit on its own after it has reported a terminal state.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Delays between checks for that exit. When many tasks stop, frequent checks would starve their executors.
-const EXIT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(100));
 
 /// The outcome of preparing a task.
 pub(super) enum Prepared {
@@ -156,8 +151,8 @@ impl LocalTask {
     /// Like [`Self::kill_cgroup`], but the executor first gets a moment to exit on its own.
     async fn remove_cgroup_after_exit(&self) {
         let (mut delay, mut waited) = (Duration::ZERO, Duration::ZERO);
-        while waited < EXIT_TIMEOUT {
-            delay = EXIT_BACKOFF.double(delay);
+        while waited < timeouts::EXECUTOR_EXIT {
+            delay = timeouts::EXECUTOR_EXIT_BACKOFF.double(delay);
             rt::sleep(delay).await;
             waited += delay;
             let (shared, task) = (self.shared.clone(), self.id.clone());
@@ -236,7 +231,7 @@ async fn close_data(task: &LocalTask) -> BTreeMap<u64, u64> {
             &is_alive,
         )
     });
-    rt::timeout(ORDER_TIMEOUT, closed)
+    rt::timeout(timeouts::DATA_ORDER, closed)
         .await
         .ok()
         .flatten()

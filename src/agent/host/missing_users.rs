@@ -4,6 +4,7 @@
 //! If the user is missing, the agent rejects the task and reconnects with the role in its profile. The scheduler then
 //! finds that the task is not on this host, and places it on another.
 
+use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_model::AgentProfile;
@@ -12,12 +13,6 @@ use futures_lite::FutureExt;
 use nix::unistd::User;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Interval between lookups of the missing users, so that a new user is noticed without a restart.
-const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
-/// A role expires after this long, which stops its lookups. Its next task adds it again.
-const RETENTION: Duration = Duration::from_secs(600);
 
 /// The set of missing users. Clones share one state.
 #[derive(Clone, Debug, Default)]
@@ -57,7 +52,7 @@ impl MissingUsers {
             }
             let users = self.clone();
             let lookup = async {
-                rt::sleep(LOOKUP_INTERVAL).await;
+                rt::sleep(timeouts::USER_LOOKUP_INTERVAL).await;
                 rt::unblock(move || users.refresh()).await;
             };
             lookup.or(added).await;
@@ -70,7 +65,9 @@ impl MissingUsers {
         let created: BTreeSet<String> = self.roles().into_iter().filter(exists).collect();
         let now = clock::now();
         let mut roles = self.roles.lock();
-        roles.retain(|role, added| !created.contains(role) && now.since(*added) < RETENTION);
+        roles.retain(|role, added| {
+            !created.contains(role) && now.since(*added) < timeouts::MISSING_USER_RETENTION
+        });
     }
 }
 

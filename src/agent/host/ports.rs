@@ -6,6 +6,7 @@
 //! A port is probed by binding it, because that also finds sockets that the kernel's listings omit. Ports of tasks are
 //! never probed after their check, so a probe cannot race with a task's own bind.
 
+use crate::timeouts;
 use aurora_base::sync::Mutex;
 use aurora_executor::network::ExposedPorts;
 use aurora_model::{JobKey, PortRange, Ports, TaskId};
@@ -20,10 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
-use std::time::Duration;
 
-/// Interval between checks whether busy ports were released.
-const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Schedulers reject an offer with more port ranges.
 const RANGES_MAX: usize = 1_000;
 /// Maximum number of ports listed in a log line.
@@ -193,7 +191,7 @@ impl PortMonitor {
             }
             let monitor = self.clone();
             let poll = async {
-                rt::sleep(POLL_INTERVAL).await;
+                rt::sleep(timeouts::BUSY_PORT_POLL_INTERVAL).await;
                 rt::unblock(move || monitor.refresh()).await;
             };
             poll.or(changed).await;
@@ -308,6 +306,7 @@ fn try_bind(address: SocketAddr, kind: SockType) -> Result<(), Errno> {
 mod tests {
     use super::*;
     use std::net::{TcpListener, TcpStream, UdpSocket};
+    use std::time::Duration;
 
     fn range(first: u16, last: u16) -> PortRange {
         PortRange { first, last }

@@ -7,6 +7,7 @@ use super::data_access;
 use super::local_task::{LocalTask, Prepared, Watcher};
 use super::uploads::fetch_files;
 use super::{ports, wrapper};
+use crate::timeouts;
 use aurora_base::clock;
 use aurora_executor::paths;
 use aurora_executor::secrets::Secrets;
@@ -14,13 +15,6 @@ use aurora_net::rt;
 use aurora_protocol::order::Order;
 use std::borrow::Cow;
 use std::io;
-use std::time::Duration;
-
-/// How long a task waits for a fixed port, and the interval between checks.
-const FIXED_PORT_TIMEOUT: Duration = Duration::from_secs(5);
-const FIXED_PORT_INTERVAL: Duration = Duration::from_millis(20);
-
-const SETTINGS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Provides everything that the order requires. Can be repeated after any interruption.
 pub(super) async fn prepare(
@@ -32,7 +26,7 @@ pub(super) async fn prepare(
         if task.killed_at().is_some() {
             return Ok(Prepared::Killed);
         }
-        task.wait_or_woken(SETTINGS_INTERVAL).await;
+        task.wait_or_woken(timeouts::SETTINGS_POLL_INTERVAL).await;
     }
     provide(task, secrets, watcher).await
 }
@@ -161,7 +155,7 @@ async fn claim_fixed_ports(task: &LocalTask, order: &Order) -> Option<Prepared> 
     let fixed: Vec<u16> = order.runtime.fixed_ports().collect();
     task.shared.ports.reserve_fixed(&task.id, fixed.clone());
     let all = [fixed.clone(), task.shared.ports.take_back(&task.id, order)].concat();
-    let deadline = clock::now() + FIXED_PORT_TIMEOUT;
+    let deadline = clock::now() + timeouts::FIXED_PORT;
     loop {
         let port = all.iter().find(|port| ports::is_listening(**port))?;
         if task.killed_at().is_some() {
@@ -183,6 +177,6 @@ async fn claim_fixed_ports(task: &LocalTask, order: &Order) -> Option<Prepared> 
                 order.hostname
             )));
         }
-        task.wait_or_woken(FIXED_PORT_INTERVAL).await;
+        task.wait_or_woken(timeouts::FIXED_PORT_POLL_INTERVAL).await;
     }
 }

@@ -3,10 +3,6 @@
 use crate::os::is_missing;
 use aurora_base::sync::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
-
-/// A lookup may be a request to a directory server.
-pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The roles of the last check, each with the reason if it failed.
 #[derive(Debug, Default)]

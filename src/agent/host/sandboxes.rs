@@ -7,6 +7,7 @@ use super::directory::{History, TaskDirectory};
 use super::disk_space::DiskSpaceMonitor;
 use super::shared::{RetainedSandboxes, Shared};
 use crate::limits::disk_usage;
+use crate::timeouts;
 use async_channel::Receiver;
 use aurora_base::clock::{self, Timestamp};
 use aurora_executor::checkpoint::TaskStateRecord;
@@ -23,12 +24,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Weak;
 use std::time::Duration;
 
-/// Interval between checks while no task terminates.
-const GC_INTERVAL: Duration = Duration::from_secs(60);
 /// Each removal waits for a sync, so one at a time falls behind tasks that start concurrently.
 const CONCURRENT_REMOVALS: usize = 16;
-/// Age up to which a directory counts as recent, so that an overnight failure can be investigated in the morning.
-const RECENT_AGE: Duration = Duration::from_secs(86_400);
 
 /// The termination time of a task, and its directory.
 type Sandbox = (Timestamp, PathBuf);
@@ -226,7 +223,7 @@ fn min_removal_age(free: f64, headroom: f64, is_space_short: bool) -> Option<Dur
     if is_space_short || free < last {
         Some(Duration::ZERO)
     } else {
-        (free < headroom).then_some(RECENT_AGE)
+        (free < headroom).then_some(timeouts::SANDBOX_RECENT_AGE)
     }
 }
 
@@ -340,7 +337,7 @@ pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut new: Reta
         make_room(&shared, &mut kept, &tasks_dir, headroom).await;
         let is_open = async { woken.recv().await.is_ok() };
         let later = async {
-            rt::sleep(GC_INTERVAL).await;
+            rt::sleep(timeouts::SANDBOX_GC_INTERVAL).await;
             true
         };
         if !is_open.or(later).await {
@@ -437,7 +434,7 @@ mod tests {
         };
         let mut kept = RetainedSandboxes::from([entry(0, "other"), entry(1, "other")]);
         kept.extend((2..7).map(|at| entry(at, &format!("job{at}"))));
-        let due = take_due(&mut kept, Timestamp(9), RECENT_AGE, 5);
+        let due = take_due(&mut kept, Timestamp(9), timeouts::SANDBOX_RECENT_AGE, 5);
         assert_eq!(due, [entry(2, "job2").1, entry(3, "job3").1]);
     }
 
@@ -471,7 +468,7 @@ mod tests {
 
     #[test]
     fn recent_sandboxes_are_kept_until_disk_is_almost_full() {
-        let (all, old) = (Some(Duration::ZERO), Some(RECENT_AGE));
+        let (all, old) = (Some(Duration::ZERO), Some(timeouts::SANDBOX_RECENT_AGE));
         for (free, headroom, age) in [
             (10.0, 10.0, None),
             (9.9, 10.0, old),

@@ -22,6 +22,7 @@ use crate::fetch::Cache;
 use crate::limits::Limiter;
 use crate::settings::TaskPolicy;
 use crate::share::WaitingPool;
+use crate::timeouts;
 use async_channel::{Receiver, Sender};
 use aurora_base::clock::{self, Instant, Timestamp};
 use aurora_base::durable;
@@ -34,14 +35,12 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Number of concurrent fetches before shares apply; far below the size of the blocking thread pool.
 const FETCHES_COMMON: usize = 128;
 /// Attempts to lock the work directory, and the delay between them. A child that a killed agent had just forked may
 /// briefly hold the lock.
 const LOCK_ATTEMPTS: u32 = 20;
-const LOCK_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Directories of terminated tasks, with their termination times.
 pub(super) type RetainedSandboxes = BTreeSet<(Timestamp, PathBuf)>;
@@ -118,7 +117,9 @@ fn open_lock(path: &Path) -> Result<File, HostError> {
     for _ in 0..LOCK_ATTEMPTS {
         match file.try_lock() {
             Ok(()) => return Ok(file),
-            Err(TryLockError::WouldBlock) => std::thread::sleep(LOCK_RETRY_DELAY),
+            Err(TryLockError::WouldBlock) => {
+                std::thread::sleep(timeouts::WORK_DIR_LOCK_RETRY_DELAY)
+            }
             Err(TryLockError::Error(error)) => return Err(file_error(path)(error)),
         }
     }

@@ -2,15 +2,12 @@
 
 use super::host::TaskHost;
 use super::shared::{Entry, Shared};
+use crate::timeouts;
 use aurora_base::clock;
 use aurora_model::{RuntimeConfig, TaskId, TaskState};
 use aurora_net::rt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-
-/// Time for the client to start its command once the task is running. Long enough to cover a failover.
-const ATTACH_TIMEOUT: Duration = Duration::from_secs(60);
-const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Counts a command of a task until dropped.
 pub(crate) struct CommandGuard(Arc<Shared>, TaskId);
@@ -60,7 +57,7 @@ async fn watch(shared: Weak<Shared>, task: TaskId) {
         .and_then(|it| it.with(&task, &mut is_needed))
         == Some(true)
     {
-        rt::sleep(CHECK_INTERVAL).await;
+        rt::sleep(timeouts::RUN_POLL_INTERVAL).await;
     }
 }
 
@@ -68,7 +65,7 @@ fn end_reason(commands: Option<u32>, running: Duration) -> Option<&'static str> 
     match commands {
         Some(count) => (count == 0).then_some("The command has ended."),
         // Commands do not survive a restart of the agent, so this covers an adopted task too.
-        None => (running >= ATTACH_TIMEOUT).then_some("No client is attached."),
+        None => (running >= timeouts::RUN_ATTACH).then_some("No client is attached."),
     }
 }
 
@@ -79,8 +76,8 @@ mod tests {
     #[test]
     fn only_a_command_keeps_the_task_beyond_the_timeout() {
         assert!(end_reason(None, Duration::ZERO).is_none());
-        assert!(end_reason(None, ATTACH_TIMEOUT).is_some());
-        assert!(end_reason(Some(1), ATTACH_TIMEOUT).is_none());
+        assert!(end_reason(None, timeouts::RUN_ATTACH).is_some());
+        assert!(end_reason(Some(1), timeouts::RUN_ATTACH).is_none());
         assert!(end_reason(Some(0), Duration::ZERO).is_some());
     }
 }

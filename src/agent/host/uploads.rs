@@ -1,16 +1,13 @@
 //! Fetches the `Files` and URIs of a task.
 
 use super::local_task::{Cancel, LocalTask, Prepared, report};
-use crate::fetch::{self, FetchJob, RETRY_DELAY, TaskFiles, Unpacked};
+use crate::fetch::{self, FetchJob, TaskFiles, Unpacked};
+use crate::timeouts;
 use aurora_net::rt;
 use aurora_protocol::order::Order;
 use futures_lite::FutureExt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// A longer download is reported, because the scheduler times out a task that stays ASSIGNED.
-const SLOW_DOWNLOAD: Duration = Duration::from_secs(2);
 
 /// Fetches the order's files into `sandbox`. The error is the task's outcome.
 pub(super) async fn fetch_files(
@@ -42,7 +39,7 @@ pub(super) async fn fetch_files(
         } else {
             order.disk_mb
         },
-        retry_delay: RETRY_DELAY,
+        retry_delay: timeouts::FETCH_RETRY_DELAY,
         cache: task.shared.cache.clone(),
         is_cancelled: cancel.0.clone(),
     };
@@ -64,7 +61,7 @@ pub(super) async fn fetch_files(
     };
     let slow = async {
         if !order.runtime.files.is_empty() {
-            rt::sleep(SLOW_DOWNLOAD).await;
+            rt::sleep(timeouts::SLOW_DOWNLOAD).await;
             report(task, order, "Downloading and unpacking Files.".to_owned()).await;
         }
         std::future::pending().await

@@ -3,6 +3,7 @@
 use super::lingering::Lingering;
 use super::restarts::Restarts;
 use crate::limits::TaskMeter;
+use crate::timeouts;
 use async_channel::{Receiver, Sender};
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
@@ -12,12 +13,6 @@ use aurora_protocol::usage::{CertificateFault, ProcessFailure, REPORT_INTERVAL, 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Duration;
-
-/// Minimum period for a CPU average: `/proc` counts in hundredths of a second.
-const SAMPLE_PERIOD_MIN: Duration = Duration::from_secs(1);
-
-/// Lifetime of an idle task's sample, unless the scheduler requests a report. Keeps an idle host cheap.
-const IDLE_SAMPLE_AGE_MAX: Duration = Duration::from_secs(170);
 
 /// Why a usage report is built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,8 +118,8 @@ impl UsageTracker {
 impl Reading {
     fn is_current(&self, cause: ReportCause) -> bool {
         let age_max = match cause {
-            ReportCause::Request => SAMPLE_PERIOD_MIN,
-            ReportCause::Routine if self.cpu_milli == 0 => IDLE_SAMPLE_AGE_MAX,
+            ReportCause::Request => timeouts::CPU_SAMPLE_PERIOD_MIN,
+            ReportCause::Routine if self.cpu_milli == 0 => timeouts::IDLE_SAMPLE_AGE_MAX,
             ReportCause::Routine => REPORT_INTERVAL / 4,
         };
         clock::now().since(self.at) < age_max
@@ -136,7 +131,7 @@ impl Reading {
             Some(it) => (cpu_time.saturating_sub(it.cpu_time), at.since(it.at)),
             None => (cpu_time, meter.age()?),
         };
-        let cores = spent.div_duration_f64(period.max(SAMPLE_PERIOD_MIN));
+        let cores = spent.div_duration_f64(period.max(timeouts::CPU_SAMPLE_PERIOD_MIN));
         // A task that has not run has not allocated memory.
         let unchanged = previous.filter(|it| it.cpu_time == cpu_time);
         let memory_bytes = unchanged.map(|it| it.memory_bytes);

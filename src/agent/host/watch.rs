@@ -9,6 +9,7 @@ use super::{container, wrapper};
 use crate::containers::DockerError;
 use crate::os::OrphanProcesses;
 use crate::secrets::{self, SecretSocket};
+use crate::timeouts;
 use aurora_base::backoff::Backoff;
 use aurora_base::clock::{self, Instant};
 use aurora_executor::checkpoint::{Header, TaskRecord};
@@ -24,18 +25,8 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// Delay before a retry.
-const RETRY_DELAY: Duration = Duration::from_millis(250);
-/// Initial and maximum interval between checks of an executor that cannot be followed. Most are about to exit, and this
-/// is the only delay for short tasks.
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
-const POLL_INTERVAL_MAX: Duration = Duration::from_millis(10);
 /// Maximum attempts to start an executor that fails before it writes its header.
 const STARTS_MAX: u32 = 3;
-/// Interval between rounds of SIGKILL for the processes of a dead executor.
-const SWEEP_INTERVAL: Duration = Duration::from_millis(50);
-/// Extra time for an executor to kill its task.
-const SLACK: Duration = Duration::from_secs(5);
 /// Rounds of SIGKILL; a process that survives them is stuck in the kernel.
 const SWEEP_ROUNDS: u32 = 200;
 
@@ -109,7 +100,7 @@ impl Watch {
     async fn run_to_end(mut self) {
         let mut starts = 0;
         let mut last_error = String::new();
-        let mut delay = POLL_INTERVAL_MIN;
+        let mut delay = timeouts::EXECUTOR_POLL_MIN;
         loop {
             match self.executor_state().await {
                 Ok(ExecutorState::Terminal) => return,
@@ -122,7 +113,7 @@ impl Watch {
                         if self.abort_start(&last_error).await {
                             return;
                         }
-                        rt::sleep(POLL_INTERVAL_MAX).await;
+                        rt::sleep(timeouts::EXECUTOR_POLL_MAX).await;
                         continue;
                     }
                     // Boxed, or its large state would stay allocated for as long as the task runs.
@@ -135,7 +126,9 @@ impl Watch {
                         }
                         Err(StartError::Transient(error)) => {
                             last_error = error.to_string();
-                            self.task.wait_or_woken(RETRY_DELAY).await;
+                            self.task
+                                .wait_or_woken(timeouts::EXECUTOR_RETRY_DELAY)
+                                .await;
                         }
                     }
                 }
@@ -145,7 +138,7 @@ impl Watch {
                         self.task.id,
                         self.task.directory.path().display()
                     );
-                    rt::sleep(RETRY_DELAY).await;
+                    rt::sleep(timeouts::EXECUTOR_RETRY_DELAY).await;
                 }
             }
         }
@@ -181,10 +174,14 @@ impl Watch {
         if let Err(error) = self.follow().await {
             log::debug!("task {}: control socket: {error}", self.task.id);
         }
-        let was_long = clock::now() > started + POLL_INTERVAL_MAX;
-        let delay = if was_long { POLL_INTERVAL_MIN } else { delay };
+        let was_long = clock::now() > started + timeouts::EXECUTOR_POLL_MAX;
+        let delay = if was_long {
+            timeouts::EXECUTOR_POLL_MIN
+        } else {
+            delay
+        };
         rt::sleep(delay).await;
-        Backoff::new(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX).double(delay)
+        Backoff::new(timeouts::EXECUTOR_POLL_MIN, timeouts::EXECUTOR_POLL_MAX).double(delay)
     }
 
     async fn publish(&self, record: &TaskRecord) {
@@ -337,7 +334,7 @@ impl Watch {
         let config = &self.task.shared.config;
         let stop = match self.stop_timeout {
             // The executor has the same timeout and needs a moment to act.
-            Some(own) => own + SLACK,
+            Some(own) => own + timeouts::EXECUTOR_STOP_SLACK,
             None => config.stop_timeout.max(config.kill_wait),
         };
         rt::sleep_until(since + stop).await;
@@ -365,7 +362,7 @@ impl Watch {
             self.task.id
         );
         self.task.directory.kill_executor(header)?;
-        rt::sleep(RETRY_DELAY).await;
+        rt::sleep(timeouts::EXECUTOR_RETRY_DELAY).await;
         Ok(())
     }
 
@@ -395,7 +392,7 @@ impl Watch {
                     Ok(_) => {}
                     Err(error) => log::warn!("task {}: {error}", self.task.id),
                 }
-                rt::sleep(SWEEP_INTERVAL).await;
+                rt::sleep(timeouts::ORPHAN_SWEEP_INTERVAL).await;
             }
         }
         let (state, message) = match (self.task.killed_at(), failure.as_deref()) {
@@ -447,7 +444,7 @@ impl Watch {
                     "task {}: cannot store its terminal state: {error}",
                     self.task.id
                 );
-                rt::sleep(RETRY_DELAY * 4).await;
+                rt::sleep(timeouts::VERDICT_RETRY_DELAY).await;
                 false
             }
         }
@@ -464,7 +461,7 @@ impl Watch {
                         "task {}: cannot store its terminal state: {error}",
                         self.task.id
                     );
-                    rt::sleep(RETRY_DELAY * 4).await;
+                    rt::sleep(timeouts::VERDICT_RETRY_DELAY).await;
                 }
             }
         }

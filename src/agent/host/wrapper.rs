@@ -7,6 +7,7 @@
 use super::local_task::LocalTask;
 use super::starter::{starter, with_program};
 use crate::os::OrphanProcesses;
+use crate::timeouts;
 use aurora_base::clock;
 use aurora_base::missing::MissingOk;
 use aurora_executor::paths;
@@ -22,14 +23,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsE
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command};
-use std::time::Duration;
 
-/// Timeout for a wrapper to start the executor, as upstream.
-const START_TIMEOUT: Duration = Duration::from_secs(120);
-/// Time that a wrapper may keep running after the executor has started.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Interval between checks of a running wrapper.
-const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 
 /// The outcome of waiting for a wrapper.
@@ -70,7 +64,7 @@ pub(super) async fn run(
 
 /// Waits until the wrapper exits or times out, publishing the executor's reports in the meantime.
 async fn wait(task: &mut LocalTask, pid: Pid) -> io::Result<WaitOutcome> {
-    let mut deadline = clock::now() + START_TIMEOUT;
+    let mut deadline = clock::now() + timeouts::WRAPPER_START;
     let (mut is_started, mut has_exited) = (false, false);
     loop {
         let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
@@ -82,19 +76,19 @@ async fn wait(task: &mut LocalTask, pid: Pid) -> io::Result<WaitOutcome> {
             // A background process of the wrapper may be about to start the executor.
             WaitStatus::Exited(_, 0) if !has_exited => {
                 has_exited = true;
-                deadline = deadline.min(clock::now() + EXIT_TIMEOUT);
+                deadline = deadline.min(clock::now() + timeouts::WRAPPER_EXIT);
             }
             WaitStatus::Exited(_, 0) => {}
             _ => return Ok(WaitOutcome::Exited),
         }
         if header && !is_started {
             is_started = true;
-            deadline = deadline.min(clock::now() + EXIT_TIMEOUT);
+            deadline = deadline.min(clock::now() + timeouts::WRAPPER_EXIT);
         }
         if task.killed_at().is_some() || clock::now() >= deadline {
             return Ok(WaitOutcome::TimedOut);
         }
-        task.wait_or_woken(CHECK_INTERVAL).await;
+        task.wait_or_woken(timeouts::WRAPPER_POLL_INTERVAL).await;
     }
 }
 

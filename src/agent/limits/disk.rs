@@ -1,10 +1,10 @@
 //! Measures the size of a sandbox in the background.
 
+use crate::timeouts;
 use aurora_base::{clock, format};
 use aurora_executor::disk_usage::DiskUsage;
 use std::io;
 use std::path::Path;
-use std::time::Duration;
 
 /// Sleep time as a multiple of the preceding work.
 const IDLE_FACTOR: u32 = 3;
@@ -30,7 +30,7 @@ pub(crate) fn measure(root: &Path) -> io::Result<(u64, Option<i64>)> {
             return Ok((bytes, usage.changed_ms()));
         }
         let worked = clock::now().since(began);
-        std::thread::sleep((worked * IDLE_FACTOR).min(Duration::from_secs(1)));
+        std::thread::sleep((worked * IDLE_FACTOR).min(timeouts::DISK_SCAN_PAUSE_MAX));
     }
 }
 

@@ -31,6 +31,7 @@ mod threads;
 mod usage;
 
 use super::session::SessionStatus;
+use crate::timeouts;
 use aurora_access::Access;
 use aurora_net::http1::{
     Handler, HandlerOutcome, Limits, Listeners, Request, Response, serve as serve_http,
@@ -40,7 +41,6 @@ pub(crate) use relay::Relay;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 use usage::Meter;
 
 /// The observer's request handler. Cheap to clone.
@@ -166,7 +166,7 @@ pub async fn serve(listeners: impl Into<Listeners>, observer: Observer, shutdown
         connections_max: 256,
         body_bytes_max: 64 * 1024,
         bodies_bytes_max: 4 << 20,
-        drain_timeout: Duration::from_secs(2),
+        drain_timeout: timeouts::OBSERVER_DRAIN,
         ..Limits::default()
     };
     let following = Arc::clone(&observer.access).follow(shutdown.clone());

@@ -1,12 +1,10 @@
 //! The observer's own threads and their CPU time.
 
+use crate::timeouts;
 use aurora_base::clock;
 use aurora_base::proc_stat::{ProcessStat, TICKS_PER_SECOND};
 use std::collections::BTreeMap;
 use std::fs;
-use std::time::Duration;
-
-const PROFILE_DURATION: Duration = Duration::from_secs(1);
 
 /// Returns the name and status of each thread of this process, by thread ID.
 fn read_threads() -> BTreeMap<i32, (String, ProcessStat)> {
@@ -34,7 +32,7 @@ pub(super) fn threads() -> String {
 /// Measures the CPU time of each thread for a second, and lists the busiest first. Blocks.
 pub(super) fn profile() -> String {
     let (before, started) = (read_threads(), clock::now());
-    std::thread::sleep(PROFILE_DURATION);
+    std::thread::sleep(timeouts::PROFILE_DURATION);
     let after = read_threads();
     let elapsed = clock::now().since(started).as_secs_f64();
     let used = |stat: &ProcessStat| {

@@ -1,6 +1,7 @@
 //! Resource usage of a task's processes, measured on request.
 
 use crate::limits::disk_usage;
+use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::proc_stat::TICKS_PER_SECOND;
 use aurora_base::sync::Mutex;
@@ -11,13 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// How long a scan of `/proc` is cached.
-const SCAN_TTL: Duration = Duration::from_secs(1);
-
-/// How long a disk usage measurement is cached.
-const DISK_USAGE_TTL: Duration = Duration::from_secs(60);
 
 /// Total usage of a task's processes, without the executor.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -66,7 +60,7 @@ impl Meter {
         let lock = || self.0.lock();
         let now = clock::now();
         if let Some((at, used)) = lock().disks.get(sandbox)
-            && now.since(*at) < DISK_USAGE_TTL
+            && now.since(*at) < timeouts::DISK_USAGE_TTL
         {
             return *used;
         }
@@ -75,7 +69,7 @@ impl Meter {
         let mut state = lock();
         state
             .disks
-            .retain(|_, (at, _)| now.since(*at) < DISK_USAGE_TTL);
+            .retain(|_, (at, _)| now.since(*at) < timeouts::DISK_USAGE_TTL);
         state.disks.insert(sandbox.to_owned(), (now, used));
         used
     }
@@ -120,7 +114,7 @@ impl Meter {
         let mut state = self.0.lock();
         let now = clock::now();
         if let Some((at, all)) = &state.scan
-            && now.since(*at) < SCAN_TTL
+            && now.since(*at) < timeouts::PROCESS_SCAN_TTL
         {
             return Some(Arc::clone(all));
         }
@@ -157,7 +151,7 @@ impl Meter {
         let mut state = self.0.lock();
         let key = (root.pid, root.start_ticks);
         let rate = match state.seen.get(&key) {
-            Some(((at, _), rate)) if now.since(*at) < SCAN_TTL => return *rate,
+            Some(((at, _), rate)) if now.since(*at) < timeouts::PROCESS_SCAN_TTL => return *rate,
             // The total drops when a process exits.
             Some(((at, before), _)) => (seconds - before).max(0.0) / now.since(*at).as_secs_f64(),
             None => uptime()

@@ -8,6 +8,7 @@ use super::usage_reporter::UsageReporter;
 use super::wire::{LinkError, flush_with_timeout, receive};
 use super::{Routing, SessionConfig, Timing};
 use crate::runner::TaskRunner;
+use crate::timeouts;
 use async_channel::{Receiver, Sender};
 use aurora_base::clock;
 use aurora_model::TaskReport;
@@ -19,7 +20,6 @@ use aurora_protocol::agent::{
 use futures_lite::{FutureExt, future};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 
 /// Capacity of the send queue. The channel preallocates its slots, so messages are boxed.
 const OUTBOX_CAPACITY: usize = 1_024;
@@ -35,9 +35,6 @@ const BATCH_BYTES: usize = 256 << 10;
 const CONCURRENT_LAUNCHES_MAX: usize = 8;
 /// The same for kills and acknowledgements. Those of terminal states share one sync.
 const CONCURRENT_ENDINGS_MAX: usize = 32;
-
-/// Time to flush the last messages before closing.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A reason to close a healthy connection.
 #[derive(Debug)]
@@ -113,7 +110,7 @@ pub(super) async fn serve<R: TaskRunner>(
         // Accept no more messages. Queued ones are still sent, unless the scheduler may be gone.
         outbox.close();
         if !is_silent {
-            rt::sleep(FLUSH_TIMEOUT).await;
+            rt::sleep(timeouts::SESSION_FLUSH).await;
         }
         hangup.hang_up();
         future::pending().await

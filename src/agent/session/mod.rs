@@ -33,6 +33,7 @@ use super::host::{
 };
 use super::runner::TaskRunner;
 use crate::read_policy::StoredReadPolicy;
+use crate::timeouts;
 use async_channel::Receiver;
 use aurora_base::backoff::Backoff;
 use aurora_base::rng::Rng;
@@ -57,9 +58,6 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Interval between checks for a Docker engine and for newly installed packages.
-const ENGINE_POLL_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Timeouts and intervals of a session.
 #[derive(Clone, Copy, Debug)]
@@ -208,7 +206,7 @@ impl SessionStatus {
             while self.has_engine() == sent_offer.has_engine
                 && self.support.current() == sent_offer.support
             {
-                rt::tick(ENGINE_POLL_INTERVAL).await;
+                rt::tick(timeouts::CAPABILITY_POLL_INTERVAL).await;
                 self.support.refresh().await;
             }
         };

@@ -17,6 +17,7 @@ use super::link::Change;
 use super::members::{self, KnownMembers};
 use super::{SessionConfig, SessionStatus};
 use crate::runner::TaskRunner;
+use crate::timeouts;
 use async_channel::{Receiver, Sender};
 use aurora_base::clock;
 use aurora_net::rt::{self, Fiber};
@@ -28,10 +29,6 @@ use std::time::Duration;
 
 /// Capacity of the event queue.
 const EVENTS_MAX: usize = 64;
-/// A shorter search is not logged: it is a failover, or the host has just started.
-const QUIET: Duration = Duration::from_secs(5);
-/// Interval between log lines about one search.
-const LOG_INTERVAL: Duration = Duration::from_secs(300);
 
 const STOOD_DOWN: &str = "the cluster was restored on another host, so this host ends its tasks and keeps its data; \
                           'aurora host join' adds it again";
@@ -106,7 +103,7 @@ impl<R: TaskRunner> Search<R> {
     /// Waits for a leader, and logs a warning if that takes long.
     pub(super) async fn find(&mut self) -> LeaderConnection {
         let since = clock::now();
-        let mut timeout = QUIET;
+        let mut timeout = timeouts::LEADER_SEARCH_QUIET;
         loop {
             if let Ok(Change::Leader(found)) = rt::timeout(timeout, self.next()).await {
                 return *found;
@@ -118,7 +115,7 @@ impl<R: TaskRunner> Search<R> {
                     self.reasons()
                 );
             }
-            timeout = LOG_INTERVAL;
+            timeout = timeouts::LEADER_SEARCH_LOG_INTERVAL;
         }
     }
 

@@ -2,15 +2,12 @@
 
 use crate::host::ReportCause;
 use crate::runner::TaskRunner;
+use crate::timeouts;
 use async_channel::{Receiver, Sender};
 use aurora_net::rt;
 use aurora_protocol::agent::AgentMessage;
 use aurora_protocol::usage::REPORT_INTERVAL;
 use futures_lite::FutureExt;
-use std::time::Duration;
-
-/// Delay from a change to its report. It batches changes, and lets a new task finish starting.
-const CHANGE_DELAY: Duration = Duration::from_secs(2);
 
 /// Sends the usage reports of one connection.
 #[derive(Debug)]
@@ -51,7 +48,7 @@ impl UsageReporter {
             }
             let changed = async {
                 runner.usage_changed().await;
-                rt::sleep(CHANGE_DELAY).await;
+                rt::sleep(timeouts::USAGE_REPORT_DELAY).await;
                 // Tasks have started or stopped, and the memory for that is free again.
                 rt::trim_heap();
             };

@@ -8,7 +8,7 @@ mod tests;
 
 use super::CallHandler;
 use crate::host::{Masks, TaskDirectory, build_log_directories};
-use aurora_base::backoff::Backoff;
+use crate::timeouts;
 use aurora_base::clock;
 use aurora_executor::checkpoint::{Record, Tail};
 use aurora_executor::{log_dirs, paths, states};
@@ -26,9 +26,6 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Backoff between polls for new output.
-const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(15), Duration::from_millis(240));
 
 /// Reads new output, waiting if there is none. The response holds a concurrency permit until the guard is dropped.
 pub(super) async fn read(
@@ -49,7 +46,7 @@ pub(super) async fn read(
             return (logs, permit);
         }
         drop(permit);
-        delay = POLL_BACKOFF.double(delay);
+        delay = timeouts::LOG_POLL_BACKOFF.double(delay);
         rt::sleep(delay).await;
     }
 }

@@ -8,6 +8,7 @@ pub(super) mod order;
 use super::directory::TaskDirectory;
 use super::layout::create_directory;
 use super::support::run_probe;
+use crate::timeouts;
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::durable;
 use aurora_base::missing::MissingOk;
@@ -39,12 +40,6 @@ const SCRATCH_JOBS: &str = "scratch-jobs";
 const USAGE: &str = "builds";
 /// As many as the good versions of a job that the scheduler always keeps.
 const KEPT_PER_JOB: usize = 3;
-/// An agent is not notified when a job is removed. A quarterly cron job keeps its build.
-const IDLE_MAX: Duration = Duration::from_secs(100 * 86_400);
-const IDLE_MAX_LOW_SPACE: Duration = Duration::from_secs(2 * 86_400);
-const IDLE_MAX_SCRATCH: Duration = Duration::from_secs(30 * 86_400);
-/// Time to read the log of a failed build; a minute while disk space is low.
-const IDLE_MIN: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug)]
 pub(super) struct BuildStore {
@@ -352,9 +347,9 @@ impl BuildStore {
 /// Returns the builds to remove. Each job keeps those that it used last.
 pub(super) fn due(mut uses: Vec<LastUse>, now: Timestamp, is_space_low: bool) -> BTreeSet<String> {
     let (kept_per_job, kept_for) = if is_space_low {
-        (1, IDLE_MAX_LOW_SPACE)
+        (1, timeouts::BUILD_IDLE_MAX_LOW_SPACE)
     } else {
-        (KEPT_PER_JOB, IDLE_MAX)
+        (KEPT_PER_JOB, timeouts::BUILD_IDLE_MAX)
     };
     let mut due: BTreeSet<_> = uses.iter().map(|it| it.key.clone()).collect();
     let mut counts = BTreeMap::new();
@@ -369,12 +364,12 @@ pub(super) fn due(mut uses: Vec<LastUse>, now: Timestamp, is_space_low: bool) ->
         let rank = job.map(|job| *counts.entry(job).and_modify(|it| *it += 1).or_insert(0));
         let idle_max = match rank {
             // A job keeps only its latest upload or cache, and none while disk space is low.
-            Some(0) if is_scratch && !is_space_low => IDLE_MAX_SCRATCH,
+            Some(0) if is_scratch && !is_space_low => timeouts::BUILD_IDLE_MAX_SCRATCH,
             Some(rank) if rank < kept_per_job && !is_scratch => kept_for,
             Some(_) => Duration::ZERO,
             // No job has used it, as after a failed build. Its log stays for a while.
-            None if is_space_low => IDLE_MIN / 60,
-            None => IDLE_MIN,
+            None if is_space_low => timeouts::BUILD_IDLE_MIN / 60,
+            None => timeouts::BUILD_IDLE_MIN,
         };
         if now.since(at) < idle_max {
             due.remove(&key);

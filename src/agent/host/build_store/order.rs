@@ -1,6 +1,7 @@
 //! Derives the key and the order of a build from the order of a task that needs it.
 
 use super::BuildStore;
+use crate::timeouts;
 use aurora_base::clock;
 use aurora_base::sha256::Sha256;
 use aurora_base::tagged::Encoder;
@@ -15,12 +16,7 @@ use std::path::Path;
 
 /// 96 bits, so that no role can produce the key of another, and shebangs stay short.
 const KEY_DIGITS: usize = 24;
-const TIMEOUT_SECS: u32 = 3_600;
-/// The result of an interrupted build is discarded, so it has nothing to save.
-const KILL_WAIT_MS: u64 = 2_000;
 
-/// A cache starts empty after this time, since package managers never shrink theirs.
-const CACHE_LIFETIME_MS: i64 = 60 * 86_400_000;
 /// The variables that move the cache of a package manager, each with a word that the command must contain: npm warns
 /// about the settings of others. `XDG_CACHE_HOME` is not among them, because tasks need the browsers and models there.
 const CACHE_VARIABLES: [(&str, &str); 11] = [
@@ -219,7 +215,7 @@ pub(in crate::host) fn cache_key(order: &Order) -> String {
         job_of(order),
         order.identity.uid,
         context,
-        clock::wall().as_ms() / CACHE_LIFETIME_MS
+        clock::wall().as_ms() / timeouts::BUILD_CACHE_LIFETIME_MS
     ]))
 }
 
@@ -285,7 +281,7 @@ pub(in crate::host) fn derive(parent: &Order, build: &Build, key: &str, sandbox:
         cpus_milli: parent.cpus_milli,
         hostname: parent.hostname,
         identity: parent.identity,
-        kill_wait_ms: KILL_WAIT_MS,
+        kill_wait_ms: timeouts::BUILD_KILL_WAIT_MS,
         taken_at_ms: now,
         container: parent.container.without_published_ports(),
         mounts: parent.mounts.into_iter().filter(is_global).collect(),
@@ -294,7 +290,7 @@ pub(in crate::host) fn derive(parent: &Order, build: &Build, key: &str, sandbox:
             env: build.env,
             files: build.inputs,
             named_secrets,
-            timeout_secs: TIMEOUT_SECS,
+            timeout_secs: timeouts::BUILD_SECS,
             image_process: parent.runtime.image_process.map(|it| ImageProcess {
                 entrypoint: Some(vec!["/bin/sh".to_owned(), "-c".to_owned()]),
                 command: vec![build.command],

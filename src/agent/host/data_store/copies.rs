@@ -3,15 +3,12 @@
 use super::stamp::{self, Record, Stamp};
 use super::store::{DataStore, escape, instance_path, subdirectories, unescape};
 use super::users::{IsAlive, LastUser, USER_FILE};
+use crate::timeouts;
 use aurora_base::rng::Rng;
 use aurora_model::{JobKey, TaskId};
 use aurora_protocol::data::{COPIES_PER_REPORT, DataCopy, DataKey};
 use std::io;
 use std::path::Path;
-use std::time::Duration;
-
-/// How often a running task outdates the earlier copies of its directories. Each time costs an entry in the log.
-const ADVANCE_INTERVAL: Duration = Duration::from_secs(600);
 
 fn key_of(path: &Path) -> Option<DataKey> {
     let mut parts = path.ancestors().map(unescape);
@@ -23,14 +20,14 @@ fn key_of(path: &Path) -> Option<DataKey> {
     })
 }
 
-/// Whether the generations of an instance were last written at least [`ADVANCE_INTERVAL`] ago.
+/// Whether the generations of an instance were last written at least [`timeouts::GENERATION_INTERVAL`] ago.
 fn is_advance_due(instance: &Path) -> bool {
     let metadata = instance.join(USER_FILE).metadata();
     let Ok(written) = metadata.and_then(|it| it.modified()) else {
         return false;
     };
     match written.elapsed() {
-        Ok(age) => age >= ADVANCE_INTERVAL,
+        Ok(age) => age >= timeouts::GENERATION_INTERVAL,
         // The clock was set back, and could take long to reach the time of the file again.
         Err(_) => true,
     }

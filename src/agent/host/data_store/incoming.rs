@@ -6,6 +6,7 @@ use super::store::{
 };
 use super::users::{IsAlive, LastUser};
 use super::{id_ranges, parents, stamp};
+use crate::timeouts;
 use aurora_base::clock;
 use aurora_base::rng::Rng;
 use aurora_executor::confined::remove_tree;
@@ -16,11 +17,8 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 const PREFIX: &str = ".incoming-";
-/// New directories that no task has used for this long are abandoned. The next task may first pull an image and build.
-const ABANDONED_AFTER: Duration = Duration::from_secs(2 * 3_600);
 const INTERRUPTED: &str =
     "the new copy is gone, after a reboot or another attempt. Repeat the command.";
 
@@ -309,7 +307,10 @@ impl DataStore {
     pub(in crate::host) fn discard_abandoned(&self, is_alive: IsAlive<'_>) {
         let is_abandoned = |path: &Path| {
             let modified = path.metadata().and_then(|it| it.modified());
-            modified.is_ok_and(|it| it.elapsed().is_ok_and(|it| it > ABANDONED_AFTER))
+            modified.is_ok_and(|it| {
+                it.elapsed()
+                    .is_ok_and(|it| it > timeouts::INCOMING_DATA_IDLE)
+            })
         };
         for instance in self.instances() {
             self.discard_incoming(&instance, is_alive, is_abandoned);

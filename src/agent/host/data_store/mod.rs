@@ -32,10 +32,7 @@ use aurora_protocol::order::Order;
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::time::Duration;
 
-/// How long other orders wait for a listing or a deletion.
-pub(super) const ORDER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The path of a directory in its snapshots, which must be the same on every host.
 const BACKUP_PATH: &str = "/aurora-data";
 

@@ -2,6 +2,7 @@
 
 use super::super::stamp::LOST_AND_FOUND;
 use super::attributes;
+use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::sha256::Sha256;
 use aurora_executor::confined::Root;
@@ -17,12 +18,10 @@ use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
-use std::time::Duration;
 
 pub(super) const BLOCK_BYTES: u64 = 128 << 10;
 /// A page ends at this size, or after this time.
 const PAGE_BYTES: usize = 256 << 10;
-const PAGE_TIME: Duration = Duration::from_secs(2);
 /// A larger directory is read several times, instead of being held in memory.
 const NAMES_MAX: usize = 4_096;
 const DEPTH_MAX: usize = 256;
@@ -84,7 +83,7 @@ impl Walk<'_> {
     fn ends_before(&mut self, at: &Path, offset: u64) -> bool {
         let deadline = *self
             .deadline
-            .get_or_insert_with(|| clock::now() + PAGE_TIME);
+            .get_or_insert_with(|| clock::now() + timeouts::DATA_LISTING_PAGE);
         if self.page.next.is_none() && (self.bytes >= PAGE_BYTES || clock::now() > deadline) {
             let path = at.as_os_str().as_bytes().to_vec();
             self.page.next = Some(Position { path, offset });
