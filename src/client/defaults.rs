@@ -1,6 +1,6 @@
 //! The cluster, role and environment of a job or secret that does not specify them.
 
-use super::exit::{CommandError, Exit};
+use super::exit::CommandError;
 use super::jobfile::{self, JobFile, LoadRequest, LoadedKey};
 use super::names;
 use super::session::{Session, load_error};
@@ -39,7 +39,7 @@ impl Session<'_, '_> {
     pub(crate) fn default_role(&mut self, cluster: &str) -> Result<String, CommandError> {
         let no_default = |reason: &str| {
             let message = format!("There is no default role: {reason} {SPECIFY_ROLE}.");
-            CommandError::new(Exit::InvalidConfiguration, message)
+            CommandError::configuration(message)
         };
         let (scheduler, ctx) = self.connect(cluster)?;
         let page = scheduler.read_optional_page(ctx, "whoami")?;
@@ -109,7 +109,7 @@ impl Session<'_, '_> {
             all => {
                 let all = all.join(", ");
                 let message = format!("Several clusters are configured ({all}): set cluster='NAME' in the job file");
-                CommandError::new(Exit::InvalidConfiguration, message)
+                CommandError::configuration( message)
             }
         })
     }

@@ -85,6 +85,14 @@ impl CommandError {
         self
     }
 
+    /// Replaces the status if the error is a rejection by the scheduler.
+    pub(crate) fn rejected_as(mut self, exit: Exit) -> Self {
+        if self.rejection.is_some() {
+            self.exit = exit;
+        }
+        self
+    }
+
     /// An invalid parameter: status 6.
     pub(crate) fn parameter(message: impl Into<String>) -> Self {
         Self::new(Exit::InvalidParameter, message)
@@ -98,6 +106,22 @@ impl CommandError {
     /// The command was valid, but failed.
     pub(crate) fn failure(message: impl Into<String>) -> Self {
         Self::new(Exit::CommandFailure, message)
+    }
+
+    pub(crate) fn unknown(message: impl Into<String>) -> Self {
+        Self::new(Exit::Unknown, message)
+    }
+
+    pub(crate) fn network(message: impl Into<String>) -> Self {
+        Self::new(Exit::Network, message)
+    }
+
+    pub(crate) fn configuration(message: impl Into<String>) -> Self {
+        Self::new(Exit::InvalidConfiguration, message)
+    }
+
+    pub(crate) fn api(message: impl Into<String>) -> Self {
+        Self::new(Exit::Api, message)
     }
 
     /// The scheduler's response lacks `what`.

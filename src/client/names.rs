@@ -3,7 +3,7 @@
 use super::args::default_file::is_job_file;
 use super::convert;
 use super::defaults::KeyDefaults;
-use super::exit::{CommandError, Exit};
+use super::exit::CommandError;
 use super::jobfile::JobFile;
 use super::key::{ClusterJob, InstanceSpec, KeyError, parse_instances, shape};
 use super::session::{JobSource, Session};
@@ -469,7 +469,7 @@ pub(crate) fn default_cluster(session: &Session<'_, '_>) -> Result<String, Comma
                 files.join(" or "),
                 r#"[{"name": "prod", "scheduler_uri": "ssh://USER@HOST"}]"#
             );
-            Err(CommandError::new(Exit::InvalidConfiguration, message))
+            Err(CommandError::configuration(message))
         }
         several => Err(CommandError::parameter(format!(
             "Several clusters are configured ({}): prefix the key with one of them",

@@ -30,7 +30,7 @@ impl Restore<'_> {
         if response.response_code == Some(ResponseCode::Ok) {
             notes.extend(response.details.drain(..).filter_map(|it| it.message));
         }
-        expect_ok(session.ctx, response, Exit::Api, RESTORE_FAILURE)?;
+        expect_ok(session.ctx, response, RESTORE_FAILURE)?;
         Ok(notes)
     }
 
@@ -76,8 +76,7 @@ impl Restore<'_> {
     }
 
     fn call(&self, session: &mut Session<'_, '_>, request: &Request) -> Result<(), CommandError> {
-        let heading = (Exit::Api, RESTORE_FAILURE);
-        session.call_ok(self.cluster, request, Retry::ById, heading)?;
+        session.call_ok(self.cluster, request, Retry::ById, RESTORE_FAILURE)?;
         Ok(())
     }
 }

@@ -19,7 +19,8 @@ use aurora_model::JobKey;
 use aurora_model::tier::Tier;
 use aurora_protocol::task_calls::{TaskCall, TaskResponse};
 use aurora_thrift::api::{
-    ACTIVE_STATES, Response, ResponseResult, ScheduleStatus, ScheduledTask, TaskQuery, TierConfig,
+    ACTIVE_STATES, Response, ResponseResult, ScheduleStatus, ScheduleStatusResult, ScheduledTask,
+    TaskQuery, TierConfig,
 };
 use aurora_thrift::service::{GetTasksWithoutConfigs, NoArguments, Request};
 use std::collections::{BTreeMap, BTreeSet};
@@ -140,9 +141,7 @@ impl<'w, 'a> Session<'w, 'a> {
         let (scheduler, ctx) = self.connect(cluster)?;
         let response = scheduler.call_tasks(ctx, &call.encode())?;
         let response = TaskResponse::decode(&response);
-        response.map_err(|error| {
-            CommandError::new(Exit::Unknown, format!("The scheduler sent {error}"))
-        })
+        response.map_err(|error| CommandError::unknown(format!("The scheduler sent {error}")))
     }
 
     /// Sends a GET request to the scheduler of `cluster`.
@@ -202,16 +201,16 @@ impl<'w, 'a> Session<'w, 'a> {
     ///
     /// # Errors
     ///
-    /// See [`Session::call`]. Any other response fails with status `exit` and a message under `heading`.
+    /// See [`Session::call`]. Any other response fails with [`Exit::Api`] and a message under `heading`.
     pub(crate) fn call_ok(
         &mut self,
         cluster: &str,
         request: &Request,
         repeat: Retry,
-        (exit, heading): (Exit, &str),
+        heading: &str,
     ) -> Result<Option<ResponseResult>, CommandError> {
         let response = self.call(cluster, request, repeat)?;
-        scheduler::expect_ok(self.ctx, response, exit, heading)
+        scheduler::expect_ok(self.ctx, response, heading)
     }
 
     /// Sends a read-only request. Returns `None` if the response holds no result of type `T`.
@@ -220,8 +219,7 @@ impl<'w, 'a> Session<'w, 'a> {
         cluster: &str,
         request: &Request,
     ) -> Result<Option<T>, CommandError> {
-        let heading = (Exit::Api, COMMAND_FAILURE);
-        let result = self.call_ok(cluster, request, Retry::Always, heading)?;
+        let result = self.call_ok(cluster, request, Retry::Always, COMMAND_FAILURE)?;
         Ok(result.and_then(|result| result.try_into().ok()))
     }
 
@@ -229,15 +227,22 @@ impl<'w, 'a> Session<'w, 'a> {
     ///
     /// # Errors
     ///
-    /// Fails if there is no response, or with status `exit` if it is not OK.
+    /// Fails if there is no response, or if it is not OK.
     pub fn tasks(
         &mut self,
         key: &ClusterJob,
         statuses: &[ScheduleStatus],
         instances: Option<&BTreeSet<u32>>,
-        exit: Exit,
     ) -> Result<Vec<ScheduledTask>, CommandError> {
-        self.query_tasks(key, task_query(&key.job, statuses, instances), exit)
+        self.query_tasks(key, task_query(&key.job, statuses, instances))
+    }
+
+    /// Returns the job's tasks in any state.
+    pub(crate) fn all_tasks(
+        &mut self,
+        key: &ClusterJob,
+    ) -> Result<Vec<ScheduledTask>, CommandError> {
+        self.tasks(key, &[], None)
     }
 
     /// Like [`Session::tasks`], but returns the tasks of all instances, and those of the job's builds and runs.
@@ -245,11 +250,10 @@ impl<'w, 'a> Session<'w, 'a> {
         &mut self,
         key: &ClusterJob,
         statuses: &[ScheduleStatus],
-        exit: Exit,
     ) -> Result<(Vec<ScheduledTask>, Vec<TemporaryTask>), CommandError> {
         let mut query = task_query(&key.job, statuses, None);
         query.with_temporary = Some(true);
-        let mut tasks = self.query_tasks(key, query, exit)?;
+        let mut tasks = self.query_tasks(key, query)?;
         let temporary = TemporaryTask::among(key, &tasks);
         tasks.retain(|it| TemporaryTask::new(key, it).is_none());
         Ok((tasks, temporary))
@@ -259,16 +263,12 @@ impl<'w, 'a> Session<'w, 'a> {
         &mut self,
         key: &ClusterJob,
         query: TaskQuery,
-        exit: Exit,
     ) -> Result<Vec<ScheduledTask>, CommandError> {
         let request = Request::GetTasksWithoutConfigs(Box::new(GetTasksWithoutConfigs {
             query: Some(query),
         }));
-        let heading = (exit, COMMAND_FAILURE);
-        match self.call_ok(&key.cluster, &request, Retry::Always, heading)? {
-            Some(ResponseResult::ScheduleStatusResult(result)) => Ok(result.tasks),
-            _ => Ok(Vec::new()),
-        }
+        let found: ScheduleStatusResult = self.query(&key.cluster, &request)?.unwrap_or_default();
+        Ok(found.tasks)
     }
 
     /// Returns the active tasks of a job.
@@ -280,7 +280,7 @@ impl<'w, 'a> Session<'w, 'a> {
         &mut self,
         key: &ClusterJob,
     ) -> Result<Vec<ScheduledTask>, CommandError> {
-        self.tasks(key, ACTIVE_STATES, None, Exit::Api)
+        self.tasks(key, ACTIVE_STATES, None)
     }
 
     /// Returns the web UI URL of the scheduler, a role, an environment or a job.
@@ -466,10 +466,7 @@ impl<'w, 'a> Session<'w, 'a> {
         mut job: LoadedJob,
     ) -> Result<LoadedJob, CommandError> {
         let request = Request::GetTierConfigs(Box::new(NoArguments));
-        let heading = (
-            Exit::InvalidConfiguration,
-            "Failed to fetch the scheduler's tiers:",
-        );
+        let heading = "Failed to fetch the scheduler's tiers:";
         let tiers = self
             .call_ok(cluster, &request, Retry::Always, heading)
             .map_err(|error| configuration_error(&error.message))?;
@@ -544,7 +541,7 @@ fn named_tier(config: &TierConfig) -> Option<(&str, Tier)> {
 
 fn configuration_error(reason: &str) -> CommandError {
     let message = format!("Error loading configuration: {reason}");
-    CommandError::new(Exit::InvalidConfiguration, message)
+    CommandError::configuration(message)
 }
 
 pub(crate) fn load_error(error: &LoadError) -> CommandError {

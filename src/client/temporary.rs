@@ -1,7 +1,7 @@
 //! Starts and lists temporary tasks. They run under a generated job key.
 
 use super::convert;
-use super::exit::{CommandError, Exit};
+use super::exit::CommandError;
 use super::key::ClusterJob;
 use super::session::Session;
 use super::task::{config_of, host_of, is_active, message_of};
@@ -168,11 +168,11 @@ pub(crate) fn start(
     heading: &str,
 ) -> Result<(ClusterJob, TemporaryJobResult), CommandError> {
     let cluster = key.cluster.clone();
-    let result = session.call_ok(&cluster, request, Retry::ById, (Exit::Api, heading))?;
+    let result = session.call_ok(&cluster, request, Retry::ById, heading)?;
     let result = result
         .and_then(|it| TemporaryJobResult::try_from(it).ok())
         .unwrap_or_default();
-    let unnamed = || CommandError::new(Exit::Unknown, "The scheduler's response has no job key");
+    let unnamed = || CommandError::unknown("The scheduler's response has no job key");
     let job = result
         .job
         .as_ref()
@@ -189,10 +189,7 @@ pub(crate) fn follow(
 ) -> Result<Option<String>, CommandError> {
     let mut shown = String::new();
     loop {
-        let task = session
-            .tasks(key, &[], None, Exit::Api)?
-            .pop()
-            .unwrap_or_default();
+        let task = session.all_tasks(key)?.pop().unwrap_or_default();
         let message = aurora_base::terminal::escape_line(message_of(&task).unwrap_or_default());
         if task.status != Some(expected) && !is_active(&task) {
             return Ok(Some(message));

@@ -41,10 +41,15 @@ pub(crate) fn add(session: &mut Session<'_, '_>, args: &Add) -> Outcome {
         }),
         count: args.count,
     }));
-    let heading = (Exit::Api, COMMAND_FAILURE);
     let values = json!({"instance_id": instance, "count": args.count});
     let hooked = HookedCall::on_job("add_instances", key, values);
-    session.call_hooked_ok(&key.cluster, &request, Retry::ById, heading, &hooked)?;
+    session.call_hooked_ok(
+        &key.cluster,
+        &request,
+        Retry::ById,
+        COMMAND_FAILURE,
+        &hooked,
+    )?;
     session.open_job_page(key, args.open_browser)?;
     let added: BTreeSet<u32> = (highest + 1..=highest + count).collect();
     session.ctx.report("job", key.to_string());

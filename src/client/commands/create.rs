@@ -34,12 +34,14 @@ pub(crate) fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
         deployment: None,
         description: Some(job.config.clone()),
     }));
-    let heading = (Exit::CommandFailure, "Job creation failed due to error:");
+    let heading = "Job creation failed due to error:";
     let hooked = HookedCall {
         method: "create_job",
         values: json!({}),
     };
-    session.call_hooked_ok(&key.cluster, &request, Retry::ById, heading, &hooked)?;
+    session
+        .call_hooked_ok(&key.cluster, &request, Retry::ById, heading, &hooked)
+        .map_err(|error| error.rejected_as(Exit::CommandFailure))?;
     let url = session.job_page(key)?;
     session.ctx.info(&format!("Job url: {url}"));
     session.ctx.report("job", key.to_string());
@@ -54,7 +56,7 @@ pub(crate) fn create(session: &mut Session<'_, '_>, args: &Create) -> Outcome {
         )));
     }
     wait_until(session, key, None, args.wait_until)?;
-    if session.tasks(key, &[], None, Exit::Api)?.is_empty() {
+    if session.all_tasks(key)?.is_empty() {
         return Err(CommandError::failure(format!(
             "Error occurred while creating job {key}"
         )));

@@ -37,7 +37,7 @@ pub(crate) fn schedule(session: &mut Session<'_, '_>, args: &CronSchedule) -> Ou
         description: Some(job.config.clone()),
     }));
     let heading = format!("Error scheduling cron job {key}:");
-    session.call_ok(&key.cluster, &request, Retry::ById, (Exit::Api, &heading))?;
+    session.call_ok(&key.cluster, &request, Retry::ById, &heading)?;
     warn_about_time_zone(session, key, &job.config);
     let url = session.job_page(key)?;
     session.ctx.report("job", key.to_string());
@@ -59,7 +59,7 @@ pub(crate) fn deschedule(session: &mut Session<'_, '_>, args: &CronDeschedule) -
     // COMPAT: the call also succeeds for a job without a schedule, but then has a message
     // (`descheduling_a_service_names_the_right_command`).
     let has_message = !response.details.is_empty();
-    expect_ok(session.ctx, response, Exit::Api, &heading)?;
+    expect_ok(session.ctx, response, &heading)?;
     session.ctx.report("job", key.to_string());
     session.ctx.print("Cron descheduling succeeded.");
     if has_message && lacks_schedule(session, key) {
@@ -86,10 +86,9 @@ pub(crate) fn start(session: &mut Session<'_, '_>, args: &CronStart) -> Outcome 
         job: Some(convert::job_key(&key.job)),
     }));
     let heading = format!("Error starting cron job {key}:");
-    let heading = (Exit::Api, heading.as_str());
     let hooked = HookedCall::on_job("start_cronjob", key, json!({}));
     if let Err(mut error) =
-        session.call_hooked_ok(&key.cluster, &request, Retry::ById, heading, &hooked)
+        session.call_hooked_ok(&key.cluster, &request, Retry::ById, &heading, &hooked)
     {
         if error.exit == Exit::Api && lacks_schedule(session, key) {
             error.message +=

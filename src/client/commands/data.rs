@@ -273,12 +273,9 @@ pub(crate) fn remove(session: &mut Session<'_, '_>, args: &DataRemove) -> Outcom
     if !args.yes {
         if is_in_use {
             let listed = table(cluster, &found);
-            return Err(CommandError::new(
-                Exit::Api,
-                format!(
-                    "The data is in use. Stop the jobs that use it first with 'aurora job stop'.\n{listed}"
-                ),
-            ));
+            return Err(CommandError::api(format!(
+                "The data is in use. Stop the jobs that use it first with 'aurora job stop'.\n{listed}"
+            )));
         }
         let prompt = if args.forget {
             "Forget these directories? Their instances will start with empty ones."
@@ -300,7 +297,7 @@ pub(crate) fn remove(session: &mut Session<'_, '_>, args: &DataRemove) -> Outcom
         names: names.into_iter().collect(),
         forget: args.forget,
     }));
-    let heading = (Exit::Api, "Cannot remove the data:");
+    let heading = "Cannot remove the data:";
     session.call_ok(cluster, &request, Retry::ById, heading)?;
     let left = wait_for_removal(session, &selection)?;
     let is_left = |it: &DataStatus| {

@@ -27,7 +27,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, args: &DataMove) -> Outcome {
         accept: args.accept.then_some(true),
         follows_task: Some(true),
     }));
-    let heading = (Exit::Api, "Cannot move the data:");
+    let heading = "Cannot move the data:";
     let result = session.call_ok(&key.cluster, &request, Retry::ById, heading)?;
     let task =
         result.and_then(|it| convert::model_key(&TemporaryJobResult::try_from(it).ok()?.job?));
@@ -50,7 +50,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, args: &DataMove) -> Outcome {
         if let Some(message) = crate::temporary::follow(session, &task, ScheduleStatus::Finished)? {
             let text =
                 format!("The move did not finish: {message}\nThe instance stays pinned to {old}.");
-            return Err(CommandError::new(Exit::Api, text));
+            return Err(CommandError::api(text));
         }
     }
     let ctx = &mut *session.ctx;

@@ -20,8 +20,8 @@ pub(crate) fn job(session: &mut Session<'_, '_>, args: &JobHistory) -> Outcome {
     let key = &spec.key;
     // COMPAT: scripts take each item of the JSON list for a task of the job itself.
     let (tasks, mut temporary) = match spec.instances.as_ref() {
-        None if !session.ctx.json => session.tasks_and_temporary(key, &[], Exit::Api)?,
-        instances => (session.tasks(key, &[], instances, Exit::Api)?, Vec::new()),
+        None if !session.ctx.json => session.tasks_and_temporary(key, &[])?,
+        instances => (session.tasks(key, &[], instances)?, Vec::new()),
     };
     // A job whose first build has failed has no tasks.
     if !tasks.is_empty() || temporary.is_empty() {
@@ -50,7 +50,7 @@ fn decisions(session: &mut Session<'_, '_>, key: &ClusterJob) -> Vec<Decision> {
 /// Shows the runs of a cron job, newest first. All tasks from one trigger form one run.
 pub(crate) fn cron(session: &mut Session<'_, '_>, args: &CronHistory) -> Outcome {
     let key = &args.key.resolve(session)?;
-    let tasks = session.tasks(key, &[], None, Exit::Api)?;
+    let tasks = session.all_tasks(key)?;
     let decisions = decisions(session, key);
     show(session, key, runs(tasks, decisions), args.limit)
 }

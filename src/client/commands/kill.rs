@@ -61,7 +61,7 @@ pub(crate) fn kill_all(session: &mut Session<'_, '_>, args: &KillAll) -> Outcome
     check_limits(batch_size, max_total_failures)?;
     let config = args.config.as_ref().or(args.config_file.as_ref());
     session.read_hooks(key, config, &args.bind, args.read_json)?;
-    let (tasks, temporary) = session.tasks_and_temporary(key, ACTIVE_STATES, Exit::Api)?;
+    let (tasks, temporary) = session.tasks_and_temporary(key, ACTIVE_STATES)?;
     warn_about_sla_policy(session, &tasks, "Killing");
     let options = KillOptions {
         key,
@@ -135,7 +135,7 @@ fn send(
         &options.key.cluster,
         &request,
         Retry::ById,
-        (Exit::Api, &heading),
+        &heading,
         &HookedCall::on_job("kill_job", options.key, values),
     )
 }

@@ -35,7 +35,9 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Status) -> Outcome {
     let pattern = args.key.resolve(session)?;
     let mut found = Vec::new();
     for key in matching(session, &pattern)? {
-        let (tasks, temporary) = session.tasks_and_temporary(&key, &[], Exit::InvalidParameter)?;
+        let (tasks, temporary) = session
+            .tasks_and_temporary(&key, &[])
+            .map_err(|error| error.rejected_as(Exit::InvalidParameter))?;
         if tasks.is_empty() && temporary.is_empty() {
             continue;
         }

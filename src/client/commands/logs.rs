@@ -99,11 +99,8 @@ impl<'a> Reader<'a> {
     ) -> Result<Self, CommandError> {
         let InstanceSpec { key, instances } = spec;
         let (tasks, mut others) = match instances {
-            Some(wanted) => (
-                session.tasks(key, &[], Some(wanted), Exit::Api)?,
-                Vec::new(),
-            ),
-            None => session.tasks_and_temporary(key, &[], Exit::Api)?,
+            Some(wanted) => (session.tasks(key, &[], Some(wanted))?, Vec::new()),
+            None => session.tasks_and_temporary(key, &[])?,
         };
         // If no instance has run, a build that has ended may be the reason.
         if !tasks.is_empty() {
@@ -166,7 +163,7 @@ impl<'a> Reader<'a> {
         let time = session.ctx.time();
         let began = time.now();
         let InstanceSpec { key, instances } = self.spec;
-        let tasks = session.tasks(key, &[], instances.as_ref(), Exit::Api)?;
+        let tasks = session.tasks(key, &[], instances.as_ref())?;
         self.note_tasks(&tasks);
         let now = time.now();
         self.next_poll =
@@ -569,11 +566,11 @@ fn fetch_logs(
     match session.call_tasks(&key.key.cluster, &TaskCall::Logs(query))? {
         TaskResponse::Logs(logs) => Ok(logs),
         TaskResponse::Unreachable(reason) | TaskResponse::Rejected(reason) => {
-            Err(CommandError::new(Exit::Api, reason))
+            Err(CommandError::api(reason))
         }
         TaskResponse::Command(_) | TaskResponse::Inspected(_) | TaskResponse::Observed(_) => {
             let message = "The scheduler sent an unexpected response";
-            Err(CommandError::new(Exit::Unknown, message))
+            Err(CommandError::unknown(message))
         }
     }
 }

@@ -116,7 +116,7 @@ impl UpdateIntent {
         }
         let settings = job.update.as_ref().map_err(|reason| {
             let message = format!("Error loading configuration: {reason}");
-            CommandError::new(Exit::InvalidConfiguration, message)
+            CommandError::configuration(message)
         })?;
         let settings = convert::update_settings(settings, self.spec.instances.as_ref());
         Ok(Update::new(&job.config, settings))

@@ -49,10 +49,9 @@ pub(crate) fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome 
     let all = || expected(&tasks).filter_map(instance_of).collect();
     let wanted = spec.instances.clone().unwrap_or_else(all);
     if wanted.is_empty() {
-        return Err(CommandError::new(
-            Exit::Api,
-            format!("Error restarting job {key}:\n\tNo active instances"),
-        ));
+        return Err(CommandError::api(format!(
+            "Error restarting job {key}:\n\tNo active instances"
+        )));
     }
     warn_about_sla_policy(session, &tasks, "Restarting");
     // A job that uses only upstream's fields gets upstream's requests and output.
@@ -215,7 +214,7 @@ fn rolling(
         }));
         let heading = format!("Error restarting job {key}:");
         // Restarting an instance twice is harmless; upstream retries this call too.
-        session.call_ok(&key.cluster, &request, Retry::Always, (Exit::Api, &heading))?;
+        session.call_ok(&key.cluster, &request, Retry::Always, &heading)?;
         let rest = announce(&queue);
         let explain = |error: CommandError| CommandError::new(error.exit, error.message + &rest);
         let failed = watch(session, args, key, &batch).map_err(explain)?;
@@ -278,7 +277,7 @@ fn watch(
         batch.iter().map(|i| (*i, WatchState::Unseen)).collect();
     let mut failed = BTreeSet::new();
     Waiter::new(session, Pace::Fixed(interval), true).until(session, |session, waiter| {
-        let running = session.tasks(key, &[ScheduleStatus::Running], Some(batch), Exit::Api)?;
+        let running = session.tasks(key, &[ScheduleStatus::Running], Some(batch))?;
         let now = time.now();
         for task in &running {
             observe(task, now, stay, &mut open, &mut failed);

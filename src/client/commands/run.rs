@@ -58,7 +58,7 @@ fn interruption(session: &mut Session<'_, '_>, key: &ClusterJob) -> Option<Strin
     let time = session.ctx.time();
     let deadline = time.now() + timeouts::RUN_END_REPORT;
     while time.now() < deadline {
-        let task = session.tasks(key, &[], None, Exit::Api).ok()?.pop()?;
+        let task = session.all_tasks(key).ok()?.pop()?;
         if task.status != Some(ScheduleStatus::Running) {
             let mut events = task.task_events.into_iter();
             return events
@@ -77,10 +77,7 @@ pub(super) fn wait_until_running(
     let time = session.ctx.time();
     let (started, mut delay, mut shown) = (time.now(), Duration::ZERO, String::new());
     loop {
-        let task = session
-            .tasks(key, &[], None, Exit::Api)?
-            .pop()
-            .unwrap_or_default();
+        let task = session.all_tasks(key)?.pop().unwrap_or_default();
         if task.status == Some(ScheduleStatus::Running) {
             return Ok(task);
         }
@@ -94,7 +91,7 @@ pub(super) fn wait_until_running(
             {
                 text = format!("{text}\nFor the output of its build, run: aurora task logs {key}");
             }
-            return Err(CommandError::new(Exit::Api, text));
+            return Err(CommandError::api(text));
         }
         let progress = format!("Starting on {host}. {}", message.unwrap_or_default());
         if time.now().since(started) >= timeouts::RUN_PROGRESS_DELAY && progress != shown {

@@ -277,7 +277,7 @@ fn store(
         value: Some(value),
         dry_run_value: None,
     }));
-    let result = session.call_ok(cluster, &request, Retry::ById, (Exit::Api, heading))?;
+    let result = session.call_ok(cluster, &request, Retry::ById, heading)?;
     let result: Option<SetSecretResult> = result.and_then(|it| it.try_into().ok());
     let result = result.ok_or_else(|| CommandError::missing("secret"))?;
     let secret = result.secret.unwrap_or_default();
@@ -319,7 +319,7 @@ fn remove(session: &mut Session<'_, '_>, args: &SecretRemove) -> Outcome {
     let request = Request::RemoveSecret(Box::new(RemoveSecret { key: Some(key) }));
     let heading = format!("Cannot remove secret {name}:");
     session
-        .call_ok(&cluster, &request, Retry::ById, (Exit::Api, &heading))
+        .call_ok(&cluster, &request, Retry::ById, &heading)
         .map_err(|it| {
             it.advise(
                 Exit::Api,

@@ -133,12 +133,7 @@ fn change(session: &mut Session<'_, '_>, cluster: &str, name: &str, request: &Re
             .unwrap_or_default()
     };
     let old = find(fetch(session, cluster)?);
-    session.call_ok(
-        cluster,
-        request,
-        Retry::ById,
-        (Exit::Api, "Cannot change the setting:"),
-    )?;
+    session.call_ok(cluster, request, Retry::ById, "Cannot change the setting:")?;
     let new = find(fetch(session, cluster)?);
     let ctx = &mut *session.ctx;
     ctx.print(&format!("{name}: {} -> {}", shown(&old), shown(&new)));

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 /// Shows the uptime that given percentages of a job's instances have reached.
 pub(crate) fn job_uptime(session: &mut Session<'_, '_>, args: &JobUptime) -> Outcome {
     let key = args.job.resolve(session)?;
-    let tasks = session.tasks(&key, LIVE_STATES, None, Exit::Api)?;
+    let tasks = session.tasks(&key, LIVE_STATES, None)?;
     let uptimes = uptimes(&tasks, session.ctx.time().wall());
     if session.ctx.json {
         let all = args.percentiles.0.iter();
@@ -32,7 +32,7 @@ pub(crate) fn job_uptime(session: &mut Session<'_, '_>, args: &JobUptime) -> Out
 /// Shows the percentage of a job's instances that have been up for given times.
 pub(crate) fn task_up_count(session: &mut Session<'_, '_>, args: &TaskUpCount) -> Outcome {
     let key = args.job.resolve(session)?;
-    let tasks = session.tasks(&key, LIVE_STATES, None, Exit::Api)?;
+    let tasks = session.tasks(&key, LIVE_STATES, None)?;
     let uptimes = uptimes(&tasks, session.ctx.time().wall());
     let shares = args.durations.0.iter().map(|duration| {
         let seconds = i64::try_from(duration.0).unwrap_or(i64::MAX);

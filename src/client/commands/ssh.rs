@@ -90,7 +90,7 @@ fn targets(
     let root = cluster.text("slave_root")?.unwrap_or(SLAVE_ROOT).to_owned();
     let run = cluster.text("slave_run_directory")?.unwrap_or(SLAVE_RUN);
     let run = run.to_owned();
-    let tasks = session.tasks(key, LIVE_STATES, instances, Exit::Api)?;
+    let tasks = session.tasks(key, LIVE_STATES, instances)?;
     let assigned = tasks.into_iter().filter_map(|task| task.assigned_task);
     let target = |task| SshTarget::new(task, (&root, &run), in_executor);
     let mut targets: Vec<SshTarget> = assigned.filter_map(target).collect();

@@ -89,7 +89,7 @@ fn verify(
         "Job {key} changed while the update was starting, so this is not what was planned. The update cannot be \
          rolled back:"
     );
-    session.call_ok(&key.cluster, &request, Retry::ById, (Exit::Api, &heading))?;
+    session.call_ok(&key.cluster, &request, Retry::ById, &heading)?;
     let message = format!(
         "Job {key} changed while the update was starting, so the update is being rolled back. Create a new plan with: \
          aurora job plan"
@@ -149,7 +149,7 @@ pub(crate) fn change(
         }
     };
     let heading = format!("Failed to {verb} update due to error:");
-    session.call_ok(&job.cluster, &request, Retry::ById, (Exit::Api, &heading))?;
+    session.call_ok(&job.cluster, &request, Retry::ById, &heading)?;
     session.ctx.report("job", job.to_string());
     session.ctx.print(done);
     Ok(Exit::Ok)
@@ -165,7 +165,7 @@ pub(crate) fn rollback(session: &mut Session<'_, '_>, args: &UpdateRollback) -> 
         key: Some(update.clone()),
         message: args.message.clone(),
     }));
-    let heading = (Exit::Api, "Failed to rollback update due to error:");
+    let heading = "Failed to rollback update due to error:";
     session.call_ok(&key.cluster, &request, Retry::ById, heading)?;
     session.ctx.report("job", key.to_string());
     session.ctx.print("Update rollback has started.");
@@ -243,7 +243,7 @@ fn wait_for(
 /// Returns the pending instances of a job, grouped by reason.
 fn waiting(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<Vec<String>, CommandError> {
     let pending = [ScheduleStatus::Pending];
-    let tasks = session.tasks(key, &pending, None, Exit::Api)?;
+    let tasks = session.tasks(key, &pending, None)?;
     if tasks.is_empty() {
         return Ok(Vec::new());
     }

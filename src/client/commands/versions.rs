@@ -214,7 +214,7 @@ pub(super) fn send(
 ) -> Result<Response, CommandError> {
     let response = session.call(&key.cluster, request, Retry::ById)?;
     if response.response_code != Some(ResponseCode::Ok) {
-        return Err(CommandError::new(Exit::Api, details(&response)));
+        return Err(CommandError::api(details(&response)));
     }
     Ok(response)
 }
@@ -232,7 +232,7 @@ fn await_free_instances(
     key: &ClusterJob,
 ) -> Result<(), CommandError> {
     if session
-        .tasks(key, &[ScheduleStatus::Killing], None, Exit::Api)?
+        .tasks(key, &[ScheduleStatus::Killing], None)?
         .is_empty()
     {
         return Ok(());
@@ -261,7 +261,7 @@ fn await_killed(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), C
 
 fn await_batch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
     if status(session, key)?.state != Some(JobState::Succeeded) {
-        let tasks = session.tasks(key, &[], None, Exit::Api)?;
+        let tasks = session.all_tasks(key)?;
         // The count is 0 because instances that finished before a stop may have been pruned.
         batch::attach(session, key, 0, &tasks, timeouts::ROLLOUT)?;
     }

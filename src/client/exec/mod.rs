@@ -245,10 +245,9 @@ fn call_when_reachable(
 }
 
 fn failed(instance_name: &str, reason: &str) -> CommandError {
-    CommandError::new(
-        Exit::Api,
-        format!("Failed to run the command in {instance_name}: {reason}"),
-    )
+    CommandError::api(format!(
+        "Failed to run the command in {instance_name}: {reason}"
+    ))
 }
 
 /// Returns the exit status of a process killed by `signal`.

@@ -1,6 +1,6 @@
 //! Resolves the target task of `task exec` and `task cp`.
 
-use crate::exit::{CommandError, Exit};
+use crate::exit::CommandError;
 use crate::key::ClusterJob;
 use crate::names::InstanceName;
 use crate::session::{Session, instance_of};
@@ -58,7 +58,7 @@ impl InstanceName {
             _ => &[],
         };
         let instances = self.instance.map(|it| BTreeSet::from([it]));
-        let mut tasks = session.tasks(&key, states, instances.as_ref(), Exit::Api)?;
+        let mut tasks = session.tasks(&key, states, instances.as_ref())?;
         tasks.sort_by_key(|task| {
             // Of two active tasks, the one that represents the instance comes last.
             let created = task.task_events.first().map(|it| it.timestamp);

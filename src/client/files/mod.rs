@@ -315,5 +315,5 @@ fn missing_path_hint(base: &Path, given: &str) -> String {
 
 fn invalid(key: &LoadedKey, reason: &str) -> CommandError {
     let message = format!("Error loading configuration: {key}: {reason}");
-    CommandError::new(Exit::InvalidConfiguration, message)
+    CommandError::configuration(message)
 }

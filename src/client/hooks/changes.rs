@@ -1,6 +1,6 @@
 //! Applies the changes that `pre_` hooks make to a job before it is submitted.
 
-use crate::exit::{CommandError, Exit};
+use crate::exit::CommandError;
 use crate::files;
 use crate::jobfile::{EvaluatedJob, LoadedJob};
 use crate::session::Session;
@@ -59,7 +59,7 @@ impl HookChanges {
 
 fn invalid(reason: &str) -> CommandError {
     let message = format!("The job is invalid after being modified by a hook: {reason}");
-    CommandError::new(Exit::InvalidConfiguration, message)
+    CommandError::configuration(message)
 }
 
 /// Validates and completes a changed job in the same way as a job loaded from the file.

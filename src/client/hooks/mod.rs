@@ -126,7 +126,7 @@ fn plugin_files(settings: &Settings) -> Vec<PathBuf> {
 
 fn plugin_error(error: &LoadError) -> CommandError {
     let message = format!("Error in a plug-in: {error}");
-    CommandError::new(Exit::InvalidConfiguration, message)
+    CommandError::configuration(message)
 }
 
 /// Aborts the command if a plug-in requested it.
@@ -189,9 +189,8 @@ impl Hooks {
     fn around(&mut self, request: Value) -> Result<PluginResponse, CommandError> {
         let response = self.loader.call(request, None);
         let response = response.map_err(|error| plugin_error(&error))?;
-        serde_json::from_value(response).map_err(|error| {
-            CommandError::new(Exit::Unknown, format!("invalid plug-in response: {error}"))
-        })
+        serde_json::from_value(response)
+            .map_err(|error| CommandError::unknown(format!("invalid plug-in response: {error}")))
     }
 
     fn begin(
@@ -333,11 +332,11 @@ impl Session<'_, '_> {
         cluster: &str,
         request: &Request,
         repeat: Retry,
-        (exit, heading): (Exit, &str),
+        heading: &str,
         hooked: &HookedCall,
     ) -> Result<(), CommandError> {
         let response = self.call_hooked(cluster, &mut request.clone(), repeat, hooked)?;
-        expect_ok(self.ctx, response, exit, heading).map(|_| ())
+        expect_ok(self.ctx, response, heading).map(|_| ())
     }
 
     /// Calls the scheduler with hooks. Changes made by `pre_` hooks are applied to the job in `request`.

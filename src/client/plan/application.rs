@@ -53,7 +53,7 @@ impl Application {
         };
         if let Some(problem) = problem.filter(|_| prune) {
             let message = format!("--prune needs {problem}.");
-            return Err(CommandError::new(Exit::InvalidConfiguration, message));
+            return Err(CommandError::configuration(message));
         }
         Ok(Self {
             is_explicit: explicit.is_some(),
@@ -183,12 +183,8 @@ pub(crate) fn record(session: &mut Session<'_, '_>, step: &Step) {
         deployment: Some(step.deployment()),
     }));
     let heading = format!("Warning: the application of {} was not recorded:", step.key);
-    if let Err(error) = session.call_ok(
-        &step.key.cluster,
-        &request,
-        Retry::ById,
-        (Exit::Api, &heading),
-    ) && wanted != step.recorded_application()
+    if let Err(error) = session.call_ok(&step.key.cluster, &request, Retry::ById, &heading)
+        && wanted != step.recorded_application()
     {
         session.ctx.print_error_block(&error.message);
     }

@@ -4,7 +4,7 @@ use super::application::Application;
 use super::step::Kind;
 use crate::args::Deploy;
 use crate::defaults::KeyDefaults;
-use crate::exit::{CommandError, Exit};
+use crate::exit::CommandError;
 use crate::jobfile::{LoadedJob, LoadedKey, backup_job_names};
 use crate::key::ClusterJob;
 use crate::names::{JobName, JobSelector};
@@ -217,7 +217,7 @@ fn check_claims(jobs: &[(ClusterJob, LoadedJob)]) -> Result<(), CommandError> {
                 let message = format!(
                     "{other} and {key} both expose {noun} {name}; give one of them another {noun}"
                 );
-                return Err(CommandError::new(Exit::InvalidConfiguration, message));
+                return Err(CommandError::configuration(message));
             }
         }
     }

@@ -3,7 +3,7 @@
 //! A pinned image is `NAME:TAG@DIGEST`. Docker, Mesos and agents of every release pull it by digest.
 
 use super::current::{current_job, current_version, versions};
-use crate::exit::{CommandError, Exit};
+use crate::exit::CommandError;
 use crate::images;
 use crate::jobfile::LoadedJob;
 use crate::key::ClusterJob;
@@ -40,8 +40,7 @@ pub(crate) fn pin_all(
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
                 let options = images::registry_options(session.cluster(&key.cluster)?);
-                let options =
-                    options.map_err(|it| CommandError::new(Exit::InvalidConfiguration, it))?;
+                let options = options.map_err(CommandError::configuration)?;
                 entry.insert(images::digest(session, &key.cluster, &image, options))
             }
         };

@@ -1,7 +1,7 @@
 //! The request for an update, and the scheduler's preview of it.
 
 use super::current::is_equivalent;
-use crate::exit::{CommandError, Exit};
+use crate::exit::CommandError;
 use crate::key::ClusterJob;
 use crate::session::Session;
 use aurora_base::rng::Rng;
@@ -63,7 +63,7 @@ pub(crate) fn agree_on_switch(
              Upgrade it to 0.7.0 or later.",
             key.cluster
         );
-        return Err(CommandError::new(Exit::InvalidConfiguration, message));
+        return Err(CommandError::configuration(message));
     }
     if diff.drops_edition == Some(true) {
         settings.switch.get_or_insert(false);

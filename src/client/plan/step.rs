@@ -320,7 +320,7 @@ impl Step {
     fn update_settings(&self) -> Result<JobUpdateSettings, CommandError> {
         self.job.update.clone().map_err(|reason| {
             let message = format!("Error loading configuration: {reason}");
-            CommandError::new(Exit::InvalidConfiguration, message)
+            CommandError::configuration(message)
         })
     }
 
@@ -538,8 +538,7 @@ impl Step {
             update_settings: settings.transpose()?,
             inspect_from: is_shown.then_some(first_stopped),
         }));
-        let heading = (Exit::Api, COMMAND_FAILURE);
-        let result = session.call_ok(&self.key.cluster, &request, Retry::Always, heading);
+        let result = session.call_ok(&self.key.cluster, &request, Retry::Always, COMMAND_FAILURE);
         if let Some(ResponseResult::PopulateJobResult(found)) = result? {
             self.misfit = found.misfit.zip(found.misfit_reason);
             self.hints.extend(found.build_note);

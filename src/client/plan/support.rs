@@ -1,6 +1,6 @@
 //! Detects schedulers that would silently drop the newer fields of a job, as Thrift does with unknown fields.
 
-use crate::exit::{CommandError, Exit};
+use crate::exit::CommandError;
 use crate::jobfile::LoadedJob;
 use crate::session::Session;
 use crate::transport::scheduler::Retry;
@@ -180,7 +180,7 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<()
             "The scheduler of cluster {} is too old for {}, which has {feature}. Upgrade it to {release} or later.",
             job.key.cluster, job.key
         );
-        return Err(CommandError::new(Exit::InvalidConfiguration, message));
+        return Err(CommandError::configuration(message));
     }
     if known.is_some() || runtime.is_none() && has_notify {
         return Ok(());
@@ -207,5 +207,5 @@ fn level_3_error(job: &LoadedJob, runtime: Option<&RuntimeConfig>) -> CommandErr
         job.key,
         used.join(", ")
     );
-    CommandError::new(Exit::InvalidConfiguration, message)
+    CommandError::configuration(message)
 }

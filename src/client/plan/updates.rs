@@ -2,7 +2,7 @@
 
 use super::request::{MARK, Update};
 use crate::convert;
-use crate::exit::{CommandError, Exit};
+use crate::exit::CommandError;
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::session::Session;
@@ -63,7 +63,7 @@ fn started(
         return Ok(result.key.clone());
     }
     let heading = "Failed to start update due to error:";
-    match expect_ok(session.ctx, response, Exit::Api, heading)? {
+    match expect_ok(session.ctx, response, heading)? {
         Some(ResponseResult::StartJobUpdateResult(result)) => Ok(result.key),
         _ => Ok(None),
     }
@@ -87,7 +87,7 @@ pub(crate) fn update_details(
 
 pub(crate) fn ambiguous() -> CommandError {
     let message = "The scheduler returned more than one update where only one was expected.";
-    CommandError::new(Exit::Api, message)
+    CommandError::api(message)
 }
 
 /// Returns the active update of a job.

@@ -2,7 +2,7 @@
 
 use super::current::current_version;
 use super::step::Step;
-use crate::exit::{CommandError, Exit};
+use crate::exit::CommandError;
 use crate::files;
 use crate::session::Session;
 use aurora_thrift::api::JobConfiguration;
@@ -29,7 +29,7 @@ pub(crate) fn list(session: &mut Session<'_, '_>, steps: &[Step]) -> Result<(), 
                 "--list-files needs the permission to read the configuration of {}",
                 step.key
             );
-            return Err(CommandError::new(Exit::Api, message));
+            return Err(CommandError::api(message));
         }
         let change = [current, Some(&step.job.config)].map(digests);
         match groups.iter_mut().find(|it| it.0 == change) {

@@ -394,7 +394,7 @@ impl Scheduler {
                         "The scheduler at {} rejected {method}: {reason}",
                         scheduler.uri
                     );
-                    Err(CommandError::new(Exit::Api, message))
+                    Err(CommandError::api(message))
                 }
                 Err(error) => {
                     // Only the API distinguishes an election from a log that was never initialized.
@@ -466,7 +466,7 @@ impl Scheduler {
         if !reply.is_initialized.unwrap_or_else(fallback) {
             // Only an operator can fix this.
             let message = format!("The scheduler at {uri} cannot serve requests: {detail}");
-            return Err(CommandError::new(Exit::Api, message));
+            return Err(CommandError::api(message));
         }
         Ok(TransientError {
             description: format!("The scheduler at {uri} deferred the request: {detail}"),
@@ -484,10 +484,11 @@ impl Scheduler {
     ) -> Result<TransientError, CommandError> {
         let uri = &self.uri;
         match error {
-            TransportError::UnknownHost(reason) if !uri.contains(',') => Err(CommandError::new(
-                Exit::Network,
-                format!("Unknown host in {uri} ({reason}); correct scheduler_uri in clusters.json"),
-            )),
+            TransportError::UnknownHost(reason) if !uri.contains(',') => {
+                Err(CommandError::network(format!(
+                    "Unknown host in {uri} ({reason}); correct scheduler_uri in clusters.json"
+                )))
+            }
             TransportError::NotSent(reason) | TransportError::UnknownHost(reason) => {
                 Ok(self.not_reached(&reason))
             }
@@ -508,33 +509,27 @@ impl Scheduler {
                     limit: timeouts::CALL_RETRY,
                 })
             }
-            TransportError::Broken(reason) => Err(CommandError::new(
-                Exit::Network,
-                format!("Lost the connection to the scheduler at {uri} during {method}: {reason}"),
-            )),
+            TransportError::Broken(reason) => Err(CommandError::network(format!(
+                "Lost the connection to the scheduler at {uri} during {method}: {reason}"
+            ))),
             TransportError::Denied(reason) => Err(CommandError::new(
                 Exit::Auth,
                 format!("The scheduler at {uri} rejected {method}: {reason}"),
             )),
-            TransportError::UnknownMethod => Err(CommandError::new(
-                Exit::Unknown,
-                format!(
-                    "The scheduler at {uri} is too old for this command: it has no method {method}. \
+            TransportError::UnknownMethod => Err(CommandError::unknown(format!(
+                "The scheduler at {uri} is too old for this command: it has no method {method}. \
                      Upgrade it to the version of this client."
-                ),
-            )),
-            TransportError::Ssh(reason) => Err(CommandError::new(
-                Exit::Network,
-                format!("Cannot reach the scheduler: {reason}"),
-            )),
-            TransportError::Certificate(reason) => Err(CommandError::new(
-                Exit::Unknown,
-                format!("No scheduler found at {uri}: {reason}"),
-            )),
+            ))),
+            TransportError::Ssh(reason) => Err(CommandError::network(format!(
+                "Cannot reach the scheduler: {reason}"
+            ))),
+            TransportError::Certificate(reason) => Err(CommandError::unknown(format!(
+                "No scheduler found at {uri}: {reason}"
+            ))),
             TransportError::Refused(reason) | TransportError::NotFound(reason) => {
                 let hint = "check scheduler_uri in clusters.json";
                 let message = format!("No scheduler found at {uri}: {reason}; {hint}");
-                Err(CommandError::new(Exit::Unknown, message))
+                Err(CommandError::unknown(message))
             }
         }
     }
@@ -588,11 +583,11 @@ pub(crate) fn details(response: &Response) -> String {
 ///
 /// # Errors
 ///
-/// Any other response fails with status `exit` and a message under `heading`.
+/// Any other response fails with [`Exit::Api`] and a message under `heading`.
 pub(crate) fn expect_ok(
     ctx: &mut Context<'_>,
     response: Response,
-    exit: Exit,
+
     heading: &str,
 ) -> Result<Option<ResponseResult>, CommandError> {
     let detail = details(&response);
@@ -617,7 +612,7 @@ pub(crate) fn expect_ok(
                 );
             }
             Err(CommandError {
-                exit,
+                exit: Exit::Api,
                 message: format!("{heading}\n\t{reason}"),
                 rejection: Some(reason),
             })

@@ -193,7 +193,7 @@ pub(crate) fn wait(
 ) -> Result<BTreeSet<u32>, CommandError> {
     let mut rejected_since = None;
     Waiter::new(session, Pace::Backoff, limit.is_none()).until(session, |session, waiter| {
-        let tasks = session.tasks(key, &[], instances, Exit::Api)?;
+        let tasks = session.tasks(key, &[], instances)?;
         let (states, waited) = (newest_states(&tasks), waiter.elapsed(session));
         let late = states
             .iter()
@@ -253,7 +253,7 @@ impl Stopping {
         session: &mut Session<'_, '_>,
         key: &ClusterJob,
     ) -> Result<Vec<ScheduledTask>, CommandError> {
-        let mut tasks = session.tasks(key, &[ScheduleStatus::Killing], None, Exit::Api)?;
+        let mut tasks = session.tasks(key, &[ScheduleStatus::Killing], None)?;
         tasks.retain(|task| self == Self::All || task.is_secondary.is_none());
         Ok(tasks)
     }
@@ -309,7 +309,7 @@ pub(crate) fn await_temporary_kills(
     limit: Duration,
 ) -> Result<(), CommandError> {
     Waiter::new(session, Pace::Adaptive, true).until(session, |session, waiter| {
-        let (_, tasks) = session.tasks_and_temporary(key, &[ScheduleStatus::Killing], Exit::Api)?;
+        let (_, tasks) = session.tasks_and_temporary(key, &[ScheduleStatus::Killing])?;
         let Some(task) = tasks
             .first()
             .map(|it| format!("a {} on {}", it.kind, it.host))
@@ -334,23 +334,25 @@ pub(crate) fn await_temporary_kills(
 pub(crate) fn first_launch_failure(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
-) -> Outcome<Option<String>> {
-    let pace = Pace::Fixed(timeouts::TASK_POLL_INTERVAL);
-    Waiter::new(session, pace, false).until(session, |session, waiter| {
-        let tasks = session.tasks(key, &[], Some(&BTreeSet::from([0])))?;
-        let failure = launch_failure(&tasks);
-        let is_launching = newest_states(&tasks)
-            .values()
-            .any(|status| matches!(status, ScheduleStatus::Pending | ScheduleStatus::Assigned));
-        if failure.is_some() || !is_launching {
-            return Ok(Some(failure.map(escape_line)));
-        }
-        // Report this only after a timeout, because another host may have the user.
-        let waited = waiter.elapsed(session);
-        let is_late = waited >= timeouts::TASK_LAUNCH
-            || (waited >= timeouts::TASK_PENDING && !reasons(session, key)?.is_empty());
-        Ok(is_late.then(|| missing_user(&tasks).map(escape_line)))
-    })
+) -> Result<Option<String>, CommandError> {
+    Waiter::new(session, Pace::Fixed(timeouts::TASK_POLL_INTERVAL), false).until(
+        session,
+        |session, waiter| {
+            let tasks = session.tasks(key, &[], Some(&BTreeSet::from([0])))?;
+            let failure = launch_failure(&tasks);
+            let is_launching = newest_states(&tasks)
+                .values()
+                .any(|status| matches!(status, ScheduleStatus::Pending | ScheduleStatus::Assigned));
+            if failure.is_some() || !is_launching {
+                return Ok(Some(failure.map(escape_line)));
+            }
+            // Report this only after a timeout, because another host may have the user.
+            let waited = waiter.elapsed(session);
+            let is_late = waited >= timeouts::TASK_LAUNCH
+                || (waited >= timeouts::TASK_PENDING && !reasons(session, key)?.is_empty());
+            Ok(is_late.then(|| missing_user(&tasks).map(escape_line)))
+        },
+    )
 }
 
 /// Returns the agent's message if an instance's latest launch failed before the task started.

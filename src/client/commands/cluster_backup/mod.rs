@@ -6,7 +6,7 @@ pub(crate) mod restore;
 use super::host;
 use crate::args::BackupSetup;
 use crate::context::Context;
-use crate::exit::{CommandError, Exit};
+use crate::exit::CommandError;
 use crate::session::Session;
 use crate::timeouts;
 use crate::transport::scheduler::Retry;
@@ -55,7 +55,7 @@ pub(super) fn back_up(
         None => "The backup failed:",
     };
     let request = Request::StartClusterBackup(Box::new(StartClusterBackup { settings }));
-    session.call_ok(&cluster, &request, Retry::ById, (Exit::Api, heading))?;
+    session.call_ok(&cluster, &request, Retry::ById, heading)?;
     session.ctx.info("Waiting for the leader's backup");
     loop {
         session.ctx.time().sleep(timeouts::BACKUP_POLL_INTERVAL);
@@ -89,7 +89,7 @@ pub(super) fn disable(
         &cluster,
         &request,
         Retry::ById,
-        (Exit::Api, "Cannot turn off the backups:"),
+        "Cannot turn off the backups:",
     )?;
     session
         .ctx
@@ -106,7 +106,7 @@ fn fetch(
         cluster,
         &request,
         Retry::Always,
-        (Exit::Api, "Cannot read the backup settings:"),
+        "Cannot read the backup settings:",
     )?;
     result
         .and_then(|it| it.try_into().ok())

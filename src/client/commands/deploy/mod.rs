@@ -236,7 +236,7 @@ fn plan_all(
     if let Some(Leftover { key, .. }) = removals.find(|it| it.is_protected) {
         let message =
             format!("--prune needs the permission removeJob for {key}. Nothing was changed.");
-        return Err(CommandError::new(Exit::Api, message));
+        return Err(CommandError::api(message));
     }
     steps.iter_mut().for_each(Step::warn_unguarded);
     uploads::warn_about_split_builds(&mut steps);
@@ -407,7 +407,7 @@ fn apply(
                 description: Some(config.clone()),
             }));
             let heading = format!("{key} cannot be scheduled:");
-            session.call_ok(&key.cluster, &request, Retry::ById, (Exit::Api, &heading))?;
+            session.call_ok(&key.cluster, &request, Retry::ById, &heading)?;
         }
     }
     if let Some(update) = &step.started_update

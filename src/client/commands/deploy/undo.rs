@@ -2,7 +2,7 @@
 
 use crate::commands::versions::{arguments, remove_job};
 use crate::convert;
-use crate::exit::{CommandError, Exit};
+use crate::exit::CommandError;
 use crate::plan::current::versions;
 use crate::plan::step::{Kind, Step};
 use crate::plan::updates::{status_of, update_details};
@@ -152,7 +152,7 @@ fn begin(
     }
     let mut update = None;
     for request in requests {
-        let heading = (Exit::Api, "The scheduler rejected that:");
+        let heading = "The scheduler rejected that:";
         let result = session.call_ok(&key.cluster, &request, Retry::ById, heading)?;
         if let Some(ResponseResult::StartJobUpdateResult(started)) = result {
             update = started.key;

@@ -3,7 +3,6 @@
 //! The client reads it as a failed deploy does: with the user's permissions, and with secrets masked. It is never part
 //! of a problem, which is stored and sent to receivers.
 
-use crate::exit::Exit;
 use crate::key::ClusterJob;
 use crate::names;
 use crate::session::Session;
@@ -55,7 +54,7 @@ fn quote(session: &mut Session<'_, '_>, cluster: &str, problem: &Problem) -> Opt
     let mut causes = names::status(session, &key).ok()?.problems.into_iter();
     let cause =
         causes.find(|it| it.task_id.is_some() && it.kind.is_some_and(|it| kinds.contains(&it)))?;
-    let tasks = session.tasks(&key, &[], None, Exit::Api).ok()?;
+    let tasks = session.all_tasks(&key).ok()?;
     let task = tasks
         .iter()
         .find(|it| Some(id_of(it)) == cause.task_id.as_deref())?;

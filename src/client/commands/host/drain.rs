@@ -136,7 +136,7 @@ pub(super) fn drain(session: &mut Session<'_, '_>, args: &HostDrain) -> Outcome 
         ));
     }
     let (request, heading) = (request(&host, args.force), format!("Cannot drain {host}:"));
-    session.call_ok(&cluster, &request, Retry::Always, (Exit::Api, &heading))?;
+    session.call_ok(&cluster, &request, Retry::Always, &heading)?;
     let continues = format!(
         "{host} keeps draining. Repeat this command to wait again, or cancel with 'aurora host activate {host}'."
     );

@@ -55,7 +55,7 @@ pub(super) fn invite(session: &mut Session<'_, '_>, args: &HostInvite) -> Outcom
         is_scheduler: args.scheduler,
         lifetime_secs: i64::try_from(args.expires.0).unwrap_or(i64::MAX),
     }));
-    let heading = (Exit::Api, "Cannot invite a host:");
+    let heading = "Cannot invite a host:";
     // A retry leaves an invitation whose token was never shown, which is harmless.
     let result = session.call_ok(&cluster, &request, Retry::Always, heading)?;
     let result = result.and_then(|it| InviteHostResult::try_from(it).ok());

@@ -72,7 +72,7 @@ pub(super) fn fetch(
         return Err(CommandError::parameter(scheduler::details(&response)));
     }
     let heading = scheduler::COMMAND_FAILURE;
-    let result = scheduler::expect_ok(session.ctx, response, Exit::Api, heading)?;
+    let result = scheduler::expect_ok(session.ctx, response, heading)?;
     let found = result.and_then(|result| result.try_into().ok());
     found.ok_or_else(|| CommandError::missing("hosts"))
 }
@@ -129,7 +129,7 @@ fn no_leader(found: &ListHostsResult) -> CommandError {
          the schedulers."
             .to_owned()
     };
-    CommandError::new(Exit::Api, message)
+    CommandError::api(message)
 }
 
 /// Returns the name of a host that runs an agent. For a known host without one, prints a notice and returns `None`.
@@ -164,7 +164,7 @@ fn activate(session: &mut Session<'_, '_>, args: &HostActivate) -> Outcome {
     let hosts = Some(only(&host));
     let request = Request::EndMaintenance(Box::new(EndMaintenance { hosts }));
     let heading = format!("Cannot activate {host}:");
-    session.call_ok(&cluster, &request, Retry::Always, (Exit::Api, &heading))?;
+    session.call_ok(&cluster, &request, Retry::Always, &heading)?;
     session.ctx.print(&format!("{host} is active."));
     for found in fetch(session, &cluster, Some(&host))?.hosts {
         if let Some(problem) = found.agent.as_ref().and_then(list::agent_problem) {
@@ -206,12 +206,7 @@ pub(super) fn verify_key(
     let (cluster, fingerprint) = (cluster(session, named)?, Some(key.fingerprint()));
     let request = Request::VerifyKey(Box::new(VerifyKey { fingerprint }));
     let response = session.call(&cluster, &request, Retry::Always)?;
-    scheduler::expect_ok(
-        session.ctx,
-        response,
-        Exit::Api,
-        &format!("{}:", file.display()),
-    )?;
+    scheduler::expect_ok(session.ctx, response, &format!("{}:", file.display()))?;
     session.ctx.print(&format!(
         "{} is the current replica key of cluster {cluster}.",
         file.display()
@@ -221,7 +216,7 @@ pub(super) fn verify_key(
 
 fn print_outcome(session: &mut Session<'_, '_>, response: Response, heading: &str) -> Outcome {
     if response.response_code != Some(ResponseCode::Ok) {
-        scheduler::expect_ok(session.ctx, response, Exit::Api, heading)?;
+        scheduler::expect_ok(session.ctx, response, heading)?;
         return Ok(Exit::Api);
     }
     for message in response.details.into_iter().filter_map(|it| it.message) {

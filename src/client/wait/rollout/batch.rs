@@ -3,7 +3,7 @@
 use super::failure::Failure;
 use super::watch::{Obstacle, Watch};
 use crate::convert;
-use crate::exit::{CommandError, Exit};
+use crate::exit::CommandError;
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::render::name_instances;
@@ -47,7 +47,7 @@ pub(crate) fn run(
     let response = session.call_hooked(&key.cluster, &mut request, Retry::ById, &hooked)?;
     if response.response_code != Some(ResponseCode::Ok) {
         let heading = format!("{key} cannot be run:");
-        expect_ok(session.ctx, response, Exit::Api, &heading)?;
+        expect_ok(session.ctx, response, &heading)?;
     }
     // A hook may have changed the number of instances.
     let submitted = match &request {
@@ -90,7 +90,7 @@ pub(crate) fn describe_failure(
     key: &ClusterJob,
     instances: &BTreeSet<u32>,
 ) -> Result<Option<String>, CommandError> {
-    let tasks = session.tasks(key, &[], None, Exit::Api)?;
+    let tasks = session.all_tasks(key)?;
     let mut failed = newest(&tasks);
     failed.retain(|instance, task| {
         let is_finished = task.status == Some(ScheduleStatus::Finished);
@@ -209,7 +209,7 @@ fn cancel(
             message: Some(cause.to_owned()),
         }));
         let heading = format!("{key}: {cause}\nIts run cannot be cancelled:");
-        session.call_ok(&key.cluster, &request, Retry::Always, (Exit::Api, &heading))?;
+        session.call_ok(&key.cluster, &request, Retry::Always, &heading)?;
         state.push(format!("Cancelled {}.", name_instances(&killed)));
     }
     if !running.is_empty() {

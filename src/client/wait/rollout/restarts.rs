@@ -1,7 +1,7 @@
 //! Reports the state in which the scheduler finds a service after its deploy.
 
 use super::failure::output;
-use crate::exit::{CommandError, Exit};
+use crate::exit::CommandError;
 use crate::key::ClusterJob;
 use crate::names;
 use crate::session::Session;
@@ -33,7 +33,7 @@ pub(crate) fn check(
         };
         let mut text = problem.message.clone().unwrap_or_default() + hint;
         if let Some(id) = &problem.task_id {
-            let tasks = session.tasks(key, &[], None, Exit::Api)?;
+            let tasks = session.all_tasks(key)?;
             if let Some(task) = tasks.iter().find(|it| id_of(it) == id) {
                 let output = output(session, key, task, problem.process.as_deref());
                 text = format!("{}: {text}{output}", label(task));

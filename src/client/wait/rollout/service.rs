@@ -183,7 +183,7 @@ pub(crate) fn explain(
     if !matches!(status, Aborted | Error | Failed | RolledBack | RollingBack) {
         return None;
     }
-    let tasks = session.tasks(key, &[], None, Exit::Api).ok()?;
+    let tasks = session.all_tasks(key).ok()?;
     let state = is_latest.then(|| final_state(details, &tasks, None));
     let failure = cause(session, key, details, &tasks);
     Some(failure.into_error(key, &state.unwrap_or_default()).message)
@@ -343,7 +343,7 @@ pub(crate) fn stop(
         return Ok(());
     }
     let heading = format!("{job}: {cause}\nThe update cannot be stopped:");
-    expect_ok(session.ctx, response, Exit::Api, &heading).map(|_| ())
+    expect_ok(session.ctx, response, &heading).map(|_| ())
 }
 
 /// Determines the cause of a failed update that this client did not stop.

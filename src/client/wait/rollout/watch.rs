@@ -1,6 +1,6 @@
 //! Polls the tasks of a job, shows their progress, and detects tasks that will not start.
 
-use crate::exit::{CommandError, Exit};
+use crate::exit::CommandError;
 use crate::key::ClusterJob;
 use crate::render::diff::ranges;
 use crate::session::{Session, instance_of, task_query};
@@ -62,7 +62,7 @@ impl<'k> Watch<'k> {
         &mut self,
         session: &mut Session<'_, '_>,
     ) -> Result<Vec<ScheduledTask>, CommandError> {
-        let tasks = session.tasks(self.key, &[], None, Exit::Api)?;
+        let tasks = session.all_tasks(self.key)?;
         let reported = self.reported.get_or_insert_with(|| ended_ids(&tasks));
         for task in tasks.iter().filter(|task| was_skipped(task)) {
             let message = message_of(task).unwrap_or_default();
