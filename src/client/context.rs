@@ -279,6 +279,11 @@ impl<'a> Context<'a> {
         self.print_raw(&terminal::escape_json(json));
     }
 
+    /// Like [`Context::print_json`], with indentation.
+    pub(crate) fn print_pretty(&mut self, json: &Value) {
+        self.print_json(&format!("{json:#}"));
+    }
+
     /// Adds a field to the JSON report.
     pub fn report(&mut self, name: &str, fact: impl Into<Value>) {
         self.report.insert(name.to_owned(), fact.into());
@@ -299,8 +304,7 @@ impl<'a> Context<'a> {
         if let Some(error) = error {
             report.insert("error".to_owned(), error.into());
         }
-        let text = serde_json::to_string_pretty(&report).unwrap_or_default();
-        self.print_json(&text);
+        self.print_pretty(&Value::from(report));
     }
 
     /// Writes `text` to stdout without a newline.

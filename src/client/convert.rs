@@ -4,14 +4,7 @@ use aurora_model::{InstanceRange, JobKey as ModelKey};
 use aurora_thrift::api::{JobKey, JobUpdateSettings, Range};
 use std::collections::BTreeSet;
 
-/// Converts a job key.
-pub(crate) fn job_key(key: &ModelKey) -> JobKey {
-    JobKey {
-        role: Some(key.role().to_owned()),
-        environment: Some(key.environment().to_owned()),
-        name: Some(key.name().to_owned()),
-    }
-}
+pub(crate) use aurora_thrift::convert::job_key_to_wire as job_key;
 
 /// Converts a job key of the API. Returns `None` if it is incomplete or invalid.
 pub(crate) fn model_key(key: &JobKey) -> Option<ModelKey> {

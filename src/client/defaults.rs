@@ -30,11 +30,6 @@ impl<'k> From<&'k LoadedKey> for KeyDefaults<'k> {
 }
 
 impl Session<'_, '_> {
-    /// See [`names::default_cluster`].
-    pub(crate) fn default_cluster(&self) -> Result<String, CommandError> {
-        names::default_cluster(self)
-    }
-
     /// Returns the user as whom the scheduler knows the caller, or the local user if it needs no authentication.
     pub(crate) fn default_role(&mut self, cluster: &str) -> Result<String, CommandError> {
         let no_default = |reason: &str| {
@@ -104,12 +99,14 @@ impl Session<'_, '_> {
     }
 
     fn file_cluster(&self) -> Result<String, CommandError> {
-        self.default_cluster().map_err(|error| match self.cluster_names().as_slice() {
+        names::default_cluster(self).map_err(|error| match self.cluster_names().as_slice() {
             [] => error,
             all => {
                 let all = all.join(", ");
-                let message = format!("Several clusters are configured ({all}): set cluster='NAME' in the job file");
-                CommandError::configuration( message)
+                let message = format!(
+                    "Several clusters are configured ({all}): set cluster='NAME' in the job file"
+                );
+                CommandError::configuration(message)
             }
         })
     }

@@ -197,10 +197,10 @@ impl FromStr for JobName {
                     reason: error.to_string(),
                 }),
             [_, _, _, _] => text.parse().map(Self::Full),
-            _ => Err(KeyError::Shape {
-                text: text.to_owned(),
-                wanted: "of the form NAME, ROLE/ENV/NAME or CLUSTER/ROLE/ENV/NAME",
-            }),
+            _ => Err(shape(
+                text,
+                "of the form NAME, ROLE/ENV/NAME or CLUSTER/ROLE/ENV/NAME",
+            )),
         }
     }
 }
@@ -496,15 +496,21 @@ pub(crate) fn status(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
 ) -> Result<JobStatus, CommandError> {
+    find_status(session, key)?.ok_or_else(|| no_such_job(key))
+}
+
+/// Returns the status of a job, or `None` if it does not exist.
+pub(crate) fn find_status(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+) -> Result<Option<JobStatus>, CommandError> {
     let query = GetJobStatuses {
         role: Some(key.job.role().to_owned()),
         environment: Some(key.job.environment().to_owned()),
         name: Some(key.job.name().to_owned()),
     };
     let found = statuses(session, &key.cluster, query)?.pop();
-    found
-        .map(|(_, status)| status)
-        .ok_or_else(|| no_such_job(key))
+    Ok(found.map(|(_, status)| status))
 }
 
 pub(crate) fn no_such_job(key: &ClusterJob) -> CommandError {

@@ -22,7 +22,7 @@ use aurora_thrift::api::{
     ACTIVE_STATES, Response, ResponseResult, ScheduleStatus, ScheduleStatusResult, ScheduledTask,
     TaskQuery, TierConfig,
 };
-use aurora_thrift::service::{GetTasksWithoutConfigs, NoArguments, Request};
+use aurora_thrift::service::{GetTasksStatus, GetTasksWithoutConfigs, NoArguments, Request};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -267,6 +267,17 @@ impl<'w, 'a> Session<'w, 'a> {
         let request = Request::GetTasksWithoutConfigs(Box::new(GetTasksWithoutConfigs {
             query: Some(query),
         }));
+        let found: ScheduleStatusResult = self.query(&key.cluster, &request)?.unwrap_or_default();
+        Ok(found.tasks)
+    }
+
+    /// Returns the matching tasks, including their executor data.
+    pub(crate) fn tasks_with_configs(
+        &mut self,
+        key: &ClusterJob,
+        query: TaskQuery,
+    ) -> Result<Vec<ScheduledTask>, CommandError> {
+        let request = Request::GetTasksStatus(Box::new(GetTasksStatus { query: Some(query) }));
         let found: ScheduleStatusResult = self.query(&key.cluster, &request)?.unwrap_or_default();
         Ok(found.tasks)
     }
@@ -539,7 +550,7 @@ fn named_tier(config: &TierConfig) -> Option<(&str, Tier)> {
     Some((config.name.as_deref()?, tier))
 }
 
-fn configuration_error(reason: &str) -> CommandError {
+pub(crate) fn configuration_error(reason: &str) -> CommandError {
     let message = format!("Error loading configuration: {reason}");
     CommandError::configuration(message)
 }

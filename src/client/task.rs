@@ -2,12 +2,15 @@
 
 use crate::session::instance_of;
 use aurora_model::Cause;
-use aurora_thrift::api::{ACTIVE_STATES, ScheduleStatus, ScheduledTask, TaskConfig, TaskEvent};
+use aurora_thrift::api::{
+    ACTIVE_STATES, JobConfiguration, RuntimeConfig, ScheduleStatus, ScheduledTask, TaskConfig,
+    TaskEvent,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// States of a task that is being stopped.
-const STOPPING: [ScheduleStatus; 4] = [
+pub(crate) const STOPPING: [ScheduleStatus; 4] = [
     ScheduleStatus::Draining,
     ScheduleStatus::Killing,
     ScheduleStatus::Preempting,
@@ -26,6 +29,22 @@ pub(crate) fn host_of(task: &ScheduledTask) -> Option<&str> {
 
 pub(crate) fn config_of(task: &ScheduledTask) -> Option<&TaskConfig> {
     task.assigned_task.as_ref()?.task.as_ref()
+}
+
+pub(crate) fn runtime_of(task: &ScheduledTask) -> Option<&RuntimeConfig> {
+    config_of(task)?.runtime.as_ref()
+}
+
+pub(crate) fn job_runtime(job: &JobConfiguration) -> Option<&RuntimeConfig> {
+    job.task_config.as_ref()?.runtime.as_ref()
+}
+
+pub(crate) fn created_at(task: &ScheduledTask) -> Option<i64> {
+    task.task_events.first().map(|event| event.timestamp)
+}
+
+pub(crate) fn is_pending(task: &ScheduledTask) -> bool {
+    task.status == Some(ScheduleStatus::Pending)
 }
 
 pub(crate) fn has_private_network(config: &TaskConfig) -> bool {
@@ -120,6 +139,12 @@ pub(crate) fn newest<'t>(
 pub(crate) fn ended_ids(tasks: &[ScheduledTask]) -> BTreeSet<String> {
     let ended = tasks.iter().filter(|task| !is_active(task));
     ended.map(|task| id_of(task).to_owned()).collect()
+}
+
+pub(crate) fn instances_of<'t>(
+    tasks: impl IntoIterator<Item = &'t ScheduledTask>,
+) -> BTreeSet<u32> {
+    tasks.into_iter().filter_map(instance_of).collect()
 }
 
 /// Returns a user-facing label for a task: `instance 0 on host1`.

@@ -1,9 +1,11 @@
 //! The client's terminal and the signals that it generates.
 
+use crate::context::Context;
 use aurora_base::proc_stat::ignores_signal;
 use aurora_base::sync::Mutex;
 use aurora_base::terminal;
 use aurora_protocol::task_calls::Terminal;
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use nix::sys::select::{FD_SETSIZE, FdSet, select};
 use nix::sys::signal::{SigSet, Signal, raise};
 use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
@@ -88,16 +90,13 @@ pub(crate) fn describe() -> Terminal {
 ///
 /// Fails if the signal mask cannot be set.
 pub(crate) fn block_signals() -> io::Result<SigSet> {
-    let mut set = SigSet::empty();
-    for signal in [
+    let set = SigSet::from_iter([
         Signal::SIGHUP,
         Signal::SIGINT,
         Signal::SIGQUIT,
         Signal::SIGTERM,
         Signal::SIGWINCH,
-    ] {
-        set.add(signal);
-    }
+    ]);
     set.thread_block()?;
     Ok(set)
 }
@@ -138,4 +137,14 @@ impl InterruptNotice {
             .thread_unblock()
             .unwrap_or_default();
     }
+}
+
+pub(crate) fn progress_bar(ctx: &Context<'_>, template: &str, length: u64) -> ProgressBar {
+    if !ctx.settings.interactive || ctx.quiet {
+        return ProgressBar::hidden();
+    }
+    let style = ProgressStyle::with_template(template);
+    ProgressBar::new(length)
+        .with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
+        .with_finish(ProgressFinish::AndClear)
 }

@@ -6,16 +6,6 @@ use aurora_base::clock::Timestamp;
 use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
 use std::collections::BTreeMap;
 
-/// States of tasks that may be up.
-pub(crate) const LIVE_STATES: &[ScheduleStatus] = &[
-    ScheduleStatus::Running,
-    ScheduleStatus::Killing,
-    ScheduleStatus::Restarting,
-    ScheduleStatus::Preempting,
-    ScheduleStatus::Draining,
-    ScheduleStatus::Partitioned,
-];
-
 /// Returns the uptime in seconds of each instance that has ever run.
 pub(crate) fn uptimes<'t>(
     tasks: impl IntoIterator<Item = &'t ScheduledTask>,

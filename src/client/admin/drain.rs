@@ -78,7 +78,7 @@ pub(super) fn host_drain(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Ad
     let names: Vec<&str> = undrained.iter().map(String::as_str).collect();
     admin.print(&format!(
         "Hosts that were not drained: {}",
-        names.join(", ")
+        join(&undrained)
     ));
     if let Some(path) = given.option("unsafe_hosts_file") {
         let text = format!("{}\n", names.join("\n"));

@@ -8,8 +8,8 @@ use super::hosts::{lines, listed, named};
 use super::{Admin, AdminResult, fail};
 use crate::duration::Span;
 use crate::exit::CommandError;
-use crate::uptime::{LIVE_STATES, share_up, uptimes};
-use aurora_thrift::api::ScheduledTask;
+use crate::uptime::{share_up, uptimes};
+use aurora_thrift::api::{LIVE_STATES, ScheduledTask};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// An SLA: the percentage of a job's instances that must stay up, and the minimum uptime for an instance to count.
@@ -84,11 +84,6 @@ impl Domain {
             jobs: jobs.collect(),
             hosts,
         })
-    }
-
-    /// Returns the hosts on which these jobs run.
-    fn hosts(&self) -> impl Iterator<Item = &String> {
-        self.hosts.keys()
     }
 
     /// Returns the effect on each job if these hosts go down.
@@ -212,7 +207,7 @@ pub(super) fn list_safe_domain(admin: &mut Admin<'_, '_>, given: &ParsedCommand)
     let is_selected = |host: &&String| {
         include.as_ref().is_none_or(|only| only.contains(*host)) && !exclude.contains(*host)
     };
-    let hosts: BTreeSet<String> = domain.hosts().filter(is_selected).cloned().collect();
+    let hosts: BTreeSet<String> = domain.hosts.keys().filter(is_selected).cloned().collect();
     for group in groups(&hosts, given.option("grouping"))?.into_values() {
         let impacts = domain.without(&group, limit, &own);
         if !impacts.iter().all(|impact| impact.safe) {

@@ -1,12 +1,13 @@
 //! `aurora job add`.
 
 use super::create::{report_failure, wait_until};
-use super::{instances_of, warn_about_sla_policy};
+use super::warn_about_sla_policy;
 use crate::args::Add;
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::hooks::HookedCall;
 use crate::session::Session;
+use crate::task::instances_of;
 use crate::transport::scheduler::{COMMAND_FAILURE, Retry};
 use aurora_thrift::api::InstanceKey;
 use aurora_thrift::service::{AddInstances, Request};

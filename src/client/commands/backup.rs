@@ -7,9 +7,9 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::restore::Restore;
 use crate::session::Session;
 use crate::transport::scheduler::{Download, Upload};
+use crate::tty::progress_bar;
 use aurora_backup::{LoadError, Verified};
 use aurora_base::{durable, format};
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::json;
 use std::cell::Cell;
 use std::fs::{self, File};
@@ -122,16 +122,6 @@ fn describe(ctx: &mut Context<'_>, path: &Path, state: &str, verified: &Verified
         "version": header.program,
     });
     ctx.report("backup", facts);
-}
-
-fn progress_bar(ctx: &Context<'_>, template: &str, length: u64) -> ProgressBar {
-    if !ctx.settings.interactive || ctx.quiet {
-        return ProgressBar::hidden();
-    }
-    let style = ProgressStyle::with_template(template);
-    ProgressBar::new(length)
-        .with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
-        .with_finish(ProgressFinish::AndClear)
 }
 
 /// Creates a temporary file, and removes those of interrupted commands. A lock marks the ones in use.

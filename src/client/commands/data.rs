@@ -179,9 +179,7 @@ pub(crate) fn list(session: &mut Session<'_, '_>, args: &DataList) -> Outcome {
     let mut found = data_directories(session, cluster, query)?;
     found.retain(|it| job_of(it).is_some_and(|job| patterns.iter().any(|it| it.matches(&job))));
     if session.ctx.json {
-        session
-            .ctx
-            .print_json(&format!("{:#}", to_json(cluster, &found)));
+        session.ctx.print_pretty(&to_json(cluster, &found));
     } else if found.is_empty() {
         session.ctx.print("No data directories.");
     } else {

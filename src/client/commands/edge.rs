@@ -121,9 +121,7 @@ fn list(session: &mut Session<'_, '_>, args: &EdgeList) -> Outcome {
         let all = rows
             .iter()
             .map(|[domain, job, health]| json!({"domain": domain, "job": job, "health": health}));
-        session
-            .ctx
-            .print_json(&format!("{:#}", Value::from_iter(all)));
+        session.ctx.print_pretty(&Value::from_iter(all));
     } else if rows.is_empty() {
         session
             .ctx

@@ -145,8 +145,7 @@ fn show(
     let zone = session.ctx.settings.zone.clone();
     if session.ctx.json {
         let runs: Vec<Value> = runs.iter().map(|run| run.json(&zone)).collect();
-        let text = serde_json::to_string_pretty(&runs).unwrap_or_default();
-        session.ctx.print_json(&text);
+        session.ctx.print_pretty(&Value::from(runs));
         return Ok(Exit::Ok);
     }
     let now = session.ctx.time().wall();

@@ -1,13 +1,13 @@
 //! `aurora job kill` and `aurora job killall`.
 
-use super::{check_limits, instances_of, warn_about_sla_policy};
+use super::{check_limits, warn_about_sla_policy};
 use crate::args::{Kill, KillAll};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::session::{Session, instance_of, show_instances, wire_instances};
-use crate::task::{config_of, is_per_host};
+use crate::task::{config_of, instances_of, is_per_host};
 use crate::timeouts;
 use crate::transport::scheduler::Retry;
 use crate::wait::{TargetState, await_temporary_kills, wait};
@@ -32,11 +32,8 @@ pub(crate) fn kill(session: &mut Session<'_, '_>, args: &Kill) -> Outcome {
     let tasks = session.active_tasks(key)?;
     warn_about_sla_policy(session, &tasks, "Killing");
     let active = instances_of(&tasks);
-    if args.strict && !wanted.is_subset(&active) {
-        let absent = show_instances(wanted.difference(&active));
-        return Err(CommandError::parameter(format!(
-            "Invalid instance parameter: {absent}"
-        )));
+    if args.strict {
+        super::require_active(wanted, &active)?;
     }
     let options = KillOptions {
         key,

@@ -22,9 +22,7 @@ use aurora_protocol::task_calls::{
     LOG_BYTES_MAX, LogPosition, LogQuery, LogStart, LogState, Output, TaskCall, TaskLog,
     TaskPosition, TaskResponse,
 };
-use aurora_thrift::api::ScheduleStatusResult;
 use aurora_thrift::api::{ScheduledTask, TaskQuery};
-use aurora_thrift::service::{GetTasksStatus, Request};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 
@@ -518,13 +516,10 @@ fn names(
         limit: 1,
         ..task_query(&spec.key.job, &[], spec.instances.as_ref())
     };
-    let request = Request::GetTasksStatus(Box::new(GetTasksStatus { query: Some(query) }));
-    if let Some(found) = session.query::<ScheduleStatusResult>(&spec.key.cluster, &request)? {
-        let processes = found.tasks.iter().flat_map(processes);
-        let processes: BTreeSet<String> = processes.collect();
-        if processes.len() != 1 {
-            names.processes = processes;
-        }
+    let found = session.tasks_with_configs(&spec.key, query)?;
+    let processes: BTreeSet<String> = found.iter().flat_map(processes).collect();
+    if processes.len() != 1 {
+        names.processes = processes;
     }
     Ok(names)
 }

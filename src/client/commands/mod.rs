@@ -42,9 +42,11 @@ use super::args::{
 };
 use super::exit::{CommandError, Outcome};
 use super::key::KeyError;
-use super::session::{Session, instance_of};
+use super::session::Session;
+use crate::session::show_instances;
 use crate::task::config_of;
 use aurora_thrift::api::{ScheduledTask, SlaPolicy};
+use std::collections::BTreeSet;
 use update::Change;
 
 impl From<KeyError> for CommandError {
@@ -157,6 +159,17 @@ fn check_limits(batch_size: u32, max_total_failures: i64) -> Result<(), CommandE
     Ok(())
 }
 
+/// Implements `--strict`.
+fn require_active(wanted: &BTreeSet<u32>, active: &BTreeSet<u32>) -> Result<(), CommandError> {
+    if wanted.is_subset(active) {
+        return Ok(());
+    }
+    let absent = show_instances(wanted.difference(active));
+    Err(CommandError::parameter(format!(
+        "Invalid instance parameter: {absent}"
+    )))
+}
+
 /// Warns if the job has an SLA policy: neither kill nor restart respects it.
 fn warn_about_sla_policy(session: &mut Session<'_, '_>, tasks: &[ScheduledTask], doing: &str) {
     let promises = |task: &ScheduledTask| {
@@ -170,9 +183,4 @@ fn warn_about_sla_policy(session: &mut Session<'_, '_>, tasks: &[ScheduledTask],
         let text = format!("WARNING: {doing} instances without updating SlaPolicy.");
         session.ctx.print_error(&text);
     }
-}
-
-/// Returns the instance numbers of `tasks`.
-fn instances_of(tasks: &[ScheduledTask]) -> std::collections::BTreeSet<u32> {
-    tasks.iter().filter_map(instance_of).collect()
 }

@@ -46,9 +46,7 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Overview) -> Outcome 
     let columns = session.ctx.settings.columns;
     if session.ctx.json {
         let jobs = jobs.iter().map(|(key, status)| to_json(key, status, &zone));
-        session
-            .ctx
-            .print_json(&format!("{:#}", Value::from_iter(jobs)));
+        session.ctx.print_pretty(&Value::from_iter(jobs));
     } else if jobs.is_empty() {
         session
             .ctx

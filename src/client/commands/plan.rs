@@ -16,7 +16,7 @@ use crate::render::diff::ranges;
 use crate::render::fields;
 use crate::render::layout::{Color, Line};
 use crate::render::to_json;
-use crate::session::{JobSource, Session};
+use crate::session::{JobSource, Session, configuration_error};
 use aurora_thrift::api::{GetJobUpdateDiffResult, JobConfiguration, JobUpdateRequest};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -87,26 +87,12 @@ impl UpdateIntent {
         })
     }
 
-    /// Loads the job and builds its update.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the job is invalid (status 1 or 3) or is a cron job (status 4).
-    pub(crate) fn prepare(
-        &self,
-        session: &mut Session<'_, '_>,
-    ) -> Result<(LoadedJob, Update), CommandError> {
-        let job = self.load(session)?;
-        let update = self.update_to(&job)?;
-        Ok((job, update))
-    }
-
-    fn load(&self, session: &mut Session<'_, '_>) -> Result<LoadedJob, CommandError> {
+    pub(super) fn load(&self, session: &mut Session<'_, '_>) -> Result<LoadedJob, CommandError> {
         let source = JobSource::new(&self.file, &self.bind, self.read_json);
         session.load_job(&self.spec.key, &source)
     }
 
-    fn update_to(&self, job: &LoadedJob) -> Result<Update, CommandError> {
+    pub(super) fn update_to(&self, job: &LoadedJob) -> Result<Update, CommandError> {
         let key = &self.spec.key;
         if job.config.cron_schedule.is_some() {
             let message = format!(
@@ -114,10 +100,10 @@ impl UpdateIntent {
             );
             return Err(CommandError::failure(message));
         }
-        let settings = job.update.as_ref().map_err(|reason| {
-            let message = format!("Error loading configuration: {reason}");
-            CommandError::configuration(message)
-        })?;
+        let settings = job
+            .update
+            .as_ref()
+            .map_err(|reason| configuration_error(&reason.to_string()))?;
         let settings = convert::update_settings(settings, self.spec.instances.as_ref());
         Ok(Update::new(&job.config, settings))
     }
@@ -242,8 +228,7 @@ pub(crate) fn plan(session: &mut Session<'_, '_>, args: &JobPlan) -> Outcome {
         }
     }
     if session.ctx.json {
-        let text = serde_json::to_string_pretty(&shown).unwrap_or_default();
-        session.ctx.print_json(&text);
+        session.ctx.print_pretty(&Value::from(shown));
     }
     Ok(Exit::Ok)
 }

@@ -11,7 +11,7 @@ use crate::key::{ClusterJob, KeyError};
 use crate::names::{self, JobName};
 use crate::plan::application::Application;
 use crate::session::{JobSource, Session};
-use aurora_thrift::api::{GetJobStatuses, GetJobVersionsResult};
+use aurora_thrift::api::GetJobVersionsResult;
 use aurora_thrift::service::Request;
 use std::collections::BTreeSet;
 
@@ -129,12 +129,7 @@ pub(super) fn jobs_of_file(
     let application = Application::new(&file, &keys, false)?.name;
     let mut deployed = Vec::new();
     for key in keys.into_iter().rev() {
-        let query = GetJobStatuses {
-            role: Some(key.job.role().to_owned()),
-            environment: Some(key.job.environment().to_owned()),
-            name: Some(key.job.name().to_owned()),
-        };
-        if names::statuses(session, &key.cluster, query)?.is_empty() {
+        if names::find_status(session, &key)?.is_none() {
             continue;
         }
         let request = Request::GetJobVersions(arguments(&key));

@@ -1,7 +1,7 @@
 //! `aurora job restart`: a switch for a service whose deploys use one, and otherwise upstream's client-driven batches.
 
 use super::versions::{arguments, submit};
-use super::{check_limits, instances_of, warn_about_sla_policy};
+use super::{check_limits, warn_about_sla_policy};
 use crate::args::Restart;
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
@@ -11,7 +11,7 @@ use crate::plan::current::{is_equivalent, versions};
 use crate::plan::notes::warn_about_database;
 use crate::render::name_instances;
 use crate::session::{Session, instance_of, show_instances, task_query, wire_instances};
-use crate::task::{config_of, expected, id_of};
+use crate::task::{config_of, expected, id_of, instances_of};
 use crate::timeouts;
 use crate::transport::scheduler::Retry;
 use crate::tty::InterruptNotice;
@@ -22,9 +22,9 @@ use aurora_base::format;
 use aurora_model::InstanceRange;
 use aurora_thrift::api::{
     ACTIVE_STATES, Response, ResponseCode, ResponseResult, RuntimeConfig, ScheduleStatus,
-    ScheduleStatusResult, ScheduledTask,
+    ScheduledTask,
 };
-use aurora_thrift::service::{GetTasksStatus, Request, RestartShards};
+use aurora_thrift::service::{Request, RestartShards};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -38,13 +38,10 @@ pub(crate) fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome 
     session.read_hooks(key, config, &args.bind, args.read_json)?;
     let tasks = session.active_tasks(key)?;
     let active = instances_of(&tasks);
-    if let (true, Some(wanted)) = (args.strict, &spec.instances)
-        && !wanted.is_subset(&active)
+    if args.strict
+        && let Some(wanted) = &spec.instances
     {
-        let absent = show_instances(wanted.difference(&active));
-        return Err(CommandError::parameter(format!(
-            "Invalid instance parameter: {absent}"
-        )));
+        super::require_active(wanted, &active)?;
     }
     let all = || expected(&tasks).filter_map(instance_of).collect();
     let wanted = spec.instances.clone().unwrap_or_else(all);
@@ -133,10 +130,8 @@ fn has_mixed_versions(
     key: &ClusterJob,
 ) -> Result<bool, CommandError> {
     // `Session::tasks` omits the executor's configuration, which contains the command.
-    let query = Some(task_query(&key.job, ACTIVE_STATES, None));
-    let request = Request::GetTasksStatus(Box::new(GetTasksStatus { query }));
-    let found: ScheduleStatusResult = session.query(&key.cluster, &request)?.unwrap_or_default();
-    let kept = expected(&found.tasks).filter(|it| it.status != Some(ScheduleStatus::Killing));
+    let tasks = session.tasks_with_configs(key, task_query(&key.job, ACTIVE_STATES, None))?;
+    let kept = expected(&tasks).filter(|it| it.status != Some(ScheduleStatus::Killing));
     let mut configs = Vec::from_iter(kept.filter_map(config_of));
     configs.dedup_by(|a, b| is_equivalent(a, b));
     Ok(configs.len() > 1)

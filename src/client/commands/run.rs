@@ -6,7 +6,7 @@ use crate::exec::{TargetTask, signal_status};
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::session::{Session, instance_of};
-use crate::task::{config_of, host_of, id_of, is_active, message_of};
+use crate::task::{host_of, id_of, is_active, message_of, runtime_of};
 use crate::temporary::start_run;
 use crate::timeouts;
 use aurora_base::terminal::escape_line;
@@ -39,9 +39,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, args: &Run) -> Outcome {
     let signals = [Signal::SIGHUP, Signal::SIGKILL];
     let is_killed = signals.iter().any(|it| exit == signal_status(*it as i32));
     // The task's end marks its data, which tar in the next run would report as a change.
-    let has_data = config_of(&task)
-        .and_then(|it| it.runtime.as_ref())
-        .is_some_and(|it| !it.data.is_empty());
+    let has_data = runtime_of(&task).is_some_and(|it| !it.data.is_empty());
     if (is_killed || has_data)
         && let Some(reason) = interruption(session, &target.key)
     {
@@ -85,10 +83,7 @@ pub(super) fn wait_until_running(
         if !is_active(&task) {
             let reason = escape_line(message.unwrap_or("It has terminated."));
             let mut text = format!("The temporary task did not start on {host}: {reason}");
-            if config_of(&task)
-                .and_then(|it| it.runtime.as_ref()?.builds().next())
-                .is_some()
-            {
+            if runtime_of(&task).is_some_and(|it| it.builds().next().is_some()) {
                 text = format!("{text}\nFor the output of its build, run: aurora task logs {key}");
             }
             return Err(CommandError::api(text));

@@ -4,6 +4,7 @@ use crate::args::default_file::is_file;
 use crate::args::{SecretImport, SecretList, SecretRemove, SecretSet, SecretVerb};
 use crate::defaults::DEFAULT_ENVIRONMENT;
 use crate::exit::{CommandError, Exit, Outcome};
+use crate::names::default_cluster;
 use crate::session::Session;
 use crate::transport::scheduler::Retry;
 use crate::{convert, secret_input};
@@ -37,7 +38,7 @@ fn parse_scope(
     let environment = environment(parts.last().copied(), option)?.unwrap_or(DEFAULT_ENVIRONMENT);
     let cluster = match parts {
         [cluster, _, _] => (*cluster).to_owned(),
-        _ => session.default_cluster()?,
+        _ => default_cluster(session)?,
     };
     let role = match parts {
         [.., role, _] => (*role).to_owned(),
@@ -145,7 +146,7 @@ fn set(session: &mut Session<'_, '_>, args: &SecretSet) -> Outcome {
         &format!("Cannot set secret {name}:"),
     )?;
     if session.ctx.json {
-        session.ctx.print_json(&format!("{json:#}"));
+        session.ctx.print_pretty(&json);
     }
     Ok(Exit::Ok)
 }
@@ -338,7 +339,7 @@ fn list(session: &mut Session<'_, '_>, args: &SecretList) -> Outcome {
     let cluster = if parts.first().is_some_and(is_cluster) {
         parts.remove(0)
     } else {
-        session.default_cluster()?
+        default_cluster(session)?
     };
     if parts.len() > 2 || !parts.iter().all(|it| is_identifier(it)) {
         return Err(CommandError::usage(format!(
@@ -356,7 +357,7 @@ fn list(session: &mut Session<'_, '_>, args: &SecretList) -> Outcome {
     let ListSecretsResult { secrets } = session.query(&cluster, &request)?.unwrap_or_default();
     if session.ctx.json {
         let all: Value = secrets.iter().map(|it| to_json(&cluster, it)).collect();
-        session.ctx.print_json(&format!("{all:#}"));
+        session.ctx.print_pretty(&all);
     } else if secrets.is_empty() {
         session.ctx.print("No secrets.");
     } else {

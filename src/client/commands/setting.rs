@@ -156,7 +156,7 @@ fn list(session: &mut Session<'_, '_>, args: &SettingList) -> Outcome {
     all.retain(|it| args.all || it.is_set || !it.exceptions.is_empty());
     let ctx = &mut *session.ctx;
     if ctx.json {
-        ctx.print_json(&format!("{:#}", Value::from_iter(all.iter().map(to_json))));
+        ctx.print_pretty(&Value::from_iter(all.iter().map(to_json)));
     } else if all.is_empty() {
         ctx.print("Nothing is set. 'aurora setting list --all' lists the names.");
     } else {

@@ -3,7 +3,8 @@
 use crate::args::{JobUptime, TaskUpCount};
 use crate::exit::{Exit, Outcome};
 use crate::session::Session;
-use crate::uptime::{LIVE_STATES, reached, share_up, uptimes};
+use crate::uptime::{reached, share_up, uptimes};
+use aurora_thrift::api::LIVE_STATES;
 use serde_json::{Value, json};
 
 /// Shows the uptime that given percentages of a job's instances have reached.

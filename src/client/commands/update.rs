@@ -30,7 +30,8 @@ use std::collections::BTreeSet;
 pub(crate) fn start(session: &mut Session<'_, '_>, args: &UpdateStart) -> Outcome {
     let intent = UpdateIntent::to_start(session, args)?;
     let key = &intent.spec.key;
-    let (job, mut update) = intent.prepare(session)?;
+    let job = intent.load(session)?;
+    let mut update = intent.update_to(&job)?;
     let diff = update_diff(session, &key.cluster, &update)?;
     intent.check(&update, &diff)?;
     agree_on_switch(update.request.settings.get_or_insert_default(), &diff, key)?;

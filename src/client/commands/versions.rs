@@ -19,7 +19,7 @@ use aurora_base::format;
 use aurora_model::JobCondition;
 use aurora_thrift::api::{
     DeployedJob, Deployment, GetJobVersionsResult, JobArguments, JobKind, JobState, JobStatus,
-    JobVersion, Response, ResponseCode, ResponseResult, ScaleJob, ScheduleStatus, VersionOutcome,
+    JobVersion, Response, ResponseCode, ResponseResult, ScaleJob, VersionOutcome,
 };
 use aurora_thrift::service::Request;
 use jiff::tz::TimeZone;
@@ -37,9 +37,7 @@ pub(crate) fn versions(session: &mut Session<'_, '_>, args: &JobVersions) -> Out
     let versions = versions.map(|it| (it, it.number == found.current_version));
     if session.ctx.json {
         let versions = versions.map(|(it, is_current)| version_json(it, is_current, &zone));
-        session
-            .ctx
-            .print_json(&format!("{:#}", Value::from_iter(versions)));
+        session.ctx.print_pretty(&Value::from_iter(versions));
         return Ok(Exit::Ok);
     }
     let mut rows = vec![["VERSION", "CREATED", "USER", "OUTCOME", "NOTE"].map(str::to_owned)];
@@ -231,10 +229,7 @@ fn await_free_instances(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
 ) -> Result<(), CommandError> {
-    if session
-        .tasks(key, &[ScheduleStatus::Killing], None)?
-        .is_empty()
-    {
+    if Stopping::All.tasks(session, key)?.is_empty() {
         return Ok(());
     }
     session.ctx.print_error(&format!(

@@ -9,19 +9,18 @@ use super::exit::CommandError;
 use super::key::ClusterJob;
 use super::names::{self, JobName};
 use super::plan::current::{data_directories, job_of, versions};
-use super::session::{Session, instance_of, task_query};
+use super::session::{Session, instance_of};
 use super::transport::http::HttpTransport;
 use super::transport::scheduler::Transport;
 use crate::timeouts;
 use aurora_base::clock::{Instant, Timestamp};
 use aurora_base::rng::Rng;
 use aurora_model::JobKey;
-use aurora_thrift::api::ACTIVE_STATES;
 use aurora_thrift::api::{
     GetJobStatuses, GetJobsResult, JobKind, ListData, ListHosts, ListHostsResult, ListSecrets,
-    ListSecretsResult, ScheduleStatusResult,
+    ListSecretsResult,
 };
-use aurora_thrift::service::{GetJobs, GetTasksWithoutConfigs, Request};
+use aurora_thrift::service::{GetJobs, Request};
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::io;
@@ -271,10 +270,8 @@ fn instances(
 ) -> Result<BTreeSet<String>, CommandError> {
     let job = JobKey::new(role, environment, name);
     let job = job.map_err(|error| CommandError::parameter(error.to_string()))?;
-    let query = task_query(&job, ACTIVE_STATES, None);
-    let request =
-        Request::GetTasksWithoutConfigs(Box::new(GetTasksWithoutConfigs { query: Some(query) }));
-    let found: ScheduleStatusResult = session.query(cluster, &request)?.unwrap_or_default();
-    let numbers = found.tasks.iter().filter_map(instance_of);
+    let cluster = cluster.to_owned();
+    let tasks = session.active_tasks(&ClusterJob { cluster, job })?;
+    let numbers = tasks.iter().filter_map(instance_of);
     Ok(numbers.map(|number| number.to_string()).collect())
 }

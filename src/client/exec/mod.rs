@@ -101,16 +101,7 @@ impl RemoteCommand {
         let shared = Arc::new(Shared {
             uri,
             settings,
-            step: CommandCall {
-                task: target.id.clone(),
-                command: Rng::from_os().uuid(),
-                work: Work::Continue,
-                terminal: None,
-                input: None,
-                output_from: None,
-                signal: None,
-                wait_ms: 0,
-            },
+            step: new_command(&target.id),
             events: sender,
             is_connected: AtomicBool::new(false),
             is_over: AtomicBool::new(false),
@@ -179,14 +170,10 @@ pub(crate) fn capture(
     words: &[&str],
 ) -> Result<Vec<u8>, CommandError> {
     let mut step = CommandCall {
-        task: task.to_owned(),
-        command: Rng::from_os().uuid(),
         work: Work::Run(words.iter().map(|it| (*it).to_owned()).collect()),
-        terminal: None,
-        input: None,
         output_from: Some(0),
-        signal: None,
         wait_ms: WAIT_MS_MAX,
+        ..new_command(task)
     };
     let (mut stdout, mut stderr, mut offset) = (Vec::new(), Vec::new(), 0);
     loop {
@@ -222,6 +209,20 @@ pub(crate) fn capture(
             ))),
             (_, false) => Err(CommandError::failure(text)),
         };
+    }
+}
+
+/// Returns an empty call with a new command ID.
+fn new_command(task: &str) -> CommandCall {
+    CommandCall {
+        task: task.to_owned(),
+        command: Rng::from_os().uuid(),
+        work: Work::Continue,
+        terminal: None,
+        input: None,
+        output_from: None,
+        signal: None,
+        wait_ms: 0,
     }
 }
 

@@ -14,13 +14,14 @@ pub(crate) use archive::Archive;
 
 use crate::exit::{CommandError, Exit};
 use crate::jobfile::{LoadedJob, LoadedKey, build_steps, templates};
-use crate::session::Session;
+use crate::session::{Session, configuration_error};
+use crate::task::job_runtime;
 use crate::transport::scheduler::Upload;
+use crate::tty::progress_bar;
 use archive::Usage;
 use aurora_archive::Listing;
 use aurora_base::{format, terminal};
 use aurora_thrift::api::{Bundle, RuntimeConfig};
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
@@ -53,12 +54,7 @@ pub(crate) fn pack(
     let base = job_file.parent().filter(|it| !it.as_os_str().is_empty());
     let (base, outputs) = (base.unwrap_or(Path::new(".")), build_outputs(job));
     let key = job.key.clone();
-    let has_steps = job
-        .config
-        .task_config
-        .iter()
-        .flat_map(|it| &it.runtime)
-        .any(|it| it.build_steps.is_some());
+    let has_steps = job_runtime(&job.config).is_some_and(|it| it.build_steps.is_some());
     let mut packed = |given: &str, to: Option<&str>| {
         let mut tree = Tree::new(base, given)?;
         tree.omits_dependencies = has_steps;
@@ -251,15 +247,12 @@ pub(crate) fn upload(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<(
                 &format!("Files('{}'): {reason}", archive.path),
             ));
         }
-        let is_shown = ctx.settings.interactive && !ctx.quiet;
+        let template = "Uploading {msg} {wide_bar} {bytes}/{total_bytes} ({eta})";
+        let name = terminal::escape(&archive.path).into_owned();
         let upload = Upload {
             file: &archive.file,
             size: archive.size,
-            progress: if is_shown {
-                progress_bar(archive)
-            } else {
-                ProgressBar::hidden()
-            },
+            progress: progress_bar(ctx, template, archive.size).with_message(name),
         };
         scheduler.put_bundle(ctx, &route, &upload)?;
         drop(upload);
@@ -270,15 +263,6 @@ pub(crate) fn upload(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<(
         ));
     }
     Ok(())
-}
-
-fn progress_bar(archive: &Archive) -> ProgressBar {
-    let style =
-        ProgressStyle::with_template("Uploading {msg} {wide_bar} {bytes}/{total_bytes} ({eta})");
-    ProgressBar::new(archive.size)
-        .with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
-        .with_message(terminal::escape(&archive.path).into_owned())
-        .with_finish(ProgressFinish::AndClear)
 }
 
 fn route(key: &LoadedKey, digest: &str) -> String {
@@ -314,6 +298,5 @@ fn missing_path_hint(base: &Path, given: &str) -> String {
 }
 
 fn invalid(key: &LoadedKey, reason: &str) -> CommandError {
-    let message = format!("Error loading configuration: {key}: {reason}");
-    CommandError::configuration(message)
+    configuration_error(&format!("{key}: {reason}"))
 }

@@ -234,7 +234,7 @@ pub fn read(request: &LoadRequest, loader: &mut Loader) -> Result<JobFile, LoadE
     if request.read_json {
         json::read(request, &Value::Null)
     } else {
-        python::read(request, loader)
+        python::evaluate(request, loader, &Value::Null)
     }
 }
 

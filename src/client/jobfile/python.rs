@@ -60,11 +60,6 @@ pub(super) fn convert(mut request: Value) -> Value {
     }
 }
 
-/// Runs a job file.
-pub(super) fn read(request: &LoadRequest, loader: &mut Loader) -> Result<JobFile, LoadError> {
-    evaluate(request, loader, &Value::Null)
-}
-
 /// Runs a job file. If it defines no jobs, its exported tasks become jobs with the fields of `exports`.
 pub(super) fn evaluate(
     request: &LoadRequest,

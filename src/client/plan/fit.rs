@@ -2,6 +2,7 @@
 
 use super::step::{Action, Kind, Step};
 use crate::exit::CommandError;
+use crate::task::job_runtime;
 use aurora_base::terminal::escape_line;
 use aurora_model::RuntimeConfig;
 use aurora_model::job_data::{JobData, Task};
@@ -48,8 +49,7 @@ pub(crate) fn check(mut step: Step, earlier: &[Step]) -> Result<Step, CommandErr
 
 /// Warns about a `stop_timeout_secs` that a host shutdown would cut short, unless the job already has that value.
 fn shutdown_warning(step: &Step) -> Option<String> {
-    let config = step.job.config.task_config.as_ref()?;
-    let secs = config.runtime.as_ref()?.stop_timeout_secs?;
+    let secs = job_runtime(&step.job.config)?.stop_timeout_secs?;
     let is_new = step.current_count == 0 && step.fields.is_empty();
     let is_set = is_new || step.fields.iter().any(|it| it.field == "stop_timeout_secs");
     (is_set && secs > SHUTDOWN_SECS).then(|| {
@@ -62,8 +62,7 @@ fn shutdown_warning(step: &Step) -> Option<String> {
 
 /// Warns about the data of a task that runs as root, whose parent directory the agent cannot close.
 fn root_data_warning(step: &Step) -> Option<String> {
-    let config = step.job.config.task_config.as_ref()?;
-    let runtime = config.runtime.as_ref()?;
+    let runtime = job_runtime(&step.job.config)?;
     if step.key.job.role() != "root" || runtime.data.is_empty() || runtime.image_process.is_some() {
         return None;
     }

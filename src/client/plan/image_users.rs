@@ -6,6 +6,7 @@ use super::pin::image_of;
 use super::step::Step;
 use crate::key::ClusterJob;
 use crate::session::Session;
+use crate::task::job_runtime;
 use aurora_model::JobKey;
 use aurora_thrift::api::JobConfiguration;
 
@@ -35,7 +36,7 @@ pub(crate) fn plan(session: &mut Session<'_, '_>, steps: &mut [Step]) {
 
 /// Returns `user` without its group: empty if the image chooses it, and `None` for a job that runs as its role.
 fn user_of(job: &JobConfiguration) -> Option<&str> {
-    let runtime = job.task_config.as_ref()?.runtime.as_ref()?;
+    let runtime = job_runtime(job)?;
     let user = runtime.image_process.as_ref()?.user.as_deref();
     user.unwrap_or_default().split(':').next()
 }

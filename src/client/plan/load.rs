@@ -9,6 +9,7 @@ use crate::jobfile::{LoadedJob, LoadedKey, backup_job_names};
 use crate::key::ClusterJob;
 use crate::names::{JobName, JobSelector};
 use crate::session::{JobSource, Session};
+use crate::task::job_runtime;
 use aurora_thrift::api::ExposedPort;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -185,21 +186,11 @@ fn rerun(
 }
 
 pub(crate) fn exposed_ports(job: &LoadedJob) -> &[ExposedPort] {
-    let runtime = job
-        .config
-        .task_config
-        .as_ref()
-        .and_then(|it| it.runtime.as_ref());
-    runtime.map_or(&[], |it| &it.expose)
+    job_runtime(&job.config).map_or(&[], |it| &it.expose)
 }
 
 pub(crate) fn domains(job: &LoadedJob) -> &[String] {
-    let runtime = job
-        .config
-        .task_config
-        .as_ref()
-        .and_then(|it| it.runtime.as_ref());
-    runtime
+    job_runtime(&job.config)
         .and_then(|it| it.domains.as_ref())
         .map_or(&[], |it| &it.names)
 }

@@ -2,7 +2,7 @@
 
 use super::current::is_equivalent;
 use crate::exit::CommandError;
-use crate::key::ClusterJob;
+use crate::key::{ClusterJob, MAX_INSTANCES};
 use crate::session::Session;
 use aurora_base::rng::Rng;
 use aurora_thrift::api::PopulateJobResult;
@@ -162,7 +162,6 @@ pub(crate) fn instances(groups: &[ConfigGroup]) -> BTreeSet<u32> {
 /// Returns the instances in `ranges`.
 pub(crate) fn numbers<'r>(ranges: impl IntoIterator<Item = &'r Range>) -> BTreeSet<u32> {
     /// Upper bound on the instances that a scheduler can hold.
-    const MAX_INSTANCES: usize = 1_000_000;
     let one = |n: i32| u32::try_from(n).unwrap_or(0);
     let all = ranges
         .into_iter()

@@ -10,16 +10,16 @@ use crate::exit::{CommandError, Exit};
 use crate::jobfile::LoadedJob;
 use crate::key::ClusterJob;
 use crate::render::fields::Difference;
-use crate::session::{Session, instance_of, task_query};
-use crate::task::{config_of, is_active, is_per_host};
+use crate::session::{Session, configuration_error, instance_of, task_query};
+use crate::task::{config_of, created_at, is_active, is_per_host};
 use crate::transport::scheduler::{COMMAND_FAILURE, Retry};
 use crate::wait::{self, Stopping};
 use aurora_thrift::api::{
     Application, Deployment, GetJobVersionsResult, JobConfiguration, JobUpdateDetails,
     JobUpdateKey, JobUpdateSettings, JobUpdateStatus, Misfit, ResponseResult, ScheduleStatus,
-    ScheduleStatusResult, ScheduledTask, TaskConfig, VersionOutcome,
+    ScheduledTask, TaskConfig, VersionOutcome,
 };
-use aurora_thrift::service::{GetTasksStatus, PopulateJobConfig, Request};
+use aurora_thrift::service::{PopulateJobConfig, Request};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -318,10 +318,10 @@ impl Step {
     }
 
     fn update_settings(&self) -> Result<JobUpdateSettings, CommandError> {
-        self.job.update.clone().map_err(|reason| {
-            let message = format!("Error loading configuration: {reason}");
-            CommandError::configuration(message)
-        })
+        self.job
+            .update
+            .clone()
+            .map_err(|reason| configuration_error(&reason.to_string()))
     }
 
     fn check_kind(&self, current: Option<Kind>) -> Result<(), CommandError> {
@@ -430,11 +430,8 @@ impl Step {
         wanted: &TaskConfig,
     ) -> Result<(), CommandError> {
         let key = &self.key;
-        let query = Some(task_query(&key.job, &[], None));
-        let request = Request::GetTasksStatus(Box::new(GetTasksStatus { query }));
-        let found: ScheduleStatusResult =
-            session.query(&key.cluster, &request)?.unwrap_or_default();
-        let (tasks, count) = (found.tasks, self.count());
+        let tasks = session.tasks_with_configs(key, task_query(&key.job, &[], None))?;
+        let count = self.count();
         // Read after the tasks, so that a run that finishes in between appears as either active or succeeded.
         self.versions = versions(session, key)?;
         let has_hooks = session.hooks.apply_to(&self.job);
@@ -472,9 +469,10 @@ impl Step {
         } else if self.versions.is_none() && !self.is_rerun && covers_all(&is_finished) {
             self.note = Some("already succeeded".to_owned());
         } else {
-            let created_at =
-                |task: &&ScheduledTask| task.task_events.first().map(|it| it.timestamp);
-            let last = tasks.iter().max_by_key(created_at).and_then(config_of);
+            let last = tasks
+                .iter()
+                .max_by_key(|it| created_at(it))
+                .and_then(config_of);
             self.fields = last.map(|it| changes(it, wanted)).unwrap_or_default();
             self.action = Action::Run;
         }

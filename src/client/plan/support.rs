@@ -3,6 +3,7 @@
 use crate::exit::CommandError;
 use crate::jobfile::LoadedJob;
 use crate::session::Session;
+use crate::task::job_runtime;
 use crate::transport::scheduler::Retry;
 use aurora_thrift::api::{JobConfiguration, Resource, ResponseResult, RuntimeConfig};
 use aurora_thrift::service::{PopulateJobConfig, Request};
@@ -136,11 +137,7 @@ fn probe(job: &LoadedJob, runtime: Option<&RuntimeConfig>) -> JobConfiguration {
 
 /// Fails if the job uses fields that its scheduler does not support.
 pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<(), CommandError> {
-    let runtime = job
-        .config
-        .task_config
-        .as_ref()
-        .and_then(|it| it.runtime.as_ref());
+    let runtime = job_runtime(&job.config);
     let has_notify = job.config.task_config.iter().any(|it| it.notify.is_some());
     if runtime.is_none() && job.config.cron_timezone.is_none() && !has_notify {
         return Ok(());

@@ -5,6 +5,7 @@ use super::step::Step;
 use crate::exit::CommandError;
 use crate::files;
 use crate::session::Session;
+use crate::task::job_runtime;
 use aurora_thrift::api::JobConfiguration;
 use aurora_thrift::convert::runtime_config;
 use serde_json::{Value, json};
@@ -62,33 +63,15 @@ pub(crate) fn list(session: &mut Session<'_, '_>, steps: &[Step]) -> Result<(), 
 }
 
 fn digests(job: Option<&JobConfiguration>) -> Vec<String> {
-    let runtime = job.and_then(|it| it.task_config.as_ref()?.runtime.as_ref());
+    let runtime = job.and_then(job_runtime);
     let runtime = runtime_config(runtime).unwrap_or_default();
     runtime.bundles().map(|it| it.digest.clone()).collect()
 }
 
 /// Warns about jobs that would share their build steps, but for their isolation or a `--rebuild` of only some.
 pub(crate) fn warn_about_split_builds(steps: &mut [Step]) {
-    let build_of = |step: &Step| {
-        step.job
-            .config
-            .task_config
-            .as_ref()?
-            .runtime
-            .as_ref()?
-            .build_steps
-            .clone()
-    };
-    let isolation_of = |step: &Step| {
-        step.job
-            .config
-            .task_config
-            .as_ref()?
-            .runtime
-            .as_ref()?
-            .isolation
-            .clone()
-    };
+    let build_of = |step: &Step| job_runtime(&step.job.config)?.build_steps.clone();
+    let isolation_of = |step: &Step| job_runtime(&step.job.config)?.isolation.clone();
     let builds = Vec::from_iter(steps.iter().map(build_of));
     for (at, build) in builds.iter().enumerate().filter(|(_, it)| it.is_some()) {
         let first = &steps[builds.iter().position(|it| it == build).unwrap_or(at)];

@@ -2,6 +2,7 @@
 
 use super::quantity;
 use crate::session::instance_of;
+use crate::task::STOPPING;
 use aurora_base::clock::Timestamp as Now;
 use aurora_base::format;
 use aurora_model::{Exit, MISSED_COUNT_MAX};
@@ -94,13 +95,7 @@ fn last(task: &ScheduledTask) -> Option<&TaskEvent> {
 
 /// Returns the last request to stop a task. The final event only has the executor's generic message.
 fn stop_request(task: &ScheduledTask) -> Option<&TaskEvent> {
-    use ScheduleStatus::{Draining, Killing, Preempting, Restarting};
-    let is_request = |it: &&TaskEvent| {
-        matches!(
-            it.status,
-            Some(Draining | Killing | Preempting | Restarting)
-        )
-    };
+    let is_request = |event: &&TaskEvent| event.status.is_some_and(|it| STOPPING.contains(&it));
     let requests = task.task_events.iter().filter(is_request);
     requests.max_by_key(|event| event.timestamp)
 }

@@ -3,12 +3,9 @@
 use super::to_json;
 use crate::key::{ClusterJob, PartialKey};
 use crate::session::instance_of;
-use crate::task::id_of;
+use crate::task::{created_at, id_of, is_active, is_pending};
 use crate::temporary::TemporaryTask;
-use aurora_thrift::api::{
-    ACTIVE_STATES, Mode, Resource, ScheduleStatus, ScheduledTask, TaskConfig, TaskEvent,
-};
-use jiff::Timestamp;
+use aurora_thrift::api::{Mode, Resource, ScheduleStatus, ScheduledTask, TaskConfig, TaskEvent};
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -29,8 +26,6 @@ impl JobTasks {
             task.task_events.sort_by_key(|e| e.timestamp);
         }
         tasks.sort_by_key(|task| (instance_of(task), created_at(task)));
-        let is_active =
-            |task: &ScheduledTask| task.status.is_some_and(|s| ACTIVE_STATES.contains(&s));
         let (active, inactive) = tasks.into_iter().partition(is_active);
         Self {
             key,
@@ -39,13 +34,10 @@ impl JobTasks {
             temporary: Vec::new(),
         }
     }
-}
 
-impl JobTasks {
     /// Returns whether any task is pending.
     pub(crate) fn is_pending(&self) -> bool {
-        let pending = |task: &ScheduledTask| task.status == Some(ScheduleStatus::Pending);
-        self.active.iter().any(pending)
+        self.active.iter().any(is_pending)
     }
 
     /// Appends the pending reasons, keyed by task ID, to the messages of the tasks' events.
@@ -62,10 +54,6 @@ impl JobTasks {
             }
         }
     }
-}
-
-fn created_at(task: &ScheduledTask) -> Option<i64> {
-    task.task_events.first().map(|e| e.timestamp)
 }
 
 /// Upstream's suffix for an event without a message. Scripts may expect it, but it is omitted on a terminal.
@@ -149,11 +137,7 @@ fn resources(config: &TaskConfig) -> String {
 }
 
 fn event(event: &TaskEvent, zone: &TimeZone, no_message: &str) -> String {
-    let at = Timestamp::from_millisecond(event.timestamp).unwrap_or(Timestamp::UNIX_EPOCH);
-    let at = at
-        .to_zoned(zone.clone())
-        .strftime("%Y-%m-%d %H:%M:%S")
-        .to_string();
+    let at = super::history::time(event.timestamp, zone).strftime("%Y-%m-%d %H:%M:%S");
     let status = event.status.map_or("None", |s| s.name());
     match &event.message {
         // The scheduler puts the reason for a kill on a second line.

@@ -11,6 +11,7 @@ use super::session::{Session, instance_of};
 use super::task::{id_of, newest, stop_timeout, was_skipped};
 use super::wait::pending::reasons;
 use super::wait::progress::Progress;
+use crate::task::is_pending;
 use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_base::format;
@@ -380,9 +381,7 @@ fn launch_failure(tasks: &[ScheduledTask]) -> Option<&str> {
 
 /// Returns the scheduler's message if an instance is pending after a host without the role's user was skipped.
 fn missing_user(tasks: &[ScheduledTask]) -> Option<&str> {
-    let mut pending = tasks
-        .iter()
-        .filter(|it| it.status == Some(ScheduleStatus::Pending));
+    let mut pending = tasks.iter().filter(|it| is_pending(it));
     let ancestor = pending.find_map(|task| task.ancestor_id.as_ref())?;
     let skipped = tasks
         .iter()

@@ -1,12 +1,12 @@
 //! Checks that hosts listen on the exposed ports of a deployed job.
 
 use crate::exit::CommandError;
+use crate::names::find_status;
 use crate::plan::load::exposed_ports;
 use crate::plan::step::Step;
 use crate::session::Session;
 use aurora_base::terminal::escape_line;
-use aurora_thrift::api::{GetJobStatuses, GetJobStatusesResult, JobProblemKind};
-use aurora_thrift::service::Request;
+use aurora_thrift::api::JobProblemKind;
 
 /// Fails if no host forwards a port, because later jobs would reach the wrong program. Warns if only some hosts fail to
 /// forward it.
@@ -15,13 +15,7 @@ pub(crate) fn check(session: &mut Session<'_, '_>, step: &Step) -> Result<(), Co
         return Ok(());
     }
     let key = &step.key;
-    let request = Request::GetJobStatuses(Box::new(GetJobStatuses {
-        role: Some(key.job.role().to_owned()),
-        environment: Some(key.job.environment().to_owned()),
-        name: Some(key.job.name().to_owned()),
-    }));
-    let found: GetJobStatusesResult = session.query(&key.cluster, &request)?.unwrap_or_default();
-    for problem in found.statuses.into_iter().flat_map(|it| it.problems) {
+    for problem in find_status(session, key)?.unwrap_or_default().problems {
         let message = escape_line(&problem.message.unwrap_or_default());
         match problem.kind {
             Some(JobProblemKind::PortUnavailable) => {

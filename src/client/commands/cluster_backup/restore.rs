@@ -5,13 +5,13 @@ use crate::args::{self, BackupRestore, Invocation, needs_server};
 use crate::commands::{self, host};
 use crate::context::Context;
 use crate::exit::{CommandError, Exit, Outcome};
+use crate::plan::current::data_directories;
 use crate::session::Session;
 use crate::timeouts;
 use crate::transport::zookeeper;
 use aurora_base::rng::Rng;
 use aurora_restic::Repository;
-use aurora_thrift::api::{AgentConnection, ListDataResult};
-use aurora_thrift::service::Request;
+use aurora_thrift::api::{AgentConnection, ListData};
 use nix::unistd::{User, geteuid};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -177,9 +177,7 @@ fn wait_for_agent(session: &mut Session<'_, '_>, cluster: &str) -> Result<(), Co
 
 /// On a host with the name of a lost one, directories count as missing only after its agent's first report.
 fn is_data_reported(session: &mut Session<'_, '_>, cluster: &str) -> Result<bool, CommandError> {
-    let found: Option<ListDataResult> =
-        session.query(cluster, &Request::ListData(Box::default()))?;
-    let mut directories = found.iter().flat_map(|it| &it.directories);
+    let mut directories = data_directories(session, cluster, ListData::default())?.into_iter();
     Ok(directories.all(|it| !it.is_host_connected || it.fault.is_some() || it.copy.is_some()))
 }
 

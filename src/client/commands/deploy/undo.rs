@@ -7,6 +7,7 @@ use crate::plan::current::versions;
 use crate::plan::step::{Kind, Step};
 use crate::plan::updates::{status_of, update_details};
 use crate::session::Session;
+use crate::task::job_runtime;
 use crate::transport::scheduler::Retry;
 use crate::wait::rollout::service;
 use aurora_thrift::api::{
@@ -17,8 +18,7 @@ use std::time::Duration;
 
 /// Whether a job has data. Its new version may have changed that in a way that the old one cannot read.
 pub(in crate::commands) fn has_data(job: &JobConfiguration) -> bool {
-    let runtime = job.task_config.as_ref().and_then(|it| it.runtime.as_ref());
-    runtime.is_some_and(|it| !it.data.is_empty())
+    job_runtime(job).is_some_and(|it| !it.data.is_empty())
 }
 
 /// Whether a job goes back when another job of its deploy fails.

@@ -79,7 +79,7 @@ pub(crate) fn doctor(session: &mut Session<'_, '_>, args: &Doctor) -> Outcome {
         let problems = Value::from_iter(problems.iter().map(to_json));
         let notes = Value::from_iter(notes.iter().map(to_json));
         let report = json!({"cluster": cluster.ok(), "status": status, "problems": problems, "notes": notes});
-        session.ctx.print_json(&format!("{report:#}"));
+        session.ctx.print_pretty(&report);
     } else {
         print(
             session,

@@ -62,7 +62,7 @@ pub(super) fn config(ctx: &mut Context<'_>, args: &HostConfig) -> Outcome {
     }
     if ctx.json {
         let daemons = Value::from_iter(daemons.iter().map(to_json));
-        ctx.print_json(&format!("{:#}", json!({"daemons": daemons})));
+        ctx.print_pretty(&json!({"daemons": daemons}));
     } else {
         ctx.print_block(&Vec::from_iter(daemons.iter().map(describe)).join("\n\n"));
     }

@@ -142,7 +142,7 @@ pub(super) fn list(session: &mut Session<'_, '_>, args: &HostList) -> Outcome {
     let found = fetch_settled(session, &cluster, None)?;
     if session.ctx.json {
         let hosts: Value = found.hosts.iter().map(to_json).collect();
-        session.ctx.print_json(&format!("{hosts:#}"));
+        session.ctx.print_pretty(&hosts);
     } else {
         session.ctx.print_lines(table(&found.hosts));
     }

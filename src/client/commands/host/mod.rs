@@ -205,8 +205,8 @@ pub(super) fn verify_key(
         keys::load(file, KeyKind::Replica).map_err(|it| CommandError::failure(it.to_string()))?;
     let (cluster, fingerprint) = (cluster(session, named)?, Some(key.fingerprint()));
     let request = Request::VerifyKey(Box::new(VerifyKey { fingerprint }));
-    let response = session.call(&cluster, &request, Retry::Always)?;
-    scheduler::expect_ok(session.ctx, response, &format!("{}:", file.display()))?;
+    let heading = format!("{}:", file.display());
+    session.call_ok(&cluster, &request, Retry::Always, &heading)?;
     session.ctx.print(&format!(
         "{} is the current replica key of cluster {cluster}.",
         file.display()

@@ -3,6 +3,7 @@
 use super::project::Project;
 use crate::defaults::DEFAULT_ENVIRONMENT;
 use crate::exit::CommandError;
+use crate::names::default_cluster;
 use crate::session::Session;
 use crate::timeouts;
 use crate::transport::scheduler::details;
@@ -34,7 +35,7 @@ impl Deployed {
         session: &mut Session<'_, '_>,
         application: &str,
     ) -> Result<Self, CommandError> {
-        let cluster = session.default_cluster()?;
+        let cluster = default_cluster(session)?;
         let (scheduler, _) = session.connect(&cluster)?;
         // No retries, because a project can be set up before its cluster runs.
         let response = scheduler.call_once(

@@ -1,5 +1,6 @@
 //! Validation of job values.
 
+use super::convert::integer;
 use super::node::{Node, ValidationError};
 use super::ports::PortTarget;
 use serde_json::Value;
@@ -118,18 +119,11 @@ pub(super) fn check_rules(job: &Value, warnings: &mut Vec<String>) -> Result<(),
             "{key}: `production` is deprecated; set `tier` instead, for example tier = 'preferred'"
         ));
     }
-    warnings.extend(
-        super::isolation::warnings(job)
-            .iter()
-            .map(|text| format!("{key}: {text}")),
-    );
-    warnings.extend(super::backup::warnings(job).map(|text| format!("{key}: {text}")));
-    warnings.extend(super::runtime::overwrite_warnings(job).map(|text| format!("{key}: {text}")));
-    warnings.extend(
-        unused_field_warnings(job)
-            .iter()
-            .map(|text| format!("{key}: {text}")),
-    );
+    let mut found = super::isolation::warnings(job);
+    found.extend(super::backup::warnings(job));
+    found.extend(super::runtime::overwrite_warnings(job));
+    found.extend(unused_field_warnings(job).into_iter().map(str::to_owned));
+    warnings.extend(found.iter().map(|text| format!("{key}: {text}")));
     Ok(())
 }
 
@@ -160,8 +154,4 @@ fn unused_field_warnings(job: &Value) -> Vec<&'static str> {
     ];
     let applicable = all.into_iter().filter(|(is_so, _)| *is_so);
     applicable.map(|(_, text)| text).collect()
-}
-
-fn integer(value: &Value) -> i64 {
-    value.as_i64().unwrap_or_default()
 }

@@ -361,13 +361,7 @@ impl Transport for HttpTransport {
     }
 
     fn call_tasks(&mut self, call: &[u8]) -> Result<Vec<u8>, TransportError> {
-        let message = HttpRequest {
-            path: "tasks",
-            media: OCTETS,
-            id: None,
-            method: Method::Post(call),
-            is_repeatable: true,
-        };
+        let message = HttpRequest::repeatable("tasks", OCTETS, Method::Post(call));
         if self.pooled.is_none() {
             self.pooled = Some(web(&self.settings).0.pooled_agent(config()));
         }
@@ -395,38 +389,29 @@ impl Transport for HttpTransport {
     }
 
     fn read_page(&mut self, path: &str) -> Result<Vec<u8>, TransportError> {
-        let message = HttpRequest {
-            path,
-            media: JSON,
-            id: None,
-            method: Method::Get,
-            is_repeatable: true,
-        };
+        let message = HttpRequest::repeatable(path, JSON, Method::Get);
         Ok(self.send(&message)?.body)
     }
 
     fn bundle_status(&mut self, path: &str) -> Result<BundleStatus, TransportError> {
-        let response = self.send(&HttpRequest::for_bundle(path, Method::Head))?;
-        let limit = response.headers.get(BUNDLE_LIMIT);
+        let response = self.send(&HttpRequest::repeatable(path, OCTETS, Method::Head))?;
         Ok(BundleStatus {
             is_stored: response.status.is_success(),
-            limit: limit.and_then(|it| it.to_str().ok()?.parse().ok()),
+            limit: response.number(BUNDLE_LIMIT),
         })
     }
 
     fn download_backup(&mut self, download: &Download<'_>) -> Result<u64, TransportError> {
-        let response = self.send(&HttpRequest::for_bundle(
+        let response = self.send(&HttpRequest::repeatable(
             "backup?wrap=false",
+            OCTETS,
             Method::Download(download),
         ))?;
-        let count = response.headers.get(MISSING_FILES);
-        Ok(count
-            .and_then(|it| it.to_str().ok()?.parse().ok())
-            .unwrap_or(0))
+        Ok(response.number(MISSING_FILES).unwrap_or(0))
     }
 
     fn put_bundle(&mut self, path: &str, upload: &Upload<'_>) -> Result<(), TransportError> {
-        match self.send(&HttpRequest::for_bundle(path, Method::Put(upload))) {
+        match self.send(&HttpRequest::repeatable(path, OCTETS, Method::Put(upload))) {
             // Over TLS, nginx's early 413 surfaces as a closed connection.
             Err(TransportError::Broken(reason)) => Err(TransportError::Broken(format!(
                 "{reason} (if it is behind a reverse proxy, check the proxy's upload size limit)"
@@ -448,10 +433,10 @@ struct HttpRequest<'a> {
 }
 
 impl<'a> HttpRequest<'a> {
-    fn for_bundle(path: &'a str, method: Method<'a>) -> Self {
+    fn repeatable(path: &'a str, media: &'static str, method: Method<'a>) -> Self {
         Self {
             path,
-            media: OCTETS,
+            media,
             id: None,
             method,
             is_repeatable: true,
@@ -499,6 +484,12 @@ struct HttpResponse {
     headers: http::HeaderMap,
 }
 
+impl HttpResponse {
+    fn number(&self, header: &str) -> Option<u64> {
+        self.headers.get(header)?.to_str().ok()?.parse().ok()
+    }
+}
+
 /// Returns whether the scheduler denied the request for lack of permission.
 fn is_denied(message: &HttpRequest<'_>, result: &Result<HttpResponse, TransportError>) -> bool {
     /// A denial is short; large replies are not decoded twice.
@@ -530,13 +521,7 @@ impl HttpTransport {
 
     /// COMPAT: the redirects of upstream and of releases before 0.6.0 do not identify their sender.
     fn is_old_follower(&mut self, base: &str) -> bool {
-        let probe = HttpRequest {
-            path: "leaderhealth",
-            media: "*/*",
-            id: None,
-            method: Method::Get,
-            is_repeatable: true,
-        };
+        let probe = HttpRequest::repeatable("leaderhealth", "*/*", Method::Get);
         let response = self.post(
             &format!("{base}{}", probe.path),
             &Authentication::Anonymous,

@@ -1,6 +1,6 @@
 //! Remedies for a task or build that fails a deploy.
 
-use crate::task::{config_of, has_private_network};
+use crate::task::{config_of, has_private_network, job_runtime};
 use aurora_model::failure_text;
 use aurora_thrift::api::{
     JobConfiguration, JobUpdateFailureCause, RuntimeConfig, ScheduleStatus, ScheduledTask,
@@ -301,7 +301,7 @@ pub(super) fn for_task(
 
 /// Returns a remedy for a failed build.
 pub(super) fn for_build(job: &JobConfiguration) -> Option<&'static str> {
-    let runtime = job.task_config.as_ref()?.runtime.as_ref()?;
+    let runtime = job_runtime(job)?;
     let commands = runtime.builds().filter_map(|it| it.command.as_deref());
     let words = Vec::from_iter(commands.flat_map(str::split_whitespace));
     let runs = |programs: &[&str]| words.iter().any(|it| programs.contains(it));

@@ -8,7 +8,9 @@ use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::render::name_instances;
 use crate::session::{Session, instance_of, wire_instances};
-use crate::task::{changed_at, config_of, ended_ids, has_exited, id_of, is_active, newest};
+use crate::task::{
+    changed_at, config_of, ended_ids, has_exited, id_of, is_active, newest, runtime_of,
+};
 use crate::transport::scheduler::{Retry, expect_ok};
 use aurora_thrift::api::{
     Deployment, JobConfiguration, ResponseCode, ScheduleStatus, ScheduledTask,
@@ -160,7 +162,7 @@ fn await_finished(
 
 /// Whether a task was probably meant as a service. Any other, such as a migration, may run for as long as it needs.
 fn runs_like_a_server(task: &ScheduledTask) -> bool {
-    let runtime = config_of(task).and_then(|it| it.runtime.as_ref());
+    let runtime = runtime_of(task);
     task.status == Some(ScheduleStatus::Running)
         && runtime.is_some_and(|it| !it.expose.is_empty() && it.timeout_secs == 0)
 }

@@ -7,7 +7,7 @@ use super::watch::Watch;
 use crate::exit::CommandError;
 use crate::key::ClusterJob;
 use crate::session::Session;
-use crate::task::{host_of, id_of, is_active, message_of, was_skipped};
+use crate::task::{host_of, id_of, is_active, job_runtime, message_of, was_skipped};
 use crate::temporary;
 use crate::timeouts;
 use aurora_base::terminal::escape_line;
@@ -20,15 +20,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub(crate) fn has_build(config: &JobConfiguration) -> bool {
-    let mut runtime = config.task_config.iter().flat_map(|it| &it.runtime);
-    runtime.any(|it| it.builds().next().is_some())
+    job_runtime(config).is_some_and(|it| it.builds().next().is_some())
 }
 
 pub(crate) fn step_count(config: &JobConfiguration) -> usize {
-    let steps = config
-        .task_config
-        .as_ref()
-        .and_then(|it| it.runtime.as_ref()?.build_steps.as_ref());
+    let steps = job_runtime(config).and_then(|it| it.build_steps.as_ref());
     steps.map_or(0, |it| it.steps.len())
 }
 

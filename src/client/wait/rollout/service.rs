@@ -9,7 +9,7 @@ use crate::plan::request::{Update, numbers};
 use crate::plan::updates::{paused, settings_of, status_of, submit, update_details};
 use crate::render::name_instances;
 use crate::session::{Session, instance_of};
-use crate::task::{changed_at, has_exited, is_active, label, newest};
+use crate::task::{changed_at, has_exited, instances_of, is_active, is_pending, label, newest};
 use crate::transport::scheduler::{Retry, expect_ok};
 use aurora_base::terminal::escape_line;
 use aurora_thrift::api::{
@@ -415,12 +415,7 @@ fn final_state(
     let recorded = recorded.filter(|it| !it.failure.as_ref().is_some_and(is_exit));
     let recorded = recorded.and_then(|it| it.message.as_deref().map(escape_line));
     let is_rolled_back = status_of(details) == Some(JobUpdateStatus::RolledBack);
-    let is_pending = |it: &&ScheduledTask| it.status == Some(ScheduleStatus::Pending);
-    let pending: BTreeSet<_> = tasks
-        .iter()
-        .filter(is_pending)
-        .filter_map(instance_of)
-        .collect();
+    let pending = instances_of(tasks.iter().filter(|it| is_pending(it)));
     match rollback_failure.or(recorded).or(crashed) {
         _ if is_rolled_back && !tasks.iter().any(is_active) => {
             "The update was rolled back: the job has no instances, as before.".to_owned()
