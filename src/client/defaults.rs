@@ -1,6 +1,6 @@
 //! The cluster, role and environment of a job or secret that does not specify them.
 
-use super::exit::CommandError;
+use super::exit::{CommandError, Outcome};
 use super::jobfile::{self, JobFile, LoadRequest, LoadedKey};
 use super::names;
 use super::session::{Session, load_error};
@@ -31,7 +31,7 @@ impl<'k> From<&'k LoadedKey> for KeyDefaults<'k> {
 
 impl Session<'_, '_> {
     /// Returns the user as whom the scheduler knows the caller, or the local user if it needs no authentication.
-    pub(crate) fn default_role(&mut self, cluster: &str) -> Result<String, CommandError> {
+    pub(crate) fn default_role(&mut self, cluster: &str) -> Outcome<String> {
         let no_default = |reason: &str| {
             let message = format!("There is no default role: {reason} {SPECIFY_ROLE}.");
             CommandError::configuration(message)
@@ -61,7 +61,7 @@ impl Session<'_, '_> {
         file: &mut JobFile,
         request: &LoadRequest,
         given: KeyDefaults<'_>,
-    ) -> Result<(), CommandError> {
+    ) -> Outcome<()> {
         let mut keys = file.keys();
         // Another job of the file must not become a duplicate of the selected one.
         if request.select.iter().any(|it| keys.contains(it)) {
@@ -98,7 +98,7 @@ impl Session<'_, '_> {
             .map_err(|it| load_error(&it))
     }
 
-    fn file_cluster(&self) -> Result<String, CommandError> {
+    fn file_cluster(&self) -> Outcome<String> {
         names::default_cluster(self).map_err(|error| match self.cluster_names().as_slice() {
             [] => error,
             all => {

@@ -133,5 +133,5 @@ impl CommandError {
     }
 }
 
-/// The result of a command.
-pub(crate) type Outcome = Result<Exit, CommandError>;
+/// The result of a command, or of one of its steps.
+pub(crate) type Outcome<T = Exit> = Result<T, CommandError>;

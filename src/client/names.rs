@@ -3,7 +3,7 @@
 use super::args::default_file::is_job_file;
 use super::convert;
 use super::defaults::KeyDefaults;
-use super::exit::CommandError;
+use super::exit::{CommandError, Outcome};
 use super::jobfile::JobFile;
 use super::key::{ClusterJob, InstanceSpec, KeyError, parse_instances, shape};
 use super::session::{JobSource, Session};
@@ -35,10 +35,7 @@ impl JobName {
     /// # Errors
     ///
     /// See [`default_cluster`] and [`JobName::select`].
-    pub(crate) fn resolve(
-        &self,
-        session: &mut Session<'_, '_>,
-    ) -> Result<ClusterJob, CommandError> {
+    pub(crate) fn resolve(&self, session: &mut Session<'_, '_>) -> Outcome<ClusterJob> {
         // A killed job counts only if no other job has its name.
         self.resolve_preferring(session, None, |status| {
             status.state != Some(JobState::Killed)
@@ -52,7 +49,7 @@ impl JobName {
         session: &mut Session<'_, '_>,
         environment: Option<&str>,
         is_live: fn(&JobStatus) -> bool,
-    ) -> Result<ClusterJob, CommandError> {
+    ) -> Outcome<ClusterJob> {
         self.resolve_among(session, |session, cluster| {
             let query = |name| GetJobStatuses {
                 role: None,
@@ -85,8 +82,8 @@ impl JobName {
     pub(crate) fn resolve_among(
         &self,
         session: &mut Session<'_, '_>,
-        candidates: impl FnOnce(&mut Session<'_, '_>, &str) -> Result<Vec<JobKey>, CommandError>,
-    ) -> Result<ClusterJob, CommandError> {
+        candidates: impl FnOnce(&mut Session<'_, '_>, &str) -> Outcome<Vec<JobKey>>,
+    ) -> Outcome<ClusterJob> {
         if let Self::Full(key) = self {
             session.cluster(&key.cluster)?;
             return Ok(key.clone());
@@ -109,7 +106,7 @@ impl JobName {
         &self,
         session: &mut Session<'_, '_>,
         source: &JobSource<'_>,
-    ) -> Result<ClusterJob, CommandError> {
+    ) -> Outcome<ClusterJob> {
         if let Self::Full(key) = self {
             return Ok(key.clone());
         }
@@ -132,7 +129,7 @@ impl JobName {
         &self,
         candidates: &'k [ClusterJob],
         place: &str,
-    ) -> Result<&'k ClusterJob, CommandError> {
+    ) -> Outcome<&'k ClusterJob> {
         let matching: BTreeSet<_> = candidates.iter().filter(|key| self.matches(key)).collect();
         let mut message = match matching.first() {
             Some(key) if matching.len() == 1 => return Ok(key),
@@ -233,7 +230,7 @@ impl JobSelector {
         &self,
         candidates: &'k [ClusterJob],
         place: &str,
-    ) -> Result<Vec<&'k ClusterJob>, CommandError> {
+    ) -> Outcome<Vec<&'k ClusterJob>> {
         let (role, environment) = match self {
             Self::Job(name) => {
                 let found = name.select(candidates, place).map_err(|mut error| {
@@ -329,10 +326,7 @@ pub(crate) struct InstancesName {
 
 impl InstancesName {
     /// See [`JobName::resolve`].
-    pub(crate) fn resolve(
-        &self,
-        session: &mut Session<'_, '_>,
-    ) -> Result<InstanceSpec, CommandError> {
+    pub(crate) fn resolve(&self, session: &mut Session<'_, '_>) -> Outcome<InstanceSpec> {
         let (job, instances) = self.parts(session);
         let key = job.resolve(session)?;
         Ok(InstanceSpec { key, instances })
@@ -343,7 +337,7 @@ impl InstancesName {
         &self,
         session: &mut Session<'_, '_>,
         source: &JobSource<'_>,
-    ) -> Result<InstanceSpec, CommandError> {
+    ) -> Outcome<InstanceSpec> {
         let (job, instances) = self.parts(session);
         let key = job.resolve_in(session, source)?;
         Ok(InstanceSpec { key, instances })
@@ -387,7 +381,7 @@ pub(crate) struct PrefixOrJob<K> {
 
 impl<K: Clone + FromStr<Err = KeyError>> PrefixOrJob<K> {
     /// Returns the prefix, or the full key of the job. Fails with status 3 if there is no such cluster or job.
-    pub(crate) fn resolve(&self, session: &mut Session<'_, '_>) -> Result<K, CommandError> {
+    pub(crate) fn resolve(&self, session: &mut Session<'_, '_>) -> Outcome<K> {
         match job_of_prefix(session, &self.text)? {
             Some(key) => Ok(key.to_string().parse()?),
             None => Ok(self.prefix.clone()),
@@ -410,7 +404,7 @@ impl<K: FromStr> FromStr for PrefixOrJob<K> {
 pub(crate) fn job_of_prefix(
     session: &mut Session<'_, '_>,
     text: &str,
-) -> Result<Option<ClusterJob>, CommandError> {
+) -> Outcome<Option<ClusterJob>> {
     let first = text.split('/').next().unwrap_or_default();
     let name = match text.parse() {
         Ok(name @ (JobName::Name(_) | JobName::Key(_))) if first != "*" => name,
@@ -456,7 +450,7 @@ pub(crate) fn is_listed(status: &JobStatus) -> bool {
 /// # Errors
 ///
 /// Fails if there are no clusters (status 3) or several (status 6).
-pub(crate) fn default_cluster(session: &Session<'_, '_>) -> Result<String, CommandError> {
+pub(crate) fn default_cluster(session: &Session<'_, '_>) -> Outcome<String> {
     if let Some(name) = session.sole_cluster() {
         return Ok(name);
     }
@@ -487,15 +481,12 @@ pub(crate) fn statuses(
     session: &mut Session<'_, '_>,
     cluster: &str,
     query: GetJobStatuses,
-) -> Result<Vec<(ClusterJob, JobStatus)>, CommandError> {
+) -> Outcome<Vec<(ClusterJob, JobStatus)>> {
     Ok(statuses_and_problems(session, cluster, query)?.0)
 }
 
 /// Returns the status of one job. Fails with status 6 if it does not exist.
-pub(crate) fn status(
-    session: &mut Session<'_, '_>,
-    key: &ClusterJob,
-) -> Result<JobStatus, CommandError> {
+pub(crate) fn status(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<JobStatus> {
     find_status(session, key)?.ok_or_else(|| no_such_job(key))
 }
 
@@ -503,7 +494,7 @@ pub(crate) fn status(
 pub(crate) fn find_status(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
-) -> Result<Option<JobStatus>, CommandError> {
+) -> Outcome<Option<JobStatus>> {
     let query = GetJobStatuses {
         role: Some(key.job.role().to_owned()),
         environment: Some(key.job.environment().to_owned()),
@@ -525,7 +516,7 @@ pub(crate) fn statuses_and_problems(
     session: &mut Session<'_, '_>,
     cluster: &str,
     query: GetJobStatuses,
-) -> Result<Statuses, CommandError> {
+) -> Outcome<Statuses> {
     let request = Request::GetJobStatuses(Box::new(query));
     let found: GetJobStatusesResult = session.query(cluster, &request)?.unwrap_or_default();
     let with_key = |status: JobStatus| {

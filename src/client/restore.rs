@@ -1,7 +1,7 @@
 //! Restores a backup that the leader has, for `aurora backup restore` and `aurora_admin scheduler_restore`.
 
 use crate::context::Context;
-use crate::exit::{CommandError, Exit};
+use crate::exit::{CommandError, Exit, Outcome};
 use crate::session::Session;
 use crate::timeouts;
 use crate::transport::scheduler::{Retry, expect_ok};
@@ -20,7 +20,7 @@ pub(crate) struct Restore<'r> {
 
 impl Restore<'_> {
     /// Stages the backup. Returns what a commit would stop, lack and declare lost.
-    pub(crate) fn stage(&self, session: &mut Session<'_, '_>) -> Result<Vec<String>, CommandError> {
+    pub(crate) fn stage(&self, session: &mut Session<'_, '_>) -> Outcome<Vec<String>> {
         let request = Request::StageRecovery(Box::new(StageRecovery {
             backup_id: (!self.is_rehearsal).then(|| self.backup_id.to_owned()),
             rehearsal_backup_id: self.is_rehearsal.then(|| self.backup_id.to_owned()),
@@ -39,7 +39,7 @@ impl Restore<'_> {
         &self,
         session: &mut Session<'_, '_>,
         effects: &[String],
-    ) -> Result<(), CommandError> {
+    ) -> Outcome<()> {
         let unload = Request::UnloadRecovery(Box::new(NoArguments));
         if self.skips_prompt {
             effects.iter().for_each(|line| session.ctx.print(line));
@@ -59,7 +59,7 @@ impl Restore<'_> {
         self.wait_for_leader(session)
     }
 
-    fn wait_for_leader(&self, session: &mut Session<'_, '_>) -> Result<(), CommandError> {
+    fn wait_for_leader(&self, session: &mut Session<'_, '_>) -> Outcome<()> {
         session
             .ctx
             .print("The backup is committed. The leader is restarting; waiting for the next one.");
@@ -75,13 +75,13 @@ impl Restore<'_> {
         Ok(())
     }
 
-    fn call(&self, session: &mut Session<'_, '_>, request: &Request) -> Result<(), CommandError> {
+    fn call(&self, session: &mut Session<'_, '_>, request: &Request) -> Outcome<()> {
         session.call_ok(self.cluster, request, Retry::ById, RESTORE_FAILURE)?;
         Ok(())
     }
 }
 
-fn confirm(ctx: &mut Context<'_>, effects: &[String]) -> Result<(), CommandError> {
+fn confirm(ctx: &mut Context<'_>, effects: &[String]) -> Outcome<()> {
     // On stderr, so that they are visible if stdout is redirected.
     effects.iter().for_each(|line| ctx.print_error(line));
     match ctx.confirm("Restore it?") {

@@ -1,7 +1,7 @@
 //! Reads the value of a secret from stdin.
 
 use super::context::Context;
-use super::exit::{CommandError, Exit};
+use super::exit::{CommandError, Exit, Outcome};
 use super::tty::RawMode;
 use aurora_thrift::api::{InvalidSecret, SecretText};
 use nix::sys::resource::{Resource, setrlimit};
@@ -14,7 +14,7 @@ const INPUT_BYTES_MAX: usize = 2 * SecretText::BYTES_MAX + 6;
 const INTERRUPTED: u8 = 130;
 
 /// Reads all of stdin, or one hidden line if that is a terminal.
-pub(crate) fn read(ctx: &mut Context<'_>, name: &str) -> Result<SecretText, CommandError> {
+pub(crate) fn read(ctx: &mut Context<'_>, name: &str) -> Outcome<SecretText> {
     disable_core_dumps();
     let mut stdin = io::stdin().lock();
     if !stdin.is_terminal() {
@@ -44,7 +44,7 @@ fn unreadable(error: io::Error) -> CommandError {
 }
 
 /// Reads keys from a terminal in raw mode until Enter.
-fn read_line(input: &mut impl BufRead) -> Result<Vec<u8>, CommandError> {
+fn read_line(input: &mut impl BufRead) -> Outcome<Vec<u8>> {
     let cancelled =
         || CommandError::new(Exit::Child(INTERRUPTED), "Cancelled; nothing was changed.");
     let mut line = Vec::new();

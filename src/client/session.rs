@@ -4,7 +4,7 @@ use super::clusters::{Cluster, ClusterError, Clusters};
 use super::context::{Context, Settings};
 use super::convert;
 use super::defaults::KeyDefaults;
-use super::exit::{CommandError, Exit};
+use super::exit::{CommandError, Exit, Outcome};
 use super::files::{self, ArchiveCache};
 use super::hooks::Hooks;
 use super::images;
@@ -76,11 +76,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// Fails with status 3 if a cluster file is invalid.
-    pub fn start(
-        ctx: &'w mut Context<'a>,
-        connect: Connect<'w>,
-        rng: Rng,
-    ) -> Result<Self, CommandError> {
+    pub fn start(ctx: &'w mut Context<'a>, connect: Connect<'w>, rng: Rng) -> Outcome<Self> {
         let clusters = Clusters::load(&ctx.settings.cluster_files)?;
         Ok(Self {
             ctx,
@@ -98,7 +94,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// Fails with status 3 if the cluster is unknown.
-    pub fn cluster(&self, name: &str) -> Result<&Cluster, CommandError> {
+    pub fn cluster(&self, name: &str) -> Outcome<&Cluster> {
         Ok(self.clusters.get(name)?)
     }
 
@@ -118,12 +114,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// Fails if the cluster is unknown (status 3) or there is no response; see [`Scheduler::call`].
-    pub fn call(
-        &mut self,
-        cluster: &str,
-        request: &Request,
-        repeat: Retry,
-    ) -> Result<Response, CommandError> {
+    pub fn call(&mut self, cluster: &str, request: &Request, repeat: Retry) -> Outcome<Response> {
         let (scheduler, ctx) = self.connect(cluster)?;
         scheduler.call(ctx, request, repeat)
     }
@@ -133,11 +124,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// See [`Session::call`].
-    pub(crate) fn call_tasks(
-        &mut self,
-        cluster: &str,
-        call: &TaskCall,
-    ) -> Result<TaskResponse, CommandError> {
+    pub(crate) fn call_tasks(&mut self, cluster: &str, call: &TaskCall) -> Outcome<TaskResponse> {
         let (scheduler, ctx) = self.connect(cluster)?;
         let response = scheduler.call_tasks(ctx, &call.encode())?;
         let response = TaskResponse::decode(&response);
@@ -149,7 +136,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// See [`Session::call`].
-    pub(crate) fn read_page(&mut self, cluster: &str, path: &str) -> Result<Vec<u8>, CommandError> {
+    pub(crate) fn read_page(&mut self, cluster: &str, path: &str) -> Outcome<Vec<u8>> {
         let (scheduler, ctx) = self.connect(cluster)?;
         scheduler.read_page(ctx, path)
     }
@@ -164,7 +151,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// Fails with status 3 if the cluster is unknown.
-    pub fn address(&self, cluster: &str) -> Result<(String, Settings), CommandError> {
+    pub fn address(&self, cluster: &str) -> Outcome<(String, Settings)> {
         let found = self.cluster(cluster)?;
         Ok((found.scheduler_uri()?, found.settings(&self.ctx.settings)?))
     }
@@ -181,10 +168,7 @@ impl<'w, 'a> Session<'w, 'a> {
     }
 
     /// Returns the connection to the scheduler of `cluster`.
-    pub(crate) fn connect(
-        &mut self,
-        cluster: &str,
-    ) -> Result<(&mut Scheduler, &mut Context<'a>), CommandError> {
+    pub(crate) fn connect(&mut self, cluster: &str) -> Outcome<(&mut Scheduler, &mut Context<'a>)> {
         if !self.open.contains_key(cluster) {
             let (uri, settings) = self.address(cluster)?;
             let scheduler = self.connect_to(uri, &settings);
@@ -208,7 +192,7 @@ impl<'w, 'a> Session<'w, 'a> {
         request: &Request,
         repeat: Retry,
         heading: &str,
-    ) -> Result<Option<ResponseResult>, CommandError> {
+    ) -> Outcome<Option<ResponseResult>> {
         let response = self.call(cluster, request, repeat)?;
         scheduler::expect_ok(self.ctx, response, heading)
     }
@@ -218,7 +202,7 @@ impl<'w, 'a> Session<'w, 'a> {
         &mut self,
         cluster: &str,
         request: &Request,
-    ) -> Result<Option<T>, CommandError> {
+    ) -> Outcome<Option<T>> {
         let result = self.call_ok(cluster, request, Retry::Always, COMMAND_FAILURE)?;
         Ok(result.and_then(|result| result.try_into().ok()))
     }
@@ -233,15 +217,12 @@ impl<'w, 'a> Session<'w, 'a> {
         key: &ClusterJob,
         statuses: &[ScheduleStatus],
         instances: Option<&BTreeSet<u32>>,
-    ) -> Result<Vec<ScheduledTask>, CommandError> {
+    ) -> Outcome<Vec<ScheduledTask>> {
         self.query_tasks(key, task_query(&key.job, statuses, instances))
     }
 
     /// Returns the job's tasks in any state.
-    pub(crate) fn all_tasks(
-        &mut self,
-        key: &ClusterJob,
-    ) -> Result<Vec<ScheduledTask>, CommandError> {
+    pub(crate) fn all_tasks(&mut self, key: &ClusterJob) -> Outcome<Vec<ScheduledTask>> {
         self.tasks(key, &[], None)
     }
 
@@ -250,7 +231,7 @@ impl<'w, 'a> Session<'w, 'a> {
         &mut self,
         key: &ClusterJob,
         statuses: &[ScheduleStatus],
-    ) -> Result<(Vec<ScheduledTask>, Vec<TemporaryTask>), CommandError> {
+    ) -> Outcome<(Vec<ScheduledTask>, Vec<TemporaryTask>)> {
         let mut query = task_query(&key.job, statuses, None);
         query.with_temporary = Some(true);
         let mut tasks = self.query_tasks(key, query)?;
@@ -259,11 +240,7 @@ impl<'w, 'a> Session<'w, 'a> {
         Ok((tasks, temporary))
     }
 
-    fn query_tasks(
-        &mut self,
-        key: &ClusterJob,
-        query: TaskQuery,
-    ) -> Result<Vec<ScheduledTask>, CommandError> {
+    fn query_tasks(&mut self, key: &ClusterJob, query: TaskQuery) -> Outcome<Vec<ScheduledTask>> {
         let request = Request::GetTasksWithoutConfigs(Box::new(GetTasksWithoutConfigs {
             query: Some(query),
         }));
@@ -276,7 +253,7 @@ impl<'w, 'a> Session<'w, 'a> {
         &mut self,
         key: &ClusterJob,
         query: TaskQuery,
-    ) -> Result<Vec<ScheduledTask>, CommandError> {
+    ) -> Outcome<Vec<ScheduledTask>> {
         let request = Request::GetTasksStatus(Box::new(GetTasksStatus { query: Some(query) }));
         let found: ScheduleStatusResult = self.query(&key.cluster, &request)?.unwrap_or_default();
         Ok(found.tasks)
@@ -287,10 +264,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// See [`Session::tasks`]; a rejection has status 10.
-    pub(crate) fn active_tasks(
-        &mut self,
-        key: &ClusterJob,
-    ) -> Result<Vec<ScheduledTask>, CommandError> {
+    pub(crate) fn active_tasks(&mut self, key: &ClusterJob) -> Outcome<Vec<ScheduledTask>> {
         self.tasks(key, ACTIVE_STATES, None)
     }
 
@@ -299,7 +273,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// Fails with status 3 if the cluster is unknown or has no address.
-    pub fn page(&self, cluster: &str, path: &[&str]) -> Result<String, CommandError> {
+    pub fn page(&self, cluster: &str, path: &[&str]) -> Outcome<String> {
         let mut url = hide(&self.cluster(cluster)?.display_uri()?).into_owned();
         url.push_str("scheduler");
         for part in path {
@@ -314,7 +288,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// See [`Session::page`].
-    pub(crate) fn job_page(&self, key: &ClusterJob) -> Result<String, CommandError> {
+    pub(crate) fn job_page(&self, key: &ClusterJob) -> Outcome<String> {
         let job = &key.job;
         self.page(&key.cluster, &[job.role(), job.environment(), job.name()])
     }
@@ -324,11 +298,7 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// See [`Session::page`].
-    pub(crate) fn open_job_page(
-        &mut self,
-        key: &ClusterJob,
-        wanted: bool,
-    ) -> Result<(), CommandError> {
+    pub(crate) fn open_job_page(&mut self, key: &ClusterJob, wanted: bool) -> Outcome<()> {
         if wanted {
             let url = self.job_page(key)?;
             self.open_browser(&url);
@@ -367,7 +337,7 @@ impl<'w, 'a> Session<'w, 'a> {
         &mut self,
         key: &ClusterJob,
         source: &JobSource<'_>,
-    ) -> Result<LoadedJob, CommandError> {
+    ) -> Outcome<LoadedJob> {
         let mut job = self.read_unpacked_job(key, source)?;
         files::pack(self, source.file, &mut job)?;
         Ok(job)
@@ -377,7 +347,7 @@ impl<'w, 'a> Session<'w, 'a> {
         &mut self,
         key: &ClusterJob,
         source: &JobSource<'_>,
-    ) -> Result<LoadedJob, CommandError> {
+    ) -> Outcome<LoadedJob> {
         let request = self.load_request(source, Some(key));
         let mut file = self.read_file(&request)?;
         let response = self.load_unpacked(&mut file, request.select.as_ref(), &request.user)?;
@@ -397,13 +367,13 @@ impl<'w, 'a> Session<'w, 'a> {
     /// # Errors
     ///
     /// See [`Session::read_job`].
-    pub fn load(&mut self, request: &LoadRequest) -> Result<LoadResponse, CommandError> {
+    pub fn load(&mut self, request: &LoadRequest) -> Outcome<LoadResponse> {
         let mut file = self.read_file(request)?;
         self.load_from(&mut file, request.select.as_ref(), &request.user)
     }
 
     /// Evaluates a job file: the first half of [`Session::load`].
-    pub(crate) fn read_file(&mut self, request: &LoadRequest) -> Result<JobFile, CommandError> {
+    pub(crate) fn read_file(&mut self, request: &LoadRequest) -> Outcome<JobFile> {
         let given = request.select.as_ref().map(KeyDefaults::from);
         self.read_file_with(request, given.unwrap_or_default())
     }
@@ -413,7 +383,7 @@ impl<'w, 'a> Session<'w, 'a> {
         &mut self,
         request: &LoadRequest,
         given: KeyDefaults<'_>,
-    ) -> Result<JobFile, CommandError> {
+    ) -> Outcome<JobFile> {
         let mut file =
             jobfile::read(request, &mut self.hooks.loader).map_err(|error| load_error(&error))?;
         self.complete_keys(&mut file, request, given)?;
@@ -426,7 +396,7 @@ impl<'w, 'a> Session<'w, 'a> {
         file: &mut JobFile,
         select: Option<&LoadedKey>,
         user: &str,
-    ) -> Result<LoadResponse, CommandError> {
+    ) -> Outcome<LoadResponse> {
         let mut loaded = self.load_unpacked(file, select, user)?;
         for job in &mut loaded.jobs {
             files::pack(self, file.path(), job)?;
@@ -439,7 +409,7 @@ impl<'w, 'a> Session<'w, 'a> {
         file: &mut JobFile,
         select: Option<&LoadedKey>,
         user: &str,
-    ) -> Result<LoadResponse, CommandError> {
+    ) -> Outcome<LoadResponse> {
         let images = file.images(select);
         for (image, cluster) in images.map_err(|error| load_error(&error))? {
             let cluster = self.cluster(&cluster)?.clone();
@@ -462,7 +432,7 @@ impl<'w, 'a> Session<'w, 'a> {
         &mut self,
         key: &ClusterJob,
         source: &JobSource<'_>,
-    ) -> Result<LoadedJob, CommandError> {
+    ) -> Outcome<LoadedJob> {
         self.cluster(&key.cluster)?;
         let job = self.read_job(key, source)?;
         let job = self.with_tiers(&key.cluster, job)?;
@@ -471,11 +441,7 @@ impl<'w, 'a> Session<'w, 'a> {
     }
 
     /// Fills in the tier of a job.
-    pub(crate) fn with_tiers(
-        &mut self,
-        cluster: &str,
-        mut job: LoadedJob,
-    ) -> Result<LoadedJob, CommandError> {
+    pub(crate) fn with_tiers(&mut self, cluster: &str, mut job: LoadedJob) -> Outcome<LoadedJob> {
         let request = Request::GetTierConfigs(Box::new(NoArguments));
         let heading = "Failed to fetch the scheduler's tiers:";
         let tiers = self
@@ -510,7 +476,7 @@ impl<'w, 'a> Session<'w, 'a> {
         file: Option<&PathBuf>,
         bind: &[Binding],
         read_json: bool,
-    ) -> Result<(), CommandError> {
+    ) -> Outcome<()> {
         if let Some(file) = file {
             let source = JobSource::new(file, bind, read_json);
             self.read_unpacked_job(key, &source)?;

@@ -1,7 +1,7 @@
 //! Starts and lists temporary tasks. They run under a generated job key.
 
 use super::convert;
-use super::exit::CommandError;
+use super::exit::{CommandError, Outcome};
 use super::key::ClusterJob;
 use super::session::Session;
 use super::task::{config_of, host_of, is_active, message_of};
@@ -120,7 +120,7 @@ pub(crate) fn start_build(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     config: &JobConfiguration,
-) -> Result<(ClusterJob, Heartbeat), CommandError> {
+) -> Outcome<(ClusterJob, Heartbeat)> {
     let request = |awaited| {
         Request::StartBuild(Box::new(StartBuild {
             description: Some(config.clone()),
@@ -153,7 +153,7 @@ pub(crate) fn start_run(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     instance: Option<u32>,
-) -> Result<ClusterJob, CommandError> {
+) -> Outcome<ClusterJob> {
     let request = Request::StartRun(Box::new(StartRun {
         job: Some(convert::job_key(&key.job)),
         instance: instance.map(u32::cast_signed),
@@ -166,7 +166,7 @@ pub(crate) fn start(
     key: &ClusterJob,
     request: &Request,
     heading: &str,
-) -> Result<(ClusterJob, TemporaryJobResult), CommandError> {
+) -> Outcome<(ClusterJob, TemporaryJobResult)> {
     let cluster = key.cluster.clone();
     let result = session.call_ok(&cluster, request, Retry::ById, heading)?;
     let result = result
@@ -186,7 +186,7 @@ pub(crate) fn follow(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     expected: ScheduleStatus,
-) -> Result<Option<String>, CommandError> {
+) -> Outcome<Option<String>> {
     let mut shown = String::new();
     loop {
         let task = session.all_tasks(key)?.pop().unwrap_or_default();

@@ -1,15 +1,15 @@
 //! Commands that describe a cluster: its leader, and its entry in clusters.json.
 
 use super::command::ParsedCommand;
-use super::{Admin, AdminResult, fail};
-use crate::exit::CommandError;
+use super::{Admin, fail};
+use crate::exit::Outcome;
 use crate::transport::scheduler::{Retry, TransportError};
 use crate::transport::{tunnel, zookeeper};
 use aurora_base::secret::hide;
 use aurora_thrift::service::{NoArguments, Request};
 use serde_json::{Map, Value};
 
-pub(super) fn get_scheduler(admin: &mut Admin<'_, '_>) -> AdminResult {
+pub(super) fn get_scheduler(admin: &mut Admin<'_, '_>) -> Outcome<()> {
     let uri = admin.session.cluster(&admin.cluster)?.scheduler_uri()?;
     let uri = match uri.strip_prefix(zookeeper::SCHEME) {
         Some(place) => zookeeper::find(place).map_err(fail)?,
@@ -21,7 +21,7 @@ pub(super) fn get_scheduler(admin: &mut Admin<'_, '_>) -> AdminResult {
 }
 
 /// Returns the leader's URL, unless the configured address already names it.
-fn find_leader(admin: &mut Admin<'_, '_>, is_list: bool) -> Result<Option<String>, CommandError> {
+fn find_leader(admin: &mut Admin<'_, '_>, is_list: bool) -> Outcome<Option<String>> {
     let (scheduler, ctx) = admin.session.connect(&admin.cluster)?;
     // COMPAT: a single address is printed even if its scheduler is down.
     if is_list {
@@ -51,7 +51,7 @@ fn find_leader(admin: &mut Admin<'_, '_>, is_list: bool) -> Result<Option<String
         .or(redirected))
 }
 
-pub(super) fn get_cluster_config(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
+pub(super) fn get_cluster_config(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<()> {
     let (sh, export) = (given.is_on("sh"), given.is_on("export"));
     if export && !sh {
         return Err(fail("--export requires --sh"));

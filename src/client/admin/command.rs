@@ -1,7 +1,7 @@
 //! The command table and the command line parser.
 
 use super::fail;
-use crate::exit::{CommandError, Exit};
+use crate::exit::{Exit, Outcome};
 use aurora_base::argv::{Arg, Arity, Flag, Table, nearest};
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -364,10 +364,7 @@ impl ParsedCommand {
     }
 
     /// Returns an option's value as a number.
-    pub(super) fn number<T: std::str::FromStr>(
-        &self,
-        name: &str,
-    ) -> Result<Option<T>, CommandError> {
+    pub(super) fn number<T: std::str::FromStr>(&self, name: &str) -> Outcome<Option<T>> {
         let Some(text) = self.option(name) else {
             return Ok(None);
         };
@@ -377,7 +374,7 @@ impl ParsedCommand {
 }
 
 /// Parses a command line without the executable's name.
-pub(super) fn read(args: &[String]) -> Result<Invocation, CommandError> {
+pub(super) fn read(args: &[String]) -> Outcome<Invocation> {
     // Shared options may precede the command.
     let first = args.iter().position(|arg| !arg.starts_with('-'));
     let Some(first) = first else {
@@ -433,7 +430,7 @@ pub(crate) fn syntax(name: &str) -> Option<(Table, Vec<&'static str>)> {
     Some((table_of(command), words.collect()))
 }
 
-fn given(command: &'static Command, args: &[String]) -> Result<Invocation, CommandError> {
+fn given(command: &'static Command, args: &[String]) -> Outcome<Invocation> {
     let all: Vec<&Opt> = SHARED.iter().chain(command.options).collect();
     let parsed = table_of(command).parse(args);
     let parsed = parsed.map_err(|error| fail(format!("{}: {error}", command.name)))?;

@@ -4,8 +4,8 @@
 use super::command::ParsedCommand;
 use super::hosts::{mode, named};
 use super::sla::{Domain, Sla, groups};
-use super::{Admin, AdminResult, fail};
-use crate::exit::CommandError;
+use super::{Admin, fail};
+use crate::exit::Outcome;
 use crate::timeouts;
 use aurora_thrift::api::MaintenanceMode;
 use nix::unistd::{AccessFlags, access};
@@ -16,7 +16,7 @@ use std::process::{Command, Stdio};
 /// Jobs with fewer instances are ignored.
 const MIN_COUNT: usize = 20;
 
-fn limit(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Result<Sla, CommandError> {
+fn limit(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<Sla> {
     let option = |name: &str| given.option(name);
     match (
         option("override_percentage"),
@@ -36,7 +36,7 @@ fn limit(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Result<Sla, Comman
     }
 }
 
-pub(super) fn host_drain(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
+pub(super) fn host_drain(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<()> {
     let hosts = named(given)?;
     let limit = limit(admin, given)?;
     let script = given
@@ -94,10 +94,7 @@ fn join(hosts: &BTreeSet<String>) -> String {
 }
 
 /// Drains hosts and waits. Returns the hosts that were drained before the timeout.
-fn drain(
-    admin: &mut Admin<'_, '_>,
-    hosts: &BTreeSet<String>,
-) -> Result<BTreeSet<String>, CommandError> {
+fn drain(admin: &mut Admin<'_, '_>, hosts: &BTreeSet<String>) -> Outcome<BTreeSet<String>> {
     admin.drain_hosts(hosts)?;
     let time = admin.session.ctx.time();
     let start = time.now();
@@ -119,7 +116,7 @@ fn drain(
 }
 
 /// Checks a script before any host is drained. The path is made absolute, or a bare name would be looked up in `PATH`.
-fn executable(script: &str) -> Result<PathBuf, CommandError> {
+fn executable(script: &str) -> Outcome<PathBuf> {
     let path = std::path::absolute(script).ok().filter(|it| it.is_file());
     let path = path.ok_or_else(|| fail(format!("No such file: {script}")))?;
     access(&path, AccessFlags::X_OK)

@@ -1,9 +1,9 @@
 //! Host maintenance.
 
 use super::command::ParsedCommand;
-use super::{Admin, AdminResult, fail};
+use super::{Admin, fail};
 use crate::duration::Span;
-use crate::exit::CommandError;
+use crate::exit::Outcome;
 use crate::transport::scheduler::Retry;
 use aurora_base::config_file;
 use aurora_thrift::api::{
@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// Returns the non-empty lines of a file.
-pub(super) fn lines(path: &str) -> Result<BTreeSet<String>, CommandError> {
+pub(super) fn lines(path: &str) -> Outcome<BTreeSet<String>> {
     let text = config_file::read(Path::new(path));
     let text = text.map_err(|error| fail(format!("cannot read {path}: {error}")))?;
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
@@ -33,7 +33,7 @@ pub(super) fn listed(text: &str) -> BTreeSet<String> {
 }
 
 /// Returns the hosts of `--filename` or `--hosts`.
-pub(super) fn named(given: &ParsedCommand) -> Result<BTreeSet<String>, CommandError> {
+pub(super) fn named(given: &ParsedCommand) -> Outcome<BTreeSet<String>> {
     let hosts = match (given.option("filename"), given.option("hosts")) {
         (Some(file), None) => lines(file)?,
         (None, Some(hosts)) => listed(hosts),
@@ -55,7 +55,7 @@ fn wire(hosts: &BTreeSet<String>) -> Option<Hosts> {
 }
 
 impl Admin<'_, '_> {
-    fn on_hosts(&mut self, request: &Request) -> Result<Vec<HostStatus>, CommandError> {
+    fn on_hosts(&mut self, request: &Request) -> Outcome<Vec<HostStatus>> {
         Ok(match self.call(request, Retry::Always)? {
             Some(ResponseResult::StartMaintenanceResult(found)) => found.statuses,
             Some(ResponseResult::DrainHostsResult(found)) => found.statuses,
@@ -68,16 +68,13 @@ impl Admin<'_, '_> {
     pub(super) fn start_maintenance(
         &mut self,
         hosts: &BTreeSet<String>,
-    ) -> Result<Vec<HostStatus>, CommandError> {
+    ) -> Outcome<Vec<HostStatus>> {
         let hosts = wire(hosts);
         let request = Request::StartMaintenance(Box::new(StartMaintenance { hosts }));
         self.on_hosts(&request)
     }
 
-    pub(super) fn drain_hosts(
-        &mut self,
-        hosts: &BTreeSet<String>,
-    ) -> Result<Vec<HostStatus>, CommandError> {
+    pub(super) fn drain_hosts(&mut self, hosts: &BTreeSet<String>) -> Outcome<Vec<HostStatus>> {
         let hosts = wire(hosts);
         self.on_hosts(&Request::DrainHosts(Box::new(DrainHosts { hosts })))
     }
@@ -85,7 +82,7 @@ impl Admin<'_, '_> {
     pub(super) fn maintenance_status(
         &mut self,
         hosts: &BTreeSet<String>,
-    ) -> Result<Vec<HostStatus>, CommandError> {
+    ) -> Outcome<Vec<HostStatus>> {
         let hosts = wire(hosts);
         let request = Request::MaintenanceStatus(Box::new(MaintenanceStatus { hosts }));
         self.on_hosts(&request)
@@ -110,14 +107,14 @@ pub(super) fn mode(status: &HostStatus) -> &'static str {
     status.mode.map_or("UNKNOWN", MaintenanceMode::name)
 }
 
-pub(super) fn deactivate(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
+pub(super) fn deactivate(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<()> {
     let hosts = named(given)?;
     let known = admin.start_maintenance(&hosts)?;
     admin.warn_unknown_hosts(&hosts, &known);
     Ok(())
 }
 
-pub(super) fn activate(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
+pub(super) fn activate(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<()> {
     let hosts = named(given)?;
     let request = Request::EndMaintenance(Box::new(EndMaintenance {
         hosts: wire(&hosts),
@@ -136,7 +133,7 @@ pub(super) fn activate(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Admi
     Ok(())
 }
 
-pub(super) fn status(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
+pub(super) fn status(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<()> {
     let hosts = named(given)?;
     let mut known = admin.maintenance_status(&hosts)?;
     known.sort_by(|a, b| a.host.cmp(&b.host));
@@ -148,10 +145,10 @@ pub(super) fn status(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminR
     Ok(())
 }
 
-pub(super) fn sla_drain(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
+pub(super) fn sla_drain(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<()> {
     let hosts = named(given)?;
     let percentage = given.number::<f64>("default_percentage")?.unwrap_or(95.0);
-    let span = |name: &str, default: u64| -> Result<i64, CommandError> {
+    let span = |name: &str, default: u64| -> Outcome<i64> {
         let text = given.option(name);
         let span = text.map(str::parse::<Span>).transpose();
         let span = span.map_err(|error| fail(format!("--{name}: {error}")))?;

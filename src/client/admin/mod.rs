@@ -18,7 +18,7 @@ mod tests;
 pub(crate) use command::syntax;
 
 use super::context::{Context, RealTime, Settings};
-use super::exit::{CommandError, Exit};
+use super::exit::{CommandError, Exit, Outcome};
 use super::session::{Connect, Session};
 use super::transport::scheduler::{Retry, details};
 use super::transport::zookeeper;
@@ -29,9 +29,6 @@ use aurora_thrift::service::GetTasksWithoutConfigs;
 use aurora_thrift::service::Request;
 use command::{Invocation, ParsedCommand};
 use std::io::Write;
-
-/// The result of a command.
-type AdminResult = Result<(), CommandError>;
 
 /// Creates a fatal error with exit status 1.
 fn fail(message: impl Into<String>) -> CommandError {
@@ -73,7 +70,7 @@ pub fn run(args: &[String], ctx: &mut Context<'_>, connect: Connect<'_>) -> u8 {
     }
 }
 
-fn run_command(ctx: &mut Context<'_>, connect: Connect<'_>, given: &ParsedCommand) -> AdminResult {
+fn run_command(ctx: &mut Context<'_>, connect: Connect<'_>, given: &ParsedCommand) -> Outcome<()> {
     let session = Session::start(ctx, connect, Rng::from_os())?;
     let cluster = given.word(0).to_owned();
     session.cluster(&cluster)?;
@@ -114,11 +111,7 @@ struct Admin<'w, 'a> {
 
 impl Admin<'_, '_> {
     /// Calls the scheduler and logs the response. Any code other than OK is an error.
-    fn call(
-        &mut self,
-        request: &Request,
-        repeat: Retry,
-    ) -> Result<Option<ResponseResult>, CommandError> {
+    fn call(&mut self, request: &Request, repeat: Retry) -> Outcome<Option<ResponseResult>> {
         let response = self.session.call(&self.cluster, request, repeat)?;
         let code = response.response_code;
         let name = code.map_or("none", ResponseCode::name);
@@ -136,16 +129,13 @@ impl Admin<'_, '_> {
     }
 
     /// Sends a read-only request. Returns `None` if the response holds no result of type `T`.
-    fn query<T: TryFrom<ResponseResult>>(
-        &mut self,
-        request: &Request,
-    ) -> Result<Option<T>, CommandError> {
+    fn query<T: TryFrom<ResponseResult>>(&mut self, request: &Request) -> Outcome<Option<T>> {
         let result = self.call(request, Retry::Always)?;
         Ok(result.and_then(|result| result.try_into().ok()))
     }
 
     /// Returns the tasks that are in one of these states, without their executor data.
-    fn tasks_in(&mut self, states: &[ScheduleStatus]) -> Result<Vec<ScheduledTask>, CommandError> {
+    fn tasks_in(&mut self, states: &[ScheduleStatus]) -> Outcome<Vec<ScheduledTask>> {
         let query = Some(TaskQuery {
             statuses: states.to_vec(),
             ..TaskQuery::default()

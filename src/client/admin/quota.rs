@@ -1,8 +1,8 @@
 //! Quotas.
 
 use super::command::ParsedCommand;
-use super::{Admin, AdminResult, fail};
-use crate::exit::CommandError;
+use super::{Admin, fail};
+use crate::exit::{CommandError, Outcome};
 use crate::transport::scheduler::Retry;
 use aurora_thrift::api::GetQuotaResult;
 use aurora_thrift::api::{Resource, ResourceAggregate};
@@ -17,7 +17,7 @@ struct Amounts {
 }
 
 impl Amounts {
-    fn given(given: &ParsedCommand) -> Result<Self, CommandError> {
+    fn given(given: &ParsedCommand) -> Outcome<Self> {
         let cpu: f64 = given.word(2).parse().unwrap_or(f64::NAN);
         if !cpu.is_finite() {
             let text = given.word(2);
@@ -33,7 +33,7 @@ impl Amounts {
 
 /// Parses an amount of data into MB. Units are k, m, g and t, with or without b; a bare number is
 /// bytes.
-pub(super) fn megabytes(text: &str) -> Result<i64, CommandError> {
+pub(super) fn megabytes(text: &str) -> Outcome<i64> {
     let lower = text.trim().to_ascii_lowercase();
     let digits = lower.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit = &lower[digits.len()..];
@@ -56,12 +56,12 @@ fn bad_size(text: &str) -> CommandError {
     ))
 }
 
-pub(super) fn set(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
+pub(super) fn set(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<()> {
     let amounts = Amounts::given(given)?;
     store(admin, given.word(1), amounts)
 }
 
-pub(super) fn increase(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
+pub(super) fn increase(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<()> {
     let more = Amounts::given(given)?;
     let role = given.word(1);
     let request = Request::GetQuota(Box::new(GetQuota {
@@ -85,7 +85,7 @@ pub(super) fn increase(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Admi
     store(admin, role, sum)
 }
 
-fn store(admin: &mut Admin<'_, '_>, role: &str, amounts: Amounts) -> AdminResult {
+fn store(admin: &mut Admin<'_, '_>, role: &str, amounts: Amounts) -> Outcome<()> {
     let request = Request::SetQuota(Box::new(SetQuota {
         owner_role: Some(role.to_owned()),
         quota: Some(ResourceAggregate {

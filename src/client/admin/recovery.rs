@@ -1,8 +1,8 @@
 //! Snapshots, backups and their recovery.
 
+use super::Admin;
 use super::command::ParsedCommand;
-use super::{Admin, AdminResult};
-use crate::exit::CommandError;
+use crate::exit::Outcome;
 use crate::restore::Restore;
 use crate::transport::scheduler::Retry;
 use aurora_thrift::api::{ACTIVE_STATES, TaskQuery};
@@ -11,27 +11,27 @@ use aurora_thrift::service::{
     DeleteRecoveryTasks, NoArguments, QueryRecovery, Request, StageRecovery,
 };
 
-fn plain(admin: &mut Admin<'_, '_>, request: &Request) -> AdminResult {
+fn plain(admin: &mut Admin<'_, '_>, request: &Request) -> Outcome<()> {
     admin.call(request, Retry::ById).map(|_| ())
 }
 
-pub(super) fn backup_now(admin: &mut Admin<'_, '_>) -> AdminResult {
+pub(super) fn backup_now(admin: &mut Admin<'_, '_>) -> Outcome<()> {
     plain(admin, &Request::PerformBackup(Box::new(NoArguments)))
 }
 
-pub(super) fn snapshot(admin: &mut Admin<'_, '_>) -> AdminResult {
+pub(super) fn snapshot(admin: &mut Admin<'_, '_>) -> Outcome<()> {
     plain(admin, &Request::Snapshot(Box::new(NoArguments)))
 }
 
-pub(super) fn commit(admin: &mut Admin<'_, '_>) -> AdminResult {
+pub(super) fn commit(admin: &mut Admin<'_, '_>) -> Outcome<()> {
     plain(admin, &Request::CommitRecovery(Box::new(NoArguments)))
 }
 
-pub(super) fn unload(admin: &mut Admin<'_, '_>) -> AdminResult {
+pub(super) fn unload(admin: &mut Admin<'_, '_>) -> Outcome<()> {
     plain(admin, &Request::UnloadRecovery(Box::new(NoArguments)))
 }
 
-pub(super) fn list_backups(admin: &mut Admin<'_, '_>) -> AdminResult {
+pub(super) fn list_backups(admin: &mut Admin<'_, '_>) -> Outcome<()> {
     let request = Request::ListBackups(Box::new(NoArguments));
     let ListBackupsResult { mut backups } = admin.query(&request)?.unwrap_or_default();
     backups.sort();
@@ -42,7 +42,7 @@ pub(super) fn list_backups(admin: &mut Admin<'_, '_>) -> AdminResult {
     Ok(())
 }
 
-pub(super) fn stage(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
+pub(super) fn stage(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<()> {
     let request = Request::StageRecovery(Box::new(StageRecovery {
         backup_id: Some(given.word(1).to_owned()),
         rehearsal_backup_id: None,
@@ -51,7 +51,7 @@ pub(super) fn stage(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminRe
 }
 
 /// Stages a backup, shows its effect, prompts for confirmation and commits it.
-pub(super) fn restore(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
+pub(super) fn restore(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<()> {
     let (cluster, backup_id) = (given.word(0), given.word(1));
     let restore = Restore {
         cluster,
@@ -77,7 +77,7 @@ pub(super) fn restore(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Admin
     Ok(())
 }
 
-fn staged_tasks(admin: &mut Admin<'_, '_>) -> Result<Vec<ScheduledTask>, CommandError> {
+fn staged_tasks(admin: &mut Admin<'_, '_>) -> Outcome<Vec<ScheduledTask>> {
     let query = Some(TaskQuery {
         statuses: ACTIVE_STATES.to_vec(),
         ..TaskQuery::default()
@@ -87,7 +87,7 @@ fn staged_tasks(admin: &mut Admin<'_, '_>) -> Result<Vec<ScheduledTask>, Command
     Ok(found.tasks)
 }
 
-pub(super) fn print_tasks(admin: &mut Admin<'_, '_>) -> AdminResult {
+pub(super) fn print_tasks(admin: &mut Admin<'_, '_>) -> Outcome<()> {
     let tasks = staged_tasks(admin)?;
     admin.info("Role\tJob\tShard\tStatus\tTask ID");
     for task in tasks {
@@ -108,7 +108,7 @@ pub(super) fn print_tasks(admin: &mut Admin<'_, '_>) -> AdminResult {
     Ok(())
 }
 
-pub(super) fn delete_tasks(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
+pub(super) fn delete_tasks(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<()> {
     let ids = given.word(1).split(',').filter(|id| !id.is_empty());
     let request = Request::DeleteRecoveryTasks(Box::new(DeleteRecoveryTasks {
         query: Some(TaskQuery {

@@ -5,9 +5,9 @@
 
 use super::command::ParsedCommand;
 use super::hosts::{lines, listed, named};
-use super::{Admin, AdminResult, fail};
+use super::{Admin, fail};
 use crate::duration::Span;
-use crate::exit::CommandError;
+use crate::exit::Outcome;
 use crate::uptime::{share_up, uptimes};
 use aurora_thrift::api::{LIVE_STATES, ScheduledTask};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +20,7 @@ pub(super) struct Sla {
 }
 
 impl Sla {
-    pub(super) fn read(percentage: &str, duration: &str) -> Result<Self, CommandError> {
+    pub(super) fn read(percentage: &str, duration: &str) -> Outcome<Self> {
         let share: f64 = percentage.parse().unwrap_or(f64::NAN);
         if !(share > 0.0 && share <= 100.0) {
             return Err(fail("Percentage must be within (0, 100]"));
@@ -55,7 +55,7 @@ pub(super) struct Domain {
 
 impl Domain {
     /// Loads the tasks from the scheduler.
-    pub(super) fn load(admin: &mut Admin<'_, '_>, min_count: usize) -> Result<Self, CommandError> {
+    pub(super) fn load(admin: &mut Admin<'_, '_>, min_count: usize) -> Outcome<Self> {
         let tasks = admin.tasks_in(LIVE_STATES)?;
         let now = admin.session.ctx.time().wall();
         let mut of_job: BTreeMap<String, Vec<&ScheduledTask>> = BTreeMap::new();
@@ -145,7 +145,7 @@ fn wait(remaining: &BTreeMap<i32, i64>, total: usize, limit: Sla) -> Option<i64>
 pub(super) fn groups(
     hosts: &BTreeSet<String>,
     grouping: Option<&str>,
-) -> Result<BTreeMap<String, BTreeSet<String>>, CommandError> {
+) -> Outcome<BTreeMap<String, BTreeSet<String>>> {
     match grouping.unwrap_or("by_host") {
         "by_host" => {
             let alone = |host: &String| (host.clone(), BTreeSet::from([host.clone()]));
@@ -158,7 +158,7 @@ pub(super) fn groups(
     }
 }
 
-fn min_count(given: &ParsedCommand) -> Result<usize, CommandError> {
+fn min_count(given: &ParsedCommand) -> Outcome<usize> {
     let count: usize = given.number("min_job_instance_count")?.unwrap_or(10);
     match count {
         0 => Err(fail("--min_job_instance_count must be at least 1")),
@@ -166,7 +166,7 @@ fn min_count(given: &ParsedCommand) -> Result<usize, CommandError> {
     }
 }
 
-fn overrides(path: &str) -> Result<BTreeMap<String, Sla>, CommandError> {
+fn overrides(path: &str) -> Outcome<BTreeMap<String, Sla>> {
     let mut all = BTreeMap::new();
     for line in lines(path)? {
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -182,10 +182,7 @@ fn overrides(path: &str) -> Result<BTreeMap<String, Sla>, CommandError> {
 }
 
 /// Returns the hosts of a file and of a list, or `None` if neither is given.
-fn either(
-    file: Option<&str>,
-    list: Option<&str>,
-) -> Result<Option<BTreeSet<String>>, CommandError> {
+fn either(file: Option<&str>, list: Option<&str>) -> Outcome<Option<BTreeSet<String>>> {
     if file.is_none() && list.is_none() {
         return Ok(None);
     }
@@ -196,7 +193,7 @@ fn either(
     Ok(Some(hosts))
 }
 
-pub(super) fn list_safe_domain(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
+pub(super) fn list_safe_domain(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<()> {
     let limit = Sla::read(given.word(1), given.word(2))?;
     let own = given.option("override_file").map(overrides).transpose()?;
     let own = own.unwrap_or_default();
@@ -229,7 +226,7 @@ pub(super) fn list_safe_domain(admin: &mut Admin<'_, '_>, given: &ParsedCommand)
     Ok(())
 }
 
-pub(super) fn probe_hosts(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
+pub(super) fn probe_hosts(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<()> {
     let limit = Sla::read(given.word(1), given.word(2))?;
     let hosts = named(given)?;
     let domain = Domain::load(admin, min_count(given)?)?;

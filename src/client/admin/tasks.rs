@@ -2,8 +2,8 @@
 
 use super::command::ParsedCommand;
 use super::hosts::listed;
-use super::{Admin, AdminResult, fail};
-use crate::exit::CommandError;
+use super::{Admin, fail};
+use crate::exit::Outcome;
 use crate::transport::scheduler::Retry;
 use aurora_base::terminal;
 use aurora_thrift::api::ScheduleStatusResult;
@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 
 const FORMAT: &str = "%role%/%name%/%instanceId% %status%";
 
-fn states(text: &str) -> Result<Vec<ScheduleStatus>, CommandError> {
+fn states(text: &str) -> Outcome<Vec<ScheduleStatus>> {
     let state = |name: String| {
         let upper = name.to_ascii_uppercase();
         ScheduleStatus::from_name(&upper).ok_or_else(|| fail(format!("{name} is not a task state")))
@@ -28,7 +28,7 @@ fn states(text: &str) -> Result<Vec<ScheduleStatus>, CommandError> {
     listed(text).into_iter().map(state).collect()
 }
 
-pub(super) fn prune(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
+pub(super) fn prune(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<()> {
     let query = TaskQuery {
         statuses: states(given.option("states").unwrap_or_default())?,
         role: given.option("role").map(str::to_owned),
@@ -42,7 +42,7 @@ pub(super) fn prune(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminRe
     Ok(())
 }
 
-pub(super) fn reconcile(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
+pub(super) fn reconcile(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<()> {
     let batch_size: Option<i32> = given.number("batch_size")?;
     let request = match given.option("type").unwrap_or("explicit") {
         "explicit" => {
@@ -59,7 +59,7 @@ pub(super) fn reconcile(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Adm
     admin.call(&request, Retry::Always).map(|_| ())
 }
 
-pub(super) fn query(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> AdminResult {
+pub(super) fn query(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<()> {
     let named = |index| Some(given.word(index).to_owned()).filter(|word| !word.is_empty());
     let (role, job) = (named(1), named(2));
     let states = states(given.option("states").unwrap_or("RUNNING"))?;

@@ -1,6 +1,6 @@
 //! The job file of a command that names none.
 
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::names::JobSelector;
 use aurora_base::argv::Arg;
 use std::fs;
@@ -34,7 +34,7 @@ pub(crate) fn candidates() -> Vec<String> {
 }
 
 /// Returns the only job file in the working directory. `remedy` completes the error if there is none.
-pub(crate) fn find(remedy: &str) -> Result<String, CommandError> {
+pub(crate) fn find(remedy: &str) -> Outcome<String> {
     let problem = match candidates().as_slice() {
         [only] => return Ok(only.clone()),
         [] => format!("no {SUFFIX} file. {remedy}"),
@@ -44,7 +44,7 @@ pub(crate) fn find(remedy: &str) -> Result<String, CommandError> {
 }
 
 /// Inserts the default file into the arguments of `deploy`, unless they start with a file.
-pub(super) fn insert(args: &mut Vec<Arg>) -> Result<(), CommandError> {
+pub(super) fn insert(args: &mut Vec<Arg>) -> Outcome<()> {
     let first = args.iter().find_map(|arg| match arg {
         Arg::Word(word) => Some(word.as_str()),
         Arg::Flag { .. } => None,

@@ -2,7 +2,7 @@
 
 use super::noun::Aurora;
 use super::spelling::{TOP_LEVEL_VERBS, commands, long_path, program};
-use crate::exit::{CommandError, Exit};
+use crate::exit::{CommandError, Exit, Outcome};
 use argh::{CommandInfoWithArgs, FromArgs};
 
 /// The help for the shared options, which argh does not parse.
@@ -57,7 +57,7 @@ pub(crate) fn needs_server(command: &str) -> CommandError {
 }
 
 /// Fails if `args` name one of [`PROGRAMS`], which an executable that has it would have dispatched.
-pub(crate) fn reject_server_program(args: &[String]) -> Result<(), CommandError> {
+pub(crate) fn reject_server_program(args: &[String]) -> Outcome<()> {
     let is_help = args.first().is_some_and(|it| it == "help");
     match args.get(usize::from(is_help)) {
         Some(word) if PROGRAMS.iter().any(|it| it.0 == word) => Err(needs_server(word)),

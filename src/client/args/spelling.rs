@@ -4,7 +4,7 @@
 use super::noun::{Aurora, Noun};
 use super::task::separate_command;
 use super::{default_file, equivalents, help};
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfo, FlagInfoKind, FromArgs, Optionality};
 use aurora_base::argv::{self, Arg, ArgvError, Arity, Flag, Table};
 use serde_json::{Map, Value};
@@ -97,7 +97,7 @@ fn shared_flags() -> Vec<Flag> {
 /// # Errors
 ///
 /// Fails with exit status 2 if the command line is invalid.
-pub(crate) fn read(args: &[String], extra: &[Flag]) -> Result<Invocation, CommandError> {
+pub(crate) fn read(args: &[String], extra: &[Flag]) -> Outcome<Invocation> {
     let info = commands();
     let mut rest = args;
     let (mut verbose, mut wants_help) = (false, false);
@@ -192,7 +192,7 @@ fn descend<'i>(
     level: &'i CommandInfoWithArgs,
     path: &[&str],
     word: &str,
-) -> Result<&'i CommandInfoWithArgs, CommandError> {
+) -> Outcome<&'i CommandInfoWithArgs> {
     let kind = if path.is_empty() { "command" } else { "verb" };
     let found = level.commands.iter().find(|c| c.name == word);
     found.map(|c| &c.command).ok_or_else(|| {
@@ -304,7 +304,7 @@ fn run(
     table: &Table,
     parsed: &[Arg],
     verbose: bool,
-) -> Result<Invocation, CommandError> {
+) -> Outcome<Invocation> {
     let long = Vec::from_iter(long_path(path).into_iter().map(str::to_owned));
     let mut verbose = verbose;
     let mut skip_hooks = None;
@@ -398,7 +398,7 @@ mod tests {
     use crate::args::{JobVerb, WaitUntil};
     use crate::exit::Exit;
 
-    fn parse(line: &str) -> Result<Invocation, CommandError> {
+    fn parse(line: &str) -> Outcome<Invocation> {
         let args: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
         read(&args, &[])
     }

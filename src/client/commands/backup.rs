@@ -66,7 +66,7 @@ fn require_regular_file(metadata: fs::Metadata) -> io::Result<()> {
     Err(io::Error::other("not a regular file"))
 }
 
-fn verify(path: &Path) -> Result<Verified, CommandError> {
+fn verify(path: &Path) -> Outcome<Verified> {
     let metadata = fs::metadata(path).and_then(require_regular_file);
     match metadata.and_then(|()| File::open(path)) {
         Err(cause) if cause.kind() == io::ErrorKind::PermissionDenied => {
@@ -90,7 +90,7 @@ fn verify(path: &Path) -> Result<Verified, CommandError> {
 }
 
 /// Describes the content that the jobs of a backup need and that the file lacks, if any.
-fn lacking_files(path: &Path) -> Result<Option<String>, CommandError> {
+fn lacking_files(path: &Path) -> Outcome<Option<String>> {
     let jobs =
         aurora_backup::lacking_files(path).map_err(|it| CommandError::failure(it.to_string()))?;
     let lines = Vec::from_iter(
@@ -148,7 +148,7 @@ fn create_draft(directory: &Path) -> io::Result<NamedTempFile> {
 }
 
 /// Downloads into a private temporary file, which replaces the target only after it is verified and durable.
-fn save(session: &mut Session<'_, '_>, args: &BackupSave) -> Result<(), CommandError> {
+fn save(session: &mut Session<'_, '_>, args: &BackupSave) -> Outcome<()> {
     let cluster = host::cluster(session, args.cluster.as_ref())?;
     let failed = file_error(&args.file);
     // The rename would replace a symlink or a device instead of writing to it.
@@ -212,7 +212,7 @@ fn save(session: &mut Session<'_, '_>, args: &BackupSave) -> Result<(), CommandE
     Ok(())
 }
 
-fn restore(session: &mut Session<'_, '_>, args: &BackupRestore) -> Result<(), CommandError> {
+fn restore(session: &mut Session<'_, '_>, args: &BackupRestore) -> Outcome<()> {
     let cluster = host::cluster(session, args.cluster.as_ref())?;
     let verified = verify(&args.file)?;
     describe(session.ctx, &args.file, "is intact", &verified);

@@ -75,7 +75,7 @@ pub(crate) fn wait_until(
     key: &ClusterJob,
     instances: Option<&BTreeSet<u32>>,
     until: WaitUntil,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     let goal = match until {
         WaitUntil::Pending => return Ok(()),
         WaitUntil::Running => TargetState::Running,
@@ -92,7 +92,7 @@ pub(super) fn report_failure(
     key: &ClusterJob,
     instances: &BTreeSet<u32>,
     until: WaitUntil,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     if until != WaitUntil::Pending
         && let Some(failure) = describe_failure(session, key, instances)?
     {

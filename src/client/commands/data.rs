@@ -201,7 +201,7 @@ impl<'a> Selection<'a> {
         session: &mut Session<'_, '_>,
         target: &InstanceName,
         name: Option<&'a String>,
-    ) -> Result<(Self, Vec<DataStatus>), CommandError> {
+    ) -> Outcome<(Self, Vec<DataStatus>)> {
         let key = target.job.resolve_among(session, |session, cluster| {
             let all = data_directories(session, cluster, ListData::default())?;
             let jobs: BTreeSet<JobKey> = all.iter().filter_map(job_of).collect();
@@ -224,7 +224,7 @@ impl<'a> Selection<'a> {
         Ok((selection, found))
     }
 
-    fn fetch(&self, session: &mut Session<'_, '_>) -> Result<Vec<DataStatus>, CommandError> {
+    fn fetch(&self, session: &mut Session<'_, '_>) -> Outcome<Vec<DataStatus>> {
         let query = ListData {
             job: Some(convert::job_key(&self.key.job)),
             ..ListData::default()
@@ -244,11 +244,7 @@ fn not_found(job: &impl std::fmt::Display) -> CommandError {
     ))
 }
 
-pub(super) fn confirm(
-    session: &mut Session<'_, '_>,
-    prompt: &str,
-    done: &str,
-) -> Result<(), CommandError> {
+pub(super) fn confirm(session: &mut Session<'_, '_>, prompt: &str, done: &str) -> Outcome<()> {
     if session.ctx.json || !std::io::stdin().is_terminal() {
         return Err(CommandError::usage(format!(
             "Nothing was {done}: confirm with --yes"
@@ -328,7 +324,7 @@ pub(crate) fn remove(session: &mut Session<'_, '_>, args: &DataRemove) -> Outcom
 fn wait_for_removal(
     session: &mut Session<'_, '_>,
     selection: &Selection<'_>,
-) -> Result<Vec<DataStatus>, CommandError> {
+) -> Outcome<Vec<DataStatus>> {
     let time = session.ctx.time();
     let deadline = time.now() + timeouts::DATA_REMOVE;
     let is_queued = |it: &DataStatus| it.usage == Some(DataUsage::Removing);

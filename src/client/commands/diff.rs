@@ -71,10 +71,7 @@ fn template_group(job: &JobConfiguration) -> ConfigGroup {
     }
 }
 
-fn remote_groups(
-    session: &mut Session<'_, '_>,
-    key: &ClusterJob,
-) -> Result<Vec<ConfigGroup>, CommandError> {
+fn remote_groups(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<Vec<ConfigGroup>> {
     let request = Request::GetConfigSummary(Box::new(GetConfigSummary {
         job: Some(convert::job_key(&key.job)),
     }));
@@ -111,11 +108,7 @@ impl Change {
     }
 }
 
-fn show(
-    session: &mut Session<'_, '_>,
-    local: &TaskConfig,
-    change: &Change,
-) -> Result<(), CommandError> {
+fn show(session: &mut Session<'_, '_>, local: &TaskConfig, change: &Change) -> Outcome<()> {
     if session.ctx.json {
         let text = change.json().to_string();
         session.ctx.print_json(&text);
@@ -171,7 +164,7 @@ fn temp_file(text: &str) -> std::io::Result<NamedTempFile> {
 }
 
 /// Runs the user's diff program on two strings and returns its output.
-fn compare(program: &str, remote: &str, local: &str) -> Result<String, CommandError> {
+fn compare(program: &str, remote: &str, local: &str) -> Outcome<String> {
     let failed = |reason: String| CommandError::failure(format!("{program} failed: {reason}"));
     let mut words = program.split_whitespace();
     let name = words

@@ -150,7 +150,7 @@ pub(super) fn check_acme_server(
     cluster: &str,
     url: &str,
     authority: &str,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     // The scheduler rejects other schemes.
     if !url.starts_with("https://")
         || !is_running(&names::statuses(

@@ -116,7 +116,7 @@ fn send(
     session: &mut Session<'_, '_>,
     options: &KillOptions<'_>,
     instances: Option<&BTreeSet<u32>>,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     let which = match instances {
         None => "Kill of all instances".to_owned(),
         Some(instances) => format!("Kill of instances {}", show_instances(instances)),
@@ -141,7 +141,7 @@ fn kill_unbatched(
     session: &mut Session<'_, '_>,
     options: &KillOptions<'_>,
     instances: Option<&BTreeSet<u32>>,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     // The scheduler treats an empty list as all instances, so never send one by accident.
     if instances.is_some_and(|wanted| wire_instances(wanted).is_empty()) {
         return Err(CommandError::parameter(format!(
@@ -187,7 +187,7 @@ fn kill_in_batches(
     options: &KillOptions<'_>,
     instances: &BTreeSet<u32>,
     unwatched: &BTreeSet<u32>,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     if instances.is_empty() {
         // Upstream reports success here, and cleanup scripts rely on it.
         let text = format!("No tasks to kill found for job {}", options.key);

@@ -101,10 +101,7 @@ pub(crate) fn open(session: &mut Session<'_, '_>, args: &Open) -> Outcome {
 }
 
 /// Returns the jobs that match a pattern. A full job key is not looked up.
-fn matching(
-    session: &mut Session<'_, '_>,
-    pattern: &PartialKey,
-) -> Result<Vec<ClusterJob>, CommandError> {
+fn matching(session: &mut Session<'_, '_>, pattern: &PartialKey) -> Outcome<Vec<ClusterJob>> {
     if let Some(key) = pattern.one_job()? {
         session.cluster(&key.cluster)?;
         return Ok(vec![key]);

@@ -94,7 +94,7 @@ impl<'a> Reader<'a> {
         session: &mut Session<'_, '_>,
         args: &'a TaskLogs,
         spec: &'a InstanceSpec,
-    ) -> Result<Self, CommandError> {
+    ) -> Outcome<Self> {
         let InstanceSpec { key, instances } = spec;
         let (tasks, mut others) = match instances {
             Some(wanted) => (session.tasks(key, &[], Some(wanted))?, Vec::new()),
@@ -157,7 +157,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Polls for new and terminated tasks.
-    fn poll_tasks(&mut self, session: &mut Session<'_, '_>) -> Result<(), CommandError> {
+    fn poll_tasks(&mut self, session: &mut Session<'_, '_>) -> Outcome<()> {
         let time = session.ctx.time();
         let began = time.now();
         let InstanceSpec { key, instances } = self.spec;
@@ -231,7 +231,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Fetches the next chunk of output. Returns whether there may be more.
-    fn advance(&mut self, session: &mut Session<'_, '_>) -> Result<bool, CommandError> {
+    fn advance(&mut self, session: &mut Session<'_, '_>) -> Outcome<bool> {
         let time = session.ctx.time();
         let query = self.query(time.now());
         if query.tasks.is_empty() {
@@ -501,7 +501,7 @@ fn names(
     args: &TaskLogs,
     spec: &InstanceSpec,
     tasks: &[ScheduledTask],
-) -> Result<Names, CommandError> {
+) -> Outcome<Names> {
     let instances: BTreeSet<u32> = tasks.iter().filter_map(instance_of).collect();
     let is_one = spec.instances.as_ref().is_some_and(|it| it.len() == 1);
     let widest = instances.last().map_or(1, |it| it.to_string().len());
@@ -538,7 +538,7 @@ fn processes(task: &ScheduledTask) -> Vec<String> {
 }
 
 /// Converts `--since` to milliseconds since the epoch.
-pub(super) fn instant_of(since: Since, ctx: &Context<'_>) -> Result<i64, CommandError> {
+pub(super) fn instant_of(since: Since, ctx: &Context<'_>) -> Outcome<i64> {
     match since {
         Since::Ago(span) => {
             let span = i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
@@ -557,7 +557,7 @@ fn fetch_logs(
     session: &mut Session<'_, '_>,
     key: &InstanceSpec,
     query: LogQuery,
-) -> Result<Vec<TaskLog>, CommandError> {
+) -> Outcome<Vec<TaskLog>> {
     match session.call_tasks(&key.key.cluster, &TaskCall::Logs(query))? {
         TaskResponse::Logs(logs) => Ok(logs),
         TaskResponse::Unreachable(reason) | TaskResponse::Rejected(reason) => {

@@ -148,7 +148,7 @@ fn run_job(session: &mut Session<'_, '_>, verb: &JobVerb) -> Outcome {
 }
 
 /// Rejects negative failure limits and empty batches.
-fn check_limits(batch_size: u32, max_total_failures: i64) -> Result<(), CommandError> {
+fn check_limits(batch_size: u32, max_total_failures: i64) -> Outcome<()> {
     if max_total_failures < 0 {
         let message = "--max-total-failures must not be negative";
         return Err(CommandError::parameter(message));
@@ -160,7 +160,7 @@ fn check_limits(batch_size: u32, max_total_failures: i64) -> Result<(), CommandE
 }
 
 /// Implements `--strict`.
-fn require_active(wanted: &BTreeSet<u32>, active: &BTreeSet<u32>) -> Result<(), CommandError> {
+fn require_active(wanted: &BTreeSet<u32>, active: &BTreeSet<u32>) -> Outcome<()> {
     if wanted.is_subset(active) {
         return Ok(());
     }

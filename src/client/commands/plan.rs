@@ -48,10 +48,7 @@ impl UpdateIntent {
     /// # Errors
     ///
     /// Fails if an argument is missing (status 2) or the plan does not exist (status 6).
-    pub(crate) fn to_start(
-        session: &mut Session<'_, '_>,
-        args: &UpdateStart,
-    ) -> Result<Self, CommandError> {
+    pub(crate) fn to_start(session: &mut Session<'_, '_>, args: &UpdateStart) -> Outcome<Self> {
         let (given, file) = match args.target.as_slice() {
             [] if args.plan.is_some() => (None, None),
             [job, file] => {
@@ -87,12 +84,12 @@ impl UpdateIntent {
         })
     }
 
-    pub(super) fn load(&self, session: &mut Session<'_, '_>) -> Result<LoadedJob, CommandError> {
+    pub(super) fn load(&self, session: &mut Session<'_, '_>) -> Outcome<LoadedJob> {
         let source = JobSource::new(&self.file, &self.bind, self.read_json);
         session.load_job(&self.spec.key, &source)
     }
 
-    pub(super) fn update_to(&self, job: &LoadedJob) -> Result<Update, CommandError> {
+    pub(super) fn update_to(&self, job: &LoadedJob) -> Outcome<Update> {
         let key = &self.spec.key;
         if job.config.cron_schedule.is_some() {
             let message = format!(
@@ -145,11 +142,7 @@ impl UpdateIntent {
     /// # Errors
     ///
     /// Fails with status 4 if the job or its file has changed.
-    pub(crate) fn check(
-        &self,
-        update: &Update,
-        diff: &GetJobUpdateDiffResult,
-    ) -> Result<(), CommandError> {
+    pub(crate) fn check(&self, update: &Update, diff: &GetJobUpdateDiffResult) -> Outcome<()> {
         let Some(plan) = &self.plan else {
             return Ok(());
         };
@@ -238,7 +231,7 @@ fn all_jobs(
     session: &mut Session<'_, '_>,
     args: &JobPlan,
     file: &std::path::Path,
-) -> Result<Vec<InstanceSpec>, CommandError> {
+) -> Outcome<Vec<InstanceSpec>> {
     let source = JobSource::new(file, &args.bind, args.read_json);
     let request = session.load_request(&source, None);
     let response = session.load(&request)?;
@@ -284,7 +277,7 @@ impl Rows {
         session: &mut Session<'_, '_>,
         key: &ClusterJob,
         job: &JobConfiguration,
-    ) -> Result<Self, CommandError> {
+    ) -> Outcome<Self> {
         let wanted = populated(session, &key.cluster, job.clone())?;
         let (rule, fields) = match CronJob::find(session, key)? {
             None => ("new", cron_job::schedule_changes(None, job)),

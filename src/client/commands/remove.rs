@@ -66,10 +66,7 @@ fn is_selected(environment: Option<&str>, key: &ClusterJob) -> bool {
     environment.is_none_or(|it| it == key.job.environment())
 }
 
-fn named_jobs(
-    session: &mut Session<'_, '_>,
-    args: &JobRemove,
-) -> Result<Vec<ClusterJob>, CommandError> {
+fn named_jobs(session: &mut Session<'_, '_>, args: &JobRemove) -> Outcome<Vec<ClusterJob>> {
     let mut keys = BTreeSet::new();
     for text in &args.jobs {
         let name: JobName = text
@@ -101,7 +98,7 @@ pub(super) struct FileSelection<'a> {
 pub(super) fn jobs_of_file(
     session: &mut Session<'_, '_>,
     selection: &FileSelection<'_>,
-) -> Result<Vec<ClusterJob>, CommandError> {
+) -> Outcome<Vec<ClusterJob>> {
     let path = selection.path;
     let source = JobSource::new(path.as_ref(), selection.bind, selection.read_json);
     let request = session.load_request(&source, None);

@@ -100,7 +100,7 @@ fn should_switch(
     args: &Restart,
     key: &ClusterJob,
     tasks: &[ScheduledTask],
-) -> Result<bool, CommandError> {
+) -> Outcome<bool> {
     if !deploys_switch(session, key, tasks)? {
         return Ok(false);
     }
@@ -125,10 +125,7 @@ fn should_switch(
     Ok(false)
 }
 
-fn has_mixed_versions(
-    session: &mut Session<'_, '_>,
-    key: &ClusterJob,
-) -> Result<bool, CommandError> {
+fn has_mixed_versions(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<bool> {
     // `Session::tasks` omits the executor's configuration, which contains the command.
     let tasks = session.tasks_with_configs(key, task_query(&key.job, ACTIVE_STATES, None))?;
     let kept = expected(&tasks).filter(|it| it.status != Some(ScheduleStatus::Killing));
@@ -145,7 +142,7 @@ fn deploys_switch(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     tasks: &[ScheduledTask],
-) -> Result<bool, CommandError> {
+) -> Outcome<bool> {
     if runtime_of(tasks).is_none_or(|it| it.expose.is_empty()) {
         return Ok(false);
     }
@@ -157,7 +154,7 @@ fn deploys_switch(
     Ok(current.and_then(|it| it.settings.as_ref()?.switch) == Some(true))
 }
 
-fn switch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
+fn switch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> {
     // A switch needs its own permission. After any other rejection, a stopped instance might not start again.
     let remedy =
         format!("\nTo stop and start single instances instead, name them: aurora restart {key}/0");
@@ -182,7 +179,7 @@ fn rolling(
     key: &ClusterJob,
     wanted: &BTreeSet<u32>,
     notice: &InterruptNotice,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     let mut queue: VecDeque<u32> = wanted.iter().copied().collect();
     let mut failures: BTreeMap<u32, u32> = BTreeMap::new();
     let mut abandoned: BTreeSet<u32> = BTreeSet::new();
@@ -263,7 +260,7 @@ fn watch(
     args: &Restart,
     key: &ClusterJob,
     batch: &BTreeSet<u32>,
-) -> Result<BTreeSet<u32>, CommandError> {
+) -> Outcome<BTreeSet<u32>> {
     let time = session.ctx.time();
     let stay = Duration::from_secs(u64::from(args.watch_secs));
     // A zero interval would flood the scheduler.

@@ -132,7 +132,7 @@ fn begin(
     key: &ClusterJob,
     version: Option<i32>,
     watches: &mut Watches,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     let job = Some(convert::job_key(&key.job));
     let request = Request::RevertJob(Box::new(RevertJob { job, version }));
     let Some(ResponseResult::StartJobUpdateResult(started)) = submit(session, key, &request)?
@@ -150,7 +150,7 @@ fn begin(
     Ok(())
 }
 
-fn await_verdicts(session: &mut Session<'_, '_>, mut watches: Watches) -> Result<(), CommandError> {
+fn await_verdicts(session: &mut Session<'_, '_>, mut watches: Watches) -> Outcome<()> {
     while let Some((key, update)) = watches.next_ended(session)? {
         service::await_update(session, &key, &update, timeouts::ROLLOUT)?;
     }
@@ -162,7 +162,7 @@ fn build_version(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     number: Option<i32>,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     // A revert needs no permission to read the versions, and reports all other errors itself.
     let request = Request::GetJobVersions(arguments(key));
     let response = session.call(&key.cluster, &request, Retry::Always);

@@ -71,7 +71,7 @@ fn interruption(session: &mut Session<'_, '_>, key: &ClusterJob) -> Option<Strin
 pub(super) fn wait_until_running(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
-) -> Result<ScheduledTask, CommandError> {
+) -> Outcome<ScheduledTask> {
     let time = session.ctx.time();
     let (started, mut delay, mut shown) = (time.now(), Duration::ZERO, String::new());
     loop {

@@ -34,7 +34,7 @@ fn parse_scope(
     session: &mut Session<'_, '_>,
     parts: &[&str],
     option: Option<&str>,
-) -> Result<(String, SecretKey), CommandError> {
+) -> Outcome<(String, SecretKey)> {
     let environment = environment(parts.last().copied(), option)?.unwrap_or(DEFAULT_ENVIRONMENT);
     let cluster = match parts {
         [cluster, _, _] => (*cluster).to_owned(),
@@ -57,10 +57,7 @@ fn is_scope(parts: &[&str]) -> bool {
 }
 
 /// Combines the environment of an argument with `--environment`.
-fn environment<'a>(
-    named: Option<&'a str>,
-    option: Option<&'a str>,
-) -> Result<Option<&'a str>, CommandError> {
+fn environment<'a>(named: Option<&'a str>, option: Option<&'a str>) -> Outcome<Option<&'a str>> {
     match (named, option) {
         (Some(named), Some(option)) if named != option => Err(CommandError::usage(format!(
             "The argument names the environment '{named}', but --environment is '{option}'. Omit one of them."
@@ -74,7 +71,7 @@ fn parse_key(
     session: &mut Session<'_, '_>,
     text: &str,
     environment: Option<&str>,
-) -> Result<(String, SecretKey), CommandError> {
+) -> Outcome<(String, SecretKey)> {
     match text.split('/').collect::<Vec<_>>().split_last() {
         Some((name, scope)) if is_identifier(name) && (scope.is_empty() || is_scope(scope)) => {
             let (cluster, mut key) = parse_scope(session, scope, environment)?;
@@ -216,7 +213,7 @@ fn conflicts(
     cluster: &str,
     scope: &SecretKey,
     variables: &[aurora_env_file::Variable],
-) -> Result<Vec<String>, CommandError> {
+) -> Outcome<Vec<String>> {
     let used = used_names(session, cluster, scope)?;
     let mut names = Vec::new();
     for variable in variables.iter().filter(|it| used.contains(&it.name)) {
@@ -243,7 +240,7 @@ fn used_names(
     session: &mut Session<'_, '_>,
     cluster: &str,
     scope: &SecretKey,
-) -> Result<Vec<String>, CommandError> {
+) -> Outcome<Vec<String>> {
     let (role, environment) = (scope.role.clone(), scope.environment.clone());
     let request = Request::ListSecrets(Box::new(ListSecrets { role, environment }));
     let ListSecretsResult { secrets } = session.query(cluster, &request)?.unwrap_or_default();
@@ -251,7 +248,7 @@ fn used_names(
     Ok(used.filter_map(|it| it.key?.name).collect())
 }
 
-fn warn_if_unencrypted(session: &mut Session<'_, '_>, cluster: &str) -> Result<(), CommandError> {
+fn warn_if_unencrypted(session: &mut Session<'_, '_>, cluster: &str) -> Outcome<()> {
     // Locate the leader, which may be on a different host than the configured scheduler.
     let probe = Request::GetTierConfigs(Box::new(NoArguments));
     session.call(cluster, &probe, Retry::Always)?;
@@ -271,7 +268,7 @@ fn store(
     key: SecretKey,
     value: SecretText,
     heading: &str,
-) -> Result<Value, CommandError> {
+) -> Outcome<Value> {
     let name = full_name(cluster, Some(&key));
     let request = Request::SetSecret(Box::new(SetSecret {
         key: Some(key),

@@ -77,7 +77,7 @@ fn read_value(
     ctx: &mut Context<'_>,
     name: &str,
     given: Option<&str>,
-) -> Result<Option<SecretText>, CommandError> {
+) -> Outcome<Option<SecretText>> {
     if settings::is_file(name) {
         return read_file(name, given).map(Some);
     }
@@ -93,7 +93,7 @@ fn read_value(
     }
 }
 
-fn read_file(name: &str, path: Option<&str>) -> Result<SecretText, CommandError> {
+fn read_file(name: &str, path: Option<&str>) -> Outcome<SecretText> {
     secret_input::disable_core_dumps();
     let content = match path {
         None if io::stdin().is_terminal() => {
@@ -177,10 +177,7 @@ fn list(session: &mut Session<'_, '_>, args: &SettingList) -> Outcome {
     Ok(Exit::Ok)
 }
 
-fn fetch(
-    session: &mut Session<'_, '_>,
-    cluster: &str,
-) -> Result<Vec<SettingSummary>, CommandError> {
+fn fetch(session: &mut Session<'_, '_>, cluster: &str) -> Outcome<Vec<SettingSummary>> {
     let result: Option<ListSettingsResult> =
         session.query(cluster, &Request::ListSettings(Box::default()))?;
     Ok(result

@@ -85,7 +85,7 @@ fn targets(
     key: &ClusterJob,
     instances: Option<&BTreeSet<u32>>,
     in_executor: bool,
-) -> Result<Vec<SshTarget>, CommandError> {
+) -> Outcome<Vec<SshTarget>> {
     let cluster = session.cluster(&key.cluster)?;
     let root = cluster.text("slave_root")?.unwrap_or(SLAVE_ROOT).to_owned();
     let run = cluster.text("slave_run_directory")?.unwrap_or(SLAVE_RUN);
@@ -335,7 +335,7 @@ fn connection_options<'o>(options: impl Iterator<Item = &'o str>) -> Vec<String>
 }
 
 /// Resolves a task's directory in the remote shell. scp expands globs only for existing files, not for new ones.
-fn directory(target: &SshTarget, options: &[String]) -> Result<String, CommandError> {
+fn directory(target: &SshTarget, options: &[String]) -> Outcome<String> {
     let output = Command::new("ssh")
         .args(["-n", "-T"])
         .args(options)
@@ -366,7 +366,7 @@ enum Operand {
 }
 
 impl Operand {
-    fn read(text: &str) -> Result<Self, CommandError> {
+    fn read(text: &str) -> Outcome<Self> {
         match text.split_once(':') {
             Some((key, path)) if key.split('/').count() == 5 && !key.starts_with(['/', '.']) => {
                 Ok(Self::Remote(key.parse()?, path.to_owned()))
@@ -378,11 +378,7 @@ impl Operand {
     }
 
     /// Formats the operand for scp.
-    fn into_argument(
-        self,
-        session: &mut Session<'_, '_>,
-        args: &TaskScp,
-    ) -> Result<String, CommandError> {
+    fn into_argument(self, session: &mut Session<'_, '_>, args: &TaskScp) -> Outcome<String> {
         let (there, path) = match self {
             Self::Local(path) => return Ok(path),
             Self::Remote(there, path) => (there, path),

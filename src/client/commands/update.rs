@@ -76,7 +76,7 @@ fn verify(
     key: &ClusterJob,
     update: &JobUpdateKey,
     diff: &GetJobUpdateDiffResult,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     let details = update_details(session, &key.cluster, update.clone())?;
     let instructions = details.and_then(|details| details.update?.instructions);
     if instructions.is_none_or(|instructions| is_as_checked(diff, &instructions)) {
@@ -242,7 +242,7 @@ fn wait_for(
 }
 
 /// Returns the pending instances of a job, grouped by reason.
-fn waiting(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<Vec<String>, CommandError> {
+fn waiting(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<Vec<String>> {
     let pending = [ScheduleStatus::Pending];
     let tasks = session.tasks(key, &pending, None)?;
     if tasks.is_empty() {
@@ -347,10 +347,7 @@ fn named(key: &ClusterJob, id: &str) -> JobUpdateKey {
 }
 
 /// Returns the most recently started update of a job.
-fn latest(
-    session: &mut Session<'_, '_>,
-    key: &ClusterJob,
-) -> Result<Option<JobUpdateKey>, CommandError> {
+fn latest(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<Option<JobUpdateKey>> {
     let query = JobUpdateQuery {
         job_key: Some(convert::job_key(&key.job)),
         ..JobUpdateQuery::default()
@@ -360,10 +357,7 @@ fn latest(
     Ok(last.and_then(|summary| summary.key))
 }
 
-fn require_active(
-    session: &mut Session<'_, '_>,
-    key: &ClusterJob,
-) -> Result<JobUpdateKey, CommandError> {
+fn require_active(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<JobUpdateKey> {
     let found = active(session, key)?;
     let message = "No active update found for this job.";
     found.ok_or_else(|| CommandError::parameter(message))

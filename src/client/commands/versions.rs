@@ -159,7 +159,7 @@ pub(super) fn remove_job(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     revision: Option<String>,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     let request = Request::RemoveJob(Box::new(DeployedJob {
         job: Some(convert::job_key(&key.job)),
         deployment: Some(Deployment {
@@ -172,10 +172,7 @@ pub(super) fn remove_job(
 }
 
 /// Waits until the tasks, builds and runs of a stopped job have exited.
-pub(super) fn await_stop(
-    session: &mut Session<'_, '_>,
-    key: &ClusterJob,
-) -> Result<(), CommandError> {
+pub(super) fn await_stop(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> {
     await_killed(session, key)?;
     wait::await_temporary_kills(session, key, timeouts::JOB_STOP)
 }
@@ -185,10 +182,7 @@ pub(super) fn arguments(key: &ClusterJob) -> Box<JobArguments> {
     Box::new(JobArguments { job })
 }
 
-pub(super) fn resolve(
-    session: &mut Session<'_, '_>,
-    name: &JobName,
-) -> Result<ClusterJob, CommandError> {
+pub(super) fn resolve(session: &mut Session<'_, '_>, name: &JobName) -> Outcome<ClusterJob> {
     let key = name.resolve(session)?;
     session.ctx.report("job", key.to_string());
     Ok(key)
@@ -199,7 +193,7 @@ pub(super) fn submit(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     request: &Request,
-) -> Result<Option<ResponseResult>, CommandError> {
+) -> Outcome<Option<ResponseResult>> {
     let response = send(session, key, request)?;
     print_messages(session, &response);
     Ok(response.result)
@@ -209,7 +203,7 @@ pub(super) fn send(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     request: &Request,
-) -> Result<Response, CommandError> {
+) -> Outcome<Response> {
     let response = session.call(&key.cluster, request, Retry::ById)?;
     if response.response_code != Some(ResponseCode::Ok) {
         return Err(CommandError::api(details(&response)));
@@ -225,10 +219,7 @@ fn print_messages(session: &mut Session<'_, '_>, response: &Response) {
 }
 
 /// Waits for stopping tasks before a command that reuses their instances.
-fn await_free_instances(
-    session: &mut Session<'_, '_>,
-    key: &ClusterJob,
-) -> Result<(), CommandError> {
+fn await_free_instances(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> {
     if Stopping::All.tasks(session, key)?.is_empty() {
         return Ok(());
     }
@@ -239,7 +230,7 @@ fn await_free_instances(
 }
 
 /// Waits until the tasks that are being killed have exited, which frees their instances.
-fn await_killed(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
+fn await_killed(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> {
     let status = |it: &_| format!("waiting for {} to exit", name_instances(it));
     let Some((late, limit)) =
         wait::await_kills(session, key, timeouts::JOB_STOP, Stopping::All, status)?
@@ -254,7 +245,7 @@ fn await_killed(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), C
     Err(CommandError::new(Exit::Timeout, message))
 }
 
-fn await_batch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<(), CommandError> {
+fn await_batch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> {
     if status(session, key)?.state != Some(JobState::Succeeded) {
         let tasks = session.all_tasks(key)?;
         // The count is 0 because instances that finished before a stop may have been pruned.

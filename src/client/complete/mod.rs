@@ -5,7 +5,7 @@ mod target;
 use super::args::default_file;
 use super::context::{Context, Settings, Time};
 use super::defaults::DEFAULT_ENVIRONMENT;
-use super::exit::CommandError;
+use super::exit::{CommandError, Outcome};
 use super::key::ClusterJob;
 use super::names::{self, JobName};
 use super::plan::current::{data_directories, job_of, versions};
@@ -96,11 +96,7 @@ fn query(target: Target, settings: Settings) -> BTreeSet<String> {
         .collect()
 }
 
-fn names_of(
-    session: &mut Session<'_, '_>,
-    kind: Kind,
-    target: &Target,
-) -> Result<Vec<String>, CommandError> {
+fn names_of(session: &mut Session<'_, '_>, kind: Kind, target: &Target) -> Outcome<Vec<String>> {
     let cluster = match target.given.get("cluster") {
         Some(name) => Ok(name.clone()),
         None => names::default_cluster(session),
@@ -169,7 +165,7 @@ fn listed(
     cluster: &str,
     kind: Option<JobKind>,
     name: impl Fn(&JobKey) -> String,
-) -> Result<Vec<String>, CommandError> {
+) -> Outcome<Vec<String>> {
     let mut jobs = names::statuses(session, cluster, GetJobStatuses::default())?;
     jobs.retain(|(_, it)| names::is_listed(it) && (kind.is_none() || it.kind == kind));
     Ok(jobs.iter().map(|(key, _)| name(&key.job)).collect())
@@ -179,7 +175,7 @@ fn data_names(
     session: &mut Session<'_, '_>,
     cluster: &str,
     owner: Option<&JobName>,
-) -> Result<Vec<String>, CommandError> {
+) -> Outcome<Vec<String>> {
     let all = data_directories(session, cluster, ListData::default())?;
     let names = all.into_iter().filter_map(|it| {
         let key = ClusterJob {
@@ -193,11 +189,7 @@ fn data_names(
 }
 
 /// Returns `NAME` for the secrets in the default scope, and `ROLE/ENV/NAME` for the others.
-fn secrets(
-    session: &mut Session<'_, '_>,
-    cluster: &str,
-    target: &Target,
-) -> Result<Vec<String>, CommandError> {
+fn secrets(session: &mut Session<'_, '_>, cluster: &str, target: &Target) -> Outcome<Vec<String>> {
     let request = Request::ListSecrets(Box::<ListSecrets>::default());
     let found: ListSecretsResult = session.query(cluster, &request)?.unwrap_or_default();
     let own_role = session.default_role(cluster).unwrap_or_default();
@@ -217,7 +209,7 @@ fn secrets(
 }
 
 /// Returns the completions of the last component of a key.
-fn keys(session: &mut Session<'_, '_>, word: &str) -> Result<Vec<String>, CommandError> {
+fn keys(session: &mut Session<'_, '_>, word: &str) -> Outcome<Vec<String>> {
     let (before, partial) = word.rsplit_once('/').unwrap_or(("", word));
     let parts: Vec<&str> = before.split('/').filter(|part| !part.is_empty()).collect();
     let found: BTreeSet<String> = match parts.as_slice() {
@@ -267,7 +259,7 @@ fn instances(
     session: &mut Session<'_, '_>,
     cluster: &str,
     [role, environment, name]: [&str; 3],
-) -> Result<BTreeSet<String>, CommandError> {
+) -> Outcome<BTreeSet<String>> {
     let job = JobKey::new(role, environment, name);
     let job = job.map_err(|error| CommandError::parameter(error.to_string()))?;
     let cluster = cluster.to_owned();

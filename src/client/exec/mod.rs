@@ -8,7 +8,7 @@ mod connection;
 mod signals;
 mod target;
 
-use super::exit::{CommandError, Exit};
+use super::exit::{CommandError, Exit, Outcome};
 pub(crate) use super::names::InstanceName;
 use super::session::Session;
 use super::tty::{self, RawMode};
@@ -94,7 +94,7 @@ impl RemoteCommand {
         work: Work,
         terminal: Option<Terminal>,
         input: impl Read + AsFd + Send + 'static,
-    ) -> Result<Self, CommandError> {
+    ) -> Outcome<Self> {
         let cluster = &target.key.cluster;
         let (uri, settings) = session.address(cluster)?;
         let (sender, events) = sync_channel(8);
@@ -168,7 +168,7 @@ pub(crate) fn capture(
     cluster: &str,
     task: &str,
     words: &[&str],
-) -> Result<Vec<u8>, CommandError> {
+) -> Outcome<Vec<u8>> {
     let mut step = CommandCall {
         work: Work::Run(words.iter().map(|it| (*it).to_owned()).collect()),
         output_from: Some(0),
@@ -232,7 +232,7 @@ fn call_when_reachable(
     cluster: &str,
     call: &TaskCall,
     timeout: Duration,
-) -> Result<TaskResponse, CommandError> {
+) -> Outcome<TaskResponse> {
     let time = session.ctx.time();
     let deadline = time.now() + timeout;
     loop {

@@ -1,6 +1,6 @@
 //! Resolves the target task of `task exec` and `task cp`.
 
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::key::ClusterJob;
 use crate::names::InstanceName;
 use crate::session::{Session, instance_of};
@@ -51,7 +51,7 @@ impl InstanceName {
         &self,
         session: &mut Session<'_, '_>,
         selection: Selection<'_>,
-    ) -> Result<TargetTask, CommandError> {
+    ) -> Outcome<TargetTask> {
         let key = self.job.resolve(session)?;
         let states = match selection {
             Selection::Active => ACTIVE_STATES,

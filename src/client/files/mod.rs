@@ -12,7 +12,7 @@ mod tests;
 
 pub(crate) use archive::Archive;
 
-use crate::exit::{CommandError, Exit};
+use crate::exit::{CommandError, Exit, Outcome};
 use crate::jobfile::{LoadedJob, LoadedKey, build_steps, templates};
 use crate::session::{Session, configuration_error};
 use crate::task::job_runtime;
@@ -50,7 +50,7 @@ pub(crate) fn pack(
     session: &mut Session<'_, '_>,
     job_file: &Path,
     job: &mut LoadedJob,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     let base = job_file.parent().filter(|it| !it.as_os_str().is_empty());
     let (base, outputs) = (base.unwrap_or(Path::new(".")), build_outputs(job));
     let key = job.key.clone();
@@ -169,10 +169,7 @@ fn scheduler_limit(session: &mut Session<'_, '_>, key: &LoadedKey) -> Option<u64
 }
 
 /// Returns the warnings about a job's uploads that this command has not had yet. Fails if the job could not run.
-pub(crate) fn review(
-    session: &mut Session<'_, '_>,
-    job: &LoadedJob,
-) -> Result<Vec<String>, CommandError> {
+pub(crate) fn review(session: &mut Session<'_, '_>, job: &LoadedJob) -> Outcome<Vec<String>> {
     let rejected = |reason| CommandError::failure(format!("{}: {reason}", job.key));
     let mut warnings = review::check(job).map_err(rejected)?;
     warnings.retain(|it| session.archives.warned.insert(it.clone()));
@@ -180,7 +177,7 @@ pub(crate) fn review(
 }
 
 /// Prints the result of [`review()`] to stderr.
-pub(crate) fn warn(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<(), CommandError> {
+pub(crate) fn warn(session: &mut Session<'_, '_>, job: &LoadedJob) -> Outcome<()> {
     for warning in review(session, job)? {
         session.ctx.print_error(&format!("Warning: {warning}"));
     }
@@ -192,7 +189,7 @@ pub(crate) fn changes(
     session: &mut Session<'_, '_>,
     job: &LoadedJob,
     deployed: &[String],
-) -> Result<[(&'static str, Vec<String>); 3], CommandError> {
+) -> Outcome<[(&'static str, Vec<String>); 3]> {
     let failed = |exit, reason: String| {
         let message = format!(
             "Cannot list the files of {}: {reason}\nThis needs schedulers of version 0.6.0 or later that have the \
@@ -229,7 +226,7 @@ pub(crate) fn changes(
 }
 
 /// Uploads the archives of a job that the scheduler does not have yet.
-pub(crate) fn upload(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<(), CommandError> {
+pub(crate) fn upload(session: &mut Session<'_, '_>, job: &LoadedJob) -> Outcome<()> {
     if !session.archives.is_planned {
         warn(session, job)?;
     }

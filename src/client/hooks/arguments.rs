@@ -1,6 +1,6 @@
 //! Expands a short job name for command hooks, whose policies depend on the role and environment of a full key.
 
-use crate::exit::CommandError;
+use crate::exit::Outcome;
 use crate::names;
 use crate::names::{InstanceName, InstancesName, JobName};
 use crate::session::{JobSource, Session};
@@ -15,7 +15,7 @@ pub(crate) fn expand_job(
     path: &[String],
     given: &mut Map<String, Value>,
     args: &mut [String],
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     let text = |name: &str| given.get(name).and_then(Value::as_str);
     let Some((argument, typed)) = JOB_ARGUMENTS
         .into_iter()

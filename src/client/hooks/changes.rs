@@ -1,6 +1,6 @@
 //! Applies the changes that `pre_` hooks make to a job before it is submitted.
 
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::files;
 use crate::jobfile::{EvaluatedJob, LoadedJob};
 use crate::session::Session;
@@ -33,7 +33,7 @@ impl HookChanges {
         session: &mut Session<'_, '_>,
         (original, file): (&LoadedJob, &Path),
         request: &mut Request,
-    ) -> Result<(), CommandError> {
+    ) -> Outcome<()> {
         let reload = |job| reload(session, job, original, file);
         let task = match request {
             Request::CreateJob(create) => {
@@ -68,7 +68,7 @@ fn reload(
     changed: EvaluatedJob,
     original: &LoadedJob,
     file: &Path,
-) -> Result<LoadedJob, CommandError> {
+) -> Outcome<LoadedJob> {
     let file = changed.into_file(&file.to_string_lossy());
     let mut file = file.map_err(|error| invalid(&error.to_string()))?;
     if file.keys().first() != Some(&original.key) {
@@ -89,11 +89,7 @@ fn reload(
     Ok(job)
 }
 
-fn replace_job(
-    update: &mut JobUpdateRequest,
-    job: LoadedJob,
-    original: &LoadedJob,
-) -> Result<(), CommandError> {
+fn replace_job(update: &mut JobUpdateRequest, job: LoadedJob, original: &LoadedJob) -> Outcome<()> {
     if job.update != original.update {
         let previous = update.settings.take().unwrap_or_default();
         update.settings = Some(JobUpdateSettings {

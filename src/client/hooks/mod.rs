@@ -130,7 +130,7 @@ fn plugin_error(error: &LoadError) -> CommandError {
 }
 
 /// Aborts the command if a plug-in requested it.
-fn check_abort(ctx: &mut Context<'_>, around: &PluginResponse) -> Result<(), CommandError> {
+fn check_abort(ctx: &mut Context<'_>, around: &PluginResponse) -> Outcome<()> {
     if let Some(text) = &around.printed {
         ctx.print_block(text);
     }
@@ -156,7 +156,7 @@ impl Hooks {
         &mut self,
         ctx: &mut Context<'_>,
         args: &[String],
-    ) -> Result<Dispatched, CommandError> {
+    ) -> Outcome<Dispatched> {
         let files = plugin_files(&ctx.settings);
         if files.is_empty() {
             return Ok(Dispatched {
@@ -186,7 +186,7 @@ impl Hooks {
         })
     }
 
-    fn around(&mut self, request: Value) -> Result<PluginResponse, CommandError> {
+    fn around(&mut self, request: Value) -> Outcome<PluginResponse> {
         let response = self.loader.call(request, None);
         let response = response.map_err(|error| plugin_error(&error))?;
         serde_json::from_value(response)
@@ -199,7 +199,7 @@ impl Hooks {
         path: &[String],
         given: &Map<String, Value>,
         args: &[String],
-    ) -> Result<(), CommandError> {
+    ) -> Outcome<()> {
         let skipped = ctx.skip_hooks.as_deref().unwrap_or_default();
         let names = skipped.split(',').map(str::trim);
         self.skipped = names
@@ -334,7 +334,7 @@ impl Session<'_, '_> {
         repeat: Retry,
         heading: &str,
         hooked: &HookedCall,
-    ) -> Result<(), CommandError> {
+    ) -> Outcome<()> {
         let response = self.call_hooked(cluster, &mut request.clone(), repeat, hooked)?;
         expect_ok(self.ctx, response, heading).map(|_| ())
     }
@@ -350,7 +350,7 @@ impl Session<'_, '_> {
         request: &mut Request,
         repeat: Retry,
         hooked: &HookedCall,
-    ) -> Result<Response, CommandError> {
+    ) -> Outcome<Response> {
         let changes = self.run_pre_hooks(hooked)?;
         self.run_then_report(hooked, |session| {
             if let Some(changes) = changes
@@ -371,13 +371,13 @@ impl Session<'_, '_> {
     pub(crate) fn hooked(
         &mut self,
         hooked: &HookedCall,
-        work: impl FnOnce(&mut Self) -> Result<Response, CommandError>,
-    ) -> Result<Response, CommandError> {
+        work: impl FnOnce(&mut Self) -> Outcome<Response>,
+    ) -> Outcome<Response> {
         self.run_pre_hooks(hooked)?;
         self.run_then_report(hooked, work)
     }
 
-    fn run_pre_hooks(&mut self, hooked: &HookedCall) -> Result<Option<HookChanges>, CommandError> {
+    fn run_pre_hooks(&mut self, hooked: &HookedCall) -> Outcome<Option<HookChanges>> {
         let method = hooked.method;
         let results = self.hooks.run(hooked, "pre", json!({}));
         let HookResults {
@@ -401,8 +401,8 @@ impl Session<'_, '_> {
     fn run_then_report(
         &mut self,
         hooked: &HookedCall,
-        work: impl FnOnce(&mut Self) -> Result<Response, CommandError>,
-    ) -> Result<Response, CommandError> {
+        work: impl FnOnce(&mut Self) -> Outcome<Response>,
+    ) -> Outcome<Response> {
         let method = hooked.method;
         let result = work(self);
         let (event, more) = match &result {

@@ -2,7 +2,7 @@
 
 use super::step::Step;
 use crate::convert;
-use crate::exit::{CommandError, Exit};
+use crate::exit::{CommandError, Exit, Outcome};
 use crate::jobfile::JobFile;
 use crate::key::ClusterJob;
 use crate::session::Session;
@@ -37,11 +37,7 @@ impl Application {
     /// # Errors
     ///
     /// Fails if `prune` is set and the file does not reliably identify the application and its jobs.
-    pub(crate) fn new(
-        file: &JobFile,
-        keys: &[ClusterJob],
-        prune: bool,
-    ) -> Result<Self, CommandError> {
+    pub(crate) fn new(file: &JobFile, keys: &[ClusterJob], prune: bool) -> Outcome<Self> {
         let explicit = file.application.clone().filter(|it| is_identifier(it));
         let problem = if explicit.is_none() {
             Some(
@@ -69,7 +65,7 @@ impl Application {
         &self,
         session: &mut Session<'_, '_>,
         steps: &mut [Step],
-    ) -> Result<Option<Vec<Leftover>>, CommandError> {
+    ) -> Outcome<Option<Vec<Leftover>>> {
         let mut leftovers = None;
         for scope in BTreeSet::from_iter(steps.iter().map(Step::scope)) {
             let (cluster, role, environment) = scope.clone();
@@ -107,7 +103,7 @@ impl Application {
     }
 
     /// Rejects the jobs of another application if the file has default keys: most projects have a `web` and a `db`.
-    pub(crate) fn check_ownership(&self, steps: &[Step]) -> Result<(), CommandError> {
+    pub(crate) fn check_ownership(&self, steps: &[Step]) -> Outcome<()> {
         let is_other = |it: &&String| self.omits_keys && **it != self.name;
         for step in steps {
             let owner = step.recorded_application().and_then(|it| it.name.as_ref());

@@ -1,7 +1,7 @@
 //! The deployed state of a cron job, and its differences from a job file.
 
 use super::current::{self, current_job, current_version, is_equivalent, versions};
-use crate::exit::CommandError;
+use crate::exit::Outcome;
 use crate::key::ClusterJob;
 use crate::render::fields::Difference;
 use crate::render::history::Decision;
@@ -22,15 +22,12 @@ impl CronJob {
     pub(crate) fn scheduled(
         session: &mut Session<'_, '_>,
         key: &ClusterJob,
-    ) -> Result<Option<Self>, CommandError> {
+    ) -> Outcome<Option<Self>> {
         Ok(current_job(session, key)?.and_then(|config| Self::new(config, false)))
     }
 
     /// Returns the job if it is scheduled or stopped.
-    pub(crate) fn find(
-        session: &mut Session<'_, '_>,
-        key: &ClusterJob,
-    ) -> Result<Option<Self>, CommandError> {
+    pub(crate) fn find(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<Option<Self>> {
         if let Some(job) = Self::scheduled(session, key)? {
             return Ok(Some(job));
         }

@@ -1,7 +1,7 @@
 //! Reads a job's current configuration from the cluster, and compares task configurations.
 
 use crate::convert;
-use crate::exit::{CommandError, Exit};
+use crate::exit::{Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::render::fields::{Difference, differences};
 use crate::session::Session;
@@ -20,7 +20,7 @@ use serde_json::Value;
 pub(crate) fn current_job(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
-) -> Result<Option<JobConfiguration>, CommandError> {
+) -> Outcome<Option<JobConfiguration>> {
     let owner_role = Some(key.job.role().to_owned());
     let request = Request::GetJobs(Box::new(GetJobs { owner_role }));
     let jobs: GetJobsResult = session.query(&key.cluster, &request)?.unwrap_or_default();
@@ -32,7 +32,7 @@ pub(crate) fn current_job(
 pub(crate) fn versions(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
-) -> Result<Option<GetJobVersionsResult>, CommandError> {
+) -> Outcome<Option<GetJobVersionsResult>> {
     let job = Some(convert::job_key(&key.job));
     let request = Request::GetJobVersions(Box::new(JobArguments { job }));
     match session.query(&key.cluster, &request) {
@@ -77,7 +77,7 @@ pub(crate) fn data_directories(
     session: &mut Session<'_, '_>,
     cluster: &str,
     query: ListData,
-) -> Result<Vec<DataStatus>, CommandError> {
+) -> Outcome<Vec<DataStatus>> {
     let request = Request::ListData(Box::new(query));
     let found: Option<ListDataResult> = session.query(cluster, &request)?;
     Ok(found.unwrap_or_default().directories)

@@ -1,7 +1,7 @@
 //! Checks that the tasks of a planned job can be placed, and that they get the time to stop that the file suggests.
 
 use super::step::{Action, Kind, Step};
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::task::job_runtime;
 use aurora_base::terminal::escape_line;
 use aurora_model::RuntimeConfig;
@@ -12,7 +12,7 @@ use aurora_thrift::api::Misfit;
 const SHUTDOWN_SECS: i32 = 240;
 
 /// Rejects a job that cannot be placed, or adds warnings. `earlier` are the steps that have yet to be applied first.
-pub(crate) fn check(mut step: Step, earlier: &[Step]) -> Result<Step, CommandError> {
+pub(crate) fn check(mut step: Step, earlier: &[Step]) -> Outcome<Step> {
     if step.action.is_change() {
         step.warnings.extend(finalization_warning(&step));
         step.warnings.extend(shutdown_warning(&step));

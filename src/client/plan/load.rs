@@ -4,7 +4,7 @@ use super::application::Application;
 use super::step::Kind;
 use crate::args::Deploy;
 use crate::defaults::KeyDefaults;
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::jobfile::{LoadedJob, LoadedKey, backup_job_names};
 use crate::key::ClusterJob;
 use crate::names::{JobName, JobSelector};
@@ -24,7 +24,7 @@ pub(crate) struct Loaded {
 }
 
 /// Evaluates the file once and returns the selected jobs in file order. Other jobs may be invalid.
-pub(crate) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Result<Loaded, CommandError> {
+pub(crate) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome<Loaded> {
     let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
     let request = session.load_request(&source, None);
     let mut file = session.read_file_with(&request, key_defaults(args))?;
@@ -96,7 +96,7 @@ pub(crate) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Result<Loade
 }
 
 /// Gives all jobs the same new ID, so that those with the same build still share it.
-fn request_rebuild(jobs: &mut [(ClusterJob, LoadedJob)]) -> Result<(), CommandError> {
+fn request_rebuild(jobs: &mut [(ClusterJob, LoadedJob)]) -> Outcome<()> {
     // The time, so that a new job inherits the latest.
     let id = aurora_base::clock::wall().as_ms();
     let runtimes = jobs
@@ -137,7 +137,7 @@ fn key_defaults(args: &Deploy) -> KeyDefaults<'_> {
 }
 
 /// `--environment staging` must never change a job in production.
-fn check_environment(args: &Deploy, jobs: &[(ClusterJob, LoadedJob)]) -> Result<(), CommandError> {
+fn check_environment(args: &Deploy, jobs: &[(ClusterJob, LoadedJob)]) -> Outcome<()> {
     if let Some(wanted) = &args.environment
         && let Some((key, _)) = jobs.iter().find(|(it, _)| it.job.environment() != wanted)
     {
@@ -151,7 +151,7 @@ fn check_environment(args: &Deploy, jobs: &[(ClusterJob, LoadedJob)]) -> Result<
 }
 
 /// Rejects a selection that omits part of an environment, because that part may be what replaces a pruned job.
-fn check_selection(keys: &[ClusterJob], wanted: &BTreeSet<String>) -> Result<(), CommandError> {
+fn check_selection(keys: &[ClusterJob], wanted: &BTreeSet<String>) -> Outcome<()> {
     let scope =
         |it: &ClusterJob| format!("{}/{}/{}", it.cluster, it.job.role(), it.job.environment());
     let (selected, omitted): (Vec<_>, Vec<_>) =
@@ -167,10 +167,7 @@ fn check_selection(keys: &[ClusterJob], wanted: &BTreeSet<String>) -> Result<(),
     }
 }
 
-fn rerun(
-    args: &Deploy,
-    jobs: &[(ClusterJob, LoadedJob)],
-) -> Result<BTreeSet<ClusterJob>, CommandError> {
+fn rerun(args: &Deploy, jobs: &[(ClusterJob, LoadedJob)]) -> Outcome<BTreeSet<ClusterJob>> {
     let batch = jobs
         .iter()
         .filter(|(_, job)| Kind::of(&job.config) == Kind::Batch);
@@ -196,7 +193,7 @@ pub(crate) fn domains(job: &LoadedJob) -> &[String] {
 }
 
 /// Rejects conflicts of ports and domains within the file. The scheduler checks each job only against existing jobs.
-fn check_claims(jobs: &[(ClusterJob, LoadedJob)]) -> Result<(), CommandError> {
+fn check_claims(jobs: &[(ClusterJob, LoadedJob)]) -> Outcome<()> {
     let mut owners = BTreeMap::new();
     for (key, job) in jobs {
         let ports = exposed_ports(job)

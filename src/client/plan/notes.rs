@@ -1,7 +1,7 @@
 //! Prints the scheduler's notes on a job as warnings of the command that they concern.
 
 use crate::convert;
-use crate::exit::{CommandError, Exit};
+use crate::exit::{Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::session::Session;
 use aurora_protocol::inspection::DATABASE_NOTE;
@@ -13,7 +13,7 @@ pub(crate) fn warn_about_database(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     instances: Vec<i32>,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     let args = GetProblems {
         inspect: Some(true),
         job: Some(convert::job_key(&key.job)),
@@ -31,7 +31,7 @@ pub(super) fn warn(
     key: &ClusterJob,
     kind: &str,
     args: GetProblems,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     let request = Request::GetProblems(Box::new(args));
     let found: GetProblemsResult = session.query(&key.cluster, &request)?.unwrap_or_default();
     for note in found.notes {

@@ -3,7 +3,7 @@
 use super::load::exposed_ports;
 use super::request::{instances, update_diff};
 use super::step::{Action, Step};
-use crate::exit::CommandError;
+use crate::exit::Outcome;
 use crate::session::Session;
 use aurora_thrift::api::{JobUpdateStrategy, OverlapForecast};
 
@@ -12,7 +12,7 @@ const ANNOUNCED: &str =
     "if the cluster uses ZooKeeper, its clients can reach a replacement before it takes over";
 
 /// Adds a line if the update cannot use `overlap` as requested, or if it interrupts an exposed service.
-pub(crate) fn annotate(session: &mut Session<'_, '_>, step: &mut Step) -> Result<(), CommandError> {
+pub(crate) fn annotate(session: &mut Session<'_, '_>, step: &mut Step) -> Outcome<()> {
     if step.action != Action::Update {
         return Ok(());
     }

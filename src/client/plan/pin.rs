@@ -3,7 +3,7 @@
 //! A pinned image is `NAME:TAG@DIGEST`. Docker, Mesos and agents of every release pull it by digest.
 
 use super::current::{current_job, current_version, versions};
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::images;
 use crate::jobfile::LoadedJob;
 use crate::key::ClusterJob;
@@ -26,7 +26,7 @@ const DATA_POINTERS: [&str; 3] = [
 pub(crate) fn pin_all(
     session: &mut Session<'_, '_>,
     jobs: &mut [(ClusterJob, LoadedJob)],
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     // One request per tag, so that all jobs get the same digest.
     let mut digests = BTreeMap::new();
     for (key, job) in jobs {
@@ -88,7 +88,7 @@ fn deployed_digest(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     name: &str,
-) -> Result<Option<String>, CommandError> {
+) -> Outcome<Option<String>> {
     let versions = versions(session, key)?;
     let image = match versions.as_ref().and_then(current_version) {
         Some(config) => image_of(config),

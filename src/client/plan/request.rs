@@ -1,7 +1,7 @@
 //! The request for an update, and the scheduler's preview of it.
 
 use super::current::is_equivalent;
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::key::{ClusterJob, MAX_INSTANCES};
 use crate::session::Session;
 use aurora_base::rng::Rng;
@@ -56,7 +56,7 @@ pub(crate) fn agree_on_switch(
     settings: &mut JobUpdateSettings,
     diff: &GetJobUpdateDiffResult,
     key: &ClusterJob,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     if settings.switch == Some(true) && diff.switch_room.is_none() {
         let message = format!(
             "The scheduler of cluster {} is too old for {key}, which has switch=True, the default of edition 2. \
@@ -117,7 +117,7 @@ pub(crate) fn update_diff(
     session: &mut Session<'_, '_>,
     cluster: &str,
     update: &Update,
-) -> Result<GetJobUpdateDiffResult, CommandError> {
+) -> Outcome<GetJobUpdateDiffResult> {
     let request = Request::GetJobUpdateDiff(Box::new(GetJobUpdateDiff {
         request: Some(update.request.clone()),
     }));
@@ -144,7 +144,7 @@ pub(crate) fn populated(
     session: &mut Session<'_, '_>,
     cluster: &str,
     configuration: JobConfiguration,
-) -> Result<TaskConfig, CommandError> {
+) -> Outcome<TaskConfig> {
     let request = Request::PopulateJobConfig(Box::new(PopulateJobConfig {
         description: Some(configuration),
         ..PopulateJobConfig::default()

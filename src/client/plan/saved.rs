@@ -1,7 +1,7 @@
 //! Plans: updates previewed by `aurora job plan` and stored until they are applied.
 
 use crate::context::{Context, Settings};
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::timeouts;
 use serde::{Deserialize, Serialize};
 use std::collections::hash_map::DefaultHasher;
@@ -88,7 +88,7 @@ impl Plan {
     /// # Errors
     ///
     /// Fails with status 6 if there is no such plan.
-    pub(crate) fn load(settings: &Settings, id: &str) -> Result<Self, CommandError> {
+    pub(crate) fn load(settings: &Settings, id: &str) -> Outcome<Self> {
         let is_id = !id.is_empty() && id.chars().all(|c| c.is_ascii_hexdigit());
         let text = directory(settings)
             .filter(|_| is_id)

@@ -6,7 +6,7 @@ use super::current::{changes, current_job, current_version, is_equivalent, versi
 use super::request::{Update, agree_on_switch, numbers, populated, update_diff};
 use super::updates::{active, update_details};
 use super::updates::{paused, status_of};
-use crate::exit::{CommandError, Exit};
+use crate::exit::{CommandError, Exit, Outcome};
 use crate::jobfile::LoadedJob;
 use crate::key::ClusterJob;
 use crate::render::fields::Difference;
@@ -151,7 +151,7 @@ impl Step {
         is_rerun: bool,
         timeout: Option<Duration>,
         is_shown: bool,
-    ) -> Result<Self, CommandError> {
+    ) -> Outcome<Self> {
         let wanted = populated(session, &key.cluster, job.config.clone())?;
         let mut step = Self {
             kind: Kind::of(&job.config),
@@ -200,7 +200,7 @@ impl Step {
         update: Option<JobUpdateKey>,
         timeout: Option<Duration>,
         is_shown: bool,
-    ) -> Result<(), CommandError> {
+    ) -> Outcome<()> {
         if update.is_none() && self.kind != Kind::Cron {
             self.warnings
                 .extend(await_kills(session, &self.key, timeout)?);
@@ -242,7 +242,7 @@ impl Step {
     }
 
     /// Returns the request that updates a service.
-    pub(crate) fn update(&self) -> Result<Update, CommandError> {
+    pub(crate) fn update(&self) -> Outcome<Update> {
         Ok(Update {
             deployment: Some(self.deployment()),
             ..Update::new(&self.job.config, self.update_settings()?)
@@ -317,14 +317,14 @@ impl Step {
         }
     }
 
-    fn update_settings(&self) -> Result<JobUpdateSettings, CommandError> {
+    fn update_settings(&self) -> Outcome<JobUpdateSettings> {
         self.job
             .update
             .clone()
             .map_err(|reason| configuration_error(&reason.to_string()))
     }
 
-    fn check_kind(&self, current: Option<Kind>) -> Result<(), CommandError> {
+    fn check_kind(&self, current: Option<Kind>) -> Outcome<()> {
         let Some(current) = current.filter(|kind| *kind != self.kind) else {
             return Ok(());
         };
@@ -357,7 +357,7 @@ impl Step {
         session: &mut Session<'_, '_>,
         wanted: &TaskConfig,
         update: Option<JobUpdateKey>,
-    ) -> Result<(), CommandError> {
+    ) -> Outcome<()> {
         let key = &self.key;
         let diff = update_diff(session, &key.cluster, &self.update()?)?;
         if let Ok(settings) = &mut self.job.update {
@@ -390,7 +390,7 @@ impl Step {
         diff: &Changes,
         update: JobUpdateKey,
         takes_over: bool,
-    ) -> Result<(), CommandError> {
+    ) -> Outcome<()> {
         use JobUpdateStatus as S;
         let key = &self.key;
         let details = update_details(session, &key.cluster, update.clone())?.unwrap_or_default();
@@ -424,11 +424,7 @@ impl Step {
         Ok(())
     }
 
-    fn plan_batch(
-        &mut self,
-        session: &mut Session<'_, '_>,
-        wanted: &TaskConfig,
-    ) -> Result<(), CommandError> {
+    fn plan_batch(&mut self, session: &mut Session<'_, '_>, wanted: &TaskConfig) -> Outcome<()> {
         let key = &self.key;
         let tasks = session.tasks_with_configs(key, task_query(&key.job, &[], None))?;
         let count = self.count();
@@ -519,11 +515,7 @@ impl Step {
     }
 
     /// Runs the checks that happen only on submission: permissions, quota, limits, update settings and cron schedule.
-    fn dry_run(
-        &mut self,
-        session: &mut Session<'_, '_>,
-        is_shown: bool,
-    ) -> Result<(), CommandError> {
+    fn dry_run(&mut self, session: &mut Session<'_, '_>, is_shown: bool) -> Outcome<()> {
         let settings = (self.kind == Kind::Service).then(|| self.update_settings());
         // Any other change stops only the instances beyond the new count.
         let first_stopped = match self.action {
@@ -554,7 +546,7 @@ fn await_kills(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     timeout: Option<Duration>,
-) -> Result<Option<String>, CommandError> {
+) -> Outcome<Option<String>> {
     let Some(timeout) = timeout else {
         let stopping = Stopping::Instances.tasks(session, key)?;
         let warning = "this plan counts tasks that are still stopping. A deploy waits for them, so its plan may differ";

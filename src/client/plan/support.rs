@@ -1,6 +1,6 @@
 //! Detects schedulers that would silently drop the newer fields of a job, as Thrift does with unknown fields.
 
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::jobfile::LoadedJob;
 use crate::session::Session;
 use crate::task::job_runtime;
@@ -136,7 +136,7 @@ fn probe(job: &LoadedJob, runtime: Option<&RuntimeConfig>) -> JobConfiguration {
 }
 
 /// Fails if the job uses fields that its scheduler does not support.
-pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Result<(), CommandError> {
+pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Outcome<()> {
     let runtime = job_runtime(&job.config);
     let has_notify = job.config.task_config.iter().any(|it| it.notify.is_some());
     if runtime.is_none() && job.config.cron_timezone.is_none() && !has_notify {

@@ -2,7 +2,7 @@
 
 use super::request::{MARK, Update};
 use crate::convert;
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::session::Session;
@@ -25,7 +25,7 @@ pub(crate) fn submit(
     update: Update,
     message: Option<&str>,
     instances: Option<&BTreeSet<u32>>,
-) -> Result<(Option<JobUpdateKey>, String), CommandError> {
+) -> Outcome<(Option<JobUpdateKey>, String)> {
     let mut request = Request::StartJobUpdate(Box::new(StartJobUpdate {
         deployment: update.deployment,
         request: Some(update.request),
@@ -51,7 +51,7 @@ fn started(
     session: &mut Session<'_, '_>,
     response: Response,
     mark: &Metadata,
-) -> Result<Option<JobUpdateKey>, CommandError> {
+) -> Outcome<Option<JobUpdateKey>> {
     let marked = |result: &StartJobUpdateResult| {
         let summary = result.update_summary.as_ref();
         summary.is_some_and(|summary| summary.metadata.contains(mark))
@@ -73,7 +73,7 @@ pub(crate) fn update_details(
     session: &mut Session<'_, '_>,
     cluster: &str,
     update: JobUpdateKey,
-) -> Result<Option<JobUpdateDetails>, CommandError> {
+) -> Outcome<Option<JobUpdateDetails>> {
     let request = Request::GetJobUpdateDetails(Box::new(GetJobUpdateDetails {
         key: None,
         query: Some(JobUpdateQuery {
@@ -94,7 +94,7 @@ pub(crate) fn ambiguous() -> CommandError {
 pub(crate) fn active(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
-) -> Result<Option<JobUpdateKey>, CommandError> {
+) -> Outcome<Option<JobUpdateKey>> {
     let query = JobUpdateQuery {
         job_key: Some(convert::job_key(&key.job)),
         update_statuses: ACTIVE_JOB_UPDATE_STATES.to_vec(),
@@ -111,7 +111,7 @@ pub(crate) fn summaries(
     session: &mut Session<'_, '_>,
     cluster: &str,
     query: JobUpdateQuery,
-) -> Result<Vec<JobUpdateSummary>, CommandError> {
+) -> Outcome<Vec<JobUpdateSummary>> {
     let request = Request::GetJobUpdateSummaries(Box::new(GetJobUpdateSummaries {
         job_update_query: Some(query),
     }));

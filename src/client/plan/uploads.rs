@@ -2,7 +2,7 @@
 
 use super::current::current_version;
 use super::step::Step;
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::files;
 use crate::session::Session;
 use crate::task::job_runtime;
@@ -11,7 +11,7 @@ use aurora_thrift::convert::runtime_config;
 use serde_json::{Value, json};
 
 /// Adds the warnings that no earlier job has, or rejects the uploads.
-pub(crate) fn check(session: &mut Session<'_, '_>, mut step: Step) -> Result<Step, CommandError> {
+pub(crate) fn check(session: &mut Session<'_, '_>, mut step: Step) -> Outcome<Step> {
     session.archives.is_planned = true;
     if step.action.is_change() {
         step.warnings.extend(files::review(session, &step.job)?);
@@ -20,7 +20,7 @@ pub(crate) fn check(session: &mut Session<'_, '_>, mut step: Step) -> Result<Ste
 }
 
 /// Prints the files that differ from each job's current version. Jobs with the same change share one list.
-pub(crate) fn list(session: &mut Session<'_, '_>, steps: &[Step]) -> Result<(), CommandError> {
+pub(crate) fn list(session: &mut Session<'_, '_>, steps: &[Step]) -> Outcome<()> {
     let mut groups: Vec<(_, Vec<&Step>)> = Vec::new();
     for step in steps.iter().filter(|it| it.action.is_change()) {
         let current = step.versions.as_ref().and_then(current_version);

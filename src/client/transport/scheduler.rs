@@ -5,7 +5,7 @@
 //! they are retried only if they were definitely not received.
 
 use crate::context::Context;
-use crate::exit::{CommandError, Exit};
+use crate::exit::{CommandError, Exit, Outcome};
 use crate::timeouts;
 use aurora_base::rng::Rng;
 use aurora_base::secret::hide;
@@ -242,7 +242,7 @@ impl Scheduler {
         ctx: &mut Context<'_>,
         request: &Request,
         repeat: Retry,
-    ) -> Result<Response, CommandError> {
+    ) -> Outcome<Response> {
         let id = (request.scope() != Scope::Open).then(|| self.rng.uuid());
         self.with_retries(ctx, request.name(), |scheduler| {
             match scheduler.transport.exchange(request, id.as_deref()) {
@@ -274,11 +274,7 @@ impl Scheduler {
     /// # Errors
     ///
     /// See [`Scheduler::call`].
-    pub(crate) fn call_tasks(
-        &mut self,
-        ctx: &mut Context<'_>,
-        call: &[u8],
-    ) -> Result<Vec<u8>, CommandError> {
+    pub(crate) fn call_tasks(&mut self, ctx: &mut Context<'_>, call: &[u8]) -> Outcome<Vec<u8>> {
         const METHOD: &str = "a task call";
         self.with_retries(ctx, METHOD, |scheduler| {
             match scheduler.transport.call_tasks(call) {
@@ -296,11 +292,7 @@ impl Scheduler {
     /// # Errors
     ///
     /// See [`Scheduler::call`].
-    pub(crate) fn read_page(
-        &mut self,
-        ctx: &mut Context<'_>,
-        path: &str,
-    ) -> Result<Vec<u8>, CommandError> {
+    pub(crate) fn read_page(&mut self, ctx: &mut Context<'_>, path: &str) -> Outcome<Vec<u8>> {
         self.with_retries(ctx, path, |scheduler| {
             match scheduler.transport.read_page(path) {
                 Ok(page) => Ok(Ok(page)),
@@ -319,7 +311,7 @@ impl Scheduler {
         &mut self,
         ctx: &mut Context<'_>,
         path: &str,
-    ) -> Result<Option<Vec<u8>>, CommandError> {
+    ) -> Outcome<Option<Vec<u8>>> {
         self.with_retries(ctx, path, |scheduler| {
             match scheduler.transport.read_page(path) {
                 Ok(page) => Ok(Ok(Some(page))),
@@ -339,7 +331,7 @@ impl Scheduler {
         &mut self,
         ctx: &mut Context<'_>,
         path: &str,
-    ) -> Result<BundleStatus, CommandError> {
+    ) -> Outcome<BundleStatus> {
         self.transfer(ctx, FILES_UPLOAD, |transport| transport.bundle_status(path))
     }
 
@@ -349,7 +341,7 @@ impl Scheduler {
         ctx: &mut Context<'_>,
         path: &str,
         upload: &Upload<'_>,
-    ) -> Result<(), CommandError> {
+    ) -> Outcome<()> {
         self.transfer(ctx, FILES_UPLOAD, |transport| {
             transport.put_bundle(path, upload)
         })
@@ -360,7 +352,7 @@ impl Scheduler {
         &mut self,
         ctx: &mut Context<'_>,
         download: &Download<'_>,
-    ) -> Result<u64, CommandError> {
+    ) -> Outcome<u64> {
         self.transfer(ctx, "the download of a backup", |transport| {
             transport.download_backup(download).map_err(without_backups)
         })
@@ -372,7 +364,7 @@ impl Scheduler {
         ctx: &mut Context<'_>,
         name: &str,
         upload: &Upload<'_>,
-    ) -> Result<(), CommandError> {
+    ) -> Outcome<()> {
         self.transfer(ctx, "the upload of a backup", |transport| {
             let uploaded = transport.put_bundle(&format!("backup/{name}"), upload);
             uploaded.map_err(without_backups)
@@ -385,7 +377,7 @@ impl Scheduler {
         ctx: &mut Context<'_>,
         method: &str,
         step: impl Fn(&mut dyn Transport) -> Result<T, TransportError>,
-    ) -> Result<T, CommandError> {
+    ) -> Outcome<T> {
         self.with_retries(ctx, method, |scheduler| {
             match step(&mut *scheduler.transport) {
                 Ok(result) => Ok(Ok(result)),
@@ -421,8 +413,8 @@ impl Scheduler {
         &mut self,
         ctx: &mut Context<'_>,
         method: &str,
-        mut attempt: impl FnMut(&mut Self) -> Result<Result<T, TransientError>, CommandError>,
-    ) -> Result<T, CommandError> {
+        mut attempt: impl FnMut(&mut Self) -> Outcome<Result<T, TransientError>>,
+    ) -> Outcome<T> {
         let start = ctx.time().now();
         let mut attempts = 0;
         let mut last = String::new();
@@ -460,7 +452,7 @@ impl Scheduler {
     }
 
     /// Handles a scheduler that defers a call. It may be starting, or only waiting for an agent.
-    fn not_ready(&self, reply: &Reply) -> Result<TransientError, CommandError> {
+    fn not_ready(&self, reply: &Reply) -> Outcome<TransientError> {
         let (uri, detail) = (&self.uri, details(&reply.response));
         let fallback = || !detail.contains(UNINITIALIZED_0_1);
         if !reply.is_initialized.unwrap_or_else(fallback) {
@@ -481,7 +473,7 @@ impl Scheduler {
         method: &str,
         repeat: Retry,
         error: TransportError,
-    ) -> Result<TransientError, CommandError> {
+    ) -> Outcome<TransientError> {
         let uri = &self.uri;
         match error {
             TransportError::UnknownHost(reason) if !uri.contains(',') => {
@@ -589,7 +581,7 @@ pub(crate) fn expect_ok(
     response: Response,
 
     heading: &str,
-) -> Result<Option<ResponseResult>, CommandError> {
+) -> Outcome<Option<ResponseResult>> {
     let detail = details(&response);
     match response.response_code {
         Some(ResponseCode::Ok) => {

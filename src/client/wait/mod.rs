@@ -5,7 +5,7 @@ pub(crate) mod ports;
 pub(crate) mod progress;
 pub(crate) mod rollout;
 
-use super::exit::{CommandError, Exit};
+use super::exit::{CommandError, Exit, Outcome};
 use super::key::ClusterJob;
 use super::session::{Session, instance_of};
 use super::task::{id_of, newest, stop_timeout, was_skipped};
@@ -72,8 +72,8 @@ impl Waiter {
     pub(crate) fn until<T>(
         mut self,
         session: &mut Session<'_, '_>,
-        mut goal: impl FnMut(&mut Session<'_, '_>, &mut Self) -> Result<Option<T>, CommandError>,
-    ) -> Result<T, CommandError> {
+        mut goal: impl FnMut(&mut Session<'_, '_>, &mut Self) -> Outcome<Option<T>>,
+    ) -> Outcome<T> {
         loop {
             if let Some(result) = goal(session, &mut self)? {
                 return Ok(result);
@@ -191,7 +191,7 @@ pub(crate) fn wait(
     instances: Option<&BTreeSet<u32>>,
     goal: TargetState,
     limit: Option<Duration>,
-) -> Result<BTreeSet<u32>, CommandError> {
+) -> Outcome<BTreeSet<u32>> {
     let mut rejected_since = None;
     Waiter::new(session, Pace::Backoff, limit.is_none()).until(session, |session, waiter| {
         let tasks = session.tasks(key, &[], instances)?;
@@ -253,7 +253,7 @@ impl Stopping {
         self,
         session: &mut Session<'_, '_>,
         key: &ClusterJob,
-    ) -> Result<Vec<ScheduledTask>, CommandError> {
+    ) -> Outcome<Vec<ScheduledTask>> {
         let mut tasks = session.tasks(key, &[ScheduleStatus::Killing], None)?;
         tasks.retain(|task| self == Self::All || task.is_secondary.is_none());
         Ok(tasks)
@@ -268,7 +268,7 @@ pub(crate) fn await_kills(
     limit: Duration,
     stopping: Stopping,
     status: impl Fn(&BTreeSet<u32>) -> String,
-) -> Result<Option<(BTreeSet<u32>, Duration)>, CommandError> {
+) -> Outcome<Option<(BTreeSet<u32>, Duration)>> {
     Waiter::new(session, Pace::Adaptive, true).until(session, |session, waiter| {
         let tasks = stopping.tasks(session, key)?;
         if tasks.is_empty() {
@@ -308,7 +308,7 @@ pub(crate) fn await_temporary_kills(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     limit: Duration,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     Waiter::new(session, Pace::Adaptive, true).until(session, |session, waiter| {
         let (_, tasks) = session.tasks_and_temporary(key, &[ScheduleStatus::Killing])?;
         let Some(task) = tasks
@@ -335,7 +335,7 @@ pub(crate) fn await_temporary_kills(
 pub(crate) fn first_launch_failure(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
-) -> Result<Option<String>, CommandError> {
+) -> Outcome<Option<String>> {
     Waiter::new(session, Pace::Fixed(timeouts::TASK_POLL_INTERVAL), false).until(
         session,
         |session, waiter| {

@@ -1,6 +1,6 @@
 //! The scheduler's reasons for pending instances.
 
-use crate::exit::CommandError;
+use crate::exit::Outcome;
 use crate::key::ClusterJob;
 use crate::render::diff::ranges;
 use crate::session::{Session, instance_of, task_query};
@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) fn reasons(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
-) -> Result<BTreeMap<String, String>, CommandError> {
+) -> Outcome<BTreeMap<String, String>> {
     let query = task_query(&key.job, &[], None);
     let request = Request::GetPendingReason(Box::new(GetPendingReason {
         query: Some(query),

@@ -1,6 +1,6 @@
 //! Checks that hosts listen on the exposed ports of a deployed job.
 
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::names::find_status;
 use crate::plan::load::exposed_ports;
 use crate::plan::step::Step;
@@ -10,7 +10,7 @@ use aurora_thrift::api::JobProblemKind;
 
 /// Fails if no host forwards a port, because later jobs would reach the wrong program. Warns if only some hosts fail to
 /// forward it.
-pub(crate) fn check(session: &mut Session<'_, '_>, step: &Step) -> Result<(), CommandError> {
+pub(crate) fn check(session: &mut Session<'_, '_>, step: &Step) -> Outcome<()> {
     if exposed_ports(&step.job).is_empty() {
         return Ok(());
     }

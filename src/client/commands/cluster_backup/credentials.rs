@@ -1,7 +1,7 @@
 //! Collects the password and the credentials of a repository.
 
 use crate::context::Context;
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::secret_input;
 use aurora_base::config_file;
 use aurora_restic::Repository;
@@ -32,7 +32,7 @@ pub(super) fn read(
     address: &str,
     env_file: Option<&str>,
     is_setup: bool,
-) -> Result<Repository, CommandError> {
+) -> Outcome<Repository> {
     secret_input::disable_core_dumps();
     let mut variables = match env_file {
         Some(path) => from_file(ctx, path)?,
@@ -72,7 +72,7 @@ fn from_environment() -> Variables {
         .collect()
 }
 
-fn from_file(ctx: &mut Context<'_>, path: &str) -> Result<Variables, CommandError> {
+fn from_file(ctx: &mut Context<'_>, path: &str) -> Outcome<Variables> {
     let file = secret_input::read_env_file(path)
         .map_err(|error| CommandError::parameter(format!("{path}: {error}")))?;
     for warning in &file.warnings {
@@ -105,7 +105,7 @@ fn take_password(variables: &mut Variables) -> io::Result<Option<String>> {
     Ok(Some(text.trim().to_owned()))
 }
 
-fn prompt(ctx: &mut Context<'_>, must_repeat: bool) -> Result<String, CommandError> {
+fn prompt(ctx: &mut Context<'_>, must_repeat: bool) -> Outcome<String> {
     let password = secret_input::read(ctx, Repository::PASSWORD);
     let password = password
         .map_err(|it| CommandError::new(it.exit, format!("RESTIC_PASSWORD: {}", it.message)))?;

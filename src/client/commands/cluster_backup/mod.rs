@@ -6,7 +6,7 @@ pub(crate) mod restore;
 use super::host;
 use crate::args::BackupSetup;
 use crate::context::Context;
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::session::Session;
 use crate::timeouts;
 use crate::transport::scheduler::Retry;
@@ -15,7 +15,7 @@ use aurora_base::format;
 use aurora_thrift::api::{GetClusterBackupResult, SecretText, StartClusterBackup};
 use aurora_thrift::service::Request;
 
-pub(super) fn setup(session: &mut Session<'_, '_>, args: &BackupSetup) -> Result<(), CommandError> {
+pub(super) fn setup(session: &mut Session<'_, '_>, args: &BackupSetup) -> Outcome<()> {
     let cluster = host::cluster(session, args.cluster.as_ref())?;
     // Nobody should type a password only to be denied.
     fetch(session, &cluster)?;
@@ -48,7 +48,7 @@ pub(super) fn back_up(
     session: &mut Session<'_, '_>,
     cluster: Option<&String>,
     settings: Option<SecretText>,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     let cluster = host::cluster(session, cluster)?;
     let heading = match settings {
         Some(_) => "The leader cannot use this repository, so the settings are unchanged:",
@@ -69,18 +69,12 @@ pub(super) fn back_up(
     }
 }
 
-pub(super) fn status(
-    session: &mut Session<'_, '_>,
-    cluster: Option<&String>,
-) -> Result<(), CommandError> {
+pub(super) fn status(session: &mut Session<'_, '_>, cluster: Option<&String>) -> Outcome<()> {
     let state = fetch(session, &host::cluster(session, cluster)?)?;
     describe(session.ctx, state)
 }
 
-pub(super) fn disable(
-    session: &mut Session<'_, '_>,
-    cluster: Option<&String>,
-) -> Result<(), CommandError> {
+pub(super) fn disable(session: &mut Session<'_, '_>, cluster: Option<&String>) -> Outcome<()> {
     let (cluster, request) = (
         host::cluster(session, cluster)?,
         Request::DisableClusterBackup(Box::default()),
@@ -97,10 +91,7 @@ pub(super) fn disable(
     Ok(())
 }
 
-fn fetch(
-    session: &mut Session<'_, '_>,
-    cluster: &str,
-) -> Result<GetClusterBackupResult, CommandError> {
+fn fetch(session: &mut Session<'_, '_>, cluster: &str) -> Outcome<GetClusterBackupResult> {
     let request = Request::GetClusterBackup(Box::default());
     let result = session.call_ok(
         cluster,
@@ -114,7 +105,7 @@ fn fetch(
 }
 
 /// Fails unless the backups work.
-fn describe(ctx: &mut Context<'_>, state: GetClusterBackupResult) -> Result<(), CommandError> {
+fn describe(ctx: &mut Context<'_>, state: GetClusterBackupResult) -> Outcome<()> {
     let off =
         "The cluster is not backed up to a repository; run 'sudo aurora backup setup REPOSITORY'.";
     let repository = state.repository.ok_or_else(|| CommandError::failure(off))?;

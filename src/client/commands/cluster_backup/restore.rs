@@ -151,7 +151,7 @@ fn restore_state(
     })
 }
 
-fn wait_for_agent(session: &mut Session<'_, '_>, cluster: &str) -> Result<(), CommandError> {
+fn wait_for_agent(session: &mut Session<'_, '_>, cluster: &str) -> Outcome<()> {
     let time = session.ctx.time();
     let deadline = time.now() + timeouts::RESTORE_AGENT;
     while time.now() < deadline {
@@ -176,7 +176,7 @@ fn wait_for_agent(session: &mut Session<'_, '_>, cluster: &str) -> Result<(), Co
 }
 
 /// On a host with the name of a lost one, directories count as missing only after its agent's first report.
-fn is_data_reported(session: &mut Session<'_, '_>, cluster: &str) -> Result<bool, CommandError> {
+fn is_data_reported(session: &mut Session<'_, '_>, cluster: &str) -> Outcome<bool> {
     let mut directories = data_directories(session, cluster, ListData::default())?.into_iter();
     Ok(directories.all(|it| !it.is_host_connected || it.fault.is_some() || it.copy.is_some()))
 }

@@ -2,7 +2,7 @@
 
 use crate::args::{DataRestore, default_file};
 use crate::commands::versions::{arguments, await_stop, send};
-use crate::exit::CommandError;
+use crate::exit::Outcome;
 use crate::jobfile::LoadedJob;
 use crate::key::ClusterJob;
 use crate::names::{JobName, statuses};
@@ -58,7 +58,7 @@ pub(super) fn deployed(
     session: &mut Session<'_, '_>,
     cluster: &str,
     beside: Option<&ClusterJob>,
-) -> Result<Vec<Job>, CommandError> {
+) -> Outcome<Vec<Job>> {
     let query = GetJobStatuses {
         role: beside.map(|it| it.job.role().to_owned()),
         environment: beside.map(|it| it.job.environment().to_owned()),
@@ -82,7 +82,7 @@ pub(super) fn from_file(
     session: &mut Session<'_, '_>,
     name: &JobName,
     args: &DataRestore,
-) -> Result<(ClusterJob, Vec<Job>), CommandError> {
+) -> Outcome<(ClusterJob, Vec<Job>)> {
     let remedy =
         format!("No job '{name}' is deployed with a Backup, so name its job file with --file.");
     let path = args
@@ -112,7 +112,7 @@ pub(super) fn from_file(
     Ok((key, loaded.into_iter().map(to_job).collect()))
 }
 
-pub(super) fn stop(session: &mut Session<'_, '_>, jobs: &[&Job]) -> Result<(), CommandError> {
+pub(super) fn stop(session: &mut Session<'_, '_>, jobs: &[&Job]) -> Outcome<()> {
     for Job { key, .. } in jobs {
         session.ctx.print(&format!("Stopping {key}."));
         send(session, key, &Request::StopJob(arguments(key)))?;

@@ -95,7 +95,7 @@ fn plan<'a>(
     wanted: &Wanted<'a>,
     args: &DataRestore,
     shown: &mut Vec<Value>,
-) -> Result<Plan<'a>, CommandError> {
+) -> Outcome<Plan<'a>> {
     let (owner, instance) = (wanted.owner, wanted.instance);
     let at = args
         .at
@@ -251,7 +251,7 @@ fn confirm<'a>(
     scope: &Scope,
     planned: Vec<Plan<'a>>,
     is_confirmed: bool,
-) -> Result<Vec<Plan<'a>>, CommandError> {
+) -> Outcome<Vec<Plan<'a>>> {
     announce(session, scope, &planned, &active_users(scope, &planned));
     if !is_confirmed {
         super::data::confirm(

@@ -2,7 +2,7 @@
 
 use super::jobs::{self, Job};
 use crate::args::DataRestore;
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::key::ClusterJob;
 use crate::names::default_cluster;
 use crate::plan::current::{data_directories, job_of};
@@ -28,10 +28,7 @@ pub(super) struct Wanted<'a> {
 }
 
 impl Scope {
-    pub(super) fn read(
-        session: &mut Session<'_, '_>,
-        args: &DataRestore,
-    ) -> Result<Self, CommandError> {
+    pub(super) fn read(session: &mut Session<'_, '_>, args: &DataRestore) -> Outcome<Self> {
         let (mut target, mut from_file) = (None, None);
         if let Some(name) = args.target.as_ref().map(|it| &it.job) {
             let key = match name.resolve(session) {
@@ -179,7 +176,7 @@ impl Scope {
         key: &ClusterJob,
         wanted: &[Wanted<'_>],
         args: &DataRestore,
-    ) -> Result<(), CommandError> {
+    ) -> Outcome<()> {
         let Some(first) = wanted.first() else {
             return Err(CommandError::parameter(format!(
                 "{key} has no such Data with a Backup. For shared data, name its owner."
@@ -219,7 +216,7 @@ pub(super) fn is_lost(directory: &DataStatus) -> bool {
     !directory.is_host_connected || directory.fault.is_some()
 }
 
-fn has_backup(session: &mut Session<'_, '_>, key: &ClusterJob) -> Result<bool, CommandError> {
+fn has_backup(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<bool> {
     let jobs = jobs::deployed(session, &key.cluster, Some(key))?;
     Ok(jobs.iter().any(|it| it.directory_of(key).is_some()))
 }

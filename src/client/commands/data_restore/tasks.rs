@@ -2,7 +2,7 @@
 
 use super::jobs::Job;
 use crate::commands::run::wait_until_running;
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::key::ClusterJob;
 use crate::plan::current::data_directories;
 use crate::session::Session;
@@ -36,7 +36,7 @@ impl Restore<'_> {
         session: &mut Session<'_, '_>,
         job: &Job,
         step: RestoreStep,
-    ) -> Result<ClusterJob, CommandError> {
+    ) -> Outcome<ClusterJob> {
         let request = Request::StartRestore(Box::new(StartRestore {
             job: Some(convert::job_key(&job.key.job)),
             description: job.loaded.as_ref().map(|it| it.config.clone()),
@@ -53,7 +53,7 @@ impl Restore<'_> {
     }
 
     /// Whether data that seemed lost is back, as when its host has only been slow to reconnect.
-    pub(super) fn is_obsolete(&self, session: &mut Session<'_, '_>) -> Result<bool, CommandError> {
+    pub(super) fn is_obsolete(&self, session: &mut Session<'_, '_>) -> Outcome<bool> {
         let query = ListData {
             job: Some(convert::job_key(&self.owner.key.job)),
             ..ListData::default()
@@ -72,7 +72,7 @@ impl Restore<'_> {
         session: &mut Session<'_, '_>,
         job: &Job,
         arguments: &[&str],
-    ) -> Result<Vec<u8>, CommandError> {
+    ) -> Outcome<Vec<u8>> {
         let key = self.start(session, job, RestoreStep::Run)?;
         let task = wait_until_running(session, &key)?;
         self.request.host = host_of(&task).map(str::to_owned);
@@ -87,7 +87,7 @@ impl Restore<'_> {
         &mut self,
         session: &mut Session<'_, '_>,
         job: &Job,
-    ) -> Result<Vec<SavedCopy>, CommandError> {
+    ) -> Outcome<Vec<SavedCopy>> {
         let output = self.run(session, job, &["list"])?;
         serde_json::from_slice(&output).map_err(|error| {
             CommandError::failure(format!("Cannot read the list of backups: {error}"))
@@ -98,7 +98,7 @@ impl Restore<'_> {
         &mut self,
         session: &mut Session<'_, '_>,
         parts: &mut [Part<'_>],
-    ) -> Result<(), CommandError> {
+    ) -> Outcome<()> {
         // The server that loads a dump may need the files.
         parts.sort_by_key(|it| it.copy.is_dump);
         for part in parts {
@@ -122,11 +122,7 @@ impl Restore<'_> {
         await_end(session, &key, ScheduleStatus::Finished)
     }
 
-    fn load_dump(
-        &mut self,
-        session: &mut Session<'_, '_>,
-        part: &Part<'_>,
-    ) -> Result<(), CommandError> {
+    fn load_dump(&mut self, session: &mut Session<'_, '_>, part: &Part<'_>) -> Outcome<()> {
         if let Some(loaded) = &self.owner.loaded {
             files::upload(session, loaded)?;
         }
@@ -172,7 +168,7 @@ fn await_end(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     expected: ScheduleStatus,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     match temporary::follow(session, key, expected)? {
         Some(reason) => Err(CommandError::failure(format!(
             "A temporary task ended early. {reason}"

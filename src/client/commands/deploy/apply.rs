@@ -2,7 +2,7 @@
 
 use super::{converge, skipped, undo};
 use crate::args::Deploy;
-use crate::exit::{CommandError, Exit};
+use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::plan::application::Leftover;
 use crate::plan::step::{Action, Kind, Step};
@@ -66,7 +66,7 @@ impl<'a> Rollout<'a> {
         mut self,
         session: &mut Session<'_, '_>,
         reused_builds: &[ClusterJob],
-    ) -> Result<(), CommandError> {
+    ) -> Outcome<()> {
         let Err(Failure(failed, mut error)) = self.apply_all(session) else {
             return Ok(());
         };
@@ -108,7 +108,7 @@ impl<'a> Rollout<'a> {
         Ok(())
     }
 
-    fn apply(&mut self, session: &mut Session<'_, '_>, at: usize) -> Result<(), CommandError> {
+    fn apply(&mut self, session: &mut Session<'_, '_>, at: usize) -> Outcome<()> {
         self.started.push(session.ctx.time().now());
         self.notice.set(&format!(
             "Interrupted at {}. An update or run that has started continues.{}{}",
@@ -149,11 +149,7 @@ impl<'a> Rollout<'a> {
     }
 
     /// Waits for the watches that an earlier deploy has left, of the jobs after `at`. Their verdicts belong to it.
-    fn await_earlier_watches(
-        &self,
-        session: &mut Session<'_, '_>,
-        at: usize,
-    ) -> Result<(), CommandError> {
+    fn await_earlier_watches(&self, session: &mut Session<'_, '_>, at: usize) -> Outcome<()> {
         for step in &self.steps[at + 1..] {
             if let Some(update) = &step.watched_update {
                 drop(service::follow(
@@ -181,7 +177,7 @@ impl<'a> Rollout<'a> {
     }
 
     /// Reports a step that has succeeded.
-    fn finish(&mut self, session: &mut Session<'_, '_>, at: usize) -> Result<(), CommandError> {
+    fn finish(&mut self, session: &mut Session<'_, '_>, at: usize) -> Outcome<()> {
         let step = &self.steps[at];
         network::check_open_ports(session, step);
         let failing = match step.kind {

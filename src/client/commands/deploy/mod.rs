@@ -90,7 +90,7 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     Ok(Exit::Ok)
 }
 
-fn check_options(args: &Deploy, timeout: Duration) -> Result<(), CommandError> {
+fn check_options(args: &Deploy, timeout: Duration) -> Outcome<()> {
     if timeout.is_zero() {
         return Err(CommandError::parameter("--timeout must be at least 1s"));
     }
@@ -115,7 +115,7 @@ fn build_all(
     steps: &[Step],
     timeout: Duration,
     notice: &InterruptNotice,
-) -> Result<Vec<ClusterJob>, CommandError> {
+) -> Outcome<Vec<ClusterJob>> {
     notice.set(
         "Interrupted. Nothing was changed. A build that nothing else needs ends within 30 seconds.",
     );
@@ -155,7 +155,7 @@ fn prune(
     steps: &[Step],
     leftovers: &[Leftover],
     notice: &InterruptNotice,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     let announce = |remaining| {
         let skipped = skipped(&[], remaining);
         notice.set(&format!(
@@ -191,7 +191,7 @@ fn plan_all(
     args: &Deploy,
     file: load::Loaded,
     timeout: Duration,
-) -> Result<(Vec<Step>, Vec<Leftover>), CommandError> {
+) -> Outcome<(Vec<Step>, Vec<Leftover>)> {
     let (mut steps, mut problems) = (Vec::new(), Vec::new());
     for (key, job) in file.jobs {
         let planned = Step::plan(
@@ -281,7 +281,7 @@ pub(super) fn is_interactive(session: &Session<'_, '_>) -> bool {
 }
 
 /// Prompts for confirmation if there is a terminal.
-pub(super) fn confirm(session: &mut Session<'_, '_>, question: &str) -> Result<(), CommandError> {
+pub(super) fn confirm(session: &mut Session<'_, '_>, question: &str) -> Outcome<()> {
     if !is_interactive(session) || session.ctx.confirm(question) == Some(true) {
         return Ok(());
     }
@@ -295,7 +295,7 @@ fn converge(
     args: &Deploy,
     step: &mut Step,
     timeout: Duration,
-) -> Result<Reached, CommandError> {
+) -> Outcome<Reached> {
     session
         .hooks
         .set_job(&step.job, &args.config_file, args.read_json);
@@ -320,11 +320,7 @@ fn converge(
 }
 
 /// Updates a step from a new plan. Fails if that would overwrite a change that the original plan did not see.
-fn refresh(
-    session: &mut Session<'_, '_>,
-    step: &mut Step,
-    present: Step,
-) -> Result<(), CommandError> {
+fn refresh(session: &mut Session<'_, '_>, step: &mut Step, present: Step) -> Outcome<()> {
     if present.action.is_change() {
         if !step.action.is_change() || !present.has_same_basis(step) {
             return Err(CommandError::failure(format!(
@@ -351,11 +347,7 @@ fn refresh(
     Ok(())
 }
 
-fn replan(
-    session: &mut Session<'_, '_>,
-    step: &Step,
-    timeout: Duration,
-) -> Result<Step, CommandError> {
+fn replan(session: &mut Session<'_, '_>, step: &Step, timeout: Duration) -> Outcome<Step> {
     Step::plan(
         session,
         step.key.clone(),
@@ -373,7 +365,7 @@ fn apply(
     args: &Deploy,
     step: &mut Step,
     timeout: Duration,
-) -> Result<Reached, CommandError> {
+) -> Outcome<Reached> {
     let (key, config) = (&step.key, &step.job.config);
     if let Some(update) = &step.rollback {
         // That update's failure belongs to an earlier deploy.

@@ -2,7 +2,7 @@
 
 use crate::commands::versions::{arguments, remove_job};
 use crate::convert;
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::plan::current::versions;
 use crate::plan::step::{Kind, Step};
 use crate::plan::updates::{status_of, update_details};
@@ -93,10 +93,7 @@ fn was_taken_over(session: &mut Session<'_, '_>, step: &Step) -> bool {
     )
 }
 
-fn update_status(
-    session: &mut Session<'_, '_>,
-    step: &Step,
-) -> Result<Option<JobUpdateStatus>, CommandError> {
+fn update_status(session: &mut Session<'_, '_>, step: &Step) -> Outcome<Option<JobUpdateStatus>> {
     let Some(update) = step.started_update.clone() else {
         return Ok(None);
     };
@@ -109,7 +106,7 @@ fn begin(
     session: &mut Session<'_, '_>,
     step: &Step,
     failed: &Step,
-) -> Result<Option<JobUpdateKey>, CommandError> {
+) -> Outcome<Option<JobUpdateKey>> {
     let key = &step.key;
     if let Some(update) = &step.started_update {
         let cause = format!("{} failed in the same deploy", failed.key.job.name());

@@ -7,7 +7,7 @@ mod quotes;
 use super::host::cluster;
 use crate::args::Doctor;
 use crate::context::Settings;
-use crate::exit::{CommandError, Exit, Outcome};
+use crate::exit::{Exit, Outcome};
 use crate::render::history::time;
 use crate::session::Session;
 use crate::timeouts;
@@ -142,7 +142,7 @@ fn fetch(
     session: &mut Session<'_, '_>,
     cluster: &str,
     url: Option<&str>,
-) -> Result<(Vec<Problem>, Vec<Problem>), CommandError> {
+) -> Outcome<(Vec<Problem>, Vec<Problem>)> {
     let (uri, settings) = session.address(cluster)?;
     let uri = url.map_or(uri, str::to_owned);
     let mut report = query(session, cluster, &uri, &settings);

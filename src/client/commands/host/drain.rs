@@ -90,7 +90,7 @@ fn follow(
     cluster: &str,
     host: &str,
     timeout: Option<Duration>,
-) -> Result<DrainState, CommandError> {
+) -> Outcome<DrainState> {
     let time = session.ctx.time();
     let (start, mut drained_at) = (time.now(), None);
     let mut progress = Progress::new(session.ctx, true);

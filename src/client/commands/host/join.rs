@@ -37,7 +37,7 @@ pub type JoinHost = fn(&JoinOptions, &mut Context<'_>) -> Result<String, JoinErr
 pub struct JoinError(pub String);
 
 /// Parses `HOST[:PORT]`.
-fn address(text: &str, default_port: u16) -> Result<String, CommandError> {
+fn address(text: &str, default_port: u16) -> Outcome<String> {
     let parsed = HostPort::parse(text).filter(|it| it.has_valid_host() && it.port != Some(0));
     let with_port =
         |it: HostPort<'_>| HostPort::new(it.host, it.port.unwrap_or(default_port)).to_string();

@@ -43,10 +43,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, verb: &HostVerb) -> Outcome {
 }
 
 /// Returns the cluster specified with `--cluster`, or the default cluster.
-pub(super) fn cluster(
-    session: &Session<'_, '_>,
-    named: Option<&String>,
-) -> Result<String, CommandError> {
+pub(super) fn cluster(session: &Session<'_, '_>, named: Option<&String>) -> Outcome<String> {
     if let Some(name) = named {
         return Ok(name.clone());
     }
@@ -64,7 +61,7 @@ pub(super) fn fetch(
     session: &mut Session<'_, '_>,
     cluster: &str,
     host: Option<&str>,
-) -> Result<ListHostsResult, CommandError> {
+) -> Outcome<ListHostsResult> {
     let host = host.map(str::to_owned);
     let request = Request::ListHosts(Box::new(ListHosts { host }));
     let response = session.call(cluster, &request, Retry::Always)?;
@@ -82,7 +79,7 @@ fn fetch_settled(
     session: &mut Session<'_, '_>,
     cluster: &str,
     host: Option<&str>,
-) -> Result<ListHostsResult, CommandError> {
+) -> Outcome<ListHostsResult> {
     let time = session.ctx.time();
     let deadline = time.now() + timeouts::LEADER_WAIT;
     let mut progress = Progress::new(session.ctx, false);
@@ -101,7 +98,7 @@ fn fetch_from_leader(
     session: &mut Session<'_, '_>,
     cluster: &str,
     host: Option<&str>,
-) -> Result<Vec<HostSummary>, CommandError> {
+) -> Outcome<Vec<HostSummary>> {
     let found = fetch_settled(session, cluster, host)?;
     if found.has_leader {
         return Ok(found.hosts);
@@ -137,7 +134,7 @@ fn agent_host(
     session: &mut Session<'_, '_>,
     cluster: &str,
     host: &str,
-) -> Result<Option<(String, AgentSummary)>, CommandError> {
+) -> Outcome<Option<(String, AgentSummary)>> {
     let found = fetch_from_leader(session, cluster, Some(host))?.pop();
     let found = found.ok_or_else(|| CommandError::missing("host"))?;
     let name = found.name.unwrap_or_default();

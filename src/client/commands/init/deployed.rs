@@ -2,7 +2,7 @@
 
 use super::project::Project;
 use crate::defaults::DEFAULT_ENVIRONMENT;
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::names::default_cluster;
 use crate::session::Session;
 use crate::timeouts;
@@ -31,10 +31,7 @@ pub(super) struct Deployed {
 }
 
 impl Deployed {
-    pub(super) fn query(
-        session: &mut Session<'_, '_>,
-        application: &str,
-    ) -> Result<Self, CommandError> {
+    pub(super) fn query(session: &mut Session<'_, '_>, application: &str) -> Outcome<Self> {
         let cluster = default_cluster(session)?;
         let (scheduler, _) = session.connect(&cluster)?;
         // No retries, because a project can be set up before its cluster runs.

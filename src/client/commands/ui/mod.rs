@@ -62,10 +62,7 @@ pub(crate) fn ui(session: &mut Session<'_, '_>, args: &Ui) -> Outcome {
 }
 
 /// Returns an HTTP client for the scheduler socket of `cluster`, and the base URL of its requests.
-fn upstream(
-    session: &Session<'_, '_>,
-    cluster: &str,
-) -> Result<Option<(Web, String)>, CommandError> {
+fn upstream(session: &Session<'_, '_>, cluster: &str) -> Outcome<Option<(Web, String)>> {
     let (uri, settings) = session.address(cluster)?;
     if let Some(tunnel) = Tunnel::of(&uri) {
         return Ok(Some((Web::through(tunnel), tunnel::URL.to_owned())));

@@ -3,7 +3,7 @@
 use super::failure::Failure;
 use super::watch::{Obstacle, Watch};
 use crate::convert;
-use crate::exit::CommandError;
+use crate::exit::Outcome;
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::render::name_instances;
@@ -35,7 +35,7 @@ pub(crate) fn run(
     config: &JobConfiguration,
     deployment: Deployment,
     timeout: Duration,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     let mut watch = Watch::new(session, key, timeout);
     let earlier = ended_ids(&watch.poll(session)?);
     let mut request = Request::CreateJob(Box::new(CreateJob {
@@ -73,7 +73,7 @@ pub(crate) fn attach(
     count: u32,
     seen: &[ScheduledTask],
     timeout: Duration,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     let mut earlier = ended_ids(seen);
     for task in newest(seen).values() {
         earlier.remove(id_of(task));
@@ -91,7 +91,7 @@ pub(crate) fn describe_failure(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     instances: &BTreeSet<u32>,
-) -> Result<Option<String>, CommandError> {
+) -> Outcome<Option<String>> {
     let tasks = session.all_tasks(key)?;
     let mut failed = newest(&tasks);
     failed.retain(|instance, task| {
@@ -117,7 +117,7 @@ fn await_finished(
     count: u32,
     earlier: &BTreeSet<String>,
     timeout: Duration,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     loop {
         let mut tasks = watch.poll(session)?;
         tasks.retain(|task| !earlier.contains(id_of(task)));
@@ -192,7 +192,7 @@ fn cancel(
     active: &[&ScheduledTask],
     culprit: Option<u32>,
     cause: &str,
-) -> Result<String, CommandError> {
+) -> Outcome<String> {
     let (mut killed, mut running) = (BTreeSet::new(), BTreeSet::new());
     for task in active {
         let instance = instance_of(task);

@@ -4,7 +4,7 @@
 
 use super::failure::{Failure, quote};
 use super::watch::Watch;
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::key::ClusterJob;
 use crate::session::Session;
 use crate::task::{host_of, id_of, is_active, job_runtime, message_of, was_skipped};
@@ -39,7 +39,7 @@ pub(crate) fn provide(
     key: &ClusterJob,
     config: &JobConfiguration,
     timeout: Duration,
-) -> Result<bool, CommandError> {
+) -> Outcome<bool> {
     if !has_build(config) {
         return Ok(false);
     }

@@ -1,7 +1,7 @@
 //! Reports the state in which the scheduler finds a service after its deploy.
 
 use super::failure::output;
-use crate::exit::CommandError;
+use crate::exit::{CommandError, Outcome};
 use crate::key::ClusterJob;
 use crate::names;
 use crate::session::Session;
@@ -16,10 +16,7 @@ use aurora_thrift::api::JobProblemKind;
 /// # Errors
 ///
 /// Fails if the tasks cannot be fetched.
-pub(crate) fn check(
-    session: &mut Session<'_, '_>,
-    key: &ClusterJob,
-) -> Result<Option<String>, CommandError> {
+pub(crate) fn check(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<Option<String>> {
     use JobProblemKind as K;
     let Ok(status) = names::status(session, key) else {
         return Ok(None);
@@ -46,10 +43,7 @@ pub(crate) fn check(
 
 /// Fails unless a service is healthy. Not failing is too little: it may have been stopped, and a process that crashes
 /// on every start takes several runs to count as a crash loop.
-pub(crate) fn require_healthy(
-    session: &mut Session<'_, '_>,
-    key: &ClusterJob,
-) -> Result<(), CommandError> {
+pub(crate) fn require_healthy(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> {
     let status = names::status(session, key)?;
     if status.health.as_deref() == Some(JobCondition::Healthy.name()) {
         return Ok(());

@@ -3,7 +3,7 @@
 use super::failure::Failure;
 use super::watch::Watch;
 use crate::convert;
-use crate::exit::CommandError;
+use crate::exit::Outcome;
 use crate::key::ClusterJob;
 use crate::names;
 use crate::session::{Session, instance_of, wire_instances};
@@ -25,7 +25,7 @@ pub(crate) fn await_running(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     timeout: Duration,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     let state = "Nothing was rolled back, and the scheduler keeps trying to run the job.";
     let mut watch = Watch::new(session, key, timeout);
     let tasks = watch.poll(session)?;
@@ -109,7 +109,7 @@ fn skip_penalties(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     tasks: &[ScheduledTask],
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     let throttled = tasks
         .iter()
         .filter(|it| it.status == Some(ScheduleStatus::Throttled));

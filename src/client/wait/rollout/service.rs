@@ -3,7 +3,7 @@
 use super::failure::Failure;
 pub(crate) use super::running::await_running;
 use super::watch::Watch;
-use crate::exit::{CommandError, Exit};
+use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::plan::request::{Update, numbers};
 use crate::plan::updates::{paused, settings_of, status_of, submit, update_details};
@@ -43,7 +43,7 @@ pub(crate) fn start(
     mut update: Update,
     message: Option<&str>,
     timeout: Duration,
-) -> Result<Option<JobUpdateKey>, CommandError> {
+) -> Outcome<Option<JobUpdateKey>> {
     let settings = update.request.settings.get_or_insert_default();
     settings.guarded.get_or_insert(true);
     let secs = i32::try_from(timeout.as_secs()).unwrap_or(i32::MAX);
@@ -64,7 +64,7 @@ pub(crate) fn await_update(
     key: &ClusterJob,
     update: &JobUpdateKey,
     timeout: Duration,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     follow(session, key, update, Reached::End, timeout)?.map(|_| ())
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn await_serving(
     key: &ClusterJob,
     update: &JobUpdateKey,
     timeout: Duration,
-) -> Result<Reached, CommandError> {
+) -> Outcome<Reached> {
     follow(session, key, update, Reached::Serving, timeout)?
 }
 
@@ -84,7 +84,7 @@ pub(crate) fn await_return(
     key: &ClusterJob,
     update: &JobUpdateKey,
     timeout: Duration,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     let details = update_details(session, &key.cluster, update.clone())?;
     let is_rollback = matches!(
         details.as_ref().and_then(status_of),
@@ -107,7 +107,7 @@ pub(crate) fn follow(
     update: &JobUpdateKey,
     goal: Reached,
     timeout: Duration,
-) -> Result<Result<Reached, CommandError>, CommandError> {
+) -> Outcome<Outcome<Reached>> {
     use JobUpdateStatus as S;
     let mut watch = Watch::new(session, key, timeout);
     // Why this client stopped the update, and why it stopped the rollback.
@@ -329,7 +329,7 @@ pub(crate) fn stop(
     update: &JobUpdateKey,
     rolls_back: bool,
     cause: &str,
-) -> Result<(), CommandError> {
+) -> Outcome<()> {
     let key = Some(update.clone());
     let message = Some(cause.chars().take(MESSAGE_CHARS_MAX).collect());
     let request = if rolls_back {

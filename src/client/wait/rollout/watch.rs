@@ -1,6 +1,6 @@
 //! Polls the tasks of a job, shows their progress, and detects tasks that will not start.
 
-use crate::exit::CommandError;
+use crate::exit::Outcome;
 use crate::key::ClusterJob;
 use crate::render::diff::ranges;
 use crate::session::{Session, instance_of, task_query};
@@ -58,10 +58,7 @@ impl<'k> Watch<'k> {
     }
 
     /// Returns all tasks of the job, and warns about hosts that were skipped since the first call.
-    pub(super) fn poll(
-        &mut self,
-        session: &mut Session<'_, '_>,
-    ) -> Result<Vec<ScheduledTask>, CommandError> {
+    pub(super) fn poll(&mut self, session: &mut Session<'_, '_>) -> Outcome<Vec<ScheduledTask>> {
         let tasks = session.all_tasks(self.key)?;
         let reported = self.reported.get_or_insert_with(|| ended_ids(&tasks));
         for task in tasks.iter().filter(|task| was_skipped(task)) {
@@ -93,7 +90,7 @@ impl<'k> Watch<'k> {
         session: &mut Session<'_, '_>,
         heading: &str,
         awaited: &[&ScheduledTask],
-    ) -> Result<Option<Obstacle>, CommandError> {
+    ) -> Outcome<Option<Obstacle>> {
         let now = session.ctx.time().now();
         self.observe(now, awaited);
         let is_late = |task: &&ScheduledTask| {
@@ -200,7 +197,7 @@ impl<'k> Watch<'k> {
 fn pending_reasons(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
-) -> Result<BTreeMap<String, PendingReason>, CommandError> {
+) -> Outcome<BTreeMap<String, PendingReason>> {
     let request = Request::GetPendingReason(Box::new(GetPendingReason {
         query: Some(task_query(&key.job, &[], None)),
         forecast: Some(true),

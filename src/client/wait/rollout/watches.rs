@@ -1,6 +1,6 @@
 //! Waits for the verdicts of several updates that already serve.
 
-use crate::exit::CommandError;
+use crate::exit::Outcome;
 use crate::key::ClusterJob;
 use crate::plan::updates::{status_of, update_details};
 use crate::session::Session;
@@ -34,7 +34,7 @@ impl Watches {
     pub(crate) fn take_ended(
         &mut self,
         session: &mut Session<'_, '_>,
-    ) -> Result<Option<(ClusterJob, JobUpdateKey)>, CommandError> {
+    ) -> Outcome<Option<(ClusterJob, JobUpdateKey)>> {
         for (at, (key, update)) in self.0.iter().enumerate() {
             let details = update_details(session, &key.cluster, update.clone())?;
             if details.as_ref().and_then(status_of) != Some(JobUpdateStatus::RollingForward) {
@@ -48,7 +48,7 @@ impl Watches {
     pub(crate) fn next_ended(
         &mut self,
         session: &mut Session<'_, '_>,
-    ) -> Result<Option<(ClusterJob, JobUpdateKey)>, CommandError> {
+    ) -> Outcome<Option<(ClusterJob, JobUpdateKey)>> {
         if self.is_empty() {
             return Ok(None);
         }
