@@ -103,6 +103,11 @@ impl CommandError {
         Self::new(Exit::Usage, message)
     }
 
+    /// The command needs a confirmation and cannot prompt for it.
+    pub(crate) fn unconfirmed(done: &str) -> Self {
+        Self::usage(format!("Nothing was {done}: confirm with --yes"))
+    }
+
     /// The command was valid, but failed.
     pub(crate) fn failure(message: impl Into<String>) -> Self {
         Self::new(Exit::CommandFailure, message)
@@ -126,10 +131,7 @@ impl CommandError {
 
     /// The scheduler's response lacks `what`.
     pub(crate) fn missing(what: &str) -> Self {
-        Self::new(
-            Exit::Unknown,
-            format!("the scheduler's response has no {what}"),
-        )
+        Self::unknown(format!("the scheduler's response has no {what}"))
     }
 }
 

@@ -54,6 +54,13 @@ pub struct ClusterJob {
     pub job: JobKey,
 }
 
+impl ClusterJob {
+    pub(crate) fn new(cluster: &str, job: JobKey) -> Self {
+        let cluster = cluster.to_owned();
+        Self { cluster, job }
+    }
+}
+
 impl FromStr for ClusterJob {
     type Err = KeyError;
 
@@ -68,10 +75,7 @@ impl FromStr for ClusterJob {
             text: text.to_owned(),
             reason: error.to_string(),
         })?;
-        Ok(Self {
-            cluster: cluster.to_owned(),
-            job,
-        })
+        Ok(Self::new(cluster, job))
     }
 }
 

@@ -89,10 +89,7 @@ impl JobName {
             return Ok(key.clone());
         }
         let cluster = default_cluster(session)?;
-        let in_cluster = |job| ClusterJob {
-            cluster: cluster.clone(),
-            job,
-        };
+        let in_cluster = |job| ClusterJob::new(&cluster, job);
         if let Self::Key(job) = self {
             return Ok(in_cluster(job.clone()));
         }
@@ -521,8 +518,7 @@ pub(crate) fn statuses_and_problems(
     let found: GetJobStatusesResult = session.query(cluster, &request)?.unwrap_or_default();
     let with_key = |status: JobStatus| {
         let job = convert::model_key(status.key.as_ref()?)?;
-        let cluster = cluster.to_owned();
-        Some((ClusterJob { cluster, job }, status))
+        Some((ClusterJob::new(cluster, job), status))
     };
     let jobs = found.statuses.into_iter().filter_map(with_key).collect();
     Ok((jobs, found.cluster_problems))

@@ -87,8 +87,6 @@ fn confirm(ctx: &mut Context<'_>, effects: &[String]) -> Outcome<()> {
     match ctx.confirm("Restore it?") {
         Some(true) => Ok(()),
         Some(false) => Err(CommandError::failure("Cancelled. Nothing was changed.")),
-        None => Err(CommandError::usage(
-            "Nothing was changed: confirm with --yes",
-        )),
+        None => Err(CommandError::unconfirmed("changed")),
     }
 }

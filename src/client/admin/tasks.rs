@@ -4,13 +4,13 @@ use super::command::ParsedCommand;
 use super::hosts::listed;
 use super::{Admin, fail};
 use crate::exit::Outcome;
+use crate::render::to_json;
 use crate::transport::scheduler::Retry;
 use aurora_base::terminal;
 use aurora_thrift::api::ScheduleStatusResult;
 use aurora_thrift::api::{
     ACTIVE_STATES, ExplicitReconciliationSettings, ScheduleStatus, ScheduledTask, TaskQuery,
 };
-use aurora_thrift::protocol::plain_json;
 use aurora_thrift::service::{
     GetTasksStatus, GetTasksWithoutConfigs, NoArguments, PruneTasks, Request,
     TriggerExplicitTaskReconciliation,
@@ -115,7 +115,7 @@ const OPTIONAL: [&str; 10] = [
 
 /// Returns the fields of a task and its nested structs, keyed by unqualified name.
 fn flat(task: &ScheduledTask) -> BTreeMap<String, String> {
-    let json = serde_json::from_slice(&plain_json::to_bytes(task)).unwrap_or_default();
+    let json = to_json(task);
     let absent = OPTIONAL.map(|name| (name.to_owned(), "None".to_owned()));
     let mut all = BTreeMap::from(absent);
     if let Value::Object(fields) = &json {

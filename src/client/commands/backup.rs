@@ -217,9 +217,7 @@ fn restore(session: &mut Session<'_, '_>, args: &BackupRestore) -> Outcome<()> {
     let verified = verify(&args.file)?;
     describe(session.ctx, &args.file, "is intact", &verified);
     if !args.yes && session.ctx.json {
-        return Err(CommandError::usage(
-            "Nothing was changed: confirm with --yes",
-        ));
+        return Err(CommandError::unconfirmed("changed"));
     }
     let name = aurora_backup::upload_name();
     let (scheduler, ctx) = session.connect(&cluster)?;

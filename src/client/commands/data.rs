@@ -246,9 +246,7 @@ fn not_found(job: &impl std::fmt::Display) -> CommandError {
 
 pub(super) fn confirm(session: &mut Session<'_, '_>, prompt: &str, done: &str) -> Outcome<()> {
     if session.ctx.json || !std::io::stdin().is_terminal() {
-        return Err(CommandError::usage(format!(
-            "Nothing was {done}: confirm with --yes"
-        )));
+        return Err(CommandError::unconfirmed(done));
     }
     if session.ctx.confirm(prompt) == Some(true) {
         return Ok(());

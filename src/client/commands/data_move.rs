@@ -33,10 +33,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, args: &DataMove) -> Outcome {
         result.and_then(|it| convert::model_key(&TemporaryJobResult::try_from(it).ok()?.job?));
     let has_task = task.is_some();
     if let Some(job) = task {
-        let task = ClusterJob {
-            cluster: key.cluster.clone(),
-            job,
-        };
+        let task = ClusterJob::new(&key.cluster, job);
         let size: Option<i64> = found.iter().map(|it| it.copy.as_ref()?.size_bytes).sum();
         let size =
             size.map(|it| format!(" (last measured: {})", format::bytes(it.cast_unsigned())));

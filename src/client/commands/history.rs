@@ -149,8 +149,6 @@ fn show(
         return Ok(Exit::Ok);
     }
     let now = session.ctx.time().wall();
-    for line in table(&runs, now, &zone) {
-        session.ctx.print(&line);
-    }
+    session.ctx.print_lines(table(&runs, now, &zone));
     Ok(Exit::Ok)
 }

@@ -122,10 +122,7 @@ fn matching(session: &mut Session<'_, '_>, pattern: &PartialKey) -> Outcome<Vec<
             .filter_map(|c| model_key(c.key.as_ref()?));
         found.extend(
             keys.filter(|job| pattern.matches(job))
-                .map(|job| ClusterJob {
-                    cluster: cluster.clone(),
-                    job,
-                }),
+                .map(|job| ClusterJob::new(&cluster, job)),
         );
     }
     Ok(found.into_iter().collect())

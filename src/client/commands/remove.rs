@@ -6,7 +6,6 @@ use crate::admin::cluster::quoted;
 use crate::args::{JobRemove, default_file};
 use crate::defaults::KeyDefaults;
 use crate::exit::{CommandError, Exit, Outcome};
-use crate::key::Binding;
 use crate::key::{ClusterJob, KeyError};
 use crate::names::{self, JobName};
 use crate::plan::application::Application;
@@ -26,13 +25,8 @@ pub(crate) fn remove(session: &mut Session<'_, '_>, args: &JobRemove) -> Outcome
     // All jobs are resolved first: a mistyped name must not leave the removal half done.
     let keys = match &file {
         Some(path) => {
-            let selection = FileSelection {
-                path,
-                bind: &args.bind,
-                read_json: args.read_json,
-                environment: args.environment.as_deref(),
-            };
-            jobs_of_file(session, &selection)?
+            let source = JobSource::new(path.as_ref(), &args.bind, args.read_json);
+            jobs_of_file(session, &source, args.environment.as_deref())?
         }
         None => named_jobs(session, args)?,
     };
@@ -86,24 +80,16 @@ fn named_jobs(session: &mut Session<'_, '_>, args: &JobRemove) -> Outcome<Vec<Cl
     Ok(Vec::from_iter(keys))
 }
 
-/// A job file, and the options that decide the keys of its jobs.
-pub(super) struct FileSelection<'a> {
-    pub(super) path: &'a str,
-    pub(super) bind: &'a [Binding],
-    pub(super) read_json: bool,
-    pub(super) environment: Option<&'a str>,
-}
-
 /// Returns the deployed jobs of a file in reverse order, so that a database outlives its clients.
 pub(super) fn jobs_of_file(
     session: &mut Session<'_, '_>,
-    selection: &FileSelection<'_>,
+    source: &JobSource<'_>,
+    environment: Option<&str>,
 ) -> Outcome<Vec<ClusterJob>> {
-    let path = selection.path;
-    let source = JobSource::new(path.as_ref(), selection.bind, selection.read_json);
-    let request = session.load_request(&source, None);
+    let path = source.file.display();
+    let request = session.load_request(source, None);
     let given = KeyDefaults {
-        environment: selection.environment,
+        environment,
         ..KeyDefaults::default()
     };
     let file = session.read_file_with(&request, given)?;
@@ -115,7 +101,7 @@ pub(super) fn jobs_of_file(
             "{path} has a job without a valid key. Pass the --bind options of its deploy."
         )));
     }
-    keys.retain(|key| is_selected(selection.environment, key));
+    keys.retain(|key| is_selected(environment, key));
     let environments = BTreeSet::from_iter(keys.iter().map(|it| it.job.environment()));
     if environments.len() > 1 {
         let all = Vec::from_iter(environments).join(", ");

@@ -1,7 +1,7 @@
 //! `aurora revert`: redeploys an earlier version of one job, or undoes the last deploy of a file.
 
 use super::deploy::has_data;
-use super::remove::{FileSelection, jobs_of_file};
+use super::remove::jobs_of_file;
 use super::versions::{arguments, finish, resolve, submit};
 use crate::args::{JobRevert, default_file};
 use crate::convert;
@@ -9,7 +9,7 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::{ClusterJob, KeyError};
 use crate::plan::current::{current_version, versions};
 use crate::plan::step::Kind;
-use crate::session::Session;
+use crate::session::{JobSource, Session};
 use crate::timeouts;
 use crate::transport::scheduler::Retry;
 use crate::wait::rollout::job_build;
@@ -49,14 +49,9 @@ fn revert_job(session: &mut Session<'_, '_>, name: &str, args: &JobRevert) -> Ou
 
 /// Reverts the jobs that the file's last deploy has changed, last one first.
 fn revert_deploy(session: &mut Session<'_, '_>, path: &str, args: &JobRevert) -> Outcome {
-    let selection = FileSelection {
-        path,
-        bind: &args.bind,
-        read_json: args.read_json,
-        environment: args.environment.as_deref(),
-    };
+    let source = JobSource::new(path.as_ref(), &args.bind, args.read_json);
     let mut jobs = Vec::new();
-    for key in jobs_of_file(session, &selection)? {
+    for key in jobs_of_file(session, &source, args.environment.as_deref())? {
         jobs.push((versions(session, &key)?.unwrap_or_default(), key));
     }
     let changes = jobs

@@ -42,9 +42,7 @@ pub(crate) fn versions(session: &mut Session<'_, '_>, args: &JobVersions) -> Out
     }
     let mut rows = vec![["VERSION", "CREATED", "USER", "OUTCOME", "NOTE"].map(str::to_owned)];
     rows.extend(versions.map(|(it, is_current)| version_row(it, is_current, &zone)));
-    for line in format::table(&rows) {
-        session.ctx.print(&line);
-    }
+    session.ctx.print_lines(format::table(&rows));
     Ok(Exit::Ok)
 }
 

@@ -178,10 +178,7 @@ fn data_names(
 ) -> Outcome<Vec<String>> {
     let all = data_directories(session, cluster, ListData::default())?;
     let names = all.into_iter().filter_map(|it| {
-        let key = ClusterJob {
-            cluster: cluster.to_owned(),
-            job: job_of(&it)?,
-        };
+        let key = ClusterJob::new(cluster, job_of(&it)?);
         it.name
             .filter(|_| owner.is_none_or(|owner| owner.matches(&key)))
     });
@@ -246,7 +243,7 @@ fn jobs(
     session: &mut Session<'_, '_>,
     cluster: &str,
     role: Option<&str>,
-) -> Result<impl Iterator<Item = [String; 3]>, CommandError> {
+) -> Outcome<impl Iterator<Item = [String; 3]>> {
     let request = Request::GetJobs(Box::new(GetJobs {
         owner_role: role.map(str::to_owned),
     }));
@@ -262,8 +259,7 @@ fn instances(
 ) -> Outcome<BTreeSet<String>> {
     let job = JobKey::new(role, environment, name);
     let job = job.map_err(|error| CommandError::parameter(error.to_string()))?;
-    let cluster = cluster.to_owned();
-    let tasks = session.active_tasks(&ClusterJob { cluster, job })?;
+    let tasks = session.active_tasks(&ClusterJob::new(cluster, job))?;
     let numbers = tasks.iter().filter_map(instance_of);
     Ok(numbers.map(|number| number.to_string()).collect())
 }

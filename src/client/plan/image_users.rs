@@ -7,7 +7,6 @@ use super::step::Step;
 use crate::key::ClusterJob;
 use crate::session::Session;
 use crate::task::job_runtime;
-use aurora_model::JobKey;
 use aurora_thrift::api::JobConfiguration;
 
 const OPEN_SECRETS: &str = "if the image starts as root, all its users can read the secret files. If a program \
@@ -56,10 +55,7 @@ fn sharing_warning(
     owner: &str,
 ) -> Option<String> {
     let (image, user) = (image_of(&step.job.config)?, user_of(&step.job.config));
-    let key = ClusterJob {
-        cluster: step.key.cluster.clone(),
-        job: JobKey::new(step.key.job.role(), step.key.job.environment(), owner).ok()?,
-    };
+    let key = ClusterJob::new(&step.key.cluster, step.key.job.sibling(owner)?);
     let planned = steps.iter().find(|it| it.key == key);
     let has_change = step.action.is_change() || planned.is_some_and(|it| it.action.is_change());
     if !has_change || matches!(user, Some("0" | "root")) {

@@ -161,7 +161,6 @@ pub(crate) fn instances(groups: &[ConfigGroup]) -> BTreeSet<u32> {
 
 /// Returns the instances in `ranges`.
 pub(crate) fn numbers<'r>(ranges: impl IntoIterator<Item = &'r Range>) -> BTreeSet<u32> {
-    /// Upper bound on the instances that a scheduler can hold.
     let one = |n: i32| u32::try_from(n).unwrap_or(0);
     let all = ranges
         .into_iter()

@@ -4,7 +4,7 @@ use super::changes::Changes;
 use super::cron_job;
 use super::current::{changes, current_job, current_version, is_equivalent, versions};
 use super::request::{Update, agree_on_switch, numbers, populated, update_diff};
-use super::updates::{active, update_details};
+use super::updates::{active, instructions_of, update_details};
 use super::updates::{paused, status_of};
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::jobfile::LoadedJob;
@@ -564,11 +564,7 @@ fn await_kills(
 /// Returns whether an active update results in `count` instances of `wanted`. `diff` is the current difference from
 /// that state.
 fn leads_to(details: &JobUpdateDetails, diff: &Changes, wanted: &TaskConfig, count: u32) -> bool {
-    let Some(instructions) = details
-        .update
-        .as_ref()
-        .and_then(|it| it.instructions.as_ref())
-    else {
+    let Some(instructions) = instructions_of(details) else {
         return false;
     };
     let desired = instructions.desired_state.as_ref();

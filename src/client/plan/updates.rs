@@ -8,9 +8,9 @@ use crate::key::ClusterJob;
 use crate::session::Session;
 use crate::transport::scheduler::{Retry, details, expect_ok};
 use aurora_thrift::api::{
-    ACTIVE_JOB_UPDATE_STATES, JobUpdateDetails, JobUpdateKey, JobUpdateQuery, JobUpdateSettings,
-    JobUpdateStatus, JobUpdateSummary, Metadata, Response, ResponseCode, ResponseResult,
-    StartJobUpdateResult,
+    ACTIVE_JOB_UPDATE_STATES, JobUpdateDetails, JobUpdateInstructions, JobUpdateKey,
+    JobUpdateQuery, JobUpdateSettings, JobUpdateStatus, JobUpdateSummary, Metadata, Response,
+    ResponseCode, ResponseResult, StartJobUpdateResult,
 };
 use aurora_thrift::api::{GetJobUpdateDetailsResult, GetJobUpdateSummariesResult};
 use aurora_thrift::service::{GetJobUpdateDetails, GetJobUpdateSummaries, Request, StartJobUpdate};
@@ -125,8 +125,11 @@ pub(crate) fn status_of(details: &JobUpdateDetails) -> Option<JobUpdateStatus> {
 }
 
 pub(crate) fn settings_of(details: &JobUpdateDetails) -> Option<&JobUpdateSettings> {
-    let instructions = details.update.as_ref()?.instructions.as_ref()?;
-    instructions.settings.as_ref()
+    instructions_of(details)?.settings.as_ref()
+}
+
+pub(crate) fn instructions_of(details: &JobUpdateDetails) -> Option<&JobUpdateInstructions> {
+    details.update.as_ref()?.instructions.as_ref()
 }
 
 /// Returns the error for a job whose update is paused.

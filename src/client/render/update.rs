@@ -1,7 +1,7 @@
 //! Formats job updates.
 
 use aurora_thrift::api::{ACTIVE_JOB_UPDATE_STATES, JobUpdateDetails, JobUpdateSummary, Metadata};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 /// Formats a time as ISO 8601 in UTC, to the second.
 fn iso(ms: i64) -> String {
@@ -147,14 +147,12 @@ pub(crate) fn info_json(
     let summary = summary(details);
     let row = Row::new(cluster, &summary);
     let events = details.update_events.iter().map(|event| {
-        let mut fields = Map::new();
         let status = event.status.map_or("", |status| status.name());
-        fields.insert("status".to_owned(), status.into());
-        fields.insert("timestampMs".to_owned(), event.timestamp_ms.into());
+        let mut value = json!({"status": status, "timestampMs": event.timestamp_ms});
         if let Some(message) = &event.message {
-            fields.insert("message".to_owned(), message.as_str().into());
+            value["message"] = message.as_str().into();
         }
-        Value::Object(fields)
+        value
     });
     let instances = details.instance_events.iter().map(|event| {
         let mut value = json!({
@@ -178,9 +176,7 @@ pub(crate) fn info_json(
     });
     let metadata = pairs(&summary.metadata);
     if !metadata.is_empty() {
-        let pair = |(key, value): (String, String)| {
-            Value::Object(Map::from_iter([(key, Value::from(value))]))
-        };
+        let pair = |(key, value): (String, String)| json!({key: value});
         value["metadata"] = metadata.into_iter().map(pair).collect();
     }
     if let Some(cause) = cause {

@@ -66,9 +66,7 @@ pub(crate) fn run(ctx: &mut Context<'_>, args: &BackupRestore) -> Outcome {
         ));
     }
     if !args.yes && ctx.json {
-        return Err(CommandError::usage(
-            "Nothing was changed: confirm with --yes",
-        ));
+        return Err(CommandError::unconfirmed("changed"));
     }
     let options = RestoreOptions {
         repository: credentials::read(ctx, address, args.env_file.as_deref(), false)?,

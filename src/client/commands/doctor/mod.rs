@@ -185,15 +185,11 @@ fn query(session: &mut Session<'_, '_>, cluster: &str, uri: &str, settings: &Set
     loop {
         let started = time.now();
         // monit runs this in every cycle, and ignores notes.
-        let inspect = Some(!is_run_by_monit());
-        let result = get_problems(
-            &mut scheduler,
-            GetProblems {
-                inspect,
-                ..GetProblems::default()
-            },
-            timeouts::DOCTOR_RESPONSE,
-        );
+        let args = GetProblems {
+            inspect: Some(!is_run_by_monit()),
+            ..GetProblems::default()
+        };
+        let result = get_problems(&mut scheduler, args, timeouts::DOCTOR_RESPONSE);
         let last_url = scheduler.last_url().unwrap_or_default().to_owned();
         let mut report = Report {
             last_url,

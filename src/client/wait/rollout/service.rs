@@ -6,7 +6,9 @@ use super::watch::Watch;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::plan::request::{Update, numbers};
-use crate::plan::updates::{paused, settings_of, status_of, submit, update_details};
+use crate::plan::updates::{
+    instructions_of, paused, settings_of, status_of, submit, update_details,
+};
 use crate::render::name_instances;
 use crate::session::{Session, instance_of};
 use crate::task::{changed_at, has_exited, instances_of, is_active, is_pending, label, newest};
@@ -209,10 +211,7 @@ fn without_pulse(key: &ClusterJob) -> CommandError {
 /// Names `batch_size` if the tasks of a switch may have failed because several replacements ran at once.
 fn batch_size_hint(details: &JobUpdateDetails, failure: &Failure) -> &'static str {
     use JobUpdateFailureCause::{CrashLoop, FailedRequests, NotReady, TaskExited};
-    let instructions = details
-        .update
-        .as_ref()
-        .and_then(|it| it.instructions.as_ref());
+    let instructions = instructions_of(details);
     let initial = instructions.iter().flat_map(|it| &it.initial_state);
     let replaced = numbers(initial.flat_map(|group| &group.instances)).len();
     let is_batched =
@@ -311,10 +310,7 @@ fn progress(details: &JobUpdateDetails, is_forward: bool) -> (String, BTreeSet<u
         let working = with(JobUpdateAction::InstanceRollingBack);
         return ("rolling back".to_owned(), working);
     }
-    let instructions = details
-        .update
-        .iter()
-        .filter_map(|it| it.instructions.as_ref());
+    let instructions = instructions_of(details).into_iter();
     let groups = instructions.flat_map(|it| it.initial_state.iter().chain(&it.desired_state));
     let total = numbers(groups.flat_map(|group| &group.instances)).len();
     let done = with(JobUpdateAction::InstanceUpdated).len();
