@@ -6,6 +6,32 @@ use std::process::{Command, ExitStatus, Stdio};
 /// A supervisor's `PATH` may lack the directories of system programs.
 pub const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
+/// Why a script was not applied.
+#[derive(Debug, thiserror::Error)]
+pub enum NftError {
+    #[error("cannot run nft: {0}; install the package nftables")]
+    Spawn(io::Error),
+    #[error("nft crashed with {0}; upgrade the package nftables")]
+    Crashed(ExitStatus),
+    #[error("nft failed with {0}")]
+    Status(ExitStatus),
+    #[error("nft failed: {0}; upgrade the package nftables")]
+    Syntax(String),
+    /// The kernel lacks something that the script uses.
+    #[error("nft failed: {0}")]
+    Unsupported(String),
+    #[error("nft failed: {0}")]
+    Rejected(String),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl From<NftError> for io::Error {
+    fn from(error: NftError) -> Self {
+        Self::other(error)
+    }
+}
+
 /// Formats the elements of a set.
 pub fn list(elements: impl IntoIterator<Item = impl ToString>) -> String {
     Vec::from_iter(elements.into_iter().map(|it| it.to_string())).join(", ")
@@ -15,9 +41,8 @@ pub fn list(elements: impl IntoIterator<Item = impl ToString>) -> String {
 ///
 /// # Errors
 ///
-/// `nft` is not installed, or has failed. [`io::ErrorKind::Unsupported`] means that the kernel lacks something that
-/// the script uses.
-pub fn run(script: &str) -> io::Result<String> {
+/// `nft` is not installed, or has failed.
+pub fn run(script: &str) -> Result<String, NftError> {
     let mut command = Command::new("nft");
     command
         .args(["-f", "-"])
@@ -27,11 +52,7 @@ pub fn run(script: &str) -> io::Result<String> {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
-    let mut child = command.spawn().map_err(|error| {
-        io::Error::other(format!(
-            "cannot run nft: {error}; install the package nftables"
-        ))
-    })?;
+    let mut child = command.spawn().map_err(NftError::Spawn)?;
     // It reads all input before it writes. If it has exited early, its message explains more than the broken pipe.
     let written = child
         .stdin
@@ -47,30 +68,26 @@ pub fn run(script: &str) -> io::Result<String> {
 }
 
 /// Distinguishes a defect of `nft` from a missing kernel feature, because their remedies differ.
-fn failure(status: ExitStatus, stderr: &str) -> io::Error {
+fn failure(status: ExitStatus, stderr: &str) -> NftError {
     if status.code().is_none() {
-        return io::Error::other(format!(
-            "nft crashed with {status}; upgrade the package nftables"
-        ));
+        return NftError::Crashed(status);
     }
-    let Some(line) = stderr.lines().next() else {
-        return io::Error::other(format!("nft failed with {status}"));
+    let Some(line) = stderr.lines().next().map(str::to_owned) else {
+        return NftError::Status(status);
     };
-    let message = format!("nft failed: {line}");
     if line.contains("syntax error") {
-        return io::Error::other(format!("{message}; upgrade the package nftables"));
+        return NftError::Syntax(line);
     }
     // The kernel returns ENOENT for an expression whose module is missing.
     if line.contains("Could not process rule: No such file") || line.ends_with("not supported") {
-        return io::Error::new(io::ErrorKind::Unsupported, message);
+        return NftError::Unsupported(line);
     }
-    io::Error::other(message)
+    NftError::Rejected(line)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::io::ErrorKind::{Other, Unsupported};
     use std::os::unix::process::ExitStatusExt;
 
     #[test]
@@ -82,16 +99,17 @@ mod tests {
             (failed, "Error: syntax error, unexpected string", "upgrade"),
         ] {
             let error = failure(status, stderr);
-            assert_eq!(error.kind(), Other);
+            assert!(!matches!(error, NftError::Unsupported(_)));
             assert!(error.to_string().contains(expected), "{error}");
         }
-        for (reason, kind) in [
-            ("No such file or directory", Unsupported),
-            ("Operation not supported", Unsupported),
-            ("Operation not permitted", Other),
+        for (reason, expected) in [
+            ("No such file or directory", true),
+            ("Operation not supported", true),
+            ("Operation not permitted", false),
         ] {
             let stderr = format!("Error: Could not process rule: {reason}\n^^^\n");
-            assert_eq!(failure(failed, &stderr).kind(), kind, "{reason}");
+            let is_unsupported = matches!(failure(failed, &stderr), NftError::Unsupported(_));
+            assert_eq!(is_unsupported, expected, "{reason}");
         }
     }
 }

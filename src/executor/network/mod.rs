@@ -23,7 +23,7 @@ use crate::os::{spawn_helper, unshare_mounts};
 use crate::paths;
 use crate::timeouts;
 use aurora_forwarder::dummy;
-use aurora_forwarder::nft::SYSTEM_PATH;
+use aurora_forwarder::nft::{NftError, SYSTEM_PATH};
 use aurora_protocol::order::{Identity, Order};
 use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use nix::mount::{MsFlags, mount};
@@ -134,32 +134,47 @@ pub fn missing_packages() -> Vec<&'static str> {
         .collect()
 }
 
+/// Why this host cannot create a private network.
+#[derive(Debug, thiserror::Error)]
+pub enum ProbeError {
+    #[error("install {0}")]
+    Packages(String),
+    #[error("{0}; the kernel must provide nft_tproxy and nft_socket")]
+    Modules(io::Error),
+    #[error("{0}; the kernel must provide {path}", path = TUN)]
+    Tun(io::Error),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
 /// Checks that this host can create a private network, without starting the helper. Needs root, and blocks.
 ///
 /// # Errors
 ///
 /// The cause and the remedy.
-pub fn probe() -> io::Result<()> {
+pub fn probe() -> Result<(), ProbeError> {
     let missing = missing_packages().join(" and ");
     if !missing.is_empty() {
-        return Err(io::Error::other(format!("install {missing}")));
+        return Err(ProbeError::Packages(missing));
     }
-    let needs = |what: &str, error: io::Error| {
-        io::Error::other(format!("{error}; the kernel must provide {what}"))
-    };
-    on_own_thread(|| {
-        let (_, namespace) = create_network_namespace(HELPER_ID)?;
-        let created =
-            PrivateNetwork::create(namespace, &Order::default(), &ExposedPorts::default(), "");
-        created.map_err(|error| match error.kind() {
-            io::ErrorKind::Unsupported => needs("nft_tproxy and nft_socket", error),
-            _ => error,
-        })?;
-        let tun = unshare_mounts()
-            .and_then(|()| provide_tun())
-            .and_then(|()| File::open(TUN));
-        tun.map(drop).map_err(|error| needs(TUN, error))
-    })
+    on_own_thread(|| Ok(probe_kernel()))?
+}
+
+/// Moves this thread into new namespaces.
+fn probe_kernel() -> Result<(), ProbeError> {
+    let (_, namespace) = create_network_namespace(HELPER_ID)?;
+    let created =
+        PrivateNetwork::create(namespace, &Order::default(), &ExposedPorts::default(), "");
+    if let Err(error) = created {
+        return Err(match error.get_ref().and_then(|it| it.downcast_ref()) {
+            Some(NftError::Unsupported(_)) => ProbeError::Modules(error),
+            _ => ProbeError::Io(error),
+        });
+    }
+    let tun = unshare_mounts()
+        .and_then(|()| provide_tun())
+        .and_then(|()| File::open(TUN));
+    tun.map(drop).map_err(ProbeError::Tun)
 }
 
 /// Like Docker, a network has IPv4 only, unless that would leave it without any route.

@@ -183,7 +183,7 @@ impl PrivateNetwork {
         // ORDER: first, so that the next agent does not rely on it.
         fs::remove_file(&self.initial_rules).missing_ok()?;
         self.installed = None;
-        let run = || super::enter(&self.namespace).and_then(|()| nft::run(&rules));
+        let run = || super::enter(&self.namespace).and_then(|()| Ok(nft::run(&rules)?));
         on_own_thread(run)?;
         self.installed = Some(rules);
         Ok(())
