@@ -3,7 +3,7 @@
 //! Once that has passed, the port only has to accept connections: a slow home page must not take every instance out.
 
 use super::definition::Definition;
-use super::http::{Call, Method, NO_RESPONSE, NOT_HTTP, Response};
+use super::http::{Call, HttpError, Method, Response};
 use super::mask::Mask;
 use super::probe::{Outcome, describe};
 use crate::supervise::CheckId;
@@ -89,7 +89,7 @@ impl HomePage {
         &mut self,
         now: Instant,
         call: &Call,
-        result: Result<Response, String>,
+        result: Result<Response, HttpError>,
         mask: &Mask,
     ) -> Next {
         if let Some((status, description)) = self.own_error.take() {
@@ -129,16 +129,16 @@ impl HomePage {
         }
     }
 
-    fn handle_failure(&mut self, now: Instant, call: &Call, reason: &str) -> String {
+    fn handle_failure(&mut self, now: Instant, call: &Call, reason: &HttpError) -> String {
         if now >= call.deadline() {
             self.timeout = (self.timeout * 2).min(timeouts::HOME_PAGE_MAX);
         }
-        if reason != NO_RESPONSE {
+        if !matches!(reason, HttpError::NoResponse) {
             self.closing_since = None;
         }
         let symptom = match reason {
-            NOT_HTTP => Some("its reply is not HTTP"),
-            NO_RESPONSE
+            HttpError::NotHttp => Some("its reply is not HTTP"),
+            HttpError::NoResponse
                 if now.since(*self.closing_since.get_or_insert(now))
                     >= timeouts::HOME_PAGE_CLOSING_MAX =>
             {
@@ -160,7 +160,7 @@ impl HomePage {
         self.failure(reason)
     }
 
-    fn failure(&self, reason: &str) -> String {
+    fn failure(&self, reason: &HttpError) -> String {
         format!("GET {PATH} on localhost:{} failed: {reason}", self.number)
     }
 }

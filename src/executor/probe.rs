@@ -3,7 +3,7 @@
 use super::capture::Capture;
 use super::definition::{HttpProbe, PortProbe};
 use super::home_page::{HomePage, Next};
-use super::http::{Call, Method, Response};
+use super::http::{Call, HttpError, Method, Response};
 use super::mask::Mask;
 use super::os::signal_group;
 use aurora_base::clock::Instant;
@@ -247,7 +247,7 @@ fn failed_check(url: &str, response: &Response, mask: &Mask) -> String {
     )
 }
 
-fn port_error(port: &PortProbe, reason: &str) -> String {
+fn port_error(port: &PortProbe, reason: &HttpError) -> String {
     match &port.check {
         Some(path) => format!("GET {path} on localhost:{} failed: {reason}", port.number),
         None => format!("cannot connect to localhost:{}: {reason}", port.number),

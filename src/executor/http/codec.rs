@@ -3,12 +3,12 @@
 //! Health checks connect to arbitrary servers, so decoding is lenient: lines may end without a carriage return, invalid
 //! header lines are skipped, and a truncated body is accepted.
 
+use super::HttpError;
 use aurora_base::http_body::{self, Dialect, Framing, is_bodiless, is_interim};
 use std::fmt::Display;
 
 /// Size limit for incomplete headers.
 const PENDING_BYTES_MAX: usize = 64 << 10;
-pub(crate) const NOT_HTTP: &str = "the response is not HTTP";
 
 /// Encodes a request. A POST has a body, which may be empty; each line of `headers` ends in CRLF.
 pub(crate) fn encode_request(
@@ -53,26 +53,26 @@ impl Decoder {
         self.response.is_some() && self.body.as_ref().is_some_and(http_body::Decoder::is_done)
     }
 
-    pub(super) fn push(&mut self, bytes: &[u8]) -> Result<(), &'static str> {
+    pub(super) fn push(&mut self, bytes: &[u8]) -> Result<(), HttpError> {
         self.pending.extend_from_slice(bytes);
         while let consumed @ 1.. = self.step()? {
             self.pending.drain(..consumed);
         }
         (self.pending.len() <= PENDING_BYTES_MAX)
             .then_some(())
-            .ok_or(NOT_HTTP)
+            .ok_or(HttpError::NotHttp)
     }
 
     /// Decodes the headers or body bytes, and returns the number of bytes consumed.
-    fn step(&mut self) -> Result<usize, &'static str> {
+    fn step(&mut self) -> Result<usize, HttpError> {
         let (Some(response), Some(body)) = (&mut self.response, &mut self.body) else {
             return self.decode_head();
         };
         body.decode(&self.pending, &mut response.body)
-            .map_err(|_| NOT_HTTP)
+            .map_err(|_| HttpError::NotHttp)
     }
 
-    fn decode_head(&mut self) -> Result<usize, &'static str> {
+    fn decode_head(&mut self) -> Result<usize, HttpError> {
         let lines = self.pending.iter().filter(|it| **it == b'\n').count();
         let mut headers = vec![httparse::EMPTY_HEADER; lines];
         let mut head = httparse::Response::new(&mut headers);
@@ -80,10 +80,10 @@ impl Decoder {
             .allow_multiple_spaces_in_response_status_delimiters(true)
             .ignore_invalid_headers_in_responses(true)
             .parse_response(&mut head, &self.pending);
-        let httparse::Status::Complete(length) = parsed.map_err(|_| NOT_HTTP)? else {
+        let httparse::Status::Complete(length) = parsed.map_err(|_| HttpError::NotHttp)? else {
             return Ok(0);
         };
-        let status = head.code.ok_or(NOT_HTTP)?;
+        let status = head.code.ok_or(HttpError::NotHttp)?;
         if is_interim(status) {
             return Ok(length);
         }
@@ -178,7 +178,8 @@ mod tests {
         assert_eq!(decode(b"HTTP/1.1 200 OK\r\n"), None);
         let oversized = [b"HTTP/1.1 200 OK\r\nA: ", &[b'x'; PENDING_BYTES_MAX][..]].concat();
         for bad in [&b"SSH-2.0-x\r\n\r\n"[..], b"\xff\r\n\r\n", &oversized] {
-            assert_eq!(Decoder::default().push(bad), Err(NOT_HTTP));
+            let pushed = Decoder::default().push(bad);
+            assert!(matches!(pushed, Err(HttpError::NotHttp)));
         }
     }
 }

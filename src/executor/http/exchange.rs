@@ -1,6 +1,7 @@
 //! One request and its response on a non-blocking connection.
 
-use super::codec::{Decoder, NOT_HTTP, Response};
+use super::HttpError;
+use super::codec::{Decoder, Response};
 use aurora_base::clock::Instant;
 use nix::errno::Errno;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrStorage, connect, socket};
@@ -10,7 +11,6 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 
 /// [`Exchange::poll`] truncates a longer response.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
-pub(crate) const NO_RESPONSE: &str = "connection closed without a response";
 
 /// The result of one attempt to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +89,7 @@ impl Exchange {
     }
 
     /// Sends what is left of the request, then reads once into the decoder.
-    pub(crate) fn advance(&mut self) -> io::Result<Progress> {
+    pub(crate) fn advance(&mut self) -> Result<Progress, HttpError> {
         use ErrorKind::{Interrupted, NotConnected, WouldBlock};
         let mut buffer = [0; 4096];
         let sent = self.send();
@@ -97,9 +97,7 @@ impl Exchange {
             Ok(0) => Ok(Progress::Closed),
             Ok(count) => {
                 self.received += count;
-                self.decoder
-                    .push(&buffer[..count])
-                    .map_err(io::Error::other)?;
+                self.decoder.push(&buffer[..count])?;
                 Ok(Progress::Received)
             }
             Err(it) if matches!(it.kind(), Interrupted | NotConnected | WouldBlock) => {
@@ -107,7 +105,7 @@ impl Exchange {
             }
             // Servers that do not read the request reset the connection after their response.
             Err(_) if self.received > 0 => Ok(Progress::Closed),
-            Err(error) => Err(error),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -120,23 +118,19 @@ impl Exchange {
     }
 
     /// Makes as much progress as the socket allows. Returns the result once the exchange is complete.
-    pub(crate) fn poll(&mut self, now: Instant) -> Option<io::Result<Response>> {
-        let fail = |message: &str| Some(Err(io::Error::other(message)));
+    pub(crate) fn poll(&mut self, now: Instant) -> Option<Result<Response, HttpError>> {
+        let timed_out = |phase| Some(Err(HttpError::TimedOut(phase)));
         while !self.decoder.is_complete() && self.received < RESPONSE_BYTES_MAX {
             match (self.advance(), self.received) {
                 (Ok(Progress::Received), _) => {}
                 (Ok(Progress::Blocked), _) if now < self.deadline => return None,
-                (Ok(Progress::Blocked), 0) => return fail("timed out waiting for a response"),
-                (Ok(Progress::Blocked), _) => return fail("timed out reading the response"),
-                (Ok(Progress::Closed), 0) => return fail(NO_RESPONSE),
+                (Ok(Progress::Blocked), 0) => return timed_out("waiting for a response"),
+                (Ok(Progress::Blocked), _) => return timed_out("reading the response"),
+                (Ok(Progress::Closed), 0) => return Some(Err(HttpError::NoResponse)),
                 (Ok(Progress::Closed), _) => break,
                 (Err(error), _) => return Some(Err(error)),
             }
         }
-        self.decoder
-            .response
-            .take()
-            .map(Ok)
-            .or_else(|| fail(NOT_HTTP))
+        Some(self.decoder.response.take().ok_or(HttpError::NotHttp))
     }
 }

@@ -4,8 +4,8 @@ mod codec;
 mod exchange;
 mod redirect;
 
-pub(crate) use codec::{NOT_HTTP, Response, encode_request};
-pub(crate) use exchange::{Exchange, NO_RESPONSE, Progress};
+pub(crate) use codec::{Response, encode_request};
+pub(crate) use exchange::{Exchange, Progress};
 
 use super::mask::Mask;
 use aurora_base::clock::Instant;
@@ -23,6 +23,23 @@ const LOOPBACK: &[IpAddr] = &[
 ];
 const HEADERS: &str = "User-Agent: aurora-executor\r\nAccept: */*\r\nAccept-Encoding: identity\r\nConnection: close\r\n";
 
+/// Why a request has no response.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HttpError {
+    #[error("the path contains spaces or control characters")]
+    InvalidPath,
+    #[error("{0}, on 127.0.0.1 and on ::1")]
+    Unreachable(io::Error),
+    #[error("timed out {0}")]
+    TimedOut(&'static str),
+    #[error("connection closed without a response")]
+    NoResponse,
+    #[error("the response is not HTTP")]
+    NotHttp,
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
 /// The method of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Method {
@@ -33,16 +50,21 @@ pub(super) enum Method {
     Connect,
 }
 
+#[derive(Debug)]
+struct Request {
+    method: Method,
+    target: HttpTarget,
+    uses_proxy_protocol: bool,
+    /// Addresses to try if the connection is refused.
+    fallbacks: &'static [IpAddr],
+}
+
 /// A request to a local port.
 #[derive(Debug)]
 pub(super) struct Call {
-    method: Method,
-    target: HttpTarget,
+    request: Request,
     exchange: Exchange,
-    /// Addresses to try if the connection is refused.
-    fallbacks: &'static [IpAddr],
     redirects: u32,
-    uses_proxy_protocol: bool,
 }
 
 impl Call {
@@ -53,7 +75,7 @@ impl Call {
         path: &str,
         uses_proxy_protocol: bool,
         deadline: Instant,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, HttpError> {
         let slash = if path.starts_with('/') { "" } else { "/" };
         let path = format!("{slash}{path}");
         let target = HttpTarget { port, path };
@@ -66,34 +88,28 @@ impl Call {
         uses_proxy_protocol: bool,
         deadline: Instant,
         redirects: u32,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, HttpError> {
         if target.path.bytes().any(|b| b <= b' ' || b == 0x7f) {
-            return Err("the path contains spaces or control characters".to_owned());
+            return Err(HttpError::InvalidPath);
         }
-        let mut fallbacks = LOOPBACK;
-        let exchange = connect(
-            method,
-            &target,
-            uses_proxy_protocol,
-            deadline,
-            &mut fallbacks,
-            None,
-        )?;
-        Ok(Self {
+        let mut request = Request {
             method,
             target,
-            exchange,
-            fallbacks,
-            redirects,
             uses_proxy_protocol,
+            fallbacks: LOOPBACK,
+        };
+        Ok(Self {
+            exchange: request.connect(deadline, None)?,
+            request,
+            redirects,
         })
     }
 
     /// The URL of the request; after a redirect, the new one, which the task has chosen.
     pub(super) fn url(&self, mask: &Mask) -> String {
         match self.redirects {
-            0 => self.target.url(),
-            _ => mask.text(&self.target.url()),
+            0 => self.request.target.url(),
+            _ => mask.text(&self.request.target.url()),
         }
     }
 
@@ -105,16 +121,18 @@ impl Call {
     ) -> Option<Result<Self, RedirectError>> {
         let method = match response.status {
             301..=303 => Method::Get,
-            307 | 308 => self.method,
+            307 | 308 => self.request.method,
             _ => return None,
         };
         let location = response.location.as_deref()?;
         if self.redirects >= REDIRECTS_MAX {
             return Some(Err(RedirectError::TooMany));
         }
-        Some(self.target.follow(location, hostname).and_then(|target| {
+        let target = self.request.target.follow(location, hostname);
+        Some(target.and_then(|target| {
             // Another port need not expect the header.
-            let has_header = self.uses_proxy_protocol && target.port == self.target.port;
+            let has_header =
+                self.request.uses_proxy_protocol && target.port == self.request.target.port;
             let next = Self::start(
                 method,
                 target,
@@ -128,7 +146,7 @@ impl Call {
 
     /// Whether 127.0.0.1 has refused the connection, so that the call uses ::1.
     pub(super) fn uses_ipv6(&self) -> bool {
-        self.fallbacks.is_empty()
+        self.request.fallbacks.is_empty()
     }
 
     pub(super) fn deadline(&self) -> Instant {
@@ -140,70 +158,66 @@ impl Call {
     }
 
     pub(super) fn wants_write(&self) -> bool {
-        self.method == Method::Connect || self.exchange.wants_write()
+        self.request.method == Method::Connect || self.exchange.wants_write()
     }
 
     /// Makes as much progress as the socket allows. Returns the result once the call is complete.
-    pub(super) fn poll(&mut self, now: Instant) -> Option<Result<Response, String>> {
+    pub(super) fn poll(&mut self, now: Instant) -> Option<Result<Response, HttpError>> {
         loop {
-            let result = match self.method {
+            let result = match self.request.method {
                 Method::Connect => self
                     .exchange
                     .poll_connected(now)?
-                    .map(|()| Response::default()),
+                    .map(|()| Response::default())
+                    .map_err(HttpError::Io),
                 Method::Get | Method::Post => self.exchange.poll(now)?,
             };
             let rejected = match result {
-                Err(error) if error.kind() == ErrorKind::ConnectionRefused => Some(error),
-                // A server that closes the connection before it has read the request resets it.
-                Err(error) if error.kind() == ErrorKind::ConnectionReset => {
-                    return Some(Err(NO_RESPONSE.to_owned()));
+                Err(HttpError::Io(error)) if error.kind() == ErrorKind::ConnectionRefused => {
+                    Some(error)
                 }
-                result => return Some(result.map_err(|error| error.to_string())),
+                // A server that closes the connection before it has read the request resets it.
+                Err(HttpError::Io(error)) if error.kind() == ErrorKind::ConnectionReset => {
+                    return Some(Err(HttpError::NoResponse));
+                }
+                result => return Some(result),
             };
-            match connect(
-                self.method,
-                &self.target,
-                self.uses_proxy_protocol,
-                self.deadline(),
-                &mut self.fallbacks,
-                rejected,
-            ) {
+            match self.request.connect(self.exchange.deadline, rejected) {
                 Ok(next) => self.exchange = next,
-                Err(message) => return Some(Err(message)),
+                Err(error) => return Some(Err(error)),
             }
         }
     }
 }
 
-/// Consumes `addresses` until a connection starts. Reports the first error, because the host may lack IPv6.
-fn connect(
-    method: Method,
-    target: &HttpTarget,
-    uses_proxy_protocol: bool,
-    deadline: Instant,
-    addresses: &mut &[IpAddr],
-    mut first_error: Option<io::Error>,
-) -> Result<Exchange, String> {
-    let host = format!("localhost:{}", target.port);
-    let body = (method == Method::Post).then_some("");
-    while let Some(address) = addresses.split_off_first() {
-        let request = match method {
-            Method::Connect => Vec::new(),
-            Method::Get | Method::Post => encode_request(&host, &target.path, HEADERS, body),
-        };
-        let server = (*address, target.port).into();
-        let started = Exchange::start(server, request, deadline).and_then(|mut exchange| {
-            if uses_proxy_protocol {
-                exchange.prepend_proxy_header(server)?;
+impl Request {
+    /// Consumes `fallbacks` until a connection starts. Reports the first error, because the host may lack IPv6.
+    fn connect(
+        &mut self,
+        deadline: Instant,
+        mut first_error: Option<io::Error>,
+    ) -> Result<Exchange, HttpError> {
+        let (method, target) = (self.method, &self.target);
+        let host = format!("localhost:{}", target.port);
+        let body = (method == Method::Post).then_some("");
+        while let Some(address) = self.fallbacks.split_off_first() {
+            let request = match method {
+                Method::Connect => Vec::new(),
+                Method::Get | Method::Post => encode_request(&host, &target.path, HEADERS, body),
+            };
+            let server = (*address, target.port).into();
+            let started = Exchange::start(server, request, deadline).and_then(|mut exchange| {
+                if self.uses_proxy_protocol {
+                    exchange.prepend_proxy_header(server)?;
+                }
+                Ok(exchange)
+            });
+            match started {
+                Ok(exchange) => return Ok(exchange),
+                Err(error) => first_error = first_error.or(Some(error)),
             }
-            Ok(exchange)
-        });
-        match started {
-            Ok(exchange) => return Ok(exchange),
-            Err(error) => first_error = first_error.or(Some(error)),
         }
+        let error = first_error.unwrap_or_else(|| ErrorKind::ConnectionRefused.into());
+        Err(HttpError::Unreachable(error))
     }
-    let error = first_error.unwrap_or_else(|| ErrorKind::ConnectionRefused.into());
-    Err(format!("{error}, on 127.0.0.1 and on ::1"))
 }
