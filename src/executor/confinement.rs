@@ -4,6 +4,7 @@
 //! The agent therefore spawns without forking, and the executor applies them.
 
 use super::paths::{CGROUP_FILES_VARIABLE as CGROUP_FILES, LIMITS_VARIABLE as LIMITS};
+use crate::root::named;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use std::ffi::{OsStr, OsString};
 use std::fs::OpenOptions;
@@ -104,9 +105,8 @@ pub fn enter() -> io::Result<()> {
     let cgroup_files = cgroup_files.as_bytes().split(|byte| *byte == b'\n');
     for file in cgroup_files.filter(|file| !file.is_empty()) {
         let file = Path::new(OsStr::from_bytes(file));
-        let named =
-            |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", file.display()));
-        let mut file = OpenOptions::new().write(true).open(file).map_err(named)?;
+        let opened = OpenOptions::new().write(true).open(file);
+        let mut file = opened.map_err(named(file))?;
         // `0` means the calling process, which is single-threaded.
         file.write_all(b"0")?;
     }

@@ -16,15 +16,13 @@ const PROFILE_FILE: &str = ".thermos_profile";
 /// The default locale variable and its default value.
 const LOCALE: (&str, &str) = ("LANG", "C.UTF-8");
 /// Used when the environment has no `PATH`.
-const PATH: (&str, &str) = (
-    "PATH",
-    "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-);
+const PATH: (&str, &str) = ("PATH", aurora_forwarder::nft::SYSTEM_PATH);
 /// The variables that determine the character encoding.
 const ENCODING: [&str; 3] = ["LC_ALL", "LC_CTYPE", LOCALE.0];
 
 /// The variables of a task's processes. The executor never applies them to itself, as it may be root. Not `Debug`,
 /// because it holds secrets.
+#[derive(Default)]
 pub(super) struct Environment {
     /// From the executor's own environment, or the image.
     inherited: Vec<(String, String)>,
@@ -95,12 +93,7 @@ impl Environment {
         }
         Self {
             inherited: chosen,
-            job: Vec::new(),
-            secret_files: Vec::new(),
-            build_outputs: Vec::new(),
-            fixed_sandbox: None,
-            has_built_sandbox: false,
-            is_image_process: false,
+            ..Self::default()
         }
     }
 

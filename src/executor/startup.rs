@@ -26,7 +26,7 @@ use aurora_base::clock;
 use aurora_protocol::order::{Identity, Order};
 use aurora_zookeeper::Access;
 use nix::sys::prctl::set_child_subreaper;
-use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signal::Signal;
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::stat::{Mode, umask};
 use nix::sys::statfs::{CGROUP_SUPER_MAGIC, CGROUP2_SUPER_MAGIC, fstatfs};
@@ -399,15 +399,7 @@ fn prepare(
 ) -> Result<Result<RunnerSetup, String>, StartupError> {
     reset_sigchld()?;
     set_child_subreaper(true)?;
-    let mut mask = SigSet::empty();
-    for signal in [
-        Signal::SIGCHLD,
-        Signal::SIGHUP,
-        Signal::SIGINT,
-        Signal::SIGTERM,
-    ] {
-        mask.add(signal);
-    }
+    let mask = Signal::SIGCHLD | Signal::SIGHUP | Signal::SIGINT | Signal::SIGTERM;
     mask.thread_block()?;
     let signals = SignalFd::with_flags(&mask, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)?;
     let listener = listen(&context.secrets)?;

@@ -185,16 +185,9 @@ fn pipe_readers(processes: &[ProcessStat]) -> BTreeSet<i32> {
     }
     let all_readers: BTreeSet<i32> = readers_of.values().flatten().copied().collect();
     let is_first = |pid: &i32| !all_readers.contains(pid);
-    let mut open: Vec<i32> = readers_of.keys().copied().filter(is_first).collect();
-    let mut found = BTreeSet::new();
-    while let Some(writer) = open.pop() {
-        for reader in readers_of.get(&writer).into_iter().flatten() {
-            if found.insert(*reader) {
-                open.push(*reader);
-            }
-        }
-    }
-    found
+    let first: BTreeSet<i32> = readers_of.keys().copied().filter(is_first).collect();
+    let next = |writer| readers_of.remove(&writer).unwrap_or_default();
+    &proc::reachable(first.clone(), next) - &first
 }
 
 /// Lists the first few processes by name and PID.

@@ -60,7 +60,8 @@ impl TaskSockets {
             ..Self::default()
         };
         let processes = proc::descendants_of(std::process::id().cast_signed()).unwrap_or_default();
-        let inodes = BTreeSet::from_iter(processes.iter().flat_map(|it| proc::sockets_of(it.pid)));
+        let sockets = processes.iter().flat_map(|it| proc::sockets_of(it.pid));
+        let inodes = BTreeSet::from_iter(sockets.map(|(_, inode)| inode));
         if inodes.is_empty() {
             return;
         }

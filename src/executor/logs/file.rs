@@ -42,7 +42,7 @@ impl Outage {
 }
 
 /// One log file. It is opened on demand.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct LogFile {
     pub(super) path: PathBuf,
     stream: &'static str,
@@ -85,13 +85,7 @@ impl LogFile {
         Self {
             path: directory.join(stream),
             stream,
-            file: None,
-            inode: None,
-            size: 0,
-            line_bytes: 0,
-            index: IndexWriter::default(),
-            index_file: None,
-            outage: None,
+            ..Self::default()
         }
     }
 

@@ -9,9 +9,10 @@ use crate::log_index;
 use crate::logger::Rotation;
 use crate::paths::CONSOLE;
 use crate::recent_runs::RUNS_MAX;
+use aurora_base::missing::MissingOk;
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// A file that is no longer written.
@@ -152,10 +153,11 @@ impl Log {
         }
         for old in self.archive.iter_mut().filter(|old| old.run == run) {
             let [from, to] = [0, 1].map(|step| self.layout.path(run, old.number + step));
-            rename(&from, &to)?;
+            // The user may delete old logs.
+            fs::rename(from, to).missing_ok()?;
             old.number += 1;
         }
-        rename(&file.path, &self.layout.path(run, 1))?;
+        fs::rename(&file.path, self.layout.path(run, 1)).missing_ok()?;
         self.push_archived(run, 1, file);
         file.detach();
         self.refresh(run, file)
@@ -196,13 +198,5 @@ impl Log {
         let is_rotated = self.rotate(run, &mut file).is_ok();
         self.active.insert(run, file);
         is_rotated
-    }
-}
-
-fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    match fs::rename(from, to) {
-        // The user may delete old logs.
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        result => result,
     }
 }

@@ -6,6 +6,7 @@
 
 use super::HELPER_ID;
 use super::redirect::NetworkRecord;
+use crate::os::proc;
 use crate::timeouts;
 use aurora_forwarder::TcpInfo;
 use rustix::net::{connect_unspec, sockopt};
@@ -55,7 +56,9 @@ impl Keepalive {
         let holders = processes_by_link(&link)
             .remove(&namespace)
             .unwrap_or_default();
-        let is_helper = |it: &Process| fs::metadata(&it.path).is_ok_and(|it| it.uid() == HELPER_ID);
+        let is_helper = |it: &Process| {
+            fs::metadata(format!("/proc/{}", it.pid)).is_ok_and(|it| it.uid() == HELPER_ID)
+        };
         let helper = holders.iter().filter_map(Process::open).find(is_helper);
         Ok(Self {
             helper: helper.ok_or(io::ErrorKind::NotFound)?,
@@ -67,7 +70,7 @@ impl Keepalive {
     /// Configures new connections, and resets those whose peer has stopped responding. Blocks.
     pub fn update(&mut self, members: &NetworkMembers) {
         let (mut sockets, mut of_task) = (BTreeMap::new(), None);
-        for (fd, inode) in self.helper.sockets() {
+        for (fd, inode) in proc::sockets_of(self.helper.pid) {
             let mut state = self.sockets.get(&inode).copied();
             if matches!(state, Some(State::New | State::Probing(_)))
                 && let Some((stream, peer)) = self.helper.connection(fd, inode)
@@ -101,7 +104,7 @@ impl Keepalive {
             .flatten()
             .filter_map(Process::open)
         {
-            for (fd, inode) in process.sockets() {
+            for (fd, inode) in proc::sockets_of(process.pid) {
                 if let Some((stream, peer)) = process.connection(fd, inode)
                     && sockopt::socket_keepalive(&stream) == Ok(true)
                     && let Ok(settings) = Settings::of(&stream)
@@ -168,30 +171,14 @@ impl Settings {
 #[derive(Debug)]
 struct Process {
     /// Its directory in `/proc`.
-    path: PathBuf,
+    pid: i32,
     pidfd: OwnedFd,
 }
 
 impl Process {
     fn open(pid: &i32) -> Option<Self> {
         let pidfd = pidfd_open(Pid::from_raw(*pid)?, PidfdFlags::empty()).ok()?;
-        Some(Self {
-            path: format!("/proc/{pid}").into(),
-            pidfd,
-        })
-    }
-
-    /// Returns the descriptor and the inode of each socket.
-    fn sockets(&self) -> impl Iterator<Item = (RawFd, u64)> {
-        let entries = fs::read_dir(self.path.join("fd")).into_iter().flatten();
-        entries.flatten().filter_map(|entry| {
-            let link = fs::read_link(entry.path()).ok()?;
-            let inode = link.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?;
-            Some((
-                entry.file_name().to_str()?.parse().ok()?,
-                inode.parse().ok()?,
-            ))
-        })
+        Some(Self { pid: *pid, pidfd })
     }
 
     /// Copies a socket if it is connected, unless its descriptor has been reused.

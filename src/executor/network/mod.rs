@@ -18,7 +18,9 @@ pub(crate) use names::configuration_files;
 pub use names::{RESOLVER_FILE, host_name, update_resolver};
 pub use redirect::{ExposedPorts, PrivateNetwork};
 
-use crate::os::{create_network_namespace, on_own_thread, set_ids, set_loopback_up};
+use crate::os::{
+    change_mount, create_network_namespace, mount_tmpfs, on_own_thread, set_ids, set_loopback_up,
+};
 use crate::os::{spawn_helper, unshare_mounts};
 use crate::paths;
 use crate::timeouts;
@@ -26,7 +28,7 @@ use aurora_forwarder::dummy;
 use aurora_forwarder::nft::{NftError, SYSTEM_PATH};
 use aurora_protocol::order::{Identity, Order};
 use nix::fcntl::{FcntlArg, FdFlag, fcntl};
-use nix::mount::{MsFlags, mount};
+use nix::mount::MsFlags;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl::set_no_new_privs;
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
@@ -288,11 +290,9 @@ impl StartingHelper {
 /// Replaces `/dev` with one that has only a tun device for all users. The host's may be missing, or for root alone.
 /// Must be called in a new mount namespace.
 fn provide_tun() -> io::Result<()> {
-    const NONE: Option<&str> = None;
     // A private copy would keep file systems in use that the host unmounts.
-    mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_SLAVE, NONE)?;
-    let tmpfs = Some("tmpfs");
-    mount(tmpfs, "/dev", tmpfs, MsFlags::MS_NOSUID, Some("mode=755"))?;
+    change_mount("/", MsFlags::MS_REC | MsFlags::MS_SLAVE)?;
+    mount_tmpfs(Path::new("/dev"), MsFlags::MS_NOSUID)?;
     fs::create_dir("/dev/net")?;
     fs::set_permissions("/dev/net", Permissions::from_mode(0o755))?;
     mknod(TUN, SFlag::S_IFCHR, Mode::empty(), makedev(10, 200))?;

@@ -34,7 +34,7 @@ pub(super) use detach::{Detached, Isolation, Ready, detach};
 pub(super) use exec::{Namespaces, fork_once, receive_files, spawn_command, take_streams};
 pub(super) use landlock::scope_abstract_sockets;
 pub use mount_point::is_mount_point;
-pub(super) use mounts::{Tree, unshare_mounts};
+pub(super) use mounts::{Tree, change_mount, mount_tmpfs, unshare_mounts};
 pub use namespaces::acquire_capabilities;
 pub(super) use namespaces::{create_network_namespace, create_user_namespace};
 pub(super) use namespaces::{on_own_thread, unshare_cgroup_namespace, unshare_pid_namespace};

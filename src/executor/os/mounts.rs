@@ -2,16 +2,29 @@
 
 use nix::errno::Errno;
 use nix::libc;
+use nix::mount::{MsFlags, mount};
 use rustix::fs::{FileType, fstat};
 use rustix::mount::{MoveMountFlags, OpenTreeFlags, move_mount, open_tree};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::path::Path;
 
 /// Moves this process into a new mount namespace.
 pub(crate) fn unshare_mounts() -> io::Result<()> {
     // SAFETY: a plain system call that does not affect memory or descriptors.
     Errno::result(unsafe { libc::unshare(libc::CLONE_NEWNS) })?;
     Ok(())
+}
+
+/// Changes the flags or the propagation of an existing mount.
+pub(crate) fn change_mount(path: impl AsRef<Path>, flags: MsFlags) -> nix::Result<()> {
+    const NONE: Option<&str> = None;
+    mount(NONE, path.as_ref(), NONE, flags, NONE)
+}
+
+/// Mounts an empty tmpfs that only its owner can write to.
+pub(crate) fn mount_tmpfs(path: &Path, flags: MsFlags) -> nix::Result<()> {
+    mount(Some("tmpfs"), path, Some("tmpfs"), flags, Some("mode=755"))
 }
 
 /// A detached mount tree. It keeps referring to the same directory or file even if the path changes.

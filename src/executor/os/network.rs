@@ -4,7 +4,7 @@ use super::detach::clone;
 use super::spawn::default_signals;
 use nix::errno::Errno;
 use nix::libc;
-use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signal::Signal;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
 use nix::unistd::{ForkResult, dup2_stderr, setsid};
 use std::fs::File;
@@ -41,13 +41,8 @@ pub(crate) fn spawn_helper(
         return Ok(());
     }
     // It must outlast a task that is signaled as a whole, and the reader of `errors` is closed once it has started.
-    let signals = [
-        Signal::SIGHUP,
-        Signal::SIGINT,
-        Signal::SIGTERM,
-        Signal::SIGPIPE,
-    ];
-    let block = move || Ok(SigSet::from_iter(signals).thread_set_mask()?);
+    let signals = Signal::SIGHUP | Signal::SIGINT | Signal::SIGTERM | Signal::SIGPIPE;
+    let block = move || Ok(signals.thread_set_mask()?);
     // SAFETY: the process is single-threaded, and `exec` does not fork.
     unsafe { command.pre_exec(block) };
     let run = || {

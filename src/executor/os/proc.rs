@@ -171,16 +171,8 @@ pub fn descendants_of(pid: i32) -> io::Result<Vec<ProcessStat>> {
             .filter(|it| found.contains(&it.pid))
             .collect());
     };
-    let mut found = children_of_root.clone();
-    let mut open: Vec<i32> = children_of_root.into_iter().collect();
-    while let Some(next) = open.pop() {
-        // A process that has just exited has no children: they were reparented to the subreaper, which rescans.
-        for child in children(next).unwrap_or_default() {
-            if found.insert(child) {
-                open.push(child);
-            }
-        }
-    }
+    // A process that has just exited has no children: they were reparented to the subreaper, which rescans.
+    let found = reachable(children_of_root, |pid| children(pid).unwrap_or_default());
     Ok(found.into_iter().filter_map(stat).collect())
 }
 
@@ -193,12 +185,20 @@ pub fn with_descendants(all: &[ProcessStat], roots: BTreeSet<i32>) -> BTreeSet<i
             .or_default()
             .push(process.pid);
     }
+    reachable(roots, |pid| children.remove(&pid).unwrap_or_default())
+}
+
+/// Returns `roots` and all processes that `next` leads to. Calls it once for each.
+pub(crate) fn reachable<I: IntoIterator<Item = i32>>(
+    roots: BTreeSet<i32>,
+    mut next: impl FnMut(i32) -> I,
+) -> BTreeSet<i32> {
     let mut found = roots.clone();
     let mut open: Vec<i32> = roots.into_iter().collect();
     while let Some(pid) = open.pop() {
-        for child in children.get(&pid).into_iter().flatten() {
-            if found.insert(*child) {
-                open.push(*child);
+        for child in next(pid) {
+            if found.insert(child) {
+                open.push(child);
             }
         }
     }
@@ -211,15 +211,16 @@ pub(crate) fn pipe_of(pid: i32, descriptor: u32) -> Option<PathBuf> {
     target.to_str()?.starts_with("pipe:").then_some(target)
 }
 
-/// Returns the inodes of a process's sockets, if they are accessible.
-pub(crate) fn sockets_of(pid: i32) -> impl Iterator<Item = u64> {
+/// Returns the descriptors and inodes of a process's sockets, if they are accessible.
+pub(crate) fn sockets_of(pid: i32) -> impl Iterator<Item = (i32, u64)> {
     let descriptors = fs::read_dir(format!("/proc/{pid}/fd"))
         .into_iter()
         .flatten();
     descriptors.map_while(Result::ok).filter_map(|entry| {
         let target = fs::read_link(entry.path()).ok()?;
         let inode = target.to_str()?.strip_prefix("socket:[")?;
-        inode.strip_suffix(']')?.parse().ok()
+        let descriptor = entry.file_name().to_str()?.parse().ok()?;
+        Some((descriptor, inode.strip_suffix(']')?.parse().ok()?))
     })
 }
 

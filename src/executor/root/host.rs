@@ -3,7 +3,7 @@
 //! Where the mount point cannot be created on the host, as without root, the task gets a root directory of its own.
 
 use super::{NONE, named};
-use crate::os::{acquire_capabilities, unshare_mounts};
+use crate::os::{acquire_capabilities, change_mount, mount_tmpfs, unshare_mounts};
 use crate::paths;
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
@@ -19,13 +19,7 @@ const BIND: MsFlags = MsFlags::MS_BIND.union(MsFlags::MS_REC);
 pub(super) fn unshare() -> io::Result<()> {
     acquire_capabilities()?;
     unshare_mounts()?;
-    Ok(mount(
-        NONE,
-        "/",
-        NONE,
-        MsFlags::MS_REC | MsFlags::MS_SLAVE,
-        NONE,
-    )?)
+    Ok(change_mount("/", MsFlags::MS_REC | MsFlags::MS_SLAVE)?)
 }
 
 /// Mounts the sandbox at its fixed path.
@@ -56,15 +50,9 @@ fn create_mount_point(path: &Path) -> io::Result<()> {
 pub(super) fn replace_root(sandbox: &Path, staging: &Path) -> io::Result<()> {
     let current = std::env::current_dir()?;
     let alias = staging.join(paths::HOST_SANDBOX_ALIAS.trim_start_matches('/'));
-    mount(
-        Some("tmpfs"),
-        staging,
-        Some("tmpfs"),
-        MsFlags::empty(),
-        Some("mode=755"),
-    )?;
+    mount_tmpfs(staging, MsFlags::empty())?;
     // Otherwise the new root would appear in itself.
-    mount(NONE, staging, NONE, MsFlags::MS_UNBINDABLE, NONE)?;
+    change_mount(staging, MsFlags::MS_UNBINDABLE)?;
     for entry in fs::read_dir("/")? {
         let entry = entry?;
         let (source, target, kind) = (
@@ -90,14 +78,11 @@ pub(super) fn replace_root(sandbox: &Path, staging: &Path) -> io::Result<()> {
     mount(Some(sandbox), &alias, NONE, BIND, NONE).map_err(named(sandbox))?;
     chdir(staging)?;
     // A file in the root directory would vanish with the task.
-    mount(
-        NONE,
+    change_mount(
         ".",
-        NONE,
         MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY,
-        NONE,
     )?;
-    mount(NONE, ".", NONE, MsFlags::MS_PRIVATE, NONE)?;
+    change_mount(".", MsFlags::MS_PRIVATE)?;
     // Unlike pivot_root, this also works on a host that runs from its initial RAM disk.
     mount(Some("."), "/", NONE, MsFlags::MS_MOVE, NONE)?;
     chroot(".")?;

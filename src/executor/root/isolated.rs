@@ -8,11 +8,11 @@ use super::view::{HostView, Visibility};
 use super::volume::FileKind;
 use super::{UNPRIVILEGED, attach, named, real_path, take};
 use crate::confined::{Root, as_user};
-use crate::os::Tree;
+use crate::os::{Tree, mount_tmpfs};
 use crate::paths;
 use aurora_base::rng::Rng;
 use aurora_protocol::order::Identity;
-use nix::mount::{MntFlags, mount, umount2};
+use nix::mount::{MntFlags, umount2};
 use nix::unistd::{chdir, fchdir, pivot_root};
 use rustix::fs::OFlags;
 use std::fs;
@@ -96,13 +96,7 @@ impl HostView {
     pub(super) fn replace_root(&self, staging: &Path, mut mounts: Mounts<'_>) -> io::Result<()> {
         let devices = Devices::take()?;
         let sys = system::take_sys_without_root()?;
-        mount(
-            Some("tmpfs"),
-            staging,
-            Some("tmpfs"),
-            UNPRIVILEGED,
-            Some("mode=755"),
-        )?;
+        mount_tmpfs(staging, UNPRIVILEGED)?;
         chdir(staging)?;
         pivot_root(".", ".").map_err(named(Path::new("pivot_root")))?;
         // ORDER: without root, a new /proc is allowed only while the host's is in the namespace.

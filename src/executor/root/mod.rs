@@ -37,11 +37,11 @@ use super::image::ImageConfig;
 use super::image_process::ImageProcessSpec;
 use super::isolation::{IdRange, UserNamespace};
 use super::network::ExposedPorts;
-use super::os::{Isolation, Tree, scope_abstract_sockets};
+use super::os::{Isolation, Tree, change_mount, scope_abstract_sockets};
 use super::paths;
 use aurora_base::missing::MissingOk;
 use aurora_protocol::order::{Identity, Order};
-use nix::mount::{MsFlags, mount};
+use nix::mount::MsFlags;
 use nix::sys::prctl::set_no_new_privs;
 use rustix::fs::{Mode, OFlags, open};
 use serde::{Deserialize, Serialize};
@@ -172,7 +172,7 @@ impl RootSpec {
         } else {
             MsFlags::MS_PRIVATE
         };
-        Ok(mount(NONE, "/", NONE, MsFlags::MS_REC | propagation, NONE)?)
+        Ok(change_mount("/", MsFlags::MS_REC | propagation)?)
     }
 
     /// Builds the file system and moves this process into it. The task directory keeps its path and remains the working
@@ -262,7 +262,7 @@ impl RootSpec {
     pub(super) fn finish(&self) -> io::Result<()> {
         if self.view.is_some() || self.image.as_ref().is_some_and(|image| image.is_read_only) {
             let flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
-            mount(NONE, "/", NONE, flags | image::root_flags(self.ids), NONE)?;
+            change_mount("/", flags | image::root_flags(self.ids))?;
         }
         if self.view.is_some() {
             // Here, so that the task's processes still reach each other's.

@@ -1,13 +1,13 @@
 //! Finds out whether this host can build the file system of a task, by building a small one.
 
 use super::overlay::map_ids;
-use super::{HostView, ImageSpec, NONE, SandboxLayers, host, named};
+use super::{HostView, ImageSpec, SandboxLayers, host, named};
 use crate::confined::remove_tree;
 use crate::isolation::{IdRange, Restrictions};
-use crate::os::{Detached, Isolation, Tree, detach, on_own_thread, unshare_mounts};
+use crate::os::{Detached, Isolation, Tree, change_mount, detach, on_own_thread, unshare_mounts};
 use aurora_model::Capability;
 use aurora_protocol::order::Identity;
-use nix::mount::{MsFlags, mount};
+use nix::mount::MsFlags;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, absolute};
@@ -50,7 +50,7 @@ fn try_all(scratch: &Path, store: &Path, capability: &mut Capability) -> io::Res
             "cannot create a mount namespace: {error}. The agent needs CAP_SYS_ADMIN"
         ))
     })?;
-    mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?;
+    change_mount("/", MsFlags::MS_REC | MsFlags::MS_PRIVATE)?;
     // The store is created by the first pull.
     let existing = store.ancestors().find_map(|it| File::open(it).ok());
     let store_tree = Tree::take_top(existing.ok_or(io::ErrorKind::NotFound)?);
@@ -93,7 +93,7 @@ pub(crate) fn probe_isolation(directory: &Path) -> io::Result<ExitCode> {
         Detached::Parent(code) => return Ok(code),
         Detached::Executor(ready) => ready,
     };
-    mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?;
+    change_mount("/", MsFlags::MS_REC | MsFlags::MS_PRIVATE)?;
     let user = Identity::default();
     let view = HostView::new(&[], &user);
     view.replace_root(directory, view.take_all(&user)?)?;

@@ -4,7 +4,7 @@ use super::overlay::create_directory;
 use super::{NONE, UNPRIVILEGED, image_root, named, take};
 use crate::isolation::IdRange;
 use crate::journal;
-use crate::os::{Tree, unshare_cgroup_namespace, unshare_mounts};
+use crate::os::{Tree, change_mount, mount_tmpfs, unshare_cgroup_namespace, unshare_mounts};
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
 use nix::unistd::Uid;
@@ -192,14 +192,10 @@ pub(super) fn mask(top: &str) -> io::Result<()> {
     Ok(())
 }
 
-fn mount_tmpfs(path: &Path, flags: MsFlags) -> nix::Result<()> {
-    mount(Some("tmpfs"), path, Some("tmpfs"), flags, Some("mode=755"))
-}
-
 /// Makes a mount read-only.
 fn remount(path: &Path) -> nix::Result<()> {
     let flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | READ_ONLY;
-    mount(NONE, path, NONE, flags, NONE)
+    change_mount(path, flags)
 }
 
 /// The v1 hierarchies to mount, given `/proc/self/cgroup`. Empty if memory is controlled by cgroup v2.

@@ -190,10 +190,7 @@ impl Plan {
 
     /// Whether the regular plan has succeeded or can still succeed.
     pub(super) fn is_healthy(&self) -> bool {
-        let failed = self
-            .members(Phase::Regular)
-            .filter(|at| self.state(*at) == ProcessState::Failed)
-            .count();
+        let failed = self.failed().count();
         let limit = self.definition.max_failures as usize;
         !self.is_deadlocked(Phase::Regular) && (limit == 0 || failed < limit)
     }

@@ -198,10 +198,7 @@ impl Supervisor {
             } => Some(timeout_at.min(next_round)),
             Stage::Terminated => None,
         };
-        match (stage, self.checks.deadline()) {
-            (Some(a), Some(b)) => Some(a.min(b)),
-            (a, b) => a.or(b),
-        }
+        stage.into_iter().chain(self.checks.deadline()).min()
     }
 
     /// Whether the task has been reported as running.

@@ -5,7 +5,7 @@
 //! protects, and which the executor and the agent both remove.
 
 use crate::confined::{Root, as_user, remove_tree};
-use crate::os::unshare_mounts;
+use crate::os::{change_mount, unshare_mounts};
 use crate::paths;
 use crate::root::named;
 use aurora_base::rng::Rng;
@@ -22,7 +22,6 @@ pub const IMAGE_MOUNT: &str = "/dev/.secrets";
 /// The options of the tmpfs. An engine mounts it before the task's user is known.
 pub const MOUNT_OPTIONS: &str = "size=64m,mode=1777";
 const SHARED_PREFIX: &str = "/dev/shm/aurora-secrets-";
-const NONE: Option<&str> = None;
 
 /// Whether a file of the task may contain a secret.
 pub fn is_needed(order: &Order) -> bool {
@@ -52,7 +51,7 @@ impl MemoryDirectory {
             IMAGE_MOUNT.into()
         } else if order.has_own_root() {
             mount_tmpfs(IMAGE_MOUNT.into())?
-        } else if unshare_mounts().is_ok() && mount(NONE, "/", NONE, slave, NONE).is_ok() {
+        } else if unshare_mounts().is_ok() && change_mount("/", slave).is_ok() {
             mount_tmpfs(own)?
         } else {
             create_shared(&own, &order.identity)?
