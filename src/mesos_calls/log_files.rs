@@ -5,6 +5,7 @@
 //! [`Snapshot::is_current`] holds afterwards.
 
 use crate::files::{Entry, FileApi, RemoteFile, Sandbox};
+use aurora_base::missing::MissingOk;
 use aurora_base::sync::Mutex;
 use aurora_executor::log_index::{IndexReader, ReadAt};
 use aurora_protocol::task_calls::LogPosition;
@@ -12,7 +13,7 @@ use aurora_tasklog::{LogFiles, Segment};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, btree_map};
 use std::hash::{DefaultHasher, Hasher};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::sync::Arc;
 
 /// Marks an ID that is the time of the first write. Other IDs consist of a prefix length and 48 bits of the prefix's
@@ -53,10 +54,7 @@ impl Snapshot {
     }
 
     fn fetch(&self, path: &str) -> io::Result<Vec<Entry>> {
-        let mut entries = match self.api.list(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            listed => listed?,
-        };
+        let mut entries = self.api.list(path).missing_ok()?.unwrap_or_default();
         entries.retain(|entry| self.sandbox.may_read(entry));
         Ok(entries)
     }

@@ -358,9 +358,7 @@ fn sync_parent(path: &Path) -> Result<(), KeyError> {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
     };
-    File::open(parent)
-        .and_then(|dir| dir.sync_all())
-        .map_err(io_error("sync", parent))
+    aurora_base::durable::sync_directory(parent).map_err(io_error("sync", parent))
 }
 
 /// Reads a key of the given kind from `path`.

@@ -12,7 +12,7 @@ use super::preamble::{PREAMBLE_BYTES, Protocol};
 use super::throttle::Throttle;
 use crate::rt::{self, QueueSender, Shutdown};
 use crate::timeouts;
-use async_channel::{Receiver, Sender, TrySendError};
+use async_channel::{Receiver, Sender};
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use futures_lite::{AsyncReadExt, AsyncWriteExt, FutureExt};
@@ -103,10 +103,7 @@ impl PeerListener {
 
     /// Serves until `shutdown`.
     pub async fn run(self, shutdown: Shutdown) {
-        let serve = async {
-            self.serve().await;
-        };
-        serve.or(shutdown.wait()).await;
+        self.serve().or(shutdown.wait()).await;
     }
 
     async fn serve(&self) {
@@ -160,11 +157,8 @@ async fn dispatch(
         is_host,
         pending,
     };
-    match route.try_send(incoming) {
-        Ok(()) => {}
-        Err(TrySendError::Full(_) | TrySendError::Closed(_)) => {
-            log::debug!("{peer}: no receiver for {protocol:?} connections");
-        }
+    if route.try_send(incoming).is_err() {
+        log::debug!("{peer}: no receiver for {protocol:?} connections");
     }
 }
 

@@ -12,7 +12,8 @@ const READ: i32 = 1;
 const ALL: i32 = 31;
 
 /// The credentials of a session.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "struct Credential")]
 pub(crate) struct AuthInfo {
     pub(super) scheme: String,
     pub(super) credential: String,
@@ -65,16 +66,9 @@ impl Default for Access {
 #[serde(deny_unknown_fields)]
 struct File {
     #[serde(default)]
-    auth: Vec<Credential>,
+    auth: Vec<AuthInfo>,
     #[serde(default)]
     acl: Vec<Permitted>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Credential {
-    scheme: String,
-    credential: String,
 }
 
 #[derive(Deserialize)]
@@ -85,9 +79,8 @@ struct Permitted {
     permissions: Permissions,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-#[derive(Default)]
 struct Permissions {
     read: bool,
     write: bool,
@@ -124,10 +117,6 @@ impl Access {
     pub fn of_file(text: &str) -> Result<Self, ParseError> {
         let json = Json::new(text);
         let file: File = json.parse()?;
-        let login = |it: Credential| AuthInfo {
-            scheme: it.scheme,
-            credential: it.credential,
-        };
         let mut acl = Vec::new();
         for (index, it) in file.acl.into_iter().enumerate() {
             let invalid = || {
@@ -149,7 +138,7 @@ impl Access {
         }
         let default = Self::default().acl;
         Ok(Self {
-            credentials: file.auth.into_iter().map(login).collect(),
+            credentials: file.auth,
             acl: if acl.is_empty() { default } else { acl },
         })
     }

@@ -89,12 +89,10 @@ impl Connection {
         self.dial_at = now + self.backoff;
     }
 
-    pub(super) fn fd(&self) -> Option<BorrowedFd<'_>> {
-        self.stream.as_ref().map(|stream| stream.as_fd())
-    }
-
-    pub(super) fn wants_write(&mut self) -> bool {
-        !self.session.output().is_empty()
+    /// Returns the socket, and whether it has output to write.
+    pub(super) fn fd(&mut self) -> Option<(BorrowedFd<'_>, bool)> {
+        let wants_write = !self.session.output().is_empty();
+        Some((self.stream.as_ref()?.as_fd(), wants_write))
     }
 
     /// Whether a request can be sent.

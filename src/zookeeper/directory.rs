@@ -137,13 +137,10 @@ impl DirectoryReader {
     }
 
     fn wait(&mut self, until: Instant, stop: Option<BorrowedFd<'_>>) {
-        let wants_write = self.connection.wants_write();
-        let socket = self.connection.fd().map(|fd| (fd, wants_write));
-        let fds: Vec<_> = socket
-            .into_iter()
-            .chain(stop.map(|fd| (fd, false)))
-            .collect();
-        wait(&fds, self.connection.deadline().min(until));
+        let deadline = self.connection.deadline().min(until);
+        let mut fds = Vec::from_iter(self.connection.fd());
+        fds.extend(stop.map(|fd| (fd, false)));
+        wait(&fds, deadline);
     }
 
     fn poll(&mut self, now: Instant) -> Option<WatchEvent> {

@@ -89,8 +89,7 @@ impl Registration {
 
     /// Returns the socket to wait on, and whether to wait for writability.
     pub fn fd(&mut self) -> Option<(BorrowedFd<'_>, bool)> {
-        let wants_write = self.connection.wants_write();
-        self.connection.fd().map(|fd| (fd, wants_write))
+        self.connection.fd()
     }
 
     /// Returns the time of the next timer.

@@ -5,34 +5,43 @@
 use super::message::{Headers, Method, Version};
 use aurora_base::address::UrlParts;
 use aurora_base::http_body::{Framing, is_bodiless};
-use std::fmt;
 use std::mem::MaybeUninit;
 
 /// Maximum number of headers. A head with more is rejected with 431.
 pub(crate) const HEADERS_MAX: usize = 100;
 
 /// The reason why a head is rejected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Fault {
     /// A line feed without a preceding carriage return.
+    #[error("line feed without carriage return")]
     BareLineFeed,
     /// Content-Length with Transfer-Encoding, or Transfer-Encoding in HTTP/1.0.
+    #[error("conflicting body lengths")]
     ConflictingLength,
     /// An invalid start line, or a header that is not `name: value`.
+    #[error("malformed head")]
     Malformed,
     /// Content-Length is not a single decimal number.
+    #[error("malformed content length")]
     MalformedLength,
     /// HTTP/1.1 without exactly one Host.
+    #[error("missing or duplicate host header")]
     MissingHost,
     /// More than [`HEADERS_MAX`] headers.
+    #[error("too many headers")]
     TooManyHeaders,
     /// A transfer coding other than `chunked`.
+    #[error("unknown transfer coding")]
     UnknownCoding,
     /// An expectation other than `100-continue`.
+    #[error("unknown expectation")]
     UnknownExpectation,
     /// An unsupported method.
+    #[error("unknown method")]
     UnknownMethod,
     /// Neither HTTP/1.0 nor HTTP/1.1.
+    #[error("unknown protocol version")]
     UnknownVersion,
 }
 
@@ -51,21 +60,6 @@ impl Fault {
             Self::UnknownVersion => 505,
         }
     }
-
-    const fn text(self) -> &'static str {
-        match self {
-            Self::BareLineFeed => "line feed without carriage return",
-            Self::ConflictingLength => "conflicting body lengths",
-            Self::Malformed => "malformed head",
-            Self::MalformedLength => "malformed content length",
-            Self::MissingHost => "missing or duplicate host header",
-            Self::TooManyHeaders => "too many headers",
-            Self::UnknownCoding => "unknown transfer coding",
-            Self::UnknownExpectation => "unknown expectation",
-            Self::UnknownMethod => "unknown method",
-            Self::UnknownVersion => "unknown protocol version",
-        }
-    }
 }
 
 /// A parse error and its position.
@@ -76,12 +70,6 @@ pub(crate) struct HeadError {
     pub fault: Fault,
     /// Offset from the head's first byte.
     pub at: usize,
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.text())
-    }
 }
 
 const fn fault(fault: Fault, at: usize) -> HeadError {

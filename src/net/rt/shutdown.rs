@@ -1,7 +1,6 @@
 //! A broadcast shutdown signal.
 
 use async_channel::{Receiver, Sender, bounded};
-use std::sync::Arc;
 
 /// The receiver of the shutdown signal, held by every fiber that must stop with the process. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -12,27 +11,20 @@ pub struct Shutdown {
 /// The sender of the signal. It fires on [`ShutdownTrigger::fire`], or when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct ShutdownTrigger {
-    sender: Arc<Sender<()>>,
+    sender: Sender<()>,
 }
 
 impl Shutdown {
     /// Creates a trigger and its receiver.
     pub fn new() -> (ShutdownTrigger, Self) {
         let (sender, closed) = bounded(1);
-        (
-            ShutdownTrigger {
-                sender: Arc::new(sender),
-            },
-            Self { closed },
-        )
+        (ShutdownTrigger { sender }, Self { closed })
     }
 
     /// Waits for the signal.
     pub async fn wait(&self) {
         // The channel carries no values; closing it is the signal.
-        if self.closed.recv().await.is_ok() {
-            log::debug!("unexpected value on a shutdown channel");
-        }
+        self.closed.recv().await.unwrap_or_default();
     }
 
     /// Whether the signal was sent.

@@ -2,7 +2,7 @@
 
 use super::client::{Trusted, Verifier};
 use super::files::{TlsError, TlsFiles};
-use crate::web::trust::Trust;
+use crate::web::trust::{Trust, UnusableCertificates};
 use futures_lite::{AsyncRead, AsyncWrite};
 use futures_rustls::TlsConnector;
 use futures_rustls::client::TlsStream;
@@ -54,7 +54,7 @@ impl ClientTls {
     ) -> Result<Self, TlsError> {
         let verifier = match verification {
             Verification::Authorities(paths) => {
-                let trusted = read_authorities(paths).map_err(TlsError::Authorities)?;
+                let trusted = read_authorities(paths)?;
                 Some(Arc::new(Verifier::new(trusted)))
             }
             Verification::Disabled => None,
@@ -106,18 +106,14 @@ impl ClientTls {
     }
 }
 
-fn read_authorities(paths: &[PathBuf]) -> Result<Trusted, String> {
+fn read_authorities(paths: &[PathBuf]) -> Result<Trusted, UnusableCertificates> {
     if paths.is_empty() {
         let variable = |name: &str| std::env::var(name).ok().filter(|it| !it.is_empty());
-        return Trust::new(&variable).read().map_err(|it| it.to_string());
+        return Trust::new(&variable).read();
     }
     let mut trusted = BTreeSet::new();
     for path in paths {
-        trusted.extend(
-            Trust::Only(path.clone())
-                .read()
-                .map_err(|it| it.to_string())?,
-        );
+        trusted.extend(Trust::Only(path.clone()).read()?);
     }
     Ok(trusted)
 }

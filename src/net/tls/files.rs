@@ -1,6 +1,7 @@
 //! Loading and validation of certificate and key files.
 
 use super::x509;
+use crate::web::trust::UnusableCertificates;
 use aurora_base::clock::Timestamp;
 use aurora_base::{advice, config_file, frame};
 use futures_rustls::pki_types::pem::{self, PemObject};
@@ -35,8 +36,8 @@ pub(super) struct Loaded {
 #[derive(Debug, Error)]
 pub enum TlsError {
     /// The trusted CAs cannot be read.
-    #[error("{0}")]
-    Authorities(String),
+    #[error(transparent)]
+    Authorities(#[from] UnusableCertificates),
     /// A file cannot be read.
     #[error("cannot read {}: {}", .path.display(), advice::explain_read(.path, .source))]
     Io {

@@ -4,7 +4,6 @@ use super::Web;
 use super::forward::{Forward, ProxyFields};
 use super::socket::Socket;
 use super::tls::TlsTransport;
-use super::trust::TrustError;
 use crate::tls;
 use aurora_base::base64;
 use futures_rustls::rustls::ClientConfig;
@@ -164,8 +163,7 @@ impl DirectConnector {
             }
             None => {
                 let roots = self.web.trust.read();
-                let roots =
-                    roots.map_err(|reason| Error::Other(TrustError(reason.to_string()).into()))?;
+                let roots = roots.map_err(|reason| Error::Other(reason.into()))?;
                 let made =
                     tls::client::config(roots, &self.web.added_roots, self.web.trust.keychain())?;
                 self.config.get_or_init(|| Arc::new(made))

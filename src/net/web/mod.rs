@@ -26,7 +26,7 @@ use connect::{Connect, ProxyAwareResolver};
 use proxies::Proxies;
 use std::path::Path;
 use std::sync::Arc;
-use trust::{Trust, TrustError};
+use trust::{Trust, UnusableCertificates};
 use ureq::config::{ConfigBuilder, RedirectAuthHeaders};
 use ureq::typestate::AgentScope;
 
@@ -90,7 +90,7 @@ impl Web {
     /// # Errors
     ///
     /// If it is unreadable or contains no certificates.
-    pub fn trust_only(&mut self, bundle: &Path) -> Result<(), trust::UnusableCertificates> {
+    pub fn trust_only(&mut self, bundle: &Path) -> Result<(), UnusableCertificates> {
         self.trust = Trust::Only(bundle.to_owned());
         self.trust.read().map(drop)
     }
@@ -134,7 +134,7 @@ impl Web {
 
 /// Whether the server's certificate was rejected, or the trusted certificates could not be loaded.
 pub fn is_certificate_error(error: &ureq::Error) -> bool {
-    matches!(error, ureq::Error::Other(other) if other.is::<TrustError>())
+    matches!(error, ureq::Error::Other(other) if other.is::<UnusableCertificates>())
         || tls_failure(error).is_some_and(TlsFailure::is_certificate)
 }
 

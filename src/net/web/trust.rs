@@ -24,11 +24,6 @@ const SYSTEM: [&str; 5] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// A file or directory of CA certificates is unreadable or empty.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(super) struct TrustError(pub(super) String);
-
 /// The source of the trusted CAs. It is not read until a connection needs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Trust {
