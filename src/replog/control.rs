@@ -105,34 +105,28 @@ impl Control {
     }
 }
 
-async fn connect(address: &str, key: &SecretKey) -> Result<Connection, String> {
-    let stream = rt::timeout(timeouts::CONTROL_CONNECT, TcpStream::connect(address))
-        .await
-        .map_err(|late| late.to_string())?
-        .map_err(|error| error.to_string())?;
-    frames::dial(
-        stream,
-        Protocol::Control,
-        key,
-        CONTROL_BYTES_MAX,
-        timeouts::CONTROL_CONNECT,
-    )
-    .await
-    .map_err(|error| error.to_string())
-}
-
 /// Sends one request to the replica at `address`.
 pub(super) async fn send_request(
     address: &str,
     key: &SecretKey,
     request: &Request,
-) -> Result<Response, String> {
-    let mut connection = connect(address, key).await?;
-    let sent = connection.writer.send(&request.encode()).await;
-    sent.map_err(|error| error.to_string())?;
-    let received = connection.reader.receive().await;
-    let bytes = received.map_err(|error| error.to_string())?;
-    Response::decode(&bytes).map_err(|error| error.to_string())
+) -> Result<Response, RequestError> {
+    let timeout = timeouts::CONTROL_CONNECT;
+    let stream = rt::timeout(timeout, TcpStream::connect(address)).await??;
+    let mut connection =
+        frames::dial(stream, Protocol::Control, key, CONTROL_BYTES_MAX, timeout).await?;
+    connection.writer.send(&request.encode()).await?;
+    Ok(Response::decode(&connection.reader.receive().await?)?)
+}
+
+/// Why a control request has no response.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) enum RequestError {
+    Connection(#[from] frames::ConnectionError),
+    Io(#[from] std::io::Error),
+    TimedOut(#[from] rt::TimedOut),
+    Wire(#[from] crate::wire::WireError),
 }
 
 /// Performs a [`Request::Reach`].
@@ -149,7 +143,7 @@ pub(super) async fn reach(id: ReplicaId, address: &str, key: &SecretKey) -> Resp
             };
         }
         Ok(Ok(_)) => "another scheduler is responding there".to_owned(),
-        Ok(Err(error)) => error,
+        Ok(Err(error)) => error.to_string(),
         Err(late) => late.to_string(),
     };
     Response::Later { text }

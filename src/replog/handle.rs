@@ -90,8 +90,6 @@ pub struct LogStats {
     pub append_bytes: u64,
     /// Number of group commits since startup.
     pub commits: u64,
-    /// Bytes of runs written.
-    pub commit_bytes: u64,
     /// Total duration of all commits, including syncs.
     pub commit_nanos_total: u64,
     /// Duration of the last commit.
@@ -466,18 +464,15 @@ impl LogHandle {
         let (closed, is_closed) = async_channel::bounded(1);
         if self.commands.send(Command::Close { closed }).await.is_ok() {
             // Nothing is ever sent: the run loop drops the sender when it exits.
-            if is_closed.recv().await.is_ok() {
-                log::debug!("unexpected message on the close channel");
-            }
+            is_closed.recv().await.unwrap_or_default();
         }
     }
 }
 
 impl LogStats {
-    pub(super) fn count_commit(&mut self, run_bytes: u64, took: Duration) {
+    pub(super) fn count_commit(&mut self, took: Duration) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         self.commits += 1;
-        self.commit_bytes += run_bytes;
         self.commit_nanos_last = nanos;
         self.commit_nanos_total = self.commit_nanos_total.saturating_add(nanos);
         self.commit_nanos_max = self.commit_nanos_max.max(nanos);

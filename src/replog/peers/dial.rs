@@ -33,16 +33,10 @@ enum DialError {
     Io(#[from] std::io::Error),
     #[error("the replica was rejected")]
     Rejected(Rejection),
-    #[error("timed out after {:?}", timeouts::PEER_CONNECT)]
-    TimedOut,
+    #[error("{0}")]
+    TimedOut(#[from] rt::TimedOut),
     #[error("{0}")]
     Wire(#[from] WireError),
-}
-
-impl From<rt::TimedOut> for DialError {
-    fn from(_: rt::TimedOut) -> Self {
-        Self::TimedOut
-    }
 }
 
 /// Redials `address` whenever no replica at that address is connected.
@@ -123,7 +117,7 @@ async fn dial(inner: &Arc<Inner>, address: &Arc<str>) -> Result<ReplicaId, DialE
     );
     let mut connection = connection.await?;
     send_hello(inner, &mut connection).await?;
-    let hello = match rt::timeout(timeouts::PEER_CONNECT, receive_frame(&mut connection)).await?? {
+    let hello = match receive_frame(&mut connection).await? {
         Frame::Hello(hello) => hello,
         Frame::Rejected(rejection) => {
             link::report_rejection(inner, address, rejection.clone()).await;
@@ -159,7 +153,8 @@ async fn send(connection: &mut Connection, frame: &Frame) -> Result<(), DialErro
 }
 
 async fn receive_frame(connection: &mut Connection) -> Result<Frame, DialError> {
-    Ok(Frame::decode(&connection.reader.receive().await?)?)
+    let bytes = rt::timeout(timeouts::PEER_CONNECT, connection.reader.receive()).await??;
+    Ok(Frame::decode(&bytes)?)
 }
 
 /// Admits a connection after the peer's `Hello`, replies if the peer dialed, and starts serving it.
@@ -203,9 +198,7 @@ async fn reject_foreign(
     let mine = inner.claim();
     if hello.supports_join() {
         send(connection, &Frame::Claim(mine)).await?;
-        if let Frame::Claim(theirs) =
-            rt::timeout(timeouts::PEER_CONNECT, receive_frame(connection)).await??
-        {
+        if let Frame::Claim(theirs) = receive_frame(connection).await? {
             inner.report_foreign(theirs).await;
         }
         return Ok(());
@@ -253,11 +246,7 @@ async fn accept(inner: Arc<Inner>, incoming: Incoming) {
         }
         Err(error) => return log::debug!("{peer}: {error}"),
     };
-    let greeted = match rt::timeout(timeouts::PEER_CONNECT, receive_frame(&mut connection)).await {
-        Ok(greeted) => greeted,
-        Err(late) => Err(late.into()),
-    };
-    let outcome = match greeted {
+    let outcome = match receive_frame(&mut connection).await {
         Ok(Frame::Hello(hello)) => establish(&inner, connection, hello, false).await,
         Ok(
             Frame::Claim(_)

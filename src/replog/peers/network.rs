@@ -384,9 +384,7 @@ impl Inner {
                 }
             };
             // Nothing is ever sent: the connection's fiber drops the sender.
-            if closed.recv().await.is_ok() {
-                log::debug!("unexpected message on a connection's close channel");
-            }
+            closed.recv().await.unwrap_or_default();
         }
     }
 

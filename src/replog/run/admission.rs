@@ -260,7 +260,7 @@ async fn probe(hello: Arc<Hello>, key: SecretKey, owner: Option<Arc<dyn Owner>>)
         control::send_request(address, &key, &Request::Status),
     )
     .await;
-    let report = match response.unwrap_or_else(|late| Err(late.to_string())) {
+    let report = match response.unwrap_or_else(|late| Err(late.into())) {
         Ok(Response::Status(report)) if report.reporter.id == hello.member.id => report,
         Ok(_) => {
             return Err(format!(

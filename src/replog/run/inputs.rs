@@ -112,9 +112,7 @@ impl Runner {
                 self.sequence = committed.sequence;
                 self.promised = committed.promised;
                 let mut shown = self.shared.lock();
-                shown
-                    .stats
-                    .count_commit(committed.run_bytes, committed.took);
+                shown.stats.count_commit(committed.took);
                 drop(shown);
                 // ORDER: the messages that the core releases now must be sent with a keepalive that includes this
                 // commit.

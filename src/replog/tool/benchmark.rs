@@ -143,18 +143,15 @@ fn check(event: &LogEvent) -> Result<(), Failure> {
 
 /// Returns the reason why the log stopped, if it has.
 async fn exit_reason(running: &RunningReplica) -> Option<Failure> {
-    let last = async {
-        while let Ok(event) = running.events.recv().await {
-            if let LogEvent::Poisoned { reason } | LogEvent::Rejected { reason } = event {
-                return Some(Failure(reason));
-            }
-        }
-        None
-    };
     if !running.log.commands.is_closed() {
         return None;
     }
-    last.await
+    while let Ok(event) = running.events.recv().await {
+        if let LogEvent::Poisoned { reason } | LogEvent::Rejected { reason } = event {
+            return Some(Failure(reason));
+        }
+    }
+    None
 }
 
 /// Waits for the next entry of this writer, and returns its ticket and position.

@@ -27,6 +27,14 @@ struct PeerTarget {
 }
 
 impl PeerTarget {
+    fn for_change(
+        peer: Option<String>,
+        key: Option<String>,
+        timeout: Option<String>,
+    ) -> Result<Self, Failure> {
+        Self::new(peer, key, timeout, timeouts::TOOL_CHANGE)
+    }
+
     fn new(
         peer: Option<String>,
         key: Option<String>,
@@ -94,10 +102,7 @@ fn change(target: &PeerTarget, change: Change, out: &mut dyn Write) -> Result<()
     let key = load(target)?;
     let request = Request::Change(change);
     match rt::block_on(request_with_retry(target, &key, &request))? {
-        Response::Done { text } => {
-            writeln!(out, "{text}")?;
-            Ok(())
-        }
+        Response::Done { text } => Ok(writeln!(out, "{text}")?),
         Response::Unchanged { text } => Ok(writeln!(out, "nothing to change: {text}")?),
         Response::Failed { text } => Err(Failure(text)),
         Response::Later { .. } | Response::Redirect { .. } | Response::Status(_) => {
@@ -157,12 +162,7 @@ pub(super) fn add(
     files: FileStore,
 ) -> Result<(), Failure> {
     let address = required(options.member.as_ref(), "member")?.to_owned();
-    let target = PeerTarget::new(
-        options.peer,
-        options.key,
-        options.timeout,
-        timeouts::TOOL_CHANGE,
-    )?;
+    let target = PeerTarget::for_change(options.peer, options.key, options.timeout)?;
     change(&target, Change::Add { address }, out)?;
     await_copies(&target, files, out)
 }
@@ -174,12 +174,7 @@ pub(super) fn remove(
     files: FileStore,
 ) -> Result<(), Failure> {
     let member = required(options.member.as_ref(), "member")?.to_owned();
-    let target = PeerTarget::new(
-        options.peer,
-        options.key,
-        options.timeout,
-        timeouts::TOOL_CHANGE,
-    )?;
+    let target = PeerTarget::for_change(options.peer, options.key, options.timeout)?;
     await_copies(&target, files, out)?;
     change(&target, Change::Remove { member }, out)
 }
@@ -192,12 +187,7 @@ pub(super) fn replace(
 ) -> Result<(), Failure> {
     let member = required(options.member.as_ref(), "member")?.to_owned();
     let address = required(options.with.as_ref(), "with")?.to_owned();
-    let target = PeerTarget::new(
-        options.peer,
-        options.key,
-        options.timeout,
-        timeouts::TOOL_CHANGE,
-    )?;
+    let target = PeerTarget::for_change(options.peer, options.key, options.timeout)?;
     change(&target, Change::Replace { member, address }, out)?;
     await_copies(&target, files, out)
 }
@@ -207,12 +197,7 @@ pub(super) fn set_quorum(options: args::SetQuorum, out: &mut dyn Write) -> Resul
     let size = options
         .size
         .ok_or_else(|| Failure("Missing required option --size".to_owned()))?;
-    let target = PeerTarget::new(
-        options.peer,
-        options.key,
-        options.timeout,
-        timeouts::TOOL_CHANGE,
-    )?;
+    let target = PeerTarget::for_change(options.peer, options.key, options.timeout)?;
     change(&target, Change::Quorum { size }, out)
 }
 
@@ -328,14 +313,7 @@ fn table(report: &StatusReport) -> String {
 /// Formats the report as one JSON object. Written by hand, since its strings need no escaping beyond quoting.
 fn json(report: &StatusReport) -> String {
     let quoted = |text: &str| {
-        let safe: String = text
-            .chars()
-            .map(|c| match c {
-                '"' | '\\' => '_',
-                c if c.is_control() => '_',
-                c => c,
-            })
-            .collect();
+        let safe = text.replace(|c: char| c == '"' || c == '\\' || c.is_control(), "_");
         format!("\"{safe}\"")
     };
     let furthest = furthest(report);
