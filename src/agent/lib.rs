@@ -31,6 +31,7 @@ mod timeouts;
 pub use daemon::{AgentError, AgentOptions, run};
 pub use fetch::BundleSource;
 pub use init::{is_init, is_under_init, run_as_init};
+pub use os::UserError;
 pub use runner::TaskRunner;
 
 #[cfg(test)]

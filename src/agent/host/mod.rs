@@ -98,6 +98,6 @@ pub(crate) use masks::Masks;
 pub use missing_users::MissingUsers;
 pub use ports::PortMonitor;
 pub(crate) use ports::offered_ports;
-pub use standalone::{StandaloneRun, StandaloneTask};
+pub use standalone::{StandaloneError, StandaloneRun, StandaloneTask};
 pub(crate) use support::{Support, SupportMonitor};
 pub use usage::ReportCause;

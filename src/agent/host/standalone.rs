@@ -8,13 +8,12 @@ use super::config::HostConfig;
 use super::directory::{History, TaskDirectory};
 use super::launch::to_stored;
 use super::starter::{starter, with_program};
-use crate::os::identity_of;
-use aurora_executor::{paths, states};
-use aurora_model::{LaunchOrder, TaskState};
-use nix::unistd::{Gid, Uid, chown};
+use crate::os::{UserError, identity_of};
+use aurora_executor::states;
+use aurora_model::{LaunchOrder, TaskId, TaskState};
 use std::fs::{self, DirBuilder};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, symlink};
+use std::os::unix::fs::{DirBuilderExt, chown, symlink};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 
@@ -22,6 +21,29 @@ use std::path::{Path, PathBuf};
 const EXECUTOR: &str = "aurora-executor";
 /// The tasks directory, relative to the root.
 const TASKS: &str = "tasks";
+
+/// Why a standalone task did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StandaloneError {
+    /// Its files cannot be written, or its executor cannot be run.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// Its ID is taken.
+    #[error("task {0} already exists")]
+    Exists(TaskId),
+    /// Its user cannot be looked up.
+    #[error(transparent)]
+    User(#[from] UserError),
+    /// The caller cannot switch to this user.
+    #[error("only root can run a task as '{0}'")]
+    NotRoot(String),
+    /// Its user cannot reach the sandbox. Holds the advice.
+    #[error("{0}")]
+    SandboxClosed(String),
+    /// Its executor failed, with this last log line.
+    #[error("the executor exited: {0}")]
+    Exited(String),
+}
 
 /// A task to run without an agent.
 #[derive(Clone, Debug)]
@@ -47,7 +69,7 @@ impl StandaloneTask {
     /// # Errors
     ///
     /// The task was not started, and its directory has been removed.
-    pub fn start(&self, root: &Path, hostname: &str) -> io::Result<StandaloneRun> {
+    pub fn start(&self, root: &Path, hostname: &str) -> Result<StandaloneRun, StandaloneError> {
         let tasks = root.join(TASKS);
         DirBuilder::new()
             .recursive(true)
@@ -58,8 +80,7 @@ impl StandaloneTask {
             })?;
         let directory = TaskDirectory::of(&tasks, &self.order.task);
         if directory.path().exists() {
-            let reason = format!("task {} already exists", self.order.task);
-            return Err(io::Error::new(io::ErrorKind::AlreadyExists, reason));
+            return Err(StandaloneError::Exists(self.order.task.clone()));
         }
         let started = self.start_in(&directory, &tasks, hostname);
         if started.is_err() {
@@ -71,15 +92,19 @@ impl StandaloneTask {
         })
     }
 
-    fn start_in(&self, directory: &TaskDirectory, tasks: &Path, hostname: &str) -> io::Result<()> {
-        let identity = identity_of(&self.user, true).map_err(io::Error::other)?;
+    fn start_in(
+        &self,
+        directory: &TaskDirectory,
+        tasks: &Path,
+        hostname: &str,
+    ) -> Result<(), StandaloneError> {
+        let identity = identity_of(&self.user, true)?;
         if identity.user != self.user {
-            let reason = format!("only root can run a task as '{}'", self.user);
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
+            return Err(StandaloneError::NotRoot(self.user.clone()));
         }
         let sandbox_parent = self.sandbox.as_deref().unwrap_or(tasks);
         if let Some(reason) = access_check::sandbox_access_error(sandbox_parent, &identity) {
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
+            return Err(StandaloneError::SandboxClosed(reason));
         }
         match &self.sandbox {
             None => directory.create(Some(&identity))?,
@@ -87,8 +112,7 @@ impl StandaloneTask {
                 directory.create(None)?;
                 if !sandbox.exists() {
                     fs::create_dir_all(sandbox)?;
-                    let (uid, gid) = (Uid::from_raw(identity.uid), Gid::from_raw(identity.gid));
-                    chown(sandbox, Some(uid), Some(gid))?;
+                    chown(sandbox, Some(identity.uid), Some(identity.gid))?;
                 }
                 symlink(fs::canonicalize(sandbox)?, directory.sandbox())?;
             }
@@ -102,8 +126,7 @@ impl StandaloneTask {
         if status.success() {
             return Ok(());
         }
-        let reason = directory.last_log_line();
-        Err(io::Error::other(format!("the executor exited: {reason}")))
+        Err(StandaloneError::Exited(directory.last_log_line()))
     }
 }
 
@@ -115,7 +138,7 @@ impl StandaloneRun {
 
     /// Returns the task's working directory.
     pub fn sandbox(&self) -> PathBuf {
-        let sandbox = self.directory.path().join(paths::SANDBOX);
+        let sandbox = self.directory.sandbox();
         fs::canonicalize(&sandbox).unwrap_or(sandbox)
     }
 

@@ -13,6 +13,20 @@ use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
+/// Why a task's log cannot be found.
+#[derive(Debug, thiserror::Error)]
+pub enum LogError {
+    /// The task does not exist.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// No matching process has started.
+    #[error("no such process has run")]
+    NoProcess,
+    /// Several processes match. Holds the names of all.
+    #[error("specify one of the processes: {}", .0.join(", "))]
+    Ambiguous(Vec<String>),
+}
+
 /// The tasks in an agent's work directory, whether or not the agent is running.
 #[derive(Clone, Debug)]
 pub struct Tasks {
@@ -148,7 +162,7 @@ impl Tasks {
     /// # Errors
     ///
     /// The task or process does not exist, or the process is ambiguous.
-    pub fn log(&self, id: &str, process: Option<&str>, stream: &str) -> io::Result<PathBuf> {
+    pub fn log(&self, id: &str, process: Option<&str>, stream: &str) -> Result<PathBuf, LogError> {
         let task = self.one(id)?;
         let started = task.processes.iter().filter(|(_, it)| !it.runs.is_empty());
         let mut found = started.filter(|(name, _)| process.is_none_or(|wanted| wanted == *name));
@@ -158,12 +172,10 @@ impl Tasks {
                 let run = run.unwrap_or_default();
                 Ok(task.sandbox.join(format!(".logs/{name}/{run}/{stream}")))
             }
-            (None, _) => Err(io::Error::other("no such process has run")),
-            (Some(_), Some(_)) => {
-                let names: Vec<&str> = task.processes.keys().map(String::as_str).collect();
-                let message = format!("specify one of the processes: {}", names.join(", "));
-                Err(io::Error::other(message))
-            }
+            (None, _) => Err(LogError::NoProcess),
+            (Some(_), Some(_)) => Err(LogError::Ambiguous(
+                task.processes.keys().cloned().collect(),
+            )),
         }
     }
 

@@ -11,4 +11,5 @@ pub(super) use confine::confine;
 pub(super) use namespaces::unshare;
 pub(super) use orphans::OrphanProcesses;
 pub(super) use terminal::Terminal;
+pub use users::UserError;
 pub(super) use users::{identity_of, is_missing};

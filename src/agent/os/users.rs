@@ -7,7 +7,7 @@ use thiserror::Error;
 
 /// The reason a role cannot run tasks on this host.
 #[derive(Debug, Error)]
-pub(crate) enum UserError {
+pub enum UserError {
     /// The user database cannot be read.
     #[error("Cannot look up user '{role}': {source}")]
     Database {
