@@ -3,11 +3,12 @@
 use super::calls;
 use super::fetch::BundleSource;
 use super::forwarder::Supervisor;
-use super::host::{HostConfig, HostError, SupportMonitor, TaskHost, offered_ports};
+use super::host::{HostConfig, HostError, SupportMonitor, TaskHost, offered_ports, with_causes};
 use super::observe::{self, Observer};
 use super::resources::{self, ResourceSpec};
 use super::session::{self, AgentKey, Drain, SessionConfig, SessionStatus, Timing};
 use super::stop;
+use crate::host::with_causes;
 use crate::read_policy::StoredReadPolicy;
 use crate::timeouts;
 use aurora_access::Access;
@@ -60,7 +61,7 @@ pub struct AgentOptions {
 #[derive(Debug, Error)]
 pub enum AgentError {
     /// The work directory cannot be used.
-    #[error("{}", with_cause(.0))]
+    #[error("{}", with_causes(.0))]
     Host(#[from] HostError),
     /// The work directory cannot be inspected.
     #[error("cannot stat {path}: {source}")]
@@ -76,11 +77,6 @@ pub enum AgentError {
          and data pins"
     )]
     Duplicate,
-}
-
-fn with_cause(error: &HostError) -> String {
-    let cause = std::error::Error::source(error);
-    cause.map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
 }
 
 /// Runs an agent until `exit`. Its tasks keep running, unless the host shuts down or the options require otherwise.
@@ -107,9 +103,9 @@ pub async fn run(
     host.ports().watch(config.ports.clone());
     options.drain.open(&work_dir);
     warn_if_draining(&options);
-    let mut status = SessionStatus::new(options.drain.clone(), host.disk_space(), docker_socket)
-        .with_missing_users(host.missing_users())
-        .with_ports(host.ports());
+    let mut status = SessionStatus::new(options.drain.clone(), host.disk_space(), docker_socket);
+    status.missing_users = host.missing_users();
+    status.ports = host.ports();
     status.read_policy = StoredReadPolicy::open(&work_dir);
     let image_store = options.host.containers.image_store(&work_dir);
     status.support = SupportMonitor::probe(&work_dir, &image_store, host.cgroup_error());

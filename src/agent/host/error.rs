@@ -57,3 +57,15 @@ pub enum LaunchError {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("task {0} is unknown on this host")]
 pub struct UnknownTask(pub TaskId);
+
+/// Formats an error with its sources.
+pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut cause = error.source();
+    while let Some(inner) = cause {
+        text.push_str(": ");
+        text.push_str(&inner.to_string());
+        cause = inner.source();
+    }
+    text
+}

@@ -87,6 +87,7 @@ pub(crate) use builds::log_directories as build_log_directories;
 pub use config::HostConfig;
 pub(crate) use directory::TaskDirectory;
 pub use disk_space::DiskSpaceMonitor;
+pub(crate) use error::with_causes;
 pub use error::{HostError, LaunchError, UnknownTask};
 pub(crate) use exec::{CommandLaunch, ExecMethod};
 pub(crate) use exposed::{ExposedTask, ExposedTasks};

@@ -177,8 +177,8 @@ impl<R: TaskRunner> Dialer<R> {
         let (Some(frames), Some(beat)) = (frames, AgentMessage::Heartbeat.encode(version)) else {
             return Err(LinkError::WriteTimeout);
         };
-        let greeting = |out: &mut frames::FrameWriter| frames.iter().for_each(|it| out.feed(it));
-        flush_with_timeout(&mut connection.writer, timeout, greeting).await?;
+        frames.iter().for_each(|it| connection.writer.feed(it));
+        flush_with_timeout(&mut connection.writer, timeout).await?;
         let mut rejection: Option<String> = None;
         let (mut missed_heartbeats, mut membership) = (0, None);
         loop {
@@ -197,7 +197,8 @@ impl<R: TaskRunner> Dialer<R> {
                 }
                 Err(_) => {
                     missed_heartbeats += 1;
-                    flush_with_timeout(&mut connection.writer, timeout, |w| w.feed(&beat)).await?;
+                    connection.writer.feed(&beat);
+                    flush_with_timeout(&mut connection.writer, timeout).await?;
                     continue;
                 }
             };

@@ -2,7 +2,7 @@
 
 use super::dial::LeaderConnection;
 use super::ledger::SharedLedger;
-use super::order_handler::{self, OrderError, OrderHandler};
+use super::order_handler::{self, OrderHandler};
 use super::report_forwarder::ReportForwarder;
 use super::usage_reporter::UsageReporter;
 use super::wire::{LinkError, flush_with_timeout, receive};
@@ -66,7 +66,7 @@ pub(super) async fn serve<R: TaskRunner>(
 ) -> CloseReason {
     let is_guest = welcomed.is_guest;
     if !is_guest && let Err(error) = order_handler::check_fence(runner, welcomed.term).await {
-        return CloseReason::Lost(error.into());
+        return CloseReason::Lost(error);
     }
     let Connection {
         reader,
@@ -177,7 +177,7 @@ async fn read_messages<R: TaskRunner>(
     };
     match execute_orders(&orders, handler).or(reading).await {
         Ok(()) => closed.expect("only the reader closes the queue"),
-        Err(error) => error.into(),
+        Err(error) => error,
     }
 }
 
@@ -196,7 +196,7 @@ fn may_join(batch: &[Order], next: &Order) -> bool {
 async fn execute_orders<R: TaskRunner>(
     orders: &Receiver<Box<(u64, Order)>>,
     handler: &OrderHandler<'_, R>,
-) -> Result<(), OrderError> {
+) -> Result<(), LinkError> {
     let mut next = None;
     loop {
         if next.is_none() {
@@ -256,7 +256,7 @@ impl LinkWriter {
                 }
                 Err(_) => return Ok(()),
             }
-            flush_with_timeout(&mut self.writer, self.timing.dead_after, |_| ()).await?;
+            flush_with_timeout(&mut self.writer, self.timing.dead_after).await?;
         }
     }
 
@@ -273,7 +273,7 @@ impl LinkWriter {
                 reports: part.to_vec(),
             };
             self.feed(&message);
-            flush_with_timeout(&mut self.writer, self.timing.dead_after, |_| ()).await?;
+            flush_with_timeout(&mut self.writer, self.timing.dead_after).await?;
         }
         Ok(())
     }

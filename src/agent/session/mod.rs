@@ -131,8 +131,8 @@ pub struct SessionStatus {
     pub(crate) work_dir: Option<PathBuf>,
     drain: Drain,
     disk_space: DiskSpaceMonitor,
-    missing_users: MissingUsers,
-    ports: PortMonitor,
+    pub(crate) missing_users: MissingUsers,
+    pub(crate) ports: PortMonitor,
     docker_socket: Option<PathBuf>,
     pub(crate) support: SupportMonitor,
     pub(crate) routing: Routing,
@@ -161,21 +161,6 @@ impl SessionStatus {
             docker_socket,
             ..Self::default()
         }
-    }
-
-    /// Reports these roles to the scheduler, so that it places their tasks elsewhere.
-    #[must_use]
-    pub fn with_missing_users(self, missing_users: MissingUsers) -> Self {
-        Self {
-            missing_users,
-            ..self
-        }
-    }
-
-    /// Excludes the ports that other programs hold from the offer.
-    #[must_use]
-    pub fn with_ports(self, ports: PortMonitor) -> Self {
-        Self { ports, ..self }
     }
 
     /// Returns the reason why no task can be stored on this host, if any.

@@ -4,7 +4,7 @@ use super::Routing;
 use super::ledger::SharedLedger;
 use super::usage_reporter::UsageReporter;
 use super::wire::LinkError;
-use crate::host::{HostError, LaunchError};
+use crate::host::{LaunchError, with_causes};
 use crate::runner::TaskRunner;
 use async_channel::Sender;
 use aurora_base::clock;
@@ -14,25 +14,13 @@ use aurora_protocol::agent::{AgentMessage, Order, UNKNOWN_TASK_SEQUENCE};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
-use thiserror::Error;
-
-/// An order failure that closes the connection.
-#[derive(Debug, Error)]
-pub(super) enum OrderError {
-    #[error("term {term} is lower than {highest}")]
-    Deposed { term: u64, highest: u64 },
-    #[error("{0}")]
-    Fence(#[from] HostError),
-    #[error("the send queue is closed")]
-    OutboxClosed,
-}
 
 /// Rejects a leader whose term is lower than the highest accepted one. Stores a higher term before its orders are
 /// executed.
-pub(super) async fn check_fence(runner: &impl TaskRunner, term: u64) -> Result<(), OrderError> {
+pub(super) async fn check_fence(runner: &impl TaskRunner, term: u64) -> Result<(), LinkError> {
     let highest = runner.highest_term();
     if term < highest {
-        return Err(OrderError::Deposed { term, highest });
+        return Err(LinkError::Deposed { term, highest });
     }
     if term > highest {
         runner.store_term(term).await?;
@@ -55,7 +43,7 @@ pub(super) struct OrderHandler<'a, R> {
 
 impl<R: TaskRunner> OrderHandler<'_, R> {
     /// Executes an order to completion.
-    pub(super) async fn handle_order(&self, term: u64, order: Order) -> Result<(), OrderError> {
+    pub(super) async fn handle_order(&self, term: u64, order: Order) -> Result<(), LinkError> {
         check_fence(self.runner, term).await?;
         match order {
             Order::Acknowledge { sequence, task } => {
@@ -68,8 +56,7 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
             }
             Order::Data(order) => {
                 for report in self.runner.data(order).await {
-                    let sent = self.outbox.send(Box::new(AgentMessage::Data(report))).await;
-                    sent.map_err(|_| OrderError::OutboxClosed)?;
+                    self.send(AgentMessage::Data(report)).await?;
                 }
                 Ok(())
             }
@@ -104,7 +91,7 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
         &self,
         term: u64,
         orders: Vec<Order>,
-    ) -> Result<(), OrderError> {
+    ) -> Result<(), LinkError> {
         let handle = |order| Box::pin(self.handle_order(term, order));
         let mut pending: Vec<_> = orders.into_iter().map(handle).collect();
         let mut result = Ok(());
@@ -164,7 +151,7 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
         }
     }
 
-    async fn launch(&self, order: LaunchOrder, session: AgentSession) -> Result<(), OrderError> {
+    async fn launch(&self, order: LaunchOrder, session: AgentSession) -> Result<(), LinkError> {
         let task = order.task.clone();
         if let Some(known) = self.runner.report(&task) {
             // A retransmitted order: the scheduler may have missed the report.
@@ -188,13 +175,13 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
                 Ok(())
             }
             Err(error) => {
-                log::warn!("task {task} was rejected: {}", describe(&error));
-                self.report_lost(&task, &describe(&error)).await
+                log::warn!("task {task} was rejected: {}", with_causes(&error));
+                self.report_lost(&task, &with_causes(&error)).await
             }
         }
     }
 
-    async fn reconcile(&self, tasks: &[TaskId]) -> Result<(), OrderError> {
+    async fn reconcile(&self, tasks: &[TaskId]) -> Result<(), LinkError> {
         let reports = self.runner.reports();
         let mut known: BTreeMap<TaskId, TaskReport> =
             reports.into_iter().map(|r| (r.task.clone(), r)).collect();
@@ -216,7 +203,7 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
         Ok(())
     }
 
-    async fn report_lost(&self, task: &TaskId, reason: &str) -> Result<(), OrderError> {
+    async fn report_lost(&self, task: &TaskId, reason: &str) -> Result<(), LinkError> {
         self.send_report(TaskReport {
             task: task.clone(),
             sequence: UNKNOWN_TASK_SEQUENCE,
@@ -234,23 +221,12 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
         .await
     }
 
-    async fn send_report(&self, report: TaskReport) -> Result<(), OrderError> {
-        let sent = self
-            .outbox
-            .send(Box::new(AgentMessage::Report(report)))
-            .await;
-        sent.map_err(|_| OrderError::OutboxClosed)
+    async fn send_report(&self, report: TaskReport) -> Result<(), LinkError> {
+        self.send(AgentMessage::Report(report)).await
     }
-}
 
-/// Formats an error with its sources.
-fn describe(error: &LaunchError) -> String {
-    let mut text = error.to_string();
-    let mut cause = std::error::Error::source(error);
-    while let Some(inner) = cause {
-        text.push_str(": ");
-        text.push_str(&inner.to_string());
-        cause = inner.source();
+    async fn send(&self, message: AgentMessage) -> Result<(), LinkError> {
+        let sent = self.outbox.send(Box::new(message)).await;
+        sent.map_err(|_| LinkError::WriteTimeout)
     }
-    text
 }

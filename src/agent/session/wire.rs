@@ -1,6 +1,5 @@
 //! Sends and receives messages with timeouts, and defines the errors that close a connection.
 
-use super::order_handler::OrderError;
 use crate::host::HostError;
 use aurora_net::frames::{ConnectionError, FrameReader, FrameWriter};
 use aurora_net::keys::KeyError;
@@ -38,16 +37,6 @@ pub(super) enum LinkError {
     WriteTimeout,
 }
 
-impl From<OrderError> for LinkError {
-    fn from(error: OrderError) -> Self {
-        match error {
-            OrderError::Deposed { term, highest } => Self::Deposed { term, highest },
-            OrderError::Fence(error) => Self::Fence(error),
-            OrderError::OutboxClosed => Self::WriteTimeout,
-        }
-    }
-}
-
 /// Receives the next message from a scheduler.
 pub(super) async fn receive(
     reader: &mut FrameReader,
@@ -59,13 +48,11 @@ pub(super) async fn receive(
     Ok(SchedulerMessage::decode(&bytes)?)
 }
 
-/// Flushes the buffer after `fill` has added to it, with a timeout.
+/// Sends the buffered frames.
 pub(super) async fn flush_with_timeout(
     writer: &mut FrameWriter,
     timeout: Duration,
-    fill: impl FnOnce(&mut FrameWriter),
 ) -> Result<(), LinkError> {
-    fill(writer);
     rt::timeout(timeout, writer.flush())
         .await
         .map_err(|_| LinkError::WriteTimeout)??;
