@@ -279,15 +279,8 @@ async fn serve_observer(
             }
             Err(_) => {}
         }
-        let is_stopped = async {
-            shutdown.wait().await;
-            true
-        };
-        let later = async {
-            rt::sleep(timeouts::OBSERVER_BIND_RETRY_DELAY).await;
-            false
-        };
-        if is_stopped.or(later).await {
+        let stopped = rt::timeout(timeouts::OBSERVER_BIND_RETRY_DELAY, shutdown.wait());
+        if stopped.await.is_ok() {
             return;
         }
     }

@@ -27,6 +27,7 @@ pub mod settings;
 mod share;
 mod stop;
 mod timeouts;
+mod wakeup;
 
 pub use daemon::{AgentError, AgentOptions, run};
 pub use fetch::BundleSource;

@@ -155,17 +155,13 @@ async fn send_responses(
     responses: Receiver<NumberedResponse>,
 ) -> Result<(), LinkError> {
     loop {
-        let quiet = async {
-            rt::sleep(HEARTBEAT_INTERVAL).await;
-            None
-        };
-        let next = async { responses.recv().await.ok() };
-        let (message, _response) = match next.or(quiet).await {
-            Some((id, mut response)) => {
+        let next = rt::timeout(HEARTBEAT_INTERVAL, responses.recv());
+        let (message, _response) = match next.await {
+            Ok(Ok((id, mut response))) => {
                 let bytes = std::mem::take(&mut response.bytes);
                 (CallMessage::Response(id, bytes), Some(response))
             }
-            None => (CallMessage::Heartbeat, None),
+            Ok(Err(_)) | Err(_) => (CallMessage::Heartbeat, None),
         };
         rt::timeout(IDLE_TIMEOUT, writer.send(&message.encode())).await??;
     }

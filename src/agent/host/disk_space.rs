@@ -3,10 +3,9 @@
 //! The disk is checked every few seconds, and immediately when a task could not be stored. A host without space offers
 //! no resources, so that tasks are placed elsewhere, and resumes offering once space is available.
 
-use async_channel::{Receiver, Sender};
+use crate::wakeup::Wakeup;
 use aurora_base::durable;
 use aurora_base::sync::Mutex;
-use aurora_net::rt;
 use nix::sys::statvfs::statvfs;
 use std::fs;
 use std::io;
@@ -27,25 +26,13 @@ const PROBE: &str = "probe";
 const PROBE_BYTES: usize = 64 << 10;
 
 /// Tracks whether disk space is short. Clones share one state.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct DiskSpaceMonitor(Arc<Inner>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Inner {
     shortage: Mutex<Option<String>>,
-    wake: Sender<()>,
-    woken: Receiver<()>,
-}
-
-impl Default for DiskSpaceMonitor {
-    fn default() -> Self {
-        let (wake, woken) = async_channel::bounded(1);
-        Self(Arc::new(Inner {
-            shortage: Mutex::new(None),
-            wake,
-            woken,
-        }))
-    }
+    changed: Wakeup,
 }
 
 impl DiskSpaceMonitor {
@@ -57,7 +44,7 @@ impl DiskSpaceMonitor {
     /// Waits until the shortage differs from `reported`. Only one caller may wait.
     pub(crate) async fn differs_from(&self, reported: &Option<String>) {
         while self.shortage() == *reported {
-            rt::next(&self.0.woken).await;
+            self.0.changed.wait().await;
         }
     }
 
@@ -115,7 +102,7 @@ impl DiskSpaceMonitor {
         *shortage = missing;
         drop(shortage);
         // If the channel is full, a wakeup is already pending.
-        self.0.wake.try_send(()).unwrap_or_default();
+        self.0.changed.signal();
     }
 }
 

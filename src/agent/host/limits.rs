@@ -4,7 +4,7 @@ use super::disk_space::DiskSpaceMonitor;
 use super::shared::Shared;
 use crate::limits::OomKills;
 use crate::timeouts;
-use async_channel::Receiver;
+use crate::wakeup::Wakeup;
 use aurora_base::clock;
 use aurora_model::TaskId;
 use aurora_net::rt;
@@ -34,7 +34,7 @@ fn fail(shared: &Shared, task: &TaskId, message: String) {
 
 /// Checks the memory of tasks until the host is closed. Checks are more frequent after each of the `starts`, because a
 /// deploy may watch a new task for less than `interval`.
-pub(super) async fn watch_memory(shared: Weak<Shared>, starts: Receiver<()>, interval: Duration) {
+pub(super) async fn watch_memory(shared: Weak<Shared>, starts: Wakeup, interval: Duration) {
     let mut kills = OomKills::default();
     let mut last_start = None;
     loop {
@@ -45,7 +45,7 @@ pub(super) async fn watch_memory(shared: Weak<Shared>, starts: Receiver<()>, int
         } else {
             rt::next_tick(interval).since(clock::now())
         };
-        if rt::timeout(wait, rt::next(&starts)).await.is_ok() {
+        if rt::timeout(wait, starts.wait()).await.is_ok() {
             last_start = Some(clock::now());
             delay = memory_delay(Duration::ZERO, interval);
             // Further starts must not postpone the check.

@@ -1,7 +1,7 @@
 //! Keeps the users of this host's tasks lingering: see [`linger`].
 
 use crate::timeouts;
-use async_channel::Sender;
+use crate::wakeup::Wakeup;
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_executor::linger;
@@ -45,14 +45,14 @@ struct Task {
 pub(super) struct Lingering {
     directory: PathBuf,
     /// Signals that the usage report is outdated.
-    changes: Sender<()>,
+    changes: Wakeup,
     tasks: Mutex<BTreeMap<TaskId, Task>>,
     /// By UID. Locked during a request, which all new tasks of the user wait for.
     users: Mutex<BTreeMap<u32, Arc<smol::lock::Mutex<State>>>>,
 }
 
 impl Lingering {
-    pub(super) fn new(work_dir: &Path, changes: Sender<()>) -> Self {
+    pub(super) fn new(work_dir: &Path, changes: Wakeup) -> Self {
         Self {
             directory: work_dir.join(DIRECTORY),
             changes,
@@ -167,7 +167,7 @@ async fn ensure(host: &Lingering, uid: u32) {
              restart the jobs that use shared memory, such as PostgreSQL"
         );
         // A full channel already signals a change.
-        host.changes.try_send(()).unwrap_or_default();
+        host.changes.signal();
     }
 }
 

@@ -15,7 +15,6 @@ use aurora_executor::paths::LOGS;
 use aurora_model::history::{Outcome, TASKS_PER_JOB, eviction_order};
 use aurora_net::rt;
 use aurora_protocol::usage::DISK_LOW_BYTES;
-use futures_lite::FutureExt;
 use nix::sys::statvfs::statvfs;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -335,12 +334,7 @@ pub(super) async fn run(shared: Weak<Shared>, woken: Receiver<()>, mut new: Reta
             }
         }
         make_room(&shared, &mut kept, &tasks_dir, headroom).await;
-        let is_open = async { woken.recv().await.is_ok() };
-        let later = async {
-            rt::sleep(timeouts::SANDBOX_GC_INTERVAL).await;
-            true
-        };
-        if !is_open.or(later).await {
+        if let Ok(Err(_closed)) = rt::timeout(timeouts::SANDBOX_GC_INTERVAL, woken.recv()).await {
             return;
         }
     }

@@ -183,7 +183,7 @@ impl Shared {
             limiter: Limiter::open(policy.clone(), agent_id.as_str()),
             layout: Layout::open(&config.work_dir, &agent_id),
             disk_space: DiskSpaceMonitor::default(),
-            lingering: Lingering::new(&config.work_dir, usage.changes.0.clone()),
+            lingering: Lingering::new(&config.work_dir, usage.changes.clone()),
             usage,
             inspecting: Arc::default(),
             masks: Arc::default(),

@@ -4,7 +4,7 @@ use super::lingering::Lingering;
 use super::restarts::Restarts;
 use crate::limits::TaskMeter;
 use crate::timeouts;
-use async_channel::{Receiver, Sender};
+use crate::wakeup::Wakeup;
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_model::TaskId;
@@ -24,12 +24,12 @@ pub enum ReportCause {
 }
 
 /// The usage of all tasks of a host.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct UsageTracker {
     tasks: Mutex<BTreeMap<TaskId, TrackedTask>>,
     pub(super) certificate: OnceLock<ServerTls>,
     pub(super) certificate_faults: Mutex<BTreeMap<String, CertificateFault>>,
-    pub(super) changes: (Sender<()>, Receiver<()>),
+    pub(super) changes: Wakeup,
 }
 
 #[derive(Debug, Default)]
@@ -46,17 +46,6 @@ struct Reading {
     cpu_time: Duration,
     cpu_milli: u64,
     memory_bytes: u64,
-}
-
-impl Default for UsageTracker {
-    fn default() -> Self {
-        Self {
-            tasks: Mutex::default(),
-            certificate: OnceLock::new(),
-            certificate_faults: Mutex::default(),
-            changes: async_channel::bounded(1),
-        }
-    }
 }
 
 impl UsageTracker {
@@ -83,7 +72,7 @@ impl UsageTracker {
 
     pub(super) fn signal_change(&self) {
         // A full channel already signals a change.
-        self.changes.0.try_send(()).unwrap_or_default();
+        self.changes.signal();
     }
 
     pub(super) fn sample(

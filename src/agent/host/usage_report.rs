@@ -39,14 +39,14 @@ impl TaskHost {
 
     /// Completes when the last report is outdated. Only one caller may wait.
     pub(crate) async fn usage_changed(&self) {
-        rt::next(&self.shared.usage.changes.1).await;
+        self.shared.usage.changes.wait().await;
     }
 }
 
 fn report(shared: &Shared, cause: ReportCause) -> UsageReport {
     let usage = &shared.usage;
     // This report covers all changes so far.
-    usage.changes.1.try_recv().unwrap_or_default();
+    usage.changes.clear();
     let meters = shared.limiter.meters().into_iter().take(TASKS_PER_REPORT);
     let samples =
         meters.filter_map(|(task, meter)| usage.sample(task, &shared.lingering, &meter, cause));

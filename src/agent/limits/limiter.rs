@@ -6,7 +6,7 @@ use super::meter::TaskMeter;
 use super::{disk, log_advice, memory};
 use crate::cgroup::{CgroupLimits, Cgroups, TaskCgroup};
 use crate::settings::TaskPolicy;
-use async_channel::{Receiver, Sender};
+use crate::wakeup::Wakeup;
 use aurora_base::sync::{Live, Mutex};
 use aurora_executor::memory::{MemoryCgroup, OomCounter};
 use aurora_executor::os::proc;
@@ -151,7 +151,7 @@ pub(crate) struct Limiter {
     pub(crate) cgroup_error: Option<String>,
     commands: CommandCgroups,
     tasks: Mutex<BTreeMap<TaskId, LimitedTask>>,
-    sampled_starts: (Sender<()>, Receiver<()>),
+    sampled_starts: Wakeup,
 }
 
 impl Limiter {
@@ -188,7 +188,7 @@ impl Limiter {
             cgroup_error,
             commands: CommandCgroups::default(),
             tasks: Mutex::new(BTreeMap::new()),
-            sampled_starts: async_channel::bounded(1),
+            sampled_starts: Wakeup::default(),
         }
     }
 
@@ -248,13 +248,13 @@ impl Limiter {
         };
         if self.tasks.lock().get(task).is_some_and(is_sampled) {
             // If the channel is full, a wakeup is pending.
-            self.sampled_starts.0.try_send(()).unwrap_or_default();
+            self.sampled_starts.signal();
         }
     }
 
     /// Signals each start of a task whose memory limit only [`Self::check_memory`] enforces.
-    pub(crate) fn sampled_starts(&self) -> Receiver<()> {
-        self.sampled_starts.1.clone()
+    pub(crate) fn sampled_starts(&self) -> Wakeup {
+        self.sampled_starts.clone()
     }
 
     /// Creates the cgroup of a task, and returns the confinement for its executor.

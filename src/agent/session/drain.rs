@@ -1,9 +1,8 @@
 //! Draining: an operator stops new tasks from being placed on this host. The state is stored in the work directory.
 
-use async_channel::{Receiver, Sender};
+use crate::wakeup::Wakeup;
 use aurora_base::missing::MissingOk;
 use aurora_base::sync::Mutex;
-use aurora_net::rt;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,29 +13,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const FILE: &str = "draining";
 
 /// The drain switch. While it is on, the host offers no resources, and running tasks continue. Clones share one state.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Drain(Arc<Inner>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Inner {
     is_on: AtomicBool,
     is_host_shutting_down: AtomicBool,
     file: Mutex<Option<PathBuf>>,
-    wake: Sender<()>,
-    woken: Receiver<()>,
-}
-
-impl Default for Drain {
-    fn default() -> Self {
-        let (wake, woken) = async_channel::bounded(1);
-        Self(Arc::new(Inner {
-            is_on: AtomicBool::new(false),
-            is_host_shutting_down: AtomicBool::new(false),
-            file: Mutex::new(None),
-            wake,
-            woken,
-        }))
-    }
+    changed: Wakeup,
 }
 
 impl Drain {
@@ -58,7 +43,7 @@ impl Drain {
     /// after it boots.
     pub fn begin_host_shutdown(&self) {
         self.0.is_host_shutting_down.store(true, Ordering::Release);
-        self.0.wake.try_send(()).unwrap_or_default();
+        self.0.changed.signal();
     }
 
     pub(crate) fn is_host_shutting_down(&self) -> bool {
@@ -73,7 +58,7 @@ impl Drain {
     pub fn set(&self, on: bool) -> io::Result<()> {
         self.0.is_on.store(on, Ordering::Release);
         // If the channel is full, a wakeup is already pending.
-        self.0.wake.try_send(()).unwrap_or_default();
+        self.0.changed.signal();
         let file = self.0.file.lock();
         match file.as_ref() {
             None => Ok(()),
@@ -85,7 +70,7 @@ impl Drain {
     /// Waits until the state differs from `reported`.
     pub(super) async fn differs_from(&self, reported: bool) {
         while self.is_on() == reported {
-            rt::next(&self.0.woken).await;
+            self.0.changed.wait().await;
         }
     }
 }
@@ -93,6 +78,7 @@ impl Drain {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use aurora_net::rt;
 
     use aurora_testkit::temp_dir;
 

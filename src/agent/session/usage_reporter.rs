@@ -3,30 +3,23 @@
 use crate::host::ReportCause;
 use crate::runner::TaskRunner;
 use crate::timeouts;
-use async_channel::{Receiver, Sender};
+use crate::wakeup::Wakeup;
+use async_channel::Sender;
 use aurora_net::rt;
 use aurora_protocol::agent::AgentMessage;
 use aurora_protocol::usage::REPORT_INTERVAL;
 use futures_lite::FutureExt;
 
 /// Sends the usage reports of one connection.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct UsageReporter {
-    requests: (Sender<()>, Receiver<()>),
-}
-
-impl Default for UsageReporter {
-    fn default() -> Self {
-        Self {
-            requests: async_channel::bounded(1),
-        }
-    }
+    requests: Wakeup,
 }
 
 impl UsageReporter {
     pub(super) fn handle_request(&self) {
         // A full channel already holds a request.
-        self.requests.0.try_send(()).unwrap_or_default();
+        self.requests.signal();
     }
 
     /// Never returns. Sends nothing before the first request, because older schedulers reject reports.
@@ -36,7 +29,7 @@ impl UsageReporter {
         outbox: &Sender<Box<AgentMessage>>,
     ) -> T {
         let requested = || async {
-            rt::next(&self.requests.1).await;
+            self.requests.wait().await;
             ReportCause::Request
         };
         let mut cause = requested().await;
