@@ -119,6 +119,26 @@ pub struct TaskReport {
     pub backups: BTreeMap<u64, crate::BackupRecord>,
 }
 
+impl TaskReport {
+    /// A report of a state, without any details.
+    pub fn new(task: TaskId, sequence: u64, state: TaskState, at: Timestamp) -> Self {
+        Self {
+            task,
+            sequence,
+            state,
+            message: None,
+            at,
+            exit: None,
+            failed_process: None,
+            is_unready: false,
+            has_data: false,
+            has_port_conflict: false,
+            generations: BTreeMap::new(),
+            backups: BTreeMap::new(),
+        }
+    }
+}
+
 tagged_struct! {
     LaunchOrder {
         0 task, 1 job, 2 instance, 3 executor, 4 data, 5 resources, 6 ports, 7 metadata, 8 container,

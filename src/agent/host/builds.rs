@@ -4,7 +4,7 @@
 //! directory is named after everything that determines the result, and never moves, because shebangs contain its path.
 
 use super::build_store::{self, BuildStore, Claim, Usage, order};
-use super::directory::{History, TaskDirectory};
+use super::directory::TaskDirectory;
 use super::local_task::{LocalTask, Prepared, Watcher, report};
 use super::shared::Shared;
 use crate::timeouts;
@@ -307,13 +307,7 @@ fn watch(
             shared.exposed.remove(&id);
             return (TaskState::Lost, String::new());
         };
-        let task = LocalTask {
-            shared: shared.clone(),
-            id: id.clone(),
-            directory,
-            woken,
-            history: History::default(),
-        };
+        let task = LocalTask::new(&shared, id.clone(), directory, woken);
         watcher(task, secrets).await;
         let end = shared.with(&id, |entry| {
             let report = &entry.report;

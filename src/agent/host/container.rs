@@ -37,13 +37,13 @@ fn to_prepared(error: DockerError) -> Prepared {
 type Progress = Arc<Mutex<Option<(u64, u64)>>>;
 
 /// Waits for an image, and reports the progress to the scheduler. Returns early if the task is killed.
-async fn wait_for_image(
+async fn wait_for_image<T>(
     task: &LocalTask,
     order: &Order,
     image: &str,
     progress: &Progress,
-    pulling: impl Future<Output = Option<Prepared>>,
-) -> Option<Prepared> {
+    pulling: impl Future<Output = Result<T, Prepared>>,
+) -> Result<T, Prepared> {
     let reporting = async {
         while progress.lock().is_none() {
             rt::sleep(timeouts::PULL_POLL_INTERVAL).await;
@@ -61,27 +61,25 @@ async fn wait_for_image(
     };
     let killed = async {
         task.wait_for_kill().await;
-        Some(Prepared::Killed)
+        Err(Prepared::Killed)
     };
     pulling.or(reporting).or(killed).await
 }
 
 /// Provides the image and root file system of a task that needs them. Returns the outcome if the task cannot proceed.
-pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared> {
+pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Result<(), Prepared> {
     let (image, volumes) = match &order.container {
-        plain if plain.is_plain() && !order.runtime.is_isolated() => return None,
-        Container::Docker { image, .. } => return prepare_docker(task, order, image).await.err(),
+        plain if plain.is_plain() && !order.runtime.is_isolated() => return Ok(()),
+        Container::Docker { image, .. } => return prepare_docker(task, order, image).await,
         Container::Mesos { image, volumes } => (image, volumes),
     };
     if !order.container.is_plain() && !nix::unistd::Uid::effective().is_root() {
         let reason = "Images and volumes need an agent that runs as root, but the agent on this host does not.";
-        return Some(Prepared::Failed(reason.to_owned()));
+        return Err(Prepared::Failed(reason.to_owned()));
     }
     let (shared, own) = (task.shared.clone(), order.clone());
-    let mut root = match rt::unblock(move || view_and_users(&shared, &own)).await {
-        Ok(root) => root,
-        Err(reason) => return Some(Prepared::Failed(reason)),
-    };
+    let root = rt::unblock(move || view_and_users(&shared, &own));
+    let mut root = root.await.map_err(Prepared::Failed)?;
     let data_dir = &task.shared.config.data_dir;
     if let Some(
         Image::Docker { name, tag }
@@ -91,10 +89,7 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
         },
     ) = image
     {
-        match provide(task, order, image_name(name, tag)).await {
-            Ok(image) => root.image = Some(image),
-            Err(end) => return Some(end),
-        }
+        root.image = Some(provide(task, order, image_name(name, tag)).await?);
     }
     let socket = &task.shared.config.containers.docker_socket;
     let all = volumes.iter().map(|it| (it, false));
@@ -104,7 +99,7 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
             let path = outside.display();
             let reason =
                 format!("{path} cannot be mounted: it contains the Docker engine's socket.");
-            return Some(Prepared::Failed(reason));
+            return Err(Prepared::Failed(reason));
         }
         root.volumes.push(MountSpec {
             is_data: is_trusted && data_store::is_own(order, data_dir, &outside, root.ids),
@@ -118,13 +113,13 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
         root.exposed = task.shared.ports.exposed();
     }
     let Ok(text) = serde_json::to_vec(&root) else {
-        return Some(Prepared::Failed(
+        return Err(Prepared::Failed(
             "A path of the job leads to a name that is not UTF-8.".to_owned(),
         ));
     };
     // Private, because it contains the image's environment.
     let written = task.directory.write_file(paths::ROOT, &text);
-    written.err().map(|error| Prepared::Lost(error.to_string()))
+    written.map_err(|error| Prepared::Lost(error.to_string()))
 }
 
 /// The error is the task's failure message. Blocks.
@@ -158,7 +153,6 @@ async fn provide(task: &LocalTask, order: &Order, image: String) -> Result<Image
     let cancel = Cancel::default();
     let is_cancelled = cancel.0.clone();
     let (shared, directory) = (task.shared.clone(), task.directory.path().to_owned());
-    let provided = Mutex::new(None);
     let name = image.clone();
     let needs_config = order.runtime.image_process.is_some();
     let pulling = async {
@@ -174,19 +168,9 @@ async fn provide(task: &LocalTask, order: &Order, image: String) -> Result<Image
             drop(permit);
             got
         });
-        match got.await {
-            Ok(image) => {
-                *provided.lock() = Some(image);
-                None
-            }
-            Err(reason) => Some(Prepared::Failed(reason)),
-        }
+        got.await.map_err(Prepared::Failed)
     };
-    let end = wait_for_image(task, order, &image, &progress, pulling).await;
-    match (end, provided.into_inner()) {
-        (None, Some(image)) => Ok(image),
-        (end, _) => Err(end.unwrap_or(Prepared::Killed)),
-    }
+    wait_for_image(task, order, &image, &progress, pulling).await
 }
 
 /// Provides the image of a Docker task, and selects its user.
@@ -194,7 +178,7 @@ async fn prepare_docker(task: &LocalTask, order: &Order, image: &str) -> Result<
     let docker = &task.shared.docker;
     let mut config = docker.image_config(image).await.map_err(to_prepared)?;
     if config.is_none() {
-        pull(task, order, image).await.map_or(Ok(()), Err)?;
+        pull(task, order, image).await?;
         config = docker.image_config(image).await.map_err(to_prepared)?;
     }
     let removed = || Prepared::Lost(format!("Image '{image}' was removed right after its pull."));
@@ -225,7 +209,7 @@ async fn prepare_docker(task: &LocalTask, order: &Order, image: &str) -> Result<
 }
 
 /// Pulls an image through the engine.
-async fn pull(task: &LocalTask, order: &Order, image: &str) -> Option<Prepared> {
+async fn pull(task: &LocalTask, order: &Order, image: &str) -> Result<(), Prepared> {
     let docker = &task.shared.docker;
     let progress = Progress::default();
     *progress.lock() = Some((0, 0));
@@ -233,7 +217,7 @@ async fn pull(task: &LocalTask, order: &Order, image: &str) -> Option<Prepared> 
     let pulling = async {
         let on_progress = |downloaded, all| *progress.lock() = Some((downloaded, all));
         let pulled = docker.pull(image, &sandbox, on_progress).await;
-        pulled.err().map(to_prepared)
+        pulled.map_err(to_prepared)
     };
     wait_for_image(task, order, image, &progress, pulling).await
 }

@@ -117,19 +117,12 @@ impl History {
 
 /// Converts a record into a report.
 pub(super) fn to_report(task: &TaskId, record: &TaskRecord) -> TaskReport {
+    let (state, at) = (states::from_record(record.state), Timestamp(record.at_ms));
     TaskReport {
-        task: task.clone(),
-        sequence: record.sequence,
-        state: states::from_record(record.state),
         message: record.message.clone(),
-        at: Timestamp(record.at_ms),
         exit: record.exit,
         failed_process: record.failed_process.clone(),
-        is_unready: false,
-        has_data: false,
-        has_port_conflict: false,
-        generations: Default::default(),
-        backups: Default::default(),
+        ..TaskReport::new(task.clone(), record.sequence, state, at)
     }
 }
 

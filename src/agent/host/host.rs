@@ -195,14 +195,9 @@ impl TaskHost {
             }
             let flags = order.map(|order| order.flags).unwrap_or_default();
             let stop_timeout = launch::stop_timeout(&flags);
-            self.watch(
-                task,
-                directory,
-                woken,
-                history,
-                stop_timeout,
-                Secrets::default(),
-            );
+            let mut task = LocalTask::new(&self.shared, task, directory, woken);
+            task.history = history;
+            self.watch(task, stop_timeout, Secrets::default());
         }
         Ok(None)
     }
@@ -243,29 +238,17 @@ impl TaskHost {
         Some(woken)
     }
 
-    fn watch(
-        &self,
-        task: TaskId,
-        directory: TaskDirectory,
-        woken: Receiver<()>,
-        history: History,
-        stop_timeout: Option<Duration>,
-        secrets: Secrets,
-    ) {
+    /// Starts the fiber that follows a task to its end.
+    fn watch(&self, task: LocalTask, stop_timeout: Option<Duration>, secrets: Secrets) {
+        let id = task.id.clone();
         let watch = Watch {
-            task: LocalTask {
-                shared: self.shared.clone(),
-                id: task.clone(),
-                directory,
-                woken,
-                history,
-            },
+            task,
             stop_timeout,
             secrets,
         };
         self.fibers
             .lock()
-            .insert(task, rt::spawn("task", watch.run()));
+            .insert(id, rt::spawn("task", watch.run()));
     }
 
     pub(crate) fn masks(&self) -> Arc<super::Masks> {
@@ -370,14 +353,8 @@ impl TaskHost {
                 if is_backup {
                     self.serve_backup(&task, &directory);
                 }
-                self.watch(
-                    task,
-                    directory,
-                    woken,
-                    History::default(),
-                    stop_timeout,
-                    secrets,
-                );
+                let task = LocalTask::new(&self.shared, task, directory, woken);
+                self.watch(task, stop_timeout, secrets);
                 Ok(())
             }
             Ok(Some(verdict)) => {

@@ -60,6 +60,21 @@ pub(super) struct LocalTask {
 }
 
 impl LocalTask {
+    pub(super) fn new(
+        shared: &Arc<Shared>,
+        id: TaskId,
+        directory: TaskDirectory,
+        woken: Receiver<()>,
+    ) -> Self {
+        Self {
+            shared: Arc::clone(shared),
+            id,
+            directory,
+            woken,
+            history: History::default(),
+        }
+    }
+
     /// Returns the link over which the task reads from other hosts.
     pub(super) fn link(&self, key: &str) -> io::Result<BuildLink> {
         let (shared, id) = (self.shared.clone(), self.id.clone());
@@ -193,18 +208,13 @@ pub(super) async fn report(task: &LocalTask, order: &Order, message: String) {
     let sequence = last.unwrap_or(0) + 1;
     if sequence <= order.reserved_sequence {
         let report = TaskReport {
-            task: task.id.clone(),
-            sequence,
-            state: TaskState::Starting,
             message: Some(message),
-            at: clock::wall(),
-            exit: None,
-            failed_process: None,
-            is_unready: false,
-            has_data: false,
-            has_port_conflict: false,
-            generations: Default::default(),
-            backups: Default::default(),
+            ..TaskReport::new(
+                task.id.clone(),
+                sequence,
+                TaskState::Starting,
+                clock::wall(),
+            )
         };
         task.shared.publish(report).await;
     }
@@ -215,13 +225,9 @@ async fn close_data(task: &LocalTask) -> BTreeMap<u64, u64> {
     if task.shared.with(&task.id, |entry| entry.report.has_data) != Some(true) {
         return BTreeMap::new();
     }
-    let (shared, id, directory) = (
-        task.shared.clone(),
-        task.id.clone(),
-        task.directory.path().to_owned(),
-    );
+    let (shared, id, directory) = (task.shared.clone(), task.id.clone(), task.directory.clone());
     let closed = rt::unblock(move || {
-        let order = TaskDirectory::at(directory).read_order().ok()??;
+        let order = directory.read_order().ok()??;
         let is_alive = |it: &TaskId| shared.is_alive(it);
         data_store::close(
             &shared.data,

@@ -58,7 +58,7 @@ async fn provide(task: &LocalTask, secrets: &Secrets, watcher: Watcher) -> io::R
             Err(end) => return Ok(end),
         }
     }
-    if let Some(end) = container::prepare(task, &order).await {
+    if let Err(end) = container::prepare(task, &order).await {
         return Ok(end);
     }
     if let Some(end) = provide_build(Builder {

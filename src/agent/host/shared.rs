@@ -231,20 +231,7 @@ impl Shared {
             return None;
         }
         let (wake, woken) = async_channel::bounded(1);
-        let report = TaskReport {
-            task: task.clone(),
-            sequence: 0,
-            state: TaskState::Starting,
-            message: None,
-            exit: None,
-            failed_process: None,
-            at,
-            is_unready: false,
-            has_data: false,
-            has_port_conflict: false,
-            generations: Default::default(),
-            backups: Default::default(),
-        };
+        let report = TaskReport::new(task.clone(), 0, TaskState::Starting, at);
         let entry = Entry {
             directory: directory.clone(),
             report,

@@ -440,14 +440,16 @@ impl Watch {
             }
             Ok(None) => false,
             Err(error) => {
-                log::warn!(
-                    "task {}: cannot store its terminal state: {error}",
-                    self.task.id
-                );
-                rt::sleep(timeouts::VERDICT_RETRY_DELAY).await;
+                self.pause_after_store_error(&error).await;
                 false
             }
         }
+    }
+
+    async fn pause_after_store_error(&self, error: &io::Error) {
+        let task = &self.task.id;
+        log::warn!("task {task}: cannot store its terminal state: {error}");
+        rt::sleep(timeouts::VERDICT_RETRY_DELAY).await;
     }
 
     /// Stores the task's terminal state, then publishes it.
@@ -456,13 +458,7 @@ impl Watch {
             let last: Option<&TaskRecord> = self.task.history.last.as_ref();
             match self.task.directory.store_verdict(last, state, message) {
                 Ok(record) => return self.publish(&record).await,
-                Err(error) => {
-                    log::warn!(
-                        "task {}: cannot store its terminal state: {error}",
-                        self.task.id
-                    );
-                    rt::sleep(timeouts::VERDICT_RETRY_DELAY).await;
-                }
+                Err(error) => self.pause_after_store_error(&error).await,
             }
         }
     }

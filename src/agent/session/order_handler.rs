@@ -204,21 +204,10 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
     }
 
     async fn report_lost(&self, task: &TaskId, reason: &str) -> Result<(), LinkError> {
-        self.send_report(TaskReport {
-            task: task.clone(),
-            sequence: UNKNOWN_TASK_SEQUENCE,
-            state: TaskState::Lost,
-            message: Some(reason.to_owned()),
-            at: clock::wall(),
-            exit: None,
-            failed_process: None,
-            is_unready: false,
-            has_data: false,
-            has_port_conflict: false,
-            generations: Default::default(),
-            backups: Default::default(),
-        })
-        .await
+        let sequence = UNKNOWN_TASK_SEQUENCE;
+        let mut report = TaskReport::new(task.clone(), sequence, TaskState::Lost, clock::wall());
+        report.message = Some(reason.to_owned());
+        self.send_report(report).await
     }
 
     async fn send_report(&self, report: TaskReport) -> Result<(), LinkError> {
