@@ -8,7 +8,6 @@ use super::observe::{self, Observer};
 use super::resources::{self, ResourceSpec};
 use super::session::{self, AgentKey, Drain, SessionConfig, SessionStatus, Timing};
 use super::stop;
-use crate::host::with_causes;
 use crate::read_policy::StoredReadPolicy;
 use crate::timeouts;
 use aurora_access::Access;

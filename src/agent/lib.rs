@@ -12,6 +12,7 @@ pub mod copy_helper;
 mod daemon;
 mod edge;
 mod fetch;
+mod files;
 mod forwarder;
 pub mod host;
 mod init;

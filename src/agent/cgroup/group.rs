@@ -1,6 +1,7 @@
 //! The cgroup of one task.
 
 use super::settings::{CgroupLimits, Controller, Version, settings};
+use crate::files::subdirectories;
 use crate::timeouts;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
@@ -247,10 +248,8 @@ fn read_processes(directory: &Path) -> Vec<i32> {
 
 fn add_processes(directory: &Path, found: &mut BTreeSet<i32>) {
     found.extend(read_processes(directory));
-    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-            add_processes(&entry.path(), found);
-        }
+    for child in subdirectories(directory) {
+        add_processes(&child, found);
     }
 }
 

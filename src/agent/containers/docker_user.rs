@@ -4,15 +4,16 @@
 //! the files that the agent trusts, nor leave a setuid program where the host's users can run it.
 
 use super::docker::EXECUTOR;
+use crate::files::append_private;
 use aurora_base::missing::MissingOk;
 use aurora_executor::engine::{EngineSpec, parameters};
 use aurora_executor::image::ImageConfig;
 use aurora_executor::paths;
 use aurora_protocol::order::Order;
 use serde_json::Value;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, Permissions};
 use std::io;
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, symlink};
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 
 /// The directory for the executor's sockets, if the task directory is read-only for it.
@@ -105,9 +106,7 @@ pub(super) fn protect(directory: &Path) -> io::Result<()> {
     fs::create_dir_all(directory.join(SOCKETS))?;
     // The engine cannot create a mount point in a read-only mount.
     for name in FILES.into_iter().chain([EXECUTOR]) {
-        let mut options = File::options();
-        options.append(true).create(true).mode(0o600);
-        options.open(directory.join(name))?;
+        append_private(&directory.join(name))?;
     }
     for name in [paths::CONTROL, paths::EXECUTOR_SECRETS] {
         let link = directory.join(name);

@@ -5,6 +5,7 @@
 //! sends the exit status back over it. The agent therefore owns the pipes and terminals, as for any other task.
 
 use super::docker::{Docker, name_of};
+use crate::files::PrivateSocket;
 use crate::timeouts;
 use aurora_base::rng::Rng;
 use aurora_executor::enter::ENTER_CONTAINER;
@@ -14,12 +15,11 @@ use futures_lite::{AsyncReadExt, FutureExt};
 use nix::sys::socket::{ControlMessage, MsgFlags, getsockopt, sendmsg, sockopt::PeerCredentials};
 use nix::unistd::{Pid, Uid};
 use smol::Async;
-use std::fs::{self, File, Permissions};
+use std::fs;
 use std::io::{self, IoSlice};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
-use std::os::unix::fs::PermissionsExt;
-use std::os::unix::net::{UnixListener, UnixStream};
-use std::path::{Path, PathBuf};
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
 
 /// The exit status of a command that was killed together with its supervisor.
 const KILLED: i32 = 128 + 9;
@@ -52,38 +52,6 @@ impl ContainerCommand {
     }
 }
 
-/// The socket over which a task receives the streams of a command.
-pub(crate) struct ExecSocket {
-    pub(crate) listener: Async<UnixListener>,
-    path: PathBuf,
-    name: String,
-}
-
-impl Drop for ExecSocket {
-    fn drop(&mut self) {
-        // If this fails, the socket is removed with the task directory.
-        fs::remove_file(&self.path).unwrap_or_default();
-    }
-}
-
-impl ExecSocket {
-    pub(crate) fn bind(directory: &Path, name: &str) -> io::Result<Self> {
-        let (path, name) = (directory.join(name), name.to_owned());
-        // A previous agent may have left it.
-        fs::remove_file(&path).unwrap_or_default();
-        // Socket addresses are limited in length, and the directory's path may be long.
-        let anchor = File::open(directory)?;
-        let address = format!("/proc/self/fd/{}/{name}", anchor.as_raw_fd());
-        let listener = Async::<UnixListener>::bind(address)?;
-        fs::set_permissions(&path, Permissions::from_mode(0o600))?;
-        Ok(ExecSocket {
-            listener,
-            path,
-            name,
-        })
-    }
-}
-
 pub(crate) fn send_streams(stream: &Async<UnixStream>, numbers: [RawFd; 3]) -> io::Result<()> {
     let files = [ControlMessage::ScmRights(&numbers)];
     let (byte, flags) = ([IoSlice::new(b"s")], MsgFlags::MSG_NOSIGNAL);
@@ -103,14 +71,12 @@ impl ContainerExec {
         terminal: Option<&str>,
         streams: [OwnedFd; 3],
     ) -> io::Result<ContainerCommand> {
-        let socket = ExecSocket::bind(
-            &self.directory,
-            &format!("enter-{:016x}", Rng::from_os().next_u64()),
-        )?;
+        let name = format!("enter-{:016x}", Rng::from_os().next_u64());
+        let socket = PrivateSocket::bind(&self.directory, &name)?;
         // The command shares the container's memory limit. Without the file, an OOM kill may be blamed on the task.
         fs::write(self.directory.join(paths::SHARED_MEMORY_LIMIT), "").unwrap_or_default();
         let directory = self.directory.display().to_string();
-        let mut all = vec![ENTER_CONTAINER.to_owned(), directory, socket.name.clone()];
+        let mut all = vec![ENTER_CONTAINER.to_owned(), directory, name];
         all.extend_from_slice(words);
         let environment: Vec<String> = terminal
             .map(|it| format!("TERM={it}"))

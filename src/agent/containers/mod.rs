@@ -26,7 +26,7 @@ pub(crate) use docker::Docker;
 pub(super) use docker::{DockerError, StartOptions, name_of};
 pub(crate) use docker_disk::image_changes;
 pub use docker_user::DockerImageUser;
-pub(super) use exec::{ContainerCommand, ContainerExec, ExecSocket, send_streams};
+pub(super) use exec::{ContainerCommand, ContainerExec, send_streams};
 pub(super) use store::ImageStore;
 
 use aurora_model::Container;

@@ -3,6 +3,7 @@
 use super::guard::Guard;
 use super::listeners::Listeners;
 use super::local::{Networks, Targets};
+use crate::files::with_short_path;
 use crate::os;
 use crate::session::Routing;
 use crate::timeouts;
@@ -18,7 +19,7 @@ use std::fs::{self, File};
 use std::io;
 use std::io::ErrorKind::{ConnectionRefused, ConnectionReset, UnexpectedEof};
 use std::net::{IpAddr, SocketAddr, TcpListener};
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -246,19 +247,6 @@ async fn with_timeout<T>(operation: impl Future<Output = io::Result<T>>) -> io::
     rt::timeout(timeouts::FORWARDER_RESPONSE, operation)
         .await
         .map_err(io::Error::other)?
-}
-
-/// The path of a Unix socket is limited to 107 bytes.
-fn with_short_path(
-    directory: &Path,
-    name: &str,
-    open: fn(&Path) -> io::Result<OwnedFd>,
-) -> io::Result<OwnedFd> {
-    let anchor = File::open(directory)?;
-    open(Path::new(&format!(
-        "/proc/self/fd/{}/{name}",
-        anchor.as_raw_fd()
-    )))
 }
 
 /// The name of the control socket for this executable. It changes when the file is replaced.

@@ -5,7 +5,8 @@ use super::directory::TaskDirectory;
 use super::host::TaskHost;
 use super::shared::Shared;
 use crate::calls::{CommandProcess, Streams};
-use crate::containers::{ExecSocket, send_streams};
+use crate::containers::send_streams;
+use crate::files::PrivateSocket;
 use crate::timeouts;
 use aurora_executor::backup::{self, SOCKET};
 use aurora_model::{Backup, TaskId, TaskState};
@@ -54,7 +55,7 @@ impl TaskHost {
     pub(super) fn serve_backup(&self, task: &TaskId, directory: &TaskDirectory) {
         let listen = || {
             let order = directory.read_order()?.ok_or(io::ErrorKind::NotFound)?;
-            let socket = ExecSocket::bind(&exchange(directory), SOCKET)?;
+            let socket = PrivateSocket::bind(&exchange(directory), SOCKET)?;
             give(&exchange(directory).join(SOCKET), &order.identity)?;
             io::Result::Ok((order, socket))
         };

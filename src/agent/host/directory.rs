@@ -3,6 +3,7 @@
 use super::barrier;
 use super::restarts::Restarts;
 use crate::fetch::Unpacked;
+use crate::files::{append_private, open_private};
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::durable;
 use aurora_base::missing::MissingOk;
@@ -20,10 +21,10 @@ use aurora_protocol::order::{Identity, Order};
 use nix::unistd::{Gid, Uid, chown};
 use smol::Async;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
+use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
@@ -242,9 +243,7 @@ impl TaskDirectory {
     /// Stores the order. From this point, the task is either started or gets a verdict.
     pub(super) fn store_order(&self, order: &Order) -> io::Result<()> {
         // Created here, so that a single sync of the directory covers it too.
-        let mut options = OpenOptions::new();
-        options.append(true).create(true).mode(0o600);
-        options.open(self.path.join(paths::CHECKPOINT))?;
+        append_private(&self.path.join(paths::CHECKPOINT))?;
         durable::write(&self.path, paths::ORDER, &order.encode())?;
         match self.path.parent() {
             Some(parent) => durable::sync_directory(parent),
@@ -372,9 +371,7 @@ impl TaskDirectory {
 
     /// Runs `work` while no executor can start. Returns `None` if one has already started.
     pub(super) fn while_unstarted<T>(&self, work: impl FnOnce() -> T) -> io::Result<Option<T>> {
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(false);
-        let lock = options.mode(0o600).open(self.path.join(paths::LOCK))?;
+        let lock = open_private(&self.path.join(paths::LOCK))?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Ok(None),
@@ -481,9 +478,7 @@ impl TaskDirectory {
 
     /// Opens the executor's own log for appending.
     pub(super) fn open_journal(&self) -> io::Result<File> {
-        let mut options = OpenOptions::new();
-        options.append(true).create(true).mode(0o600);
-        options.open(self.path.join(paths::JOURNAL))
+        append_private(&self.path.join(paths::JOURNAL))
     }
 
     /// The last line of the executor's own log.

@@ -1,5 +1,6 @@
 //! The IDs of tasks that have terminated on this host and must never be started again.
 
+use crate::files::open_private;
 use aurora_base::clock::Timestamp;
 use aurora_base::durable;
 use aurora_base::frame;
@@ -7,9 +8,9 @@ use aurora_base::missing::MissingOk;
 use aurora_model::TaskId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// File name in the work directory.
@@ -89,9 +90,7 @@ impl EndedLog {
             durable::write(directory, FILE, &kept)?;
             offset = kept.len();
         }
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(false);
-        let file = options.mode(0o600).open(&path)?;
+        let file = open_private(&path)?;
         file.set_len(offset as u64)?;
         durable::sync_directory(directory)?;
         Ok(Self {
@@ -131,6 +130,7 @@ impl EndedLog {
 mod tests {
     use super::*;
     use aurora_testkit::temp_dir;
+    use std::fs::OpenOptions;
     use std::slice::from_ref;
 
     #[test]

@@ -19,6 +19,7 @@ use super::roles::CheckedRoles;
 use super::usage::UsageTracker;
 use crate::containers::{Docker, ImageStore};
 use crate::fetch::Cache;
+use crate::files::open_private;
 use crate::limits::Limiter;
 use crate::settings::TaskPolicy;
 use crate::share::WaitingPool;
@@ -31,8 +32,7 @@ use aurora_base::sync::{Live, Mutex};
 use aurora_model::{AgentId, TaskId, TaskReport, TaskState};
 use aurora_protocol::housekeeping::Housekeeping;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File, OpenOptions, TryLockError};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -111,9 +111,7 @@ pub(super) struct Shared {
 }
 
 fn open_lock(path: &Path) -> Result<File, HostError> {
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).create(true).truncate(false);
-    let file = options.mode(0o600).open(path).map_err(file_error(path))?;
+    let file = open_private(path).map_err(file_error(path))?;
     for _ in 0..LOCK_ATTEMPTS {
         match file.try_lock() {
             Ok(()) => return Ok(file),

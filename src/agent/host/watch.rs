@@ -7,8 +7,9 @@ use super::prepare::prepare;
 use super::starter::{starter, with_program};
 use super::{container, wrapper};
 use crate::containers::DockerError;
+use crate::files::PrivateSocket;
 use crate::os::OrphanProcesses;
-use crate::secrets::{self, SecretSocket};
+use crate::secrets;
 use crate::timeouts;
 use aurora_base::backoff::Backoff;
 use aurora_base::clock::{self, Instant};
@@ -217,10 +218,11 @@ impl Watch {
                 secrets::LOST.to_owned(),
             ));
         }
-        let socket = SecretSocket::bind(self.task.directory.path(), &self.secrets)?;
+        let socket = PrivateSocket::bind(self.task.directory.path(), paths::AGENT_SECRETS)?;
+        let message = self.secrets.encode();
         // A start is never canceled: without the socket, the executor exits with an error.
         let serving = async move {
-            socket.serve().await;
+            secrets::serve(&socket, &message).await;
             drop(socket);
             std::future::pending().await
         };

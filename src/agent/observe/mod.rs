@@ -31,6 +31,7 @@ mod threads;
 mod usage;
 
 use super::session::SessionStatus;
+use crate::files::subdirectories;
 use crate::timeouts;
 use aurora_access::Access;
 use aurora_net::http1::{
@@ -38,7 +39,6 @@ use aurora_net::http1::{
 };
 use aurora_net::rt::{self, Shutdown};
 pub(crate) use relay::Relay;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use usage::Meter;
@@ -88,12 +88,7 @@ fn find_work_dir(root: &Path, depth: u32) -> Option<PathBuf> {
     if depth == 0 {
         return None;
     }
-    let entries = fs::read_dir(root).ok()?;
-    let mut below: Vec<PathBuf> = entries
-        .filter_map(|entry| entry.ok())
-        .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
-        .map(|entry| entry.path())
-        .collect();
+    let mut below: Vec<PathBuf> = subdirectories(root).collect();
     below.sort();
     below.iter().find_map(|path| find_work_dir(path, depth - 1))
 }

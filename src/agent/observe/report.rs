@@ -2,6 +2,7 @@
 
 use super::tasks::{self, Run, RunState, TaskView};
 use super::{DEPTH_MAX, find_work_dir};
+use crate::files::with_short_path;
 use crate::host::TaskDirectory;
 use aurora_executor::checkpoint::{Record, Tail};
 use aurora_executor::control::Command;
@@ -9,7 +10,6 @@ use aurora_executor::paths;
 use aurora_model::TaskId;
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
@@ -186,10 +186,8 @@ impl Tasks {
     /// The task does not exist, or its executor is unreachable.
     pub fn kill(&self, id: &str) -> io::Result<()> {
         let directory = TaskDirectory::of(&self.work_dir.join(tasks::TASKS), &TaskId::new(id));
-        // Socket addresses are limited in length, and the directory's path may be long.
-        let anchor = File::open(directory.path())?;
-        let path = format!("/proc/self/fd/{}/{}", anchor.as_raw_fd(), paths::CONTROL);
-        let mut stream = UnixStream::connect(path)?;
+        let connect = |path: &Path| UnixStream::connect(path);
+        let mut stream = with_short_path(directory.path(), paths::CONTROL, connect)?;
         stream.write_all(&Command::Kill.encode())?;
         // The executor closes the stream when it exits.
         io::copy(&mut stream, &mut io::sink())?;

@@ -131,7 +131,9 @@ pub struct SessionStatus {
     pub(crate) work_dir: Option<PathBuf>,
     drain: Drain,
     disk_space: DiskSpaceMonitor,
+    /// Reported to the scheduler, so that it places the tasks of these roles elsewhere.
     pub(crate) missing_users: MissingUsers,
+    /// The ports that other programs hold are excluded from the offer.
     pub(crate) ports: PortMonitor,
     docker_socket: Option<PathBuf>,
     pub(crate) support: SupportMonitor,

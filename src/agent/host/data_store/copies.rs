@@ -1,8 +1,9 @@
 //! Describes the copies on this host, and advances their generations between launches. Every method blocks.
 
 use super::stamp::{self, Record, Stamp};
-use super::store::{DataStore, escape, instance_path, subdirectories, unescape};
+use super::store::{DataStore, escape, instance_path, unescape};
 use super::users::{IsAlive, LastUser, USER_FILE};
+use crate::files::subdirectories;
 use crate::timeouts;
 use aurora_base::rng::Rng;
 use aurora_model::{JobKey, TaskId};

@@ -2,10 +2,11 @@
 
 use super::store::{
     DataStore, OpenError, REMOVED, create, create_parents, directory_path, failed, instance_path,
-    metadata, parent_of, subdirectories, unusable,
+    metadata, parent_of, unusable,
 };
 use super::users::{IsAlive, LastUser};
 use super::{id_ranges, parents, stamp};
+use crate::files::subdirectories;
 use crate::timeouts;
 use aurora_base::clock;
 use aurora_base::rng::Rng;

@@ -2,8 +2,9 @@
 
 use super::super::barrier;
 use super::id_ranges;
-use super::store::{DataStore, escape, subdirectories, unescape};
+use super::store::{DataStore, escape, unescape};
 use super::users::LastUser;
+use crate::files::subdirectories;
 use aurora_executor::confined::acl::Access;
 use aurora_executor::confined::transfer_ownership;
 use aurora_executor::isolation::IdRange;

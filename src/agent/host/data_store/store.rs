@@ -4,6 +4,7 @@ use super::super::access_check;
 use super::readers::Readers;
 use super::users::{IsAlive, LastUser, USER_FILE};
 use super::{id_ranges, parents, stamp};
+use crate::files::subdirectories;
 use aurora_base::durable;
 use aurora_base::missing::MissingOk;
 use aurora_base::rng::Rng;
@@ -221,12 +222,6 @@ pub(super) fn directory_path(instance: &Path, name: &str) -> Result<PathBuf, Ope
 
 pub(super) fn metadata(path: &Path) -> Result<Option<Metadata>, OpenError> {
     path.symlink_metadata().missing_ok().map_err(failed(path))
-}
-
-pub(in crate::host) fn subdirectories(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let entries = fs::read_dir(path).into_iter().flatten().flatten();
-    let entries = entries.filter(|entry| entry.file_type().is_ok_and(|it| it.is_dir()));
-    entries.map(|entry| entry.path())
 }
 
 /// Creates a directory with exactly this mode, and makes it durable.

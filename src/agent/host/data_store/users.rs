@@ -6,8 +6,9 @@
 
 use super::super::directory::TaskDirectory;
 use super::stamp::Record;
-use super::store::{OpenError, failed, subdirectories};
+use super::store::{OpenError, failed};
 use crate::containers::docker::PRIVATE_PREFIX;
+use crate::files::subdirectories;
 use aurora_base::durable;
 use aurora_base::missing::MissingOk;
 use aurora_executor::os::proc;
