@@ -50,14 +50,24 @@ const RESOURCE: &str =
 /// The error identifies the invalid item.
 pub fn parse_resources(text: &str) -> Result<ResourceSpec, SpecError> {
     let mut spec = ResourceSpec::default();
-    for item in text.split(';').map(str::trim).filter(|i| !i.is_empty()) {
-        parse_resource(item, &mut spec).ok_or_else(|| SpecError {
+    parse_items(text, RESOURCE, |item| parse_resource(item, &mut spec))?;
+    Ok(spec)
+}
+
+/// Calls `parse` for each item of a list that is separated by semicolons. It returns `None` for an invalid item.
+fn parse_items(
+    text: &str,
+    expected: &'static str,
+    mut parse: impl FnMut(&str) -> Option<()>,
+) -> Result<(), SpecError> {
+    for item in text.split(';').map(str::trim).filter(|it| !it.is_empty()) {
+        parse(item).ok_or_else(|| SpecError {
             item: item.to_owned(),
             text: text.to_owned(),
-            expected: RESOURCE,
+            expected,
         })?;
     }
-    Ok(spec)
+    Ok(())
 }
 
 fn parse_resource(item: &str, spec: &mut ResourceSpec) -> Option<()> {
@@ -115,20 +125,16 @@ fn parse_ports(value: &str) -> Option<Ports> {
 /// The error identifies the invalid item.
 pub fn parse_attributes(text: &str) -> Result<Vec<Attribute>, SpecError> {
     let mut values: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for item in text.split(';').map(str::trim).filter(|i| !i.is_empty()) {
-        let pair = item.split_once(':').map(|(n, v)| (n.trim(), v.trim()));
-        let Some((name, value)) = pair.filter(|(n, v)| !n.is_empty() && !v.is_empty()) else {
-            return Err(SpecError {
-                item: item.to_owned(),
-                text: text.to_owned(),
-                expected: "name:value pairs separated by semicolons, such as 'rack:a;zone:b'",
-            });
-        };
-        values
-            .entry(name.to_owned())
-            .or_default()
-            .insert(value.to_owned());
-    }
+    let expected = "name:value pairs separated by semicolons, such as 'rack:a;zone:b'";
+    parse_items(text, expected, |item| {
+        let (name, value) = item.split_once(':')?;
+        let (name, value) = (name.trim().to_owned(), value.trim().to_owned());
+        if name.is_empty() || value.is_empty() {
+            return None;
+        }
+        values.entry(name).or_default().insert(value);
+        Some(())
+    })?;
     let attribute = |(name, values)| Attribute { name, values };
     Ok(values.into_iter().map(attribute).collect())
 }
@@ -140,24 +146,16 @@ pub fn parse_attributes(text: &str) -> Result<Vec<Attribute>, SpecError> {
 /// An item is invalid, or is neither CPU nor memory.
 pub fn parse_revocable(text: &str) -> Result<Resources, SpecError> {
     let mut total = Resources::default();
-    for item in text.split(';').map(str::trim).filter(|i| !i.is_empty()) {
-        let error = || SpecError {
-            item: item.to_owned(),
-            text: text.to_owned(),
-            expected: "cpus:N or mem:MB, separated by semicolons",
-        };
+    parse_items(text, "cpus:N or mem:MB, separated by semicolons", |item| {
         let mut spec = ResourceSpec::default();
-        parse_resource(item, &mut spec).ok_or_else(error)?;
-        match spec {
-            ResourceSpec {
-                cpus: Some(cpus), ..
-            } => total.cpus.0 = total.cpus.0.saturating_add(cpus.0),
-            ResourceSpec {
-                ram_mb: Some(mb), ..
-            } => total.ram_mb = total.ram_mb.saturating_add(mb),
-            _ => return Err(error()),
+        parse_resource(item, &mut spec)?;
+        match (spec.cpus, spec.ram_mb) {
+            (Some(cpus), _) => total.cpus.0 = total.cpus.0.saturating_add(cpus.0),
+            (None, Some(mb)) => total.ram_mb = total.ram_mb.saturating_add(mb),
+            (None, None) => return None,
         }
-    }
+        Some(())
+    })?;
     Ok(total)
 }
 

@@ -99,8 +99,7 @@ enum Member {
 }
 
 fn list(directory: &Path) -> io::Result<Vec<OsString>> {
-    let names = fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name()));
-    let mut names = names.collect::<io::Result<Vec<_>>>()?;
+    let mut names = crate::tree::names(directory)?;
     names.sort_unstable_by(|a, b| b.cmp(a));
     Ok(names)
 }

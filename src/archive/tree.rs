@@ -190,7 +190,7 @@ fn create_fifo(path: &Path, mode: u32) -> io::Result<()> {
     Ok(nix::unistd::mkfifo(path, mode)?)
 }
 
-fn names(directory: &Path) -> io::Result<Vec<OsString>> {
+pub(crate) fn names(directory: &Path) -> io::Result<Vec<OsString>> {
     let entries = fs::read_dir(directory)?;
     entries.map(|entry| Ok(entry?.file_name())).collect()
 }

@@ -86,7 +86,7 @@ impl CredentialSource {
         // `.dockercfg` has the registries at its top level.
         let entry = best_match(image, file.get("auths").unwrap_or(file));
         let parse = |(key, entry)| {
-            let invalid = || CredentialError::InvalidAuth(printable(key).to_string());
+            let invalid = || CredentialError::InvalidAuth(printable(key));
             parse_entry(entry).ok_or_else(invalid)
         };
         let server = match entry {

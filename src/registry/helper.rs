@@ -24,8 +24,8 @@ pub(crate) fn get(name: &str, server: &str) -> Result<Option<Credentials>, Crede
         run(&mut Command::new(&program), server)
     };
     result.map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound => CredentialError::HelperMissing(printable(&program).to_string()),
-        _ => CredentialError::HelperFailed(printable(&program).to_string(), error),
+        io::ErrorKind::NotFound => CredentialError::HelperMissing(printable(&program)),
+        _ => CredentialError::HelperFailed(printable(&program), error),
     })
 }
 

@@ -12,7 +12,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-const PROCS: &str = "cgroup.procs";
+pub(super) const PROCS: &str = "cgroup.procs";
 /// cgroup v1 only. Moving a single thread through this file avoids the global lock of `cgroup.procs`, which takes ten
 /// milliseconds or more on newer kernels.
 const TASKS: &str = "tasks";

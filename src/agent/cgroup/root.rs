@@ -1,6 +1,6 @@
 //! The parent cgroup of all tasks.
 
-use super::group::{TaskCgroup, create_cgroup};
+use super::group::{PROCS, TaskCgroup, create_cgroup};
 use super::mounts::{Hierarchy, hierarchies};
 use super::settings::{Controller, Version};
 use nix::errno::Errno;
@@ -14,7 +14,6 @@ use thiserror::Error;
 const OWN_LEAF: &str = "agent";
 /// Longest name that file systems allow, without the prefix.
 const NAME_BYTES_MAX: usize = 250;
-const PROCS: &str = "cgroup.procs";
 /// Maximum attempts to move all processes of a container, where new ones may keep appearing.
 const MOVES_MAX: u32 = 20;
 
@@ -309,12 +308,7 @@ fn open_v1(found: &[Hierarchy], own: &str, subtree: &Path) -> Result<Cgroups, Cg
                     parents.insert(controller, parent);
                     break;
                 }
-                Err(source) => {
-                    last = CgroupError::Create {
-                        path: parent,
-                        source,
-                    }
-                }
+                Err(source) => last = create_error(&parent)(source),
             }
         }
     }

@@ -120,22 +120,15 @@ impl Docker {
         self.engine.call(Method::Get, &target, None).await
     }
 
-    async fn inspect_image(&self, image: &str) -> Result<Option<Value>, DockerError> {
-        let target = format!("/images/{}/json", percent::encode(image));
-        match self.engine.call(Method::Get, &target, None).await {
-            Ok(found) => Ok(Some(found)),
-            Err(error) if error.is_missing() => Ok(None),
-            Err(error) => Err(error.into()),
-        }
-    }
-
     /// The configuration of an image, if the engine has it.
     pub(crate) async fn image_config(&self, image: &str) -> Result<Option<Value>, DockerError> {
         parse(image)?;
-        Ok(self
-            .inspect_image(image)
-            .await?
-            .map(|it| it["Config"].clone()))
+        let target = format!("/images/{}/json", percent::encode(image));
+        match self.engine.call(Method::Get, &target, None).await {
+            Ok(found) => Ok(Some(found["Config"].clone())),
+            Err(error) if error.is_missing() => Ok(None),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Pulls an image. `on_progress` receives the downloaded and the total number of bytes.
@@ -230,10 +223,7 @@ impl Docker {
         let request = json!({"Cmd": command, "Env": environment});
         let target = format!("/containers/{}/exec", percent::encode(name));
         let created = self.post(&target, &request).await?;
-        let id = created
-            .get("Id")
-            .and_then(Value::as_str)
-            .unwrap_or_default();
+        let id = created["Id"].as_str().unwrap_or_default();
         let target = format!("/exec/{}/start", percent::encode(id));
         self.post(&target, &json!({"Detach": true})).await?;
         Ok(id.to_owned())
@@ -491,14 +481,10 @@ fn mounts(start: &StartOptions<'_>, private: &Path) -> Value {
         all.push(mount(&sandbox, &sandbox, false));
         let writable = docker_user::writable_entries();
         all.extend(writable.map(|it| mount(&directory.join(it), &private.join(it), false)));
-        let wrapper = directory.join(paths::WRAPPER);
-        all.extend(
-            start
-                .order
-                .wrapper
-                .as_ref()
-                .map(|_| mount(&wrapper, &wrapper, false)),
-        );
+        if start.order.wrapper.is_some() {
+            let wrapper = directory.join(paths::WRAPPER);
+            all.push(mount(&wrapper, &wrapper, false));
+        }
     } else {
         all.push(mount(directory, directory, false));
     }

@@ -85,13 +85,7 @@ fn removal_order(kept: &Sandboxes) -> Vec<(u8, Sandbox)> {
 
 /// Roles can contain hyphens, so the name does not tell.
 fn role_of(path: &Path) -> Option<String> {
-    let task = aurora_model::TaskId::new(path.file_name()?.to_str()?);
-    Some(
-        TaskDirectory::of(path.parent()?, &task)
-            .read_order()
-            .ok()??
-            .role,
-    )
+    Some(TaskDirectory::at(path.to_owned()).read_order().ok()??.role)
 }
 
 /// Takes the directories that are too old or too many.

@@ -54,7 +54,7 @@ pub(super) fn exact_bytes(all: &[ProcessStat], root: i32) -> Option<u64> {
 }
 
 /// The size of a page, in bytes.
-pub(super) fn page_bytes() -> u64 {
+pub(crate) fn page_bytes() -> u64 {
     let size = nix::unistd::sysconf(nix::unistd::SysconfVar::PAGE_SIZE);
     let size = size.ok().flatten().unwrap_or(4_096);
     u64::try_from(size).unwrap_or(4_096)

@@ -49,9 +49,7 @@ impl TaskMeter {
 
     /// Time since the executor started.
     pub(crate) fn age(&self) -> Option<Duration> {
-        let uptime = kernel_file::read_text("/proc/uptime").ok()?;
-        let uptime: f64 = uptime.split(' ').next()?.parse().ok()?;
-        Duration::try_from_secs_f64(uptime - self.executor.1 as f64 / TICKS_PER_SECOND).ok()
+        Duration::try_from_secs_f64(uptime()? - self.executor.1 as f64 / TICKS_PER_SECOND).ok()
     }
 
     /// The executor and its descendants; `None` if it has exited.
@@ -62,6 +60,12 @@ impl TaskMeter {
         all.push(executor);
         Some(all)
     }
+}
+
+/// Seconds since boot.
+pub(crate) fn uptime() -> Option<f64> {
+    let text = kernel_file::read_text("/proc/uptime").ok()?;
+    text.split(' ').next()?.parse().ok()
 }
 
 fn read(directory: &Path, name: &str) -> Option<String> {

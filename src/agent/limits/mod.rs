@@ -18,5 +18,6 @@ pub(crate) use commands::{CommandCgroup, CommandKind};
 pub use config::LimitConfig;
 pub(crate) use disk::{measure, usage as disk_usage};
 pub(crate) use limiter::Limiter;
-pub(crate) use meter::TaskMeter;
+pub(crate) use memory::page_bytes;
+pub(crate) use meter::{TaskMeter, uptime};
 pub(crate) use oom_kills::OomKills;

@@ -38,7 +38,7 @@ pub(super) fn respond(inner: &Inner, request: &Request) -> Response {
 fn dispatch(context: &PageRequest<'_>, parts: &[&str], target: &Target) -> Option<Response> {
     let inner = context.inner;
     match parts {
-        [] => Some(index(context, &["all"])),
+        [] => Some(index(context, ("all", 0, PAGE))),
         ["health"] => Some(Response::text(200, "OK")),
         ["threads"] => Some(Response::text(200, threads::threads())),
         ["profile"] => Some(Response::text(200, threads::profile())),
@@ -50,7 +50,7 @@ fn dispatch(context: &PageRequest<'_>, parts: &[&str], target: &Target) -> Optio
         ["vars", name] => vars(inner)
             .get(*name)
             .map(|v| Response::text(200, format!("{v}\n"))),
-        ["main", rest @ ..] => paged(rest).map(|_| index(context, rest)),
+        ["main", rest @ ..] => Some(index(context, paged(rest)?)),
         ["j", rest @ ..] => json_route(inner, rest, target),
         [route, id, rest @ ..] => {
             let task = tasks::one(&inner.work_dir(), id)?;
@@ -60,9 +60,8 @@ fn dispatch(context: &PageRequest<'_>, parts: &[&str], target: &Target) -> Optio
     }
 }
 
-fn index(context: &PageRequest<'_>, which: &[&str]) -> Response {
+fn index(context: &PageRequest<'_>, (kind, offset, count): (&str, i64, usize)) -> Response {
     let tasks = tasks::all(&context.inner.work_dir());
-    let (kind, offset, count) = paged(which).unwrap_or(("all", 0, PAGE));
     let chosen = select(&tasks, kind);
     let shown = page(&chosen, offset, count);
     let offset = shown.first().map_or(0, |first| {

@@ -111,10 +111,7 @@ pub(super) fn all(work_dir: &Path) -> Vec<TaskView> {
         .chain(of_mesos.into_iter().map(TaskDirectory::at))
         .filter_map(|directory| read_or_log(directory.entry(), &directory))
         .collect();
-    tasks.sort_by(|a, b| {
-        let key = |t: &TaskView| (-t.state_at_ms(), t.order.task.clone());
-        key(a).cmp(&key(b))
-    });
+    tasks.sort_by_key(|it| (-it.state_at_ms(), it.order.task.clone()));
     tasks
 }
 

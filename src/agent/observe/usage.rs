@@ -1,15 +1,14 @@
 //! Resource usage of a task's processes, measured on request.
 
 use crate::limits::disk_usage;
+use crate::limits::{page_bytes, uptime};
 use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::proc_stat::TICKS_PER_SECOND;
 use aurora_base::sync::Mutex;
 use aurora_executor::checkpoint::Header;
 use aurora_executor::os::proc::{self, ProcessStat};
-use nix::unistd::{SysconfVar, sysconf};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -162,16 +161,6 @@ impl Meter {
         state.seen.insert(key, ((now, seconds), rate));
         rate
     }
-}
-
-fn page_bytes() -> u64 {
-    let size = sysconf(SysconfVar::PAGE_SIZE).ok().flatten();
-    size.and_then(|it| u64::try_from(it).ok()).unwrap_or(4_096)
-}
-
-fn uptime() -> Option<f64> {
-    let text = fs::read_to_string("/proc/uptime").ok()?;
-    text.split_whitespace().next()?.parse().ok()
 }
 
 #[cfg(test)]
