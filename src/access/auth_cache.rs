@@ -1,5 +1,6 @@
 //! A cache of valid credentials, and rate limiting of failed authentication attempts.
 
+use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_base::rng::secret_bytes;
 use aurora_base::sha256::Sha256;
@@ -10,23 +11,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long valid credentials are cached. A change to the security file clears the cache.
-const CACHE_TTL: Duration = Duration::from_secs(60);
-
 /// Maximum number of entries in the cache, and in the rate limiter.
 const ENTRIES_MAX: usize = 10_000;
 
 /// Number of consecutive failures allowed without a delay, to tolerate typos.
 const FREE_ATTEMPTS: u32 = 5;
-
-/// The delay after the first failure beyond [`FREE_ATTEMPTS`]. It doubles with each further failure.
-const BACKOFF_INITIAL: Duration = Duration::from_millis(250);
-
-/// Maximum delay.
-const BACKOFF_MAX: Duration = Duration::from_secs(10);
-
-/// Time after which the failure count is reset.
-const FAILURE_TTL: Duration = Duration::from_secs(15 * 60);
 
 /// A digest of credentials, keyed with a per-process secret.
 pub(super) type Fingerprint = [u8; 32];
@@ -76,7 +65,7 @@ impl<T: Clone> CredentialCache<T> {
             users.retain(|_, (_, until)| now < *until);
         }
         if users.len() < ENTRIES_MAX {
-            users.insert(credentials, (user, now + CACHE_TTL));
+            users.insert(credentials, (user, now + timeouts::CREDENTIAL_TTL));
         }
     }
 
@@ -131,7 +120,9 @@ impl RateLimiter {
         }
         if all.len() >= ENTRIES_MAX {
             // A flood of other names must not lift a throttle.
-            all.retain(|_, it| it.count > FREE_ATTEMPTS && now.since(it.last) < FAILURE_TTL);
+            all.retain(|_, it| {
+                it.count > FREE_ATTEMPTS && now.since(it.last) < timeouts::LOGIN_FAILURE_TTL
+            });
         }
         if all.len() >= ENTRIES_MAX {
             all.clear();
@@ -141,7 +132,7 @@ impl RateLimiter {
             last: now,
             next: now,
         });
-        if now.since(failures.last) >= FAILURE_TTL {
+        if now.since(failures.last) >= timeouts::LOGIN_FAILURE_TTL {
             failures.count = 0;
         }
         failures.count = failures.count.saturating_add(1);
@@ -158,9 +149,9 @@ impl RateLimiter {
 fn backoff_after(count: u32) -> Duration {
     match count.checked_sub(FREE_ATTEMPTS) {
         None | Some(0) => Duration::ZERO,
-        Some(beyond) => BACKOFF_INITIAL
+        Some(beyond) => timeouts::LOGIN_DELAY_INITIAL
             .saturating_mul(1 << (beyond - 1).min(16))
-            .min(BACKOFF_MAX),
+            .min(timeouts::LOGIN_DELAY_MAX),
     }
 }
 
@@ -180,7 +171,10 @@ mod tests {
         assert_eq!(known.find(&credentials, NOW).as_deref(), Some("sally"));
         let other = known.fingerprint("Basic c2FsbHk6YXBwbGV=");
         assert_eq!(known.find(&other, NOW), None);
-        assert_eq!(known.find(&credentials, NOW + CACHE_TTL), None);
+        assert_eq!(
+            known.find(&credentials, NOW + timeouts::CREDENTIAL_TTL),
+            None
+        );
         known.clear();
         assert_eq!(known.find(&credentials, NOW), None);
         assert_ne!(

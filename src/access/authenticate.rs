@@ -2,18 +2,12 @@
 
 use super::auth_cache::Fingerprint;
 use super::{Access, AccessError, Caller, Claim, Entry, Identity, Mechanism, Realm, is_name};
+use crate::timeouts;
 use aurora_base::{base64, clock};
 use aurora_net::gssapi::{Acceptor, NegotiateError};
 use aurora_net::http1::Peer;
 use aurora_net::rt;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// The longest time that a throttled request waits before it is rejected.
-const THROTTLE_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Interval between checks of a throttled request: a concurrent success lifts the throttle early.
-const THROTTLE_POLL: Duration = Duration::from_millis(250);
 
 impl Access {
     /// Authenticates a request. Failures are recorded in the audit log.
@@ -110,7 +104,7 @@ impl Access {
     async fn authenticate_basic(&self, peer: Peer, token: &str) -> Result<Arc<str>, AccessError> {
         let (user, password) = decode_basic(token).ok_or(AccessError::Unauthenticated)?;
         let fingerprint = self.credential_cache.fingerprint(token);
-        let deadline = clock::now() + THROTTLE_TIMEOUT;
+        let deadline = clock::now() + timeouts::THROTTLED_REQUEST;
         loop {
             let now = clock::now();
             let cached = || self.credential_cache.find(&fingerprint, now);
@@ -118,7 +112,7 @@ impl Access {
                 Ok(Some(name)) => return Ok(name),
                 Ok(None) => break,
                 Err(wait) if now + wait > deadline => return Err(AccessError::Throttled(wait)),
-                Err(wait) => rt::sleep(wait.min(THROTTLE_POLL)).await,
+                Err(wait) => rt::sleep(wait.min(timeouts::THROTTLE_POLL_INTERVAL)).await,
             }
         }
         let Some(name) = self.check_password(&user, &password).await? else {

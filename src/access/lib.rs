@@ -25,6 +25,7 @@ mod reads;
 mod security_file;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 
 pub use audit::{AuditLog, AuditTarget, Entry};
 pub use caller::{Caller, Claim};
@@ -63,9 +64,6 @@ pub enum OpenError {
 
 /// Maximum number of concurrent password checks. Each hash uses one CPU and up to a gigabyte of memory.
 const CONCURRENT_CHECKS_MAX: usize = 2;
-
-/// Interval between checks for changes to the security file.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Upstream's metric for requests that lack the required permission.
 const FAILURES: &str = "shiro_authorization_failures";
@@ -291,7 +289,7 @@ impl Access {
             .collect();
         let following = async {
             while !files.is_empty() {
-                rt::sleep(RELOAD_INTERVAL).await;
+                rt::sleep(timeouts::SECURITY_FILE_POLL_INTERVAL).await;
                 for file in &files {
                     let file = Arc::clone(file);
                     if rt::unblock(move || file.reload_if_changed()).await {

@@ -1,15 +1,12 @@
 //! Lookup of local user names.
 
+use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_net::rt;
 use nix::unistd::{Uid, User};
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// How long a name is cached.
-const CACHE_TTL: Duration = Duration::from_secs(60);
 
 /// Cache of recently resolved user names.
 #[derive(Debug, Default)]
@@ -32,7 +29,7 @@ impl LocalUsers {
         };
         let mut names = self.0.lock();
         names.retain(|_, (_, until)| now < *until);
-        names.insert(uid, (Arc::clone(&name), now + CACHE_TTL));
+        names.insert(uid, (Arc::clone(&name), now + timeouts::USER_NAME_TTL));
         name
     }
 }

@@ -10,6 +10,7 @@
 //! | `{"id":2,"ask":"permission","user":"sally","permission":"x:y"}` | `{"id":2,"permitted":true}` |
 
 use super::AccessError;
+use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_net::rt;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -23,13 +24,8 @@ use std::time::Duration;
 /// Maximum number of concurrent processes, so that one slow response does not block all requests.
 const WORKERS: usize = 4;
 
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// Maximum size of a response.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
-
-/// Delay before a failed program is restarted.
-const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// Capacity of the request queue.
 const QUEUE: usize = 256;
@@ -54,7 +50,7 @@ impl ProgramRealm {
     /// If a thread cannot be spawned.
     pub(super) fn new(path: &Path, limit: Option<Duration>) -> io::Result<Self> {
         let (requests, queue) = async_channel::bounded(QUEUE);
-        let timeout = limit.unwrap_or(RESPONSE_TIMEOUT);
+        let timeout = limit.unwrap_or(timeouts::REALM_RESPONSE);
         for _ in 0..WORKERS {
             let mut worker = RealmWorker {
                 path: path.to_owned(),
@@ -158,7 +154,7 @@ impl RealmWorker {
                     self.path.display()
                 );
                 self.running = None;
-                self.restart_at = clock::now() + RESTART_DELAY;
+                self.restart_at = clock::now() + timeouts::REALM_RESTART_DELAY;
                 None
             }
         }

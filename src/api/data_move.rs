@@ -4,17 +4,13 @@ use super::data::instance_id;
 use super::respond::{self, Handled, Rejection};
 use super::temporary::temporary_key;
 use super::{Api, Origin};
+use crate::timeouts;
 use aurora_base::clock;
 use aurora_engine::command::{Command, DataCommand, TemporaryCommand, TemporaryKind};
 use aurora_model::{ScheduleStatus, TaskId};
 use aurora_net::rt;
 use aurora_thrift::api::{MoveData, TemporaryJobResult};
 use aurora_thrift::convert;
-use std::time::Duration;
-
-/// Shorter than the timeout of a client.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Api {
     pub(super) async fn move_data(&self, origin: Origin<'_>, args: MoveData) -> Handled {
@@ -74,9 +70,9 @@ impl Api {
 
     /// COMPAT: to a client of 0.6.0, success means that the pin has moved.
     async fn await_move(&self, task: &TaskId) -> Result<(), Rejection> {
-        let deadline = clock::now() + WAIT_TIMEOUT;
+        let deadline = clock::now() + timeouts::DATA_MOVE;
         while clock::now() < deadline {
-            rt::sleep(POLL_INTERVAL).await;
+            rt::sleep(timeouts::DATA_MOVE_POLL_INTERVAL).await;
             match self.scheduler.tables().task(task) {
                 Some(task) if task.status == ScheduleStatus::Finished => return Ok(()),
                 Some(task) if task.status.is_terminal() => {

@@ -4,6 +4,7 @@
 //! times their size on the wire. Large calls therefore run one at a time.
 
 use super::{Api, Outcome, authorize};
+use crate::timeouts;
 use aurora_access::Caller;
 use aurora_net::rt;
 use aurora_thrift::service::Scope;
@@ -17,8 +18,6 @@ const SMALL_CALL_BYTES: usize = 64 << 10;
 const SMALL_LISTS_BYTES: usize = 8 << 10;
 /// Maximum memory for the elements of all lists in a call: 2 million instances, or 349,000 strings.
 const LISTS_BYTES_MAX: usize = 8 << 20;
-/// How long a large call waits for its turn.
-const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The right to run a large call. There are two, so that anonymous callers cannot delay authenticated ones.
 #[derive(Debug, Default)]
@@ -63,7 +62,9 @@ impl Api {
         };
         let reads = self.admit_to_scope(caller, Scope::Open).await;
         let changes = self.admit_to_scope(caller, Scope::Job).await;
-        let turn = rt::timeout(TURN_TIMEOUT, turns.lock()).await.ok()?;
+        let turn = rt::timeout(timeouts::DECODE_TURN, turns.lock())
+            .await
+            .ok()?;
         let (call, denied) = {
             let denied = Cell::new(None);
             let call = decode(&|method, input| {

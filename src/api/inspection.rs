@@ -3,12 +3,13 @@
 //! Nothing is stored or sent to receivers. A host that is slow, disconnected or too old contributes no results.
 
 use super::Api;
+use crate::timeouts;
 use aurora_access::Caller;
 use aurora_base::terminal::escape_line;
 use aurora_model::{AgentId, JobKey, ScheduleStatus, ScheduledTask};
 use aurora_net::rt;
 use aurora_protocol::inspection::{
-    DATABASE_NOTE, Inspection, InspectionCall, InspectionScope, SEARCH_TIMEOUT, TASKS_PER_CALL,
+    DATABASE_NOTE, Inspection, InspectionCall, InspectionScope, TASKS_PER_CALL,
 };
 use aurora_protocol::task_calls::{IDLE_TIMEOUT, TaskCall, TaskResponse};
 use aurora_scheduler::bundles::CallAgent;
@@ -20,9 +21,7 @@ use smol::lock::Semaphore;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
-const RESPONSE_TIMEOUT: Duration = SEARCH_TIMEOUT.saturating_add(Duration::from_secs(1));
 /// Keeps inspections from using up the calls that an agent accepts at a time.
 const CONCURRENT_MAX: usize = 16;
 /// A command waits for the inspection of its job, whose instances all run the same program.
@@ -48,7 +47,7 @@ impl Inspector {
         mut tasks: Vec<&'a ScheduledTask>,
         scope: InspectionScope,
     ) -> Vec<Inspected<'a>> {
-        let Ok(_permit) = rt::timeout(RESPONSE_TIMEOUT, self.permits.acquire()).await else {
+        let Ok(_permit) = rt::timeout(timeouts::INSPECTION, self.permits.acquire()).await else {
             return Vec::new();
         };
         // If a host runs out of time, a large job should not have displaced the others.
@@ -67,7 +66,7 @@ impl Inspector {
             let call = (self.call)(agent.clone(), request.encode(), IDLE_TIMEOUT);
             calls.push((
                 agent,
-                rt::spawn("inspection", rt::timeout(RESPONSE_TIMEOUT, call)),
+                rt::spawn("inspection", rt::timeout(timeouts::INSPECTION, call)),
             ));
         }
         let mut results = BTreeMap::new();

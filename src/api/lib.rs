@@ -381,5 +381,6 @@ mod key_tests;
 mod recovery_tests;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 #[cfg(test)]
 mod update_tests;

@@ -1,6 +1,7 @@
 //! Task and host queries.
 
 use super::respond::{self, Rejection};
+use crate::timeouts;
 use aurora_base::{clock, stats};
 use aurora_model::{HostAttributes, JobKey, ScheduledTask, TaskId};
 use aurora_storage::{Tables, TaskQuery};
@@ -8,7 +9,6 @@ use aurora_thrift::api;
 use aurora_thrift::convert;
 use aurora_thrift::protocol::plain_json;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Converts a task query.
 ///
@@ -56,9 +56,6 @@ fn written(key: &api::JobKey) -> String {
     format!("{}/{}/{}", part(role), part(environment), part(name))
 }
 
-/// Queries that take at least this long are logged.
-const SLOW_QUERY: Duration = Duration::from_millis(25);
-
 /// Runs a query, and counts it by the index that it uses.
 pub(super) fn fetch(query: &TaskQuery, tables: &Tables) -> Vec<Arc<ScheduledTask>> {
     let registry = stats::global();
@@ -72,7 +69,7 @@ pub(super) fn fetch(query: &TaskQuery, tables: &Tables) -> Vec<Arc<ScheduledTask
     registry
         .sliding("mem_storage_fetch_tasks", "nanos")
         .record_nanos(took);
-    if took >= SLOW_QUERY {
+    if took >= timeouts::SLOW_QUERY {
         log::info!(
             "slow task query ({index}): took {took:?} and returned {} tasks",
             found.len()

@@ -2,6 +2,7 @@
 //!
 //! Leadership is decided by the log alone. A lost session removes the entry briefly, but does not affect the leader.
 
+use crate::daemon::timeouts;
 use async_channel::Sender;
 use aurora_base::clock::{self, Instant};
 use aurora_base::stats;
@@ -15,13 +16,6 @@ use aurora_zookeeper::{
 };
 use futures_lite::FutureExt;
 use std::collections::BTreeMap;
-use std::time::Duration;
-
-/// Delay after the registration's thread could not be started.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Two entries can coexist for a moment during a failover.
-const CONFLICT_GRACE: Duration = Duration::from_secs(2);
-const CONFLICT_REMINDER_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The ZooKeeper location at which the leader is published.
 #[derive(Clone, Debug)]
@@ -66,7 +60,7 @@ pub(super) async fn advertise(
         conflict_due = report_conflict(if leads { &others } else { "" }, conflict_due);
         let mut due = conflict_due;
         if leads && keeper.is_none() {
-            due = due.min(clock::now() + RETRY_DELAY);
+            due = due.min(clock::now() + timeouts::ADVERTISE_RETRY_DELAY);
         }
         let reported = async { others = rt::next(&reports).await };
         let woken = changed.or(reported).or(rt::sleep_until(due));
@@ -82,7 +76,7 @@ fn report_conflict(rivals: &str, due: Instant) -> Instant {
     }
     let now = clock::now();
     if due == Instant::NEVER {
-        return now + CONFLICT_GRACE;
+        return now + timeouts::LEADER_CONFLICT_GRACE;
     }
     if now < due {
         return due;
@@ -91,7 +85,7 @@ fn report_conflict(rivals: &str, due: Instant) -> Instant {
         "{rivals:?} is also published as the leader at -serverset_path, so clients may reach the wrong \
          scheduler; give each cluster its own path"
     );
-    now + CONFLICT_REMINDER_INTERVAL
+    now + timeouts::LEADER_CONFLICT_REMINDER_INTERVAL
 }
 
 fn registration(advertisement: &Advertisement, endpoint: &Endpoint) -> Registration {

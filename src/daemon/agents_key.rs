@@ -2,6 +2,7 @@
 //! scheduler with a different key must not become leader, because agents would reject it.
 
 use super::exit::Failure;
+use crate::daemon::timeouts;
 use aurora_engine::view::Lifecycle;
 use aurora_net::Protocol;
 use aurora_net::compare::holds_same_key;
@@ -13,12 +14,6 @@ use futures_lite::FutureExt;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Interval between checks for a leader to compare keys with.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Timeout for the leader's response.
-const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reads the key. If the file is missing, generates a new key, which is saved only if the log has no history.
 ///
@@ -68,7 +63,7 @@ pub(super) async fn compare(
             if handle.is_ready() {
                 log.on_activity().await;
             }
-            rt::tick(POLL_INTERVAL).await;
+            rt::tick(timeouts::KEY_COMPARISON_INTERVAL).await;
             let (view, tables) = (handle.view(), handle.tables());
             let follows = view.lifecycle == Lifecycle::StoragePrepared;
             let leader = tables.leader().filter(|leader| {
@@ -80,7 +75,13 @@ pub(super) async fn compare(
             let Some(leader) = leader else {
                 continue;
             };
-            let result = holds_same_key(&leader.agents, Protocol::Agent, &key, TIMEOUT).await;
+            let result = holds_same_key(
+                &leader.agents,
+                Protocol::Agent,
+                &key,
+                timeouts::KEY_COMPARISON,
+            )
+            .await;
             if let Some(is_same) = result {
                 compared = Some(leader.term);
                 *known.rejected_by.lock() = (!is_same).then(|| leader.http.clone());

@@ -5,15 +5,12 @@
 //! member, which agrees to one of them and leaves the rest of the other without an ensemble. Waiting for the other
 //! members is not a fault of this host, so its startup counts as complete.
 
+use crate::daemon::timeouts;
 use aurora_net::rt::{self, Shutdown};
 use aurora_replog::{
     EnsembleStatus, LogHandle, LogOptions, MemberStatus, ReplicaStatus, Role, Standing,
 };
 use futures_lite::FutureExt;
-use std::time::Duration;
-
-/// Time without a leader before the first warning, and interval between warnings.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 const REMOVED: &str =
     "Removed from the cluster: stop this service, or join the cluster again with an empty log";
@@ -71,7 +68,7 @@ impl AwaitedMembers {
     pub(crate) async fn log_periodically(self, shutdown: Shutdown) {
         let logging = async {
             loop {
-                rt::sleep(WARNING_INTERVAL).await;
+                rt::sleep(timeouts::NO_LEADER_WARNING_INTERVAL).await;
                 // The log itself reports forming, joining and removal.
                 let is_voter = self.log.standing() == Standing::Voter;
                 if let Some(reason) = self.reason().filter(|_| is_voter) {

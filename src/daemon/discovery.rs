@@ -1,5 +1,6 @@
 //! Forwards task changes to the endpoint registry and the webhook.
 
+use crate::daemon::timeouts;
 use aurora_discovery::endpoints::EndpointRegistry;
 use aurora_discovery::webhook::Webhook;
 use aurora_engine::{Readiness, TaskChange};
@@ -9,13 +10,6 @@ use aurora_scheduler::Handle;
 use aurora_storage::Tables;
 use futures_lite::FutureExt;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Interval between leadership checks while the registry is closed.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Effectively no timeout, since changes wake the loop.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(86_400);
 
 /// Follows the tasks until `shutdown`.
 pub(super) async fn follow(
@@ -46,9 +40,9 @@ async fn follow_until_lagged(handle: &Handle, live: &EndpointRegistry, webhook: 
             live.renew(tables.tasks().filter(|task| readiness.is_ready(task)));
         }
         let limit = if live.is_open() {
-            IDLE_TIMEOUT
+            timeouts::DISCOVERY_IDLE
         } else {
-            POLL_INTERVAL
+            timeouts::DISCOVERY_POLL_INTERVAL
         };
         match rt::timeout(limit, changes.recv()).await {
             Ok(Ok(batch)) => {

@@ -4,6 +4,7 @@
 //! stderr. File descriptor 2 is replaced with a pipe, which a thread drains into the real stderr, dropping whatever
 //! cannot be written. A closed or blocked stderr therefore loses lines but does not stop the daemon.
 
+use crate::daemon::timeouts;
 use async_channel::{Receiver, TrySendError};
 use aurora_base::secret::hide;
 use aurora_base::terminal;
@@ -21,8 +22,6 @@ use std::sync::{OnceLock, RwLock};
 const QUEUE: usize = 4096;
 /// Maximum line length; longer lines are truncated.
 const LINE_BYTES: usize = 16 << 10;
-/// Write timeout for a stalled stderr, in milliseconds.
-const STALL_MS: u16 = 1000;
 
 struct Line {
     level: Level,
@@ -191,12 +190,13 @@ fn drain(reader: &OwnedFd, real: &OwnedFd) {
     }
 }
 
-/// Writes until the stream stalls for [`STALL_MS`], and returns the number of bytes written.
+/// Writes until the stream stalls for [`timeouts::STDERR_STALL_MS`], and returns the number of bytes written.
 fn write_some(real: &OwnedFd, bytes: &[u8]) -> usize {
     let mut written = 0;
     while written < bytes.len() {
         let mut fds = [PollFd::new(real.as_fd(), PollFlags::POLLOUT)];
-        let ready = poll(&mut fds, PollTimeout::from(STALL_MS)).is_ok_and(|n| n > 0);
+        let ready =
+            poll(&mut fds, PollTimeout::from(timeouts::STDERR_STALL_MS)).is_ok_and(|n| n > 0);
         if !ready {
             break;
         }
@@ -256,10 +256,10 @@ impl Lines {
 pub(crate) fn flush() {
     let Some(logger) = LOGGER.get() else { return };
     for _ in 0..50 {
-        std::thread::sleep(std::time::Duration::from_millis(10));
+        std::thread::sleep(timeouts::STDERR_FLUSH_INTERVAL);
         if logger.lines.is_empty() {
             // The last line may still be in the pipe.
-            std::thread::sleep(std::time::Duration::from_millis(20));
+            std::thread::sleep(timeouts::STDERR_FLUSH_GRACE);
             return;
         }
     }

@@ -35,6 +35,7 @@ mod settings;
 mod signals;
 mod thermos;
 mod tier_config;
+mod timeouts;
 
 use aurora_client::stdout::{self, ClosedPipe};
 use exit::Failure;

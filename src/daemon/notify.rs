@@ -5,6 +5,7 @@
 //! variable, nothing is sent. A dead or slow manager loses messages but never blocks the daemon.
 
 use super::awaited_members::AwaitedMembers;
+use crate::daemon::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_engine::view::{Lifecycle, OUTDATED, View};
 use aurora_net::rt::{self, Shutdown};
@@ -16,19 +17,6 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Interval between status checks, unless the watchdog needs a shorter one.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Interval between status checks on the leader.
-const LEADER_INTERVAL: Duration = Duration::from_secs(2);
-/// With a watchdog timeout below this, an idle loop does not iterate often enough.
-const SHORT_WATCHDOG: Duration = Duration::from_secs(20);
-
-/// Amount by which the startup timeout is extended whenever there is progress.
-const EXTENSION: Duration = Duration::from_secs(60);
-
-/// Time without a leader after which startup counts as complete, since the other schedulers may be started later.
-const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The connection to the service manager. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -109,7 +97,7 @@ impl Notifier {
         };
         // This message is not repeated, so it waits briefly for a busy manager.
         let socket = UnixDatagram::unbound()?;
-        socket.set_write_timeout(Some(POLL_INTERVAL))?;
+        socket.set_write_timeout(Some(timeouts::STATUS_INTERVAL))?;
         socket.connect_addr(address)?;
         // Without FDPOLL=0, systemd discards an unconnected socket, which reports POLLHUP.
         let text = format!("FDSTORE=1\nFDPOLL=0\nFDNAME={name}");
@@ -126,7 +114,10 @@ impl Notifier {
 
     /// Extends the startup timeout.
     fn extend(&self) {
-        self.send(&format!("EXTEND_TIMEOUT_USEC={}", EXTENSION.as_micros()));
+        self.send(&format!(
+            "EXTEND_TIMEOUT_USEC={}",
+            timeouts::STARTUP_EXTENSION.as_micros()
+        ));
     }
 
     fn send(&self, text: &str) {
@@ -143,7 +134,7 @@ impl Notifier {
         let extend = async {
             loop {
                 self.extend();
-                rt::sleep(EXTENSION / 4).await;
+                rt::sleep(timeouts::STARTUP_EXTENSION / 4).await;
             }
         };
         futures_lite::future::or(work, extend).await
@@ -167,14 +158,17 @@ impl Notifier {
             for text in report.poll(clock::now(), &handle, waiting.reason()) {
                 self.send(&text);
             }
-            if self.watchdog.is_some_and(|limit| limit < SHORT_WATCHDOG) {
+            if self
+                .watchdog
+                .is_some_and(|limit| limit < timeouts::SHORT_WATCHDOG)
+            {
                 handle.wake();
             }
             let is_leading = report.is_ready && handle.is_ready();
             let interval = if is_leading {
-                LEADER_INTERVAL
+                timeouts::LEADER_STATUS_INTERVAL
             } else {
-                POLL_INTERVAL
+                timeouts::STATUS_INTERVAL
             };
             let turn = async {
                 rt::tick(interval.min(longest)).await;
@@ -236,7 +230,10 @@ impl Report {
             if self.is_ready {
                 due.push("WATCHDOG=1".to_owned());
             } else {
-                due.push(format!("EXTEND_TIMEOUT_USEC={}", EXTENSION.as_micros()));
+                due.push(format!(
+                    "EXTEND_TIMEOUT_USEC={}",
+                    timeouts::STARTUP_EXTENSION.as_micros()
+                ));
             }
         }
         due
@@ -288,7 +285,7 @@ impl Report {
                         this one accepts entries, but does not lead";
             return (true, text.to_owned());
         }
-        let waited = now.since(self.started) >= LEADERLESS_TIMEOUT;
+        let waited = now.since(self.started) >= timeouts::LEADERLESS_STARTUP;
         if let Some(waits_for) = waits_for {
             // Forming an ensemble may require operator action on another host.
             let is_up = waited || view.replica == "STARTING";
@@ -379,7 +376,7 @@ mod tests {
         let handle = handle(Lifecycle::StoragePrepared, "VOTING", None);
         let early = report.poll(Instant::ZERO, &handle, None);
         assert_eq!(early, ["STATUS=Waiting for a leader"]);
-        let late = report.poll(Instant::ZERO + LEADERLESS_TIMEOUT, &handle, None);
+        let late = report.poll(Instant::ZERO + timeouts::LEADERLESS_STARTUP, &handle, None);
         assert!(late[0].starts_with("READY=1"), "{late:?}");
     }
 
@@ -394,7 +391,11 @@ mod tests {
         let mut report = report();
         let early = report.poll(Instant::ZERO, &joining, waits());
         assert_eq!(early, ["STATUS=Waiting for two:8083"]);
-        let late = report.poll(Instant::ZERO + LEADERLESS_TIMEOUT, &joining, waits());
+        let late = report.poll(
+            Instant::ZERO + timeouts::LEADERLESS_STARTUP,
+            &joining,
+            waits(),
+        );
         assert!(late[0].starts_with("READY=1"), "{late:?}");
     }
 

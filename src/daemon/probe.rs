@@ -1,18 +1,17 @@
 //! Health check of a local daemon.
 
+use crate::daemon::timeouts;
 use aurora_net::http1::client::{self, ClientLimits};
 use aurora_net::rt;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 /// Returns the status of a GET request, or `None` if there is no response.
 pub(crate) fn status(port: u16, path: &str) -> Option<u16> {
-    let second = Duration::from_secs(1);
     let limits = ClientLimits {
-        connect_timeout: second,
-        write_timeout: second,
-        head_timeout: second,
-        body_timeout: second,
+        connect_timeout: timeouts::LOCAL_PROBE,
+        write_timeout: timeouts::LOCAL_PROBE,
+        head_timeout: timeouts::LOCAL_PROBE,
+        body_timeout: timeouts::LOCAL_PROBE,
         ..ClientLimits::default()
     };
     let address = SocketAddr::from(([127, 0, 0, 1], port));

@@ -6,6 +6,7 @@
 use super::exit::Failure;
 use super::flags::{QUICKSTART_FLAGS, QuickstartOptions, Values, help};
 use super::log_tool;
+use crate::daemon::timeouts;
 use async_channel::Receiver;
 use indicatif::{ProgressBar, ProgressStyle};
 use nix::sys::signal::{Signal, kill};
@@ -16,14 +17,12 @@ use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 const EXAMPLE: &str = include_str!("../../packaging/examples/hello_world.aurora");
 pub(super) const MARKER: &str = ".aurora-quickstart";
 
 /// The data directories of jobs, which outlive a run.
 const DATA: &str = "data";
-const STEP: Duration = Duration::from_millis(50);
 /// Timeout, in polling steps, for a daemon to start serving.
 const STEPS_MAX: u32 = 600;
 /// Timeout for a daemon to stop before it is killed. Exceeds the time for which the agent waits for its tasks.
@@ -344,7 +343,7 @@ impl Session<'_> {
             self.check_children()?;
             self.check_signal()?;
             self.bar.tick();
-            std::thread::sleep(STEP);
+            std::thread::sleep(timeouts::QUICKSTART_STEP);
         }
         Err(Failure::new(format!(
             "timed out waiting for {what}; see {}",
@@ -394,7 +393,7 @@ impl Session<'_> {
                 return Err(failure);
             }
             self.bar.tick();
-            std::thread::sleep(STEP);
+            std::thread::sleep(timeouts::QUICKSTART_STEP);
         }
     }
 
@@ -451,7 +450,7 @@ impl Session<'_> {
             if self.signals.try_recv().is_ok() {
                 return Ok(());
             }
-            std::thread::sleep(STEP);
+            std::thread::sleep(timeouts::QUICKSTART_STEP);
         }
     }
 
@@ -487,7 +486,7 @@ fn stop_child(child: &mut Child, signals: &Receiver<Signal>) -> std::io::Result<
         if signals.try_recv().is_ok() && step > NOTICE_STEPS {
             break;
         }
-        std::thread::sleep(STEP);
+        std::thread::sleep(timeouts::QUICKSTART_STEP);
     }
     child.kill()?;
     child.wait().map(|_| ())

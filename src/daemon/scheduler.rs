@@ -12,6 +12,7 @@ use super::{
     agents_key, discovery, hardening, health, held_ports, join, local_socket, logging, open_files,
     replica_key, signals,
 };
+use crate::daemon::timeouts;
 use async_channel::Receiver;
 use aurora_access::Access;
 use aurora_api::{Api, Health, TokenIssuer};
@@ -49,9 +50,6 @@ use std::os::unix::net::UnixListener;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Grace period for in-flight requests at shutdown.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Capacity of the scheduler loop's command queue.
 const QUEUE: usize = 4096;
@@ -364,7 +362,7 @@ fn serve_http(
     let following = Arc::clone(&state.access).follow(shutdown.clone());
     rt::spawn("security file", following).detach();
     let limits = Limits {
-        drain_timeout: DRAIN_TIMEOUT,
+        drain_timeout: timeouts::HTTP_DRAIN,
         ..Limits::default()
     };
     rt::spawn(
@@ -728,7 +726,7 @@ async fn publish_log(log: LogHandle) {
         show("scheduler_log_native_learned_position", stats.learned);
         show("scheduler_log_native_disk_bytes", stats.disk_bytes);
         activity.await;
-        rt::tick(Duration::from_secs(1)).await;
+        rt::tick(timeouts::LOG_METRICS_INTERVAL).await;
     }
 }
 

@@ -27,6 +27,7 @@ mod startup;
 mod tables;
 mod threads;
 mod tide_adapter;
+mod timeouts;
 mod vars;
 
 #[cfg(test)]

@@ -1,13 +1,11 @@
 //! The HTTP server that runs while the scheduler opens its log: live, but not ready.
 
+use crate::timeouts;
 use aurora_net::http1::{self, Handler, HandlerOutcome, Limits, Listeners, Response};
 use aurora_net::rt::Shutdown;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Time for open requests to finish once the log is open.
-const DRAIN: Duration = Duration::from_millis(500);
 
 /// Serves health checks until `opened` fires, and responds to all other requests with a retryable error.
 ///
@@ -20,7 +18,7 @@ pub async fn serve_opening(
     opened: Shutdown,
 ) -> io::Result<()> {
     let limits = Limits {
-        drain_timeout: DRAIN,
+        drain_timeout: timeouts::STARTUP_DRAIN,
         ..Limits::default()
     };
     http1::serve(

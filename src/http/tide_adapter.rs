@@ -4,6 +4,7 @@ use super::forward::{self, Follower};
 use super::metrics::LeaderMetrics;
 use super::routes::{self, Place};
 use super::{gzip, probe, vars};
+use crate::timeouts;
 use aurora_access::{Caller, Claim, Forwarded};
 use aurora_base::address::HostPort;
 use aurora_base::clock::{self, Instant};
@@ -25,9 +26,6 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{io, iter, mem};
-
-/// Interval between metric samples.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Security headers for every page: only same-origin scripts and styles, and no framing.
 const PAGE_HEADERS: [(&str, &str); 4] = [
@@ -78,7 +76,7 @@ pub async fn serve(
             // Rates are only read through requests, so an idle server samples just for the graphs.
             let requested = async {
                 request.await;
-                rt::tick(SAMPLE_INTERVAL).await;
+                rt::tick(timeouts::METRICS_SAMPLE_INTERVAL).await;
             };
             requested.or(rt::sleep_until(graphed)).await;
         }

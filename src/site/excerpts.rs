@@ -1,14 +1,12 @@
 //! Caches of the last lines that tasks wrote, so that pages need not wait for agents.
 
+use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_model::TaskId;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Delay before an unavailable excerpt is requested again.
-const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 const CACHED_MAX: usize = 128;
 
@@ -72,7 +70,7 @@ impl<K: Clone + Eq, V: Eq> ExcerptCache<K, V> {
     /// Returns whether the caller must fetch the excerpt.
     pub fn claim(&self, key: &K) -> bool {
         let (entries, now) = (&mut self.0.lock().0, clock::now());
-        let due = Some(now + RETRY_DELAY);
+        let due = Some(now + timeouts::EXCERPT_RETRY_DELAY);
         if let Some(entry) = entries.iter_mut().find(|it| it.key == *key) {
             let is_due = entry.due.is_some_and(|at| at <= now);
             if is_due {

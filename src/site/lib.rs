@@ -16,3 +16,4 @@ pub mod series;
 pub mod state;
 pub mod stream;
 pub mod tasks;
+mod timeouts;

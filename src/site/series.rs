@@ -6,11 +6,9 @@ use aurora_base::stats::Value as Number;
 use aurora_base::sync::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::MutexGuard;
-use std::time::Duration;
 
-/// Interval between samples. An hour of a few hundred metrics takes about a megabyte. Samples are doubles, because the
-/// rate of a nanosecond counter is a small difference between large numbers.
-pub const INTERVAL: Duration = Duration::from_secs(10);
+pub use crate::timeouts::GRAPH_SAMPLE_INTERVAL as INTERVAL;
+
 pub const SAMPLES: usize = 360;
 /// Maximum number of metrics. A limit is needed because some are named after jobs.
 const SERIES_MAX: usize = 2_000;

@@ -9,6 +9,7 @@ use super::extensions::{self, Repeatable};
 use super::response::plain;
 use super::response::with_body;
 use super::state::{App, Shared};
+use crate::timeouts;
 use aurora_access::{Caller, Entry, Requirement};
 use aurora_base::share::{Permit, Pool, ROOT};
 use aurora_base::sync::Mutex;
@@ -25,10 +26,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tide::{Request, Response};
 
-/// Window for batching log responses that arrive from several hosts at about the same time.
-const BATCH_WINDOW: Duration = Duration::from_millis(30);
-/// Timeout for an agent's response, in addition to any long-poll duration.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of log bytes requested from all hosts together.
 const ALL_LOGS_BYTES_MAX: u32 = 4 << 20;
 /// Minimum number of log bytes requested from each host.
@@ -203,12 +200,12 @@ async fn logs(app: &Shared, query: LogQuery, caller: &Caller) -> Vec<TaskLog> {
     let mut left = if found.is_empty() {
         limit
     } else {
-        BATCH_WINDOW
+        timeouts::LOG_BATCH_WINDOW
     };
     while let Ok(Ok(logs)) = rt::timeout(left, responses.recv()).await {
         // An idle host must not delay the output of another. Calls that do not long-poll wait for all hosts.
         if query.wait_ms > 0 && logs.iter().any(TaskLog::has_update) {
-            left = BATCH_WINDOW;
+            left = timeouts::LOG_BATCH_WINDOW;
         }
         found.extend(logs);
     }
@@ -234,7 +231,7 @@ fn is_long_poll(call: &TaskCall) -> bool {
 }
 
 fn limit(wait_ms: u32) -> Duration {
-    RESPONSE_TIMEOUT + Duration::from_millis(wait_ms.min(WAIT_MS_MAX).into())
+    timeouts::AGENT_RESPONSE + Duration::from_millis(wait_ms.min(WAIT_MS_MAX).into())
 }
 
 /// The agent, job and instance of a task.

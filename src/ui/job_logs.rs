@@ -4,9 +4,10 @@
 //! refresh.
 
 use super::layout::Context;
-use super::stderr::{FETCH_TIMEOUT, LIFETIME, LINE_CHARS_MAX, PAGE_WAIT, colored, tail_query};
+use super::stderr::{LINE_CHARS_MAX, colored, tail_query};
 use super::tasks::is_build;
 use super::{relay, text};
+use crate::timeouts;
 use aurora_access::Caller;
 use aurora_base::clock::Timestamp;
 use aurora_model::{AgentId, Capability, JobKey, ScheduledTask};
@@ -56,7 +57,7 @@ impl JobLogs {
             logs.tasks.push(task);
         }
         drop(done);
-        rt::timeout(PAGE_WAIT, finished.recv()).await.ok();
+        rt::timeout(timeouts::PAGE_WAIT, finished.recv()).await.ok();
         logs
     }
 
@@ -153,20 +154,27 @@ fn masks_timed_output(app: &Shared, agent: &AgentId) -> bool {
 async fn read(app: Shared, agent: AgentId, task: Arc<ScheduledTask>, caller: Caller) {
     let mut query = tail_query(&task.id, LINES);
     query.options.times = !task.config.runtime.has_secrets() || masks_timed_output(&app, &agent);
-    let (parts, state) =
-        match call_agent(&app, agent, &TaskCall::Logs(query), FETCH_TIMEOUT, &caller).await {
-            TaskResponse::Logs(mut logs) => match logs.pop() {
-                Some(log) => (log.parts, log.state),
-                None => return,
-            },
-            TaskResponse::Unreachable(reason) | TaskResponse::Rejected(reason) => {
-                (Vec::new(), LogState::Unreachable(reason))
-            }
-            TaskResponse::Command(_) | TaskResponse::Inspected(_) | TaskResponse::Observed(_) => {
-                return;
-            }
-        };
-    let lifetime = (state != LogState::Ended).then_some(LIFETIME);
+    let (parts, state) = match call_agent(
+        &app,
+        agent,
+        &TaskCall::Logs(query),
+        timeouts::EXCERPT_FETCH,
+        &caller,
+    )
+    .await
+    {
+        TaskResponse::Logs(mut logs) => match logs.pop() {
+            Some(log) => (log.parts, log.state),
+            None => return,
+        },
+        TaskResponse::Unreachable(reason) | TaskResponse::Rejected(reason) => {
+            (Vec::new(), LogState::Unreachable(reason))
+        }
+        TaskResponse::Command(_) | TaskResponse::Inspected(_) | TaskResponse::Observed(_) => {
+            return;
+        }
+    };
+    let lifetime = (state != LogState::Ended).then_some(timeouts::EXCERPT_TTL);
     let tail = match state {
         LogState::Unreachable(reason) | LogState::Missing(reason) => LogTail::Unavailable(reason),
         LogState::Absent if task.status.is_terminal() => {

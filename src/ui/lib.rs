@@ -39,6 +39,7 @@ mod search;
 mod stderr;
 mod tasks;
 mod text;
+mod timeouts;
 mod update;
 mod update_list;
 mod usage;

@@ -4,11 +4,10 @@
 //! is therefore chosen here, and no task content is served with a type that a browser executes.
 
 use super::RelayedPage;
+use crate::timeouts;
 use aurora_access::Requirement;
 use aurora_model::{AgentId, InstanceId, JobKey, ObserverPort, ReadPolicy, TaskId};
-use aurora_protocol::observer::{
-    FileChunk, ObserverCall, ObserverReply, ObserverRequest, TIMEOUT_MS,
-};
+use aurora_protocol::observer::{FileChunk, ObserverCall, ObserverReply, ObserverRequest};
 use aurora_protocol::task_calls::{TaskCall, TaskResponse};
 use aurora_site::response::{plain, redirect, uncached, with_body};
 use aurora_site::state::{App, HttpState, Shared};
@@ -18,12 +17,8 @@ use futures_lite::{StreamExt, stream};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 use thiserror::Error;
 use tide::{Request, Response};
-
-/// Longer than the agent's own timeout, because expiry closes its link.
-const RESPONSE_TIMEOUT: Duration = Duration::from_millis(TIMEOUT_MS + 5_000);
 
 /// Why a relayed request failed. The text is shown to the user.
 #[derive(Debug, Error)]
@@ -203,7 +198,15 @@ impl Observer {
         let task = self.task.clone();
         let call = TaskCall::Observe(ObserverCall { task, request });
         let agent = self.agent.clone();
-        match tasks::call_agent(&self.app, agent, &call, RESPONSE_TIMEOUT, &self.caller).await {
+        match tasks::call_agent(
+            &self.app,
+            agent,
+            &call,
+            timeouts::RELAY_RESPONSE,
+            &self.caller,
+        )
+        .await
+        {
             TaskResponse::Observed(ObserverReply::NoSandbox) => Err(RelayError::NoSandbox),
             TaskResponse::Observed(ObserverReply::NotFound) => Err(RelayError::NotFound),
             TaskResponse::Observed(ObserverReply::Invalid(reason)) => {

@@ -5,6 +5,7 @@
 
 use super::layout::Context;
 use crate::relay;
+use crate::timeouts;
 use aurora_base::clock::{self};
 use aurora_html::ansi::{self, Style};
 use aurora_model::{AgentId, ScheduledTask, TaskId};
@@ -37,13 +38,7 @@ const SHUTDOWN_MESSAGES: [&str; 7] = [
 pub(super) const LINE_CHARS_MAX: usize = 300;
 /// Maximum number of bytes requested from an agent.
 const FETCH_BYTES_MAX: u32 = 256 << 10;
-/// Longer than the agent's own timeout, because expiry closes its link.
-pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
-/// Minimum interval between two reads of a task, however many pages are open.
-pub(super) const LIFETIME: Duration = Duration::from_secs(1);
 const EXCERPTS_PER_PAGE: usize = 10;
-/// The total time that a page waits for agents.
-pub(super) const PAGE_WAIT: Duration = Duration::from_millis(500);
 /// The excerpts shown and the time spent on them for one page.
 #[derive(Debug, Default)]
 pub(super) struct StderrBudget {
@@ -77,7 +72,8 @@ impl Context {
         }
         budget.shown.push(task.id.clone());
         // A task that is still starting may print its error later.
-        let lifetime = (process.is_none() && task.status.is_active()).then_some(LIFETIME);
+        let lifetime =
+            (process.is_none() && task.status.is_active()).then_some(timeouts::EXCERPT_TTL);
         let task = task.id.clone();
         let source = Source { task, process };
         if self.app.stderr.claim(&source) {
@@ -94,7 +90,7 @@ impl Context {
                 async move { drop((fetching.await, done)) },
             )
             .detach();
-            let limit = PAGE_WAIT.saturating_sub(budget.waited);
+            let limit = timeouts::PAGE_WAIT.saturating_sub(budget.waited);
             block_on(rt::timeout(limit, finished.recv())).ok();
             budget.waited += clock::now().since(start);
         }
@@ -146,8 +142,14 @@ async fn fetch(
         output: Some(Output::Stderr),
         ..tail_query(&source.task, FETCHED_LINES)
     };
-    let response =
-        tasks::call_agent(&app, agent, &TaskCall::Logs(query), FETCH_TIMEOUT, &caller).await;
+    let response = tasks::call_agent(
+        &app,
+        agent,
+        &TaskCall::Logs(query),
+        timeouts::EXCERPT_FETCH,
+        &caller,
+    )
+    .await;
     if let TaskResponse::Logs(logs) = response {
         if let Some(LogState::Missing(reason)) = logs.first().map(|it| &it.state) {
             return app

@@ -1,6 +1,7 @@
 //! Writes audit entries to rotated files or to the journal.
 
 use super::{AuditTarget, Entry, RecentEntries};
+use crate::timeouts;
 use aurora_base::advice;
 use aurora_base::clock::{self, Instant};
 use aurora_base::missing::MissingOk;
@@ -9,7 +10,6 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
@@ -223,7 +223,7 @@ impl Journal {
     fn admit_rejected(&mut self, per_minute: u32) -> bool {
         let now = clock::now();
         if now >= self.window_end {
-            self.window_end = now + Duration::from_secs(60);
+            self.window_end = now + timeouts::AUDIT_REJECTION_WINDOW;
             self.rejected_in_window = 0;
         }
         if self.rejected_in_window == per_minute {

@@ -4,6 +4,7 @@ use super::cluster::list;
 use super::{Facts, Finding};
 use crate::ApiConfig;
 use crate::hosts::live_agent;
+use crate::timeouts;
 use aurora_base::sync::Mutex;
 use aurora_domain::placement::satisfies;
 use aurora_domain::quota;
@@ -17,12 +18,6 @@ use aurora_storage::{JobRecord, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-
-/// A scheduler that has just started may not have applied the settings yet.
-const GRACE: Duration = Duration::from_secs(2);
-
-/// How long agents check one batch of roles. Longer than the interval between evaluations, so that none is skipped.
-const BATCH_SECS: u64 = 60;
 
 /// Caches successful validations, each of which copies a job's configuration.
 #[derive(Debug, Default)]
@@ -84,7 +79,7 @@ pub fn roles_to_check(tables: &Tables) -> BTreeSet<String> {
 
 /// Returns the roles that the agents check now.
 pub fn role_batch(roles: BTreeSet<String>, leading_for: Duration) -> BTreeSet<String> {
-    let index = leading_for.as_secs() / BATCH_SECS % batch_count(&roles);
+    let index = leading_for.as_secs() / timeouts::ROLE_BATCH_SECS % batch_count(&roles);
     let rest = roles
         .into_iter()
         .skip(index as usize * Housekeeping::ROLES_MAX);
@@ -97,7 +92,7 @@ fn batch_count(roles: &BTreeSet<String>) -> u64 {
 
 /// Returns how long a new leader takes to reach the last batch of roles.
 pub(super) fn last_batch_delay(tables: &Tables) -> Duration {
-    Duration::from_secs((batch_count(&roles_to_check(tables)) - 1) * BATCH_SECS)
+    Duration::from_secs((batch_count(&roles_to_check(tables)) - 1) * timeouts::ROLE_BATCH_SECS)
 }
 
 /// A pending task shows its own reason.
@@ -124,7 +119,9 @@ fn finding(config: &TaskConfig, what: &str, detail: &str, remedy: &str) -> Findi
         &summary,
         remedy.to_owned(),
     );
-    finding.with_detail(Some(detail)).after(GRACE)
+    finding
+        .with_detail(Some(detail))
+        .after(timeouts::SETTINGS_GRACE)
 }
 
 /// A host needs the role's user only if it runs the job, or if no other host could.

@@ -3,6 +3,7 @@
 use super::{Disk, Facts, Finding};
 use crate::hosts::live_agent;
 use crate::hosts::merge::{Host, merge};
+use crate::timeouts;
 use aurora_access::FileDefect;
 use aurora_base::clock::Timestamp;
 use aurora_base::format;
@@ -12,15 +13,6 @@ use aurora_protocol::usage::DISK_LOW_BYTES;
 use aurora_thrift::api::{MemberRole, MemberSummary};
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-/// Longer than the restart of a daemon.
-const DOWN_GRACE: Duration = Duration::from_secs(8);
-/// Longer than an election.
-const ELECTION_GRACE: Duration = Duration::from_secs(15);
-/// For states that are normal while hosts join or are upgraded.
-const CHANGE_GRACE: Duration = Duration::from_secs(30);
-/// Longer than the interval at which an agent dials a follower.
-const REDIAL_GRACE: Duration = Duration::from_secs(45);
 
 /// Disk space is low below 1/`DISK_LOW_PART` of the size, but never with more than [`DISK_LOW_BYTES`] free.
 const DISK_LOW_PART: u64 = 10;
@@ -99,7 +91,7 @@ fn replaced() -> Finding {
     let summary = "this scheduler is not the cluster's leader: the hosts follow a later one";
     let remedy = aurora_engine::REPLACED_REMEDY.to_owned();
     let finding = Finding::new(ProblemKind::NoLeader, Subject::Cluster, summary, remedy);
-    finding.critical_if(true).after(DOWN_GRACE)
+    finding.critical_if(true).after(timeouts::DOWN_GRACE)
 }
 
 fn address(member: &MemberSummary) -> &str {
@@ -166,7 +158,7 @@ pub fn no_leader(members: &[MemberSummary], quorum: usize, view: &View) -> Findi
     Finding::new(ProblemKind::NoLeader, Subject::Cluster, &summary, remedy)
         .with_detail(view.obstacle.as_deref())
         .critical_if(true)
-        .after(ELECTION_GRACE)
+        .after(timeouts::ELECTION_GRACE)
 }
 
 fn quorum(facts: &Facts<'_>) -> Option<Finding> {
@@ -186,7 +178,7 @@ fn quorum(facts: &Facts<'_>) -> Option<Finding> {
         );
         let remedy = "Run three schedulers ('aurora host invite --scheduler'), or only one. 'aurora host list' \
                       shows why a member does not vote.";
-        return Some(finding(&summary, remedy.to_owned()).after(CHANGE_GRACE));
+        return Some(finding(&summary, remedy.to_owned()).after(timeouts::HOST_CHANGE_GRACE));
     }
     let summary = format!(
         "the quorum has no margin: {} of {} voting members are up, and the next failure stops the cluster",
@@ -200,7 +192,7 @@ fn quorum(facts: &Facts<'_>) -> Option<Finding> {
     Some(
         finding(&summary, remedy)
             .critical_if(true)
-            .after(DOWN_GRACE),
+            .after(timeouts::DOWN_GRACE),
     )
 }
 
@@ -217,7 +209,10 @@ fn member_down(host: &Host<'_>, member: &MemberSummary) -> Option<Finding> {
         Subject::Member(address.to_owned()),
         format!("scheduler {address} is down"),
     );
-    Some(Finding::new(ProblemKind::MemberDown, subject, &summary, remedy).after(DOWN_GRACE))
+    Some(
+        Finding::new(ProblemKind::MemberDown, subject, &summary, remedy)
+            .after(timeouts::DOWN_GRACE),
+    )
 }
 
 fn unadopted_address(member: &MemberSummary) -> Option<Finding> {
@@ -272,7 +267,7 @@ fn unreached_by_agents(facts: &Facts<'_>, member: &MemberSummary) -> Option<Find
         ProblemKind::AddressUnreachable,
         Subject::Member(address.clone()),
     );
-    Some(Finding::new(kind, subject, &summary, remedy.to_owned()).after(REDIAL_GRACE))
+    Some(Finding::new(kind, subject, &summary, remedy.to_owned()).after(timeouts::REDIAL_GRACE))
 }
 
 /// The stored hosts are the reference, because a new leader's view lacks agents that were lost before its term.
@@ -298,8 +293,8 @@ fn agent(facts: &Facts<'_>, record: &HostAttributes) -> Option<Finding> {
         let summary = format!("host {name} is down: its agent is not connected");
         let finding = Finding::new(ProblemKind::HostDown, subject(), &summary, remedy);
         let grace = match live {
-            None => super::WARM_UP,
-            Some(_) if facts.leader.uses_mesos => DOWN_GRACE,
+            None => timeouts::LEADER_WARM_UP,
+            Some(_) if facts.leader.uses_mesos => timeouts::DOWN_GRACE,
             // The driver has already waited for `-agent_timeout`.
             Some(_) => Duration::ZERO,
         };
@@ -424,7 +419,7 @@ fn version_skew(facts: &Facts<'_>, hosts: &[Host<'_>]) -> Option<Finding> {
         let remedy = "Install the same release on all hosts and restart their daemons. 'aurora host list' shows \
                       the versions.";
         Finding::new(ProblemKind::VersionSkew, Subject::Cluster, &summary, remedy.to_owned())
-            .after(CHANGE_GRACE)
+            .after(timeouts::HOST_CHANGE_GRACE)
     })
 }
 
@@ -459,7 +454,7 @@ fn flags_differ(facts: &Facts<'_>) -> Option<Finding> {
             remedy.to_owned(),
         )
         .with_detail(Some(&detail))
-        .after(CHANGE_GRACE)
+        .after(timeouts::HOST_CHANGE_GRACE)
     })
 }
 

@@ -1,13 +1,10 @@
 //! Checks the cluster's backups to a restic repository.
 
 use super::{Facts, Finding};
+use crate::timeouts;
 use aurora_base::format;
 use aurora_model::{ProblemKind, Subject};
 use aurora_storage::ClusterBackup;
-use std::time::Duration;
-
-/// Time for a cluster that was down to catch up.
-const GRACE: Duration = Duration::from_secs(300);
 
 pub(super) fn finding(facts: &Facts<'_>) -> Option<Finding> {
     let state = facts.tables.cluster_backup();
@@ -38,7 +35,7 @@ pub(super) fn finding(facts: &Facts<'_>) -> Option<Finding> {
                 &summary,
                 "Check for a hanging restic process on the leader.",
             )
-            .after(GRACE),
+            .after(timeouts::CLUSTER_BACKUP_GRACE),
         );
     }
     let remedy = "Let the group aurora read those files, or move unused ones out of /etc/aurora.";

@@ -1,15 +1,12 @@
 //! Finds the data directories that lack a recent backup.
 
 use super::{Facts, Finding};
+use crate::timeouts;
 use aurora_base::clock::Timestamp;
 use aurora_domain::cron::{Schedule, Zone};
 use aurora_model::{BackupRecord, CronJob, CronOutcome, JobKey, ProblemKind, Subject};
 use aurora_storage::{DataPin, JobState, Tables};
 use std::collections::BTreeMap;
-use std::time::Duration;
-
-/// A backup is overdue this long after its time, or at the time of the next one if that is sooner.
-const GRACE_MAX: Duration = Duration::from_secs(6 * 3_600);
 
 /// The backup jobs, including stopped ones, by the owner and the name of their directory.
 #[derive(Debug)]
@@ -53,7 +50,11 @@ pub(crate) fn needs_backup(tables: &Tables, pin: &DataPin, name: &String) -> boo
 fn deadline(schedule: &str, zone: &str, last: Timestamp) -> Option<Timestamp> {
     let (schedule, zone) = (Schedule::parse(schedule).ok()?, Zone::named(zone).ok()?);
     let due = schedule.next_after(&zone, last)?;
-    Some(schedule.next_after(&zone, due)?.min(due + GRACE_MAX))
+    Some(
+        schedule
+            .next_after(&zone, due)?
+            .min(due + timeouts::DATA_BACKUP_GRACE_MAX),
+    )
 }
 
 fn is_overdue(facts: &Facts<'_>, cron: &CronJob, record: &BackupRecord) -> Option<bool> {

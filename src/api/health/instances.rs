@@ -5,6 +5,7 @@
 
 use super::cluster::list;
 use super::state::{CauseKind, JobCause, JobStates, VISITED_MAX};
+use crate::timeouts;
 use aurora_base::clock::Timestamp;
 use aurora_domain::update::is_same_config;
 use aurora_model::{AgentId, InstanceId, JobKey, ProblemKind, ScheduleStatus, ScheduledTask};
@@ -16,16 +17,6 @@ use std::iter::successors;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// One fewer failure makes a crash loop once the replacement has been throttled for this long.
-const LONG_THROTTLE: Duration = Duration::from_secs(5);
-/// The least uptime that ends a crash loop. The instance then counts as recovering until it is stable.
-const RECOVERED_RUN: Duration = Duration::from_secs(10);
-/// Time for a task to pull its image and pass its first health check.
-const START_TIMEOUT: Duration = Duration::from_secs(600);
-/// An update during which no instance serves for this long is an outage.
-const OUTAGE_GRACE: Duration = Duration::from_secs(30);
-/// A task that is pending for this long without a reason has had no host to try.
-const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of ancestors visited per task.
 const ANCESTORS_MAX: usize = 100;
 /// Maximum number of instances that a summary names.
@@ -133,7 +124,7 @@ pub(super) fn causes(
     }
     // Instances are expected to start during an update, but not all of them for long.
     let is_slow_start = |it: &&Arc<ScheduledTask>| {
-        it.status == ScheduleStatus::Starting && age(states, it) > OUTAGE_GRACE
+        it.status == ScheduleStatus::Starting && age(states, it) > timeouts::OUTAGE_GRACE
     };
     if let Some(starting) = found.get(&CauseKind::Starting)
         && update.is_some_and(|it| !it.initial.is_empty())
@@ -240,13 +231,13 @@ fn availability(
     let (kind, summary) = match task.status {
         ScheduleStatus::Running if readiness.is_ready(task) => return None,
         ScheduleStatus::Running => (CauseKind::Unready, "not ready".to_owned()),
-        ScheduleStatus::Starting if age(states, task) > START_TIMEOUT => {
+        ScheduleStatus::Starting if age(states, task) > timeouts::TASK_START => {
             (CauseKind::NeverReady, "still starting".to_owned())
         }
         ScheduleStatus::Throttled => (CauseKind::Starting, "waiting to restart".to_owned()),
         ScheduleStatus::Pending => match states.pending.of(task) {
             reason if !reason.is_empty() => (CauseKind::Pending, format!("pending: {reason}")),
-            _ if age(states, task) > PLACEMENT_TIMEOUT => {
+            _ if age(states, task) > timeouts::PLACEMENT => {
                 (CauseKind::Pending, "pending".to_owned())
             }
             _ => (CauseKind::Starting, "starting".to_owned()),
@@ -271,7 +262,7 @@ fn run_time(task: &ScheduledTask) -> Option<Duration> {
 
 /// Whether a run has clearly outlasted those that failed.
 fn outlasts(uptime: Duration, failed_after: Duration) -> bool {
-    uptime >= RECOVERED_RUN.max(failed_after.saturating_mul(2))
+    uptime >= timeouts::RECOVERED_UPTIME.max(failed_after.saturating_mul(2))
 }
 
 /// Judges the predecessors of a task. An update or a restart resets the count, because it ends the chain of failures.
@@ -289,7 +280,7 @@ fn task_failure(states: &JobStates<'_>, task: &ScheduledTask) -> Option<JobCause
         return None;
     }
     let is_throttled =
-        task.status == ScheduleStatus::Throttled && age(states, task) >= LONG_THROTTLE;
+        task.status == ScheduleStatus::Throttled && age(states, task) >= timeouts::LONG_THROTTLE;
     let is_open = states.is_open(ProblemKind::CrashLoop, task.job());
     let needed = LOOP_FAILURES - usize::from(is_throttled || is_open);
     let earlier = Vec::from_iter(failures.take(LOOP_FAILURES).map(|it| run_time(it)));

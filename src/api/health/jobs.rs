@@ -1,20 +1,12 @@
 //! Renders the states of jobs as findings. A cause that is usually brief, or that a user requested, is not reported.
 
-use super::outcomes::UPDATE_SHOWN;
 use super::state::{CauseKind, JobCause, JobHealth, JobStates};
 use super::{Facts, Finding};
+use crate::timeouts;
 use aurora_base::clock::Timestamp;
 use aurora_model::{ProblemKind, Subject, UpdateStatus};
 use aurora_storage::{JobKind, JobRecord, JobState};
 use std::collections::BTreeSet;
-use std::time::Duration;
-
-/// Longer than rescheduling takes.
-const MISSING_GRACE: Duration = Duration::from_secs(30);
-/// How long a complete rollback is reported.
-const ROLLBACK_REPORTED: Duration = Duration::from_secs(3_600);
-/// How long a failed batch job is reported.
-const RUN_REPORTED: Duration = Duration::from_secs(24 * 3_600);
 
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let open = facts.open.iter().cloned();
@@ -124,7 +116,7 @@ impl Job<'_> {
             };
             let found = self.finding(kind, &format!("has {up} of {active} instances up"), remedy);
             let found = found.with_detail(Some(&cause.message(true)));
-            found.after(MISSING_GRACE)
+            found.after(timeouts::RESCHEDULE_GRACE)
         };
         Some(found.critical_if(up == 0))
     }
@@ -141,7 +133,9 @@ impl Job<'_> {
                      another port. If the host cannot connect to another, open that one's firewall."
                 );
                 let found = self.finding(ProblemKind::PortBlocked, &what, remedy);
-                let found = found.with_detail(Some(&cause.summary)).after(MISSING_GRACE);
+                let found = found
+                    .with_detail(Some(&cause.summary))
+                    .after(timeouts::RESCHEDULE_GRACE);
                 return Some(found.critical_if(cause.kind == K::PortUnavailable(port)));
             }
             K::CronFailed => {
@@ -167,7 +161,7 @@ impl Job<'_> {
             }
             K::RunFailed if is_active => {
                 let ended = cause.task.as_ref()?.last_event_at();
-                ended.filter(|at| self.now.since(*at) < RUN_REPORTED)?;
+                ended.filter(|at| self.now.since(*at) < timeouts::FAILED_RUN_REPORTED)?;
                 // Killing or removing the job would forget its successes, so that a deploy could repeat a migration.
                 let remedy =
                     format!("Read 'aurora logs {key}', fix the cause, and deploy it again.");
@@ -185,7 +179,7 @@ impl Job<'_> {
         let mut events = update.events().iter();
         let rollback = events.find(|it| it.status == UpdateStatus::RollingBack);
         let was_requested = rollback.is_some_and(|it| it.user.is_some());
-        if update.is_restart() && !was_requested && age < ROLLBACK_REPORTED {
+        if update.is_restart() && !was_requested && age < timeouts::ROLLBACK_REPORTED {
             let remedy = format!(
                 "Read 'aurora logs --history {key}', fix the cause, and run 'aurora restart {key}'."
             );
@@ -201,10 +195,12 @@ impl Job<'_> {
                 "has mixed versions: {}, and {}",
                 cause.summary, mixed.summary
             ),
-            (None, UpdateStatus::RolledBack) if !was_requested && age < ROLLBACK_REPORTED => {
+            (None, UpdateStatus::RolledBack)
+                if !was_requested && age < timeouts::ROLLBACK_REPORTED =>
+            {
                 "was rolled back after a failed update".to_owned()
             }
-            (None, _) if has_failed && age < UPDATE_SHOWN => {
+            (None, _) if has_failed && age < timeouts::FAILED_UPDATE_SHOWN => {
                 "has a failed update that was not fully rolled back".to_owned()
             }
             (None, _) => return None,

@@ -2,16 +2,12 @@
 
 use super::cluster::list;
 use super::{Facts, Finding};
+use crate::timeouts;
 use aurora_model::{ProblemKind, Subject};
 use aurora_scheduler::keys::Revocation;
 use aurora_storage::Tables;
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-/// Longer than a rotation.
-const GRACE: Duration = Duration::from_secs(3);
-/// Time for the cluster's backup to save a new key.
-const BACKUP_GRACE: Duration = Duration::from_secs(60);
 
 pub(crate) const SAVE_KEY: &str = "Copy replica.key from a scheduler, store it apart from the backups, and run 'aurora \
                                    backup verify-key FILE'. Keep the previous copy for older backups.";
@@ -37,7 +33,7 @@ fn unsaved_key(tables: &Tables) -> Option<Finding> {
         SAVE_KEY.to_owned(),
     );
     let repository = tables.cluster_backup().settings.as_ref();
-    Some(finding.after(repository.map_or(Duration::ZERO, |_| BACKUP_GRACE)))
+    Some(finding.after(repository.map_or(Duration::ZERO, |_| timeouts::KEY_BACKUP_GRACE)))
 }
 
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
@@ -51,7 +47,8 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         );
         let (subject, remedy) = (Subject::Host(record.host.clone()), locked_out(&due.keyless));
         found.push(
-            Finding::new(ProblemKind::KeysNotRevoked, subject, &summary, remedy).after(GRACE),
+            Finding::new(ProblemKind::KeysNotRevoked, subject, &summary, remedy)
+                .after(timeouts::KEY_ROTATION_GRACE),
         );
     }
     found.extend(unsaved_key(tables));

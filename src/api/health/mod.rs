@@ -32,6 +32,7 @@ pub use message::{Notification, Payload, Receiver};
 pub use state::{CauseKind, JobCause, JobHealth, JobStates};
 pub use tracker::{DeliveryError, Tracker};
 
+use crate::timeouts;
 use aurora_base::clock::Timestamp;
 use aurora_base::{format, terminal};
 use aurora_engine::view::View;
@@ -50,9 +51,6 @@ use std::time::Duration;
 
 /// Maximum length of a summary or detail, in characters. The error of a pull is long, and ends with its remedy.
 const LINE_MAX: usize = 1_500;
-
-/// How long a new leader waits for the agents to reconnect and report.
-const WARM_UP: Duration = Duration::from_secs(15);
 
 /// Everything that the model evaluates.
 #[derive(Clone, Copy, Debug)]
@@ -235,7 +233,7 @@ pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
 
 fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey, last_batch: Duration) -> bool {
     use ProblemKind as K;
-    let is_new_leader = facts.leader.leading_for < WARM_UP;
+    let is_new_leader = facts.leader.leading_for < timeouts::LEADER_WARM_UP;
     match kind {
         K::LowDisk | K::ClockSkew | K::CertificateExpiring => {
             is_new_leader || matches!(subject, Subject::Host(it) if cluster::is_lost(facts, it))
@@ -244,9 +242,9 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey, last_batch: Durat
         K::NotificationFailed | K::PortOpen | K::SharedMemoryAtRisk => is_new_leader,
         K::DuplicateHost | K::FlagsDiffer | K::FormerScheduler => is_new_leader,
         // The grace periods of untracked findings restart with the leader.
-        K::ProblemsOmitted => facts.leader.leading_for < 4 * WARM_UP,
+        K::ProblemsOmitted => facts.leader.leading_for < 4 * timeouts::LEADER_WARM_UP,
         K::AddressUnreachable => is_new_leader,
-        K::CannotStart => facts.leader.leading_for < last_batch + WARM_UP,
+        K::CannotStart => facts.leader.leading_for < last_batch + timeouts::LEADER_WARM_UP,
         K::KeysNotRevoked | K::KeyNotSaved | K::KeysFromImage => false,
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,
         K::FilesLost | K::FilesCopiesMissing | K::RuntimeMissing | K::BuildsDiffer => is_new_leader,

@@ -1,6 +1,7 @@
 //! The causes that the runs and updates of a job contribute to its state.
 
 use super::state::{CauseKind, JobCause, JobStates, VISITED_MAX};
+use crate::timeouts;
 use aurora_base::clock::Timestamp;
 use aurora_model::{
     Cause, CronJob, CronOutcome, JobKey, ProblemKind, ScheduleStatus, ScheduledTask,
@@ -9,12 +10,6 @@ use aurora_model::{
 use aurora_storage::{JobKind, JobRecord, JobState, UpdateRecord, VersionOutcome};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// How long a failed update counts, unless instances still run what it left behind.
-pub(super) const UPDATE_SHOWN: Duration = Duration::from_secs(24 * 3_600);
-/// A catch-up run may complete before a missed run has been reported.
-const MISSED_SHOWN_MIN: Duration = Duration::from_secs(60);
 
 /// Returns the failures of a batch or cron job.
 pub(super) fn of_runs(states: &JobStates<'_>, record: &JobRecord) -> Vec<JobCause> {
@@ -87,7 +82,7 @@ fn cron_missed(states: &JobStates<'_>, cron: &CronJob) -> Option<JobCause> {
             _ => None,
         }
     })?;
-    let is_over = has_run_since && states.now.since(run.decided) >= MISSED_SHOWN_MIN;
+    let is_over = has_run_since && states.now.since(run.decided) >= timeouts::MISSED_RUN_SHOWN_MIN;
     (!is_over).then(|| JobCause::new(CauseKind::CronMissed(count), "last run was missed"))
 }
 
@@ -131,7 +126,7 @@ pub(super) fn of_update(
         return None;
     }
     let is_in_effect = is_mixed || is_own && newest.number == record.current().number;
-    let is_recent = states.now.since(update.modified()) < UPDATE_SHOWN;
+    let is_recent = states.now.since(update.modified()) < timeouts::FAILED_UPDATE_SHOWN;
     let what = match status {
         UpdateStatus::RolledBack if is_recent || is_mixed => "was rolled back",
         UpdateStatus::Failed | UpdateStatus::Error if is_recent || is_in_effect => "failed",

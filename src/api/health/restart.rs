@@ -3,17 +3,10 @@
 use super::cluster::{list, voters};
 use super::{Facts, Finding};
 use crate::hosts::live_agent;
+use crate::timeouts;
 use aurora_model::{Capabilities, Capability, ProblemKind, Subject};
 use aurora_storage::JobRecord;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
-
-/// Longer than the wait before an interrupted build is repeated.
-const BUILD_GRACE: Duration = Duration::from_secs(180);
-/// Longer than a sync of the copies, and than a key rotation.
-const GRACE: Duration = Duration::from_secs(2);
-/// Longer than the restart of a Docker engine.
-const RUNTIME_GRACE: Duration = Duration::from_secs(15);
 
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = Vec::from_iter(unreadable_secrets(facts));
@@ -68,7 +61,7 @@ fn blocked_drains(facts: &Facts<'_>) -> Vec<Finding> {
              there anyway, as does the drain's deadline (7 days by default). 'aurora host activate {host}' cancels it."
         );
         let finding = Finding::new(ProblemKind::DrainBlocked, Subject::Job(job.clone()), &summary, remedy);
-        Some(finding.with_detail(Some(reason)).after(GRACE))
+        Some(finding.with_detail(Some(reason)).after(timeouts::SYNC_GRACE))
     });
     findings.collect()
 }
@@ -83,7 +76,7 @@ fn missing_copies(facts: &Facts<'_>) -> Vec<Finding> {
                       free disk space.";
         let subject = Subject::Member(address.clone());
         let finding = Finding::new(ProblemKind::FilesCopiesMissing, subject, &summary, remedy.to_owned());
-        Some(finding.with_detail(Some(problem)).critical_if(complete_count < facts.leader.quorum).after(GRACE))
+        Some(finding.with_detail(Some(problem)).critical_if(complete_count < facts.leader.quorum).after(timeouts::SYNC_GRACE))
     });
     findings.collect()
 }
@@ -122,7 +115,7 @@ fn unreadable_secrets(facts: &Facts<'_>) -> Option<Finding> {
         finding
             .with_detail(detail.as_deref())
             .critical_if(!jobs.is_empty())
-            .after(GRACE),
+            .after(timeouts::SYNC_GRACE),
     )
 }
 
@@ -134,7 +127,11 @@ fn failed_build(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
                   that host, or exclude the host with a constraint.";
     let (kind, subject) = (ProblemKind::RuntimeMissing, Subject::Job(job.clone()));
     let finding = Finding::new(kind, subject, &summary, remedy.to_owned());
-    let grace = if is_interrupted { BUILD_GRACE } else { GRACE };
+    let grace = if is_interrupted {
+        timeouts::BUILD_GRACE
+    } else {
+        timeouts::SYNC_GRACE
+    };
     Some(finding.with_detail(Some(&failure)).after(grace))
 }
 
@@ -181,7 +178,7 @@ fn differing_builds(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
         finding
             .with_detail(Some(&detail))
             .critical_if(!deleted.is_empty())
-            .after(GRACE),
+            .after(timeouts::SYNC_GRACE),
     )
 }
 
@@ -235,6 +232,6 @@ fn missing_runtime(
         finding
             .with_detail(Some(lacking.missing_reason()))
             .critical_if(has_no_host)
-            .after(RUNTIME_GRACE),
+            .after(timeouts::RUNTIME_GRACE),
     )
 }

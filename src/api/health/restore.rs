@@ -1,13 +1,10 @@
 //! Explains on both sides that a restore has replaced a scheduler.
 
 use super::{Facts, Finding};
+use crate::timeouts;
 use aurora_engine::view::View;
 use aurora_model::{ProblemKind, Subject};
 use aurora_scheduler::succession::FormerState;
-use std::time::Duration;
-
-/// A scheduler stands down only once it has replayed its log.
-const REPLAY_GRACE: Duration = Duration::from_secs(8);
 
 /// The problem of a scheduler that has stood down.
 pub(super) fn stood_down(view: &View) -> Finding {
@@ -45,7 +42,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> impl Iterator<Item = Finding> {
                     "It has other keys or an older release. Stop aurora-scheduler there, move its db directory away, \
                      and join the host again with 'aurora host invite'.",
                 );
-                Some(finding.critical_if(*state == FormerState::Live).after(REPLAY_GRACE))
+                Some(finding.critical_if(*state == FormerState::Live).after(timeouts::REPLAY_GRACE))
             }
         }
     })

@@ -3,19 +3,11 @@
 
 use super::is_failure;
 use super::state::JobStates;
+use crate::timeouts;
 use aurora_model::job_data::JobData;
 use aurora_model::{Cause, JobKey, ScheduleStatus, ScheduledTask, TaskConfig};
 use aurora_protocol::usage::STABLE_RUN;
 use std::time::Duration;
-
-/// For a task that no update has watched. It catches a process that exits immediately.
-const FIRST_RUN: Duration = Duration::from_secs(1);
-/// For a task that replaces another.
-const RESTARTED_RUN: Duration = Duration::from_secs(3);
-/// Added to `min_duration`: time for a process to start, crash and start again, and for the agent to report it.
-const PROCESS_MARGIN: Duration = Duration::from_secs(3);
-/// A later first restart of a process is not awaited.
-const PROCESS_WAIT_MAX: Duration = Duration::from_secs(11);
 
 impl JobStates<'_> {
     /// Whether a running task is too young to rule out a crash loop.
@@ -36,7 +28,7 @@ impl JobStates<'_> {
         let Some(oldest) = running.into_iter().max_by_key(|task| uptime(task)) else {
             return false;
         };
-        uptime(oldest) < PROCESS_WAIT_MAX
+        uptime(oldest) < timeouts::PROCESS_RESTART_MAX
             && first_restart(&oldest.config).is_some_and(|after| uptime(oldest) < after)
     }
 
@@ -45,20 +37,20 @@ impl JobStates<'_> {
             let cause = task.events.first().and_then(|event| event.cause);
             return match cause {
                 Some(Cause::Update) => Duration::ZERO,
-                _ => FIRST_RUN,
+                _ => timeouts::NEW_TASK_UPTIME,
             };
         };
         let failed = self.tables.task(ancestor);
         let Some(failed) = failed.filter(|it| is_failure(it) && it.status != ScheduleStatus::Lost)
         else {
-            return RESTARTED_RUN;
+            return timeouts::REPLACEMENT_UPTIME;
         };
         // It must clearly outlast the task that failed.
         let mut events = failed.events.iter();
         let started = events.find(|event| event.status == ScheduleStatus::Running);
         let ended = failed.last_event_at().unwrap_or_default();
         let ran = started.map_or(Duration::ZERO, |event| ended.since(event.at));
-        (ran * 2).clamp(RESTARTED_RUN, STABLE_RUN)
+        (ran * 2).clamp(timeouts::REPLACEMENT_UPTIME, STABLE_RUN)
     }
 }
 
@@ -72,6 +64,6 @@ fn first_restart(config: &TaskConfig) -> Option<Duration> {
     let processes = task.processes.iter();
     let restarted = processes.filter(|it| !it.is_final && (it.daemon || it.max_failures != 1));
     let delay = restarted.map(|process| process.min_duration).min()?;
-    let after = delay.saturating_add(PROCESS_MARGIN);
-    (after <= PROCESS_WAIT_MAX).then_some(after)
+    let after = delay.saturating_add(timeouts::PROCESS_RESTART_MARGIN);
+    (after <= timeouts::PROCESS_RESTART_MAX).then_some(after)
 }

@@ -1,7 +1,7 @@
 //! Follows problems over time, and decides which notification is sent next.
 //!
 //! ```text
-//! finding ──grace──▶ open ──no finding──▶ clearing ──hold──▶ resolved ──RETENTION──▶ removed
+//! finding ──grace──▶ open ──no finding──▶ clearing ──hold──▶ resolved ──timeouts::ALERT_RETENTION──▶ removed
 //!                     ▲                      │                  │
 //!                     ├──────── finding ─────┘                  │
 //!                     └──────── finding and grace; the next hold is longer
@@ -11,7 +11,7 @@
 //! `resolved`, so a problem that returns while it is clearing sends nothing.
 
 use super::{Evaluation, Finding, Notification, Receiver};
-use aurora_base::backoff::Backoff;
+use crate::timeouts;
 use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::share::Capacity;
 use aurora_model::{JobKey, Problem, ProblemKey, ProblemKind, Subject};
@@ -20,27 +20,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time that a problem must be absent to be resolved. Each recurrence triples it.
-const HOLD_MIN: Duration = Duration::from_secs(10);
-const HOLD_MAX: Duration = Duration::from_secs(1_800);
-
-/// How long a resolved alert is kept to count recurrences and retry its messages.
-const RETENTION: Duration = Duration::from_secs(3_600);
-
 /// The alerts of jobs. The others are bounded by the number of hosts.
 const JOB_ALERTS: Capacity = Capacity::new(500);
 
 /// The concurrent requests to job URLs.
 const JOB_REQUESTS: Capacity = Capacity::new(8);
 
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
-const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
-
 /// Maximum attempts for a message that gets no response, since the receiver has probably processed it.
 const TIMEOUT_ATTEMPTS_MAX: u32 = 2;
-
-/// Time for which deliveries must fail before that counts as a problem.
-const FAILURE_GRACE: Duration = Duration::from_secs(15);
 
 /// A delivery failure. The messages contain no part of a secret URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -164,7 +151,7 @@ impl Tracker {
             let is_expired = entry
                 .alert
                 .resolved
-                .is_some_and(|at| now.wall.since(at) >= RETENTION);
+                .is_some_and(|at| now.wall.since(at) >= timeouts::ALERT_RETENTION);
             if is_changed || is_expired {
                 unsaved.insert(key.clone());
             }
@@ -267,7 +254,11 @@ impl Tracker {
             };
             let kind = ProblemKind::NotificationFailed;
             let finding = Finding::new(kind, subject, &summary, remedy.to_owned());
-            Some(finding.with_detail(Some(error)).after(FAILURE_GRACE))
+            Some(
+                finding
+                    .with_detail(Some(error))
+                    .after(timeouts::DELIVERY_FAILURE_GRACE),
+            )
         };
         self.outboxes.iter().filter_map(finding).collect()
     }
@@ -367,9 +358,9 @@ impl Tracker {
             *failures += 1;
             *timeouts += u32::from(matches!(error, DeliveryError::NoResponse(_)));
             let (delay, text) = match error {
-                DeliveryError::Rejected(text) => (RETRY_DELAY_MAX, text),
+                DeliveryError::Rejected(text) => (timeouts::DELIVERY_DELAY_MAX, text),
                 DeliveryError::Temporary(text) | DeliveryError::NoResponse(text) => {
-                    (BACKOFF.double(outbox.delay), text)
+                    (timeouts::DELIVERY_BACKOFF.double(outbox.delay), text)
                 }
             };
             (outbox.delay, outbox.retry_at, outbox.error) = (delay, now + delay, Some(text));
@@ -410,9 +401,9 @@ fn omission_finding(omitted: &BTreeMap<String, usize>) -> Option<Finding> {
 }
 
 fn hold(recurrences: u32) -> Duration {
-    HOLD_MIN
+    timeouts::ALERT_HOLD_MIN
         .saturating_mul(3_u32.saturating_pow(recurrences))
-        .min(HOLD_MAX)
+        .min(timeouts::ALERT_HOLD_MAX)
 }
 
 fn is_active(tables: &Tables, job: &JobKey) -> bool {

@@ -2,14 +2,11 @@
 
 use super::{host_summary, merge};
 use crate::respond::Rejection;
+use crate::timeouts;
 use crate::{Api, Origin};
 use aurora_engine::command::{AdminCommand, Command};
 use aurora_model::{InstanceId, JobKey, ScheduleStatus};
 use aurora_net::rt;
-use std::time::Duration;
-
-/// A worker is listed as dead while its agent only restarts.
-const RESTART_GRACE: Duration = Duration::from_secs(10);
 
 impl Api {
     /// Returns whether the data of an instance is on a dead host. If so, marks the stopping tasks that use it as lost
@@ -26,7 +23,7 @@ impl Api {
         };
         let disconnected_at = self.scheduler.view().disconnects.get(&pin.agent).copied();
         if let Some(at) = disconnected_at {
-            rt::sleep_until(at + RESTART_GRACE).await;
+            rt::sleep_until(at + timeouts::AGENT_RESTART_GRACE).await;
         }
         let (tables, view) = (self.scheduler.read().await?, self.scheduler.view());
         let hosts = merge::merge(&tables, self.log_members());

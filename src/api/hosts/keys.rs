@@ -4,6 +4,7 @@ use super::{connection, live_agent};
 use crate::health::cluster::list;
 use crate::health::keys::{SAVE_KEY, locked_out};
 use crate::respond::{self, Handled, Rejection};
+use crate::timeouts;
 use crate::{Api, Origin};
 use aurora_base::clock;
 use aurora_engine::command::{AdminCommand, Command, KeyCommand};
@@ -13,11 +14,6 @@ use aurora_scheduler::keys::KeyKeeper;
 use aurora_storage::keys::{HostKeyRecord, KeyOwner, KeyState};
 use aurora_thrift::api::{AgentConnection, ResponseCode, VerifyKey};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Time for connected agents to renew their key and to configure their forwarders.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
-const CONFIRM_INTERVAL: Duration = Duration::from_millis(50);
 
 const REPOSITORY_GETS_KEYS: &str = "The new keys go to the backup repository, whose password every scheduler has had. \
     If one was compromised, run 'aurora backup setup' with a new repository and password, and rotate the keys again.";
@@ -108,7 +104,7 @@ impl Api {
         if self.config.get().rules.is_mesos {
             return None;
         }
-        let deadline = clock::now() + CONFIRM_TIMEOUT;
+        let deadline = clock::now() + timeouts::KEY_CONFIRMATION;
         loop {
             let (tables, view) = (self.scheduler.tables(), self.scheduler.view());
             // The leader of a blank log sends no route table.
@@ -134,7 +130,7 @@ impl Api {
                     list(hosts.iter().map(|it| it.host.as_str()))
                 ));
             }
-            rt::sleep(CONFIRM_INTERVAL).await;
+            rt::sleep(timeouts::KEY_CONFIRMATION_INTERVAL).await;
         }
     }
 

@@ -5,6 +5,7 @@
 pub(super) mod manifest;
 
 use super::flags::{SchedulerPlan, Values};
+use crate::daemon::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::secret::hide;
 use aurora_engine::command::{AdminCommand, Command, KeyCommand};
@@ -23,17 +24,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// The name of the file in a snapshot.
 pub(super) const FILE: &str = "aurora-cluster";
-/// Minimum interval between checks for requests and new keys.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Interval between checks for other changes, and between retries.
-const PAUSE: Duration = Duration::from_secs(60);
-/// The pause after a slow backup is this multiple of its duration, up to [`PAUSE_MAX`].
+/// The pause after a slow backup is this multiple of its duration, up to [`timeouts::BACKUP_PAUSE_MAX`].
 const COST_FACTOR: u32 = 10;
-const PAUSE_MAX: Duration = Duration::from_secs(900);
 
 struct Sender {
     scheduler: Handle,
@@ -120,7 +115,7 @@ impl Schedule {
         if clock::now() < self.next_check {
             return false;
         }
-        self.next_check = clock::now() + PAUSE;
+        self.next_check = clock::now() + timeouts::BACKUP_PAUSE;
         let (now, saved_at) = (clock::wall(), state.record.saved_at.unwrap_or_default());
         let is_old = saved_at > now || now.since(saved_at) >= ClusterBackup::INTERVAL;
         is_old || state.record.fault.is_some() || self.revision != Some(revision(tables))
@@ -135,13 +130,13 @@ impl Sender {
     async fn run(self: Arc<Self>, log: &LogHandle) {
         // The first pause lets a lost scheduler that has returned stand down before it stores its old state.
         let mut schedule = Schedule {
-            next_check: clock::now() + PAUSE,
+            next_check: clock::now() + timeouts::BACKUP_PAUSE,
             keys: self.key_bytes(),
             revision: None,
         };
         loop {
             let activity = log.on_activity();
-            rt::sleep(POLL_INTERVAL).await;
+            rt::sleep(timeouts::BACKUP_POLL_INTERVAL).await;
             let state = Arc::clone(self.scheduler.tables().cluster_backup());
             let is_off = state.settings.is_none() && state.requested.is_none();
             if is_off || self.scheduler.tables().is_rehearsal() {
@@ -153,7 +148,7 @@ impl Sender {
             {
                 self.attempt(&mut schedule).await;
             }
-            activity.or(rt::sleep(PAUSE / 4)).await;
+            activity.or(rt::sleep(timeouts::BACKUP_PAUSE / 4)).await;
         }
     }
 
@@ -178,7 +173,8 @@ impl Sender {
         let is_stored = self
             .submit(AdminCommand::ReplaceClusterBackup { old, new })
             .await;
-        let pause = (COST_FACTOR * clock::now().since(started)).clamp(PAUSE, PAUSE_MAX);
+        let pause = (COST_FACTOR * clock::now().since(started))
+            .clamp(timeouts::BACKUP_PAUSE, timeouts::BACKUP_PAUSE_MAX);
         let revision = (is_saved && is_stored).then_some(revision);
         *schedule = Schedule {
             next_check: clock::now() + pause,

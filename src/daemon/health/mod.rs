@@ -8,6 +8,7 @@ mod delivery;
 mod sources;
 
 use super::flags::SchedulerPlan;
+use crate::daemon::timeouts;
 use aurora_api::Health;
 use aurora_api::health::Tracker;
 use aurora_base::clock::{self, Instant};
@@ -25,16 +26,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Interval between evaluations while there are no problems, and while there are.
-const IDLE_INTERVAL: Duration = Duration::from_secs(5);
-const BUSY_INTERVAL: Duration = Duration::from_secs(2);
-
-/// In a large cluster the interval is at least this multiple of the evaluation time, up to [`INTERVAL_MAX`].
+/// In a large cluster the interval is at least this multiple of the evaluation time, up to
+/// [`timeouts::HEALTH_INTERVAL_MAX`].
 const COST_FACTOR: u32 = 50;
-const INTERVAL_MAX: Duration = Duration::from_secs(30);
-
-/// Timeout for log reads and writes, which never complete without a quorum.
-const LOG_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts the monitor and returns a handle to its problems.
 pub(super) fn start(
@@ -146,11 +140,11 @@ impl Monitor {
         let cost = clock::now().since(now.mono) * COST_FACTOR;
         cost.clamp(
             if is_idle {
-                IDLE_INTERVAL
+                timeouts::HEALTH_IDLE_INTERVAL
             } else {
-                BUSY_INTERVAL
+                timeouts::HEALTH_BUSY_INTERVAL
             },
-            INTERVAL_MAX,
+            timeouts::HEALTH_INTERVAL_MAX,
         )
     }
 
@@ -176,14 +170,14 @@ impl Monitor {
                 removed,
             };
             let command = Command::Admin(AdminCommand::StoreAlerts(changes));
-            match rt::timeout(LOG_TIMEOUT, scheduler.submit(None, command)).await {
+            match rt::timeout(timeouts::HEALTH_LOG_ACCESS, scheduler.submit(None, command)).await {
                 Ok(Ok(reply)) if reply.code == ReplyCode::Ok => tracker.handle_saved(level),
                 _ => return,
             }
         }
         // The read confirms the term: a deposed leader must not send what its successor sends.
         if tracker.has_undelivered()
-            && let Ok(Ok(tables)) = rt::timeout(LOG_TIMEOUT, scheduler.read()).await
+            && let Ok(Ok(tables)) = rt::timeout(timeouts::HEALTH_LOG_ACCESS, scheduler.read()).await
             && tables.term() == *number
         {
             for notification in tracker.poll_notifications(clock::now()) {

@@ -2,6 +2,7 @@
 
 use super::names::HostEntry;
 use super::wire::{self, Cluster, Request, Response};
+use crate::daemon::timeouts;
 use aurora_base::address::HostPort;
 use aurora_base::clock;
 use aurora_base::tagged::{Decoder, Encoder};
@@ -12,15 +13,7 @@ use aurora_net::token::Token;
 use aurora_net::{Protocol, rt};
 use smol::net::TcpStream;
 use std::io::ErrorKind;
-use std::time::Duration;
 use thiserror::Error;
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// How long a request is retried during an election.
-const RETRY_PERIOD: Duration = Duration::from_secs(20);
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Error)]
 pub(super) enum CallError {
@@ -61,7 +54,7 @@ pub(super) async fn connect(address: &str) -> Result<TcpStream, String> {
     let resolve = move || HostPort::new(&name, port).resolve().collect::<Vec<_>>();
     let mut reason = None;
     for candidate in rt::unblock(resolve).await {
-        let cause = match rt::timeout(CONNECT_TIMEOUT, TcpStream::connect(candidate)).await {
+        let cause = match rt::timeout(timeouts::JOIN_CONNECT, TcpStream::connect(candidate)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {
                 "connection refused; no scheduler is listening there, or a firewall blocks"
@@ -88,7 +81,8 @@ pub(super) fn call(address: &str, token: &Token, request: &Request) -> Result<Re
     let exchange = async {
         let stream = connect(address).await.map_err(CallError::Unreachable)?;
         let (key, limit) = (token.key(), wire::MESSAGE_BYTES_MAX);
-        let dialed = frames::dial(stream, Protocol::Join, &key, limit, CONNECT_TIMEOUT).await;
+        let dialed =
+            frames::dial(stream, Protocol::Join, &key, limit, timeouts::JOIN_CONNECT).await;
         let mut connection = dialed.map_err(|error| match error {
             ConnectionError::Handshake(HandshakeError::WrongKey(_)) => {
                 CallError::WrongToken(address.to_owned())
@@ -107,7 +101,9 @@ pub(super) fn call(address: &str, token: &Token, request: &Request) -> Result<Re
         let response = Decoder::message(&response).finish();
         response.map_err(|_| unexpected(address))
     };
-    match rt::block_on(rt::timeout(RESPONSE_TIMEOUT, exchange)).map_err(|it| transient(&it))?? {
+    match rt::block_on(rt::timeout(timeouts::JOIN_RESPONSE, exchange))
+        .map_err(|it| transient(&it))??
+    {
         Response::Refused { reason } => Err(CallError::Refused(reason)),
         Response::Unavailable { reason } => Err(transient(&reason)),
         response => Ok(response),
@@ -116,11 +112,11 @@ pub(super) fn call(address: &str, token: &Token, request: &Request) -> Result<Re
 
 /// Repeats `attempt` while its error is transient.
 pub(super) fn retry<T>(mut attempt: impl FnMut() -> Result<T, CallError>) -> Result<T, CallError> {
-    let deadline = clock::now() + RETRY_PERIOD;
+    let deadline = clock::now() + timeouts::JOIN_RETRY_PERIOD;
     loop {
         match attempt() {
             Err(CallError::Transient(_)) if clock::now() < deadline => {
-                std::thread::sleep(RETRY_INTERVAL);
+                std::thread::sleep(timeouts::JOIN_RETRY_INTERVAL);
             }
             result => return result,
         }

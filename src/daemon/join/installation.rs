@@ -6,6 +6,7 @@ use super::{contact, io_error};
 use crate::daemon::configuration::Startup;
 use crate::daemon::flags::{AGENT_FLAGS, DEFAULT_KEY, Flag, SCHEDULER_FLAGS, Values};
 use crate::daemon::log_tool;
+use crate::daemon::timeouts;
 use aurora_base::address::HostPort;
 use aurora_base::clock;
 use aurora_base::durable::sync_directory;
@@ -19,7 +20,6 @@ use std::fs::{self, File, Permissions};
 use std::io::Write;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 /// The directory of all generated files. The startup scripts, the units and the client also refer to it.
 pub(super) const DIRECTORY: &str = "/etc/aurora/joined";
@@ -31,9 +31,6 @@ pub(super) const WORKER_MARKER: &str = "worker";
 /// A worker's key, which must survive a purge of the scheduler package.
 pub(super) const WORKER_KEY: &str = "agent.key";
 const STATE_FILE: &str = "state.json";
-
-/// Timeout for a local scheduler that has locked its log but is not responding yet.
-const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn generated(name: &str) -> PathBuf {
     Path::new(DIRECTORY).join(name)
@@ -192,14 +189,14 @@ impl Installation {
         let Some(path) = self.log_path() else {
             return Ok(None);
         };
-        let deadline = clock::now() + STARTUP_TIMEOUT;
+        let deadline = clock::now() + timeouts::SCHEDULER_START;
         loop {
             if let Some(Response::Log { log }) = self.query_scheduler() {
                 return Ok(log);
             }
             match read_log(&path)? {
                 Err(OpenError::InUse { .. }) if clock::now() < deadline => {
-                    std::thread::sleep(Duration::from_millis(100));
+                    std::thread::sleep(timeouts::SCHEDULER_START_POLL_INTERVAL);
                 }
                 Err(error @ OpenError::InUse { .. }) => {
                     return Err(format!(

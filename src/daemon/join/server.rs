@@ -2,6 +2,7 @@
 
 use super::contact::connect;
 use super::wire::{self, Agent, Cluster, LocalLog, Member, Request, Response};
+use crate::daemon::timeouts;
 use async_channel::Receiver;
 use aurora_access::{Access, Caller, Entry};
 use aurora_base::address::HostPort;
@@ -18,10 +19,6 @@ use aurora_storage::{Invitation, InvitationClaim, ReplyCode, Tables};
 use std::error::Error;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Maximum lifetime of a connection.
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Serves requests from joining hosts.
 pub(crate) struct Server {
@@ -70,7 +67,8 @@ impl Server {
         while let Ok(incoming) = connections.recv().await {
             let (server, peer) = (Arc::clone(&server), incoming.peer());
             let serving = async move {
-                let served = rt::timeout(CONNECTION_TIMEOUT, server.serve(incoming)).await;
+                let served =
+                    rt::timeout(timeouts::JOIN_CONNECTION_LIFETIME, server.serve(incoming)).await;
                 if let Ok(Err(error)) = served {
                     log::debug!("join connection from {peer}: {error}");
                 }

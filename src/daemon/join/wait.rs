@@ -4,16 +4,11 @@ use super::contact::{CallError, Contact};
 use super::installation::Installation;
 use super::services::{self, AGENT, SCHEDULER};
 use super::wire::{Cluster, Member};
+use crate::daemon::timeouts;
 use aurora_base::address::HostPort;
 use aurora_base::{clock, format};
 use aurora_client::context::Context;
 use std::time::Duration;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Minimum interval between progress messages.
-const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// How long to wait for a promotion that is due. A learner is healthy too.
-const PROMOTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The role of a healthy host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +55,7 @@ pub(super) fn until_healthy(
                 match host_role(local, &cluster, is_scheduler.then_some(member), target) {
                     Ok(HostRole::Learner) if is_promotion_due(&cluster) => {
                         let since = *healthy_since.get_or_insert_with(clock::now);
-                        if clock::now().since(since) >= PROMOTION_TIMEOUT.min(timeout / 2) {
+                        if clock::now().since(since) >= timeouts::VOTER_PROMOTION.min(timeout / 2) {
                             return Ok(HostRole::Learner);
                         }
                         progressed = clock::now();
@@ -87,11 +82,11 @@ pub(super) fn until_healthy(
                 services::log_hint(service)
             ));
         }
-        if pending != last_report && now.since(reported) >= REPORT_INTERVAL {
+        if pending != last_report && now.since(reported) >= timeouts::JOIN_REPORT_INTERVAL {
             ctx.info(&format!("Waiting for {pending}"));
             (last_report, reported) = (pending, now);
         }
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep(timeouts::JOIN_POLL_INTERVAL);
     }
 }
 

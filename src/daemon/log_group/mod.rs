@@ -10,6 +10,7 @@ pub(super) use key_exchange::KeyFiles;
 
 use super::exit::Failure;
 use super::notify::Notifier;
+use crate::daemon::timeouts;
 use aurora_base::address::HostPort;
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
@@ -26,14 +27,6 @@ use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Interval between repeats of an unchanged waiting message.
-const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
-/// Keeps short-lived states out of the log.
-const LOG_INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// Interval at which systemd's watchdog is fed while waiting.
-const WATCHDOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The discovered replicas and this replica's registration.
 #[derive(Debug)]
@@ -186,7 +179,9 @@ impl PeerDiscovery {
                 }
                 None => {}
             }
-            rt::timeout(WATCHDOG_INTERVAL, changed).await.ok();
+            rt::timeout(timeouts::PEER_WAIT_WATCHDOG_INTERVAL, changed)
+                .await
+                .ok();
         }
     }
 
@@ -196,9 +191,9 @@ impl PeerDiscovery {
         notifier.waiting(&text);
         let now = clock::now();
         let interval = if logged.0 == text {
-            REMINDER_INTERVAL
+            timeouts::PEER_WAIT_REMINDER_INTERVAL
         } else {
-            LOG_INTERVAL_MIN
+            timeouts::PEER_WAIT_LOG_INTERVAL_MIN
         };
         if now.since(logged.1) >= interval {
             log::warn!("{text}");

@@ -2,6 +2,7 @@
 
 use super::args::{CommandLine, RunOptions};
 use crate::daemon::signals;
+use crate::daemon::timeouts;
 use aurora_agent::host::{StandaloneRun, StandaloneTask};
 use aurora_agent::observe::report::Tasks;
 use aurora_base::clock;
@@ -15,9 +16,7 @@ use nix::unistd::{Uid, User};
 use serde_json::{Value, json};
 use std::io::Write;
 use std::path::PathBuf;
-use std::time::Duration;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The default name of a `simplerun` task.
 const SIMPLE: &str = "simple";
 
@@ -184,7 +183,7 @@ fn run_job(
             log_line(err, " INFO", "Got keyboard interrupt, killing job!");
             kill(&run)?;
         }
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep(timeouts::THERMOS_POLL_INTERVAL);
     };
     let is_success = matches!(state, TaskState::Finished | TaskState::Killed);
     let reason = reason.filter(|_| state != TaskState::Finished);

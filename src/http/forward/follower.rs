@@ -4,6 +4,7 @@ use super::is_read;
 use super::link::{self, Frame, Message, RequestHead, ResponseHead};
 use crate::metrics::{self, LeaderMetrics};
 use crate::tide_adapter::TideAdapter;
+use crate::timeouts;
 use aurora_access::{Claim, Forwarded};
 use aurora_base::clock::{self, Instant};
 use aurora_base::share::{Permit, Pool, ROOT};
@@ -21,22 +22,9 @@ use smol::net::TcpStream;
 use std::future::pending;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
-/// How long a request waits for a reachable leader.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(4);
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// Timeout for connecting to the leader and receiving `Ready`.
-const READY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Interval between leadership checks while the leader is silent.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Grace period for an unresponsive leader once another leader is known, and while none is known.
-const REPLACED_TIMEOUT: Duration = Duration::from_secs(1);
-const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of resends of a request that may already have run.
 const RESENDS_MAX: u32 = 2;
-/// How long a scrape waits for the leader's series; well below Prometheus' default timeout.
-const SCRAPE_TIMEOUT: Duration = Duration::from_secs(2);
 const IDLE_LINKS_MAX: usize = 32;
 
 /// From this feature level on, every leader accepts forwarded requests.
@@ -158,7 +146,8 @@ impl Follower {
             ..scrape.clone()
         };
         let head = RequestHead::new(&request, forwarded);
-        let outcome = rt::timeout(SCRAPE_TIMEOUT, self.deliver(&request, head, slot)).await;
+        let outcome =
+            rt::timeout(timeouts::LEADER_SCRAPE, self.deliver(&request, head, slot)).await;
         match outcome.ok()?? {
             HandlerOutcome::Reply(Response {
                 status: 200,
@@ -171,12 +160,12 @@ impl Follower {
 
     /// Waits for an election to finish, and returns whether another scheduler is the leader.
     async fn await_other_leader(&self) -> bool {
-        let deadline = clock::now() + LEADER_TIMEOUT;
+        let deadline = clock::now() + timeouts::LEADER_WAIT;
         loop {
             match self.app.leadership() {
                 Leadership::Other(_) => return true,
                 Leadership::Nobody if clock::now() < deadline && self.expects_leader() => {
-                    rt::sleep(RETRY_INTERVAL).await;
+                    rt::sleep(timeouts::FORWARD_RETRY_INTERVAL).await;
                 }
                 Leadership::Here | Leadership::Nobody => return false,
             }
@@ -195,7 +184,7 @@ impl Follower {
         slot: &Arc<Permit>,
     ) -> Option<HandlerOutcome> {
         let head = Message::Request(Box::new(head));
-        let mut deadline = clock::now() + LEADER_TIMEOUT;
+        let mut deadline = clock::now() + timeouts::LEADER_WAIT;
         let (mut resends, mut was_unsupported, mut tried) = (0, false, None);
         let result = loop {
             let mut reason = None;
@@ -223,7 +212,7 @@ impl Follower {
                     }
                     // The first failure with a given leader may mark the start of an election.
                     if tried.replace(leader.clone()).as_ref() != Some(&leader) {
-                        deadline = clock::now() + LEADER_TIMEOUT;
+                        deadline = clock::now() + timeouts::LEADER_WAIT;
                     }
                 }
             }
@@ -232,7 +221,7 @@ impl Follower {
                     unavailable(&format!("cannot forward the request to {leader}: {error}"))
                 });
             }
-            rt::sleep(RETRY_INTERVAL).await;
+            rt::sleep(timeouts::FORWARD_RETRY_INTERVAL).await;
         };
         // Any of these results would claim that nothing was done.
         if resends > 0 && !is_read(request) {
@@ -249,7 +238,7 @@ impl Follower {
         slot: &Arc<Permit>,
     ) -> Result<HandlerOutcome, Failure> {
         let given_up = async { Err(Failure::NotSent(self.lost(leader).await)) };
-        let opening = rt::timeout(READY_TIMEOUT, self.open(leader, head).or(given_up)).await;
+        let opening = rt::timeout(timeouts::LINK_READY, self.open(leader, head).or(given_up)).await;
         let mut link = opening.map_err(|late| Failure::NotSent(io::Error::other(late)))??;
         let mut is_reusable = true;
         let given_up = async { Err(self.lost(leader).await) };
@@ -310,7 +299,7 @@ impl Follower {
         let stream = TcpStream::connect(&*address).await;
         let stream = stream.map_err(|error| failed(&error))?;
         let (key, limit) = (&self.options.key, link::FRAME_BYTES_MAX);
-        let link = frames::dial(stream, Protocol::Forward, key, limit, READY_TIMEOUT).await;
+        let link = frames::dial(stream, Protocol::Forward, key, limit, timeouts::LINK_READY).await;
         link.map_err(|error| match error {
             ConnectionError::Handshake(HandshakeError::Closed | HandshakeError::Io(_)) => {
                 Failure::Unsupported
@@ -321,7 +310,7 @@ impl Follower {
 
     fn take_idle(&self, leader: &str) -> Option<Connection> {
         let (mut idle, now) = (self.idle.lock(), clock::now());
-        idle.retain(|it| it.leader == leader && now.since(it.since) < link::IDLE_TIMEOUT / 2);
+        idle.retain(|it| it.leader == leader && now.since(it.since) < timeouts::LINK_IDLE / 2);
         idle.pop().map(|it| it.link)
     }
 
@@ -340,14 +329,14 @@ impl Follower {
     async fn lost(&self, leader: &str) -> io::Error {
         let mut confirmed = clock::now();
         loop {
-            rt::sleep(CHECK_INTERVAL).await;
+            rt::sleep(timeouts::LEADER_CHECK_INTERVAL).await;
             let timeout = match self.app.leadership() {
                 Leadership::Other(current) if current == leader => {
                     confirmed = clock::now();
                     continue;
                 }
-                Leadership::Here | Leadership::Other(_) => REPLACED_TIMEOUT,
-                Leadership::Nobody => LEADERLESS_TIMEOUT,
+                Leadership::Here | Leadership::Other(_) => timeouts::REPLACED_LEADER_GRACE,
+                Leadership::Nobody => timeouts::LEADERLESS_GRACE,
             };
             if clock::now().since(confirmed) >= timeout {
                 return io::Error::other("it stopped responding and is no longer the leader");

@@ -4,6 +4,7 @@ use super::is_read;
 use super::link::{self, Frame, Message, RequestHead, ResponseHead};
 use crate::routes;
 use crate::tide_adapter::TideAdapter;
+use crate::timeouts;
 use async_channel::Receiver;
 use aurora_net::frames::{Connection, FrameReader, FrameWriter};
 use aurora_net::http1::{
@@ -25,8 +26,6 @@ use std::time::Duration;
 /// Larger responses are streamed, so that the follower does not hold them.
 const BUFFERED_BYTES_MAX: usize = 256 << 10;
 const CHUNK_BYTES: usize = 32 << 10;
-/// Longer than the follower waits for its client's next chunk.
-const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Serves followers until `shutdown`, then waits up to `drain_timeout` for requests in flight.
 pub(crate) async fn serve(
@@ -71,7 +70,7 @@ async fn serve_link(
             shutdown.wait().await;
             Err(io::Error::other("shutting down"))
         };
-        let next = stopped.or(receive_within(&mut link.reader, link::IDLE_TIMEOUT));
+        let next = stopped.or(receive_within(&mut link.reader, timeouts::LINK_IDLE));
         match next.await? {
             Frame::Message(Message::Request(head)) => {
                 exchange(&mut link, &head, adapter, shutdown).await?;
@@ -89,7 +88,7 @@ async fn receive_within(reader: &mut FrameReader, limit: Duration) -> io::Result
 }
 
 async fn receive_data(reader: &mut FrameReader) -> io::Result<Vec<u8>> {
-    match receive_within(reader, UPLOAD_TIMEOUT).await? {
+    match receive_within(reader, timeouts::UPLOAD_CHUNK).await? {
         Frame::Data(data) => Ok(data),
         Frame::Message(_) => Err(link::unexpected()),
     }

@@ -1,5 +1,6 @@
 //! The frames between a follower and the leader.
 
+use crate::timeouts;
 use aurora_access::Forwarded;
 use aurora_base::tagged::{Decoder, Encoder};
 use aurora_base::{tagged_enum, tagged_struct};
@@ -7,13 +8,9 @@ use aurora_net::frames::{FrameReader, FrameWriter};
 use aurora_net::http1::{Disconnect, Method, Peer, Request, Version};
 use aurora_net::rt;
 use std::io;
-use std::time::Duration;
 
 /// Twice the HTTP limit of a request body, which travels in one frame.
 pub(super) const FRAME_BYTES_MAX: usize = 16 << 20;
-/// The leader closes a link that is idle for this long.
-pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The first byte of a frame.
 const MESSAGE: u8 = 0;
@@ -148,6 +145,6 @@ pub(super) async fn send_data(writer: &mut FrameWriter, data: &[u8]) -> io::Resu
 }
 
 async fn flush(writer: &mut FrameWriter) -> io::Result<()> {
-    let flushed = rt::timeout(WRITE_TIMEOUT, writer.flush()).await;
+    let flushed = rt::timeout(timeouts::LINK_WRITE, writer.flush()).await;
     flushed.map_err(io::Error::other)?.map_err(io::Error::other)
 }
