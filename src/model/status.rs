@@ -112,6 +112,14 @@ impl ScheduleStatus {
     pub fn is_assigned(self) -> bool {
         self.is_active() && !matches!(self, Self::Pending | Self::Throttled)
     }
+
+    /// Returns true if the scheduler has ordered the task to stop, and it has not terminated yet.
+    pub fn is_stopping(self) -> bool {
+        matches!(
+            self,
+            Self::Draining | Self::Killing | Self::Preempting | Self::Restarting
+        )
+    }
 }
 
 impl fmt::Display for ScheduleStatus {

@@ -459,6 +459,20 @@ pub struct UpdateEvent {
     pub waits_for_build: bool,
 }
 
+impl UpdateEvent {
+    /// Creates an event without details.
+    pub fn new(at: Timestamp, status: UpdateStatus) -> Self {
+        Self {
+            at,
+            status,
+            user: None,
+            message: None,
+            failure: None,
+            waits_for_build: false,
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstanceUpdateEvent {
     pub instance: InstanceId,

@@ -77,11 +77,11 @@ impl TransitionContext {
 ///
 /// The scheduler may reinstate such a task, which is the only way out of a terminal state.
 pub fn is_presumed_lost(task: &ScheduledTask) -> bool {
-    use ScheduleStatus::{Assigned, Draining, Killing, Lost, Partitioned, Preempting, Restarting};
+    use ScheduleStatus::{Assigned, Lost, Partitioned};
     let mut history = task.events.iter().rev().map(|event| event.status);
     history.next() == Some(Lost)
         && matches!(history.next(), Some(Assigned | Partitioned))
-        && !history.any(|status| matches!(status, Draining | Killing | Preempting | Restarting))
+        && !history.any(ScheduleStatus::is_stopping)
 }
 
 /// Decides whether a task may move from `from` to `to`, and with which effects. `None` represents a task that does not

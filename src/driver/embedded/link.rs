@@ -604,20 +604,15 @@ impl Registration<'_> {
             return Err(LinkError::Stuck);
         };
         let report = TaskReport {
-            task: order.task,
-            sequence: UNKNOWN_TASK_SEQUENCE,
-            state: TaskState::Lost,
             message: Some(format!(
                 "its task configuration exceeds {MESSAGE_BYTES_MAX} bytes"
             )),
-            at: clock::wall(),
-            exit: None,
-            failed_process: None,
-            is_unready: false,
-            has_data: false,
-            has_port_conflict: false,
-            generations: Default::default(),
-            backups: Default::default(),
+            ..TaskReport::new(
+                order.task,
+                UNKNOWN_TASK_SEQUENCE,
+                TaskState::Lost,
+                clock::wall(),
+            )
         };
         self.emit(Some(DriverEvent::Status {
             agent: self.agent.clone(),

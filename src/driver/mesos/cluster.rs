@@ -295,19 +295,12 @@ impl Cluster {
         self.sequence += 1;
         let at = status.and_then(|it| it.timestamp);
         let ms = at.map(|seconds| (seconds * 1_000.0) as i64);
+        let at = ms.map_or_else(clock::wall, Timestamp);
         let report = TaskReport {
-            task: task.clone(),
-            sequence: self.sequence,
-            state,
             message,
-            at: ms.map_or_else(clock::wall, Timestamp),
             exit: status.and_then(Status::exit),
             failed_process: status.and_then(Status::failed_process),
-            is_unready: false,
-            has_data: false,
-            has_port_conflict: false,
-            generations: Default::default(),
-            backups: Default::default(),
+            ..TaskReport::new(task.clone(), self.sequence, state, at)
         };
         let agent = agent.clone();
         self.outbox

@@ -275,11 +275,10 @@ fn may_replace_at_once(task: &ScheduledTask) -> bool {
 /// Whether a task that is being killed merely reports that it no longer accepts traffic. This is not an illegal
 /// transition.
 fn confirms_stop(task: &ScheduledTask, agent: &AgentId, report: &TaskReport) -> bool {
-    use ScheduleStatus::{Draining, Killing, Preempting, Restarting};
     report.is_unready
         && report.state == TaskState::Running
         && task.agent.as_ref() == Some(agent)
-        && matches!(task.status, Draining | Killing | Preempting | Restarting)
+        && task.status.is_stopping()
 }
 
 /// Returns the tasks that are assigned to an agent but missing from its reports.

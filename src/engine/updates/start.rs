@@ -44,12 +44,9 @@ pub(super) fn start(
         None => UpdateStatus::RollingForward,
     };
     let event = UpdateEvent {
-        at: step.now.wall,
-        status,
         user: Some(user.into()),
         message: message.map(Into::into),
-        failure: None,
-        waits_for_build: false,
+        ..UpdateEvent::new(step.now.wall, status)
     };
     let key = update.key.clone();
     // The agents try to open new ports now, so that a blocked one is found before an old task stops.
@@ -138,14 +135,7 @@ fn check_quota(step: &Step<'_>, update: &Arc<JobUpdate>) -> Result<(), Reply> {
     };
     let role = update.key.job.role();
     let mut tables = step.tables.clone();
-    let event = UpdateEvent {
-        at: step.now.wall,
-        status: UpdateStatus::RollingForward,
-        user: None,
-        message: None,
-        failure: None,
-        waits_for_build: false,
-    };
+    let event = UpdateEvent::new(step.now.wall, UpdateStatus::RollingForward);
     let update = Arc::clone(update);
     let op = Op::Update(UpdateOp::Start { update, event });
     let applied = tables.apply(&op);

@@ -2,7 +2,7 @@
 
 use super::amounts::MaxResources;
 use super::build::nearest_reasons;
-use super::forecast::{Forecast, is_stopping};
+use super::forecast::Forecast;
 use crate::placement::capacity::is_revocable;
 use crate::placement::fixed_ports;
 use aurora_domain::placement::{AgentHost, Demand, Limits, NearestFit, PendingReason, Rejection};
@@ -210,7 +210,7 @@ impl<'a> Trial<'a> {
             tiers: &options.tiers,
         };
         // The deploy replaces the job's own tasks.
-        if *task.job() == waiting.job || is_stopping(task) {
+        if *task.job() == waiting.job || task.status.is_stopping() {
             return true;
         }
         if self.cluster.preempts() && victims.can_preempt(&task.config) {

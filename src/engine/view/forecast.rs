@@ -20,7 +20,7 @@ use aurora_domain::placement::{AgentHost, Demand, Limits, evaluate};
 use aurora_domain::preemption::VictimFilter;
 use aurora_domain::quota::{self, Consumption};
 use aurora_domain::update::{Diff, RECONNECT_GRACE};
-use aurora_model::{AgentId, Resources, ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_model::{AgentId, Resources, ScheduledTask, TaskConfig};
 use aurora_storage::{Op, Reply, ReplyCode, Tables};
 use imbl::OrdMap;
 use std::sync::Arc;
@@ -119,7 +119,7 @@ impl Forecast {
                 continue;
             }
             if let Some(conflict) = fixed_ports::conflict(&self.tables, &host.agent, config)
-                && !is_stopping(conflict.holder)
+                && !conflict.holder.status.is_stopping()
             {
                 continue;
             }
@@ -249,7 +249,7 @@ impl Forecast {
         let mut limits = Limits::of(config)?;
         let tasks = self.tables.active_tasks_of_job(&config.job);
         let tasks = tasks.chain(self.tables.secondary_tasks(&config.job));
-        let staying = tasks.filter(|task| task.status.is_assigned() && !is_stopping(task));
+        let staying = tasks.filter(|task| task.status.is_assigned() && !task.status.is_stopping());
         for host in staying.filter_map(|task| self.tables.host(task.host.as_ref()?)) {
             limits.add(&host.attributes);
         }
@@ -270,7 +270,8 @@ impl Forecast {
         let (holds, tables) = (&self.holds, &self.tables);
         let held = holds.held_by_others(tables, &agent_host.agent, &config.job);
         let leaves = |task: &ScheduledTask| {
-            let exits = is_stopping(task) || (preempts && victims.can_preempt(&task.config));
+            let exits =
+                task.status.is_stopping() || (preempts && victims.can_preempt(&task.config));
             if !exits {
                 return false;
             }
@@ -279,7 +280,7 @@ impl Forecast {
                 return true;
             }
             // A restarting database, for example, keeps its room for its next task.
-            if is_stopping(task) && holds.will_keep(tables, task) {
+            if task.status.is_stopping() && holds.will_keep(tables, task) {
                 return false;
             }
             !holds.covers(tables, task)
@@ -304,9 +305,4 @@ impl Forecast {
         }
         capacity
     }
-}
-
-pub(super) fn is_stopping(task: &ScheduledTask) -> bool {
-    use ScheduleStatus::{Draining, Killing, Preempting, Restarting};
-    matches!(task.status, Draining | Killing | Preempting | Restarting)
 }

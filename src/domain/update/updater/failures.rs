@@ -7,14 +7,6 @@ use aurora_model::{
     Cause, InstanceId, ScheduleStatus, ScheduledTask, UpdateFailure, UpdateFailureCause,
 };
 
-/// Task states that indicate a requested stop.
-const STOP_REQUESTED: [ScheduleStatus; 4] = [
-    ScheduleStatus::Draining,
-    ScheduleStatus::Killing,
-    ScheduleStatus::Preempting,
-    ScheduleStatus::Restarting,
-];
-
 /// Number of lost or killed tasks per instance that a guarded update attributes to their hosts. Without a limit, it
 /// would never end for a version that every agent rejects, or that takes its host down.
 pub const LOSSES_TOLERATED: u32 = 2;
@@ -169,5 +161,5 @@ fn is_host_at_fault(task: &ScheduledTask) -> bool {
 /// A task can end in any state after a request to stop, so its whole history counts.
 fn is_stop_requested(task: &ScheduledTask) -> bool {
     let mut events = task.events.iter();
-    events.any(|event| STOP_REQUESTED.contains(&event.status))
+    events.any(|event| event.status.is_stopping())
 }

@@ -147,26 +147,19 @@ impl From<v1::Report> for TaskReport {
     fn from(report: v1::Report) -> Self {
         let is_failed = matches!(report.state, v1::State::Failed);
         let failure = report.message.as_deref().filter(|_| is_failed);
+        let state = match report.state {
+            v1::State::Starting => TaskState::Starting,
+            v1::State::Running => TaskState::Running,
+            v1::State::Finished => TaskState::Finished,
+            v1::State::Failed => TaskState::Failed,
+            v1::State::Killed => TaskState::Killed,
+            v1::State::Lost => TaskState::Lost,
+        };
+        let (task, at) = (TaskId::new(&report.task), Timestamp(report.at_ms));
         Self {
             exit: failure.and_then(aurora_model::v1::exit),
-            failed_process: None,
-            task: TaskId::new(&report.task),
-            sequence: report.sequence,
-            state: match report.state {
-                v1::State::Starting => TaskState::Starting,
-                v1::State::Running => TaskState::Running,
-                v1::State::Finished => TaskState::Finished,
-                v1::State::Failed => TaskState::Failed,
-                v1::State::Killed => TaskState::Killed,
-                v1::State::Lost => TaskState::Lost,
-            },
             message: report.message,
-            at: Timestamp(report.at_ms),
-            is_unready: false,
-            has_data: false,
-            has_port_conflict: false,
-            generations: Default::default(),
-            backups: Default::default(),
+            ..Self::new(task, report.sequence, state, at)
         }
     }
 }
