@@ -75,23 +75,19 @@ impl Consumption {
     }
 
     fn add_larger(&mut self, a: &Self, b: &Self) {
-        let pairs = [
-            (&mut self.prod_shared, a.prod_shared, b.prod_shared),
-            (
-                &mut self.non_prod_shared,
-                a.non_prod_shared,
-                b.non_prod_shared,
-            ),
-            (&mut self.prod_dedicated, a.prod_dedicated, b.prod_dedicated),
-            (
-                &mut self.non_prod_dedicated,
-                a.non_prod_dedicated,
-                b.non_prod_dedicated,
-            ),
-        ];
-        for (sum, a, b) in pairs {
-            *sum = sum.plus(larger(a, b));
-        }
+        let add = |sum: &mut Resources, a: Resources, b| *sum = sum.plus(countable(a.max_each(b)));
+        add(&mut self.prod_shared, a.prod_shared, b.prod_shared);
+        add(
+            &mut self.non_prod_shared,
+            a.non_prod_shared,
+            b.non_prod_shared,
+        );
+        add(&mut self.prod_dedicated, a.prod_dedicated, b.prod_dedicated);
+        add(
+            &mut self.non_prod_dedicated,
+            a.non_prod_dedicated,
+            b.non_prod_dedicated,
+        );
     }
 
     fn kind(&mut self, config: &TaskConfig) -> &mut Resources {
@@ -217,16 +213,6 @@ fn countable(resources: Resources) -> Resources {
         ports: 0,
         gpus: 0,
         ..resources
-    }
-}
-
-fn larger(a: Resources, b: Resources) -> Resources {
-    Resources {
-        cpus: a.cpus.max(b.cpus),
-        ram_mb: a.ram_mb.max(b.ram_mb),
-        disk_mb: a.disk_mb.max(b.disk_mb),
-        ports: 0,
-        gpus: 0,
     }
 }
 

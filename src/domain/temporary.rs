@@ -18,8 +18,7 @@ pub const FLUSH_TIMEOUT_SECS: u32 = 600;
 
 /// Returns the job that a temporary task belongs to, or `None` for any other task.
 pub fn parent(config: &TaskConfig) -> Option<JobKey> {
-    let (job, temporary) = (&config.job, config.runtime.temporary.as_ref()?);
-    JobKey::new(job.role(), job.environment(), &temporary.of).ok()
+    config.job.sibling(&config.runtime.temporary.as_ref()?.of)
 }
 
 /// Returns the start of the names of a job's temporary tasks of one kind.

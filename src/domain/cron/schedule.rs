@@ -2,7 +2,6 @@
 
 use super::fields::{self, DAY, HOUR, MINUTE, MONTH, WEEKDAY};
 use std::fmt;
-use std::str::FromStr;
 use thiserror::Error;
 
 /// A schedule: minute, hour, day of month, month, day of week.
@@ -138,14 +137,6 @@ impl Schedule {
             _ => (self.hours.next(hour + 1)?, self.minutes.next(0)?),
         };
         Some((found.0.cast_signed(), found.1.cast_signed()))
-    }
-}
-
-impl FromStr for Schedule {
-    type Err = ScheduleError;
-
-    fn from_str(text: &str) -> Result<Self, ScheduleError> {
-        Self::parse(text)
     }
 }
 

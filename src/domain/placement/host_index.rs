@@ -23,8 +23,8 @@ use super::order::{OfferOrder, Ranked};
 use super::veto::{Demand, Host, Limits, NearestFit, VetoKind, evaluate};
 use arcstr::ArcStr;
 use aurora_model::{
-    AgentId, AgentProfile, AgentSession, Attribute, ConstraintKind, MaintenanceMode, Ports,
-    Resources, TaskConfig,
+    AgentId, AgentProfile, AgentSession, Attribute, Capability, ConstraintKind, MaintenanceMode,
+    Ports, Resources, TaskConfig,
 };
 use foldhash::HashMap;
 use imbl::OrdMap;
@@ -63,6 +63,11 @@ impl AgentHost {
     /// Whether its agent has every capability that the task needs.
     pub fn can_run(&self, config: &TaskConfig) -> bool {
         self.profile.capabilities.lacking(config).is_none()
+    }
+
+    /// Returns true if the agent has a capability.
+    pub fn supports(&self, capability: Capability) -> bool {
+        self.profile.capabilities.has(capability)
     }
 
     /// Returns the host as a placement candidate.

@@ -10,8 +10,8 @@ mod veto;
 pub use host_index::{AgentHost, HostIndex, RejectionCounts, Scan, Search};
 pub use order::{OfferOrder, Ranked};
 pub use veto::{
-    Demand, Host, Limits, NearestFit, PendingReason, Rejection, ResourceKind, Veto, VetoKind,
-    evaluate, mismatch, missing_user_reason, needs, satisfies,
+    Demand, Host, Limits, NearestFit, PendingReason, Rejection, ResourceKind, VetoKind, evaluate,
+    mismatch, missing_user_reason, needs, satisfies,
 };
 
 use aurora_base::rng::Rng;

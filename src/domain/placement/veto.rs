@@ -207,16 +207,6 @@ pub fn missing_user_reason(role: &str, hosts: &str) -> String {
     )
 }
 
-/// One reason why a host is not suitable.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Veto {
-    pub kind: VetoKind,
-    /// The reason to display.
-    pub reason: PendingReason,
-    /// The distance from a fit; higher is worse.
-    pub score: i64,
-}
-
 /// The first reason that makes a host unsuitable.
 ///
 /// A search produces thousands of these and reports one, so they own no strings.
@@ -281,54 +271,52 @@ impl Rejection<'_> {
         }
     }
 
-    /// Returns the vetoes for display.
-    pub fn vetoes(&self) -> Vec<Veto> {
-        let kind = self.kind();
-        let one = |reason: String| {
-            vec![Veto {
-                kind,
-                reason: PendingReason::Text(reason),
-                score: self.score(),
-            }]
-        };
-        match self {
-            Self::Dedicated => one("Host is dedicated".to_owned()),
-            Self::Drained => one("Host drained for maintenance".to_owned()),
-            Self::Draining => one("Host draining for maintenance".to_owned()),
-            Self::Incapable(lacking) => one(lacking.missing_reason().to_owned()),
-            Self::Limit(name) => one(format!("Limit not satisfied: {name}")),
+    /// Returns the reasons to display.
+    pub fn reasons(&self) -> Vec<PendingReason> {
+        let text = match self {
+            Self::Dedicated => "Host is dedicated".to_owned(),
+            Self::Drained => "Host drained for maintenance".to_owned(),
+            Self::Draining => "Host draining for maintenance".to_owned(),
+            Self::Incapable(lacking) => lacking.missing_reason().to_owned(),
+            Self::Limit(name) => format!("Limit not satisfied: {name}"),
             // The engine lists all such hosts in one reason, which the nearest fit cannot do.
-            Self::MissingUser => Vec::new(),
-            Self::Unsupported(what) => one(format!("{what} are not supported by aurora")),
-            Self::Mismatch(name) => one(format!("Constraint not satisfied: {name}")),
-            Self::Short { need, free } => missing(need, free)
-                .map(|(what, score)| Veto {
-                    kind,
-                    reason: PendingReason::Insufficient(what),
-                    score,
-                })
-                .collect(),
+            Self::MissingUser => return Vec::new(),
+            Self::Unsupported(what) => format!("{what} are not supported by aurora"),
+            Self::Mismatch(name) => format!("Constraint not satisfied: {name}"),
+            Self::Short { need, free } => {
+                let kinds = missing(need, free).map(|(kind, _)| kind);
+                return kinds.map(PendingReason::Insufficient).collect();
+            }
+        };
+        vec![PendingReason::Text(text)]
+    }
+
+    /// Explains why `host` rejects a task of `role`.
+    pub fn explain(&self, role: &str, host: &str) -> String {
+        if *self == Self::MissingUser {
+            return missing_user_reason(role, host);
         }
+        PendingReason::join(&self.reasons(), ", ")
     }
 }
 
 /// The vetoes of the host that came closest to fitting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NearestFit(Option<(i64, Vec<Veto>)>);
+pub struct NearestFit(Option<(i64, Vec<PendingReason>)>);
 
 impl NearestFit {
     /// Keeps this host's vetoes if it is the closest fit so far.
     pub fn offer(&mut self, rejection: &Rejection<'_>) {
         let score = rejection.score();
         if self.0.as_ref().is_none_or(|(best, _)| score < *best) {
-            self.0 = Some((score, rejection.vetoes()));
+            self.0 = Some((score, rejection.reasons()));
         }
     }
 
     /// Returns the reasons, which are empty if no host was evaluated.
     pub fn reasons(&self) -> Vec<PendingReason> {
-        let vetoes = self.0.iter().flat_map(|(_, vetoes)| vetoes);
-        vetoes.map(|v| v.reason.clone()).collect()
+        let reasons = self.0.iter().flat_map(|(_, reasons)| reasons);
+        reasons.cloned().collect()
     }
 }
 
@@ -507,13 +495,8 @@ mod tests {
             limits.add(&[attribute("rack", &["a"])]);
         }
         let rejection = evaluate(&demand, &host, limits.as_ref(), Resources::default);
-        let vetoes = rejection.map(|rejection| rejection.vetoes());
-        vetoes
-            .iter()
-            .flatten()
-            .map(|v| v.reason.to_string())
-            .collect::<Vec<_>>()
-            .join(",")
+        let reasons = rejection.map(|rejection| rejection.reasons());
+        PendingReason::join(&reasons.unwrap_or_default(), ",")
     }
 
     #[test]
@@ -572,7 +555,9 @@ mod tests {
             need,
             free: Resources::default(),
         };
-        let scores: Vec<i64> = far.vetoes().iter().map(|v| v.score).collect();
+        let scores: Vec<i64> = missing(&need, &Resources::default())
+            .map(|(_, score)| score)
+            .collect();
         assert_eq!((scores.as_slice(), far.count()), ([125, 41].as_slice(), 2));
         let near = Rejection::Short {
             need,

@@ -8,7 +8,7 @@ use crate::placement::room::{Claimant, Obstacle};
 use crate::step::Step;
 use aurora_base::clock::Now;
 use aurora_domain::placement::{
-    AgentHost, Demand, HostIndex, Limits, PendingReason, Rejection, evaluate, missing_user_reason,
+    AgentHost, Demand, HostIndex, Limits, PendingReason, Rejection, evaluate,
 };
 use aurora_domain::temporary::parent;
 use aurora_domain::update::InjectedBug;
@@ -99,10 +99,7 @@ pub(crate) fn issue(step: &mut Step<'_>, task: &ScheduledTask, agent_host: &Agen
 }
 
 pub(super) fn checks_identity(agent_host: &AgentHost) -> bool {
-    agent_host
-        .profile
-        .capabilities
-        .has(Capability::DataIdentity)
+    agent_host.supports(Capability::DataIdentity)
 }
 
 /// Returns what the agent must check in a task's directories.
@@ -339,13 +336,7 @@ impl Engine {
             Some(Rejection::Drained | Rejection::Draining) => {
                 Err("the host is drained for maintenance until 'aurora host activate'".to_owned())
             }
-            Some(Rejection::MissingUser) => {
-                Err(missing_user_reason(config.job.role(), &agent_host.host))
-            }
-            Some(rejection) => {
-                let reasons: Vec<_> = rejection.vetoes().into_iter().map(|it| it.reason).collect();
-                Err(PendingReason::join(&reasons, ", "))
-            }
+            Some(rejection) => Err(rejection.explain(config.job.role(), &agent_host.host)),
         }
     }
 }

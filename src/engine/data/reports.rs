@@ -237,5 +237,5 @@ impl Engine {
 }
 
 fn supports_data(agent_host: &AgentHost) -> bool {
-    agent_host.profile.capabilities.has(Capability::Runtime)
+    agent_host.supports(Capability::Runtime)
 }

@@ -264,9 +264,7 @@ fn await_probes(
         timeouts::DRAIN_PROBE_RETRY_MAX,
     );
     let (mut untried, mut due, mut failures) = (Vec::new(), Vec::new(), Vec::new());
-    let capable = targets
-        .iter()
-        .filter(|it| it.profile.capabilities.has(Capability::Probes));
+    let capable = targets.iter().filter(|it| it.supports(Capability::Probes));
     for AgentHost { agent, .. } in capable {
         let Some(latest) = probes.latest(agent).filter(|it| is_current(it, since)) else {
             untried.push(agent.clone());

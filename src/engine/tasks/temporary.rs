@@ -12,9 +12,7 @@ use crate::placement::attempts::free_ports;
 use crate::step::{Reason, Step};
 use crate::{Engine, timeouts};
 use aurora_base::clock::Now;
-use aurora_domain::placement::{
-    AgentHost, Demand, PendingReason, Rejection, mismatch, missing_user_reason,
-};
+use aurora_domain::placement::{AgentHost, Demand, mismatch};
 use aurora_domain::temporary::{EXECUTOR, build_config, incoming_config, run_config};
 use aurora_model::{
     AgentState, Cause, InstanceId, JobConfiguration, Resources, ScheduledTask, TaskConfig,
@@ -197,15 +195,8 @@ fn veto(config: &TaskConfig, host: &AgentHost) -> Option<String> {
         AgentState::DiskPressure(reason) => return Some(reason.clone()),
     }
     let need = Resources::default();
-    Some(
-        match mismatch(&Demand { config, need }, &host.candidate(), None)? {
-            Rejection::MissingUser => missing_user_reason(config.job.role(), &host.host),
-            rejection => {
-                let reasons: Vec<_> = rejection.vetoes().into_iter().map(|it| it.reason).collect();
-                PendingReason::join(&reasons, ", ")
-            }
-        },
-    )
+    let rejection = mismatch(&Demand { config, need }, &host.candidate(), None)?;
+    Some(rejection.explain(config.job.role(), &host.host))
 }
 
 pub(crate) fn connected(connections: &Connections) -> impl Iterator<Item = &AgentHost> {

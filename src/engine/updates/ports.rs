@@ -66,8 +66,7 @@ impl UpdatedJob<'_> {
         let (leader, job) = (&self.engine.leader, &self.record.key().job);
         let hosts = || {
             let hosts = leader.hosts.iter();
-            hosts
-                .filter(|host| host.connected && host.profile.capabilities.has(Capability::Runtime))
+            hosts.filter(|host| host.connected && host.supports(Capability::Runtime))
         };
         self.new_ports().into_iter().find_map(|port| {
             let report = |host: &AgentHost| {

@@ -240,8 +240,7 @@ impl PendingReasons<'_> {
             .free
             .minus(view.overhead())
             .max_each(Resources::default());
-        let vetoes = Rejection::Short { need, free }.vetoes().into_iter();
-        let reasons: Vec<_> = vetoes.map(|it| it.reason).collect();
+        let reasons = Rejection::Short { need, free }.reasons();
         MaxResources { total: need, free }.explain_all(&reasons, &need)
     }
 

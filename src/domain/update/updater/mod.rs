@@ -109,6 +109,16 @@ pub struct InstanceAction {
     pub event: Option<UpdateAction>,
 }
 
+impl InstanceAction {
+    fn new(instance: InstanceId, step: NextStep, event: Option<UpdateAction>) -> Self {
+        Self {
+            instance,
+            step,
+            event,
+        }
+    }
+}
+
 /// The state of the update after a turn.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TurnOutcome {
@@ -442,20 +452,12 @@ impl Updater {
         if step == NextStep::Nothing {
             self.finish(instance, Stage::Unchanged, job);
             let event = Some(self.direction.done());
-            actions.push(InstanceAction {
-                instance,
-                step,
-                event,
-            });
+            actions.push(InstanceAction::new(instance, step, event));
             return;
         }
         self.instances.set_stage(instance, Stage::WAITING);
         let event = Some(self.direction.started());
-        actions.push(InstanceAction {
-            instance,
-            step: NextStep::Wait,
-            event,
-        });
+        actions.push(InstanceAction::new(instance, NextStep::Wait, event));
         self.advance(instance, step, job, actions);
     }
 
@@ -473,11 +475,7 @@ impl Updater {
         debug_assert!(self.is_guarded, "only a guarded update yields a turn");
         self.requeued_at = Some(now);
         self.instances.set_stage(instance, Stage::Idle);
-        InstanceAction {
-            instance,
-            step: NextStep::Nothing,
-            event: None,
-        }
+        InstanceAction::new(instance, NextStep::Nothing, None)
     }
 
     /// Whether a rollback can do no more for an instance: it has its previous configuration, and starts when a host
@@ -529,11 +527,7 @@ impl Updater {
                 };
                 self.instances.set_stage(instance, stage);
                 if step != NextStep::Wait {
-                    actions.push(InstanceAction {
-                        instance,
-                        step,
-                        event: None,
-                    });
+                    actions.push(InstanceAction::new(instance, step, None));
                 }
                 return;
             }
@@ -542,11 +536,11 @@ impl Updater {
                 self.direction.done()
             }
         };
-        actions.push(InstanceAction {
+        actions.push(InstanceAction::new(
             instance,
-            step: NextStep::Nothing,
-            event: Some(event),
-        });
+            NextStep::Nothing,
+            Some(event),
+        ));
     }
 }
 
