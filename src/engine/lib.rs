@@ -550,22 +550,18 @@ impl Engine {
         if self.leader.resuming.is_some() {
             return Instant::ZERO;
         }
-        let attempts = self.leader.pending.deadline().filter(|_| !self.is_full());
-        let updates = self.leader.updates.deadline();
-        let standing = attempts
-            .into_iter()
-            .chain(updates)
-            .chain(self.leader.per_host.deadline())
-            .chain(self.leader.cron.deadline());
-        let standing = standing.filter(|_| !self.is_full());
-        let first = self
-            .leader
-            .timers
-            .deadline()
-            .into_iter()
-            .chain(standing)
-            .min();
-        first.unwrap_or(Instant::NEVER)
+        let leader = &self.leader;
+        let timer = leader.timers.deadline().unwrap_or(Instant::NEVER);
+        if self.is_full() {
+            return timer;
+        }
+        let work = [
+            leader.pending.deadline(),
+            leader.updates.deadline(),
+            leader.per_host.deadline(),
+            leader.cron.deadline(),
+        ];
+        work.into_iter().flatten().fold(timer, Instant::min)
     }
 
     /// Whether input must pause until the log learns another entry.

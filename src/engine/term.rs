@@ -106,38 +106,26 @@ impl Engine {
             self.watch_agent(now, agent.clone(), None);
         }
         let at = |after: Duration| now.mono + after;
-        self.leader
-            .timers
-            .set(at(timeouts::HOUSEKEEPING_INTERVAL), Timer::Housekeeping);
-        self.leader
-            .timers
-            .set(at(timeouts::OFFER_INTERVAL), Timer::Offers);
-        self.leader
-            .timers
-            .set(at(options.reconcile.0), Timer::Reconcile);
-        self.leader
-            .timers
-            .set(at(options.snapshot_interval), Timer::Snapshot);
-        self.leader
-            .timers
-            .set(at(options.update_pruning_interval), Timer::PruneUpdates);
+        let timers = &mut self.leader.timers;
+        timers.set(at(timeouts::HOUSEKEEPING_INTERVAL), Timer::Housekeeping);
+        timers.set(at(timeouts::OFFER_INTERVAL), Timer::Offers);
+        timers.set(at(options.reconcile.0), Timer::Reconcile);
+        timers.set(at(options.snapshot_interval), Timer::Snapshot);
+        timers.set(at(options.update_pruning_interval), Timer::PruneUpdates);
         self.abort_superseded_updates(now);
         let pulses = &mut self.context.pulses;
         self.leader.updates.begin(now, &self.head, pulses);
-        self.leader
-            .timers
-            .set(at(options.maintenance_interval), Timer::Maintenance);
+        let timers = &mut self.leader.timers;
+        timers.set(at(options.maintenance_interval), Timer::Maintenance);
         if self.head.maintenance_requests().next().is_some() {
-            self.leader
-                .timers
-                .set(at(timeouts::DRAIN_RESUME_DELAY), Timer::DrainPace);
+            timers.set(at(timeouts::DRAIN_RESUME_DELAY), Timer::DrainPace);
         }
-        self.leader.timers.set(
+        timers.set(
             at(options.reconcile_implicitly.0),
             Timer::ReconcileImplicitly,
         );
         if let Some(delay) = options.preemption_initial_delay {
-            self.leader.timers.set(at(delay), Timer::Preemption);
+            timers.set(at(delay), Timer::Preemption);
         }
         self.begin_cron(now);
         self.begin_readiness(now);

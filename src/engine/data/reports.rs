@@ -1,5 +1,6 @@
 //! Updates pins from agent reports, and sends the resulting orders.
 
+use super::survey::key_of;
 use super::{pinned_host, store};
 use crate::step::{Outgoing, Step};
 use crate::{Effect, Engine};
@@ -9,7 +10,7 @@ use aurora_domain::update::InjectedBug;
 use aurora_model::{
     AgentId, Capability, InstanceKey, RuntimeConfig, ScheduledTask, TaskId, TaskReport, TaskState,
 };
-use aurora_protocol::data::{DataKey, DataOrder, DataReport};
+use aurora_protocol::data::{DataOrder, DataReport};
 use aurora_protocol::driver::DriverCommand;
 use aurora_storage::{DataPin, DataState};
 use std::collections::BTreeSet;
@@ -166,14 +167,9 @@ impl Engine {
         // A failover can undo a removal that is not committed yet, but cannot bring deleted files back.
         let names = names.filter(|name| committed.has_state(name, &DataState::Removing));
         let order = |name: &String| {
-            let (job, instance, name) = (job.clone(), *instance, name.clone());
             Effect::Driver(DriverCommand::Data {
                 agent: agent_host.agent.clone(),
-                order: DataOrder::Remove(DataKey {
-                    job,
-                    instance,
-                    name,
-                }),
+                order: DataOrder::Remove(key_of(pin, name)),
             })
         };
         names.map(order).collect()

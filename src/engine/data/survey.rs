@@ -76,7 +76,7 @@ impl Copies<'_> {
     }
 }
 
-fn key_of(pin: &DataPin, name: &str) -> DataKey {
+pub(super) fn key_of(pin: &DataPin, name: &str) -> DataKey {
     DataKey {
         job: pin.job.clone(),
         instance: pin.instance,

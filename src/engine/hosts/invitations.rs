@@ -11,10 +11,7 @@ const INVITATIONS_MAX: usize = 10_000;
 /// Stores an invitation, and deletes the expired ones.
 pub(crate) fn create(step: &mut Step<'_>, invitation: &Invitation) -> Result<(), Reply> {
     let now = step.now.wall;
-    let expired = step.tables.invitations().filter(|it| it.expires <= now);
-    for id in expired.map(|it| it.id).collect::<Vec<_>>() {
-        step.apply(Op::RemoveInvitation { id });
-    }
+    super::keys::remove_invitations(step, |it| it.expires <= now);
     if step.tables.invitations().count() >= INVITATIONS_MAX {
         return Err(Reply::invalid(format!(
             "The cluster has reached the limit of {INVITATIONS_MAX} invitations; wait until some expire."

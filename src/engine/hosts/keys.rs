@@ -187,7 +187,7 @@ fn reseal_batch(step: &mut Step<'_>) {
     }
 }
 
-fn remove_invitations(step: &mut Step<'_>, is_void: impl Fn(&Invitation) -> bool) {
+pub(super) fn remove_invitations(step: &mut Step<'_>, is_void: impl Fn(&Invitation) -> bool) {
     let void = step.tables.invitations().filter(|it| is_void(it));
     for id in Vec::from_iter(void.map(|it| it.id)) {
         step.apply(Op::RemoveInvitation { id });

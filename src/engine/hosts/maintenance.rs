@@ -46,8 +46,18 @@ pub(crate) struct Coordination {
 }
 
 impl Coordination {
+    /// Sends queries. One for a busy coordinator is retried at the next attempt.
+    pub(crate) fn query(&mut self, step: &mut Step<'_>, queries: Vec<SlaRequest>) {
+        for query in queries {
+            if self.admit(&query, step.context) {
+                step.outbox
+                    .push(Outgoing::QueryCoordinator(Box::new(query)));
+            }
+        }
+    }
+
     /// Returns whether the request may be sent now, and if so marks it as in flight.
-    pub(crate) fn admit(&mut self, query: &SlaRequest, context: &mut StepContext) -> bool {
+    fn admit(&mut self, query: &SlaRequest, context: &mut StepContext) -> bool {
         let (task, url) = (&query.task.id, &query.url);
         let most = context.options.coordinators;
         if self.round.contains(task) || self.in_flight.contains_key(task) {
@@ -78,9 +88,8 @@ fn known(tables: &Tables, hosts: &BTreeSet<String>) -> Vec<Arc<HostAttributes>> 
 }
 
 fn set_mode(step: &mut Step<'_>, host: &HostAttributes, mode: MaintenanceMode) {
-    if step.tables.maintenance(&host.host).is_some() && mode != MaintenanceMode::Draining {
-        let host = host.host.clone();
-        step.apply(Op::RemoveMaintenance { host });
+    if mode != MaintenanceMode::Draining {
+        remove_request(step, &host.host);
     }
     if host.mode != mode {
         let host = HostAttributes {
@@ -88,6 +97,13 @@ fn set_mode(step: &mut Step<'_>, host: &HostAttributes, mode: MaintenanceMode) {
             ..host.clone()
         };
         step.apply(Op::SetHost(Arc::new(host)));
+    }
+}
+
+pub(super) fn remove_request(step: &mut Step<'_>, host: &str) {
+    if step.tables.maintenance(host).is_some() {
+        let host = host.to_owned();
+        step.apply(Op::RemoveMaintenance { host });
     }
 }
 
@@ -283,12 +299,7 @@ impl Engine {
                     .timers
                     .set(now.mono + timeouts::DRAIN_PACE_INTERVAL, Timer::DrainPace);
             }
-            for query in remaining.queries {
-                if self.leader.coordination.admit(&query, step.context) {
-                    step.outbox
-                        .push(Outgoing::QueryCoordinator(Box::new(query)));
-                }
-            }
+            self.leader.coordination.query(&mut step, remaining.queries);
         }
         let done = step.done();
         self.apply_step(now, done);
@@ -296,14 +307,11 @@ impl Engine {
 
     /// Handles an SLA coordinator's response, or the failure of the request.
     pub fn handle_sla_reply(&mut self, now: Now, reply: &SlaReply) {
-        if !self.is_leading()
-            || self
-                .leader
-                .coordination
-                .in_flight
-                .remove(&reply.task)
-                .is_none()
-        {
+        if !self.is_leading() {
+            return;
+        }
+        let in_flight = &mut self.leader.coordination.in_flight;
+        if in_flight.remove(&reply.task).is_none() {
             return;
         }
         let counter = match reply.decision {

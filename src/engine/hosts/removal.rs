@@ -127,9 +127,7 @@ pub(crate) fn remove(step: &mut Step<'_>, removal: &HostRemoval) -> Result<Reply
         let (job, instance) = pin.key();
         step.apply(Op::RemoveDataPin { job, instance });
     }
-    if step.tables.maintenance(&removal.host).is_some() {
-        step.apply(Op::RemoveMaintenance { host: host() });
-    }
+    super::maintenance::remove_request(step, &removal.host);
     for task in &found.tasks {
         let reason = Reason::new(Cause::AgentLost, "Its host was removed.").by(&removal.user);
         step.transition(&task.id, ScheduleStatus::Lost, reason);
@@ -167,16 +165,12 @@ impl Engine {
     pub(crate) fn retire_agents(&mut self, record: &RemovedHost) {
         self.leader.routes.invalidate();
         for agent in &record.agents {
-            self.leader.hosts.disconnect(agent);
-            if let Some(index) = self.leader.preemption.index() {
-                index.disconnect(agent);
-            }
+            self.disconnect(agent);
             self.leader.blocked_ports.remove(agent);
             self.leader.open_ports.remove(agent);
             Arc::make_mut(&mut self.leader.contacts).remove(agent);
             self.leader.memory.remove(agent);
             self.leader.updates.traffic.remove(agent);
-            self.leader.surveys.latest.remove(agent);
         }
     }
 
@@ -184,15 +178,10 @@ impl Engine {
     pub(crate) fn retired_agent_up(&mut self, now: Now, agent: &AgentId, reports: &[TaskReport]) {
         self.run_step(now, |step| {
             for report in reports {
-                let (agent, task) = (agent.clone(), report.task.clone());
                 step.outbox.push(if report.state.is_terminal() {
-                    let sequence = report.sequence;
-                    Outgoing::Acknowledge {
-                        agent,
-                        task,
-                        sequence,
-                    }
+                    super::reports::acknowledgement(agent, report)
                 } else {
+                    let (agent, task) = (agent.clone(), report.task.clone());
                     Outgoing::Kill { agent, task }
                 });
             }

@@ -4,6 +4,7 @@
 //! move to the new name. Terminated tasks keep the name they ran under. The record of a former name
 //! is removed; at feature level 1, which cannot remove a host, it stays and is taken out of maintenance.
 
+use super::maintenance::remove_request;
 use crate::step::{Reason, Step};
 use aurora_domain::placement::{AgentHost, HostIndex};
 use aurora_model::{
@@ -130,13 +131,6 @@ pub(super) fn release_name(step: &mut Step<'_>, hosts: &HostIndex, old: &HostAtt
     };
     if record != *old {
         step.apply(Op::SetHost(Arc::new(record)));
-    }
-}
-
-fn remove_request(step: &mut Step<'_>, host: &str) {
-    if step.tables.maintenance(host).is_some() {
-        let host = host.to_owned();
-        step.apply(Op::RemoveMaintenance { host });
     }
 }
 

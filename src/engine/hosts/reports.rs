@@ -141,15 +141,20 @@ impl Engine {
             .is_some_and(|m| m.session == session && m.connected)
         {
             self.context.count("offers_rescinded", 1);
-            self.leader.hosts.disconnect(agent);
-            self.leader.surveys.latest.remove(agent);
+            self.disconnect(agent);
             self.leader.disconnected_at = now.mono;
             self.leader.disconnects.insert(agent.clone(), now.mono);
-            if let Some(index) = self.leader.preemption.index() {
-                index.disconnect(agent);
-            }
             self.watch_agent(now, agent.clone(), Some(session));
             self.queue_readiness(ReadinessUpdate::Unreachable(agent.clone()));
+        }
+    }
+
+    /// Withdraws a host from placement, preemption and surveys.
+    pub(super) fn disconnect(&mut self, agent: &AgentId) {
+        self.leader.hosts.disconnect(agent);
+        self.leader.surveys.latest.remove(agent);
+        if let Some(index) = self.leader.preemption.index() {
+            index.disconnect(agent);
         }
     }
 
@@ -492,7 +497,7 @@ fn handle_report(step: &mut Step<'_>, agent: &AgentId, report: &TaskReport) {
     step.outbox.push(acknowledgement(agent, report));
 }
 
-fn acknowledgement(agent: &AgentId, report: &TaskReport) -> Outgoing {
+pub(super) fn acknowledgement(agent: &AgentId, report: &TaskReport) -> Outgoing {
     Outgoing::Acknowledge {
         agent: agent.clone(),
         task: report.task.clone(),

@@ -10,19 +10,12 @@ use crate::timers::Timer;
 use aurora_base::clock::{Now, Timestamp};
 use aurora_model::{MaintenanceMode, SlaPolicy};
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 /// A policy that protects nothing, so tasks without their own are drained immediately.
 const NO_POLICY: SlaPolicy = SlaPolicy::Percentage {
     milli_percent: 0,
     duration_secs: 0,
 };
-
-/// Returns the time until `then`, or zero if it has passed.
-fn until(now: Now, then: Timestamp) -> Duration {
-    let ms = then.as_ms().saturating_sub(now.wall.as_ms());
-    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
-}
 
 impl Engine {
     pub(crate) fn handle_unavailable(&mut self, now: Now, host: String, from: Option<Timestamp>) {
@@ -34,8 +27,9 @@ impl Engine {
                 if known == Some(MaintenanceMode::None) {
                     maintenance::start(&mut step, &hosts);
                 }
-                let wait =
-                    until(now, from).saturating_sub(step.context.options.unavailability_threshold);
+                let wait = from
+                    .since(now.wall)
+                    .saturating_sub(step.context.options.unavailability_threshold);
                 self.leader.unavailable.insert(host.clone(), from);
                 self.leader
                     .timers
@@ -56,7 +50,7 @@ impl Engine {
         let Some(from) = self.leader.unavailable.get(host) else {
             return;
         };
-        let left = until(now, *from);
+        let left = from.since(now.wall);
         if left > self.context.options.unavailability_threshold {
             // The unavailability was postponed and has a later timer.
             return;

@@ -150,7 +150,8 @@ impl Builds {
             return;
         }
         let suffix = format!("{:.8}", step.context.rng.uuid());
-        let Some(key) = key(&config.job, &suffix) else {
+        let name = name_prefix(&config.job, true) + &suffix;
+        let Some(key) = config.job.sibling(&name) else {
             return;
         };
         // The random name is taken. The next attempt draws another one.
@@ -169,11 +170,6 @@ impl Builds {
             launch(step, &config, instance, host, Cause::Update.into()).unwrap_or_default();
         }
     }
-}
-
-fn key(job: &JobKey, suffix: &str) -> Option<JobKey> {
-    let name = name_prefix(job, true) + suffix;
-    JobKey::new(job.role(), job.environment(), &name).ok()
 }
 
 /// Returns when a task was created.

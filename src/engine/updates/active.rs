@@ -37,7 +37,6 @@ pub(crate) struct ActiveUpdates {
     pub(super) restarting: BTreeMap<TaskId, Restarting>,
     /// The latest counts of each host that has any, and the time of their report.
     pub(crate) traffic: BTreeMap<AgentId, (Vec<TaskTraffic>, Instant)>,
-    pub(super) term_start: Instant,
     marked: BTreeMap<JobKey, BTreeSet<InstanceId>>,
     due: BTreeSet<(Instant, JobKey, Option<InstanceId>)>,
 }
@@ -54,7 +53,6 @@ pub(super) enum Protection {
 impl ActiveUpdates {
     /// Resumes the rolling updates at the start of a term.
     pub(crate) fn begin(&mut self, now: Now, tables: &Tables, pulses: &mut Pulses) {
-        self.term_start = now.mono;
         for record in tables.updates().active() {
             let last = record.events().last();
             if let Some(at) = last.and_then(|event| super::assumed_pulse(event, now)) {

@@ -1,13 +1,12 @@
 //! Executes one turn of an update.
 
 use super::super::Engine;
-use super::super::step::{Outgoing, Step};
+use super::super::step::Step;
 use super::active::{Protection, Rolling};
 use super::overlap;
 use super::view::UpdatedJob;
 use super::{instance_counter, lacks_pulse, pulse_expiry, set_status, set_status_after};
 use crate::command::SlaRequest;
-use crate::hosts::maintenance::Coordination;
 use crate::placement::reservations::fits_in_place;
 use crate::step::Reason;
 use aurora_base::clock::Now;
@@ -98,7 +97,7 @@ impl Engine {
         );
         self.leader.updates.rolling.insert(job.clone(), rolling);
         let coordination = &mut self.leader.coordination;
-        query_coordinators(&mut step, coordination, effects.sla_requests);
+        coordination.query(&mut step, effects.sla_requests);
         let done = step.done();
         for (pause, instance) in effects.later {
             self.leader
@@ -127,32 +126,14 @@ impl Engine {
 /// The results of a turn other than table changes.
 #[derive(Default)]
 struct TurnEffects {
+    /// Instance events that are not stored yet.
+    events: Vec<InstanceUpdateEvent>,
     /// Instances to reevaluate after a delay.
     later: Vec<(Duration, Option<InstanceId>)>,
     /// Coordinator requests to send.
     sla_requests: Vec<SlaRequest>,
     /// Hosts to reserve for the instances that ran on them.
     reserved: Vec<(InstanceKey, AgentId)>,
-}
-
-/// The output lists of an instance action.
-struct ActionOutputs<'n> {
-    events: &'n mut Vec<InstanceUpdateEvent>,
-    effects: &'n mut TurnEffects,
-}
-
-/// Sends coordinator requests. A request to a busy coordinator is retried at the next attempt.
-fn query_coordinators(
-    step: &mut Step<'_>,
-    coordination: &mut Coordination,
-    sla_requests: Vec<SlaRequest>,
-) {
-    for query in sla_requests {
-        if coordination.admit(&query, step.context) {
-            step.outbox
-                .push(Outgoing::QueryCoordinator(Box::new(query)));
-        }
-    }
 }
 
 /// Counts attempts to kill an instance that an SLA policy protects.
@@ -170,12 +151,12 @@ fn apply_turn(
     effects: &mut TurnEffects,
 ) {
     debug_assert!(rolling.key == *record.key(), "a turn belongs to one update");
-    let mut events = Vec::new();
     for act in &turn.actions {
         if let Some(action) = act.event
-            && must_record(rolling, record, &events, act.instance, action)
+            && must_record(rolling, record, &effects.events, act.instance, action)
         {
-            events.push(instance_event(step, record, act.instance, action, None));
+            let event = instance_event(step, record, act.instance, action, None);
+            effects.events.push(event);
         }
         // A failed update changes no further instances in this direction.
         if matches!(turn.outcome, TurnOutcome::Failed(_)) {
@@ -191,12 +172,9 @@ fn apply_turn(
         if act.step == NextStep::Nothing {
             overlap::kill_secondary(step, &rolling.key.job, act.instance);
         }
-        let outputs = ActionOutputs {
-            events: &mut events,
-            effects,
-        };
-        apply_action(step, rolling, record, act, outputs);
+        apply_action(step, rolling, record, act, effects);
     }
+    let events = std::mem::take(&mut effects.events);
     if !events.is_empty() {
         for event in &events {
             step.context.count(instance_counter(event.action), 1);
@@ -289,33 +267,26 @@ fn apply_action(
     rolling: &mut Rolling,
     record: &UpdateRecord,
     act: &InstanceAction,
-    mut outputs: ActionOutputs<'_>,
+    effects: &mut TurnEffects,
 ) {
-    let instance = act.instance;
+    let (job, instance) = (&record.key().job, act.instance);
     match act.step {
         NextStep::Nothing | NextStep::Wait => {}
-        NextStep::Watch(rest) => outputs.effects.later.push((rest, Some(instance))),
+        NextStep::Watch(rest) => effects.later.push((rest, Some(instance))),
         NextStep::Add => {
             if let Some(config) = rolling.updater.target(instance).cloned() {
                 step.add_tasks(&config, std::iter::once(instance), Cause::Update.into());
             }
         }
         NextStep::StartBeside => {
-            let task = step
-                .tables
-                .active_instance(&record.key().job, instance)
-                .cloned();
+            let task = step.tables.active_instance(job, instance).cloned();
             if let (Some(task), Some(next)) = (task, rolling.updater.target(instance)) {
                 overlap::start_beside(step, &task, next);
             }
         }
         NextStep::Kill => {
-            if let Some(task) = step
-                .tables
-                .active_instance(&record.key().job, instance)
-                .cloned()
-            {
-                replace(step, rolling, record, &task, &mut outputs);
+            if let Some(task) = step.tables.active_instance(job, instance).cloned() {
+                replace(step, rolling, record, &task, effects);
             }
         }
     }
@@ -327,7 +298,7 @@ fn replace(
     rolling: &mut Rolling,
     record: &UpdateRecord,
     task: &Arc<ScheduledTask>,
-    outputs: &mut ActionOutputs<'_>,
+    effects: &mut TurnEffects,
 ) {
     let (instance, settings) = (task.instance, &record.update().settings);
     let next = rolling.updater.target(instance).cloned();
@@ -340,7 +311,7 @@ fn replace(
     {
         return;
     }
-    if !passes_sla_check(step, rolling, record, task, outputs) {
+    if !passes_sla_check(step, rolling, record, task, effects) {
         return;
     }
     let is_placed = overlap::hand_over(step, task);
@@ -363,7 +334,7 @@ fn replace(
     if settings.switch && task.status == ScheduleStatus::Running {
         let action = rolling.updater.direction().started();
         let text = "No second task fits beside the previous one, so that stops first.";
-        outputs
+        effects
             .events
             .push(instance_event(step, record, instance, action, Some(text)));
     }
@@ -373,7 +344,7 @@ fn replace(
         && (next.runtime.is_per_host || fits_in_place(&task.config, &next))
     {
         let key = (task.job().clone(), instance);
-        outputs.effects.reserved.push((key, agent.clone()));
+        effects.reserved.push((key, agent.clone()));
     }
 }
 
@@ -383,7 +354,7 @@ fn passes_sla_check(
     rolling: &mut Rolling,
     record: &UpdateRecord,
     task: &Arc<ScheduledTask>,
-    outputs: &mut ActionOutputs<'_>,
+    effects: &mut TurnEffects,
 ) -> bool {
     let Some(policy) = sla_policy(rolling, record, task.instance) else {
         return true;
@@ -400,7 +371,7 @@ fn passes_sla_check(
     let text = "Checking SLA before continuing.";
     if protection.is_none() && !has_event(record, instance, action, text) {
         let notice = instance_event(step, record, instance, action, Some(text));
-        outputs.events.push(notice);
+        effects.events.push(notice);
     }
     count_sla_kill(step, "attempt", task);
     let permit = match protection {
@@ -419,12 +390,12 @@ fn passes_sla_check(
         rolling.protected.remove(&instance);
         let text = "SLA check passed, continuing.";
         let notice = instance_event(step, record, instance, action, Some(text));
-        outputs.events.push(notice);
+        effects.events.push(notice);
         count_sla_kill(step, "success", task);
         return true;
     }
     if let Permit::Coordinator { url, status_key } = permit {
-        outputs.effects.sla_requests.push(SlaRequest {
+        effects.sla_requests.push(SlaRequest {
             task: Arc::clone(task),
             url,
             status_key,
@@ -440,7 +411,7 @@ fn passes_sla_check(
     let until = step.now.mono + pause;
     let rejected = Protection::Denied(pause, until);
     rolling.protected.insert(instance, rejected);
-    outputs.effects.later.push((pause, Some(instance)));
+    effects.later.push((pause, Some(instance)));
     false
 }
 

@@ -334,6 +334,6 @@ impl JobView for UpdatedJob<'_> {
     }
 
     fn term_age(&self) -> Duration {
-        self.now.mono.since(self.engine.leader.updates.term_start)
+        self.now.mono.since(self.engine.leader.leading_since)
     }
 }

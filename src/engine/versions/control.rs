@@ -522,9 +522,7 @@ fn remove(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, 
     // Otherwise, whether a deploy runs the job again would depend on when the record is pruned.
     for version in record.versions() {
         if version.kind() == JobKind::Batch && version.is_good {
-            let mut version = JobVersion::clone(version);
-            version.is_good = false;
-            apply(step, VersionOp::Put(Arc::new(version)));
+            super::failures::set_good(step, JobVersion::clone(version), false);
         }
     }
     if step.tables.data().of_job(key).next().is_none() {

@@ -62,7 +62,7 @@ pub(super) fn restore(step: &mut Step<'_>, job: &JobKey, number: u32) {
     }
 }
 
-fn set_good(step: &mut Step<'_>, version: JobVersion, is_good: bool) {
+pub(super) fn set_good(step: &mut Step<'_>, version: JobVersion, is_good: bool) {
     apply(
         step,
         VersionOp::Put(Arc::new(JobVersion { is_good, ..version })),

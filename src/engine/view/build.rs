@@ -199,23 +199,21 @@ impl Engine {
             let name = format!("task_store_{status}");
             all.insert(name, self.committed.count(status));
         }
-        all.insert(
-            "outstanding_offers".into(),
-            count(self.leader.hosts.connected()),
-        );
-        all.insert(
-            "reservation_cache_size".into(),
-            count(self.leader.reservations.count_for_groups()),
-        );
-        all.insert(
-            "update_affinity_cache_size".into(),
-            count(self.leader.reservations.count_for_instances()),
-        );
+        let reservations = &self.leader.reservations;
+        let sizes = [
+            ("outstanding_offers", self.leader.hosts.connected()),
+            ("reservation_cache_size", reservations.count_for_groups()),
+            (
+                "update_affinity_cache_size",
+                reservations.count_for_instances(),
+            ),
+            ("timeout_queue_size", self.leader.timers.len()),
+        ];
+        all.extend(sizes.map(|(name, size)| (name.to_owned(), count(size))));
         all.extend(self.maintenance_countdowns());
         let leads = i64::from(self.is_leading());
         all.insert("quartz_scheduler_running".into(), leads);
         all.insert("cron_jobs_loaded".into(), leads);
-        all.insert("timeout_queue_size".into(), count(self.leader.timers.len()));
         let blocks = i64::try_from(self.leader.pending.blocks()).unwrap_or(i64::MAX);
         all.insert("schedule_attempts_blocks".into(), blocks);
         let hosts = self.head.loaded_agents().count();
