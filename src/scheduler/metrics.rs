@@ -43,9 +43,7 @@ pub async fn publish_sla(handle: Handle, wanted: MetricSelection, interval: Dura
             )
         });
         stats::global().sheet("sla", computed.await);
-        let took = clock::now().since(start);
-        let timed = stats::global().sliding("sla_stats_computation", "nanos");
-        timed.record_nanos(took);
+        timed("sla_stats_computation", start);
     }
 }
 
@@ -90,7 +88,7 @@ pub async fn publish_slots(handle: Handle, interval: Duration) {
     }
 }
 
-fn timed(name: &str, start: clock::Instant) {
+pub(crate) fn timed(name: &str, start: clock::Instant) {
     let took = clock::now().since(start);
     stats::global().sliding(name, "nanos").record_nanos(took);
 }

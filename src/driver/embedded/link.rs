@@ -5,7 +5,7 @@ use super::registry::{Link, Rejection, SendError, Term};
 use async_channel::Receiver;
 use aurora_base::clock;
 use aurora_model::{AgentId, Capability, TaskReport, TaskState};
-use aurora_net::frames::{Connection, ConnectionError, FrameReader, FrameWriter, Hangup};
+use aurora_net::frames::{Connection, ConnectionError, FrameReader, FrameWriter};
 use aurora_net::listener::Incoming;
 use aurora_net::rt::{self, Alarm, Backlog};
 use aurora_protocol::agent::{
@@ -80,11 +80,8 @@ pub(super) async fn serve(shared: &Shared, unauthenticated: Incoming) {
         greeted.hello.profile.origin = None;
     }
     let term = greeted.term.clone();
-    let ended = async {
-        term.ended().await;
-    };
     serve_agent(shared, connection, greeted, peer, local)
-        .or(ended)
+        .or(term.ended())
         .await;
 }
 
@@ -273,12 +270,10 @@ async fn reject(
     rejection: Rejection,
     version: Version,
 ) -> Result<(), LinkError> {
-    let Rejection {
-        reason,
-        leader,
-        needs_attention: alarming,
-    } = rejection;
-    if alarming && let Some(muted) = shared.rejections.admit(clock::now()) {
+    let Rejection { reason, leader, .. } = rejection;
+    if rejection.needs_attention
+        && let Some(muted) = shared.rejections.admit(clock::now())
+    {
         log::error!("rejected an agent: {reason} ({muted} similar messages suppressed)");
     }
     let message = SchedulerMessage::Reject { leader, reason };
@@ -347,7 +342,7 @@ async fn serve_agent(
         needs_routes: link.needs_routes.as_deref(),
         local,
     };
-    let running = registration.run(reader, writer, orders.into(), &hangup);
+    let running = registration.run(reader, writer, orders.into());
     let reason = running
         .or(send_memberships(shared, hello, membership, &link))
         .await;
@@ -439,7 +434,6 @@ impl Registration<'_> {
         reader: FrameReader,
         writer: FrameWriter,
         orders: Backlog<Vec<SchedulerMessage>>,
-        hangup: &Hangup,
     ) -> LinkError {
         let reading = async {
             match self.read_loop(reader, &orders).await {
@@ -453,9 +447,7 @@ impl Registration<'_> {
                 Err(error) => error,
             }
         };
-        let reason = reading.or(writing).await;
-        hangup.hang_up();
-        reason
+        reading.or(writing).await
     }
 
     async fn read_loop(
@@ -473,35 +465,23 @@ impl Registration<'_> {
                 Err(LinkError::TimedOut(silence))
             };
             let message = AgentMessage::decode(&received.or(late).await?)?;
+            let agent = self.agent.clone();
             let event = match message {
-                AgentMessage::BlockedPorts(ports) => Some(DriverEvent::BlockedPorts {
-                    agent: self.agent.clone(),
-                    ports,
-                }),
-                AgentMessage::Contacts(report) => Some(DriverEvent::Contacts {
-                    agent: self.agent.clone(),
-                    report,
-                }),
-                AgentMessage::Data(report) => Some(DriverEvent::Data {
-                    agent: self.agent.clone(),
-                    report,
-                }),
+                AgentMessage::BlockedPorts(ports) => {
+                    Some(DriverEvent::BlockedPorts { agent, ports })
+                }
+                AgentMessage::Contacts(report) => Some(DriverEvent::Contacts { agent, report }),
+                AgentMessage::Data(report) => Some(DriverEvent::Data { agent, report }),
                 AgentMessage::Heartbeat => None,
-                AgentMessage::Report(report) => Some(DriverEvent::Status {
-                    agent: self.agent.clone(),
-                    report,
-                }),
-                AgentMessage::Traffic(counts) => Some(DriverEvent::Traffic {
-                    agent: self.agent.clone(),
-                    counts,
-                }),
+                AgentMessage::Report(report) => Some(DriverEvent::Status { agent, report }),
+                AgentMessage::Traffic(counts) => Some(DriverEvent::Traffic { agent, counts }),
                 AgentMessage::Usage(report) => {
                     if let Some(memory) = report.memory() {
                         let agent = self.agent.clone();
                         self.emit(Some(DriverEvent::Memory { agent, memory }))
                             .await?;
                     }
-                    let (agent, failures) = (self.agent.clone(), report.recent_failures());
+                    let failures = report.recent_failures();
                     if let Some(sink) = self.shared.usage.get() {
                         sink.handle_report(self.agent, self.host, report);
                     }

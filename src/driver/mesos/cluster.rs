@@ -97,7 +97,6 @@ pub(super) struct Cluster {
     /// The time by which all live agents should have registered with the master.
     complete_at: Instant,
     ticked: Instant,
-    is_subscribed: bool,
     pub(super) outbox: Outbox,
 }
 
@@ -125,7 +124,6 @@ impl Cluster {
             needs_implicit_reconcile: false,
             complete_at: Instant::ZERO,
             ticked: Instant::ZERO,
-            is_subscribed: false,
             outbox: Outbox::default(),
         };
         for host in known.hosts {
@@ -178,23 +176,19 @@ impl Cluster {
         let offer = agent.offer(id);
         if agent.announced.as_ref() != Some(&offer) {
             agent.announced = Some(offer.clone());
-            self.outbox
-                .events
-                .push_back(DriverEvent::AgentOffers(offer));
+            self.emit(DriverEvent::AgentOffers(offer));
         }
     }
 
     /// Handles a new subscription. Earlier offers are invalid, and tasks may have terminated in the meantime.
     pub(super) fn subscribed(&mut self, now: Instant) {
         self.disconnected();
-        self.is_subscribed = true;
         self.unreconciled = self.tasks.keys().cloned().collect();
         self.next_reconcile = (now, Duration::ZERO);
         self.complete_at = now + timeouts::AGENT_REREGISTRATION;
     }
 
     pub(super) fn disconnected(&mut self) {
-        self.is_subscribed = false;
         self.next_reconcile.0 = Instant::NEVER;
         self.outbox.calls.clear();
         self.offers.clear();
@@ -244,6 +238,10 @@ impl Cluster {
 
     fn call(&mut self, call: Value) {
         self.outbox.calls.push_back(call);
+    }
+
+    fn emit(&mut self, event: DriverEvent) {
+        self.outbox.events.push_back(event);
     }
 
     fn acknowledge(&mut self, agent: &AgentId, task: &TaskId, uuid: &str) {
@@ -303,9 +301,7 @@ impl Cluster {
             ..TaskReport::new(task.clone(), self.sequence, state, at)
         };
         let agent = agent.clone();
-        self.outbox
-            .events
-            .push_back(DriverEvent::Status { agent, report });
+        self.emit(DriverEvent::Status { agent, report });
     }
 
     pub(super) fn event(&mut self, now: Instant, event: Event) {
@@ -375,19 +371,26 @@ impl Cluster {
         if offers.is_empty() {
             return;
         }
-        for offer in offers {
-            self.offers.remove(offer);
-        }
-        let ids: Vec<Value> = offers.iter().map(|id| json!({"value": id})).collect();
+        let ids = self.release(offers.iter());
         let filters = json!({"refuse_seconds": filter.as_secs_f64()});
         self.call(json!({"type": "DECLINE", "decline": {"offer_ids": ids, "filters": filters}}));
+    }
+
+    /// Forgets offers, and returns their IDs as a call lists them.
+    fn release<'a>(&mut self, offers: impl Iterator<Item = &'a String>) -> Vec<Value> {
+        let mut ids = Vec::new();
+        for offer in offers {
+            self.offers.remove(offer);
+            ids.push(json!({"value": offer}));
+        }
+        ids
     }
 
     fn lost(&mut self, id: &AgentId) {
         if let Some(agent) = self.agents.get_mut(id) {
             agent.drop_offers();
             agent.announced = None;
-            self.outbox.events.push_back(DriverEvent::AgentDown {
+            self.emit(DriverEvent::AgentDown {
                 agent: id.clone(),
                 session: SESSION,
             });
@@ -420,7 +423,7 @@ impl Cluster {
             "TASK_FAILED" => TaskState::Failed,
             "TASK_KILLED" => TaskState::Killed,
             "TASK_UNREACHABLE" | "TASK_UNKNOWN" => {
-                self.outbox.events.push_back(DriverEvent::TaskUnreachable {
+                self.emit(DriverEvent::TaskUnreachable {
                     agent,
                     task,
                     message: status.message,
@@ -478,9 +481,7 @@ impl Cluster {
         {
             agent.unavailable = from;
             let host = agent.host.clone();
-            self.outbox
-                .events
-                .push_back(DriverEvent::Unavailable { host, from });
+            self.emit(DriverEvent::Unavailable { host, from });
         }
     }
 
@@ -589,13 +590,7 @@ impl Cluster {
         };
         let offers = std::mem::take(&mut agent.offers);
         agent.rest = Some((std::mem::take(&mut agent.shares), now + timeouts::REOFFER));
-        let ids: Vec<Value> = offers
-            .iter()
-            .map(|held| json!({"value": held.id}))
-            .collect();
-        for held in &offers {
-            self.offers.remove(&held.id);
-        }
+        let ids = self.release(offers.iter().map(|held| &held.id));
         self.call(json!({"type": "ACCEPT", "accept": {
             "offer_ids": ids,
             "operations": [{"type": "LAUNCH", "launch": {"task_infos": infos}}],

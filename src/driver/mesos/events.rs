@@ -104,7 +104,6 @@ pub(super) struct Status {
     pub(super) state: String,
     pub(super) message: Option<String>,
     pub(super) reason: String,
-    pub(super) source: String,
     pub(super) agent_id: Option<Id>,
     /// In seconds.
     pub(super) timestamp: Option<f64>,

@@ -90,7 +90,7 @@ impl Export {
                 Ok(chunk) => Ok(chunk.map(|chunk| (chunk, export))),
                 Err(error) => {
                     log::warn!("backup download failed: {error}");
-                    Err(io::Error::other(error.to_string()))
+                    Err(io::Error::other(error))
                 }
             })
         })

@@ -27,10 +27,9 @@ impl Owner for LogOwner {
         Box::pin(async move {
             match owner.missing_at(&address).await {
                 Ok(0) => Ok(()),
-                Ok(count) => Err(io::Error::new(
-                    io::ErrorKind::WouldBlock,
-                    format!("it is copying Files content ({count} missing)"),
-                )),
+                Ok(count) => Err(io::Error::other(format!(
+                    "it is copying Files content ({count} missing)"
+                ))),
                 Err(error) => Err(io::Error::other(format!(
                     "cannot copy Files content to it: {error}"
                 ))),

@@ -432,26 +432,13 @@ impl<L: LogPort> Loop<L> {
             Input::SlaReply(responded) => self.engine.handle_sla_reply(now, &responded),
             Input::Driver(event) => {
                 let kind = match &event {
-                    DriverEvent::AgentDown { .. }
-                    | DriverEvent::BlockedPorts { .. }
-                    | DriverEvent::Contacts { .. }
-                    | DriverEvent::Memory { .. }
-                    | DriverEvent::ProcessFailures { .. }
-                    | DriverEvent::Traffic { .. } => Kind::Change,
                     DriverEvent::AgentOffers(_) | DriverEvent::AgentUp { .. } => Kind::Offer,
                     DriverEvent::Status { report, .. } => {
                         self.metrics.delivered(now.wall, report.at);
                         Kind::StatusUpdate
                     }
                     DriverEvent::TaskUnreachable { .. } => Kind::StatusUpdate,
-                    DriverEvent::Data { .. }
-                    | DriverEvent::Failed(_)
-                    | DriverEvent::FrameworkNeeded { .. }
-                    | DriverEvent::Outranked(_)
-                    | DriverEvent::Registered
-                    | DriverEvent::Replaced(_)
-                    | DriverEvent::Unavailable { .. }
-                    | DriverEvent::Unregistered => Kind::Change,
+                    _ => Kind::Change,
                 };
                 self.take_driver(now, event)?;
                 self.metrics.taken(kind, now.mono);

@@ -3,6 +3,7 @@
 //! Runs in its own fiber, because the log may block an appender until the event loop has consumed its events. Encoding
 //! here also offloads the loop.
 
+use crate::metrics::timed;
 use crate::port::LogPort;
 use async_channel::{Receiver, Sender};
 use aurora_base::{clock, stats};
@@ -64,10 +65,7 @@ pub(super) async fn write<L: LogPort>(
             Write::Truncate { ballot, to } => {
                 let start = clock::now();
                 let truncated = log.truncate(ballot, to).await;
-                let took = clock::now().since(start);
-                stats::global()
-                    .sliding("scheduler_log_native_truncate", "nanos")
-                    .record_nanos(took);
+                timed("scheduler_log_native_truncate", start);
                 if let Err(error) = truncated {
                     stats::global()
                         .counter("scheduler_log_native_truncate_failures")
