@@ -27,7 +27,7 @@ mod security_file;
 mod tests;
 mod timeouts;
 
-pub use audit::{AuditLog, AuditTarget, Entry};
+pub use audit::{AuditError, AuditLog, AuditTarget, Entry};
 pub use caller::{Caller, Claim};
 pub use file::{FileDefect, check_security_file};
 pub use forwarded::{Forwarded, Identity};
@@ -57,7 +57,7 @@ pub enum OpenError {
     #[error("security realm {}: {}", .0.display(), .1)]
     Program(PathBuf, std::io::Error),
     #[error("failed to open the audit log: {0}")]
-    Audit(std::io::Error),
+    Audit(AuditError),
     #[error(transparent)]
     Kerberos(#[from] gssapi::KerberosError),
 }

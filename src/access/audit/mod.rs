@@ -9,6 +9,8 @@ mod sink;
 #[cfg(test)]
 mod tests;
 
+pub use sink::AuditError;
+
 use super::{AccessError, Caller};
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::secret::hide;
@@ -16,7 +18,6 @@ use aurora_base::sync::Mutex;
 use serde::{Deserialize, Serialize};
 use sink::Sink;
 use std::collections::VecDeque;
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -207,7 +208,7 @@ impl AuditLog {
     /// # Errors
     ///
     /// If the target is not writable.
-    pub fn open(target: &AuditTarget) -> io::Result<Self> {
+    pub fn open(target: &AuditTarget) -> Result<Self, AuditError> {
         let mut last = RecentEntries::default();
         let mut sink = Sink::open(target, sink::LIMITS, &mut last)?;
         let (lines, queued) = async_channel::bounded::<Arc<Entry>>(QUEUE);

@@ -47,10 +47,11 @@ impl Sink {
         target: &AuditTarget,
         limits: Limits,
         recent: &mut RecentEntries,
-    ) -> io::Result<Self> {
+    ) -> Result<Self, AuditError> {
         let output = match target {
             AuditTarget::File(path) => {
-                Output::File(LogFile::open(path, recent).map_err(explain(path))?)
+                let file = LogFile::open(path, recent);
+                Output::File(file.map_err(|error| AuditError::File(path.clone(), error))?)
             }
             AuditTarget::Journal(path) => Output::Journal(Journal::open(path)?),
         };
@@ -67,7 +68,7 @@ impl Sink {
         let written = match &mut self.output {
             Output::File(file) => {
                 let written = file.write(&line, entry.is_accepted(), self.limits);
-                written.map_err(explain(&file.path))
+                written.map_err(|error| AuditError::File(file.path.clone(), error))
             }
             Output::Journal(journal) => journal.write(&line, entry.is_accepted(), self.limits),
         };
@@ -83,14 +84,18 @@ impl Sink {
     }
 }
 
-fn explain(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
-    move |error| {
-        io::Error::other(format!(
-            "{}: {}",
-            path.display(),
-            advice::explain_file(path, &error)
-        ))
-    }
+/// Why the audit log cannot be opened or written.
+#[derive(Debug, thiserror::Error)]
+pub enum AuditError {
+    /// The file is not accessible.
+    #[error("{}: {}", .0.display(), advice::explain_file(.0, .1))]
+    File(PathBuf, io::Error),
+    /// The journal's socket is not reachable.
+    #[error("failed to connect to the journal at {}: {}", .0.display(), .1)]
+    Journal(PathBuf, io::Error),
+    /// A socket or the writer's thread has failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
 }
 
 struct LogFile {
@@ -197,13 +202,9 @@ struct Journal {
 }
 
 impl Journal {
-    fn open(path: &Path) -> io::Result<Self> {
-        UnixDatagram::unbound()?.connect(path).map_err(|error| {
-            io::Error::other(format!(
-                "failed to connect to the journal at {}: {error}",
-                path.display()
-            ))
-        })?;
+    fn open(path: &Path) -> Result<Self, AuditError> {
+        let connected = UnixDatagram::unbound()?.connect(path);
+        connected.map_err(|error| AuditError::Journal(path.to_owned(), error))?;
         Ok(Self {
             path: path.to_owned(),
             socket: UnixDatagram::unbound()?,
@@ -212,7 +213,7 @@ impl Journal {
         })
     }
 
-    fn write(&mut self, line: &str, is_accepted: bool, limits: Limits) -> io::Result<()> {
+    fn write(&mut self, line: &str, is_accepted: bool, limits: Limits) -> Result<(), AuditError> {
         if is_accepted || self.admit_rejected(limits.rejected_per_minute) {
             let entry = format!("PRIORITY=5\nSYSLOG_IDENTIFIER=aurora-audit\nMESSAGE={line}");
             self.socket.send_to(entry.as_bytes(), &self.path)?;
