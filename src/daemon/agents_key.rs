@@ -2,14 +2,14 @@
 //! scheduler with a different key must not become leader, because agents would reject it.
 
 use super::exit::Failure;
+use super::services::Services;
 use crate::daemon::timeouts;
 use aurora_engine::view::Lifecycle;
 use aurora_net::Protocol;
 use aurora_net::compare::holds_same_key;
 use aurora_net::keys::{self, KeyError, KeyKind, SecretKey};
-use aurora_net::rt::{self, Shutdown};
-use aurora_replog::LogHandle;
-use aurora_scheduler::{AgentsKey, Handle, SaveKey};
+use aurora_net::rt;
+use aurora_scheduler::{AgentsKey, SaveKey};
 use futures_lite::FutureExt;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -50,13 +50,8 @@ pub(super) fn load(file: &Path, replaces: Option<&str>) -> Result<(SecretKey, Ag
 
 /// Compares the key with that of each leader running an older version, which does not record its fingerprint in the
 /// log. Runs until `shutdown`.
-pub(super) async fn compare(
-    key: SecretKey,
-    known: AgentsKey,
-    handle: Handle,
-    log: LogHandle,
-    shutdown: Shutdown,
-) {
+pub(super) async fn compare(key: SecretKey, known: AgentsKey, services: Services) {
+    let (handle, log) = (&services.scheduler, &services.log);
     let comparing = async {
         let mut compared = None;
         loop {
@@ -88,5 +83,5 @@ pub(super) async fn compare(
             }
         }
     };
-    comparing.or(shutdown.wait()).await;
+    comparing.or(services.shutdown.wait()).await;
 }

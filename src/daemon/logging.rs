@@ -7,7 +7,9 @@
 use crate::daemon::timeouts;
 use async_channel::{Receiver, TrySendError};
 use aurora_base::secret::hide;
+use aurora_base::sync::RwLock;
 use aurora_base::terminal;
+use aurora_http::LogLevels;
 use aurora_net::rt::{self, QueueSender};
 use log::{Level, LevelFilter, Log, Metadata, Record};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -15,8 +17,8 @@ use nix::unistd;
 use simple_logger::SimpleLogger;
 use std::fmt::Write as _;
 use std::os::fd::{AsFd, OwnedFd};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{OnceLock, RwLock};
 
 /// Maximum number of lines queued for a slow stderr.
 const QUEUE: usize = 4096;
@@ -39,10 +41,7 @@ static LOGGER: OnceLock<Logger> = OnceLock::new();
 
 impl Logger {
     fn level_of(&self, target: &str) -> LevelFilter {
-        let levels = match self.levels.read() {
-            Ok(levels) => levels,
-            Err(poisoned) => poisoned.into_inner(),
-        };
+        let levels = self.levels.read();
         // The longest prefix wins; the root (the empty prefix) always matches.
         let matching = levels
             .iter()
@@ -265,27 +264,25 @@ pub(crate) fn flush() {
     }
 }
 
-/// Returns the current levels by target prefix. The empty prefix is the root.
-pub(crate) fn levels() -> Vec<(String, LevelFilter)> {
-    let levels = LOGGER
-        .get()
-        .map(|l| l.levels.read().map(|l| l.clone()).unwrap_or_default());
-    levels.unwrap_or_default()
-}
+/// The levels of this process's logger.
+pub(crate) struct Levels;
 
-/// Sets the level of all targets that start with `prefix`. `None` falls back to the next shorter prefix.
-pub(crate) fn set_level(prefix: &str, level: Option<LevelFilter>) {
-    let Some(logger) = LOGGER.get() else { return };
-    let mut levels = match logger.levels.write() {
-        Ok(levels) => levels,
-        Err(poisoned) => poisoned.into_inner(),
-    };
-    if let Some(level) = level {
-        levels.retain(|(p, _)| p != prefix);
-        levels.push((prefix.to_owned(), level));
-        levels.sort();
-    } else if !prefix.is_empty() {
-        levels.retain(|(p, _)| p != prefix);
+impl LogLevels for Levels {
+    fn levels(&self) -> Vec<(String, LevelFilter)> {
+        let levels = LOGGER.get().map(|logger| logger.levels.read().clone());
+        levels.unwrap_or_default()
+    }
+
+    fn set_level(&self, prefix: &str, level: Option<LevelFilter>) {
+        let Some(logger) = LOGGER.get() else { return };
+        let mut levels = logger.levels.write();
+        if let Some(level) = level {
+            levels.retain(|(p, _)| p != prefix);
+            levels.push((prefix.to_owned(), level));
+            levels.sort();
+        } else if !prefix.is_empty() {
+            levels.retain(|(p, _)| p != prefix);
+        }
     }
 }
 

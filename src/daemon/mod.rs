@@ -31,6 +31,7 @@ mod quickstart;
 mod replica_key;
 mod scheduler;
 mod service_unit;
+mod services;
 mod settings;
 mod signals;
 mod thermos;

@@ -7,6 +7,7 @@ use super::exit::{self, Failure};
 use super::flags::{SCHEDULER_FLAGS, SchedulerPlan, Values, help};
 use super::log_group::Group;
 use super::notify::Notifier;
+use super::services::Services;
 use super::settings::LiveSettings;
 use super::{
     agents_key, discovery, hardening, health, held_ports, join, local_socket, logging, open_files,
@@ -14,8 +15,7 @@ use super::{
 };
 use crate::daemon::timeouts;
 use async_channel::Receiver;
-use aurora_access::Access;
-use aurora_api::{Api, Health, TokenIssuer};
+use aurora_api::{Api, TokenIssuer};
 use aurora_base::address::HostPort;
 use aurora_base::rng::Rng;
 use aurora_base::{stats, version};
@@ -23,7 +23,7 @@ use aurora_discovery::endpoints::EndpointRegistry;
 use aurora_discovery::webhook::{Counters, Webhook};
 use aurora_driver::embedded::{EmbeddedDriver, TaskCalls};
 use aurora_driver::mesos::{self, MesosDriver, MesosOptions};
-use aurora_http::{ForwardOptions, HttpState, LogLevels, Operator, TaskPeers};
+use aurora_http::{ForwardOptions, HttpState, Operator, TaskPeers};
 use aurora_mesos_calls::MesosCalls;
 use aurora_model::AgentId;
 use aurora_net::Protocol;
@@ -42,7 +42,6 @@ use aurora_scheduler::keys::Keys;
 use aurora_scheduler::{Handle, RunError};
 use futures_lite::FutureExt;
 use futures_lite::future::Boxed;
-use log::LevelFilter;
 use nix::sys::signal::Signal;
 use std::io::Write;
 use std::net::{SocketAddr, TcpListener};
@@ -140,7 +139,8 @@ enum Peers {
 }
 
 impl Peers {
-    fn new(own: TaskCalls, mesos: Option<&MesosDriver>, handle: Handle) -> Arc<Self> {
+    fn new(own: TaskCalls, mesos: Option<&MesosDriver>, services: &Services) -> Arc<Self> {
+        let handle = services.scheduler.clone();
         let calls = mesos.map(|driver| MesosCalls::new(driver, move || handle.tables()));
         Arc::new(calls.map_or(Self::Own(own), |calls| Self::Mesos(Arc::new(calls))))
     }
@@ -166,19 +166,6 @@ impl TaskPeers for Peers {
                 }
             }
         })
-    }
-}
-
-/// The log levels of this process.
-struct Levels;
-
-impl LogLevels for Levels {
-    fn levels(&self) -> Vec<(String, LevelFilter)> {
-        logging::levels()
-    }
-
-    fn set_level(&self, prefix: &str, level: Option<LevelFilter>) {
-        logging::set_level(prefix, level);
     }
 }
 
@@ -229,16 +216,14 @@ async fn serve(
     signals: Receiver<Signal>,
 ) -> Result<(), Failure> {
     let (mut peers, advertised) = bind(&mut plan, &http)?;
-    announce(&plan);
     let access = super::flags::open_access(&plan.access)?;
     let local = local_socket::open(plan.local_socket.as_deref())?;
     let replica_key = plan.replica_key.as_ref().map(|(key, _)| key.clone());
     let (keyring, keys) = replica_key::open_keys(&mut plan)?.unzip();
     let network = keyring.clone().map(|it| log_network(it, &mut peers));
     let notifier = Notifier::from_env();
-    let reading = reading_status(&plan);
     let opening = open_log(listeners(&http, local.as_ref(), &plan)?, &plan, network);
-    let (log, log_events) = notifier.during(&reading, opening).await?;
+    let (log, log_events) = notifier.during(&reading_status(&plan), opening).await?;
     let forwarding = forwarding(&plan, replica_key.clone(), &mut peers, &log);
     let bundles = Bundles::open(plan.bundles.clone(), log.clone(), replica_key);
     let backups = plan.backups.start(&bundles)?;
@@ -246,60 +231,62 @@ async fn serve(
     // Orders issued before the loop exits must still reach the agents.
     let (last_orders, orders_end) = Shutdown::new();
     let (agents, key) = (peers.route(Protocol::Agent), plan.agents_key.0.clone());
-    let downloads = (peers.route(Protocol::AgentFiles), key.clone());
-    let copies = peers.route(Protocol::ReplicaFiles);
-    let joiners = peers.route(Protocol::Join);
     let calls = TaskCalls::start(key.clone(), peers.route(Protocol::Calls), shutdown.clone());
-    let own = EmbeddedDriver::start(key, agents, plan.driver, orders_end);
+    let (own, own_events) = EmbeddedDriver::start(key, agents, plan.driver, orders_end);
     // With a Mesos master, our own agents see this scheduler as having no leader.
     let (mesos, scheme) = (plan.mesos.clone(), ServerTls::scheme(plan.tls.as_ref()));
     let mesos = mesos.map(|(it, _)| MesosDriver::new(with_webui_url(it, scheme, &advertised.http)));
-    let (driver, driver_events) = choose_driver(mesos.as_ref(), own.clone());
+    let (driver, events) = choose_driver(mesos.as_ref(), (own.clone(), own_events.clone()));
     let settings = LiveSettings::new(&plan, advertised.url(&plan), &log);
     let (handle, running) = aurora_scheduler::start(
         loop_options(&plan, &advertised, &backups, keys.clone(), &settings),
         log.clone(),
         log_events,
         driver,
-        driver_events,
+        events,
         shutdown.clone(),
     );
-    aurora_scheduler::usage::collect(&handle, Arc::new(own.0.clone()));
+    aurora_scheduler::usage::collect(&handle, Arc::new(own.clone()));
     let keep = |it| replica_key::keep(it, &mut peers, &handle, &log, &shutdown);
     let keeper = keyring.zip(keys).map(keep);
     let cluster = Arc::new(LogCluster::new(&log, &handle, &bundles, keeper));
     calls.follow_cluster(Arc::clone(&cluster) as _);
     // ORDER: agents trust a scheduler that reports no cluster ID.
-    own.0
-        .follow_cluster(Arc::clone(&cluster) as _, shutdown.clone());
+    own.follow_cluster(Arc::clone(&cluster) as _, shutdown.clone());
     if let Some((mesos, _)) = &mesos {
         mesos.set_confirm(confirm(&handle));
     }
-    bundles.relay_builds(handle.clone(), call_agent(calls.clone()));
-    bundles.start(handle.clone(), downloads, copies, shutdown.clone());
-    rt::spawn("peer listener", peers.run(shutdown.clone())).detach();
-    watch(&plan, &handle, &log, &backups, notifier, &shutdown);
-    let join = join_server(&plan, &advertised, &handle, &log, &access);
-    rt::spawn("join", join.run(joiners)).detach();
+    let services = Services {
+        scheduler: handle,
+        log,
+        access,
+        backups,
+        bundles,
+        cluster,
+        settings,
+        shutdown,
+    };
+    serve_peers(peers, &plan, &advertised, &services, calls.clone());
+    watch(&plan, &services, notifier);
+    let tasks = Peers::new(calls.clone(), mesos.as_ref().map(|it| &it.0), &services);
     let address = http.local_addr()?;
-    let (live, advertising) = start_discovery(&mut plan, address.port(), &handle, &shutdown);
-    start_metrics(&plan, &handle, &log);
+    let (live, advertising) = start_discovery(&mut plan, address.port(), &services);
     log::info!("serving {scheme}://{address}, agents on {}", plan.peers);
-    let stores = (&backups, &bundles, cluster.clone() as _, &settings);
-    let health = health::start(&plan, &handle, &log, &access, stores, shutdown.clone());
-    let stores = (backups, bundles, cluster, health, settings, calls.clone());
-    let calls = Peers::new(calls, mesos.as_ref().map(|it| &it.0), handle.clone());
-    let mut state = http_state(&plan, advertised, handle, stores, &access, &trigger);
-    (state.live, state.forwarding, state.tasks) = (live, forwarding, calls);
+    let state = HttpState {
+        live,
+        forwarding,
+        tasks,
+        ..http_state(&plan, advertised, &services, calls, &trigger)
+    };
     let http = Listeners::tcp(http, plan.tls.clone()).and_unix(local);
-    let server = serve_http(http, state, shutdown);
+    let server = serve_http(http, state, services.shutdown.clone());
     rt::spawn("signals", stop_on_signal(signals, trigger.clone())).detach();
     let ended = running.join().await;
     // Whatever stopped the loop, everything else must stop too.
     trigger.fire();
     last_orders.fire();
-    finish(server, advertising, &log, access, plan.group.take()).await;
-    ended.or_else(|error| outcome(&error, &plan, &log))
+    finish(server, advertising, &services, plan.group.take()).await;
+    ended.or_else(|error| outcome(&error, &plan, &services.log))
 }
 
 /// Binds the peer port. The log's address defaults to the bound peer port.
@@ -321,7 +308,26 @@ fn bind(
     if plan.log.address.is_empty() {
         plan.log.address.clone_from(&advertised.agents);
     }
+    announce(plan);
     Ok((peers, advertised))
+}
+
+/// Adds the routes for files and joining hosts, and starts accepting peers.
+fn serve_peers(
+    mut peers: PeerListener,
+    plan: &SchedulerPlan,
+    advertised: &Advertised,
+    services: &Services,
+    calls: TaskCalls,
+) {
+    let (bundles, handle, shutdown) = (&services.bundles, &services.scheduler, &services.shutdown);
+    let downloads = (peers.route(Protocol::AgentFiles), plan.agents_key.0.clone());
+    let copies = peers.route(Protocol::ReplicaFiles);
+    bundles.relay_builds(handle.clone(), call_agent(calls));
+    bundles.start(handle.clone(), downloads, copies, shutdown.clone());
+    let join = join_server(plan, advertised, services);
+    rt::spawn("join", join.run(peers.route(Protocol::Join))).detach();
+    rt::spawn("peer listener", peers.run(shutdown.clone())).detach();
 }
 
 /// Returns the log's routes on the peer port.
@@ -375,8 +381,7 @@ fn serve_http(
 async fn finish(
     server: Fiber<std::io::Result<Drained>>,
     advertising: Option<Fiber<()>>,
-    log: &LogHandle,
-    access: Arc<Access>,
+    services: &Services,
     group: Option<Group>,
 ) {
     if let Err(error) = server.join().await {
@@ -385,7 +390,8 @@ async fn finish(
     if let Some(advertising) = advertising {
         advertising.join().await;
     }
-    log.close().await;
+    services.log.close().await;
+    let access = Arc::clone(&services.access);
     let keeper = group.map(|group| group.keeper);
     rt::unblock(move || (access.audit.close(), drop(keeper))).await;
     log::info!("stopped");
@@ -516,24 +522,12 @@ fn loop_options(
 
 /// Starts the background tasks that monitor the agent key and the log's members, that back up the cluster, and that
 /// report to the service manager.
-fn watch(
-    plan: &SchedulerPlan,
-    handle: &Handle,
-    log: &LogHandle,
-    backups: &Backups,
-    notifier: Notifier,
-    shutdown: &Shutdown,
-) {
-    super::cluster_backup::start(plan, handle, log, backups, shutdown);
+fn watch(plan: &SchedulerPlan, services: &Services, notifier: Notifier) {
+    let (handle, log, shutdown) = (&services.scheduler, &services.log, &services.shutdown);
+    super::cluster_backup::start(plan, services);
     let (key, agents_key) = plan.agents_key.clone();
     stats::global().text("agent_key_fingerprint", &key.fingerprint());
-    let comparing = agents_key::compare(
-        key,
-        agents_key,
-        handle.clone(),
-        log.clone(),
-        shutdown.clone(),
-    );
+    let comparing = agents_key::compare(key, agents_key, services.clone());
     rt::spawn("agents' key", comparing).detach();
     let waiting = AwaitedMembers::new(log.clone(), &plan.log);
     rt::spawn(
@@ -544,6 +538,7 @@ fn watch(
     let advice = aurora_base::advice::initialize_log(Some(&plan.log.path), waiting.has_peers());
     let following = notifier.follow(handle.clone(), advice, waiting, shutdown.clone());
     rt::spawn("service manager", following).detach();
+    start_metrics(plan, handle, log);
 }
 
 /// Starts service discovery, the webhook and the ZooKeeper advertisement. Returns the endpoint registry, and the task
@@ -551,9 +546,9 @@ fn watch(
 fn start_discovery(
     plan: &mut SchedulerPlan,
     port: u16,
-    handle: &Handle,
-    shutdown: &Shutdown,
+    services: &Services,
 ) -> (Arc<EndpointRegistry>, Option<Fiber<()>>) {
+    let (handle, shutdown) = (&services.scheduler, &services.shutdown);
     let live = Arc::<EndpointRegistry>::default();
     let webhook = plan.webhook.take().map(Webhook::start);
     let following = discovery::follow(handle.clone(), live.clone(), webhook, shutdown.clone());
@@ -587,17 +582,11 @@ fn start_metrics(plan: &SchedulerPlan, handle: &Handle, log: &LogHandle) {
 }
 
 /// Returns the server that reports this scheduler's URL and flags to joining hosts.
-fn join_server(
-    plan: &SchedulerPlan,
-    advertised: &Advertised,
-    handle: &Handle,
-    log: &LogHandle,
-    access: &Arc<Access>,
-) -> join::Server {
+fn join_server(plan: &SchedulerPlan, advertised: &Advertised, services: &Services) -> join::Server {
     join::Server {
-        scheduler: handle.clone(),
-        log: log.clone(),
-        access: Arc::clone(access),
+        scheduler: services.scheduler.clone(),
+        log: services.log.clone(),
+        access: Arc::clone(&services.access),
         agent_key: plan.agents_key.0.clone(),
         replica_key: plan.replica_key.as_ref().map(|(key, _)| key.clone()),
         cluster: plan.cluster.clone(),
@@ -606,63 +595,56 @@ fn join_server(
     }
 }
 
+/// Starts the health monitor, and connects the API and the pages to the scheduler.
 fn http_state(
     plan: &SchedulerPlan,
     advertised: Advertised,
-    handle: Handle,
-    (backups, bundles, cluster, health, settings, calls): (
-        Backups,
-        Bundles,
-        Arc<LogCluster>,
-        Health,
-        Arc<LiveSettings>,
-        TaskCalls,
-    ),
-    access: &Arc<Access>,
+    services: &Services,
+    calls: TaskCalls,
     trigger: &ShutdownTrigger,
 ) -> HttpState {
+    let health = health::start(plan, services);
     let issuer = plan.replica_key.as_ref().map(|(key, _)| TokenIssuer {
         replica_key: key.clone(),
         address: advertised.agents,
     });
-    let backup_source = aurora_http::BackupSource {
-        backups: backups.clone(),
-        scheduler: handle.clone(),
-    };
-    let api = Api::new(handle.clone(), plan.api.clone())
-        .with_members(Arc::clone(&cluster) as _)
-        .with_keys(cluster.keys.clone())
+    let api = Api::new(services.scheduler.clone(), plan.api.clone())
+        .with_members(Arc::clone(&services.cluster) as _)
+        .with_keys(services.cluster.keys.clone())
         .with_health(health.clone())
         .with_inspection(call_agent(calls))
         .with_token_issuer(issuer)
-        .with_settings(settings)
-        .with_backups(backups)
-        .with_bundles(bundles.clone())
+        .with_settings(Arc::clone(&services.settings) as _)
+        .with_backups(services.backups.clone())
+        .with_bundles(services.bundles.clone())
         .with_secret_cipher(plan.engine.secret_cipher.clone())
-        .with_access(Arc::clone(access));
-    let usage = handle.usage().clone();
-    let mut state = HttpState::new(
-        plan.cluster.clone(),
-        advertised.http,
-        Arc::new(handle),
-        Arc::new(api),
-        Arc::new(Stop(trigger.clone())),
-    );
-    state.backups = Some(backup_source);
-    state.bundles = Some(bundles);
-    state.tls = plan.tls.clone();
-    state.commit = super::COMMIT;
-    state.usage = usage;
-    state.members = Some(cluster);
-    state.health = health;
-    state.log_levels = Arc::new(Levels);
-    state.scheme = ServerTls::scheme(plan.tls.as_ref());
-    state.access = Arc::clone(access);
-    state.cors_origin = plan.cors_origin.clone();
-    state.trusted_proxies = plan.trusted_proxies.clone();
-    state.uses_mesos = plan.mesos.is_some();
-    state.tiers = plan.api.rules.tiers.clone();
-    state
+        .with_access(Arc::clone(&services.access));
+    HttpState {
+        backups: Some(aurora_http::BackupSource {
+            backups: services.backups.clone(),
+            scheduler: services.scheduler.clone(),
+        }),
+        bundles: Some(services.bundles.clone()),
+        tls: plan.tls.clone(),
+        commit: super::COMMIT,
+        usage: services.scheduler.usage().clone(),
+        members: Some(Arc::clone(&services.cluster) as _),
+        health,
+        log_levels: Arc::new(logging::Levels),
+        scheme: ServerTls::scheme(plan.tls.as_ref()),
+        access: Arc::clone(&services.access),
+        cors_origin: plan.cors_origin.clone(),
+        trusted_proxies: plan.trusted_proxies.clone(),
+        uses_mesos: plan.mesos.is_some(),
+        tiers: plan.api.rules.tiers.clone(),
+        ..HttpState::new(
+            plan.cluster.clone(),
+            advertised.http,
+            Arc::new(services.scheduler.clone()),
+            Arc::new(api),
+            Arc::new(Stop(trigger.clone())),
+        )
+    }
 }
 
 /// Returns the process outcome for a scheduler loop that exited with `error`.

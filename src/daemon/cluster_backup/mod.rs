@@ -5,13 +5,14 @@
 pub(super) mod manifest;
 
 use super::flags::{SchedulerPlan, Values};
+use super::services::Services;
 use crate::daemon::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::secret::hide;
 use aurora_engine::command::{AdminCommand, Command, KeyCommand};
 use aurora_model::{BackupFault, Retention};
 use aurora_net::keys::SecretKey;
-use aurora_net::rt::{self, Shutdown};
+use aurora_net::rt;
 use aurora_replog::LogHandle;
 use aurora_restic::{CLUSTER_TAG, DATA_TAG, Error, Repository, Restic};
 use aurora_scheduler::{Backups, Handle};
@@ -41,13 +42,7 @@ struct Sender {
 }
 
 /// Starts the fiber, unless this scheduler has no replica key.
-pub(super) fn start(
-    plan: &SchedulerPlan,
-    scheduler: &Handle,
-    log: &LogHandle,
-    backups: &Backups,
-    shutdown: &Shutdown,
-) {
+pub(super) fn start(plan: &SchedulerPlan, services: &Services) {
     let Some(((replica_key, _), cipher)) = plan
         .replica_key
         .clone()
@@ -56,14 +51,14 @@ pub(super) fn start(
         return;
     };
     let sender = Arc::new(Sender {
-        scheduler: scheduler.clone(),
-        backups: backups.clone(),
+        scheduler: services.scheduler.clone(),
+        backups: services.backups.clone(),
         cipher,
         keys: [replica_key, plan.agents_key.0.clone()],
         flags: plan.flags.clone(),
         host: plan.hostname.clone(),
     });
-    let (log, shutdown) = (log.clone(), shutdown.clone());
+    let (log, shutdown) = (services.log.clone(), services.shutdown.clone());
     rt::spawn("cluster backup", async move {
         sender.run(&log).or(shutdown.wait()).await
     })

@@ -8,6 +8,7 @@ mod delivery;
 mod sources;
 
 use super::flags::SchedulerPlan;
+use super::services::Services;
 use crate::daemon::timeouts;
 use aurora_api::Health;
 use aurora_api::health::Tracker;
@@ -15,15 +16,12 @@ use aurora_base::clock::{self, Instant};
 use aurora_engine::command::{AdminCommand, AlertChanges, Command};
 use aurora_engine::view::Lifecycle;
 use aurora_model::Problem;
-use aurora_net::rt::{self, Shutdown};
-use aurora_replog::LogHandle;
-use aurora_scheduler::Handle;
+use aurora_net::rt;
 use aurora_storage::ReplyCode;
 use delivery::{Delivered, Delivery};
 use futures_lite::FutureExt;
-use sources::{Sources, Stores};
+use sources::Sources;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// In a large cluster the interval is at least this multiple of the evaluation time, up to
@@ -31,17 +29,11 @@ use std::time::Duration;
 const COST_FACTOR: u32 = 50;
 
 /// Starts the monitor and returns a handle to its problems.
-pub(super) fn start(
-    plan: &SchedulerPlan,
-    scheduler: &Handle,
-    log: &LogHandle,
-    access: &Arc<aurora_access::Access>,
-    stores: Stores<'_>,
-    shutdown: Shutdown,
-) -> Health {
+pub(super) fn start(plan: &SchedulerPlan, services: &Services) -> Health {
+    let shutdown = services.shutdown.clone();
     let (health, delivery) = (Health::default(), Delivery::new(plan));
     let monitor = Monitor {
-        sources: Sources::new(plan, scheduler, log, access, stores),
+        sources: Sources::new(plan, services),
         health: health.clone(),
         leaderless: Tracker::new([], delivery.has_cluster_url()),
         delivery,

@@ -1,6 +1,7 @@
 //! Collects the facts of the health model from the running scheduler.
 
 use crate::daemon::flags::SchedulerPlan;
+use crate::daemon::services::Services;
 use crate::daemon::settings::LiveSettings;
 use aurora_access::Access;
 use aurora_api::health::{self, Disk, Evaluation, Facts, HostReport, Leader};
@@ -22,13 +23,6 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-
-pub(super) type Stores<'a> = (
-    &'a Backups,
-    &'a Bundles,
-    Arc<dyn LogMembers>,
-    &'a Arc<LiveSettings>,
-);
 
 /// The monitor's data sources.
 pub(super) struct Sources {
@@ -52,27 +46,21 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    pub(super) fn new(
-        plan: &SchedulerPlan,
-        scheduler: &Handle,
-        log: &LogHandle,
-        access: &Arc<Access>,
-        (backups, bundles, members, settings): Stores<'_>,
-    ) -> Self {
+    pub(super) fn new(plan: &SchedulerPlan, services: &Services) -> Self {
         Self {
-            scheduler: scheduler.clone(),
-            log: log.clone(),
-            access: Arc::clone(access),
+            scheduler: services.scheduler.clone(),
+            log: services.log.clone(),
+            access: Arc::clone(&services.access),
             cluster: plan.cluster.clone(),
-            members,
-            backups: backups.clone(),
+            members: Arc::clone(&services.cluster) as _,
+            backups: services.backups.clone(),
             backup_interval: plan.health.backup_interval,
-            bundles: bundles.clone(),
+            bundles: services.bundles.clone(),
             secret_cipher: plan.engine.secret_cipher.clone(),
             log_path: plan.log.path.clone(),
             tls: plan.tls.clone(),
             uses_mesos: plan.mesos.is_some(),
-            settings: Arc::clone(settings),
+            settings: Arc::clone(&services.settings),
             retention: sandbox_retention(&plan.engine),
             valid_jobs: Arc::default(),
             executor_flags: plan.engine.executor.flags.clone(),
