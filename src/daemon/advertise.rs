@@ -94,14 +94,8 @@ fn registration(advertisement: &Advertisement, endpoint: &Endpoint) -> Registrat
         additional_endpoints: BTreeMap::from([(advertisement.endpoint.clone(), endpoint.clone())]),
         shard: None,
     };
-    let Directory {
-        ensemble,
-        access,
-        session_timeout,
-        path,
-        ..
-    } = advertisement.directory.clone();
-    Registration::new(ensemble, &access, session_timeout, member.node(path, true))
+    let directory = &advertisement.directory;
+    directory.registration(member.node(directory.path.clone(), true))
 }
 
 /// Logs each registration, and each error once.

@@ -97,7 +97,7 @@ pub(crate) fn run(args: &[String], out: &mut dyn Write) -> Result<(), Failure> {
         }
     }));
     logging::flush();
-    result.map_err(|e| Failure::new(e.to_string()))
+    result.map_err(Failure::new)
 }
 
 /// Turns draining on or off. This is controlled by signals, because any task could connect to a port.

@@ -35,7 +35,7 @@ pub(super) fn load(file: &Path, replaces: Option<&str>) -> Result<(SecretKey, Ag
             };
             (key, Some(SaveKey(Arc::new(save))))
         }
-        Err(error) => return Err(Failure::new(error.to_string())),
+        Err(error) => return Err(Failure::new(error)),
         Ok(key) => (key, None),
     };
     let known = AgentsKey {

@@ -252,7 +252,7 @@ impl Daemon {
                 config.unreadable.push("a file that it includes".into());
                 return Ok(());
             }
-            result => result.map_err(|it| Failure::new(it.to_string()))?,
+            result => result.map_err(Failure::new)?,
         };
         config.warnings = startup.warnings;
         let flags = if has_same_access {

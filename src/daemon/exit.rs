@@ -1,6 +1,7 @@
 //! Exit statuses of the daemons, and the error that carries one.
 
 use super::flags::FlagError;
+use std::fmt::Display;
 use thiserror::Error;
 
 /// Success, or a requested shutdown.
@@ -25,11 +26,13 @@ pub(crate) struct Failure {
 
 impl Failure {
     /// A failure with exit status [`FAILED`].
-    pub(crate) fn new(message: String) -> Self {
-        Self {
-            message,
-            status: FAILED,
-        }
+    pub(crate) fn new(message: impl Display) -> Self {
+        Self::with_status(message.to_string(), FAILED)
+    }
+
+    /// A failure that is caused by the value of a flag.
+    pub(crate) fn of_flag(name: &str, reason: impl Display) -> Self {
+        Self::new(format!("-{name}: {reason}"))
     }
 
     /// A failure with a specific exit status.
@@ -44,12 +47,12 @@ impl Failure {
 
 impl From<FlagError> for Failure {
     fn from(error: FlagError) -> Self {
-        Self::new(error.to_string())
+        Self::new(error)
     }
 }
 
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Self {
-        Self::new(error.to_string())
+        Self::new(error)
     }
 }

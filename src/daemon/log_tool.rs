@@ -139,6 +139,16 @@ fn ensure_key(path: &Path, key: &Path, kind: KeyKind) -> Result<bool, String> {
     Ok(true)
 }
 
+/// Initializes a log and its keys without printing anything.
+pub(crate) fn initialize(log: &Path) -> Result<(), exit::Failure> {
+    let path = format!("--path={}", log.display());
+    let (args, mut stderr) = (["initialize".to_owned(), path], Vec::new());
+    if run(&args, &mut std::io::sink(), &mut stderr) != exit::OK {
+        return Err(exit::Failure::new(String::from_utf8_lossy(&stderr).trim()));
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -42,16 +42,16 @@ pub(super) fn run(
         let second = prompt("Repeat password: ", err)?;
         drop(hidden);
         if first != second {
-            return Err(Failure::new("the passwords do not match".to_owned()));
+            return Err(Failure::new("the passwords do not match"));
         }
         first
     } else {
         line()?
     };
     if password.is_empty() {
-        return Err(Failure::new("the password is empty".to_owned()));
+        return Err(Failure::new("the password is empty"));
     }
-    let hash = hash_password(&password).map_err(|it| Failure::new(it.to_string()))?;
+    let hash = hash_password(&password).map_err(Failure::new)?;
     writeln!(out, "{hash}")?;
     Ok(())
 }

@@ -243,13 +243,7 @@ impl Session<'_> {
 
     fn write_files(&self) -> Result<(), Failure> {
         self.set_status("initializing the log");
-        let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
-        let path = format!("--path={}", self.path("db").display());
-        let args = ["initialize".to_owned(), path];
-        if log_tool::run(&args, &mut stdout, &mut stderr) != 0 {
-            let text = String::from_utf8_lossy(&stderr).trim().to_owned();
-            return Err(Failure::new(text));
-        }
+        log_tool::initialize(&self.path("db"))?;
         let clusters = serde_json::json!([{
             "name": "local",
             "scheduler_uri": format!("http://127.0.0.1:{}", self.plan.http_port),
@@ -353,7 +347,7 @@ impl Session<'_> {
 
     fn check_signal(&self) -> Result<(), Failure> {
         match self.signals.try_recv() {
-            Ok(_) => Err(Failure::new("interrupted".into())),
+            Ok(_) => Err(Failure::new("interrupted")),
             Err(_) => Ok(()),
         }
     }

@@ -79,7 +79,7 @@ pub(crate) fn load(
     match keys::load(&file, KeyKind::Replica) {
         Ok(key) => Ok(Some((key, file))),
         // The file exists, and the error describes the problem.
-        Err(error) if file.exists() => Err(Failure::new(error.to_string())),
+        Err(error) if file.exists() => Err(Failure::new(error)),
         Err(error) if has_peers || flag.is_some() => Err(Failure::new(format!(
             "{error}; all schedulers of an ensemble share their keys. On the first one, aurora-log initialize \
              generates them. On every other one, copy {REPLICA_KEY} and {AGENT_KEY} from there to {} (mode 0640, same \

@@ -8,6 +8,7 @@ use super::access::{Access, Acl};
 use super::connection::{Connection, ConnectionEvent};
 use super::ensemble::Ensemble;
 use super::session::{Event, NO_AUTH, NO_NODE, NODE_EXISTS, Request, Response};
+use crate::directory::Directory;
 use crate::timeouts;
 use aurora_base::clock::Instant;
 use std::net::SocketAddr;
@@ -300,4 +301,12 @@ fn parent(path: &str, count: usize) -> Option<&str> {
     let mut ends = ends.skip(count - 1);
     let end = ends.next()?;
     Some(&path[..end]).filter(|part| part.len() > 1)
+}
+
+impl Directory {
+    /// Returns a registration of `node` with the same servers, credentials and session timeout.
+    pub fn registration(&self, node: Node) -> Registration {
+        let ensemble = self.ensemble.clone();
+        Registration::new(ensemble, &self.access, self.session_timeout, node)
+    }
 }

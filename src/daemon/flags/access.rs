@@ -28,8 +28,7 @@ pub(crate) fn access(flags: &Values) -> Result<AccessOptions, Failure> {
     if mechanism == Mechanism::Open {
         if protects_reads {
             return Err(Failure::new(
-                "-require_login_to_read=true requires authentication: -http_authentication_mechanism=BASIC"
-                    .to_owned(),
+                "-require_login_to_read=true requires authentication: -http_authentication_mechanism=BASIC",
             ));
         }
         if let Some(path) = flags.text("shiro_ini_path") {
@@ -127,7 +126,7 @@ fn realms(flags: &Values, mechanism: Mechanism) -> Result<Vec<RealmSource>, Fail
         .collect::<Result<_, _>>()?;
     if realms.is_empty() {
         return Err(Failure::new(
-            "-shiro_realm_modules must include an authorization realm".to_owned(),
+            "-shiro_realm_modules must include an authorization realm",
         ));
     }
     Ok(realms)
@@ -139,8 +138,7 @@ fn realm(flags: &Values, name: &str) -> Result<RealmSource, Failure> {
         let path = path.strip_prefix("file:").unwrap_or(path);
         return match path.split_once(':') {
             _ if path.is_empty() => Err(Failure::new(
-                "authentication requires a file of users and roles: -shiro_ini_path=FILE"
-                    .to_owned(),
+                "authentication requires a file of users and roles: -shiro_ini_path=FILE",
             )),
             Some(("classpath" | "url", _)) => Err(Failure::new(format!(
                 "-shiro_ini_path={path}: expected the path of a file"
@@ -204,9 +202,7 @@ pub(crate) fn unused_security_file(flags: &Values) -> Option<String> {
 ///
 /// Fails with a one-line message that names the file and the problem.
 pub(crate) fn open(options: &AccessOptions) -> Result<Arc<Access>, Failure> {
-    Access::open(options)
-        .map(Arc::new)
-        .map_err(|it| Failure::new(it.to_string()))
+    Access::open(options).map(Arc::new).map_err(Failure::new)
 }
 
 /// The Unix socket for local clients.

@@ -1,7 +1,7 @@
 //! The agent's flags and their conversion to options.
 
 use super::access::{access, open};
-use super::shared::{address, hostname, log_level, tls};
+use super::shared::{hostname, listen_address, log_level, tls};
 use super::{Values, agent_policy};
 use crate::daemon::exit::Failure;
 use aurora_agent::AgentOptions;
@@ -10,10 +10,9 @@ use aurora_agent::resources;
 use aurora_agent::session::{AgentKey, Drain, Timing};
 use aurora_agent::settings::Settings;
 use aurora_base::missing::MissingOk;
-use aurora_model::{Attribute, Resources};
 use log::LevelFilter;
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -155,14 +154,14 @@ impl AgentPlan {
     pub(crate) fn new(flags: &Values) -> Result<Self, Failure> {
         Ok(Self {
             options: options(flags)?,
-            log_level: log_level(flags, "log_level")?,
+            log_level: log_level(flags)?,
             exits_with_parent: flags.is_on("exit_with_parent"),
         })
     }
 }
 
 fn options(flags: &Values) -> Result<AgentOptions, Failure> {
-    let hostname = hostname(flags, "hostname")?;
+    let hostname = hostname(flags)?;
     let work_dir = std::path::absolute(flags.required("work_dir")?)?;
     let executor = executor(flags, &work_dir)?;
     let mut host = host_config(flags, HostConfig::new(work_dir, executor, &hostname))?;
@@ -174,18 +173,20 @@ fn options(flags: &Values) -> Result<AgentOptions, Failure> {
     let schedulers: Vec<String> = flags.list("scheduler").map(str::to_owned).collect();
     if schedulers.is_empty() {
         return Err(Failure::new(
-            "-scheduler is empty; expected host:port,host:port".into(),
+            "-scheduler is empty; expected host:port,host:port",
         ));
     }
-    let bad = |name: &str, e: &dyn std::fmt::Display| Failure::new(format!("-{name}: {e}"));
+    let text = |name| flags.text(name).unwrap_or_default();
     Ok(AgentOptions {
         host,
         schedulers,
         key,
-        resources: resources::parse_resources(flags.text("resources").unwrap_or(""))
-            .map_err(|e| bad("resources", &e))?,
-        attributes: attributes(flags)?,
-        revocable: revocable(flags)?,
+        resources: resources::parse_resources(text("resources"))
+            .map_err(|error| Failure::of_flag("resources", error))?,
+        attributes: resources::parse_attributes(text("attributes"))
+            .map_err(|error| Failure::of_flag("attributes", error))?,
+        revocable: resources::parse_revocable(text("revocable_resources"))
+            .map_err(|error| Failure::of_flag("revocable_resources", error))?,
         observer: observer(flags)?,
         observer_tls: tls(flags)?,
         access: open(&access(flags)?)?,
@@ -203,7 +204,7 @@ fn data_dir(flags: &Values, host: &HostConfig) -> Result<PathBuf, Failure> {
     };
     if data_dir.starts_with(&host.work_dir) {
         return Err(Failure::new(
-            "-data_dir must be outside -work_dir, which a reset or a package purge deletes".into(),
+            "-data_dir must be outside -work_dir, which a reset or a package purge deletes",
         ));
     }
     Ok(data_dir)
@@ -231,16 +232,6 @@ fn host_config(flags: &Values, host: HostConfig) -> Result<HostConfig, Failure> 
     })
 }
 
-fn attributes(flags: &Values) -> Result<Vec<Attribute>, Failure> {
-    let text = flags.text("attributes").unwrap_or("");
-    resources::parse_attributes(text).map_err(|e| Failure::new(format!("-attributes: {e}")))
-}
-
-fn revocable(flags: &Values) -> Result<Resources, Failure> {
-    let text = flags.text("revocable_resources").unwrap_or("");
-    resources::parse_revocable(text).map_err(|e| Failure::new(format!("-revocable_resources: {e}")))
-}
-
 fn percent(flags: &Values, name: &str) -> Result<u8, Failure> {
     let value = u8::try_from(flags.int(name)).ok().filter(|v| *v <= 100);
     value.ok_or_else(|| Failure::new(format!("-{name}: expected a number from 0 to 100")))
@@ -250,7 +241,7 @@ fn observer(flags: &Values) -> Result<Option<SocketAddr>, Failure> {
     if flags.int("observer_port") == -1 {
         return Ok(None);
     }
-    let ip = address(flags, "ip")?.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+    let ip = listen_address(flags)?;
     Ok(Some(SocketAddr::new(ip, flags.count("observer_port")?)))
 }
 

@@ -83,11 +83,11 @@ fn edge(flags: &Values) -> Result<EdgeSettings, Failure> {
     if !text("acme_server").is_none_or(|it| is_word(it) && is_url(it)) {
         let message =
             "-acme_server: expected an https:// URL without a password, spaces, quotes or braces";
-        return Err(Failure::new(message.into()));
+        return Err(Failure::new(message));
     }
     if !text("acme_email").is_none_or(|it| is_word(it) && is_email(it)) {
         let message = "-acme_email: expected an email address without spaces, quotes or braces";
-        return Err(Failure::new(message.into()));
+        return Err(Failure::new(message));
     }
     authorities(flags, "acme_ca_file")?;
     if let Some(pem) = flags.text("edge_certificates_file") {
@@ -109,8 +109,7 @@ fn authorities(flags: &Values, name: &str) -> Result<Vec<Vec<u8>>, Failure> {
         Some(pem) if pem.contains("PRIVATE KEY") => Err(Failure::new(format!(
             "-{name} is not kept secret; remove the private key from the file"
         ))),
-        Some(pem) => tls::parse_certificates(&format!("-{name}"), pem)
-            .map_err(|it| Failure::new(it.to_string())),
+        Some(pem) => tls::parse_certificates(&format!("-{name}"), pem).map_err(Failure::new),
     }
 }
 
@@ -140,11 +139,11 @@ fn registries(flags: &Values) -> Result<RegistryOptions, Failure> {
     let mut options = RegistryOptions::default();
     for mirror in flags.list("registry_mirrors") {
         let added = options.add_mirror(mirror);
-        added.map_err(|reason| Failure::new(format!("-registry_mirrors: {reason}")))?;
+        added.map_err(|reason| Failure::of_flag("registry_mirrors", reason))?;
     }
     for registry in flags.list("insecure_registries") {
         let added = options.add_insecure(registry);
-        added.map_err(|reason| Failure::new(format!("-insecure_registries: {reason}")))?;
+        added.map_err(|reason| Failure::of_flag("insecure_registries", reason))?;
     }
     options.authorities = authorities(flags, "registry_ca_file")?;
     Ok(options)
@@ -173,7 +172,7 @@ fn limits(flags: &Values) -> Result<LimitConfig, Failure> {
     let memory_interval = flags.time("memory_check_interval");
     if memory_interval.is_zero() {
         let text = "-memory_check_interval: expected a positive value";
-        return Err(Failure::new(text.into()));
+        return Err(Failure::new(text));
     }
     if let Some(root) = root
         && root.split('/').any(|part| part == "..")

@@ -72,9 +72,9 @@ pub(super) fn check_driver(flags: &Values) -> Result<Option<String>, Failure> {
         "V0_DRIVER" => Ok(Some(format!(
             "-{FLAG}=V0_DRIVER has no effect: the scheduler always uses the Mesos v1 HTTP API"
         ))),
-        other => Err(invalid(
+        other => Err(Failure::of_flag(
             FLAG,
-            &format!("expected SCHEDULER_DRIVER, V0_DRIVER or V1_DRIVER, got {other}"),
+            format!("expected SCHEDULER_DRIVER, V0_DRIVER or V1_DRIVER, got {other}"),
         )),
     }
 }
@@ -106,9 +106,9 @@ pub(super) fn mesos_options(
     let home = flags.is_on("thermos_home_in_sandbox");
     let own = aurora_executor(setup, overhead, home, mounts);
     if executors.insert(AURORA_EXECUTOR.to_owned(), own).is_some() {
-        return Err(invalid(
+        return Err(Failure::of_flag(
             "custom_executor_config",
-            &format!("the name {AURORA_EXECUTOR} is reserved"),
+            format!("the name {AURORA_EXECUTOR} is reserved"),
         ));
     }
     // The scheduler reserves the same overhead for every executor, so use the largest.
@@ -119,7 +119,7 @@ pub(super) fn mesos_options(
     let jitter = flags.time("offer_hold_jitter_window");
     Ok(MesosOptions {
         master: MasterAddress::parse(master)
-            .map_err(|reason| invalid("mesos_master_address", &reason.to_string()))?,
+            .map_err(|reason| Failure::of_flag("mesos_master_address", reason))?,
         transport: Transport::default(),
         framework: framework(flags, hostname, login.as_ref()),
         credentials: login,
@@ -144,10 +144,6 @@ fn largest(one: Resources, other: Resources) -> Resources {
         disk_mb: one.disk_mb.max(other.disk_mb),
         ..Resources::default()
     }
-}
-
-fn invalid(flag: &str, reason: &str) -> Failure {
-    Failure::new(format!("-{flag}: {reason}"))
 }
 
 /// The `FrameworkInfo` to register with. The framework ID is stored in the log.
@@ -187,13 +183,13 @@ fn credentials(flags: &Values) -> Result<Option<Credentials>, Failure> {
         Err(error) if error.kind() == ErrorKind::InvalidData => std::fs::read(path),
         read => read.map(String::into_bytes),
     };
-    let bytes = bytes.map_err(|error| invalid(FLAG, &format!("{path}: {error}")))?;
+    let bytes = bytes.map_err(|error| Failure::of_flag(FLAG, format!("{path}: {error}")))?;
     let mut values = properties::parse(&bytes).map_err(|line| {
         let reason = format!("{path}: line {line}: invalid \\u escape; write a backslash as \\\\");
-        invalid(FLAG, &reason)
+        Failure::of_flag(FLAG, reason)
     })?;
     let mut value = |name: &str| {
-        let missing = || invalid(FLAG, &format!("{path}: expected a line {name}=..."));
+        let missing = || Failure::of_flag(FLAG, format!("{path}: expected a line {name}=..."));
         values.remove(name).ok_or_else(missing)
     };
     Ok(Some(Credentials {
@@ -208,7 +204,7 @@ fn custom_executors(flags: &Values) -> Result<BTreeMap<String, Executor>, Failur
     let Some(path) = flags.text("custom_executor_config") else {
         return Ok(BTreeMap::new());
     };
-    config_file::load(path, parse_executors).map_err(|error| invalid(FLAG, &error.to_string()))
+    config_file::load(path, parse_executors).map_err(|error| Failure::of_flag(FLAG, error))
 }
 
 fn parse_executors(text: &str) -> Result<BTreeMap<String, Executor>, ParseError> {

@@ -2,12 +2,12 @@
 
 use super::Values;
 use super::access::{access, open};
-use super::shared::{address, log_level, system_hostname, tls};
+use super::shared::{listen_address, log_level, system_hostname, tls};
 use crate::daemon::exit::Failure;
 use aurora_access::Access;
 use aurora_net::tls::ServerTls;
 use log::LevelFilter;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -78,9 +78,9 @@ impl ObserverPlan {
     ///
     /// Fails on the first invalid flag.
     pub(crate) fn new(flags: &Values) -> Result<Self, Failure> {
-        let log_level = log_level(flags, "log_level")?;
+        let log_level = log_level(flags)?;
         let root = std::path::absolute(flags.required("mesos_root")?)?;
-        let ip = address(flags, "ip")?.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+        let ip = listen_address(flags)?;
         Ok(Self {
             root,
             address: SocketAddr::new(ip, flags.count("port")?),

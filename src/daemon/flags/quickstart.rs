@@ -51,8 +51,6 @@ fn directory(flags: &Values) -> Result<PathBuf, Failure> {
             .map_err(|e| Failure::new(format!("-dir={dir} is not a valid path: {e}")));
     }
     aurora_client::context::quickstart_dir().ok_or_else(|| {
-        Failure::new(
-            "neither HOME nor XDG_STATE_HOME is set; specify a directory with -dir=DIR".into(),
-        )
+        Failure::new("neither HOME nor XDG_STATE_HOME is set; specify a directory with -dir=DIR")
     })
 }

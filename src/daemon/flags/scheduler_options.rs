@@ -2,7 +2,7 @@
 
 use super::access::{access, local_socket, lockout_warning, unused_security_file, warning};
 use super::mesos::{check_driver, check_without_master, mesos_options};
-use super::shared::{address, certificate_name_warning, hostname, log_level, tls};
+use super::shared::{address, certificate_name_warning, hostname, listen_address, log_level, tls};
 use super::{Values, containers, zookeeper};
 use crate::daemon::advertise::Advertisement;
 use crate::daemon::backups::BackupPlan;
@@ -38,7 +38,7 @@ use aurora_scheduler::backups::{BackupDirectory, BackupOptions};
 use aurora_scheduler::bundles::BundleOptions;
 use log::LevelFilter;
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -115,9 +115,9 @@ impl SchedulerPlan {
     /// Fails on the first invalid flag.
     pub(crate) fn new(flags: &Values, group: Option<Group>) -> Result<Self, Failure> {
         let path = std::path::absolute(flags.required("native_log_file_path")?)?;
-        let ip = address(flags, "ip")?.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+        let ip = listen_address(flags)?;
         let peer_ip = address(flags, "peer_ip")?.unwrap_or(ip);
-        let hostname = hostname(flags, "hostname")?;
+        let hostname = hostname(flags)?;
         let peer_port = flags.count("peer_port")?;
         let discovery = zookeeper::peer_discovery(flags, &hostname, &path)?;
         let log = log_options(flags, &path, &hostname, group.as_ref(), discovery.is_some())?;
@@ -176,7 +176,7 @@ impl SchedulerPlan {
             webhook: webhook(flags)?,
             health: super::health::options(flags)?,
             advertisement: zookeeper::advertisement(flags)?,
-            log_level: log_level(flags, "log_level")?,
+            log_level: log_level(flags)?,
             exits_with_parent: flags.is_on("exit_with_parent"),
             flags: flags.clone(),
             warnings,
@@ -228,7 +228,7 @@ fn mesos_plan(
     let overhead = engine.executor_overhead;
     let mut options = mesos_options(flags, master, hostname, &engine.executor, overhead)?;
     let transport = Transport::from_variables(&|name| std::env::var(name).ok());
-    let (transport, tls_warnings) = transport.map_err(|it| Failure::new(it.to_string()))?;
+    let (transport, tls_warnings) = transport.map_err(Failure::new)?;
     options.transport = transport;
     warnings.extend(tls_warnings);
     engine.executor_overhead = options.overhead;
@@ -260,7 +260,7 @@ fn log_options(
     if !replicas.addresses.is_empty() || !(has_stored_members || uses_discovery) {
         replicas
             .check_quorum(quorum_size)
-            .map_err(|reason| Failure::new(format!("-native_log_quorum_size: {reason}")))?;
+            .map_err(|reason| Failure::of_flag("native_log_quorum_size", reason))?;
     }
     Ok(LogOptions {
         path: path.to_owned(),
@@ -398,7 +398,7 @@ pub(super) fn executor_setup(flags: &Values) -> Result<(ExecutorSetup, Vec<Strin
 
 /// Returns warnings about options of our executor that have no effect.
 fn check_executor_flags(options: &str) -> Result<Vec<String>, Failure> {
-    let invalid = |reason: String| Failure::new(format!("-thermos_executor_flags: {reason}"));
+    let invalid = |reason: String| Failure::of_flag("thermos_executor_flags", reason);
     let read = ExecutorFlags::of_text(options).map_err(|error| invalid(error.to_string()))?;
     if read.task_dir.is_some() {
         return Err(invalid("--task-dir is reserved for the agent".to_owned()));
@@ -541,14 +541,14 @@ fn history_options(flags: &Values) -> Result<EngineOptions, Failure> {
 fn cron_zone(flags: &Values) -> Result<Arc<str>, Failure> {
     let text = flags.text("cron_timezone").unwrap_or("GMT");
     let zone = Zone::named(text);
-    let zone = zone.map_err(|error| Failure::new(format!("-cron_timezone: {error}")))?;
+    let zone = zone.map_err(|error| Failure::of_flag("cron_timezone", error))?;
     Ok(zone.name().into())
 }
 
 pub(super) fn api_config(flags: &Values, tiers: Tiers) -> Result<ApiConfig, Failure> {
     let pattern = flags.text("allowed_job_environments").unwrap_or_default();
     let environments = EnvironmentRule::new(pattern)
-        .map_err(|e| Failure::new(format!("-allowed_job_environments: {e}")))?;
+        .map_err(|e| Failure::of_flag("allowed_job_environments", e))?;
     let mut container_types = BTreeSet::new();
     for name in flags.list("allowed_container_types") {
         container_types.insert(match name {
@@ -597,7 +597,7 @@ fn expose_rules(flags: &Values) -> Result<ExposeRules, Failure> {
     let privileged = flags.text("allow_privileged_ports").unwrap_or_default();
     Ok(ExposeRules {
         privileged: ExposeRules::parse_privileged(privileged)
-            .map_err(|error| Failure::new(format!("-allow_privileged_ports: {error}")))?,
+            .map_err(|error| Failure::of_flag("allow_privileged_ports", error))?,
         reserved: [flags.count("http_port")?, flags.count("peer_port")?].into(),
         has_private_networks: flags.is_on("private_image_networks"),
     })

@@ -4,18 +4,18 @@ use super::Values;
 use crate::daemon::exit::Failure;
 use aurora_net::tls::{ServerTls, TlsFiles};
 use log::LevelFilter;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// The value of a flag for a log level.
 ///
 /// # Errors
 ///
 /// An unknown level.
-pub(crate) fn log_level(flags: &Values, name: &str) -> Result<LevelFilter, Failure> {
-    let text = flags.text(name).unwrap_or("INFO");
+pub(crate) fn log_level(flags: &Values) -> Result<LevelFilter, Failure> {
+    let text = flags.text("log_level").unwrap_or("INFO");
     text.parse().map_err(|_| {
         Failure::new(format!(
-            "-{name}={text}: expected one of OFF, ERROR, WARN, INFO, DEBUG, TRACE"
+            "-log_level={text}: expected one of OFF, ERROR, WARN, INFO, DEBUG, TRACE"
         ))
     })
 }
@@ -52,11 +52,11 @@ pub(crate) fn tls(flags: &Values) -> Result<Option<ServerTls>, Failure> {
         },
         (Some(_), None) => {
             let reason = "-tls_certificate_file requires a private key: -tls_key_file=FILE";
-            return Err(Failure::new(reason.into()));
+            return Err(Failure::new(reason));
         }
         (None, Some(_)) => {
             let reason = "-tls_key_file requires a certificate: -tls_certificate_file=FILE";
-            return Err(Failure::new(reason.into()));
+            return Err(Failure::new(reason));
         }
     };
     let tls = ServerTls::load(files);
@@ -79,8 +79,8 @@ pub(crate) fn certificate_name_warning(flags: &Values, host: &str) -> Option<Str
 /// # Errors
 ///
 /// See [`system_hostname`].
-pub(crate) fn hostname(flags: &Values, name: &str) -> Result<String, Failure> {
-    match flags.text(name) {
+pub(crate) fn hostname(flags: &Values) -> Result<String, Failure> {
+    match flags.text("hostname") {
         Some(name) => Ok(name.to_owned()),
         None => system_hostname(),
     }
@@ -94,5 +94,10 @@ pub(crate) fn hostname(flags: &Values, name: &str) -> Result<String, Failure> {
 pub(crate) fn system_hostname() -> Result<String, Failure> {
     let name = nix::unistd::gethostname().map_err(std::io::Error::from)?;
     name.into_string()
-        .map_err(|_| Failure::new("the system hostname is not valid UTF-8; set -hostname".into()))
+        .map_err(|_| Failure::new("the system hostname is not valid UTF-8; set -hostname"))
+}
+
+/// Returns the value of `-ip`, or else all addresses.
+pub(crate) fn listen_address(flags: &Values) -> Result<IpAddr, Failure> {
+    Ok(address(flags, "ip")?.unwrap_or(Ipv4Addr::UNSPECIFIED.into()))
 }

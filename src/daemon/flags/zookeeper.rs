@@ -38,7 +38,7 @@ pub(super) fn advertisement(flags: &Values) -> Result<Option<Advertisement>, Fai
     if flags.is_on("zk_in_proc") {
         let reason = "-zk_in_proc: there is no embedded ZooKeeper, and none is required. Remove the flag, or list your \
                    servers in -zk_endpoints; clients can use scheduler_uri in clusters.json instead";
-        return Err(Failure::new(reason.to_owned()));
+        return Err(Failure::new(reason));
     }
     let needs = |one: &str, other: &str| Err(Failure::new(format!("-{one} needs -{other}")));
     let (ensemble, path) = match (ensemble(flags)?, flags.text("serverset_path")) {
@@ -82,7 +82,7 @@ pub(super) fn peer_discovery(
     let port = flags.count("peer_port")?;
     if port == 0 {
         let reason = "-native_log_zk_group_path needs a fixed port: set -peer_port";
-        return Err(Failure::new(reason.to_owned()));
+        return Err(Failure::new(reason));
     }
     let is_default = |flag| flags.text(flag).is_none();
     Ok(Some(PeerDiscovery {

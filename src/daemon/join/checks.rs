@@ -12,6 +12,14 @@ use aurora_client::context::Context;
 use aurora_replog::Successor;
 use std::net::TcpListener;
 
+/// The flags that define an ensemble without a join.
+pub(super) const ENSEMBLE_FLAGS: [&str; 4] = [
+    "native_log_join",
+    "native_log_peers",
+    "native_log_quorum_size",
+    "native_log_zk_group_path",
+];
+
 /// The remedy for a host of another cluster. It deletes nothing, because a restored cluster has a new log and possibly
 /// new keys, but still needs the data directories on this host.
 fn how_to_leave(local: &Installation) -> String {
@@ -204,14 +212,8 @@ pub(super) fn scheduler(
     let missing =
         "this token is for a scheduler, but the aurora-scheduler package is not installed";
     let flags = local.scheduler.as_ref().ok_or(missing)?;
-    let conflicting = [
-        "mesos_master_address",
-        "native_log_join",
-        "native_log_peers",
-        "native_log_quorum_size",
-        "native_log_zk_group_path",
-    ];
-    let changed = conflicting.into_iter().find(|it| flags.is_changed(it));
+    let mut conflicting = ["mesos_master_address"].into_iter().chain(ENSEMBLE_FLAGS);
+    let changed = conflicting.find(|it| flags.is_changed(it));
     if let Some((name, source)) = changed.and_then(|name| Some((name, flags.source(name)?))) {
         return Err(format!(
             "{source} sets -{name}, which conflicts with joining; restore its default and run this command again"

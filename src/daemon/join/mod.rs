@@ -280,7 +280,7 @@ fn lock() -> Result<File, String> {
 fn new_claim() -> String {
     let mut bytes = [0; 16];
     secret_bytes(&mut bytes);
-    format!("{:032x}", u128::from_be_bytes(bytes))
+    hex::encode(bytes)
 }
 
 fn is_host_name(name: &str) -> bool {

@@ -45,8 +45,7 @@ struct Client {
 impl Client {
     /// Returns the stored form of a claim. Storing the claim itself would let a reader of the log reuse a leaked token.
     fn digest(&self, claim: &str) -> String {
-        let digest = self.key.derive(claim);
-        digest.iter().map(|it| format!("{it:02x}")).collect()
+        hex::encode(self.key.derive(claim))
     }
 }
 

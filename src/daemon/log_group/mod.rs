@@ -18,9 +18,7 @@ use aurora_base::{config_file, durable};
 use aurora_net::keys::SecretKey;
 use aurora_net::rt::{self, Notify};
 use aurora_zookeeper::member::{Endpoint, PREFIX};
-use aurora_zookeeper::{
-    Directory, Node, Registration, RegistrationEvent, RegistrationThread, Watch, WatchEvent,
-};
+use aurora_zookeeper::{Directory, Node, RegistrationEvent, RegistrationThread, Watch, WatchEvent};
 use key_exchange::KeyExchange;
 use roster::{Entry, Roster};
 use std::io;
@@ -125,20 +123,13 @@ impl PeerDiscovery {
     }
 
     fn register(&self, entry: &Entry, status: Arc<Status>) -> io::Result<RegistrationThread> {
-        let Directory {
-            ensemble,
-            access,
-            session_timeout,
-            path,
-            ..
-        } = self.directory.clone();
         let node = Node {
-            directory: path,
+            directory: self.directory.path.clone(),
             name: PREFIX.to_owned(),
             data: entry.encode(),
             replaces_older: false,
         };
-        let registration = Registration::new(ensemble, &access, session_timeout, node);
+        let registration = self.directory.registration(node);
         RegistrationThread::start(registration, move |event| {
             log::debug!("ZooKeeper log group event: {event:?}");
             *status.registration_error.lock() = match event {

@@ -95,14 +95,9 @@ fn check_unused(local: &Installation, is_repeat: bool) -> Result<bool> {
         .zip(local.log_path())
         .ok_or(NO_SCHEDULER)?;
     let log = local.log()?.unwrap_or_default();
-    let ensemble = [
-        "native_log_join",
-        "native_log_peers",
-        "native_log_quorum_size",
-        "native_log_zk_group_path",
-    ];
+
     let has_joined = State::load()?.is_some_and(|it| it.membership.is_some());
-    let has_peers = log.has_peers || ensemble.iter().any(|it| flags.is_changed(it));
+    let has_peers = log.has_peers || checks::ENSEMBLE_FLAGS.iter().any(|it| flags.is_changed(it));
     let (cause, more) = if has_joined || has_peers || checks::configured_scheduler(local).is_some()
     {
         let more = format!(", as well as {DIRECTORY} and any flags that name other schedulers");
@@ -196,17 +191,7 @@ fn reset(local: &Installation, keys: &Keys, ctx: &mut Context<'_>) -> Result<()>
         files::remove(&file, ctx)?;
     }
     install::keys(local, keys, ctx)?;
-    let (arguments, mut error) = (
-        [
-            "initialize".to_owned(),
-            format!("--path={}", path.display()),
-        ],
-        Vec::new(),
-    );
-    if log_tool::run(&arguments, &mut io::sink(), &mut error) != 0 {
-        return Err(String::from_utf8_lossy(&error).trim().into());
-    }
-    Ok(())
+    Ok(log_tool::initialize(&path)?)
 }
 
 /// Starts the services, and returns a URL that leads to the scheduler's local socket.
