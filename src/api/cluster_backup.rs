@@ -6,7 +6,7 @@ use super::{Api, Origin};
 use aurora_base::clock::Timestamp;
 use aurora_base::rng::Rng;
 use aurora_base::secret::hide;
-use aurora_engine::command::{AdminCommand, Command};
+use aurora_engine::command::AdminCommand;
 use aurora_restic::Repository;
 use aurora_storage::ClusterBackup;
 use aurora_storage::secrets::SecretId;
@@ -41,11 +41,8 @@ impl Api {
         new: ClusterBackup,
     ) -> Handled {
         let (old, new) = (Arc::clone(old), Arc::new(new));
-        self.submit(
-            origin,
-            Command::Admin(AdminCommand::ReplaceClusterBackup { old, new }),
-        )
-        .await
+        self.admin(origin, AdminCommand::ReplaceClusterBackup { old, new })
+            .await
     }
 
     pub(super) async fn start_cluster_backup(
@@ -77,7 +74,8 @@ impl Api {
         };
         Repository::from_json(&settings).map_err(|it| respond::invalid(it.to_string()))?;
         // No role has an empty name.
-        let requested = seal(cipher, SecretId::new("", "", "cluster-backup"), &settings);
+        let id = SecretId::new("", "", "cluster-backup");
+        let requested = seal(cipher, id, 1, &settings);
         let mut new = ClusterBackup::clone(old);
         (new.requested, new.rejection) = (Some(Arc::new(requested)), None);
         new.is_setup = is_setup;

@@ -4,7 +4,7 @@ use super::respond::{self, Handled};
 use super::{Api, Origin};
 use aurora_base::clock;
 use aurora_base::rng::Rng;
-use aurora_engine::command::{AdminCommand, Command};
+use aurora_engine::command::AdminCommand;
 use aurora_net::keys::SecretKey;
 use aurora_net::token::Token;
 use aurora_storage::Invitation;
@@ -64,11 +64,8 @@ impl Api {
             claim: None,
         });
         // A deduplicated retry would return a token for an ID that was never stored.
-        let origin = Origin {
-            request_id: None,
-            ..origin
-        };
-        let outcome = self.submit(origin, Command::Admin(command)).await?;
+        let origin = origin.without_request_id();
+        let outcome = self.admin(origin, command).await?;
         if !outcome.is_ok() {
             return Ok(outcome);
         }

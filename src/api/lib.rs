@@ -62,7 +62,7 @@ use aurora_base::clock;
 use aurora_base::sync::Live;
 use aurora_domain::validate::Rules;
 use aurora_engine::command::request_of;
-use aurora_engine::command::{JobAction, UpdateChange};
+use aurora_engine::command::{AdminCommand, JobAction, UpdateChange};
 use aurora_engine::view::STOOD_DOWN;
 use aurora_scheduler::{Backups, Handle};
 use aurora_storage::secrets::SecretCipher;
@@ -121,6 +121,12 @@ impl Origin<'_> {
     /// Returns the user name to record in the tables.
     fn user(self) -> String {
         self.caller.name().to_owned()
+    }
+
+    /// For a command whose reply must not be cached.
+    fn without_request_id(mut self) -> Self {
+        self.request_id = None;
+        self
     }
 }
 
@@ -345,9 +351,11 @@ impl Api {
             R::MaintenanceStatus(args) => self.maintenance_status(&args).await?.into(),
             R::EndMaintenance(args) => self.end_maintenance(by, *args).await?,
             R::SlaDrainHosts(args) => self.sla_drain_hosts(by, *args).await?,
-            R::Snapshot(_) => self.snapshot(by).await?,
+            R::Snapshot(_) => self.admin(by, AdminCommand::Snapshot).await?,
             R::TriggerExplicitTaskReconciliation(args) => self.reconcile(by, *args).await?,
-            R::TriggerImplicitTaskReconciliation(_) => self.reconcile_implicitly(by).await?,
+            R::TriggerImplicitTaskReconciliation(_) => {
+                self.admin(by, AdminCommand::ReconcileImplicitly).await?
+            }
             R::PruneTasks(args) => self.prune_tasks(by, *args).await?,
             R::ListHosts(args) => self.list_hosts(&args).await?.into(),
             R::RemoveHost(args) => self.remove_host(by, *args).await?,

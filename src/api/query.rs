@@ -17,16 +17,15 @@ use std::sync::Arc;
 /// Fails if the query is missing or contains an invalid job key.
 pub(super) fn task_query(query: Option<&api::TaskQuery>) -> Result<TaskQuery, Rejection> {
     let query = respond::required(query, "query")?;
-    let role = query.role.as_deref().filter(|role| !role.trim().is_empty());
+    let role = non_blank(query.role.as_deref());
     if let (Some(role), Some(environment), Some(name)) = (role, &query.environment, &query.job_name)
         && JobKey::new(role, environment, name).is_err()
     {
         return Err(bad_key(&format!("{role}/{environment}/{name}")));
     }
-    let jobs = query
-        .job_keys
-        .iter()
-        .map(|key| convert::job_key(Some(key)).map_err(|_| bad_key(&written(key))));
+    let jobs = query.job_keys.iter().map(|key| {
+        convert::job_key(Some(key)).map_err(|_| bad_key(&convert::format_key(Some(key))))
+    });
     Ok(TaskQuery {
         role: role.map(str::to_owned),
         environment: query.environment.clone(),
@@ -46,14 +45,8 @@ pub(super) fn task_query(query: Option<&api::TaskQuery>) -> Result<TaskQuery, Re
 }
 
 fn bad_key(key: &str) -> Rejection {
-    let shown: String = key.chars().take(300).collect();
+    let shown = respond::excerpt(key);
     respond::error(format!("Invalid job key format: {shown}"))
-}
-
-fn written(key: &api::JobKey) -> String {
-    let part = |part: &Option<String>| part.clone().unwrap_or_else(|| "null".to_owned());
-    let (role, environment, name) = (&key.role, &key.environment, &key.name);
-    format!("{}/{}/{}", part(role), part(environment), part(name))
 }
 
 /// Runs a query, and counts it by the index that it uses.
@@ -117,4 +110,9 @@ pub(super) fn register() {
 pub(super) fn show(query: &api::TaskQuery) -> String {
     let text = plain_json::to_bytes(query);
     String::from_utf8_lossy(&text).chars().take(1000).collect()
+}
+
+/// Treats a blank argument as unset.
+pub(super) fn non_blank(text: Option<&str>) -> Option<&str> {
+    text.filter(|text| !text.trim().is_empty())
 }

@@ -1,6 +1,6 @@
 //! Methods that read tasks, quotas and tiers.
 
-use super::query::{fetch, show, task_query};
+use super::query::{fetch, non_blank, show, task_query};
 use super::respond::{self, Listing, ReadResult};
 use super::{Api, redact};
 use aurora_access::Caller;
@@ -110,10 +110,7 @@ impl Api {
     }
 
     pub(super) async fn get_quota(&self, args: &GetQuota) -> ReadResult {
-        let role = args
-            .owner_role
-            .as_deref()
-            .filter(|role| !role.trim().is_empty());
+        let role = non_blank(args.owner_role.as_deref());
         let role = respond::required(role, "ownerRole")?;
         let tables = self.scheduler.read().await?;
         let used = tables.consumption(role);

@@ -4,7 +4,7 @@ use super::query::task_query;
 use super::respond::Handled;
 use super::respond::{self, ReadResult, Rejection};
 use super::{Api, Origin, upstream_backup};
-use aurora_engine::command::{AdminCommand, Command, Restored};
+use aurora_engine::command::{AdminCommand, Restored};
 use aurora_engine::view::View;
 use aurora_model::TaskId;
 use aurora_net::rt;
@@ -62,9 +62,7 @@ fn unknown(tables: &Tables, view: &View, staged: &Tables) -> Vec<String> {
 /// deletion.
 fn nothing_deleted(missing: &[&TaskId]) -> Rejection {
     let named = missing.iter().take(UNKNOWN_MAX);
-    let named: Vec<String> = named
-        .map(|id| id.as_str().chars().take(300).collect())
-        .collect();
+    let named: Vec<String> = named.map(|id| respond::excerpt(id.as_str())).collect();
     respond::error(format!(
         "The loaded backup has no task {}; nothing was deleted.",
         named.join(", ")
@@ -214,6 +212,6 @@ impl Api {
         let command = AdminCommand::Restore(Restored(tables));
         // ORDER: before the command, because the scheduler exits after it.
         self.backups()?.remove_uploads().await;
-        self.submit(origin, Command::Admin(command)).await
+        self.admin(origin, command).await
     }
 }

@@ -139,3 +139,8 @@ impl From<Invalid> for Rejection {
         reject(ResponseCode::InvalidRequest, messages)
     }
 }
+
+/// Returns as much of a caller's text as a message may quote.
+pub(super) fn excerpt(text: &str) -> String {
+    text.chars().take(300).collect()
+}

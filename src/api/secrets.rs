@@ -23,13 +23,18 @@ pub(crate) const NO_KEY: &str = "This scheduler has no replica.key to encrypt se
     restart the scheduler.";
 
 /// Encrypts a credential of the cluster itself, which has no versions.
-pub(crate) fn seal(cipher: &SecretCipher, id: SecretId, value: &[u8]) -> StoredSecret {
+pub(crate) fn seal(
+    cipher: &SecretCipher,
+    id: SecretId,
+    version: u64,
+    value: &[u8],
+) -> StoredSecret {
     let mut nonce = [0; 12];
     secret_bytes(&mut nonce);
     StoredSecret {
-        sealed: cipher.seal(&id, 1, value, nonce),
+        sealed: cipher.seal(&id, version, value, nonce),
         id,
-        version: 1,
+        version,
         at: clock::wall(),
         user: String::new(),
     }
@@ -116,6 +121,11 @@ pub(super) fn scope(request: &Request) -> Option<Result<Option<(&str, &str)>, Re
 }
 
 impl Api {
+    pub(super) fn cipher(&self) -> Result<&SecretCipher, Rejection> {
+        let cipher = self.secret_cipher.as_deref();
+        cipher.ok_or_else(|| respond::error(NO_KEY))
+    }
+
     fn secret_reader<'a>(&'a self, tables: &'a Tables) -> SecretReader<'a> {
         let cipher = self.secret_cipher.as_deref();
         tables.secrets().reader(cipher, &self.cluster_name)
@@ -150,10 +160,7 @@ impl Api {
         let value = respond::required(args.dry_run_value.or(args.value), "value")?;
         value.check().map_err(|it| respond::invalid(it.as_str()))?;
         let value = value.0.as_bytes();
-        let cipher = self
-            .secret_cipher
-            .as_ref()
-            .ok_or_else(|| respond::error(NO_KEY))?;
+        let cipher = self.cipher()?;
         let has_value = |tables: &Tables| {
             let current = tables.secrets().current(&id).and_then(|it| cipher.open(it));
             current.is_some_and(|it| it.0 == value)
@@ -169,14 +176,9 @@ impl Api {
             return Ok(self.set_result(&tables, &id, false));
         }
         let version = tables.secrets().current(&id).map_or(0, |it| it.version) + 1;
-        let mut nonce = [0; 12];
-        secret_bytes(&mut nonce);
         let secret = StoredSecret {
-            sealed: cipher.seal(&id, version, value, nonce),
-            id: id.clone(),
-            version,
-            at: clock::wall(),
             user: origin.user(),
+            ..seal(cipher, id.clone(), version, value)
         };
         let command = Command::Secret(SecretCommand::Set(Arc::new(secret)));
         let outcome = self.submit(origin, command).await?;

@@ -1,12 +1,12 @@
 //! Methods for cluster settings.
 
 use super::respond::{self, Handled, ReadResult, Rejection};
-use super::secrets::{NO_KEY, seal};
+use super::secrets::seal;
 use super::{Api, ApiConfig, Origin};
 use aurora_base::clock;
 use aurora_base::secret::hide;
 use aurora_base::sync::Live;
-use aurora_engine::command::{AdminCommand, Command};
+use aurora_engine::command::AdminCommand;
 use aurora_engine::view::View;
 use aurora_model::settings;
 use aurora_net::rt;
@@ -114,13 +114,10 @@ impl Api {
             .check(&name, args.value.as_ref().map(|it| it.0.as_str()))?;
         let text = respond::required(args.value, "value")?.0;
         let value = if settings::is_credential(&name) {
-            let cipher = self
-                .secret_cipher
-                .as_ref()
-                .ok_or_else(|| respond::error(NO_KEY))?;
+            let cipher = self.cipher()?;
             // No role has an empty name.
             let id = SecretId::new("", "setting", &name);
-            SettingValue::Sealed(Arc::new(seal(cipher, id, text.as_bytes())))
+            SettingValue::Sealed(Arc::new(seal(cipher, id, 1, text.as_bytes())))
         } else {
             SettingValue::Plain(text)
         };
@@ -131,7 +128,7 @@ impl Api {
             user: origin.user(),
         };
         let command = AdminCommand::SetSetting(Arc::new(setting));
-        self.submit(origin, Command::Admin(command)).await
+        self.admin(origin, command).await
     }
 
     pub(super) async fn unset_setting(&self, origin: Origin<'_>, args: UnsetSetting) -> Handled {
@@ -140,8 +137,7 @@ impl Api {
         if !self.scheduler.read().await?.settings().contains_key(&name) {
             self.settings()?.check(&name, None)?;
         }
-        self.submit(origin, Command::Admin(AdminCommand::UnsetSetting(name)))
-            .await
+        self.admin(origin, AdminCommand::UnsetSetting(name)).await
     }
 
     pub(super) async fn list_settings(&self) -> ReadResult {

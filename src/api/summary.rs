@@ -1,5 +1,6 @@
 //! Methods that summarize tasks by job and by role.
 
+use super::query::non_blank;
 use super::respond::{self, ReadResult};
 use super::{Api, redact};
 use aurora_access::Caller;
@@ -18,7 +19,7 @@ use std::sync::Arc;
 impl Api {
     pub(super) async fn get_jobs(&self, caller: &Caller, args: &GetJobs) -> ReadResult {
         let tables = self.scheduler.read().await?;
-        let role = restriction(args.owner_role.as_ref());
+        let role = non_blank(args.owner_role.as_deref());
         let mut configs = BTreeMap::new();
         for job in jobs(&tables, role) {
             let active: Vec<_> = tables.active_tasks_of_job(job).collect();
@@ -44,7 +45,7 @@ impl Api {
         args: &GetJobSummary,
     ) -> ReadResult {
         let tables = self.scheduler.read().await?;
-        let role = restriction(args.role.as_ref());
+        let role = non_blank(args.role.as_deref());
         let now = clock::wall();
         let mut summaries = BTreeMap::new();
         for job in jobs(&tables, role) {
@@ -110,12 +111,6 @@ impl Api {
             }),
         }))
     }
-}
-
-/// Returns the role filter, or `None` if it is blank.
-fn restriction(role: Option<&String>) -> Option<&str> {
-    role.map(String::as_str)
-        .filter(|role| !role.trim().is_empty())
 }
 
 fn jobs<'a>(

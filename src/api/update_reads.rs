@@ -1,10 +1,10 @@
 //! Methods that read job updates.
 
+use super::Api;
 use super::overlap;
 use super::redact::{self, Hidden};
 use super::respond::Handled;
 use super::respond::{self, Listing, ReadResult, Rejection};
-use super::{Api, Outcome};
 use aurora_access::Caller;
 use aurora_base::{clock, stats};
 use aurora_domain::update::group;
@@ -128,16 +128,10 @@ impl Api {
         caller: &Caller,
         args: &GetJobUpdateDetails,
     ) -> Handled {
-        match &args.query {
-            Some(query) => self
-                .update_details_by_query(caller, query)
-                .await
-                .map(Outcome::from),
-            None => self
-                .update_details_by_key(caller, args)
-                .await
-                .map(Outcome::from),
-        }
+        Ok(match &args.query {
+            Some(query) => self.update_details_by_query(caller, query).await?.into(),
+            None => self.update_details_by_key(caller, args).await?.into(),
+        })
     }
 
     async fn update_details_by_query(&self, caller: &Caller, query: &JobUpdateQuery) -> Listing {

@@ -1,10 +1,11 @@
 //! Reads backups of Apache Aurora's scheduler, so that a cluster can migrate with all of its state.
 
+use super::admin::NO_POLICY;
 use aurora_base::clock::{Timestamp, wall};
 use aurora_model::{
     AgentId, Attribute, CronJob, HostAttributes, InstanceConfig, InstanceRange,
-    InstanceUpdateEvent, JobUpdate, MaintenanceMode, MaintenanceRequest, ScheduledTask, SlaPolicy,
-    TaskConfig, TaskEvent, TaskId, UpdateAction, UpdateEvent,
+    InstanceUpdateEvent, JobUpdate, MaintenanceMode, MaintenanceRequest, ScheduledTask, TaskConfig,
+    TaskEvent, TaskId, UpdateAction, UpdateEvent,
 };
 use aurora_storage::{Op, Tables, UpdateOp};
 use aurora_thrift::protocol::binary::BinaryInput;
@@ -208,12 +209,6 @@ impl Reader {
         })
     }
 }
-
-/// A policy that protects nothing, like a drain request without a policy.
-const NO_POLICY: SlaPolicy = SlaPolicy::Percentage {
-    milli_percent: 0,
-    duration_secs: 0,
-};
 
 fn host(host: &api::HostAttributes) -> Option<HostAttributes> {
     let attribute = |attribute: &api::Attribute| Attribute {

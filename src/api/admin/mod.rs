@@ -1,6 +1,6 @@
 //! Operator methods for quotas, maintenance, reconciliation and history.
 
-use super::query::{fetch_host, task_query};
+use super::query::{fetch_host, non_blank, task_query};
 use super::respond::Handled;
 use super::respond::{self, Rejection};
 use super::{Api, Origin};
@@ -25,6 +25,12 @@ const HOSTS_MAX: usize = 100_000;
 
 /// Maximum length of a host or role name.
 const NAME_MAX: usize = 255;
+
+/// A policy that permits every kill.
+pub(super) const NO_POLICY: SlaPolicy = SlaPolicy::Percentage {
+    milli_percent: 0,
+    duration_secs: 0,
+};
 
 fn names(hosts: Option<&Hosts>) -> Result<BTreeSet<String>, Rejection> {
     let hosts = respond::required(hosts, "hosts")?;
@@ -59,7 +65,7 @@ fn statuses(tables: &Tables, hosts: &BTreeSet<String>) -> Vec<HostStatus> {
 }
 
 impl Api {
-    async fn admin(&self, origin: Origin<'_>, command: AdminCommand) -> Handled {
+    pub(super) async fn admin(&self, origin: Origin<'_>, command: AdminCommand) -> Handled {
         self.submit(origin, Command::Admin(command)).await
     }
 
@@ -104,11 +110,7 @@ impl Api {
     }
 
     pub(super) async fn drain_hosts(&self, origin: Origin<'_>, args: DrainHosts) -> Handled {
-        let nothing = SlaPolicy::Percentage {
-            milli_percent: 0,
-            duration_secs: 0,
-        };
-        self.drain(origin, args.hosts.as_ref(), nothing, 0).await
+        self.drain(origin, args.hosts.as_ref(), NO_POLICY, 0).await
     }
 
     pub(super) async fn sla_drain_hosts(&self, origin: Origin<'_>, args: SlaDrainHosts) -> Handled {
@@ -169,7 +171,7 @@ impl Api {
             return Ok(outcome);
         }
         // COMPAT: an unknown task is not an error, but a message helps users who mistyped the id.
-        let shown: String = task.as_str().chars().take(300).collect();
+        let shown = respond::excerpt(task.as_str());
         let message = format!("There is no task {shown}.");
         Ok(respond::with(ResponseCode::Ok, [message]).into())
     }
@@ -192,24 +194,13 @@ impl Api {
         self.admin(origin, AdminCommand::ReconcileExplicitly { batch })
             .await
     }
-
-    pub(super) async fn reconcile_implicitly(&self, origin: Origin<'_>) -> Handled {
-        self.admin(origin, AdminCommand::ReconcileImplicitly).await
-    }
-
-    pub(super) async fn snapshot(&self, origin: Origin<'_>) -> Handled {
-        self.admin(origin, AdminCommand::Snapshot).await
-    }
 }
 
 fn quota_command(args: &SetQuota) -> Result<AdminCommand, Rejection> {
-    let role = args
-        .owner_role
-        .as_deref()
-        .filter(|role| !role.trim().is_empty());
+    let role = non_blank(args.owner_role.as_deref());
     let role = respond::required(role, "ownerRole")?;
     if !aurora_model::is_identifier(role) {
-        let shown: String = role.chars().take(300).collect();
+        let shown = respond::excerpt(role);
         let message = format!("Role contains illegal characters: {shown}");
         return Err(respond::invalid(message));
     }

@@ -10,9 +10,7 @@ use aurora_domain::placement::satisfies;
 use aurora_domain::quota;
 use aurora_domain::validate::{Invalid, Rules};
 use aurora_engine::view::{AgentView, Remedy};
-use aurora_model::{
-    Container, JobConfiguration, JobKey, ProblemKind, ScheduleStatus, Subject, TaskConfig,
-};
+use aurora_model::{Container, JobConfiguration, JobKey, ProblemKind, ScheduleStatus, TaskConfig};
 use aurora_protocol::housekeeping::Housekeeping;
 use aurora_storage::{JobRecord, Tables};
 use std::collections::{BTreeMap, BTreeSet};
@@ -109,16 +107,8 @@ fn may_start(tables: &Tables, record: &JobRecord) -> bool {
 }
 
 fn finding(config: &TaskConfig, what: &str, detail: &str, remedy: &str) -> Finding {
-    let (summary, subject) = (
-        format!("{} {what}", config.job),
-        Subject::Job(config.job.clone()),
-    );
-    let finding = Finding::new(
-        ProblemKind::CannotStart,
-        subject,
-        &summary,
-        remedy.to_owned(),
-    );
+    let summary = format!("{} {what}", config.job);
+    let finding = Finding::of_job(ProblemKind::CannotStart, &config.job, &summary, remedy);
     finding
         .with_detail(Some(detail))
         .after(timeouts::SETTINGS_GRACE)
@@ -165,11 +155,8 @@ fn missing_isolation(facts: &Facts<'_>, config: &TaskConfig) -> Option<Finding> 
     let summary = format!("{job} is not isolated as the cluster requires");
     let remedy =
         "Correct its job file and run 'aurora deploy'. Until then, 'aurora start' rejects it.";
-    let (kind, subject) = (ProblemKind::NotIsolated, Subject::Job(job.clone()));
-    Some(
-        Finding::new(kind, subject, &summary, remedy.to_owned())
-            .with_detail(Some(&describe(error))),
-    )
+    let finding = Finding::of_job(ProblemKind::NotIsolated, job, &summary, remedy);
+    Some(finding.with_detail(Some(&describe(error))))
 }
 
 fn forbidden(facts: &Facts<'_>, record: &Arc<JobRecord>) -> Option<Finding> {

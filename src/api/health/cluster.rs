@@ -1,8 +1,8 @@
 //! Checks of members, hosts and backups.
 
-use super::{Disk, Facts, Finding};
+use super::{Facts, Finding};
 use crate::hosts::live_agent;
-use crate::hosts::merge::{Host, merge};
+use crate::hosts::merge::{Host, address, merge};
 use crate::timeouts;
 use aurora_access::FileDefect;
 use aurora_base::clock::Timestamp;
@@ -10,6 +10,7 @@ use aurora_base::format;
 use aurora_engine::view::{STOOD_DOWN, View};
 use aurora_model::{AgentState, HostAttributes, JobKey, MaintenanceMode, ProblemKind, Subject};
 use aurora_protocol::usage::DISK_LOW_BYTES;
+use aurora_protocol::usage::DiskSpace;
 use aurora_thrift::api::{MemberRole, MemberSummary};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -56,12 +57,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             _ => Subject::Host(host.name.clone()),
         };
         let leader = facts.leader;
-        found.extend(
-            leader
-                .disks
-                .iter()
-                .filter_map(|it| low_disk(facts, &subject, it)),
-        );
+        found.extend(low_disks(facts, &subject, &leader.disks));
         found.extend(certificate(facts, &subject, leader.certificate_expiry));
     }
     for report in facts.reports {
@@ -73,12 +69,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             continue;
         }
         let subject = Subject::Host(report.host.clone());
-        found.extend(
-            report
-                .disks
-                .iter()
-                .filter_map(|it| low_disk(facts, &subject, it)),
-        );
+        found.extend(low_disks(facts, &subject, &report.disks));
         found.extend(certificate(facts, &subject, report.certificate_expiry));
         found.extend(clock_skew(facts, subject, report.clock_offset_ms));
         let at_risk = report.shared_memory_at_risk.iter();
@@ -90,12 +81,8 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
 fn replaced() -> Finding {
     let summary = "this scheduler is not the cluster's leader: the hosts follow a later one";
     let remedy = aurora_engine::REPLACED_REMEDY.to_owned();
-    let finding = Finding::new(ProblemKind::NoLeader, Subject::Cluster, summary, remedy);
+    let finding = Finding::of_cluster(ProblemKind::NoLeader, summary, remedy);
     finding.critical_if(true).after(timeouts::DOWN_GRACE)
-}
-
-fn address(member: &MemberSummary) -> &str {
-    member.address.as_deref().unwrap_or_default()
 }
 
 fn is_leader(member: &MemberSummary) -> bool {
@@ -155,7 +142,7 @@ pub fn no_leader(members: &[MemberSummary], quorum: usize, view: &View) -> Findi
                 .to_owned(),
         )
     };
-    Finding::new(ProblemKind::NoLeader, Subject::Cluster, &summary, remedy)
+    Finding::of_cluster(ProblemKind::NoLeader, &summary, remedy)
         .with_detail(view.obstacle.as_deref())
         .critical_if(true)
         .after(timeouts::ELECTION_GRACE)
@@ -167,9 +154,8 @@ fn quorum(facts: &Facts<'_>) -> Option<Finding> {
     if facts.members.len() <= 1 || up.len() > facts.leader.quorum {
         return None;
     }
-    let finding = |summary: &str, remedy| {
-        Finding::new(ProblemKind::QuorumAtRisk, Subject::Cluster, summary, remedy)
-    };
+    let finding =
+        |summary: &str, remedy| Finding::of_cluster(ProblemKind::QuorumAtRisk, summary, remedy);
     if down.is_empty() {
         let summary = format!(
             "the quorum has no margin: {} of {} schedulers vote, and all of them are needed",
@@ -267,7 +253,7 @@ fn unreached_by_agents(facts: &Facts<'_>, member: &MemberSummary) -> Option<Find
         ProblemKind::AddressUnreachable,
         Subject::Member(address.clone()),
     );
-    Some(Finding::new(kind, subject, &summary, remedy.to_owned()).after(timeouts::REDIAL_GRACE))
+    Some(Finding::new(kind, subject, &summary, remedy).after(timeouts::REDIAL_GRACE))
 }
 
 /// The stored hosts are the reference, because a new leader's view lacks agents that were lost before its term.
@@ -304,23 +290,21 @@ fn agent(facts: &Facts<'_>, record: &HostAttributes) -> Option<Finding> {
         return None;
     };
     let summary = format!("{name} accepts no tasks because its disk is full");
-    let finding = Finding::new(
-        ProblemKind::LowDisk,
-        subject(),
-        &summary,
-        DISK_REMEDY.to_owned(),
-    );
+    let finding = Finding::new(ProblemKind::LowDisk, subject(), &summary, DISK_REMEDY);
     Some(finding.with_detail(Some(reason)).critical_if(true))
 }
 
 const DISK_REMEDY: &str = "Free space on that file system, or enlarge it. Look for large sandboxes, data \
     directories, images and backups.";
 
-fn low_disk(facts: &Facts<'_>, subject: &Subject, disk: &Disk) -> Option<Finding> {
+fn low_disks(facts: &Facts<'_>, subject: &Subject, disks: &[DiskSpace]) -> Vec<Finding> {
+    let low = disks.iter().filter_map(|it| low_disk(facts, subject, it));
+    low.collect()
+}
+
+fn low_disk(facts: &Facts<'_>, subject: &Subject, disk: &DiskSpace) -> Option<Finding> {
     let low = (disk.total_bytes / DISK_LOW_PART).min(DISK_LOW_BYTES);
-    let is_open = facts
-        .open
-        .contains(&(ProblemKind::LowDisk, subject.clone()));
+    let is_open = facts.is_open(ProblemKind::LowDisk, subject.clone());
     if disk.free_bytes >= if is_open { low + low / 5 } else { low } {
         return None;
     }
@@ -330,21 +314,14 @@ fn low_disk(facts: &Facts<'_>, subject: &Subject, disk: &Disk) -> Option<Finding
         format::bytes(disk.free_bytes),
         format::bytes(disk.total_bytes)
     );
-    let finding = Finding::new(
-        ProblemKind::LowDisk,
-        subject.clone(),
-        &summary,
-        DISK_REMEDY.to_owned(),
-    );
+    let finding = Finding::new(ProblemKind::LowDisk, subject.clone(), &summary, DISK_REMEDY);
     let finding = finding.with_detail(Some(&format!("the file system of {}", disk.path)));
     Some(finding.critical_if(disk.free_bytes < low / DISK_CRITICAL_PART))
 }
 
 fn clock_skew(facts: &Facts<'_>, subject: Subject, offset_ms: i64) -> Option<Finding> {
     let offset = Duration::from_millis(offset_ms.unsigned_abs());
-    let is_open = facts
-        .open
-        .contains(&(ProblemKind::ClockSkew, subject.clone()));
+    let is_open = facts.is_open(ProblemKind::ClockSkew, subject.clone());
     if offset < if is_open { CLOCK_SKEW / 2 } else { CLOCK_SKEW } {
         return None;
     }
@@ -357,7 +334,7 @@ fn clock_skew(facts: &Facts<'_>, subject: Subject, offset_ms: i64) -> Option<Fin
         ProblemKind::ClockSkew,
         subject,
         &summary,
-        remedy.to_owned(),
+        remedy,
     ))
 }
 
@@ -370,8 +347,7 @@ fn shared_memory(job: &JobKey, host: &str) -> Finding {
          user instead, if the agent is not root), and then 'aurora restart {job}'.",
         job.role()
     );
-    let subject = Subject::Job(job.clone());
-    Finding::new(ProblemKind::SharedMemoryAtRisk, subject, &summary, remedy)
+    Finding::of_job(ProblemKind::SharedMemoryAtRisk, job, &summary, remedy)
 }
 
 fn certificate(facts: &Facts<'_>, subject: &Subject, expiry: Option<Timestamp>) -> Option<Finding> {
@@ -385,7 +361,7 @@ fn certificate(facts: &Facts<'_>, subject: &Subject, expiry: Option<Timestamp>) 
     let remedy =
         "Renew the file of -tls_certificate_file on that host. It is reloaded without a restart.";
     let kind = ProblemKind::CertificateExpiring;
-    let finding = Finding::new(kind, subject.clone(), &summary, remedy.to_owned());
+    let finding = Finding::new(kind, subject.clone(), &summary, remedy);
     Some(finding.critical_if(left < CERTIFICATE_CRITICAL))
 }
 
@@ -418,7 +394,7 @@ fn version_skew(facts: &Facts<'_>, hosts: &[Host<'_>]) -> Option<Finding> {
         let summary = format!("versions differ: {own} on the leader, {}", parts.join("; "));
         let remedy = "Install the same release on all hosts and restart their daemons. 'aurora host list' shows \
                       the versions.";
-        Finding::new(ProblemKind::VersionSkew, Subject::Cluster, &summary, remedy.to_owned())
+        Finding::of_cluster(ProblemKind::VersionSkew, &summary, remedy)
             .after(timeouts::HOST_CHANGE_GRACE)
     })
 }
@@ -447,11 +423,10 @@ fn flags_differ(facts: &Facts<'_>) -> Option<Finding> {
         } else {
             "Set the same values on all schedulers, and restart them one at a time."
         };
-        Finding::new(
+        Finding::of_cluster(
             ProblemKind::FlagsDiffer,
-            Subject::Cluster,
             &summary,
-            remedy.to_owned(),
+            remedy,
         )
         .with_detail(Some(&detail))
         .after(timeouts::HOST_CHANGE_GRACE)
@@ -466,9 +441,7 @@ fn backups(facts: &Facts<'_>) -> Option<Finding> {
         .max(BACKUP_AGE_MIN);
     let age = leader.backups.newest.map(|at| facts.now.since(at));
     // Only the leader takes backups, so the previous leader may have a recent one, unless it reported this problem.
-    let is_open = facts
-        .open
-        .contains(&(ProblemKind::BackupStale, Subject::Cluster));
+    let is_open = facts.is_open(ProblemKind::BackupStale, Subject::Cluster);
     let has_always_led = facts.members.len() <= 1 && age.is_some();
     let is_due = is_open || has_always_led || leader.leading_for > limit;
     let summary = match age {
@@ -494,7 +467,7 @@ fn backups(facts: &Facts<'_>) -> Option<Finding> {
         "{fix}, then run 'aurora_admin scheduler_backup_now {}'.",
         leader.cluster
     );
-    let finding = Finding::new(ProblemKind::BackupStale, Subject::Cluster, &summary, remedy);
+    let finding = Finding::of_cluster(ProblemKind::BackupStale, &summary, remedy);
     Some(finding.with_detail(leader.backups.error.as_deref()))
 }
 
@@ -511,6 +484,5 @@ fn security_file(defect: FileDefect) -> Finding {
     let remedy =
         "Correct the entries that the leader's log names. The file is reloaded automatically.";
     let kind = ProblemKind::SecurityFile;
-    Finding::new(kind, Subject::Cluster, summary, remedy.to_owned())
-        .critical_if(defect == FileDefect::Invalid)
+    Finding::of_cluster(kind, summary, remedy).critical_if(defect == FileDefect::Invalid)
 }

@@ -3,7 +3,7 @@
 use super::{Facts, Finding};
 use crate::timeouts;
 use aurora_base::format;
-use aurora_model::{ProblemKind, Subject};
+use aurora_model::ProblemKind;
 use aurora_storage::ClusterBackup;
 
 pub(super) fn finding(facts: &Facts<'_>) -> Option<Finding> {
@@ -13,12 +13,7 @@ pub(super) fn finding(facts: &Facts<'_>) -> Option<Finding> {
     }
     let finding = |summary: &str, remedy: &str| {
         let remedy = format!("{remedy} Then run 'sudo aurora backup now'.");
-        Finding::new(
-            ProblemKind::ClusterBackup,
-            Subject::Cluster,
-            summary,
-            remedy,
-        )
+        Finding::of_cluster(ProblemKind::ClusterBackup, summary, remedy)
     };
     if let Some(fault) = state.record.fault {
         let summary = format!("the cluster's backup failed: {}", fault.cause());

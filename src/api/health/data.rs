@@ -1,7 +1,7 @@
 //! Finds data directories that a task could not use, or that exist on several hosts.
 
 use super::{Facts, Finding};
-use aurora_model::{ProblemKind, Subject};
+use aurora_model::ProblemKind;
 use aurora_storage::DataPin;
 
 fn blocked_cron_jobs(facts: &Facts<'_>) -> Vec<Finding> {
@@ -20,9 +20,9 @@ fn blocked_cron_jobs(facts: &Facts<'_>) -> Vec<Finding> {
             instances.find_map(|it| aurora_engine::check_shared(facts.tables, config, it).err())
         {
             let summary = format!("the next run of {} could not start", config.job);
-            findings.push(Finding::new(
+            findings.push(Finding::of_job(
                 ProblemKind::DataUnusable,
-                Subject::Job(config.job.clone()),
+                &config.job,
                 &summary,
                 format!("{reason}."),
             ));
@@ -51,9 +51,9 @@ fn awaited_restore(facts: &Facts<'_>, pin: &DataPin) -> Option<Finding> {
     let remedy = format!(
         "Add a host and run 'aurora data restore --all', or give it up with 'aurora data remove --forget {instance}'."
     );
-    Some(Finding::new(
+    Some(Finding::of_job(
         ProblemKind::DataUnusable,
-        Subject::Job(pin.job.clone()),
+        &pin.job,
         &summary,
         remedy,
     ))
@@ -71,7 +71,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
                 let remedy = format!(
                     "{remedy} To use another copy as it is, stop the job and run 'aurora data move --accept {instance} HOST'."
                 );
-                Finding::new(kind, Subject::Job(pin.job.clone()), &summary, remedy)
+                Finding::of_job(kind, &pin.job, &summary, remedy)
             };
             if let Some(fault) = &copies.fault {
                 let found = finding(

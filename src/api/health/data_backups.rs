@@ -4,7 +4,7 @@ use super::{Facts, Finding};
 use crate::timeouts;
 use aurora_base::clock::Timestamp;
 use aurora_domain::cron::{Schedule, Zone};
-use aurora_model::{BackupRecord, CronJob, CronOutcome, JobKey, ProblemKind, Subject};
+use aurora_model::{BackupRecord, CronJob, CronOutcome, JobKey, ProblemKind};
 use aurora_storage::{DataPin, JobState, Tables};
 use std::collections::BTreeMap;
 
@@ -112,9 +112,9 @@ fn finding(facts: &Facts<'_>, cron: &CronJob, pin: &DataPin, name: &str) -> Opti
             )
         }
     };
-    Some(Finding::new(
+    Some(Finding::of_job(
         ProblemKind::DataBackup,
-        Subject::Job(key.clone()),
+        key,
         &summary,
         remedy,
     ))
@@ -154,12 +154,7 @@ pub(crate) fn notes(tables: &Tables) -> Vec<Finding> {
             let summary = format!("data '{name}' of {} {what}", pin.job);
             notes.insert(
                 (&pin.job, name),
-                Finding::new(
-                    ProblemKind::DataBackup,
-                    Subject::Job(subject.clone()),
-                    &summary,
-                    remedy,
-                ),
+                Finding::of_job(ProblemKind::DataBackup, subject, &summary, remedy),
             );
         }
     }
@@ -167,9 +162,8 @@ pub(crate) fn notes(tables: &Tables) -> Vec<Finding> {
     if !jobs.0.is_empty() && tables.cluster_backup().settings.is_none() {
         let summary = "data has backups, but the cluster with their passwords has no repository";
         let remedy = "Run 'sudo aurora backup setup REPOSITORY'.".to_owned();
-        notes.push(Finding::new(
+        notes.push(Finding::of_cluster(
             ProblemKind::ClusterBackup,
-            Subject::Cluster,
             summary,
             remedy,
         ));

@@ -2,7 +2,7 @@
 
 use super::cluster::list;
 use super::{Facts, Finding};
-use aurora_model::{ProblemKind, Subject, TaskConfig, edge};
+use aurora_model::{ProblemKind, TaskConfig, edge};
 use aurora_storage::Tables;
 use std::collections::BTreeSet;
 
@@ -55,12 +55,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             let names = list(config.runtime.domains.iter().map(String::as_str));
             let summary =
                 format!("{job} is not served as {names}, because the edge is not running");
-            found.push(Finding::new(
-                ProblemKind::Domain,
-                Subject::Job(job.clone()),
-                &summary,
-                ENABLE.to_owned(),
-            ));
+            found.push(Finding::of_job(ProblemKind::Domain, job, &summary, ENABLE));
         }
     }
     found
@@ -110,12 +105,7 @@ fn certificate(facts: &Facts<'_>, hosts: &BTreeSet<&str>, config: &TaskConfig) -
     let remedy = "Point the name's A and AAAA records only to running hosts of the edge, and open their ports 80 and \
                   443; check the setting acme_server. The edge tries again. Renew a supplied certificate with \
                   'sudo aurora setting set edge_certificates_file FILE'.";
-    let finding = Finding::new(
-        ProblemKind::Domain,
-        Subject::Job(job.clone()),
-        &summary,
-        remedy.to_owned(),
-    );
+    let finding = Finding::of_job(ProblemKind::Domain, job, &summary, remedy);
     Some(
         finding
             .with_detail(Some(reason))

@@ -203,9 +203,7 @@ fn age(states: &JobStates<'_>, task: &ScheduledTask) -> Duration {
 
 /// Returns `None` for an agent that this leader has not seen.
 fn is_connected(states: &JobStates<'_>, agent: &AgentId) -> Option<bool> {
-    let agents = &states.view.agents;
-    let index = agents.binary_search_by(|it| it.agent.cmp(agent)).ok()?;
-    Some(agents[index].connected)
+    Some(states.view.agents.by_id(agent)?.connected)
 }
 
 pub(super) fn is_cut_off(states: &JobStates<'_>, task: &ScheduledTask) -> bool {
@@ -254,7 +252,7 @@ fn availability(
 }
 
 /// Returns how long a terminal task was running, if it ever was.
-fn run_time(task: &ScheduledTask) -> Option<Duration> {
+pub(super) fn run_time(task: &ScheduledTask) -> Option<Duration> {
     let mut events = task.events.iter();
     let started = events.find(|it| it.status == ScheduleStatus::Running)?;
     Some(task.last_event_at()?.since(started.at))

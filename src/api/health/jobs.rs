@@ -4,7 +4,7 @@ use super::state::{CauseKind, JobCause, JobHealth, JobStates};
 use super::{Facts, Finding};
 use crate::timeouts;
 use aurora_base::clock::Timestamp;
-use aurora_model::{ProblemKind, Subject, UpdateStatus};
+use aurora_model::{ProblemKind, UpdateStatus};
 use aurora_storage::{JobKind, JobRecord, JobState};
 use std::collections::BTreeSet;
 
@@ -42,7 +42,7 @@ impl Job<'_> {
     fn finding(&self, kind: ProblemKind, what: &str, remedy: String) -> Finding {
         let job = self.record.key();
         let summary = format!("{job} {what}");
-        Finding::new(kind, Subject::Job(job.clone()), &summary, remedy)
+        Finding::of_job(kind, job, &summary, remedy)
     }
 
     fn failure_remedy(&self) -> String {

@@ -26,12 +26,7 @@ fn unsaved_key(tables: &Tables) -> Option<Finding> {
     tables.sealed_values().next()?;
     let summary =
         "replica.key was rotated, so an earlier copy does not decrypt the secrets in new backups";
-    let finding = Finding::new(
-        ProblemKind::KeyNotSaved,
-        Subject::Cluster,
-        summary,
-        SAVE_KEY.to_owned(),
-    );
+    let finding = Finding::of_cluster(ProblemKind::KeyNotSaved, summary, SAVE_KEY);
     let repository = tables.cluster_backup().settings.as_ref();
     Some(finding.after(repository.map_or(Duration::ZERO, |_| timeouts::KEY_BACKUP_GRACE)))
 }
@@ -59,21 +54,15 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     if facts.leader.had_image_key && !was_replaced {
         let summary = "the cluster's keys were generated on another machine, so every copy of that disk image has them";
         let remedy = "Run 'aurora host rotate-keys'.".to_owned();
-        found.push(Finding::new(
+        found.push(Finding::of_cluster(
             ProblemKind::KeysFromImage,
-            Subject::Cluster,
             summary,
             remedy,
         ));
     }
     let mut agents = BTreeMap::<_, Vec<_>>::new();
     // Mesos allows several agents on one host.
-    for agent in facts
-        .view
-        .agents
-        .iter()
-        .filter(|it| it.connected && !facts.leader.uses_mesos)
-    {
+    for agent in facts.native_agents() {
         agents
             .entry(&agent.host)
             .or_default()

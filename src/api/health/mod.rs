@@ -35,9 +35,10 @@ pub use tracker::{DeliveryError, Tracker};
 use crate::timeouts;
 use aurora_base::clock::Timestamp;
 use aurora_base::{format, terminal};
-use aurora_engine::view::View;
+use aurora_engine::view::{AgentView, View};
 use aurora_model::{JobKey, Problem, ProblemKey, ProblemKind, Severity, Subject};
 use aurora_protocol::usage::CertificateFault;
+use aurora_protocol::usage::DiskSpace;
 use aurora_scheduler::backups::BackupStatus;
 use aurora_scheduler::bundles::FilesByJob;
 use aurora_scheduler::succession::FormerState;
@@ -71,6 +72,18 @@ pub struct Facts<'a> {
     pub leader: &'a Leader,
     /// The open problems. Some have a different threshold for clearing than for opening.
     pub open: &'a BTreeSet<ProblemKey>,
+}
+
+impl Facts<'_> {
+    fn is_open(&self, kind: ProblemKind, subject: Subject) -> bool {
+        self.open.contains(&(kind, subject))
+    }
+
+    /// Returns the connected agents, or none on Mesos.
+    fn native_agents(&self) -> impl Iterator<Item = &AgentView> {
+        let agents = self.view.agents.iter();
+        agents.filter(|it| it.connected && !self.leader.uses_mesos)
+    }
 }
 
 /// The configuration and the local state of the leading scheduler.
@@ -110,7 +123,7 @@ pub struct Leader {
     /// `None` without a replica key.
     pub secret_cipher: Option<Arc<SecretCipher>>,
     /// The file systems of the log and the backups.
-    pub disks: Vec<Disk>,
+    pub disks: Vec<DiskSpace>,
     /// Expiry time of the TLS certificate.
     pub certificate_expiry: Option<Timestamp>,
 }
@@ -123,24 +136,13 @@ pub struct HostReport {
     /// Offset of the host's clock from the leader's; positive if it is ahead.
     pub clock_offset_ms: i64,
     /// The file systems of the work and data directories.
-    pub disks: Vec<Disk>,
+    pub disks: Vec<DiskSpace>,
     /// Expiry time of the TLS certificate.
     pub certificate_expiry: Option<Timestamp>,
     /// By domain.
     pub certificate_faults: BTreeMap<String, CertificateFault>,
     /// Jobs with a task whose shared memory logind may have deleted, or may delete.
     pub shared_memory_at_risk: BTreeSet<JobKey>,
-}
-
-/// The capacity of a file system.
-#[derive(Clone, Debug)]
-pub struct Disk {
-    /// A directory on the file system.
-    pub path: String,
-    /// Space available to unprivileged users.
-    pub free_bytes: u64,
-    /// The total size.
-    pub total_bytes: u64,
 }
 
 /// A condition that becomes a problem once it has lasted for `grace`.
@@ -153,18 +155,26 @@ pub struct Finding {
 }
 
 impl Finding {
-    fn new(kind: ProblemKind, subject: Subject, summary: &str, remedy: String) -> Self {
+    fn new(kind: ProblemKind, subject: Subject, summary: &str, remedy: impl Into<String>) -> Self {
         let problem = Problem {
             kind,
             subject,
             severity: Severity::Warning,
             summary: one_line(summary),
             detail: None,
-            remedy,
+            remedy: remedy.into(),
             since: Timestamp::default(),
         };
         let grace = Duration::ZERO;
         Self { problem, grace }
+    }
+
+    fn of_cluster(kind: ProblemKind, summary: &str, remedy: impl Into<String>) -> Self {
+        Self::new(kind, Subject::Cluster, summary, remedy)
+    }
+
+    fn of_job(kind: ProblemKind, job: &JobKey, summary: &str, remedy: impl Into<String>) -> Self {
+        Self::new(kind, Subject::Job(job.clone()), summary, remedy)
     }
 
     fn critical_if(mut self, is_critical: bool) -> Self {

@@ -3,7 +3,7 @@
 use super::Finding;
 use super::cluster::list;
 use aurora_engine::view::View;
-use aurora_model::{JobKey, ProblemKind, ScheduleStatus, Subject};
+use aurora_model::{JobKey, ProblemKind, ScheduleStatus};
 use aurora_storage::Tables;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,14 +63,8 @@ pub(crate) fn open_ports(tables: &Tables, view: &View) -> Vec<Finding> {
             "{job} is open to other machines at task port {}, unless it listens only on loopback",
             list(ports.iter().map(String::as_str))
         );
-        let subject = Subject::Job(job.clone());
-        Finding::new(
-            ProblemKind::PortOpen,
-            subject,
-            &summary,
-            format!("{remedy}."),
-        )
-        .with_detail(Some(cause))
+        Finding::of_job(ProblemKind::PortOpen, job, &summary, format!("{remedy}."))
+            .with_detail(Some(cause))
     };
     found.into_iter().map(finding).collect()
 }

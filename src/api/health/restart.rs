@@ -16,24 +16,14 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         );
         let remedy = "Run 'aurora deploy' for it, which uploads them again, or copy a backup that has them into the \
                       leader's -backup_dir, with a name that starts with scheduler-backup-. Check the schedulers' disks.";
-        let finding = Finding::new(
-            ProblemKind::FilesLost,
-            Subject::Job(job.clone()),
-            &summary,
-            remedy.to_owned(),
-        );
+        let finding = Finding::of_job(ProblemKind::FilesLost, job, &summary, remedy);
         found.push(finding.with_detail(Some(files)).critical_if(true));
     }
     found.extend(missing_copies(facts));
     found.extend(blocked_drains(facts));
     // Hosts are mostly alike, so this keeps the check of each job short.
     let mut offered = Vec::new();
-    for agent in facts
-        .view
-        .agents
-        .iter()
-        .filter(|it| it.connected && !facts.leader.uses_mesos)
-    {
+    for agent in facts.native_agents() {
         if !offered.contains(&agent.profile.capabilities) {
             offered.push(agent.profile.capabilities);
         }
@@ -60,7 +50,7 @@ fn blocked_drains(facts: &Facts<'_>) -> Vec<Finding> {
             "Remove the cause, and the drain continues. 'aurora host drain --force {host}' stops the job's tasks \
              there anyway, as does the drain's deadline (7 days by default). 'aurora host activate {host}' cancels it."
         );
-        let finding = Finding::new(ProblemKind::DrainBlocked, Subject::Job(job.clone()), &summary, remedy);
+        let finding = Finding::of_job(ProblemKind::DrainBlocked, job, &summary, remedy);
         Some(finding.with_detail(Some(reason)).after(timeouts::SYNC_GRACE))
     });
     findings.collect()
@@ -75,8 +65,9 @@ fn missing_copies(facts: &Facts<'_>) -> Vec<Finding> {
         let remedy = "Keep the disks of the other schedulers until it has. If that takes long, check its log and its \
                       free disk space.";
         let subject = Subject::Member(address.clone());
-        let finding = Finding::new(ProblemKind::FilesCopiesMissing, subject, &summary, remedy.to_owned());
-        Some(finding.with_detail(Some(problem)).critical_if(complete_count < facts.leader.quorum).after(timeouts::SYNC_GRACE))
+        let finding = Finding::new(ProblemKind::FilesCopiesMissing, subject, &summary, remedy);
+        let is_critical = complete_count < facts.leader.quorum;
+        Some(finding.with_detail(Some(problem)).critical_if(is_critical).after(timeouts::SYNC_GRACE))
     });
     findings.collect()
 }
@@ -105,12 +96,7 @@ fn unreadable_secrets(facts: &Facts<'_>) -> Option<Finding> {
         (!jobs.is_empty()).then(|| format!("needed by {}", list(jobs.iter().map(String::as_str))));
     let remedy = "Install the replica.key that encrypted them and restart the schedulers, or run 'aurora secret set' \
                   for each one that 'aurora secret list' shows as unreadable. Until then, do not restart their jobs.";
-    let finding = Finding::new(
-        ProblemKind::SecretsUnreadable,
-        Subject::Cluster,
-        &summary,
-        remedy.to_owned(),
-    );
+    let finding = Finding::of_cluster(ProblemKind::SecretsUnreadable, &summary, remedy);
     Some(
         finding
             .with_detail(detail.as_deref())
@@ -125,8 +111,7 @@ fn failed_build(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
     let summary = format!("{job} cannot start on a host where its build failed");
     let remedy = "Run 'aurora deploy' for it, which repeats the build and prints its output. Install what it needs on \
                   that host, or exclude the host with a constraint.";
-    let (kind, subject) = (ProblemKind::RuntimeMissing, Subject::Job(job.clone()));
-    let finding = Finding::new(kind, subject, &summary, remedy.to_owned());
+    let finding = Finding::of_job(ProblemKind::RuntimeMissing, job, &summary, remedy);
     let grace = if is_interrupted {
         timeouts::BUILD_GRACE
     } else {
@@ -168,12 +153,7 @@ fn differing_builds(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
         )
     };
     let remedy = format!("Run 'aurora restart {job}'.");
-    let finding = Finding::new(
-        ProblemKind::BuildsDiffer,
-        Subject::Job(job.clone()),
-        &summary,
-        remedy,
-    );
+    let finding = Finding::of_job(ProblemKind::BuildsDiffer, job, &summary, remedy);
     Some(
         finding
             .with_detail(Some(&detail))
@@ -222,12 +202,7 @@ fn missing_runtime(
     } else {
         "Fix the cause that the agent's log and the note 'images_unavailable' give for that host."
     };
-    let finding = Finding::new(
-        ProblemKind::RuntimeMissing,
-        Subject::Job(job.clone()),
-        &summary,
-        remedy.to_owned(),
-    );
+    let finding = Finding::of_job(ProblemKind::RuntimeMissing, job, &summary, remedy);
     Some(
         finding
             .with_detail(Some(lacking.missing_reason()))

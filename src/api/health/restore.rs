@@ -11,14 +11,9 @@ pub(super) fn stood_down(view: &View) -> Finding {
     let summary = "this scheduler has stood down, because its cluster was restored on another host";
     let remedy = "Its hosts end their tasks and keep their data. Run 'aurora host invite' in the restored cluster, and \
                   the command that it prints on each of these hosts.";
-    Finding::new(
-        ProblemKind::NoLeader,
-        Subject::Cluster,
-        summary,
-        remedy.to_owned(),
-    )
-    .with_detail(view.obstacle.as_deref())
-    .critical_if(true)
+    Finding::of_cluster(ProblemKind::NoLeader, summary, remedy)
+        .with_detail(view.obstacle.as_deref())
+        .critical_if(true)
 }
 
 /// Finds the lost schedulers that have returned.
@@ -27,7 +22,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> impl Iterator<Item = Finding> {
         let finding = |what: &str, remedy: &str| {
             let summary = format!("the scheduler {address}, which a restore has replaced, {what}");
             let subject = Subject::Member(address.clone());
-            Finding::new(ProblemKind::FormerScheduler, subject, &summary, remedy.to_owned())
+            Finding::new(ProblemKind::FormerScheduler, subject, &summary, remedy)
         };
         match state {
             FormerState::Unreachable | FormerState::Unrelated => None,

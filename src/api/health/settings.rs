@@ -42,7 +42,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             ProblemKind::FlagsDiffer,
             Subject::Host(host),
             &summary,
-            remedy.to_owned(),
+            remedy,
         )
     });
     findings.chain(unreadable(facts)).collect()
@@ -66,10 +66,9 @@ fn unreadable(facts: &Facts<'_>) -> Option<Finding> {
     );
     let remedy = "Install the replica.key that encrypted them and restart the schedulers, or run 'sudo aurora setting \
                   set' for each one. Until then, they have no effect.";
-    Some(Finding::new(
+    Some(Finding::of_cluster(
         ProblemKind::SecretsUnreadable,
-        Subject::Cluster,
         &summary,
-        remedy.to_owned(),
+        remedy,
     ))
 }

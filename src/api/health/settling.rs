@@ -1,6 +1,7 @@
 //! Decides whether the running tasks of a service have been up for long enough. A crash loop passes through RUNNING
 //! too, so a command that starts tasks waits for this.
 
+use super::instances::run_time;
 use super::is_failure;
 use super::state::JobStates;
 use crate::timeouts;
@@ -46,10 +47,7 @@ impl JobStates<'_> {
             return timeouts::REPLACEMENT_UPTIME;
         };
         // It must clearly outlast the task that failed.
-        let mut events = failed.events.iter();
-        let started = events.find(|event| event.status == ScheduleStatus::Running);
-        let ended = failed.last_event_at().unwrap_or_default();
-        let ran = started.map_or(Duration::ZERO, |event| ended.since(event.at));
+        let ran = run_time(failed).unwrap_or_default();
         (ran * 2).clamp(timeouts::REPLACEMENT_UPTIME, STABLE_RUN)
     }
 }

@@ -48,6 +48,13 @@ struct Entry {
 }
 
 impl Entry {
+    fn new(alert: Alert) -> Self {
+        Self {
+            alert,
+            absent_since: None,
+        }
+    }
+
     fn is_open(&self) -> bool {
         self.alert.resolved.is_none() && self.absent_since.is_none()
     }
@@ -82,16 +89,8 @@ impl Tracker {
         stored: impl IntoIterator<Item = &'a Arc<Alert>>,
         has_cluster_url: bool,
     ) -> Self {
-        let entries = stored.into_iter().map(|alert| {
-            let (alert, absent_since) = (Alert::clone(alert), None);
-            (
-                alert.problem.key(),
-                Entry {
-                    alert,
-                    absent_since,
-                },
-            )
-        });
+        let entry = |alert: &Arc<Alert>| (alert.problem.key(), Entry::new(Alert::clone(alert)));
+        let entries = stored.into_iter().map(entry);
         Self {
             has_cluster_url,
             entries: entries.collect(),
@@ -204,14 +203,7 @@ impl Tracker {
             sent_to_cluster: previous.as_ref().and_then(|it| carry(it.sent_to_cluster)),
             sent_to_job: previous.as_ref().and_then(|it| carry(it.sent_to_job)),
         };
-        let absent_since = None;
-        self.entries.insert(
-            key.clone(),
-            Entry {
-                alert,
-                absent_since,
-            },
-        );
+        self.entries.insert(key.clone(), Entry::new(alert));
         self.unsaved.insert(key);
         None
     }
@@ -253,7 +245,7 @@ impl Tracker {
                 Receiver::Job(_) => return None,
             };
             let kind = ProblemKind::NotificationFailed;
-            let finding = Finding::new(kind, subject, &summary, remedy.to_owned());
+            let finding = Finding::new(kind, subject, &summary, remedy);
             Some(
                 finding
                     .with_detail(Some(error))
@@ -397,7 +389,7 @@ fn omission_finding(omitted: &BTreeMap<String, usize>) -> Option<Finding> {
         "Beyond {common} problems, the share of a role is {share}. Fix or kill failing jobs; 'aurora status' lists all."
     );
     let kind = ProblemKind::ProblemsOmitted;
-    (!omitted.is_empty()).then(|| Finding::new(kind, Subject::Cluster, &summary, remedy))
+    (!omitted.is_empty()).then(|| Finding::of_cluster(kind, &summary, remedy))
 }
 
 fn hold(recurrences: u32) -> Duration {

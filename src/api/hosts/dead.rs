@@ -4,7 +4,7 @@ use super::{host_summary, merge};
 use crate::respond::Rejection;
 use crate::timeouts;
 use crate::{Api, Origin};
-use aurora_engine::command::{AdminCommand, Command};
+use aurora_engine::command::AdminCommand;
 use aurora_model::{InstanceId, JobKey, ScheduleStatus};
 use aurora_net::rt;
 
@@ -34,10 +34,7 @@ impl Api {
             return Ok(false);
         }
         // The cached reply belongs to the command that follows.
-        let origin = Origin {
-            request_id: None,
-            ..origin
-        };
+        let origin = origin.without_request_id();
         for user in tables.data_users(job).into_iter().chain([job]) {
             if let Some(task) = tables.active_instance(user, instance)
                 && task.status == ScheduleStatus::Killing
@@ -48,7 +45,7 @@ impl Api {
                     status: ScheduleStatus::Partitioned,
                     user: origin.user(),
                 };
-                self.submit(origin, Command::Admin(command)).await?;
+                self.admin(origin, command).await?;
             }
         }
         Ok(true)

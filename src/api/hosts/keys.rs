@@ -7,7 +7,7 @@ use crate::respond::{self, Handled, Rejection};
 use crate::timeouts;
 use crate::{Api, Origin};
 use aurora_base::clock;
-use aurora_engine::command::{AdminCommand, Command, KeyCommand};
+use aurora_engine::command::{AdminCommand, KeyCommand};
 use aurora_model::{HostAttributes, settings};
 use aurora_net::rt;
 use aurora_scheduler::keys::KeyKeeper;
@@ -151,13 +151,8 @@ impl Api {
         // An agent on the same host stays.
         let (address, host) = (name.to_owned(), name.to_owned());
         let leave = AdminCommand::Keys(KeyCommand::AnnounceRemoval { address, host });
-        let origin = Origin {
-            request_id: None,
-            ..origin
-        };
-        self.submit(origin, Command::Admin(leave))
-            .await
-            .map(|_| true)
+        let origin = origin.without_request_id();
+        self.admin(origin, leave).await.map(|_| true)
     }
 
     /// Revokes the keys of removed hosts, and describes the outcome.
@@ -228,6 +223,6 @@ impl Api {
             return Ok(respond::with(ResponseCode::Ok, []).into());
         };
         let command = AdminCommand::Keys(KeyCommand::ConfirmSaved(last.replica_key.clone()));
-        self.submit(origin, Command::Admin(command)).await
+        self.admin(origin, command).await
     }
 }

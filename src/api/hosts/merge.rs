@@ -19,7 +19,7 @@ impl Host<'_> {
     }
 }
 
-fn address(member: &MemberSummary) -> &str {
+pub(crate) fn address(member: &MemberSummary) -> &str {
     member.address.as_deref().unwrap_or_default()
 }
 

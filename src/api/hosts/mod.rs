@@ -85,10 +85,7 @@ fn resources(it: Resources) -> HostResources {
 }
 
 pub(super) fn live_agent<'v>(view: &'v View, record: &HostAttributes) -> Option<&'v AgentView> {
-    let index = view
-        .agents
-        .binary_search_by(|it| it.agent.cmp(&record.agent));
-    view.agents.get(index.ok()?)
+    view.agents.by_id(&record.agent)
 }
 
 fn connection(view: &View, record: &HostAttributes) -> AgentConnection {
@@ -157,7 +154,7 @@ fn unknown_host(tables: &Tables, hosts: &[Host<'_>], name: &str) -> Rejection {
     if hosts.len() > LISTED_MAX {
         known.push_str(&format!(" and {} more", hosts.len() - LISTED_MAX));
     }
-    let shown: String = name.chars().take(300).collect();
+    let shown = respond::excerpt(name);
     respond::invalid(format!("Unknown host '{shown}'. The hosts are: {known}"))
 }
 
@@ -236,7 +233,7 @@ impl Api {
     ) -> Result<String, Rejection> {
         let announce = async |command| match self.key_keeper() {
             Ok(_) => self
-                .submit(origin, Command::Admin(AdminCommand::Keys(command)))
+                .admin(origin, AdminCommand::Keys(command))
                 .await
                 .map(drop),
             Err(_) => Ok(()),
@@ -317,10 +314,7 @@ impl Api {
         let removal = self.plan_removal(&tables, host, removal)?;
         let command = Command::Admin(AdminCommand::RemoveHost(removal));
         // A cached reply could hide that the second step is still due.
-        let origin = Origin {
-            request_id: None,
-            ..origin
-        };
+        let origin = origin.without_request_id();
         let mut notes = Vec::new();
         if let Some((members, member)) = self.members.as_ref().zip(host.member.as_ref()) {
             if host.record.is_none() {

@@ -4,7 +4,7 @@ use crate::daemon::flags::SchedulerPlan;
 use crate::daemon::services::Services;
 use crate::daemon::settings::LiveSettings;
 use aurora_access::Access;
-use aurora_api::health::{self, Disk, Evaluation, Facts, HostReport, Leader};
+use aurora_api::health::{self, Evaluation, Facts, HostReport, Leader};
 use aurora_api::{LogMembers, SettingsSource};
 use aurora_base::clock::Timestamp;
 use aurora_base::version;
@@ -12,6 +12,7 @@ use aurora_engine::EngineOptions;
 use aurora_model::{ProblemKey, history};
 use aurora_net::tls::ServerTls;
 use aurora_protocol::housekeeping::Housekeeping;
+use aurora_protocol::usage::DiskSpace;
 use aurora_replog::LogHandle;
 use aurora_scheduler::bundles::Bundles;
 use aurora_scheduler::usage::HostUsage;
@@ -158,9 +159,9 @@ fn sandbox_retention(options: &EngineOptions) -> Duration {
     options.retention().max(history::RETENTION)
 }
 
-fn disk(path: &Path) -> Option<Disk> {
+fn disk(path: &Path) -> Option<DiskSpace> {
     let stats = statvfs(path).ok()?;
-    Some(Disk {
+    Some(DiskSpace {
         path: path.display().to_string(),
         free_bytes: stats
             .blocks_available()
@@ -170,16 +171,11 @@ fn disk(path: &Path) -> Option<Disk> {
 }
 
 fn report(host: &HostUsage) -> HostReport {
-    let disks = host.disks.iter().map(|it| Disk {
-        path: it.path.clone(),
-        free_bytes: it.free_bytes,
-        total_bytes: it.total_bytes,
-    });
     let at_risk = host.tasks.iter().filter(|it| it.is_shared_memory_at_risk);
     HostReport {
         host: host.host.clone(),
         clock_offset_ms: host.clock_offset_ms,
-        disks: disks.collect(),
+        disks: host.disks.clone(),
         certificate_expiry: host.certificate_expiry,
         certificate_faults: host.certificate_faults.clone(),
         shared_memory_at_risk: at_risk.map(|it| it.job.clone()).collect(),

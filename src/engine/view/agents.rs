@@ -3,6 +3,7 @@
 //! Most views are never read, and listing thousands of hosts in the event loop would delay every change.
 
 use crate::view::AgentView;
+use aurora_model::AgentId;
 use std::ops::Deref;
 use std::sync::{Arc, LazyLock};
 
@@ -27,6 +28,12 @@ impl AgentViews {
     /// Returns the number of connected hosts without listing them.
     pub fn connected(&self) -> usize {
         self.connected
+    }
+
+    /// Looks up an agent by binary search: the list is sorted by ID.
+    pub fn by_id(&self, id: &AgentId) -> Option<&AgentView> {
+        let index = self.binary_search_by(|it| it.agent.cmp(id)).ok()?;
+        self.get(index)
     }
 }
 

@@ -4,7 +4,6 @@ use super::exposition::{Exposition, metrics};
 use super::{CERTIFICATE, cores, flag, limit, seconds};
 use aurora_base::clock;
 use aurora_engine::view::{AgentView, View};
-use aurora_model::HostAttributes;
 use aurora_scheduler::usage::{Amounts, HostUsage, Usage};
 use aurora_storage::{AgentLoad, Tables};
 
@@ -25,15 +24,9 @@ metrics! {
 }
 
 pub(super) fn add(tables: &Tables, view: &View, usage: &Usage, out: &mut Exposition) {
-    let live = |record: &HostAttributes| {
-        let index = view
-            .agents
-            .binary_search_by(|it| it.agent.cmp(&record.agent));
-        view.agents.get(index.ok()?)
-    };
     // An agent that is still reconnecting after a failover is neither up nor down.
     let is_settled = clock::now() >= view.reconnect_deadline;
-    let hosts = tables.hosts().map(|record| (record, live(record)));
+    let hosts = tables.hosts().map(|it| (it, view.agents.by_id(&it.agent)));
     let mut hosts: Vec<_> = hosts.filter(|it| is_settled || it.1.is_some()).collect();
     let is_up = |agent: Option<&AgentView>| agent.is_some_and(|it| it.connected);
     let up = hosts.iter().filter(|it| is_up(it.1)).count();

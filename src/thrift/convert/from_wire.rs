@@ -39,7 +39,7 @@ pub(super) fn set<T>(value: Option<T>, what: &'static str) -> Converted<T> {
 }
 
 /// Formats a possibly incomplete job key for messages.
-fn format_key(key: Option<&api::JobKey>) -> String {
+pub fn format_key(key: Option<&api::JobKey>) -> String {
     let Some(key) = key else {
         return "null".to_owned();
     };

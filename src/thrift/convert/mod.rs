@@ -9,8 +9,8 @@ mod to_wire;
 mod update;
 
 pub use from_wire::{
-    ConvertError, instance_ids, job_configuration, job_key, resource_amounts, schedule_status,
-    sla_policy, task_config,
+    ConvertError, format_key, instance_ids, job_configuration, job_key, resource_amounts,
+    schedule_status, sla_policy, task_config,
 };
 pub use runtime::{runtime_config, runtime_config_to_wire};
 pub use to_wire::{

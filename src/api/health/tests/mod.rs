@@ -309,7 +309,7 @@ fn disk_and_clock_clear_beyond_their_thresholds() {
         (6, 2_000, false),
     ] {
         let (path, free_bytes) = ("/work".to_owned(), free_gb * GB);
-        cluster.report.disks = vec![Disk {
+        cluster.report.disks = vec![DiskSpace {
             path,
             free_bytes,
             total_bytes: 1_000 * GB,
