@@ -41,18 +41,6 @@ pub(crate) enum MessageKind {
     Oneway = 4,
 }
 
-impl MessageKind {
-    const fn from_number(number: u8) -> Option<Self> {
-        Some(match number {
-            1 => Self::Call,
-            2 => Self::Reply,
-            3 => Self::Exception,
-            4 => Self::Oneway,
-            _ => return None,
-        })
-    }
-}
-
 thrift_struct! {
     /// A protocol-level error that is not one of the method's results.
     ApplicationException {
@@ -201,8 +189,16 @@ pub fn encode_exception(
 }
 
 fn kind_of(number: u8) -> Read<MessageKind> {
-    MessageKind::from_number(number)
-        .ok_or_else(|| ThriftError::new(0, format!("unknown message type {number}")))
+    match number {
+        1 => Ok(MessageKind::Call),
+        2 => Ok(MessageKind::Reply),
+        3 => Ok(MessageKind::Exception),
+        4 => Ok(MessageKind::Oneway),
+        _ => Err(ThriftError::new(
+            0,
+            format!("unknown message type {number}"),
+        )),
+    }
 }
 
 fn decode<T>(
@@ -239,19 +235,19 @@ pub(super) fn encode(
 ) -> Vec<u8> {
     match protocol {
         Protocol::Binary => {
-            let mut out = BinaryOutput::new();
+            let mut out = BinaryOutput::default();
             out.message_begin(name, kind as u8, seqid);
             body(&mut out);
             out.into_bytes()
         }
         Protocol::Compact => {
-            let mut out = CompactOutput::new();
+            let mut out = CompactOutput::default();
             out.message_begin(name, kind as u8, seqid);
             body(&mut out);
             out.into_bytes()
         }
         Protocol::Json => {
-            let mut out = TaggedJsonOutput::new();
+            let mut out = TaggedJsonOutput::default();
             out.message_begin(name, kind as u8, seqid);
             body(&mut out);
             out.message_end();

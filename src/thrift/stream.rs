@@ -79,17 +79,17 @@ impl Chunks {
             head = split(out, &rows, |out| message::write_result(response, out));
         });
         match protocol {
-            Protocol::Binary => Self::new(BinaryOutput::new(), head, rows, tail),
-            Protocol::Compact => Self::new(CompactOutput::new(), head, rows, tail),
-            Protocol::Json => Self::new(TaggedJsonOutput::new(), head, rows, tail),
+            Protocol::Binary => Self::new(BinaryOutput::default(), head, rows, tail),
+            Protocol::Compact => Self::new(CompactOutput::default(), head, rows, tail),
+            Protocol::Json => Self::new(TaggedJsonOutput::default(), head, rows, tail),
         }
     }
 
     /// Encodes `response` as plain JSON, with `rows` in its first list.
     pub fn plain_json(response: &Response, rows: Rows) -> Self {
-        let mut out = PlainJsonOutput::new();
+        let mut out = PlainJsonOutput::default();
         let head = split(&mut out, &rows, |out| response.write(out));
-        Self::new(PlainJsonOutput::new(), head, rows, out.into_bytes())
+        Self::new(PlainJsonOutput::default(), head, rows, out.into_bytes())
     }
 
     /// `out` is a new encoder, which works because in every protocol the elements of a list are independent of its

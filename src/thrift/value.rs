@@ -275,25 +275,6 @@ impl Value for String {
     }
 }
 
-impl<T: Value> Value for Box<T> {
-    const DOC: TypeDoc = T::DOC;
-    const KIND: Kind = T::KIND;
-
-    fn write(&self, out: &mut dyn Output) {
-        self.as_ref().write(out);
-    }
-
-    fn read(input: &mut dyn Input) -> Read<Self> {
-        input.charge(size_of::<T>())?;
-        T::read(input).map(Self::new)
-    }
-
-    #[cfg(test)]
-    fn sample(rng: &mut Rng) -> Self {
-        Self::new(T::sample(rng))
-    }
-}
-
 /// Returns the next field that is listed in `fields`, skipping all others.
 ///
 /// # Errors

@@ -257,7 +257,7 @@ fn discovery(order: &LaunchOrder, cluster: &str) -> Value {
 }
 
 fn assigned_task(task: &ScheduledTask) -> Vec<u8> {
-    let mut out = BinaryOutput::new();
+    let mut out = BinaryOutput::default();
     if let Some(assigned) = scheduled_task_to_wire(task).assigned_task {
         assigned.write(&mut out);
     }

@@ -49,13 +49,6 @@ thrift_struct! {
         2 constraint "constraint": opt TaskConstraint,
     }
 
-    /// A named package. Unused.
-    Package {
-        1 role "role": opt String,
-        2 name "name": opt String,
-        3 version "version": plain i32,
-    }
-
     /// A label.
     Metadata {
         1 key "key": opt String,
@@ -67,24 +60,6 @@ thrift_struct! {
         1 role "role": opt String,
         2 environment "environment": opt String,
         3 name "name": opt String,
-    }
-}
-
-thrift_union! {
-    /// Deprecated: the subject of a lock.
-    LockKey {
-        1 Job "job": JobKey,
-    }
-}
-
-thrift_struct! {
-    /// Deprecated: a lock on a job.
-    Lock {
-        1 key "key": opt LockKey,
-        2 token "token": opt String,
-        3 user "user": opt String,
-        4 timestamp_ms "timestampMs": plain i64,
-        5 message "message": opt String,
     }
 
     /// One instance of a job.

@@ -1,15 +1,16 @@
 //! Conversion from model types to API types.
 
 use crate::api;
+use aurora_model as model;
 use std::collections::BTreeMap;
 
 /// Converts a task status.
-pub fn status_to_wire(status: aurora_model::ScheduleStatus) -> api::ScheduleStatus {
+pub fn status_to_wire(status: model::ScheduleStatus) -> api::ScheduleStatus {
     api::ScheduleStatus::from_number(status.number()).expect("the API has every model status")
 }
 
 /// Converts a job key.
-pub fn job_key_to_wire(key: &aurora_model::JobKey) -> api::JobKey {
+pub fn job_key_to_wire(key: &model::JobKey) -> api::JobKey {
     api::JobKey {
         role: Some(key.role().to_owned()),
         environment: Some(key.environment().to_owned()),
@@ -18,17 +19,15 @@ pub fn job_key_to_wire(key: &aurora_model::JobKey) -> api::JobKey {
 }
 
 /// Converts a job configuration.
-pub fn job_configuration_to_wire(job: &aurora_model::JobConfiguration) -> api::JobConfiguration {
+pub fn job_configuration_to_wire(job: &model::JobConfiguration) -> api::JobConfiguration {
     api::JobConfiguration {
         key: Some(job_key_to_wire(&job.key)),
         owner: owner(job.owner.as_ref()),
         cron_schedule: job.cron_schedule.clone(),
         cron_collision_policy: Some(match job.cron_collision_policy {
-            aurora_model::CronCollisionPolicy::KillExisting => {
-                api::CronCollisionPolicy::KillExisting
-            }
-            aurora_model::CronCollisionPolicy::CancelNew => api::CronCollisionPolicy::CancelNew,
-            aurora_model::CronCollisionPolicy::RunOverlap => api::CronCollisionPolicy::RunOverlap,
+            model::CronCollisionPolicy::KillExisting => api::CronCollisionPolicy::KillExisting,
+            model::CronCollisionPolicy::CancelNew => api::CronCollisionPolicy::CancelNew,
+            model::CronCollisionPolicy::RunOverlap => api::CronCollisionPolicy::RunOverlap,
         }),
         task_config: Some(task_config_to_wire(&job.task)),
         instance_count: i32::try_from(job.instance_count).unwrap_or(i32::MAX),
@@ -38,7 +37,7 @@ pub fn job_configuration_to_wire(job: &aurora_model::JobConfiguration) -> api::J
 }
 
 /// Converts a quota, or consumption against one. The result has exactly CPU, memory and disk.
-pub fn quota_to_wire(quota: aurora_model::Quota) -> api::ResourceAggregate {
+pub fn quota_to_wire(quota: model::Quota) -> api::ResourceAggregate {
     api::ResourceAggregate {
         resources: vec![
             api::Resource::NumCpus(quota.cpus.as_cores()),
@@ -49,7 +48,7 @@ pub fn quota_to_wire(quota: aurora_model::Quota) -> api::ResourceAggregate {
 }
 
 /// Converts a task with its placement and events.
-pub fn scheduled_task_to_wire(task: &aurora_model::ScheduledTask) -> api::ScheduledTask {
+pub fn scheduled_task_to_wire(task: &model::ScheduledTask) -> api::ScheduledTask {
     let ports = task.listening_ports().into_iter();
     api::ScheduledTask {
         last_probe: None,
@@ -73,7 +72,7 @@ pub fn scheduled_task_to_wire(task: &aurora_model::ScheduledTask) -> api::Schedu
     }
 }
 
-fn task_event(event: &aurora_model::TaskEvent) -> api::TaskEvent {
+fn task_event(event: &model::TaskEvent) -> api::TaskEvent {
     api::TaskEvent {
         timestamp: event.at.as_ms(),
         status: Some(status_to_wire(event.status)),
@@ -82,19 +81,13 @@ fn task_event(event: &aurora_model::TaskEvent) -> api::TaskEvent {
         cause: event.cause.map(|cause| cause.name().to_owned()),
         actor: event.actor.as_deref().map(str::to_owned),
         failed_process: event.failed_process.as_deref().map(str::to_owned),
-        exit_status: event
-            .exit
-            .and_then(aurora_model::Exit::status)
-            .map(i32::from),
-        exit_signal: event
-            .exit
-            .and_then(aurora_model::Exit::signal)
-            .map(i32::from),
+        exit_status: event.exit.and_then(model::Exit::status).map(i32::from),
+        exit_signal: event.exit.and_then(model::Exit::signal).map(i32::from),
     }
 }
 
 /// Converts a task configuration.
-pub fn task_config_to_wire(config: &aurora_model::TaskConfig) -> api::TaskConfig {
+pub fn task_config_to_wire(config: &model::TaskConfig) -> api::TaskConfig {
     let executor = config.executor.as_ref();
     api::TaskConfig {
         job: Some(job_key_to_wire(&config.job)),
@@ -113,14 +106,7 @@ pub fn task_config_to_wire(config: &aurora_model::TaskConfig) -> api::TaskConfig
             name: executor.name.clone(),
             data: executor.data.clone(),
         }),
-        metadata: config
-            .metadata
-            .iter()
-            .map(|pair| api::Metadata {
-                key: Some(pair.key.clone()),
-                value: Some(pair.value.clone()),
-            })
-            .collect(),
+        metadata: config.metadata.iter().map(metadata_to_wire).collect(),
         partition_policy: config.partition_policy.map(|policy| api::PartitionPolicy {
             reschedule: policy.reschedule,
             delay_secs: policy.delay_secs,
@@ -130,8 +116,8 @@ pub fn task_config_to_wire(config: &aurora_model::TaskConfig) -> api::TaskConfig
         runtime: super::runtime_config_to_wire(&config.runtime),
         notify_format: config.notify_format.map(|it| it.name().to_owned()),
         notify: config.notify.clone().map(|url| match url {
-            aurora_model::NotifyUrl::Plain(url) => api::NotifyUrl::Url(url),
-            aurora_model::NotifyUrl::Secret(name) => api::NotifyUrl::Secret(name),
+            model::NotifyUrl::Plain(url) => api::NotifyUrl::Url(url),
+            model::NotifyUrl::Secret(name) => api::NotifyUrl::Secret(name),
         }),
     }
 }
@@ -142,7 +128,7 @@ fn owner(owner: Option<&String>) -> Option<api::Identity> {
     })
 }
 
-fn resources(config: &aurora_model::TaskConfig) -> Vec<api::Resource> {
+fn resources(config: &model::TaskConfig) -> Vec<api::Resource> {
     let amounts = config.resources;
     let mut resources = vec![
         api::Resource::NumCpus(amounts.cpus.as_cores()),
@@ -157,12 +143,12 @@ fn resources(config: &aurora_model::TaskConfig) -> Vec<api::Resource> {
     resources
 }
 
-fn constraint(constraint: &aurora_model::Constraint) -> api::Constraint {
+fn constraint(constraint: &model::Constraint) -> api::Constraint {
     let kind = match &constraint.kind {
-        aurora_model::ConstraintKind::Limit(limit) => {
+        model::ConstraintKind::Limit(limit) => {
             api::TaskConstraint::Limit(api::LimitConstraint { limit: *limit })
         }
-        aurora_model::ConstraintKind::Value { negated, values } => {
+        model::ConstraintKind::Value { negated, values } => {
             api::TaskConstraint::Value(api::ValueConstraint {
                 negated: *negated,
                 values: values.iter().cloned().collect(),
@@ -175,7 +161,7 @@ fn constraint(constraint: &aurora_model::Constraint) -> api::Constraint {
     }
 }
 
-fn fetcher_uri(uri: &aurora_model::FetcherUri) -> api::MesosFetcherUri {
+fn fetcher_uri(uri: &model::FetcherUri) -> api::MesosFetcherUri {
     api::MesosFetcherUri {
         value: Some(uri.value.clone()),
         extract: uri.extract.unwrap_or_default(),
@@ -184,22 +170,22 @@ fn fetcher_uri(uri: &aurora_model::FetcherUri) -> api::MesosFetcherUri {
     }
 }
 
-fn sla_policy(policy: &aurora_model::SlaPolicy) -> api::SlaPolicy {
+fn sla_policy(policy: &model::SlaPolicy) -> api::SlaPolicy {
     match policy {
-        aurora_model::SlaPolicy::Coordinator { url, status_key } => {
+        model::SlaPolicy::Coordinator { url, status_key } => {
             api::SlaPolicy::CoordinatorSlaPolicy(api::CoordinatorSlaPolicy {
                 coordinator_url: Some(url.clone()),
                 status_key: Some(status_key.clone()),
             })
         }
-        aurora_model::SlaPolicy::Count {
+        model::SlaPolicy::Count {
             count,
             duration_secs,
         } => api::SlaPolicy::CountSlaPolicy(api::CountSlaPolicy {
             count: *count,
             duration_secs: *duration_secs,
         }),
-        aurora_model::SlaPolicy::Percentage {
+        model::SlaPolicy::Percentage {
             milli_percent,
             duration_secs,
         } => api::SlaPolicy::PercentageSlaPolicy(api::PercentageSlaPolicy {
@@ -209,9 +195,9 @@ fn sla_policy(policy: &aurora_model::SlaPolicy) -> api::SlaPolicy {
     }
 }
 
-fn container(container: &aurora_model::Container) -> api::Container {
+fn container(container: &model::Container) -> api::Container {
     match container {
-        aurora_model::Container::Docker { image, parameters } => {
+        model::Container::Docker { image, parameters } => {
             api::Container::Docker(api::DockerContainer {
                 image: Some(image.clone()),
                 parameters: parameters
@@ -223,7 +209,7 @@ fn container(container: &aurora_model::Container) -> api::Container {
                     .collect(),
             })
         }
-        aurora_model::Container::Mesos {
+        model::Container::Mesos {
             image: file_system,
             volumes,
         } => api::Container::Mesos(api::MesosContainer {
@@ -233,26 +219,33 @@ fn container(container: &aurora_model::Container) -> api::Container {
     }
 }
 
-fn image(image: &aurora_model::Image) -> api::Image {
+fn image(image: &model::Image) -> api::Image {
     match image {
-        aurora_model::Image::Appc { name, image_id } => api::Image::Appc(api::AppcImage {
+        model::Image::Appc { name, image_id } => api::Image::Appc(api::AppcImage {
             name: Some(name.clone()),
             image_id: Some(image_id.clone()),
         }),
-        aurora_model::Image::Docker { name, tag } => api::Image::Docker(api::DockerImage {
+        model::Image::Docker { name, tag } => api::Image::Docker(api::DockerImage {
             name: Some(name.clone()),
             tag: Some(tag.clone()),
         }),
     }
 }
 
-fn volume(volume: &aurora_model::Volume) -> api::Volume {
+fn volume(volume: &model::Volume) -> api::Volume {
     api::Volume {
         container_path: Some(volume.container_path.clone()),
         host_path: Some(volume.host_path.clone()),
         mode: Some(match volume.mode {
-            aurora_model::VolumeMode::ReadOnly => api::Mode::Ro,
-            aurora_model::VolumeMode::ReadWrite => api::Mode::Rw,
+            model::VolumeMode::ReadOnly => api::Mode::Ro,
+            model::VolumeMode::ReadWrite => api::Mode::Rw,
         }),
+    }
+}
+
+pub(super) fn metadata_to_wire(pair: &model::Metadata) -> api::Metadata {
+    api::Metadata {
+        key: Some(pair.key.clone()),
+        value: Some(pair.value.clone()),
     }
 }

@@ -1,7 +1,7 @@
 //! Conversions of job updates in both directions.
 
 use super::from_wire::{ConvertError, job_key};
-use super::to_wire::{job_key_to_wire, task_config_to_wire};
+use super::to_wire::{job_key_to_wire, metadata_to_wire, task_config_to_wire};
 use crate::api;
 use aurora_base::clock::Timestamp;
 use aurora_model as model;
@@ -114,15 +114,11 @@ pub fn update_key_to_wire(key: &model::UpdateKey) -> api::JobUpdateKey {
 
 /// Builds the summary of an update, without its state.
 pub fn update_summary_to_wire(update: &model::JobUpdate) -> api::JobUpdateSummary {
-    let pair = |pair: &model::Metadata| api::Metadata {
-        key: Some(pair.key.clone()),
-        value: Some(pair.value.clone()),
-    };
     api::JobUpdateSummary {
         key: Some(update_key_to_wire(&update.key)),
         user: Some(update.user.clone()),
         state: None,
-        metadata: update.metadata.iter().map(pair).collect(),
+        metadata: update.metadata.iter().map(metadata_to_wire).collect(),
     }
 }
 

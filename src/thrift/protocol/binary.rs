@@ -22,11 +22,6 @@ pub struct BinaryOutput {
 }
 
 impl BinaryOutput {
-    /// Creates an empty output.
-    pub fn new() -> Self {
-        Self::default()
-    }
-
     /// Writes a message header in the strict format.
     pub(crate) fn message_begin(&mut self, name: &str, kind: u8, seqid: i32) {
         let version = VERSION_1 | u32::from(kind);

@@ -54,11 +54,6 @@ pub(crate) struct CompactOutput {
 }
 
 impl CompactOutput {
-    /// Creates an empty output.
-    pub(crate) fn new() -> Self {
-        Self::default()
-    }
-
     /// Writes a message header.
     pub(crate) fn message_begin(&mut self, name: &str, kind: u8, seqid: i32) {
         self.bytes.push(PROTOCOL_ID);

@@ -9,7 +9,7 @@ use crate::value::{FieldHead, FieldInfo, Input, Kind, Output, Read, Value};
 
 /// Encodes `value` as plain JSON.
 pub fn to_bytes<T: Value>(value: &T) -> Vec<u8> {
-    let mut out = PlainJsonOutput::new();
+    let mut out = PlainJsonOutput::default();
     value.write(&mut out);
     out.into_bytes()
 }
@@ -91,11 +91,6 @@ pub(crate) struct PlainJsonOutput {
 }
 
 impl PlainJsonOutput {
-    /// Creates an empty output.
-    pub(crate) fn new() -> Self {
-        Self::default()
-    }
-
     fn in_style(style: Style) -> Self {
         Self {
             style,

@@ -50,11 +50,6 @@ pub(crate) struct TaggedJsonOutput {
 }
 
 impl TaggedJsonOutput {
-    /// Creates an empty output.
-    pub(crate) fn new() -> Self {
-        Self::default()
-    }
-
     /// Writes a message header. [`TaggedJsonOutput::message_end`] closes the message.
     pub(crate) fn message_begin(&mut self, name: &str, kind: u8, seqid: i32) {
         self.text(&format!("[{VERSION},"));
