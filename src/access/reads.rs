@@ -26,6 +26,11 @@ impl Access {
         self.read_policy
     }
 
+    /// Returns whether the caller may see details of the cluster, such as paths and flags.
+    pub fn shows_internals(&self, caller: &Caller) -> bool {
+        caller.is_authenticated() || self.read_policy == ReadPolicy::Public
+    }
+
     pub(super) fn require_reader(&self, caller: &Caller) -> Result<(), AccessError> {
         let reason = match self.mechanism {
             Mechanism::Open => {

@@ -5,7 +5,7 @@ use super::{Api, health};
 use aurora_access::Caller;
 use aurora_base::sync::Mutex;
 use aurora_base::terminal;
-use aurora_model::{Capability, Problem, ReadPolicy};
+use aurora_model::{Capability, Problem};
 use aurora_storage::Tables;
 use aurora_thrift::api::{self, GetProblemsResult};
 use aurora_thrift::service::GetProblems;
@@ -113,6 +113,7 @@ impl Api {
                 subject: Some(agent.host.clone()),
                 summary: Some(format!("host {} {summary}", agent.host)),
                 detail: self
+                    .access
                     .shows_internals(caller)
                     .then(|| cause.replace(terminal::is_control, " ")),
                 remedy: Some(remedy.to_owned()),
@@ -143,10 +144,6 @@ impl Api {
         notes
     }
 
-    fn shows_internals(&self, caller: &Caller) -> bool {
-        caller.is_authenticated() || self.access.read_policy() == ReadPolicy::Public
-    }
-
     /// Converts problems, without the details that the read policy hides from `caller`.
     pub(super) async fn visible_problems(
         &self,
@@ -155,7 +152,7 @@ impl Api {
     ) -> Result<Vec<api::Problem>, Rejection> {
         let jobs: Vec<_> = problems.iter().filter_map(|it| it.subject.job()).collect();
         let hidden = self.hidden(caller, jobs).await?;
-        let shows_internals = self.shows_internals(caller);
+        let shows_internals = self.access.shows_internals(caller);
         let convert = |problem: &Problem| {
             let job = problem.subject.job();
             let is_shown = job.map_or(shows_internals, |job| !hidden.contains(job));

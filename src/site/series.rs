@@ -5,7 +5,6 @@ use aurora_base::clock::Timestamp;
 use aurora_base::stats::Value as Number;
 use aurora_base::sync::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::MutexGuard;
 
 pub use crate::timeouts::GRAPH_SAMPLE_INTERVAL as INTERVAL;
 
@@ -27,12 +26,8 @@ struct Samples {
 }
 
 impl Series {
-    fn lock(&self) -> MutexGuard<'_, Samples> {
-        self.0.lock()
-    }
-
     pub fn record(&self, at: Timestamp, now: &BTreeMap<String, Number>) {
-        let mut kept = self.lock();
+        let mut kept = self.0.lock();
         let before = kept.times.len();
         for (name, value) in now {
             let value = match value {
@@ -61,12 +56,12 @@ impl Series {
     }
 
     pub fn names(&self) -> Vec<String> {
-        self.lock().values.keys().cloned().collect()
+        self.0.lock().values.keys().cloned().collect()
     }
 
     /// Returns the times and values of one metric.
     pub fn of(&self, name: &str) -> Option<Vec<(Timestamp, f64)>> {
-        let kept = self.lock();
+        let kept = self.0.lock();
         let series = kept.values.get(name)?;
         let pairs = kept.times.iter().copied().zip(series.iter().copied());
         Some(pairs.collect())
@@ -74,7 +69,7 @@ impl Series {
 
     /// Evaluates the formulas in `text`, and returns each curve with its source text.
     pub fn evaluate(&self, text: &str) -> Result<Vec<(String, Curve)>, QueryError> {
-        let kept = self.lock();
+        let kept = self.0.lock();
         let begins = |text: &str| {
             // A prefix of the text sorts between its first character and the text itself.
             let first = text.chars().next()?.to_string();

@@ -1,6 +1,6 @@
 //! Job and update actions in the web UI.
 
-use super::confirm::{self, Change};
+use super::confirm::{self, ActionNames, Change};
 use super::layout::Context;
 use super::links::{crumbs, job_of, job_path, update_path};
 use super::{job_versions, text};
@@ -50,60 +50,32 @@ impl JobAction {
         Self::Stop,
     ];
 
-    /// Returns the name used in URLs and forms.
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Abort => "abort",
-            Self::Kill => "kill",
-            Self::Pause => "pause",
-            Self::Restart => "restart",
-            Self::Resume => "resume",
-            Self::Revert => "revert",
-            Self::RollBack => "rollback",
-            Self::RollingRestart => "rolling-restart",
-            Self::Run => "run",
-            Self::Scale => "scale",
-            Self::Start => "start",
-            Self::Stop => "stop",
-        }
-    }
-
-    const fn title(self) -> &'static str {
-        match self {
-            Self::Abort => "Abort",
-            Self::Kill => "Kill",
-            Self::Pause => "Pause",
-            Self::Restart | Self::RollingRestart => "Restart",
-            Self::Resume => "Resume",
-            Self::Revert => "Revert",
-            Self::RollBack => "Roll back",
-            Self::Run => "Run now",
-            Self::Scale => "Scale",
-            Self::Start => "Start",
-            Self::Stop => "Stop",
-        }
-    }
-
-    /// Returns the API method that performs the action and determines the required permission.
-    const fn method(self) -> &'static str {
-        match self {
-            Self::Abort => "abortJobUpdate",
-            Self::Kill => "killTasks",
-            Self::Pause => "pauseJobUpdate",
-            Self::Restart => "restartShards",
-            Self::Resume => "resumeJobUpdate",
-            Self::Revert => "revertJob",
-            Self::RollBack => "rollbackJobUpdate",
-            Self::RollingRestart => "restartJob",
-            Self::Run => "startCronJob",
-            Self::Scale => "scaleJob",
-            Self::Start => "startJob",
-            Self::Stop => "stopJob",
+    const fn names(self) -> ActionNames {
+        let (query, title, method) = match self {
+            Self::Abort => ("abort", "Abort", "abortJobUpdate"),
+            Self::Kill => ("kill", "Kill", "killTasks"),
+            Self::Pause => ("pause", "Pause", "pauseJobUpdate"),
+            Self::Restart => ("restart", "Restart", "restartShards"),
+            Self::Resume => ("resume", "Resume", "resumeJobUpdate"),
+            Self::Revert => ("revert", "Revert", "revertJob"),
+            Self::RollBack => ("rollback", "Roll back", "rollbackJobUpdate"),
+            Self::RollingRestart => ("rolling-restart", "Restart", "restartJob"),
+            Self::Run => ("run", "Run now", "startCronJob"),
+            Self::Scale => ("scale", "Scale", "scaleJob"),
+            Self::Start => ("start", "Start", "startJob"),
+            Self::Stop => ("stop", "Stop", "stopJob"),
+        };
+        ActionNames {
+            query,
+            title,
+            method,
         }
     }
 
     fn parse(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|action| action.name() == name)
+        Self::ALL
+            .into_iter()
+            .find(|action| action.names().query == name)
     }
 
     const fn is_of_update(self) -> bool {
@@ -216,8 +188,8 @@ impl Change for JobChange {
             .and_then(|job| Self::read(&job, fields)))
     }
 
-    fn verb(&self) -> &'static str {
-        self.action.title()
+    fn names(&self) -> ActionNames {
+        self.action.names()
     }
 
     fn subject(&self) -> &str {
@@ -249,13 +221,9 @@ impl Change for JobChange {
             .then_some("Enter the number of instances in digits, such as 3. Nothing was changed.")
     }
 
-    fn method(&self) -> &'static str {
-        self.action.method()
-    }
-
     fn requirement(&self) -> Requirement<'_> {
         Requirement::Job {
-            method: self.action.method(),
+            method: self.action.names().method,
             job: &self.job,
         }
     }
@@ -311,11 +279,11 @@ fn buttons(context: &Context, job: &JobKey, actions: &[JobAction], target: &str)
         @if !offered.is_empty() {
             p.actions { @for action in offered {
                 a.button href={
-                    (job_path(job)) "?do=" (action.name()) (target)
+                    (job_path(job)) "?do=" (action.names().query) (target)
                     @if *action == JobAction::Revert && let Some(number) = job_versions::revert_target(context, job) {
                         "&version=" (number)
                     }
-                } { (action.title()) } " "
+                } { (action.names().title) } " "
             } }
         } @else if !actions.is_empty() {
             p.soft {
@@ -358,7 +326,7 @@ pub(super) fn for_update(context: &Context, key: &UpdateKey, status: UpdateStatu
 pub(super) fn offers(context: &Context, job: &JobKey, action: JobAction) -> bool {
     let access = &context.app.config.access;
     // Pages are rendered on a blocking thread.
-    block_on(access.offers(&context.caller, action.method(), job))
+    block_on(access.offers(&context.caller, action.names().method, job))
 }
 
 /// Returns the confirmation page, if the query requests a change.

@@ -20,13 +20,21 @@ use tide::{Request, Response};
 /// The CSRF cookie, whose value the form repeats. Other sites can neither read it nor cause it to be sent.
 const COOKIE: &str = "aurora-form";
 
+pub(super) struct ActionNames {
+    /// The value of the parameter `do`.
+    pub query: &'static str,
+    /// The label of the button.
+    pub title: &'static str,
+    /// The API method.
+    pub method: &'static str,
+}
+
 /// A change that calls one API method.
 pub(super) trait Change: Send + Sized + 'static {
     /// Parses the change from a request's path and its query or form. Returns `None` if it is invalid.
     fn parse(request: &Request<Shared>, fields: &str) -> tide::Result<Option<Self>>;
 
-    /// Returns the button label.
-    fn verb(&self) -> &'static str;
+    fn names(&self) -> ActionNames;
 
     /// Returns the name of the affected object.
     fn subject(&self) -> &str;
@@ -43,9 +51,6 @@ pub(super) trait Change: Send + Sized + 'static {
     fn input_error(&self) -> Option<&'static str> {
         None
     }
-
-    /// Returns the name of the API method.
-    fn method(&self) -> &'static str;
 
     /// Returns the permission required for the method.
     fn requirement(&self) -> Requirement<'_>;
@@ -94,7 +99,7 @@ pub(super) async fn page<C: Change>(request: &Request<Shared>) -> tide::Result<O
 }
 
 fn form(context: &Context, change: &impl Change, secret: &str) -> Page {
-    let title = format!("{} {}?", change.verb(), change.subject());
+    let title = format!("{} {}?", change.names().title, change.subject());
     // The request ID deduplicates a form that is submitted twice.
     let id = Rng::from_os().uuid().to_string();
     let body = html! {
@@ -107,7 +112,7 @@ fn form(context: &Context, change: &impl Change, secret: &str) -> Page {
             input type="hidden" name="secret" value=(secret);
             input type="hidden" name="id" value=(id);
             (change.inputs(context))
-            button.danger type="submit" { (change.verb()) }
+            button.danger type="submit" { (change.names().title) }
             a.button href=(change.result_path()) { "Cancel" }
         }
     };
@@ -155,7 +160,7 @@ pub(super) async fn submit<C: Change>(request: Request<Shared>) -> tide::Result 
         request_id: Some(&id),
         body: body.as_bytes(),
     };
-    let reply = config.api.serve_json(change.method(), call).await;
+    let reply = config.api.serve_json(change.names().method, call).await;
     if reply.close {
         let reason = "The outcome is unknown. Check the current state before retrying.";
         return Ok(failure(&context, &change, 503, reason));

@@ -1,6 +1,6 @@
 //! Drains and activates a host from its page, like `aurora host drain` and `aurora host activate`.
 
-use super::confirm::{self, Change};
+use super::confirm::{self, ActionNames, Change};
 use super::layout::Context;
 use super::links::observer_root;
 use super::text;
@@ -28,28 +28,16 @@ enum HostAction {
 impl HostAction {
     const ALL: [Self; 3] = [Self::Activate, Self::Drain, Self::ForceDrain];
 
-    /// Returns the name used in URLs and forms.
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Activate => "activate",
-            Self::Drain => "drain",
-            Self::ForceDrain => "force-drain",
-        }
-    }
-
-    const fn title(self) -> &'static str {
-        match self {
-            Self::Activate => "Activate",
-            Self::Drain => "Drain",
-            Self::ForceDrain => "Force drain",
-        }
-    }
-
-    const fn method(self) -> &'static str {
-        match self {
-            Self::Activate => "endMaintenance",
-            Self::Drain => "slaDrainHosts",
-            Self::ForceDrain => "drainHosts",
+    const fn names(self) -> ActionNames {
+        let (query, title, method) = match self {
+            Self::Activate => ("activate", "Activate", "endMaintenance"),
+            Self::Drain => ("drain", "Drain", "slaDrainHosts"),
+            Self::ForceDrain => ("force-drain", "Force drain", "drainHosts"),
+        };
+        ActionNames {
+            query,
+            title,
+            method,
         }
     }
 }
@@ -65,12 +53,12 @@ impl Change for HostChange {
         let (host, name) = (parameter(request, "host")?, path::form(fields, "do"));
         let is_known = request.state().config.source.tables().host(&host).is_some();
         let mut actions = HostAction::ALL.into_iter();
-        let action = actions.find(|it| is_known && name.as_deref() == Some(it.name()));
+        let action = actions.find(|it| is_known && name.as_deref() == Some(it.names().query));
         Ok(action.map(|action| Self { action, host }))
     }
 
-    fn verb(&self) -> &'static str {
-        self.action.title()
+    fn names(&self) -> ActionNames {
+        self.action.names()
     }
 
     fn subject(&self) -> &str {
@@ -113,12 +101,8 @@ impl Change for HostChange {
         }
     }
 
-    fn method(&self) -> &'static str {
-        self.action.method()
-    }
-
     fn requirement(&self) -> Requirement<'_> {
-        let method = self.method();
+        let method = self.names().method;
         Requirement::Admin { method }
     }
 
@@ -158,12 +142,12 @@ pub(super) fn buttons(context: &Context, host: &str) -> Markup {
     };
     let (access, caller) = (&context.app.config.access, &context.caller);
     // Pages are rendered on a blocking thread.
-    let is_offered = |it: &&HostAction| block_on(access.offers_admin(caller, it.method()));
+    let is_offered = |it: &&HostAction| block_on(access.offers_admin(caller, it.names().method));
     let offered: Vec<_> = actions.iter().filter(is_offered).collect();
     html! {
         @if !offered.is_empty() {
             p.actions { @for action in offered {
-                a.button href={ (observer_root(host)) "?do=" (action.name()) } { (action.title()) } " "
+                a.button href={ (observer_root(host)) "?do=" (action.names().query) } { (action.names().title) } " "
             } }
         } @else if caller.is_authenticated() {
             p.soft { "User " (caller.name()) " does not have permission to drain or activate this host." }

@@ -10,18 +10,9 @@ use aurora_site::path::job_key;
 use aurora_site::state::Shared;
 use aurora_thrift::convert::{job_configuration_to_wire, scheduled_task_to_wire};
 use aurora_thrift::protocol::plain_json;
-use maud::{Markup, html};
+use maud::html;
 use serde_json::Value;
 use tide::Request;
-
-fn page(status: u16, title: impl Into<String>, body: Markup) -> Page {
-    Page {
-        status,
-        title: title.into(),
-        crumbs: Vec::new(),
-        body,
-    }
-}
 
 /// Renders a page that lists the valid paths.
 async fn usage(
@@ -35,7 +26,10 @@ async fn usage(
             p { "Specify a path such as:" }
             ul { @for path in paths { li { code { (path) } } } }
         };
-        page(400, title, body)
+        Page {
+            status: 400,
+            ..Page::new(title, body)
+        }
     };
     render(request, build).await
 }
@@ -110,7 +104,7 @@ async fn dump(
             }
         };
         // COMPAT: a missing entity is reported with status 200, which the endpoint tests verify.
-        page(200, title, body)
+        Page::new(title, body)
     };
     render(request, build).await
 }

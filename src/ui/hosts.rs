@@ -101,7 +101,7 @@ pub(super) fn unavailable_table(all: &[UnavailableAgent], rows: usize) -> Markup
             div.scroll { table.stack {
                 thead { tr { th { "Host" } th { "State" } th { "Reason" } } }
                 tbody { @for host in all.iter().take(rows) { tr {
-                    th scope="row" { a href={ "/agents/" (aurora_site::path::encode(&host.host)) } { (host.host) } }
+                    th scope="row" { a href=(crate::observer_root(&host.host)) { (host.host) } }
                     td data-label="State" { span class={ "chip " (host.severity.class()) } { (host.state) } }
                     td data-label="Reason" { (host.reason) }
                 } } }
@@ -351,17 +351,9 @@ fn about(context: &Context, agent: &AgentView) -> Markup {
 
 /// Renders the pending jobs whose tasks fit this host's free resources, regardless of other vetoes.
 fn candidates(context: &Context, agent: &AgentView) -> Markup {
-    let fits = |need: &Resources| {
-        let free = &agent.free;
-        need.cpus <= free.cpus
-            && need.ram_mb <= free.ram_mb
-            && need.disk_mb <= free.disk_mb
-            && need.gpus <= free.gpus
-            && need.ports <= free.ports
-    };
     let groups = context.view.pending.iter();
     let fitting: Vec<_> = groups
-        .filter(|group| fits(&group.config.resources))
+        .filter(|group| agent.free.fits(&group.config.resources))
         .collect();
     html! {
         @if agent.connected && !fitting.is_empty() {

@@ -2,7 +2,7 @@
 
 use super::layout::Context;
 use super::links::job_path;
-use aurora_model::{JobKey, Problem, ReadPolicy, Severity, Subject};
+use aurora_model::{JobKey, Problem, Severity, Subject};
 use maud::{Markup, html};
 
 /// Maximum number of rows. `aurora doctor` lists all problems.
@@ -31,15 +31,12 @@ pub(super) fn section(context: &Context, job: Option<&JobKey>) -> Markup {
 fn row(context: &Context, problem: &Problem) -> Markup {
     let link = match &problem.subject {
         Subject::Job(job) => Some(job_path(job)),
-        Subject::Host(host) => Some(format!("/agents/{}", aurora_site::path::encode(host))),
+        Subject::Host(host) => Some(crate::observer_root(host)),
         Subject::Cluster | Subject::Member(_) => None,
     };
     let shows_detail = || match problem.subject.job() {
         Some(job) => context.shows_config(job),
-        None => {
-            context.caller.is_authenticated()
-                || context.app.config.access.read_policy() == ReadPolicy::Public
-        }
+        None => context.app.config.access.shows_internals(&context.caller),
     };
     let class = match problem.severity {
         Severity::Critical => "chip bad",

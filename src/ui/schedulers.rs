@@ -2,7 +2,6 @@
 
 use super::layout::{Context, Page, render};
 use super::text;
-use aurora_model::ReadPolicy;
 use aurora_site::state::{Leadership, Shared};
 use aurora_thrift::api::{MemberRole, MemberSummary};
 use maud::{Markup, html};
@@ -57,8 +56,7 @@ fn availability(members: &[MemberSummary], quorum: usize) -> String {
 fn row(context: &Context, member: &MemberSummary) -> Markup {
     let address = member.address.as_deref().unwrap_or_default();
     // The reason can quote paths and flags.
-    let is_public = context.app.config.access.read_policy() == ReadPolicy::Public;
-    let shows_reason = is_public || context.caller.is_authenticated();
+    let shows_reason = context.app.config.access.shows_internals(&context.caller);
     let lag = member.lag.and_then(|it| usize::try_from(it).ok());
     html! {
         tr data-key=(address) {

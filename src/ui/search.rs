@@ -2,7 +2,7 @@
 
 use super::jobs::matches;
 use super::layout::{Context, Page, render};
-use super::links::{job_path, role_path, update_path};
+use super::links::{job_path, observer_root, role_path, update_path};
 use super::text;
 use aurora_model::{JobKey, TaskId};
 use aurora_site::path;
@@ -25,7 +25,7 @@ pub async fn search(request: Request<Shared>) -> tide::Result {
     }
     let view = source.view();
     if view.agents.iter().any(|agent| agent.host == term) {
-        return Ok(redirect(303, &format!("/agents/{}", path::encode(&term))));
+        return Ok(redirect(303, &observer_root(&term)));
     }
     render(request, move |context| results(context, &term)).await
 }
@@ -57,7 +57,7 @@ fn exact_match(tables: &Tables, term: &str) -> Option<String> {
         return Some(role_path(term));
     }
     if tables.host(term).is_some() {
-        return Some(format!("/agents/{}", path::encode(term)));
+        return Some(observer_root(term));
     }
     let mut named = tables.jobs().filter(|key| key.name() == term);
     if let (Some(only), None) = (named.next(), named.next()) {
@@ -106,7 +106,7 @@ fn results(context: &Context, term: &str) -> Page {
             p { "No names match this search. To find a task, enter its full ID or "
                 code { "ROLE/ENVIRONMENT/JOB/INSTANCE" } "." }
         }
-        (list("Hosts", by(&hosts, |host| format!("/agents/{}", path::encode(host)))))
+        (list("Hosts", by(&hosts, observer_root)))
         (list("Roles", by(&roles, role_path)))
         (list("Jobs", jobs.iter().map(|key| (key.to_string(), job_path(key))).collect()))
         @if jobs.len() > LISTED {

@@ -35,7 +35,9 @@ fn active_row(context: &Context, task: &ScheduledTask, with_job: bool) -> Markup
         tr data-key=(task.id) {
             th scope="row" {
                 a href=(address) {
-                    @if let Some(kind) = temporary_kind(task) { (kind) " of " (context.tables.owning_job(task.job())) }
+                    @if let Some(kind) = task.config.runtime.temporary_kind() {
+                        (kind) " of " (context.tables.owning_job(task.job()))
+                    }
                     @else if with_job { (task.job()) "/" (task.instance) } @else { (task.instance) }
                 }
             }
@@ -53,10 +55,6 @@ pub(super) fn is_build(task: &ScheduledTask) -> bool {
     temporary.is_some_and(|it| it.is_build)
 }
 
-fn temporary_kind(task: &ScheduledTask) -> Option<&'static str> {
-    task.config.runtime.temporary_kind()
-}
-
 /// Renders the builds and runs of a job: the active ones, then the latest.
 pub(super) fn builds_and_runs(context: &Context, job: &JobKey) -> Markup {
     let mut tasks: Vec<_> = context.tables.temporary_tasks_of(job).collect();
@@ -70,7 +68,7 @@ pub(super) fn builds_and_runs(context: &Context, job: &JobKey) -> Markup {
             thead { tr { th { "Task" } th { "State" } th { "Started" } th { "Host" } th { "Reason" } th { "Links" } } }
             tbody { @for task in tasks.iter().take(TEMPORARY_MAX) {
                 tr data-key=(task.id) {
-                    th scope="row" { (temporary_kind(task).unwrap_or_default()) }
+                    th scope="row" { (task.config.runtime.temporary_kind().unwrap_or_default()) }
                     td data-label="State" { (task_chip(context, task)) }
                     td data-label="Started" { @if let Some(event) = task.events.first() {
                         (context.ago(event.at)) " ago" @if let Some(user) = &event.actor { " by " (user) }
