@@ -4,7 +4,7 @@ use super::actions::JobAction;
 use super::cron as schedule;
 use super::grid::{GridCell, grid};
 use super::job_logs::JobLogs;
-use super::job_summary::{Kind, Severity, state_chip};
+use super::job_summary::{Severity, kind_of, state_chip};
 use super::layout::{Context, Page, not_found, render, render_with};
 use super::links::{crumbs, job_of, job_path, update_path};
 use super::parts::pager;
@@ -15,7 +15,7 @@ use aurora_model::{InstanceId, JobCondition, JobKey, ScheduledTask, TaskConfig};
 use aurora_site::access::caller;
 use aurora_site::path::parameter;
 use aurora_site::state::Shared;
-use aurora_storage::{JobState, UpdateRecord};
+use aurora_storage::{JobKind, JobState, UpdateRecord};
 use futures_lite::future::zip;
 use maud::{Markup, html};
 use std::cmp::Reverse;
@@ -81,7 +81,7 @@ fn job_page(context: &Context, key: &JobKey, logs: &JobLogs) -> Page {
         return Page { body, ..page };
     }
     let health = context.job_states().of_key(key);
-    let (broken, kind) = (health.failing(), Kind::of(tables, key));
+    let (broken, kind) = (health.failing(), kind_of(tables, key));
     let update = tables.updates().active_of(key);
     let logs = logs.section(context, key);
     let problems = super::problems::section(context, Some(key));
@@ -115,13 +115,13 @@ fn job_page(context: &Context, key: &JobKey, logs: &JobLogs) -> Page {
 
 /// Returns the actions that apply to a job, with the remedies for a failure first.
 fn available_actions(context: &Context, key: &JobKey, health: &JobHealth) -> Vec<JobAction> {
-    let (tables, kind) = (&context.tables, Kind::of(&context.tables, key));
+    let (tables, kind) = (&context.tables, kind_of(&context.tables, key));
     let mut available = Vec::from_iter(tables.cron_job(key).map(|_| JobAction::Run));
     available.extend(job_versions::revert_target(context, key).map(|_| JobAction::Revert));
     // The scheduler rejects a restart or a kill during an update.
     let has_instances = health.active > 0 && tables.updates().active_of(key).is_none();
     if has_instances {
-        let can_roll = kind == Kind::Service
+        let can_roll = kind == JobKind::Service
             && tables.level() >= TaskConfig::RESTART_LEVEL
             && actions::offers(context, key, JobAction::RollingRestart);
         available.push(if can_roll {
@@ -140,7 +140,7 @@ fn available_actions(context: &Context, key: &JobKey, health: &JobHealth) -> Vec
 }
 
 /// Returns which of stop, start and scale apply to a job.
-fn controls(context: &Context, key: &JobKey, kind: Kind, health: &JobHealth) -> Vec<JobAction> {
+fn controls(context: &Context, key: &JobKey, kind: JobKind, health: &JobHealth) -> Vec<JobAction> {
     let is_scheduled = context.tables.cron_job(key).is_some();
     let switch = match health.condition {
         // The scheduler rejects the others during an update.
@@ -155,7 +155,7 @@ fn controls(context: &Context, key: &JobKey, kind: Kind, health: &JobHealth) -> 
         _ if health.active > 0 || is_scheduled => Some(JobAction::Stop),
         _ => return Vec::new(),
     };
-    let scale = (kind != Kind::Batch).then_some(JobAction::Scale);
+    let scale = (kind != JobKind::Batch).then_some(JobAction::Scale);
     switch.into_iter().chain(scale).collect()
 }
 

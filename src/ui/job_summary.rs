@@ -55,33 +55,12 @@ impl Severity {
     }
 }
 
-/// The kind of a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    Batch,
-    Cron,
-    Service,
-}
-
-impl Kind {
-    pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Batch => "batch",
-            Self::Cron => "cron",
-            Self::Service => "service",
-        }
+pub(super) fn kind_of(tables: &Tables, job: &JobKey) -> JobKind {
+    if tables.cron_job(job).is_some() {
+        return JobKind::Cron;
     }
-
-    pub(super) fn of(tables: &Tables, job: &JobKey) -> Self {
-        if tables.cron_job(job).is_some() {
-            return Self::Cron;
-        }
-        match tables.job_record(job).map(|it| it.current().kind()) {
-            Some(JobKind::Service) => Self::Service,
-            Some(JobKind::Cron) => Self::Cron,
-            Some(JobKind::Batch) | None => Self::Batch,
-        }
-    }
+    let record = tables.job_record(job);
+    record.map_or(JobKind::Batch, |it| it.current().kind())
 }
 
 /// A group of job states, by which lists are filtered. Those that need attention sort first.

@@ -1,7 +1,7 @@
 //! Job lists: `/jobs`, `/scheduler/ROLE` and `/scheduler/ROLE/ENVIRONMENT`. The filter and sort order are part of the
 //! URL.
 
-use super::job_summary::{Group, JobRow, Kind, state_chip};
+use super::job_summary::{Group, JobRow, kind_of, state_chip};
 use super::layout::{Context, Page, not_found, render};
 use super::links::job_path;
 use super::links::role_path;
@@ -259,7 +259,7 @@ fn job_row(context: &Context, row: &JobRow) -> Markup {
                 (state_chip(&row.health))
                 @if !detail.is_empty() { " " span.soft { (detail) } }
             }
-            td.soft.nowrap data-label="Kind" { (Kind::of(&context.tables, &row.key).name()) }
+            td.soft.nowrap data-label="Kind" { (kind_of(&context.tables, &row.key).name()) }
             td.number data-label="Tasks" { (text::grouped(active)) }
             td.number data-label="Cores" { (text::cores(row.used.cpus)) }
             td.number data-label="Memory" { (text::size(row.used.ram_mb)) }

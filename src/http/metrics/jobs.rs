@@ -50,17 +50,12 @@ pub(super) fn add(
     limit(&mut keys, "job", out);
     for record in keys.into_iter().filter_map(|key| tables.job_record(key)) {
         let key = record.key();
-        let kind = match record.current().kind() {
-            JobKind::Service => "service",
-            JobKind::Batch => "batch",
-            JobKind::Cron => "cron",
-        };
         // The names of `/http_sd`; Prometheus reserves `job`.
         let labels = [
             ("aurora_role", key.role()),
             ("aurora_environment", key.environment()),
             ("aurora_job", key.name()),
-            ("kind", kind),
+            ("kind", record.current().kind().name()),
         ];
         let state = [("state", states.of(&record).condition.name())];
         out.add(STATE, &[&labels[..], &state].concat(), 1.0);

@@ -88,6 +88,17 @@ pub enum JobKind {
     Cron,
 }
 
+impl JobKind {
+    /// Returns the name that pages and metrics show.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Service => "service",
+            Self::Batch => "batch",
+            Self::Cron => "cron",
+        }
+    }
+}
+
 /// The outcome of deploying or running a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VersionOutcome {
