@@ -151,20 +151,34 @@ fn only_if(value: u32, section: Vec<sock_filter>) -> Vec<sock_filter> {
     [vec![sock_filter { jt: 1, ..test }, skip], section].concat()
 }
 
-/// Returns `action` if the loaded value is one of at most 255 `values`. They share one return, because every process
-/// that installs the filter compiles and stores it.
+/// Returns `action` if the loaded value is one of at most 200 `values`.
+///
+/// Whenever a process installs the filter, the kernel compiles it and interprets it for every call number. The values
+/// therefore share one return, and are sorted into groups of which only one is searched.
 fn return_if_any(values: &[u32], action: u32) -> Vec<sock_filter> {
-    let mut filter = Vec::new();
-    for (at, value) in values.iter().enumerate() {
-        let remaining = u8::try_from(values.len() - 1 - at).expect("the lists are short");
-        let test = statement(libc::BPF_JMP | libc::BPF_JEQ, *value);
-        filter.push(sock_filter {
-            jt: remaining,
-            jf: u8::from(remaining == 0),
-            ..test
-        });
+    const GROUP_SIZE: usize = 8;
+    let offset = |count: usize| u8::try_from(count).expect("the lists are short");
+    let mut sorted = values.to_vec();
+    sorted.sort_unstable();
+    // Built backwards, so that its length is the distance to its end.
+    let mut filter = vec![statement(libc::BPF_RET, action)];
+    for (groups_after, group) in sorted.chunks(GROUP_SIZE).rev().enumerate() {
+        for (values_after, value) in group.iter().rev().enumerate() {
+            let to_end = offset(filter.len());
+            filter.push(sock_filter {
+                jt: to_end - 1,
+                jf: if values_after == 0 { to_end } else { 0 },
+                ..statement(libc::BPF_JMP | libc::BPF_JEQ, *value)
+            });
+        }
+        if groups_after > 0 {
+            filter.push(sock_filter {
+                jt: offset(group.len()),
+                ..statement(libc::BPF_JMP | libc::BPF_JGT, group[group.len() - 1])
+            });
+        }
     }
-    filter.push(statement(libc::BPF_RET, action));
+    filter.reverse();
     filter
 }
 
