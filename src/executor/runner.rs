@@ -18,7 +18,9 @@ use super::memory::MemoryCgroup;
 use super::mesos::{AgentLink, AgentOrder, DiskLimit};
 use super::network::{HELPER_EXITED, TaskNetwork, wait_for_agent};
 use super::os::{Children, Output, Program, Spawn, peek, proc, reap, signal_group};
-use super::os::{has_connections, interest, release_unused_memory, wait_ready, yield_to_waiting};
+use super::os::{
+    has_connections, interest, release_unused_memory, wait_ready, yield_if_overloaded,
+};
 use super::paths::{LOGS, SHARED_MEMORY_LIMIT};
 use super::probe::Probe;
 use super::process_setup::ProcessSetup;
@@ -547,7 +549,7 @@ impl Runner {
         // Cleaning up costs several times as much as signaling. When many tasks stop together, it would keep the other
         // executors from sending their signals. The pause must leave the task most of its grace period.
         if !had_signaled && self.terminator.has_signaled() {
-            yield_to_waiting(timeouts::STOP_YIELD_MAX.min(definition.task.kill_wait / 10));
+            yield_if_overloaded(timeouts::STOP_YIELD.min(definition.task.kill_wait / 10));
         }
     }
 

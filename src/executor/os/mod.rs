@@ -42,7 +42,7 @@ pub(super) use network::{set_loopback_up, spawn_helper};
 pub use pipe::reopenable_pipe;
 pub(super) use poll::{interest, wait_ready};
 pub(super) use release::release_unused_memory;
-pub(super) use run_queue::yield_to_waiting;
+pub(super) use run_queue::yield_if_overloaded;
 pub(super) use seccomp::{SeccompListener, bind_raw, install_filter};
 pub(super) use signals::{reset_sigchld, signal_group};
 pub use spawn::set_ids;

@@ -1,19 +1,22 @@
 //! Yields the CPU to the processes that are waiting for it.
 
-use crate::timeouts;
 use aurora_base::kernel_file;
 use rustix::thread::sched_getaffinity;
 use std::time::Duration;
 
-/// Sleeps for one time slice per waiting process, up to `limit`. Returns at once if the host is not overloaded.
+/// Waiting processes per CPU from which a host is overloaded. Ordinary load, such as a parallel build, stays below it.
+const OVERLOAD_THRESHOLD: u32 = 8;
+
+/// Sleeps for `pause` if the host is overloaded.
 ///
 /// `sched_yield` does not have this effect on the processes of other cgroups.
-pub(crate) fn yield_to_waiting(limit: Duration) {
+pub(crate) fn yield_if_overloaded(pause: Duration) {
     let loadavg = kernel_file::read_text("/proc/loadavg").unwrap_or_default();
     if let Ok(cpus) = sched_getaffinity(None)
         && let Some(waiting) = waiting_per_cpu(&loadavg, cpus.count())
+        && waiting >= OVERLOAD_THRESHOLD
     {
-        std::thread::sleep(limit.min(timeouts::TIME_SLICE * waiting));
+        std::thread::sleep(pause);
     }
 }
 
