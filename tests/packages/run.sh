@@ -9,7 +9,7 @@
 # It uses the binaries of the test build. The long mode (AURORA_LONG=1) uses those of `packaging/build programs`, checks
 # their size, and boots a virtual machine. --from names a directory with other binaries.
 #
-# The parts `reproducible` and `srpm` belong to the long mode. Each makes a release build of its own.
+# The part `srpm` belongs to the long mode. It makes a second release build, which must equal the first.
 set -u
 cd "$(dirname "$0")/../.." || exit 2
 . tests/packages/check.sh
@@ -131,25 +131,20 @@ life() {
 }
 order_and_mounts() { sh tests/packages/order_and_mounts.sh "$1" "$base" "$out" "$work/stubs"; }
 
-# Builds in another directory, so that neither paths nor earlier artifacts affect the result.
-compiled_again() {
-    rm -rf "$work/second" && mkdir -p "$work/second" || return 1
-    cp -a Cargo.toml Cargo.lock LICENSE README.md src tests packaging systemd debian "$work/second" &&
-        env -C "$work/second" AURORA_COMMIT="$(git rev-parse HEAD)" packaging/build programs || return 1
-    for program in aurora aurora-executor; do
-        cmp "$work/second/target/packages/programs/$program" "$programs/$program" || return 1
-    done
-    rm -rf "$work/second"
-}
-
 # As a distribution's build system does: offline, without Git, from the source RPM alone.
 source_rpm_builds() {
     rm -rf "$work/source"
     { packaging/build srpm --out "$work/source" &&
         CARGO_NET_OFFLINE=true rpmbuild --rebuild --nodeps --define "_topdir $work/source" "$work"/source/*.src.rpm
     } > "$work/source.log" 2>&1 || { tail -n 40 "$work/source.log"; return 1; }
-    rpm2archive -n - < "$(echo "$work"/source/RPMS/*/aurora-tools-*.rpm)" | tar -x -C "$work/source" ./usr/bin/aurora &&
+    rpm2archive -n - < "$(echo "$work"/source/RPMS/*/aurora-tools-*.rpm)" | tar -x -C "$work/source" &&
         [ "$("$work/source/usr/bin/aurora" --version)" = "aurora $first ($(git rev-parse HEAD | cut -c1-8))" ]
+}
+
+# That build had another directory and no earlier artifacts.
+source_rpm_has_same_programs() {
+    cmp "$work/source/usr/bin/aurora" "$programs/aurora" &&
+        cmp "$work/source/usr/lib/aurora/aurora-executor" "$programs/aurora-executor"
 }
 
 for part in $parts; do
@@ -178,10 +173,14 @@ for part in $parts; do
         else
             skip "a virtual machine" "$LONG_ONLY"
         fi ;;
-    reproducible) check "the build is reproducible" compiled_again ;;
     srpm)
         has_kind rpm || continue
-        check "the source RPM builds" source_rpm_builds ;;
+        must "the source RPM builds" source_rpm_builds
+        if git diff --quiet HEAD; then
+            check "the build is reproducible" source_rpm_has_same_programs
+        else
+            skip "the build is reproducible" "the source RPM lacks the uncommitted changes"
+        fi ;;
     *) die "unknown part $part" ;;
     esac
 done

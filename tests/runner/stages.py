@@ -282,8 +282,7 @@ def packages() -> Iterator[Job]:
         yield skipped("packages", "the source RPM and arm64 packages", LONG_ONLY)
         return
     # One job for each release build, so that a continued release check repeats none that has passed.
-    yield Job("packages", "reproducible", [*script, "reproducible"], "lines", is_background=True, after=[builder])
-    yield Job("packages", "srpm", [*script, "srpm"], "lines", is_background=True)
+    yield Job("packages", "srpm", [*script, "srpm"], "lines", is_background=True, after=[builder])
     arm64 = ["sh", "tests/packages/arm64.sh"]
     cross_built = Job("packages", "arm64 build", [*arm64, "build"], "lines", is_background=True)
     yield Job("packages", "arm64", [*arm64, "run"], "lines", after=[cross_built])
