@@ -47,7 +47,7 @@ dpkg-deb -x "$deb" "$tree"
 install -m 0755 tests/packages/arm64_guest.sh "$tree/init"
 (cd "$tree" && find . | cpio --quiet -o -H newc) > "$work/initrd"
 timeout 900 qemu-system-aarch64 -machine virt -cpu cortex-a72 -m 3072 -nodefaults -no-reboot -display none -serial stdio \
-    -kernel "$work/vmlinuz" -initrd "$work/initrd" -append "console=ttyAMA0 quiet panic=-1" \
+    -kernel "$work/vmlinuz" -initrd "$work/initrd" -append "console=ttyAMA0 quiet panic=-1 norandmaps" \
     < /dev/null > "$work/guest.log" 2>&1
 rm -rf "$tree" "$work/initrd"
 task_printed() { grep -aq "$1" "$work/guest.log" || { tail -n 40 "$work/guest.log"; return 1; }; }

@@ -65,7 +65,7 @@ echo "guest: $how"
 # shellcheck disable=SC2086
 timeout "$limit" qemu-system-x86_64 $how -m 3072 -nodefaults -no-reboot -display none -serial stdio \
     -kernel "$vmlinuz" -initrd "$work/initrd" \
-    -append "console=ttyS0 rdinit=/sbin/init quiet panic=-1 systemd.show_status=0 loglevel=1" \
+    -append "console=ttyS0 rdinit=/sbin/init quiet panic=-1 norandmaps systemd.show_status=0 loglevel=1" \
     < /dev/null > "$work/vm.log" 2>&1
 rm -f "$work/initrd"
 tr -d '\r' < "$work/vm.log" | grep -a -E '^(ok|FAILED:|booted:|its cgroup|[<>] )'
