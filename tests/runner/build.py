@@ -1,6 +1,6 @@
 """Compiles the workspace once for all stages, and finds what was built.
 
-Usage: python3 tests/runner/build.py [--lint]   builds, with Clippy as the compiler if --lint is given
+Usage: python3 tests/runner/build.py [--lint]   builds; --lint adds the benchmarks, and compiles with Clippy
        python3 tests/runner/build.py warnings   prints the warnings of the last build, and fails if there are any
        python3 tests/runner/build.py KIND NAME  prints the path of a `test`, `bin`, `example` or `lib` of the last build
 

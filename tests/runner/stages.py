@@ -288,12 +288,6 @@ def packages() -> Iterator[Job]:
     yield Job("packages", "arm64", [*arm64, "run"], "lines", after=[cross_built])
 
 
-def bench() -> Iterator[Job]:
-    # By default it would overwrite the programs in target/release, which the packages are made of.
-    command = ["cargo", "bench", "--workspace", "--quiet", "--no-run", "--target-dir", str(WORK / "bench")]
-    yield Job("bench", "build", command, is_background=True)
-
-
 def quickstart() -> Iterator[Job]:
     command = ["cargo", "run", "--quiet", "--profile", "unoptimized", "--", "quickstart", "--once"]
     yield Job("quickstart", "first command of the README", command, is_exclusive=True)
@@ -325,6 +319,6 @@ QUICK: dict[str, Stage] = {"format": formatting} | {it.__name__: it for it in (u
 FULL = QUICK | {
     it.__name__: it for it in (lint, e2e, web, mesos, static, deployment, workloads, packages, platforms, vm)
 }
-LONG = FULL | {"mistakes": mistakes, "bench": bench, "quickstart": quickstart, "fuzz": fuzz}
+LONG = FULL | {"mistakes": mistakes, "quickstart": quickstart, "fuzz": fuzz}
 RELEASE = LONG | {"audit": audit}
-WITHOUT_BUILD = {"tools", "format", "runner", "audit", "mistakes", "bench", "quickstart", "fuzz"}
+WITHOUT_BUILD = {"tools", "format", "runner", "audit", "mistakes", "quickstart", "fuzz"}
