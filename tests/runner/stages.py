@@ -21,6 +21,8 @@ ISOLATE = [
     *("unshare", "--net", "--mount", "sh", "-c"),
     *('ip link set lo up && mount -t tmpfs -o mode=755 run /run && exec "$@"', "sh"),
 ]
+# Their unit tests use neither the network nor the real clock.
+PURE_CRATES = {f"aurora_{it}" for it in ("domain", "engine", "model", "paxos", "protocol", "storage", "thrift")}
 
 
 class Unavailable(Exception):
@@ -128,7 +130,9 @@ def unit() -> Iterator[Job]:
     # As in the simulators, the default seed is fixed, so that a failure belongs to the change that caused it.
     os.environ.setdefault(*(("PROPTEST_CASES", "50000") if is_long() else ("PROPTEST_RNG_SEED", "1")))
     for program in build.artifacts():
-        if program.is_unit_test:
+        if program.is_unit_test and program.name in PURE_CRATES:
+            yield from (replace(job, is_background=True) for job in rust_tests("unit", program))
+        elif program.is_unit_test:
             for job in rust_tests("unit", program):
                 # Another process could take a port that a test has found free. The log's tests even reuse theirs.
                 yield isolated(job, has_fixed_ports=program.name == "aurora_replog")
@@ -202,7 +206,8 @@ def platforms() -> Iterator[Job]:
         return ["sh", f"tests/platforms/{name}.sh", *arguments]
 
     client = build.find("bin", "aurora-cli").path
-    yield Job("platforms", "client archive", script("client_archive", os.path.dirname(client)), "lines")
+    archive = script("client_archive", os.path.dirname(client))
+    yield Job("platforms", "client archive", archive, "lines", is_background=True)
     yield with_toolchain(Job("platforms", "macOS type check", script("check_macos"), is_background=True))
     if is_long():
         link = script("link_macos", "--help-from", client)
