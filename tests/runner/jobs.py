@@ -140,7 +140,8 @@ class Slots:
 
 def run_all(jobs: list[Job], logs: Path, deadline: float, finished: Callable[[Run], object]) -> list[Job]:
     """Starts the jobs in order, and stops them at the deadline. Returns those that did not start."""
-    waiting, slots = list(jobs), Slots()
+    foreground, background = [it for it in jobs if not it.is_background], [it for it in jobs if it.is_background]
+    slots = Slots()
     running: list[Run] = []
 
     def may_start(job: Job) -> bool:
@@ -154,15 +155,13 @@ def run_all(jobs: list[Job], logs: Path, deadline: float, finished: Callable[[Ru
 
     try:
         while True:
-            for is_background, limit in (False, slots.count), (True, CORES):
-                for job in [it for it in waiting if it.is_background == is_background]:
-                    if sum(run.job.is_background == is_background for run in running) >= limit:
-                        break
-                    if may_start(job):
+            for waiting, is_background, limit in (foreground, False, slots.count), (background, True, CORES):
+                for _ in range(limit - sum(run.job.is_background == is_background for run in running)):
+                    if job := next(filter(may_start, waiting), None):
                         waiting.remove(job)
                         running.append(Run(job, logs, min(job.timeout_secs, deadline - time.monotonic())))
             if not running:
-                return waiting
+                return foreground + background
             exited = select.select(running, [], [], 0.2)[0]
             slots.adjust(sum(not run.job.is_background for run in running))
             for run in exited:
