@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Literal
+from typing import Literal, NamedTuple
 
 CORES = len(os.sched_getaffinity(0))
 SLOTS_MAX = min(6 * CORES, 24)
@@ -109,27 +109,38 @@ class Run:
         return self.job.status != 0 and self.ended - self.started >= round(self.timeout_secs)
 
 
+class Ticks(NamedTuple):
+    """The processor time of the whole host since its boot."""
+
+    background: int
+    idle: int
+    stolen: int
+    total: int
+
+    @staticmethod
+    def read() -> "Ticks":
+        with open("/proc/stat") as stat:
+            ticks = [int(it) for it in stat.readline().split()[1:9]]
+        _, nice, _, idle, iowait, _, _, steal = ticks
+        return Ticks(nice, idle + iowait, steal, sum(ticks))
+
+    def share(self, before: "Ticks", kind: Literal["background", "idle", "stolen"]) -> float:
+        return int(getattr(self, kind) - getattr(before, kind)) / max(self.total - before.total, 1)
+
+
 class Slots:
     """How many jobs may run at a time, not counting those in the background."""
 
     def __init__(self) -> None:
         self.count = CORES
         self._spare = 0.0
-        self._sampled, self._ticks = time.monotonic(), self._read_ticks()
-
-    @staticmethod
-    def _read_ticks() -> tuple[int, int]:
-        """Returns the spare and the total processor time."""
-        with open("/proc/stat") as stat:
-            ticks = [int(it) for it in stat.readline().split()[1:9]]
-        _, nice, _, idle, iowait = ticks[:5]
-        return nice + idle + iowait, sum(ticks)
+        self._sampled, self._ticks = time.monotonic(), Ticks.read()
 
     def adjust(self, running: int) -> None:
         if time.monotonic() - self._sampled < SAMPLE_SECS:
             return
-        before, self._ticks, self._sampled = self._ticks, self._read_ticks(), time.monotonic()
-        spare = (self._ticks[0] - before[0]) / max(self._ticks[1] - before[1], 1)
+        before, self._ticks, self._sampled = self._ticks, Ticks.read(), time.monotonic()
+        spare = self._ticks.share(before, "background") + self._ticks.share(before, "idle")
         # A short pause of all running jobs must not admit many more.
         self._spare = (self._spare + spare) / 2
         if min(spare, self._spare) > SPARE_HIGH:

@@ -6,7 +6,7 @@ from collections import defaultdict
 from dataclasses import dataclass
 from pathlib import Path
 
-from jobs import Job, Run
+from jobs import Job, Run, Ticks
 
 OUT_OF_TIME = "time budget exhausted"
 # As in skip.sh and the test kit.
@@ -68,7 +68,7 @@ def cause(output: str) -> str:
 
 class Results:
     def __init__(self, work: Path) -> None:
-        self.work, self.started = work, time.monotonic()
+        self.work, self.started, self.ticks = work, time.monotonic(), Ticks.read()
         self.stages: dict[str, Totals] = defaultdict(Totals)
         # The reason for each skipped test.
         self.skips: dict[str, str] = {}
@@ -127,6 +127,8 @@ class Results:
         for name, it in self.stages.items():
             span = f"{it.started - self.started:9.0f} {it.ended - self.started:7.0f}" if it.ended else " " * 17
             print(f"{name:12} {it.passed:6} {it.failed:7} {span} {it.secs:21.0f} {it.cpu_secs:14.0f}")
+        idle, stolen = Ticks.read().share(self.ticks, "idle"), Ticks.read().share(self.ticks, "stolen")
+        print(f"processors: {idle:.0%} idle, {stolen:.0%} taken by the hypervisor")
         print(f"total time: {time.monotonic() - self.started:.0f} s\n")
         self.durations.close()
         slowest = sorted(self.slow.items(), key=lambda it: -it[1])
