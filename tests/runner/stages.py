@@ -282,7 +282,7 @@ def packages() -> Iterator[Job]:
     script = ["sh", "tests/packages/run.sh"]
     built = Job("packages", "build", [*script, "build"], "lines", after=[builder])
     for part in "inspect", "deb", "rpm", "systemd":
-        yield Job("packages", part, [*script, part], "lines", after=[built])
+        yield Job("packages", part, [*script, part], "lines", is_background=part == "inspect", after=[built])
     if not is_long():
         yield skipped("packages", "the source RPM and arm64 packages", LONG_ONLY)
         return
