@@ -37,6 +37,8 @@ class Job:
     reports: Literal["status", "lines", "libtest"] = "status"
     directory: Path = Path()
     timeout_secs: int = 1800
+    # It orders the queue if slow-tests, which comes from a run without the long mode, lacks the job.
+    expected_secs: int = 0
     # It only computes and has no timeouts, so it gets the processor time that the other jobs leave.
     is_background: bool = False
     # It uses fixed ports, so only one such job runs at a time.

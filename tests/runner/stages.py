@@ -211,7 +211,8 @@ def platforms() -> Iterator[Job]:
     yield with_toolchain(Job("platforms", "macOS type check", script("check_macos"), is_background=True))
     if is_long():
         link = script("link_macos", "--help-from", client)
-        yield with_toolchain(Job("platforms", "macOS archives", link, is_background=True), "cross/zig")
+        job = Job("platforms", "macOS archives", link, expected_secs=2000, is_background=True)
+        yield with_toolchain(job, "cross/zig")
     if not can_run_old_linux():
         yield skipped("platforms", "older Linux", "needs root on x86-64")
         return
@@ -287,7 +288,7 @@ def packages() -> Iterator[Job]:
         yield skipped("packages", "the source RPM and arm64 packages", LONG_ONLY)
         return
     # One job for each release build, so that a continued release check repeats none that has passed.
-    yield Job("packages", "srpm", [*script, "srpm"], "lines", is_background=True, after=[builder])
+    yield Job("packages", "srpm", [*script, "srpm"], "lines", expected_secs=2000, is_background=True, after=[builder])
     arm64 = ["sh", "tests/packages/arm64.sh"]
     cross_built = Job("packages", "arm64 build", [*arm64, "build"], "lines", is_background=True)
     yield Job("packages", "arm64", [*arm64, "run"], "lines", after=[cross_built])

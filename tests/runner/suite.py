@@ -129,7 +129,7 @@ def without_passed(jobs: list[Job], progress: Progress, results: Results) -> lis
 def queue(selected: list[Job]) -> list[Job]:
     """Returns the jobs and their preparations in the order in which they should start."""
     known = {title: int(secs) for secs, title in (it.split(" ", 1) for it in SLOW_TESTS.read_text().splitlines())}
-    jobs = sorted(selected, key=lambda job: -known.get(job.title, 0))
+    jobs = sorted(selected, key=lambda job: -known.get(job.title, job.expected_secs))
     while preparations := list(dict.fromkeys(it for job in jobs for it in job.after if it not in jobs)):
         jobs[:0] = preparations
     for job in jobs:
