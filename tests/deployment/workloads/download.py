@@ -30,7 +30,8 @@ for path in run var/cache/apt; do mount -t tmpfs tmpfs root/$path; done
 printf '#!/bin/sh\\nexit 101\\n' > root/usr/sbin/policy-rc.d
 chmod +x root/usr/sbin/policy-rc.d
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C
-chroot root apt-get -q -o Acquire::Languages=none update
+# Old lists name packages that the mirror no longer has.
+[ -n "$(find root/var/lib/apt/lists -maxdepth 0 -mmin -180)" ] || chroot root apt-get -q update
 chroot root apt-get -q -y --no-install-recommends install $3
 rm root/usr/sbin/policy-rc.d
 # The jobs run these servers, so systemd must not.
