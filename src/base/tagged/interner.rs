@@ -16,9 +16,13 @@ const TEXT_BYTES_MAX: usize = 128;
 pub struct Interner(HashSet<ArcStr>);
 
 impl Interner {
+    pub(super) fn accepts(text: &str) -> bool {
+        text.len() <= TEXT_BYTES_MAX
+    }
+
     /// Returns a shared copy of `text`.
     pub fn intern(&mut self, text: &str) -> ArcStr {
-        if text.len() > TEXT_BYTES_MAX {
+        if !Self::accepts(text) {
             return text.into();
         }
         if let Some(known) = self.0.get(text) {
@@ -36,6 +40,20 @@ impl Interner {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tagged::{Decoder, Encoder};
+
+    #[test]
+    fn repeated_string_is_shared_with_and_without_interner() {
+        for length in [1, TEXT_BYTES_MAX + 1] {
+            let texts = vec![ArcStr::from("x".repeat(length)); 3];
+            let bytes = Encoder::stored(Vec::new(), 2).finish(&texts);
+            for interner in [None, Some(&mut Interner::default())] {
+                let decoded: Vec<ArcStr> = Decoder::stored(&bytes, interner).finish().unwrap();
+                assert_eq!(decoded, texts);
+                assert!(decoded.iter().all(|it| ArcStr::ptr_eq(it, &decoded[0])));
+            }
+        }
+    }
 
     #[test]
     fn short_strings_are_interned_up_to_limit() {

@@ -79,7 +79,7 @@ macro_rules! tagged_enum {
             fn decode(
                 input: &mut $crate::tagged::Decoder<'_>,
             ) -> Result<Self, $crate::tagged::DecodeError> {
-                Ok(match input.scalar::<u32>()? {
+                Ok(match input.varint::<u32>()? {
                     $($tag => $crate::tagged_enum!(
                         @decode input, $name, $variant $(($inner))? $({ $($number $field),+ })?
                     ),)+

@@ -216,7 +216,9 @@ pub struct Decoder<'a> {
     skips_unknown: bool,
     is_pooled: bool,
     interner: Option<&'a mut Interner>,
-    texts: Vec<ArcStr>,
+    /// The strings so far. An interned one gets its shared copy with the first reference, because most host names occur
+    /// once in a record, and a copy costs two atomic operations.
+    texts: Vec<(&'a str, Option<ArcStr>)>,
     shared: Vec<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -268,15 +270,26 @@ impl<'a> Decoder<'a> {
         Ok(value)
     }
 
+    /// Reads an unsigned number wider than a byte. Nearly all lengths, masks, variants and references take one byte.
+    #[doc(hidden)]
+    #[inline]
+    pub fn varint<T: Deserialize<'a> + From<u8>>(&mut self) -> Result<T, DecodeError> {
+        if let [byte @ ..0x80, rest @ ..] = self.rest {
+            self.rest = rest;
+            return Ok(T::from(*byte));
+        }
+        self.scalar()
+    }
+
     /// Enters a struct whose known field numbers are the bits of `known`.
     #[doc(hidden)]
     #[inline]
     pub fn begin(&mut self, name: &'static str, known: u64) -> Result<Fields<'a>, DecodeError> {
-        let length = self.scalar()?;
+        let length = self.varint()?;
         let parts = self.rest.split_at_checked(length);
         let (body, after) = parts.ok_or(DecodeError::Invalid("length"))?;
         self.rest = body;
-        let mask: u64 = self.scalar()?;
+        let mask: u64 = self.varint()?;
         let has_unknown = mask & !known != 0;
         if has_unknown && !self.skips_unknown {
             return Err(DecodeError::Unknown(name));
@@ -312,7 +325,7 @@ impl<'a> Decoder<'a> {
 
     /// Reads the length of a list. Every element takes at least one byte.
     fn count(&mut self) -> Result<usize, DecodeError> {
-        let count = self.scalar()?;
+        let count = self.varint()?;
         if count > self.rest.len() {
             return Err(DecodeError::Invalid("length"));
         }
@@ -320,23 +333,25 @@ impl<'a> Decoder<'a> {
     }
 
     fn text(&mut self) -> Result<ArcStr, DecodeError> {
-        if let Some(index) = self.scalar::<usize>()?.checked_sub(1) {
-            let text = self.texts.get(index).cloned();
-            return text.ok_or(DecodeError::Invalid("reference"));
+        if let Some(index) = self.varint::<usize>()?.checked_sub(1) {
+            let Some((text, shared)) = self.texts.get_mut(index) else {
+                return Err(DecodeError::Invalid("reference"));
+            };
+            let shared = shared.get_or_insert_with(|| share(text, self.interner.as_deref_mut()));
+            return Ok(shared.clone());
         }
         let text: &str = self.scalar()?;
-        let text = match &mut self.interner {
-            Some(interner) => interner.intern(text),
-            None => text.into(),
-        };
+        let shared = share(text, self.interner.as_deref_mut());
         if self.is_pooled {
-            self.texts.push(text.clone());
+            let is_interned = self.interner.is_some() && Interner::accepts(text);
+            let kept = (!is_interned).then(|| shared.clone());
+            self.texts.push((text, kept));
         }
-        Ok(text)
+        Ok(shared)
     }
 
     fn shared<T: Tagged + Send + Sync + 'static>(&mut self) -> Result<Arc<T>, DecodeError> {
-        if let Some(index) = self.scalar::<usize>()?.checked_sub(1) {
+        if let Some(index) = self.varint::<usize>()?.checked_sub(1) {
             let value = self.shared.get(index).cloned();
             let value = value.and_then(|it| it.downcast().ok());
             return value.ok_or(DecodeError::Invalid("reference"));
@@ -348,6 +363,13 @@ impl<'a> Decoder<'a> {
             self.shared.push(Arc::<T>::clone(&value));
         }
         Ok(value)
+    }
+}
+
+fn share(text: &str, interner: Option<&mut Interner>) -> ArcStr {
+    match interner {
+        Some(interner) => interner.intern(text),
+        None => text.into(),
     }
 }
 
