@@ -70,6 +70,8 @@ const VIEW_SHARE: u32 = 20;
 
 /// Number of tasks at which the reclaimer thread pays off.
 const MANY_TASKS: usize = 10_000;
+/// Number of tasks at which the tables are about to outgrow the first heap of their thread.
+const WHOLE_HEAPS_TASKS: usize = 50_000;
 
 /// The settings of the scheduler.
 #[derive(Clone, Debug)]
@@ -220,6 +222,7 @@ fn start_on<L: LogPort>(
         changes: Vec::new(),
         interner: Interner::default(),
         reclaimer: Reclaimer::default(),
+        maps_whole_heaps: false,
         snapshot: None,
         next_token: 0,
         published_at: Instant::ZERO,
@@ -273,6 +276,7 @@ struct Loop<L> {
     changes: Vec<TaskChange>,
     interner: Interner,
     reclaimer: Reclaimer,
+    maps_whole_heaps: bool,
     /// The tables of the snapshot in progress. Held here so that the engine does not pay for dropping them.
     snapshot: Option<Arc<Tables>>,
     next_token: u64,
@@ -534,8 +538,14 @@ impl<L: LogPort> Loop<L> {
     }
 
     fn check_size(&mut self) {
-        if self.engine.task_count() >= MANY_TASKS {
+        let tasks = self.engine.task_count();
+        if tasks >= MANY_TASKS {
             self.reclaimer.start();
+        }
+        let is_large = tasks >= WHOLE_HEAPS_TASKS;
+        if is_large != self.maps_whole_heaps {
+            self.maps_whole_heaps = is_large;
+            rt::map_whole_heaps(is_large);
         }
     }
 
