@@ -21,10 +21,14 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+# Debian's wrappers in /usr/bin would start Perl for each health check.
+POSTGRES_PATH = PATH.replace("=", "=/usr/lib/postgresql/current/bin:")
 OCI = "application/vnd.oci.image"
 LAYOUT_FILES = {"blobs", "oci-layout", "index.json", "fingerprint"}
 # Documentation and PostgreSQL's JIT compiler would double the size.
 EXCLUDED = ["/usr/share/doc/*", "/usr/share/man/*", "/usr/share/locale/*", "*/libLLVM*", "*/libz3*", "*/llvmjit*"]
+# The servers do not use these, and every pull would unpack them. The modules of perl-base remain.
+UNUSED = ["./usr/share/perl/*", "./usr/lib/*/perl/*", "*/libperl.so*", "./usr/share/i18n/*", "*/gconv/*", "*/bitcode/*"]
 CONFIGS = {
     "nginx": {
         "Env": [PATH],
@@ -34,7 +38,7 @@ CONFIGS = {
         "StopSignal": "SIGQUIT",
     },
     "postgres": {
-        "Env": [f"{PATH}:/usr/lib/postgresql/current/bin", "LANG=C.UTF-8", "PGDATA=/var/lib/postgresql/data"],
+        "Env": [POSTGRES_PATH, "LANG=C.UTF-8", "PGDATA=/var/lib/postgresql/data"],
         "Entrypoint": ["docker-entrypoint.sh"],
         "Cmd": ["postgres"],
         "ExposedPorts": {"5432/tcp": {}},
@@ -74,7 +78,7 @@ def add_blob(layout, media_type, content):
 
 def add_layer(layout, tree):
     """Returns the layer's descriptor and diff ID."""
-    skipped = ["./dev/*", "./var/lib/apt/lists/*", "./var/cache/apt/*", "./var/cache/debconf/*"]
+    skipped = ["./dev/*", "./var/lib/apt/lists/*", "./var/cache/apt/*", "./var/cache/debconf/*", *UNUSED]
     skipped += [f".{it}" for it in EXCLUDED if it.startswith("/")]
     command = ["tar", "--numeric-owner", "--sort=name", *(f"--exclude={it}" for it in skipped), "-C", tree, "-c", "."]
     archive = subprocess.check_output(command)
