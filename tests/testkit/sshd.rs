@@ -34,9 +34,10 @@ impl Sshd {
             fs::write(directory.join(name), text).expect("the directory is writable");
             directory.join(name)
         };
+        // The default key exchange costs more than all the rest of a connection.
         let config = format!(
             "ListenAddress 127.0.0.1:{port}\nHostKey {place}/host\nAuthorizedKeysFile {place}/user.pub\n\
-             StrictModes no\nUsePAM no\nPidFile none\nPermitRootLogin yes\n{settings}\n"
+             StrictModes no\nUsePAM no\nPidFile none\nPermitRootLogin yes\nKexAlgorithms curve25519-sha256\n{settings}\n"
         );
         let client_config = format!(
             "Host *\nPort {port}\nIdentityFile {place}/user\nIdentitiesOnly yes\n\
