@@ -18,9 +18,7 @@ use super::memory::MemoryCgroup;
 use super::mesos::{AgentLink, AgentOrder, DiskLimit};
 use super::network::{HELPER_EXITED, TaskNetwork, wait_for_agent};
 use super::os::{Children, Output, Program, Spawn, peek, proc, reap, signal_group};
-use super::os::{
-    has_connections, interest, release_unused_memory, wait_ready, yield_if_overloaded,
-};
+use super::os::{has_connections, interest, release_unused_memory, wait_ready};
 use super::paths::{LOGS, SHARED_MEMORY_LIMIT};
 use super::probe::Probe;
 use super::process_setup::ProcessSetup;
@@ -544,13 +542,7 @@ impl Runner {
         let signal = |run: &Run| definition.stop_signals[run.process].or(of_image);
         let runs = self.runs.iter();
         let custom = runs.filter_map(|(pid, run)| Some((*pid, signal(run)?)));
-        let had_signaled = self.terminator.has_signaled();
         self.terminator.signal_children(&custom.collect());
-        // Cleaning up costs several times as much as signaling. When many tasks stop together, it would keep the other
-        // executors from sending their signals. The pause must leave the task most of its grace period.
-        if !had_signaled && self.terminator.has_signaled() {
-            yield_if_overloaded(timeouts::STOP_YIELD.min(definition.task.kill_wait / 10));
-        }
     }
 
     fn record_task(&mut self, state: TaskState, message: Option<String>) {

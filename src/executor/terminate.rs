@@ -55,10 +55,6 @@ impl Terminator {
         self.stop_unhandled();
     }
 
-    pub(super) fn has_signaled(&self) -> bool {
-        !self.signaled.is_empty()
-    }
-
     /// Acts as if the stop signal had terminated process 1: signals its children, and kills it once they have exited.
     /// Killing it earlier would kill them too.
     fn stop_unhandled(&mut self) {

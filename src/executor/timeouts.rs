@@ -48,8 +48,6 @@ pub(crate) const DRAIN_POLL_MIN: Duration = Duration::from_millis(50);
 pub(crate) const DRAIN_POLL_MAX: Duration = Duration::from_millis(500);
 /// Timeout for a request to a shutdown endpoint.
 pub(crate) const SHUTDOWN_ENDPOINT: Duration = Duration::from_secs(1);
-/// Pause after the first stop signal, on an overloaded host.
-pub(crate) const STOP_YIELD: Duration = Duration::from_millis(200);
 /// Interval between rounds of SIGTERM or SIGKILL while processes remain.
 pub(crate) const SIGNAL_INTERVAL: Duration = Duration::from_millis(100);
 /// A process that survives SIGKILL for this long is considered stuck in the kernel, and the task terminates without it.
