@@ -13,6 +13,7 @@ pub(crate) const FREED_CAPACITY_RETRY_MAX: Duration = Duration::from_secs(1);
 pub(crate) const HOST_RESCAN_INTERVAL: Duration = Duration::from_secs(600);
 /// Minimum interval between scans for holds that are no longer needed.
 pub(crate) const HOLD_REVIEW_INTERVAL: Duration = Duration::from_secs(1);
+/// Delay between the batches of a search for victims.
 pub(crate) const PREEMPTION_BATCH_DELAY: Duration = Duration::from_millis(20);
 /// Extension of a reservation while victims are still stopping.
 pub(crate) const RESERVATION_EXTENSION: Duration = Duration::from_secs(10);

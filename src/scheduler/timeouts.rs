@@ -20,7 +20,7 @@ pub(crate) const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Minimum interval between views.
 pub(crate) const VIEW_INTERVAL: Duration = Duration::from_millis(100);
-/// Time that shutdown waits for log entries in flight.
+/// Time that a shutdown or a handover waits for log entries in flight.
 pub(crate) const SHUTDOWN_DRAIN: Duration = Duration::from_secs(2);
 /// Timeout for another member to become ready to lead. After it, this scheduler remains the leader or, during shutdown,
 /// exits anyway.
@@ -96,5 +96,5 @@ pub(crate) const HISTORY_RESOLUTION: Duration = Duration::from_secs(30);
 pub(crate) const USAGE_REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(3);
 /// Each agent extends that interval, which limits refreshes to ten reports a second.
 pub(crate) const USAGE_REFRESH_PER_AGENT: Duration = Duration::from_millis(100);
-/// How long [`Usage::refreshed`] waits for agents.
+/// How long [`crate::usage::Usage::refreshed`] waits for agents.
 pub(crate) const USAGE_REFRESH: Duration = Duration::from_millis(250);

@@ -19,7 +19,7 @@ use aurora_model::{AgentId, Cause, ScheduleStatus, ScheduledTask, TaskConfig, Ta
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// Number of groups searched per batch, and the delay between batches.
+/// Number of groups searched per batch.
 const GROUPS_PER_BATCH: usize = 4;
 
 /// Maximum number of candidate hosts whose tasks are examined for one group in one search. If that many are unsuitable,

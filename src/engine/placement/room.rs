@@ -122,7 +122,7 @@ impl<'a> Room<'a> {
             Claimant::Unpinned { .. } | Claimant::Preemptor => {
                 self.leader.reservations.has_instance_on(agent)
             }
-            // Neither can choose another host.
+            // A pinned task has no other host, and a returning one owns a reservation here.
             Claimant::Pinned { .. } | Claimant::Returning => false,
         }
     }
