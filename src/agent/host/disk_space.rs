@@ -101,7 +101,6 @@ impl DiskSpaceMonitor {
         }
         *shortage = missing;
         drop(shortage);
-        // If the channel is full, a wakeup is already pending.
         self.0.changed.signal();
     }
 }

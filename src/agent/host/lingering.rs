@@ -166,7 +166,6 @@ async fn ensure(host: &Lingering, uid: u32) {
             "user {name} was not lingering, so logind may have deleted the shared memory of its running tasks; \
              restart the jobs that use shared memory, such as PostgreSQL"
         );
-        // A full channel already signals a change.
         host.changes.signal();
     }
 }

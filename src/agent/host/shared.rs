@@ -38,8 +38,7 @@ use std::sync::Arc;
 
 /// Number of concurrent fetches before shares apply; far below the size of the blocking thread pool.
 const FETCHES_COMMON: usize = 128;
-/// Attempts to lock the work directory, and the delay between them. A child that a killed agent had just forked may
-/// briefly hold the lock.
+/// Attempts to lock the work directory. A child that a killed agent had just forked may briefly hold the lock.
 const LOCK_ATTEMPTS: u32 = 20;
 
 /// Directories of terminated tasks, with their termination times.

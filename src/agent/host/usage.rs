@@ -71,7 +71,6 @@ impl UsageTracker {
     }
 
     pub(super) fn signal_change(&self) {
-        // A full channel already signals a change.
         self.changes.signal();
     }
 

@@ -247,7 +247,6 @@ impl Limiter {
             it.memory > 0 && it.cgroup.as_ref().and_then(TaskCgroup::memory).is_none()
         };
         if self.tasks.lock().get(task).is_some_and(is_sampled) {
-            // If the channel is full, a wakeup is pending.
             self.sampled_starts.signal();
         }
     }

@@ -57,7 +57,6 @@ impl Drain {
     /// The file cannot be written or removed.
     pub fn set(&self, on: bool) -> io::Result<()> {
         self.0.is_on.store(on, Ordering::Release);
-        // If the channel is full, a wakeup is already pending.
         self.0.changed.signal();
         let file = self.0.file.lock();
         match file.as_ref() {

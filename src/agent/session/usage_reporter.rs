@@ -18,7 +18,6 @@ pub(super) struct UsageReporter {
 
 impl UsageReporter {
     pub(super) fn handle_request(&self) {
-        // A full channel already holds a request.
         self.requests.signal();
     }
 

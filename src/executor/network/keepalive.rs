@@ -170,7 +170,6 @@ impl Settings {
 
 #[derive(Debug)]
 struct Process {
-    /// Its directory in `/proc`.
     pid: i32,
     pidfd: OwnedFd,
 }

@@ -20,7 +20,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 pub(super) const BLOCK_BYTES: u64 = 128 << 10;
-/// A page ends at this size, or after this time.
+/// A page ends at this size, or after [`timeouts::DATA_LISTING_PAGE`].
 const PAGE_BYTES: usize = 256 << 10;
 /// A larger directory is read several times, instead of being held in memory.
 const NAMES_MAX: usize = 4_096;
