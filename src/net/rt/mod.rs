@@ -22,7 +22,7 @@ mod shutdown;
 mod worker;
 
 pub use alarm::Alarm;
-pub use allocator::{limit_arenas, map_whole_heaps, trim_heap};
+pub use allocator::{limit_arenas, trim_heap};
 pub use backlog::Backlog;
 pub use channel::{QueueSender, next, queue};
 pub use notify::{Notified, Notify};

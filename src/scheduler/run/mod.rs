@@ -70,8 +70,6 @@ const VIEW_SHARE: u32 = 20;
 
 /// Number of tasks at which the reclaimer thread pays off.
 const MANY_TASKS: usize = 10_000;
-/// Number of tasks at which the tables are about to outgrow the first heap of their thread.
-const WHOLE_HEAPS_TASKS: usize = 50_000;
 
 /// The settings of the scheduler.
 #[derive(Clone, Debug)]
@@ -222,7 +220,6 @@ fn start_on<L: LogPort>(
         changes: Vec::new(),
         interner: Interner::default(),
         reclaimer: Reclaimer::default(),
-        maps_whole_heaps: false,
         snapshot: None,
         next_token: 0,
         published_at: Instant::ZERO,
@@ -276,7 +273,6 @@ struct Loop<L> {
     changes: Vec<TaskChange>,
     interner: Interner,
     reclaimer: Reclaimer,
-    maps_whole_heaps: bool,
     /// The tables of the snapshot in progress. Held here so that the engine does not pay for dropping them.
     snapshot: Option<Arc<Tables>>,
     next_token: u64,
@@ -538,14 +534,8 @@ impl<L: LogPort> Loop<L> {
     }
 
     fn check_size(&mut self) {
-        let tasks = self.engine.task_count();
-        if tasks >= MANY_TASKS {
+        if self.engine.task_count() >= MANY_TASKS {
             self.reclaimer.start();
-        }
-        let is_large = tasks >= WHOLE_HEAPS_TASKS;
-        if is_large != self.maps_whole_heaps {
-            self.maps_whole_heaps = is_large;
-            rt::map_whole_heaps(is_large);
         }
     }
 
