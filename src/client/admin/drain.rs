@@ -39,6 +39,7 @@ fn limit(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<Sla> {
 pub(super) fn host_drain(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Outcome<()> {
     let hosts = named(given)?;
     let limit = limit(admin, given)?;
+    let groups = groups(&hosts, given.option("grouping"))?;
     let script = given
         .option("post_drain_script")
         .map(executable)
@@ -48,7 +49,7 @@ pub(super) fn host_drain(admin: &mut Admin<'_, '_>, given: &ParsedCommand) -> Ou
     admin.warn_unknown_hosts(&hosts, &known);
     admin.print_pinned(&hosts);
     let mut undrained = BTreeSet::new();
-    for group in groups(&hosts, given.option("grouping"))?.into_values() {
+    for group in groups.into_values() {
         let domain = Domain::load(admin, MIN_COUNT)?;
         let impacts = domain.without(&group, limit, &BTreeMap::new());
         let violated: Vec<&str> = impacts

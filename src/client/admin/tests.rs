@@ -482,6 +482,13 @@ fn restore_requires_explicit_confirmation() {
 }
 
 #[test]
+fn invalid_grouping_deactivates_no_host() {
+    let (status, _, err, calls) = tool("host_drain c --hosts a --grouping by_rak");
+    assert!(err.contains("expected by_host or none"), "{err}");
+    assert_eq!((status, calls.len()), (1, 0), "{calls:?}");
+}
+
+#[test]
 fn yes_option_skips_the_prompt() {
     for option in ["--yes", "-y"] {
         let (status, out, err, calls) =
