@@ -6,6 +6,7 @@ use crate::key::ClusterJob;
 use crate::names;
 use crate::session::Session;
 use crate::task::{id_of, label};
+use aurora_base::terminal::escape_line;
 use aurora_model::JobCondition;
 use aurora_thrift::api::JobProblemKind;
 
@@ -28,7 +29,8 @@ pub(crate) fn check(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<
             Some(K::Unready | K::Pending) if status.is_failing => "",
             _ => continue,
         };
-        let mut text = problem.message.clone().unwrap_or_default() + hint;
+        let message = escape_line(problem.message.as_deref().unwrap_or_default());
+        let mut text = format!("{message}{hint}");
         if let Some(id) = &problem.task_id {
             let tasks = session.all_tasks(key)?;
             if let Some(task) = tasks.iter().find(|it| id_of(it) == id) {
@@ -36,7 +38,9 @@ pub(crate) fn check(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<
                 text = format!("{}: {text}{output}", label(task));
             }
         }
-        session.ctx.warn(&format!("{}: {text}", key.job.name()));
+        session
+            .ctx
+            .warn_block(&format!("{}: {text}", key.job.name()));
     }
     Ok(status.health.filter(|_| status.is_failing))
 }
