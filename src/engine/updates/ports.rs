@@ -94,7 +94,7 @@ impl UpdatedJob<'_> {
         let (age, term) = (self.age(self.record.created()), self.term_age());
         // After a failover, the agents may get their first route table only after a delay.
         let routed_for = if age > term {
-            term.saturating_sub(timeouts::PORT_REPORT_DELAY)
+            term.saturating_sub(timeouts::FIRST_ROUTES_DELAY_MAX)
         } else {
             age
         };
