@@ -96,7 +96,10 @@ impl Registration {
     /// Returns the time of the next timer.
     pub fn deadline(&self) -> Instant {
         match self.step {
-            Step::Rejected(until) => until.min(self.connection.deadline()),
+            // Without a connection, a retry that is due would make the caller poll in a loop.
+            Step::Rejected(until) if self.connection.is_free() => {
+                until.min(self.connection.deadline())
+            }
             Step::Left => Instant::NEVER,
             _ => self.connection.deadline(),
         }
@@ -308,5 +311,27 @@ impl Directory {
     pub fn registration(&self, node: Node) -> Registration {
         let ensemble = self.ensemble.clone();
         Registration::new(ensemble, &self.access, self.session_timeout, node)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_is_not_due_without_a_connection() {
+        let node = Node {
+            directory: "/a".to_owned(),
+            name: "member_".to_owned(),
+            data: Vec::new(),
+            replaces_older: false,
+        };
+        let ensemble = Ensemble::parse("zookeeper.invalid:2181").unwrap();
+        let timeout = Duration::from_secs(4);
+        let mut registration = Registration::new(ensemble, &Access::default(), timeout, node);
+        let now = Instant::ZERO + timeout;
+        registration.poll(now);
+        registration.step = Step::Rejected(now);
+        assert!(registration.deadline() > now);
     }
 }
