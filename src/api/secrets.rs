@@ -22,7 +22,7 @@ pub(crate) const NO_KEY: &str = "This scheduler has no replica.key to encrypt se
     --path=/root/new/db', copy /root/new/replica.key next to the scheduler's log (mode 0640, owned like the log), and \
     restart the scheduler.";
 
-/// Encrypts a credential of the cluster itself, which has no versions.
+/// Encrypts a secret. A credential of the cluster itself always has version 1.
 pub(crate) fn seal(
     cipher: &SecretCipher,
     id: SecretId,

@@ -1,7 +1,7 @@
 //! Follows problems over time, and decides which notification is sent next.
 //!
 //! ```text
-//! finding ──grace──▶ open ──no finding──▶ clearing ──hold──▶ resolved ──timeouts::ALERT_RETENTION──▶ removed
+//! finding ──grace──▶ open ──no finding──▶ clearing ──hold──▶ resolved ──retention──▶ removed
 //!                     ▲                      │                  │
 //!                     ├──────── finding ─────┘                  │
 //!                     └──────── finding and grace; the next hold is longer

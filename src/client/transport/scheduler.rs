@@ -579,7 +579,6 @@ pub(crate) fn details(response: &Response) -> String {
 pub(crate) fn expect_ok(
     ctx: &mut Context<'_>,
     response: Response,
-
     heading: &str,
 ) -> Outcome<Option<ResponseResult>> {
     let detail = details(&response);

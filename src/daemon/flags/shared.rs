@@ -6,7 +6,7 @@ use aurora_net::tls::{ServerTls, TlsFiles};
 use log::LevelFilter;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// The value of a flag for a log level.
+/// The value of `-log_level`.
 ///
 /// # Errors
 ///
