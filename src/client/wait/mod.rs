@@ -336,24 +336,22 @@ pub(crate) fn first_launch_failure(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
 ) -> Outcome<Option<String>> {
-    Waiter::new(session, Pace::Fixed(timeouts::TASK_POLL_INTERVAL), false).until(
-        session,
-        |session, waiter| {
-            let tasks = session.tasks(key, &[], Some(&BTreeSet::from([0])))?;
-            let failure = launch_failure(&tasks);
-            let is_launching = newest_states(&tasks)
-                .values()
-                .any(|status| matches!(status, ScheduleStatus::Pending | ScheduleStatus::Assigned));
-            if failure.is_some() || !is_launching {
-                return Ok(Some(failure.map(escape_line)));
-            }
-            // Report this only after a timeout, because another host may have the user.
-            let waited = waiter.elapsed(session);
-            let is_late = waited >= timeouts::TASK_LAUNCH
-                || (waited >= timeouts::TASK_PENDING && !reasons(session, key)?.is_empty());
-            Ok(is_late.then(|| missing_user(&tasks).map(escape_line)))
-        },
-    )
+    let pace = Pace::Fixed(timeouts::TASK_POLL_INTERVAL);
+    Waiter::new(session, pace, false).until(session, |session, waiter| {
+        let tasks = session.tasks(key, &[], Some(&BTreeSet::from([0])))?;
+        let failure = launch_failure(&tasks);
+        let is_launching = newest_states(&tasks)
+            .values()
+            .any(|status| matches!(status, ScheduleStatus::Pending | ScheduleStatus::Assigned));
+        if failure.is_some() || !is_launching {
+            return Ok(Some(failure.map(escape_line)));
+        }
+        // Report this only after a timeout, because another host may have the user.
+        let waited = waiter.elapsed(session);
+        let is_late = waited >= timeouts::TASK_LAUNCH
+            || (waited >= timeouts::TASK_PENDING && !reasons(session, key)?.is_empty());
+        Ok(is_late.then(|| missing_user(&tasks).map(escape_line)))
+    })
 }
 
 /// Returns the agent's message if an instance's latest launch failed before the task started.
