@@ -265,19 +265,20 @@ fn links_resolve_and_the_index_has_every_page() {
         }
     }
     for (path, _) in pages() {
-        let is_index = path.ends_with("README.md") || path.ends_with("index.md");
-        if !is_index && !linked.contains(&path) {
+        if is_in_manual(&path) && !path.ends_with("index.md") && !linked.contains(&path) {
             errors.push(format!("index.md has no link to {}", path.display()));
         }
     }
     assert!(errors.is_empty(), "{}", errors.join("\n"));
 }
 
+fn is_in_manual(page: &Path) -> bool {
+    page.starts_with(Path::new(ROOT).join("packaging/manual"))
+}
+
 /// Returns the name and content of each page of the manual.
 fn manual() -> impl Iterator<Item = (String, String)> {
-    let pages = pages()
-        .into_iter()
-        .filter(|it| !it.0.ends_with("README.md"));
+    let pages = pages().into_iter().filter(|it| is_in_manual(&it.0));
     pages.map(|(path, page)| (path.file_name().unwrap().to_str().unwrap().to_owned(), page))
 }
 
