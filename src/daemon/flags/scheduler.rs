@@ -8,7 +8,7 @@ table! {
     agent_key_replaces: Text = "", supported,
         "Fingerprint of the previous agent key, to confirm a key rotation; the scheduler logs it when it is required";
     agent_timeout: Time = "10secs" [> 0], supported,
-        "Timeout after which a silent agent is considered disconnected; 2secs or less is raised to 4secs";
+        "Timeout after which a silent agent is considered disconnected; a value below 3secs is raised to that";
     allow_burst: Bool = "true", supported,
         "Allow jobs without a CPU, memory or disk limit";
     allow_container_volumes: Bool = "false", supported,

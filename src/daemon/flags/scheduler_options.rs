@@ -284,12 +284,9 @@ fn agents_key(flags: &Values, log: &Path) -> Result<(SecretKey, AgentsKey), Fail
 
 /// Returns `-agent_timeout`, unless it would expire between two heartbeats of a healthy agent.
 fn agent_timeout(flags: &Values) -> Duration {
-    let configured = flags.time("agent_timeout");
-    let heartbeat = Timing::default().heartbeat;
-    if configured <= heartbeat {
-        return heartbeat * 2;
-    }
-    configured
+    // A heartbeat may be late, so the interval alone is not enough.
+    let minimum = Timing::default().heartbeat * 3 / 2;
+    flags.time("agent_timeout").max(minimum)
 }
 
 fn agent_timeout_warning(flags: &Values) -> Option<String> {
@@ -666,8 +663,8 @@ mod tests {
     #[test]
     fn agent_timeout_exceeds_the_heartbeat_interval() {
         for (flag, seconds, warns) in [
-            ("-agent_timeout=1ms", 4, true),
-            ("-agent_timeout=2secs", 4, true),
+            ("-agent_timeout=1ms", 3, true),
+            ("-agent_timeout=2001ms", 3, true),
             ("-agent_timeout=3secs", 3, false),
         ] {
             let flags = values(&[flag]);
