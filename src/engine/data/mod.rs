@@ -21,7 +21,7 @@ pub(crate) mod survey;
 pub(crate) use commands::{check_one_per_host, move_pins, run};
 pub use placement::{awaits_shared, check_shared};
 pub(crate) use placement::{
-    claims, existing, is_successor, issue, needs_creation, pin, pinned_among, pinned_host,
+    claims, existing, issue, matches_pin, needs_creation, pin, pinned_among, pinned_host,
 };
 pub(crate) use reports::{agent_up, handle_report};
 

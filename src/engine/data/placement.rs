@@ -28,8 +28,13 @@ pub enum SharedDataError {
 
 /// Whether an agent takes over a pin whose own agent is disconnected, as after a reset of the host's work directory.
 /// A clone of the machine has the same name too, but its task would run on a second copy of the data.
-pub(crate) fn is_successor(host: &AgentHost, pin: &DataPin) -> bool {
+fn is_successor(host: &AgentHost, pin: &DataPin) -> bool {
     *host.host == pin.host && (!host.profile.is_clone || InjectedBug::CloneIsSuccessor.is_on())
+}
+
+/// Whether an agent may run the tasks of a pin.
+pub(crate) fn matches_pin(host: &AgentHost, pin: &DataPin) -> bool {
+    host.agent == pin.agent || is_successor(host, pin)
 }
 
 /// Returns the connected agent of a pin: the original one, or else its successor.

@@ -474,6 +474,8 @@ fn clone_with_the_same_name_is_no_successor() {
         "{}",
         reason(&world, 0)
     );
+    wait(&mut world, 120);
+    assert!(!world.will_place("db"));
     // The original is then the last one that the name has referred to.
     world.submit(&kill("db"));
     connect(&mut world, "a", "a");

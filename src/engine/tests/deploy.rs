@@ -31,7 +31,7 @@ impl World {
         }
     }
 
-    fn will_place(&mut self, name: &str) -> bool {
+    pub(super) fn will_place(&mut self, name: &str) -> bool {
         self.turn();
         let (tables, job) = (self.tables(), key(name));
         let task = tables.active_instance(&job, 0).unwrap();

@@ -139,9 +139,7 @@ impl<'a> Trial<'a> {
     }
 
     fn place_pinned(&mut self, pin: &DataPin) -> Result<(), String> {
-        let hosts = self
-            .hosts()
-            .filter(|it| it.agent == pin.agent || crate::data::is_successor(it, pin));
+        let hosts = self.hosts().filter(|it| crate::data::matches_pin(it, pin));
         let fits = match hosts.max_by_key(|it| (it.connected, it.agent == pin.agent)) {
             Some(host) => self.place(host),
             // The host of the data is down, and may have room when it returns.

@@ -113,8 +113,7 @@ impl Forecast {
             }
             // The task's data is on another host.
             if let Some(pin) = pin
-                && pin.agent != host.agent
-                && pin.host != *host.host
+                && !crate::data::matches_pin(host, pin)
             {
                 continue;
             }
