@@ -47,7 +47,8 @@ impl Access {
     pub async fn preauthenticate(&self, claim: Claim<'_>) -> bool {
         let result = self.authenticate(claim).await;
         let is_authenticated = result.as_ref().is_ok_and(Caller::is_authenticated);
-        // Kerberos accepts a token only once, and a wrong password must count as one attempt.
+        // Keep the result for `identify`. A second check would reject a Kerberos token as a replay, or count a wrong
+        // password as two attempts.
         let is_kept = match self.kerberos {
             Some(_) => result.is_ok() && claim.forwarded.is_none(),
             None => result.is_err(),

@@ -66,7 +66,7 @@ impl Api {
             .filter(|it| (it.key().role(), it.key().environment()) == (role, environment))
             .collect();
         let keys = Vec::from_iter(records.iter().map(|it| it.key()));
-        // A revision contains a checksum of the configuration.
+        // A revision contains a checksum of the configuration, so omit jobs whose configuration is hidden.
         let hidden = self.hidden(caller, keys).await?;
         let mut jobs = Vec::new();
         for record in records.into_iter().filter(|it| !hidden.contains(it.key())) {

@@ -16,7 +16,8 @@ impl Api {
     /// Returns the outcome to send to an unauthorized caller.
     pub(super) async fn admit(&self, caller: &Caller, request: &Request) -> Result<(), Outcome> {
         if self.access.is_open() {
-            // The edge gets ports 80 and 443, and the private keys of all domains.
+            // Even without access control, the edge needs root: it gets ports 80 and 443, and all
+            // domains' private keys.
             let role = job_key(request).and_then(|it| it.role.as_deref());
             if role == Some(aurora_model::edge::ROLE) && !caller.is_root() {
                 let text = "Only root may change the edge: use sudo on the host of a scheduler with -local_socket.";
@@ -97,7 +98,7 @@ impl Api {
             // Clients that authenticate only when challenged would mistake a redacted configuration for the real one.
             Request::GetTasksStatus(_) if self.access.challenge().is_some() => None,
             Request::ListData(_) | Request::ListHosts(_) | Request::ListSettings(_) => None,
-            // It uses the cluster's credentials.
+            // The scheduler queries the registry with the cluster's credentials, which are not for anonymous callers.
             Request::ResolveImage(_) => return self.access.require_authentication(caller),
             _ => return Ok(()),
         };
@@ -119,7 +120,8 @@ impl Api {
             Ok(None) => return Some(Ok(())),
             Err(invalid) => return Some(Err(Outcome::Response(invalid.0))),
         };
-        // A dry run can test guesses, so it is limited to those who could read the secret from a job of their own.
+        // A dry run of `setSecret` reveals whether a guess equals the stored value. It therefore needs `createJob`,
+        // with which the caller could read the secret anyway.
         let reading = secrets::is_dry_run(request).then_some("createJob");
         for method in reading.into_iter().chain([request.name()]) {
             let need = Requirement::Environment {

@@ -73,7 +73,7 @@ impl Api {
                 .ok_or_else(|| respond::invalid(NOT_SET_UP))?,
         };
         Repository::from_json(&settings).map_err(|it| respond::invalid(it.to_string()))?;
-        // No role has an empty name.
+        // No role has an empty name, so this ID cannot collide with that of a user's secret.
         let id = SecretId::new("", "", "cluster-backup");
         let requested = seal(cipher, id, 1, &settings);
         let mut new = ClusterBackup::clone(old);

@@ -30,7 +30,7 @@ impl Api {
             return self.submit(origin, Command::Data(command)).await;
         }
         let key = temporary_key(&origin, &job, false)?;
-        // The command joins a move that is under way, which may end before the reply.
+        // If a move is under way, the command joins it. Find its task now, because it may end before the reply.
         let before = self.scheduler.read().await?;
         let joined = before
             .moves_of(&job, instance)

@@ -51,7 +51,7 @@ impl Api {
     ) -> Option<(Misfit, String)> {
         let (remedy, reason) = forecast.misfit(task, count)?;
         let misfit = match remedy {
-            // Offers omit the resources that other frameworks hold.
+            // Mesos offers omit the resources that other frameworks hold, so the job may still fit later.
             _ if self.config.get().rules.is_mesos => Misfit::Temporary,
             Remedy::Nothing | Remedy::Waiting => Misfit::Temporary,
             Remedy::StoppingServices => Misfit::Occupied,

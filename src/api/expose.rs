@@ -58,7 +58,7 @@ impl ExposeRules {
     ) -> Result<(), Invalid> {
         let exposed = config.runtime.expose.iter().map(|it| it.port);
         for port in exposed.chain(config.runtime.fixed_ports()) {
-            // Enabling the edge is the operator's permission.
+            // By enabling the edge, the operator has allowed it to use these privileged ports.
             if edge::is_edge(&config.job) && [edge::HTTP_PORT, edge::HTTPS_PORT].contains(&port) {
                 continue;
             }

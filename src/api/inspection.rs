@@ -50,7 +50,7 @@ impl Inspector {
         let Ok(_permit) = rt::timeout(timeouts::INSPECTION, self.permits.acquire()).await else {
             return Vec::new();
         };
-        // If a host runs out of time, a large job should not have displaced the others.
+        // Inspect the first instances of all jobs first, so that one large job cannot use up a host's time limit.
         tasks.sort_by_key(|it| it.instance);
         let mut by_agent = BTreeMap::<&AgentId, Vec<String>>::new();
         for task in &tasks {
@@ -62,7 +62,7 @@ impl Inspector {
         for (agent, mut ids) in by_agent {
             ids.truncate(TASKS_PER_CALL);
             let request = TaskCall::Inspect(InspectionCall { tasks: ids, scope });
-            // The call's own timeout would close the connection, which logs and commands share.
+            // Time out here: the call's own timeout would close the connection, which logs and commands share.
             let call = (self.call)(agent.clone(), request.encode(), IDLE_TIMEOUT);
             calls.push((
                 agent,
@@ -183,7 +183,7 @@ fn database_note(results: &[Inspected<'_>]) -> Option<Problem> {
         .chars()
         .all(|it| it.is_ascii_alphanumeric() || "/._-".contains(it));
     let source = if is_plain { path.as_str() } else { "PATH" };
-    // The ID selects the same task after it has been replaced.
+    // With `--task`, the command still reads this sandbox after the instance has got a new task.
     let remedy = format!(
         "Save it with 'aurora task cp --task {} {job}/{instance}:{source} .', and likewise any {source}-wal. It \
          belongs in {{{{data[db]}}}}, with data=Data('db'); data.md in the manual has the steps.",

@@ -40,7 +40,7 @@ fn config(config: &mut TaskConfig) {
             name: executor.name,
             data: None,
         }),
-        // Clients wait this much longer for a killed task.
+        // The stop timeout stays visible, because clients add it to their wait for a killed task.
         runtime: stop_timeout_secs.map(|_| RuntimeConfig {
             stop_timeout_secs,
             ..RuntimeConfig::default()

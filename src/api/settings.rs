@@ -115,7 +115,7 @@ impl Api {
         let text = respond::required(args.value, "value")?.0;
         let value = if settings::is_credential(&name) {
             let cipher = self.cipher()?;
-            // No role has an empty name.
+            // No role has an empty name, so this ID cannot collide with that of a user's secret.
             let id = SecretId::new("", "setting", &name);
             SettingValue::Sealed(Arc::new(seal(cipher, id, 1, text.as_bytes())))
         } else {

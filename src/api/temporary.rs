@@ -50,7 +50,8 @@ impl Api {
         let own = tables.stored_record(&config.job);
         let is_live = |record: &JobRecord| *record.state() != JobState::Killed;
         let mut source = own.map(|it| &it.current().job.task);
-        // Only a new job follows others: an existing one may have gone back on purpose.
+        // Only a new job inherits the rebuild ID of other jobs with the same build steps. An existing job may have
+        // reverted that rebuild, and must not get it back.
         if config.runtime.has_build_steps() && own.is_none_or(|it| !is_live(it)) {
             let others = tables
                 .stored_records()

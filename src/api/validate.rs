@@ -14,7 +14,7 @@ pub(crate) fn check_level(
     tables: &aurora_storage::Tables,
 ) -> Result<(), Invalid> {
     const NO_CPU_LEVEL: u32 = 7;
-    // The level is unknown until the log has been read, and any change is rejected for that reason.
+    // The feature level is unknown until the log has been read. Until then, every change is rejected anyway.
     if tables.leader().is_none() {
         return Ok(());
     }

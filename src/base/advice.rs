@@ -92,7 +92,7 @@ pub fn explain_read(path: &Path, error: &Error) -> String {
 
 fn grant_read(path: &Path) -> Option<String> {
     let (own, group) = (effective_id("Uid:")?, effective_id("Gid:")?);
-    // The obstacle may be above the target of a link.
+    // If `path` is a symlink, the inaccessible directory may be an ancestor of its target.
     let target = fs::read_link(path).map_or(path.to_owned(), |it| path.with_file_name(it));
     let mut above = target.ancestors();
     let (blocked, found) = above.find_map(|it| Some((it, fs::metadata(it).ok()?)))?;
@@ -114,7 +114,7 @@ fn grant_read(path: &Path) -> Option<String> {
         ));
     }
     if found.is_dir() && found.mode() & 0o005 == 0o005 {
-        // The obstacle is behind a link in this directory.
+        // Everyone may read this directory, so access fails behind a symlink in it, at an unknown path.
         return None;
     }
     let command = if found.uid() == own {
@@ -122,7 +122,7 @@ fn grant_read(path: &Path) -> Option<String> {
     } else if found.gid() == 0 || found.mode() & 0o070 == 0 {
         format!("chgrp {group} {shown} && chmod g+{mode} {shown}")
     } else {
-        // Other programs depend on the current group, such as ssl-cert.
+        // Avoid `chgrp`: other programs may get their access through the current group, such as ssl-cert.
         format!("setfacl -m u:{user}:{mode} {shown}  # from the package acl")
     };
     Some(format!(

@@ -253,7 +253,7 @@ impl Decoder {
                 State::SizePadding { size }
             }
             (State::SizeDigits { size }, _) => self.after_digit(size, byte)?,
-            // A relay cannot know how the receiver reads a size such as `1 2`.
+            // Only `Strict` ignores the rest of a size such as `1 2`: a relay cannot know how the receiver reads it.
             (State::SizePadding { size }, _) if self.dialect == Dialect::Strict => {
                 State::Extension { size }
             }

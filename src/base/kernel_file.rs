@@ -12,7 +12,7 @@ const INITIAL_BYTES: usize = 2 << 10;
 /// Like [`std::fs::read`].
 pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(INITIAL_BYTES);
-    // A plain `File` would query its size and position first.
+    // `take` avoids the system calls with which `File::read_to_end` first queries the size and position.
     File::open(path)?.take(u64::MAX).read_to_end(&mut bytes)?;
     Ok(bytes)
 }

@@ -78,13 +78,13 @@ fn tasks_directory(pid: i32) -> Option<PathBuf> {
     let mut arguments = arguments.split('\0');
     let task = Path::new(arguments.find_map(|it| it.strip_prefix("--task-dir="))?);
     let tasks = task.parent()?;
-    // Any user can start a process with such arguments, or an agent.
+    // Any user can fake these arguments or run an agent of their own, so require that root is the owner.
     let is_system_wide = match tasks.metadata() {
         Ok(found) => {
             let is_quickstart = tasks.join("../..").join(quickstart::MARKER).exists();
             found.uid() == 0 && task.is_dir() && !is_quickstart
         }
-        // The directory was moved while its tasks ran, unless it is in a container.
+        // The directory was moved while its tasks ran, or exists only in a container, whose root differs from ours.
         Err(_) => {
             let id = |path: &str| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
             fs::metadata(format!("/proc/{pid}")).ok()?.uid() == 0

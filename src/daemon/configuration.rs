@@ -102,7 +102,7 @@ impl Startup {
                 stderr: redact_text(stderr.trim()),
             });
         }
-        // The configuration file is a shell script, which may print something first.
+        // Skip the text before the first NUL: the configuration file is a shell script, which may print something.
         let stdout = String::from_utf8_lossy(&output.stdout);
         let args = stdout.split_terminator('\0').skip(1);
         let warnings = stderr.lines().filter_map(|it| it.strip_prefix("Warning: "));
@@ -213,7 +213,7 @@ impl Daemon {
         // Unlike the modification time, this also shows a file that was moved into place.
         let changed = |path: &Path| path.metadata().ok().map(|it| (it.ctime(), it.ctime_nsec()));
         let started = changed(Path::new(&format!("/run/{}.pid", self.name)))?;
-        // The directory itself shows a deleted file.
+        // Check the directory too, because deleting a drop-in file changes only the directory's ctime.
         let directory = flags.text("flags_dir").map(PathBuf::from);
         let drop_ins = directory.iter().flat_map(fs::read_dir).flatten().flatten();
         let mut files = (drop_ins.map(|it| it.path()))
@@ -233,7 +233,7 @@ impl Daemon {
         for file in self.shell_files {
             let error = File::open(file).err();
             match error.filter(|it| it.kind() == ErrorKind::PermissionDenied) {
-                // The startup script warns.
+                // With this marker, the startup script skips the unreadable file and prints its own warning.
                 Some(_) if has_same_access && Path::new(SKIP_MARKER).exists() => {}
                 Some(error) if has_same_access => {
                     let cause = advice::explain_read(Path::new(file), &error);
@@ -307,7 +307,7 @@ impl Daemon {
             // A check must not create the audit log.
             plan.access.audit = None;
             open_access(&plan.access)?;
-            // The clients of a lone scheduler may use any name of its certificate, so there it stays a note.
+            // A lone scheduler never redirects to its own name, so a certificate without that name is only a note.
             if plan.has_peers {
                 config
                     .warnings
@@ -334,7 +334,8 @@ fn as_service<T>(unit: &Unit, user: Uid, work: impl FnOnce() -> T) -> io::Result
     if let Some(user) = &user {
         let own = getgrouplist(&CString::new(user.name.as_str())?, user.gid)?;
         setgroups(&[own, unit.groups()].concat())?;
-        // The user may own the shell file. Only the saved IDs stay root's, and an exec replaces them.
+        // `work` runs a shell file that this user may own, so it must not regain root. Only the saved IDs stay root's,
+        // and an exec overwrites them.
         setresgid(user.gid, user.gid, gid)?;
         setresuid(user.uid, user.uid, uid)?;
     }
@@ -344,7 +345,7 @@ fn as_service<T>(unit: &Unit, user: Uid, work: impl FnOnce() -> T) -> io::Result
         setresgid(gid, gid, gid)?;
         setgroups(&groups)?;
     }
-    // After sudo, the caller may have no access to its working directory.
+    // Ignore a failure: after sudo, the caller may have no access to its original working directory.
     directory
         .and_then(std::env::set_current_dir)
         .unwrap_or_default();

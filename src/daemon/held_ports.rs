@@ -33,12 +33,13 @@ pub(super) fn close_inherited() {
 pub(super) fn listen(flag: &str, address: SocketAddr) -> io::Result<TcpListener> {
     let (notifier, stored) = (Notifier::from_env(), stored_names());
     let port = format!("-{}", address.port());
-    // A name cannot contain colons.
+    // systemd does not allow colons, as in IPv6 addresses, in the name of a stored descriptor.
     let name = format!("{flag}-{}{port}", address.ip()).replace(':', "_");
     let release = |name: &String| notifier.remove_fd(name);
     let same_port = || stored.iter().filter(|it| it.ends_with(&port));
     let listener = if same_port().next().is_some() {
-        // After a change of `User=`, the placeholder would block every further start.
+        // Only sockets of one user can share a port. After a change of `User=`, release the stored placeholder, or it
+        // would block every further start.
         let shared = bind_shared(address).inspect_err(|error| {
             if error.kind() == io::ErrorKind::AddrInUse {
                 same_port().for_each(release);
@@ -63,7 +64,7 @@ pub(super) fn listen(flag: &str, address: SocketAddr) -> io::Result<TcpListener>
 fn placeholder(listener: &TcpListener) -> io::Result<OwnedFd> {
     socket::setsockopt(listener, ReusePort, &true)?;
     let placeholder = bind_shared(listener.local_addr()?)?;
-    // With this option, any user could bind the port while nothing listens on it.
+    // If `SO_REUSEADDR` stayed on, any user could bind the port while nothing listens on it.
     socket::setsockopt(&placeholder, ReuseAddr, &false)?;
     Ok(placeholder)
 }

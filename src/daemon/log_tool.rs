@@ -48,7 +48,7 @@ fn initialize_for(
 ) -> u8 {
     let Some(path) = path_of(args) else {
         let mut args = args.to_vec();
-        // Not last, where it could follow `--`.
+        // Insert the option right after the subcommand: at the end, it could follow `--` and not count as an option.
         args.insert(1, format!("--path={}", configured.display()));
         return run(&args, out, err);
     };

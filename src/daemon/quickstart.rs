@@ -199,7 +199,7 @@ fn prepare(dir: &Path) -> Result<(), Failure> {
         if path == marker || path == dir.join(DATA) {
             continue;
         }
-        // The results of builds are read-only.
+        // Build results are read-only, so `fs::remove_dir_all` could fail on them.
         aurora_executor::confined::remove_tree(&path).map_err(|e| failed("empty", &e))?;
     }
     Ok(())
@@ -407,7 +407,7 @@ impl Session<'_> {
         )?;
         writeln!(out, "  files    {}\n", self.plan.dir.display())?;
         let path = std::env::var("PATH").unwrap_or_default();
-        // These would have come first, as with nvm or pyenv.
+        // Directories before /usr/bin, as from nvm or pyenv, override system programs, but isolation may hide them.
         let first = path
             .split(':')
             .take_while(|it| *it != "/usr/bin")
@@ -476,7 +476,7 @@ fn stop_child(child: &mut Child, signals: &Receiver<Signal>) -> std::io::Result<
                 "Waiting for tasks to finish. Press Ctrl-C again to leave them in the background.";
             writeln!(std::io::stderr(), "{notice}").unwrap_or_default();
         }
-        // A supervisor may signal both the process and its group.
+        // Ignore a second signal before the notice: a supervisor may signal both the process and its group.
         if signals.try_recv().is_ok() && step > NOTICE_STEPS {
             break;
         }

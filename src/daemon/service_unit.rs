@@ -107,7 +107,7 @@ impl Unit {
                 return None;
             }
             let path = Path::new(text.trim_start_matches("file:"));
-            // Only the unit's working directory is known.
+            // A relative path can be checked only under the systemd unit, whose working directory is `/`.
             (path.is_absolute() || self.is_enabled()).then_some(())?;
             let obstacle = self.path_obstacle(name, &Path::new("/").join(path))?;
             Some(format!("-{name}: {obstacle}"))
@@ -126,7 +126,7 @@ impl Unit {
     }
 
     fn path_obstacle(&self, flag: &str, path: &Path) -> Option<String> {
-        // These streams of a service are sockets, which cannot be opened.
+        // Under systemd, stdout and stderr are sockets, which cannot be opened by path.
         let is_stream = ["/dev/stdout", "/dev/stderr"]
             .map(Path::new)
             .contains(&path);
@@ -160,7 +160,7 @@ impl Unit {
                 .map(move |it| Path::new(base).join(it.trim_start_matches(['-', '+'])))
         });
         let mut writable = listed.chain([PathBuf::from("/dev")]);
-        // Rotation creates files beside the audit log, and the keys are beside the replicated log.
+        // Suggest the parent: rotation creates files beside the audit log, and the keys are beside the replicated log.
         let directory = path
             .parent()
             .filter(|it| flag != "backup_dir" && *it != Path::new("/"));

@@ -31,7 +31,7 @@ pub fn name_prefix(job: &JobKey, is_build: bool) -> String {
 pub fn has_same_build(a: &TaskConfig, b: &TaskConfig) -> bool {
     let user = |it: &TaskConfig| it.runtime.image_process.as_ref().map(|it| it.user.clone());
     let (one, other) = (&a.runtime, &b.runtime);
-    // COMPAT: a build on each host keeps its result when a secret changes.
+    // COMPAT: a changed secret invalidates only build steps. A `Build` that runs on each host keeps its result.
     if one.has_build_steps() && one.build_secrets() != other.build_secrets() {
         return false;
     }
@@ -98,7 +98,7 @@ pub fn run_config(job: &TaskConfig, key: &JobKey) -> TaskConfig {
     TaskConfig {
         port_names: job.port_names.clone(),
         fetcher_uris: job.fetcher_uris.clone(),
-        // The executor uses only its port aliases.
+        // The executor needs the port aliases in the job's configuration, but does not start its processes.
         executor: job.executor.clone(),
         runtime,
         ..base
@@ -114,12 +114,12 @@ pub fn incoming_config(job: &TaskConfig, key: &JobKey, incoming: &Incoming) -> T
     match incoming.step {
         IncomingStep::Run => {}
         IncomingStep::Serve => {
-            // The ports tell when it is ready. A temporary task never has a route.
+            // Keep the exposed ports for the readiness check. They get no traffic: a temporary task has no route.
             config.runtime.expose.clone_from(&job.runtime.expose);
             config.runtime.stop_timeout_secs =
                 job.runtime.stop_timeout_secs.max(FLUSH_TIMEOUT_SECS);
         }
-        // It starts no process, so it must not depend on secrets or uploads.
+        // These steps run none of the job's processes, so a missing secret or bundle must not block them.
         IncomingStep::Install | IncomingStep::Move(_) => {
             let RuntimeConfig {
                 data,
@@ -140,7 +140,7 @@ pub fn incoming_config(job: &TaskConfig, key: &JobKey, incoming: &Incoming) -> T
 
 /// Returns the configuration of the task that moves the data of `job`, which may have been removed.
 pub fn move_config(job: &JobKey, key: &JobKey, incoming: Incoming) -> TaskConfig {
-    // Like that of a build, it needs only its preparation.
+    // The agent copies the data while it prepares the task, so the no-op process of a build task is enough.
     let mut config = build_config(&TaskConfig::empty(job.clone()), key);
     let of = job.name().to_owned();
     let directory = |name: &String| DataDirectory {

@@ -140,7 +140,7 @@ impl EnvFile {
                         value.push_str(earlier);
                         ambiguities.insert(EXPANDED);
                     } else {
-                        // Passwords and their hashes often contain `$`.
+                        // Keep an unknown `$NAME` as it is, because passwords and their hashes often contain `$`.
                         value.extend(["$", name]);
                         if name.starts_with(|it: char| !it.is_ascii_digit()) {
                             ambiguities.insert(NOT_EXPANDED);

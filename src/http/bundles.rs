@@ -50,7 +50,7 @@ pub(super) async fn entries(request: Request<Shared>) -> tide::Result {
         Ok(authorized) => authorized,
         Err(rejected) => return Ok(rejected),
     };
-    // The permission is for one job, but the store is for the whole role.
+    // The caller is authorized for one job, but bundles are stored per role, so check that this job uses the bundle.
     let record = request.state().config.source.tables().job_record(&job);
     let is_used = record.is_some_and(|record| {
         let versions = record.versions().iter();

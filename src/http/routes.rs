@@ -77,7 +77,7 @@ macro_rules! routes {
 
 /// Pattern, method, access requirement, place, body and handler. The rows of a pattern agree on place and body.
 pub(super) static ROUTES: &[Route] = routes! {
-    // Health checks come first, because every request is looked up.
+    // Health checks come first, because this table is searched in order for every request.
     "/health" => GET Public Probe Small probe::health;
     "/livez" => GET Public Probe Small probe::health;
     "/readyz" => GET Public Probe Small probe::ready;
@@ -200,7 +200,8 @@ pub(super) fn place(path: &str) -> Place {
     if let Some(route) = matching(path).next() {
         return route.place;
     }
-    // A leader of a later release may know more paths below one of ours. Their bodies must still be small.
+    // A newer leader may serve paths unknown here, so use the place of a route with the same first segment. Such paths
+    // do not inherit that route's body limit.
     let top = path.split('/').nth(1);
     let related = ROUTES.iter().find(|it| it.pattern.split('/').nth(1) == top);
     related

@@ -188,7 +188,8 @@ impl TideAdapter {
                 Leadership::Other(leader) => {
                     let scheme = self.app.config.scheme;
                     let location = format!("{scheme}://{leader}{}", request.target);
-                    // The client takes its credentials along only if a scheduler redirects it.
+                    // This header marks the redirect as a scheduler's, so the client sends its
+                    // credentials to the leader.
                     let response = http1::Response::empty(307).with("x-aurora-follower", "true");
                     return Some(response.with("location", location));
                 }
@@ -319,7 +320,7 @@ impl Exchange {
             let routed = match reservation.transfer(running.as_mut()).await {
                 Some(routed) => routed,
                 None => {
-                    // A repeated long poll must not keep the memory from others.
+                    // The repeated request is slow, as a long poll is, and others are waiting for its reserved memory.
                     reservation = Reservation::default();
                     running.await
                 }
@@ -354,7 +355,7 @@ impl Exchange {
                 self.request.disconnect.wait_as(is_authenticated).await;
                 None
             };
-            // A large body keeps its reservation meanwhile, for which other requests do not wait as long.
+            // A large request body holds memory during this wait, so wait no longer than others would for that memory.
             let limit = if self.request.body.len() > http1::SMALL_BODY_BYTES {
                 self.budget.bodies(is_authenticated).wait_timeout()
             } else {
@@ -426,7 +427,7 @@ impl Exchange {
                 body = gzip::compress_lazy(&mut response, body);
             }
             response.body = body.spawn(&self.worker, pool.clone(), reservation);
-            // The chunks have their own reservations. This one subjects a slow reader to eviction.
+            // The chunks have their own reservations. This empty one lets the pool evict a client that reads slowly.
             reservation = pool.charge(0);
         } else if response.status == 405 {
             response = response.with("allow", routes::allowed(request.path()));
@@ -617,7 +618,8 @@ mod tests {
             ..Limits::default()
         });
         let stalled = site.adapter.budget.responses(false).charge(100 << 20);
-        // The third demand frees the pool, and only a request that keeps waiting repeats its demand.
+        // The stalled reader frees the pool at the third eviction attempt, which only a request
+        // that keeps waiting makes.
         let _evicted = rt::spawn("stalled reader", async move {
             stalled.transfer(std::future::pending::<()>()).await;
             stalled.transfer(std::future::pending::<()>()).await;

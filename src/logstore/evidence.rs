@@ -117,7 +117,8 @@ impl EvidenceFile {
             Evidence::decode(bytes.get(at..end).unwrap_or_default())
         });
         match slots {
-            // A crash can tear one slot, so the other suffices. A newer release's slot may be the latest, though.
+            // A crash can tear one slot, so the other suffices. But fail on a newer release's slot:
+            // it may be the latest.
             [Err(error @ StoredError::Newer { .. }), _]
             | [_, Err(error @ StoredError::Newer { .. })]
             | [Err(error), Err(_)] => Err(error),

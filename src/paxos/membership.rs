@@ -204,7 +204,8 @@ impl Replica {
         if !change.waits_for_newcomer() {
             self.check_ready(now, &change, &next)?;
         }
-        // A member that has just failed still counts as up, and these changes may leave no quorum without it.
+        // A member that has just failed still counts as up, and these changes may leave no quorum without it. They
+        // therefore wait for a new heartbeat round.
         let is_risky = matches!(change, Change::Remove { .. } | Change::Quorum { .. });
         let round = if is_risky { self.begin_round() } else { 0 };
         if let Role::Leader(leader) = &mut self.role {

@@ -481,7 +481,7 @@ impl Replica {
             self.pending_held.pop_front();
             self.held = held;
         }
-        // Peers rely on these promises and acknowledgements, which a crash can no longer undo.
+        // Send the promises and acknowledgements that were withheld until a crash could no longer undo them.
         while let Some((waits_for, ..)) = self.withheld.front()
             && (*waits_for <= ticket || injected_bug::is_on("release-later-tickets"))
         {

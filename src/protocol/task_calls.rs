@@ -359,7 +359,7 @@ fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Result<T, DecodeError> 
 fn measure_lists(bytes: &mut &[u8], total: &mut usize) -> Result<(), DecodeError> {
     let mut add = |count: usize, size| {
         *total = total.saturating_add(count.saturating_mul(size));
-        // The call is rejected anyway, so its elements are not read.
+        // A call above the limit is rejected anyway, so return 0 to skip reading its elements.
         if *total > LISTS_BYTES_MAX { 0 } else { count }
     };
     match take::<Envelope<u32>>(bytes)? {

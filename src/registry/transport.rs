@@ -147,7 +147,7 @@ impl Transport {
         };
         response.map_err(|error| {
             let server = url.origin();
-            // The general advice on untrusted certificates would fix only one host.
+            // Omit the advice that `explain` adds for an untrusted certificate: it would fix only this host.
             let untrusted = tls_failure(&error).filter(|it| it.is_untrusted());
             let cause = untrusted.map_or_else(|| explain(&error, None), ToString::to_string);
             if tls_failure(&error).is_some_and(TlsFailure::is_plain_text)

@@ -214,7 +214,7 @@ impl Ensemble {
         let Some(voters) = self.configuration.as_ref().map(|it| &it.members) else {
             return &self.address;
         };
-        // A standalone scheduler has nobody to wait for.
+        // A standalone scheduler uses a new address at once, because no other voter has to confirm it.
         let is_waiting = voters.len() > 1 || self.move_obstacles.contains_key(&self.me.id);
         let is_new = voters.values().all(|it| it.address != self.address);
         match voters.get(&self.me.id) {

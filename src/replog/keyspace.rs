@@ -285,7 +285,7 @@ impl Store for FjallStore {
     /// Ingests large change sets directly as a table. Going through the journal and memtable would write each run twice
     /// and keep it in memory.
     fn absorb(&self, changes: &Changes) -> Result<(), StoreError> {
-        // The replica may have been opened on a full disk. A failure was logged then.
+        // Retry allocating the reserve, in case the disk was full at startup. That failure has already been logged.
         reserve::allocate(&layout::replica_path(&self.path).join(layout::WAL)).unwrap_or_default();
         let values = changes.values().flatten();
         if values.map(|value| value.len()).sum::<usize>() < TABLE_BYTES {

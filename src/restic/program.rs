@@ -254,7 +254,7 @@ impl Restic {
 
     /// Forgets the snapshots with all of the comma-separated `tags` that are no longer to be kept.
     pub fn expire(&self, tags: &str, keep: Retention) -> Result<(), Error> {
-        // They would be kept in place of good copies.
+        // Forget the empty snapshots of failed backups first, or the policy would keep them in place of good ones.
         self.forget(
             self.list(&["--tag", tags])?
                 .iter()
@@ -262,7 +262,7 @@ impl Restic {
         )?;
         let [daily, weekly, monthly] =
             [keep.daily, keep.weekly, keep.monthly].map(|it| it.to_string());
-        // A backup right after a mistake must not replace the good one of that day.
+        // Keep all of the last 24 hours, so that a backup right after a mistake does not replace that day's good one.
         let selection = ["forget", "--group-by=", "--tag", tags, "--keep-within=24h"];
         let policy = [
             "--keep-daily",

@@ -59,7 +59,7 @@ pub async fn guard(
     if let Some(token) = final_token {
         response.insert_header("www-authenticate", token);
     }
-    // Even a GET has an effect here, and is audited.
+    // On operator routes even a GET has an effect and is audited, so the adapter must not run it twice.
     if matches!(guard, RouteGuard::Operate(_)) {
         response.insert_ext(Repeatable(false));
     }

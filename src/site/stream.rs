@@ -30,13 +30,13 @@ impl LazyBody {
         let producer = worker.spawn("http stream", async move {
             let mut reservation = first;
             for chunk in self.0 {
-                // A compressed chunk is small, but its encoder is not.
+                // Reserve at least a full chunk: a compressed one is small, but its encoder also holds memory.
                 reservation.resize(chunk.len().max(CHUNK_BYTES));
                 if sender.send((chunk, reservation)).await.is_err() {
                     return;
                 }
                 yield_now().await;
-                // The size of the next chunk is unknown, so it only waits until the pool is not overdrawn.
+                // The next chunk's size is unknown. Reserving 0 bytes waits until the pool is no longer overdrawn.
                 reservation = loop {
                     if let Some(granted) = pool.reserve(0).await {
                         break granted;
@@ -141,7 +141,7 @@ impl AsyncRead for ChunkReader {
         buf: &mut [u8],
     ) -> Poll<io::Result<usize>> {
         while self.current.position() == self.current.get_ref().len() as u64 {
-            // Its reservation ends when the next chunk is requested.
+            // Free the finished chunk first, because requesting the next one releases its memory reservation.
             self.current = Cursor::default();
             match ready!(self.chunks.as_mut().poll_next(cx)) {
                 Some(chunk) => self.current = Cursor::new(chunk?),

@@ -50,7 +50,7 @@ impl CallPools {
 
 pub async fn call(request: Request<Shared>) -> tide::Result {
     let incoming = extensions::incoming(&request);
-    // The permission depends on the decoded tasks, but nobody has one without being allowed to read private data.
+    // Authorization needs the decoded tasks, but every call needs `Internals`. Check that before decoding a large body.
     if incoming.body.len() > SMALL_BODY_BYTES
         && let Err(rejected) = access::require(&request, Requirement::Internals, |_| {}).await
     {
@@ -72,7 +72,7 @@ pub async fn call(request: Request<Shared>) -> tide::Result {
         }
         let is_authenticated = access::caller(&request).is_authenticated();
         incoming.disconnect.wait_as(is_authenticated).await;
-        // The client of an evicted poll is still connected, and calls again after either response.
+        // If the poll was evicted to free memory, its client is still connected. Both responses make it poll again.
         Ok(if is_read {
             TaskResponse::Logs(Vec::new())
         } else {
@@ -310,7 +310,8 @@ async fn command(
     let (agent, limit, is_root) = (location.agent, limit(call.wait_ms), caller.is_root());
     let retry = (is_root && call.work.is_start()).then(|| TaskCall::RootCommand(call.clone()));
     let response = call_agent(app, agent.clone(), &TaskCall::Command(call), limit, caller).await;
-    // Root's share is the second choice, because agents before 0.6.0 reject that call.
+    // If root's command is rejected, retry within root's share of the host's limits. `RootCommand` is not sent first,
+    // because agents before 0.6.0 reject it.
     let (TaskResponse::Rejected(_), Some(retry)) = (&response, retry) else {
         return response;
     };
@@ -350,7 +351,7 @@ pub async fn call_agent(
     };
     let location = find(app, task);
     let role = location.as_ref().map_or("(unknown)", |it| it.job.role());
-    // Anonymous readers must not use up the share of the role's own user.
+    // The prefixes keep anonymous readers of a role from using up the share of the user with the same name.
     let owner = if caller.is_root() {
         ROOT.to_owned()
     } else if caller.is_authenticated() {

@@ -19,7 +19,7 @@ pub async fn data(request: Request<Shared>) -> tide::Result {
     let Some(metrics) = path::query(&request, "metrics") else {
         return json_response(&request, &json!(series.names()));
     };
-    // Each name costs an hour of samples, and the route may be public.
+    // Limit repeated names: each adds an hour of samples to the response, and the route may be public.
     if metrics.split(',').count() > series.names().len() + REPEATS_MAX {
         let error = json!({ "error": "Too many metrics; name each one once" });
         return Ok(with_body(400, "application/json", error.to_string()));

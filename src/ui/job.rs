@@ -91,7 +91,7 @@ fn job_page(context: &Context, key: &JobKey, logs: &JobLogs) -> Page {
         (causes(context, key, &health))
         (actions::for_job(context, key, &available_actions(context, key, &health), None))
         @if let Some(update) = update { (update_banner(context, update)) }
-        // The logs explain a failed task. For anything else, the remedy matters more.
+        // If a task has failed, its logs explain why and come first. Otherwise the problems and their remedies do.
         @if health.failures().next().is_some() { (logs) (problems) } @else { (problems) (logs) }
         (job_facts::section(context, key))
         @if update.is_none() && let Some(latest) = update_list::latest_of(context, key) {
@@ -143,7 +143,7 @@ fn available_actions(context: &Context, key: &JobKey, health: &JobHealth) -> Vec
 fn controls(context: &Context, key: &JobKey, kind: JobKind, health: &JobHealth) -> Vec<JobAction> {
     let is_scheduled = context.tables.cron_job(key).is_some();
     let switch = match health.condition {
-        // The scheduler rejects the others during an update.
+        // The scheduler rejects start and scale during an update.
         _ if context.tables.updates().active_of(key).is_some() => return vec![JobAction::Stop],
         JobCondition::Stopped => Some(JobAction::Start),
         JobCondition::ScaledToZero => None,

@@ -120,7 +120,7 @@ fn render_lines(context: &Context, lines: &[(&ScheduledTask, &LogLine)]) -> Mark
     let names_process = lines
         .windows(2)
         .any(|it| it[0].1.process != it[1].1.process);
-    // With a unique key, a selected line stays selected when others arrive.
+    // A refresh matches lines by key, so unique keys preserve the user's text selection when new lines arrive.
     let mut counts = HashMap::<i64, usize>::new();
     let mut key = |at_ms| {
         let count = counts.entry(at_ms).or_default();
@@ -193,7 +193,7 @@ fn last_lines(parts: &[LogPart]) -> Vec<LogLine> {
         for piece in pieces.rev().take(LINES - lines.len()) {
             offset -= piece.len();
             let line = String::from_utf8_lossy(piece);
-            // A progress bar overwrites its line.
+            // A progress bar redraws its line after each carriage return, so show only the last state.
             let shown = line.trim_end().rsplit('\r').next().unwrap_or_default();
             lines.push(LogLine {
                 at_ms: part.details.time_at(offset),

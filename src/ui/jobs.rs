@@ -153,7 +153,7 @@ fn list(context: &Context, scope: Scope<'_>) -> Option<Markup> {
         "memory" => rows.sort_by_key(|row| Reverse(row.used.ram_mb)),
         _ => rows.sort_by_key(|row| (row.group, row.health.condition)),
     }
-    // A ranking by size compares all jobs.
+    // Grouping by application would break the order of a list that is sorted by size.
     let is_grouped = !matches!(sort.as_str(), "tasks" | "cores" | "memory")
         && rows.iter().any(|row| application(context, row).is_some());
     if is_grouped {

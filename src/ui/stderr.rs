@@ -71,7 +71,7 @@ impl Context {
             return None;
         }
         budget.shown.push(task.id.clone());
-        // A task that is still starting may print its error later.
+        // A task that is still starting may print its error later, so its cached excerpt must expire.
         let lifetime =
             (process.is_none() && task.status.is_active()).then_some(timeouts::EXCERPT_TTL);
         let task = task.id.clone();

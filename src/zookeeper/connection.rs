@@ -234,7 +234,7 @@ fn open(address: SocketAddr) -> nix::Result<TcpStream> {
         SocketAddr::V4(_) => AddressFamily::Inet,
         SocketAddr::V6(_) => AddressFamily::Inet6,
     };
-    // Only Linux can set this flag before another thread forks.
+    // On Linux, set close-on-exec atomically: another thread may fork before the `fcntl` below. macOS lacks the flag.
     #[cfg(target_os = "linux")]
     let flags = SockFlag::SOCK_CLOEXEC;
     #[cfg(not(target_os = "linux"))]

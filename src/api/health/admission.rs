@@ -123,7 +123,7 @@ fn rejected_role(facts: &Facts<'_>, config: &TaskConfig) -> Option<Finding> {
         return None;
     }
     let agents = facts.view.agents.iter();
-    // The restart of an agent must not clear the problem.
+    // A disconnected host that rejected the role still counts, or restarting its agent would clear the problem.
     let known = agents.filter(|it| it.connected || reasons.contains_key(&it.host));
     let eligible = known.filter(|it| satisfies(config, &it.attributes));
     let mut hosts = BTreeSet::from_iter(eligible.map(|it| it.host.as_str()));
@@ -179,7 +179,7 @@ fn forbidden(facts: &Facts<'_>, record: &Arc<JobRecord>) -> Option<Finding> {
 /// Ignores the fixed rules, which apply to a job as it is submitted and not as it is stored.
 fn violated_setting(rules: &Rules, job: &JobConfiguration) -> Option<Invalid> {
     let mut config = TaskConfig::clone(&job.task);
-    // The scheduler has added these itself.
+    // The scheduler added the default parameters at submission, so do not validate them as the user's own.
     if let Container::Docker { parameters, .. } = &mut config.container
         && *parameters == rules.default_docker_parameters
     {
@@ -234,7 +234,7 @@ fn unavailable_secret(facts: &Facts<'_>, config: &Arc<TaskConfig>) -> Option<Str
 
 fn exceeded_quota(tables: &Tables, record: &JobRecord) -> Option<String> {
     let (job, config) = (record.key(), &record.current().job.task);
-    // Tasks that are still stopping would be counted twice.
+    // Active tasks, even stopping ones, are already in the role's consumption and would be counted twice.
     if !config.production || tables.active_tasks_of_job(job).next().is_some() {
         return None;
     }

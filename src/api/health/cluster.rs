@@ -216,7 +216,7 @@ fn unadopted_address(member: &MemberSummary) -> Option<Finding> {
 }
 
 fn uncertified_name(facts: &Facts<'_>) -> Option<Finding> {
-    // The clients of a lone scheduler may use any name of its certificate.
+    // A lone scheduler never redirects to a leader, so its clients may use any name in its certificate.
     let name = facts
         .leader
         .uncertified_name
@@ -400,7 +400,7 @@ fn version_skew(facts: &Facts<'_>, hosts: &[Host<'_>]) -> Option<Finding> {
 }
 
 fn flags_differ(facts: &Facts<'_>) -> Option<Finding> {
-    // A flag that a release lacks is not a difference.
+    // Compare only reported values: a member whose release lacks a flag does not count as different.
     let mut flags = BTreeMap::<&str, BTreeMap<&str, Vec<&str>>>::new();
     for (member, reported) in &facts.leader.member_flags {
         for (name, value) in reported {

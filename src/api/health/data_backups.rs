@@ -58,7 +58,7 @@ fn deadline(schedule: &str, zone: &str, last: Timestamp) -> Option<Timestamp> {
 }
 
 fn is_overdue(facts: &Facts<'_>, cron: &CronJob, record: &BackupRecord) -> Option<bool> {
-    // A directory without any backup did not exist yet at the last complete run.
+    // A directory without a backup did not exist at the last successful run, so its deadline counts from that run.
     let complete = cron
         .runs
         .iter()

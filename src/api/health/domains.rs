@@ -10,7 +10,7 @@ const WEEKLY_CERTIFICATES: u32 = 5;
 const ENABLE: &str = "Run 'sudo aurora edge enable', once for the cluster.";
 
 fn is_enabled(tables: &Tables) -> bool {
-    // An update stops a task before it adds the next one.
+    // An update stops a task before it adds the next one, so an enabled edge may briefly have none.
     edge::job().is_some_and(|job| {
         tables.active_tasks_of_job(&job).next().is_some()
             || tables.updates().active_of(&job).is_some()
@@ -91,7 +91,7 @@ fn certificate(facts: &Facts<'_>, hosts: &BTreeSet<&str>, config: &TaskConfig) -
             }
         }
     }
-    // A name that already fails comes before one that will.
+    // Report certificates that expire soon only if none is already invalid: `false` sorts first.
     let &(is_still_valid, _, _, reason) = faults.iter().min()?;
     faults.retain(|it| it.0 == is_still_valid);
     let names = list(BTreeSet::from_iter(faults.iter().map(|it| it.1)).into_iter());

@@ -122,7 +122,7 @@ pub(super) fn causes(
             first.is_loop |= is_loop;
         }
     }
-    // Instances are expected to start during an update, but not all of them for long.
+    // Starting instances are normal in an update. If no instance is up and a start is slow, report them as unready.
     let is_slow_start = |it: &&Arc<ScheduledTask>| {
         it.status == ScheduleStatus::Starting && age(states, it) > timeouts::OUTAGE_GRACE
     };
@@ -342,7 +342,7 @@ fn mixed_versions(states: &JobStates<'_>, record: &JobRecord) -> Option<JobCause
     if states.suspects.is_some() && has_succeeded {
         return None;
     }
-    // Neighbors usually share one allocation, which saves comparing their contents.
+    // Consecutive tasks usually share one `Arc` of their configuration, so reuse the last comparison.
     let mut last = (&current.job.task, true);
     let other = tables.active_tasks_of_job(job).filter(|task| {
         if !Arc::ptr_eq(last.0, &task.config) {

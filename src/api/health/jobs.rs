@@ -85,7 +85,7 @@ impl Job<'_> {
     }
 
     fn instances_missing(&self) -> Option<Finding> {
-        // Batch jobs are meant to queue. So are backups, until they are overdue.
+        // Pending tasks are normal for batch jobs and backups. An overdue backup is reported separately.
         let current = self.record.current();
         if current.kind() == JobKind::Batch || current.job.task.runtime.backup.is_some() {
             return None;
@@ -162,7 +162,8 @@ impl Job<'_> {
             K::RunFailed if is_active => {
                 let ended = cause.task.as_ref()?.last_event_at();
                 ended.filter(|at| self.now.since(*at) < timeouts::FAILED_RUN_REPORTED)?;
-                // Killing or removing the job would forget its successes, so that a deploy could repeat a migration.
+                // Do not suggest killing or removing the job: that forgets its successful runs, so a later deploy could
+                // repeat a migration.
                 let remedy =
                     format!("Read 'aurora logs {key}', fix the cause, and deploy it again.");
                 self.finding(ProblemKind::RunFailed, "failed", remedy)

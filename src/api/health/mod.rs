@@ -215,7 +215,7 @@ pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
     findings.extend(data::findings(facts));
     findings.extend(domains::findings(facts));
     for backup in data_backups::findings(facts) {
-        // It says more than that the run has failed.
+        // A backup runs as a cron job. Its finding is more specific than that job's `CronFailed`, and replaces it.
         findings.retain(|it| {
             it.problem.kind != ProblemKind::CronFailed
                 || it.problem.subject != backup.problem.subject
@@ -224,7 +224,7 @@ pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
     }
     findings.extend(keys::findings(facts));
     findings.extend(cluster_backup::finding(facts));
-    // Otherwise the operator has left them open, which is worth only a note.
+    // If `close_task_ports` is off, open ports are expected, and `get_problems` lists them only as notes.
     if facts.view.closes_task_ports {
         findings.extend(ports::open_ports(facts.tables, facts.view));
     }
@@ -251,7 +251,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey, last_batch: Durat
         K::CrashLoop | K::InstancesMissing | K::PortBlocked | K::VersionSkew => is_new_leader,
         K::NotificationFailed | K::PortOpen | K::SharedMemoryAtRisk => is_new_leader,
         K::DuplicateHost | K::FlagsDiffer | K::FormerScheduler => is_new_leader,
-        // The grace periods of untracked findings restart with the leader.
+        // A new leader restarts the grace period of each omitted finding, so it takes longer to count them again.
         K::ProblemsOmitted => facts.leader.leading_for < 4 * timeouts::LEADER_WARM_UP,
         K::AddressUnreachable => is_new_leader,
         K::CannotStart => facts.leader.leading_for < last_batch + timeouts::LEADER_WARM_UP,

@@ -65,7 +65,8 @@ fn cron_failed(states: &JobStates<'_>, cron: &CronJob) -> Option<JobCause> {
     let cause = JobCause::new(CauseKind::CronFailed, "last run failed");
     let was_killed = |it: &ScheduledTask| it.events.iter().any(|it| it.cause == Some(Cause::Kill));
     let mut tasks = unfinished(states, job, period).peekable();
-    // Without tasks, the run was killed while it was pending, or its failed tasks have been pruned since.
+    // If no task is left, the run was killed while pending, which is no failure, or its failed tasks were pruned. An
+    // open problem indicates the latter.
     let was_reported = tasks.peek().is_none() && states.is_open(ProblemKind::CronFailed, job);
     match tasks.find(|it| !was_killed(it)) {
         Some(task) => Some(cause.with_task(task)),
@@ -103,7 +104,7 @@ pub(super) fn of_update(
             _ if status.is_awaiting_pulse() => "update is waiting for a pulse",
             _ => "update is paused",
         };
-        // No other cause covers a replacement that starts beside a healthy task.
+        // Show a replacement's last readiness check here: while the old task is healthy, no other cause reports it.
         let mut replacements = states.tables.secondary_tasks(record.key());
         let probe = replacements.find_map(|it| states.usage.last_probe(it, &states.view.readiness));
         return Some(JobCause::new(CauseKind::Updating, summary).with_detail(probe.as_deref()));
@@ -116,11 +117,11 @@ pub(super) fn of_update(
     if status == UpdateStatus::Failed && update.is_restart() {
         return None;
     }
-    // `aurora stop` aborts a first deploy, whose version stays current. `aurora start` then runs it after all.
+    // If `aurora stop` aborted a first deploy and `aurora start` then ran that version, the abort no longer matters.
     if status == UpdateStatus::Aborted && !is_mixed && is_started_anew(states, update) {
         return None;
     }
-    // A later deploy found that the job runs what its file says.
+    // The update's failure is obsolete if a later deploy found that the job already matches its file.
     let confirmed_at = record.application().and_then(|it| it.confirmed_at);
     if !is_mixed && confirmed_at > Some(update.modified()) {
         return None;

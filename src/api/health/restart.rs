@@ -21,7 +21,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     }
     found.extend(missing_copies(facts));
     found.extend(blocked_drains(facts));
-    // Hosts are mostly alike, so this keeps the check of each job short.
+    // Most hosts have the same capabilities, so check each job against the distinct sets only.
     let mut offered = Vec::new();
     for agent in facts.native_agents() {
         if !offered.contains(&agent.profile.capabilities) {

@@ -46,7 +46,7 @@ impl JobStates<'_> {
         else {
             return timeouts::REPLACEMENT_UPTIME;
         };
-        // It must clearly outlast the task that failed.
+        // The new task may crash at the same point as the failed one, so it must run clearly longer.
         let ran = run_time(failed).unwrap_or_default();
         (ran * 2).clamp(timeouts::REPLACEMENT_UPTIME, STABLE_RUN)
     }

@@ -336,7 +336,7 @@ fn condition(record: &JobRecord, health: &JobHealth) -> JobCondition {
         K::CrashLoop => Some(C::CrashLoop),
         K::NeverReady => Some(C::NeverReady),
         K::RunFailed | K::CronFailed | K::CronMissed(_) => Some(C::Failed),
-        // Batch jobs are meant to queue.
+        // Waiting for room is normal for a batch job, so it is pending rather than degraded.
         K::Pending if is_down || record.current().kind() == JobKind::Batch => Some(C::Pending),
         K::PortUnavailable(_) => Some(C::Down),
         K::Unreachable | K::Unready if is_down => Some(C::Down),
@@ -346,7 +346,7 @@ fn condition(record: &JobRecord, health: &JobHealth) -> JobCondition {
         K::Restarted => Some(C::Recovering),
         K::Starting => Some(C::Starting),
         K::StopUnconfirmed | K::Stopping => Some(C::Stopping),
-        // The first deploy left nothing to run.
+        // A failed first deploy leaves no tasks. Show the job as failed, because no user has killed it.
         K::UpdateFailed if health.lifecycle == api::JobState::Killed => Some(C::Failed),
         K::UpdateFailed | K::ProcessRepeats => None,
     });

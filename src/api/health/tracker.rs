@@ -141,7 +141,7 @@ impl Tracker {
             let mut is_changed = update_job_url(&mut entry.alert, tables);
             if entry.alert.resolved.is_none() && !found.contains(key) && !unknown.contains(key) {
                 let absent_since = *entry.absent_since.get_or_insert(now.mono);
-                // The hold grows with each recurrence, so that a flapping problem stays one open alert.
+                // Each recurrence delays the resolution further, so that a flapping problem stays one open alert.
                 if now.mono.since(absent_since) >= hold(entry.alert.recurrences) {
                     resolve(&mut entry.alert, now.wall, has_cluster_url);
                     is_changed = true;
@@ -216,7 +216,7 @@ impl Tracker {
         {
             let evictable = self.entries.iter().filter_map(|(key, it)| {
                 let resolved = it.alert.resolved?;
-                // One role must not cost another its messages.
+                // Evict another role's alert only if it has no notification left to send.
                 (role_of(key)? == role || !self.is_due(it)).then_some((resolved, key))
             });
             let Some(oldest) = evictable.min().map(|(_, key)| key.clone()) else {

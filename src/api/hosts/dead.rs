@@ -33,7 +33,7 @@ impl Api {
         if !host.is_some_and(|it| host_summary(&tables, &view, it).is_dead()) {
             return Ok(false);
         }
-        // The cached reply belongs to the command that follows.
+        // Replies are cached by request ID, so leave the ID to the command that the caller submits afterwards.
         let origin = origin.without_request_id();
         for user in tables.data_users(job).into_iter().chain([job]) {
             if let Some(task) = tables.active_instance(user, instance)

@@ -62,7 +62,7 @@ impl Api {
                 "Your copy of replica.key does not decrypt the secrets in new backups. {SAVE_KEY}"
             ));
         }
-        // A learner is listed only while it is connected.
+        // `members` omits disconnected learners, which can still get the new keys. Find them by their host keys.
         for record in tables
             .keys()
             .all()
@@ -107,7 +107,7 @@ impl Api {
         let deadline = clock::now() + timeouts::KEY_CONFIRMATION;
         loop {
             let (tables, view) = (self.scheduler.tables(), self.scheduler.view());
-            // The leader of a blank log sends no route table.
+            // Agents confirm the key in the route table, which the leader of a blank log does not send.
             if tables.is_blank() {
                 return None;
             }
@@ -148,7 +148,7 @@ impl Api {
         {
             return Ok(false);
         }
-        // An agent on the same host stays.
+        // Use the address as the host name, so that an agent on the scheduler's host is not removed with it.
         let (address, host) = (name.to_owned(), name.to_owned());
         let leave = AdminCommand::Keys(KeyCommand::AnnounceRemoval { address, host });
         let origin = origin.without_request_id();
@@ -192,7 +192,7 @@ impl Api {
     pub(crate) async fn rotate_keys(&self, origin: Origin<'_>) -> Handled {
         let keeper = self.key_keeper().map_err(respond::invalid)?;
         let tables = self.scheduler.read().await?;
-        // A rotation closes the connection of a follower that forwards this request.
+        // A rotation disconnects a follower that forwards this request. The resulting retry must not rotate again.
         if origin
             .request_id
             .is_none_or(|it| tables.cached_reply(it).is_none())

@@ -238,7 +238,7 @@ impl Api {
                 .map(drop),
             Err(_) => Ok(()),
         };
-        // ORDER: afterwards, nothing may be left that connects the host with its scheduler.
+        // ORDER: record the scheduler's host first. Once the member has left the log, nothing else may link the two.
         announce(KeyCommand::AnnounceRemoval {
             address: address.to_owned(),
             host: host.to_owned(),

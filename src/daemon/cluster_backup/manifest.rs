@@ -97,7 +97,7 @@ impl Manifest {
     }
 
     fn add(&mut self, path: &Path) {
-        // Apart from flags, that directory has only this host's membership.
+        // Skip the files of a join: flags are saved separately, and the rest is only this host's membership.
         if !path.starts_with("/etc/aurora/joined")
             && let Err(error) = self.read(path)
         {
@@ -115,7 +115,7 @@ impl Manifest {
                 "not a regular file of up to 4 MiB with a UTF-8 name",
             ));
         }
-        // A key may be protected only by its directory.
+        // A world-readable key may be protected only by its directory. Save it without access for others then.
         let is_reachable = target
             .ancestors()
             .skip(1)

@@ -86,7 +86,7 @@ fn revision(tables: &Tables) -> u64 {
             .values()
             .for_each(|it| (it.id, it.backup.saved_at.is_some()).hash(&mut hasher));
     }
-    // A restore has to know the schedulers that it replaces.
+    // A restore finds the former schedulers by the host keys in the backup, so those must be current.
     tables
         .keys()
         .all()
@@ -123,7 +123,8 @@ impl Sender {
     }
 
     async fn run(self: Arc<Self>, log: &LogHandle) {
-        // The first pause lets a lost scheduler that has returned stand down before it stores its old state.
+        // Delay the first backup: if the cluster was restored elsewhere while this scheduler was down, it must find out
+        // and stop before it uploads its outdated state.
         let mut schedule = Schedule {
             next_check: clock::now() + timeouts::BACKUP_PAUSE,
             keys: self.key_bytes(),
@@ -232,7 +233,7 @@ impl Sender {
             .permissions(Permissions::from_mode(0o700))
             .tempdir()?;
         let restic = Restic::new(repository, scratch.path(), scratch.path())?;
-        // A repository that has disappeared is a problem, and must not be replaced unnoticed.
+        // Only a setup may create the repository. If it disappears later, fail instead of starting an empty one.
         if state.requested.is_some() && state.is_setup {
             saved.record.checked_at = None;
             restic.open_or_create()?;
@@ -249,7 +250,7 @@ impl Sender {
                 .map(|it| format!("{}: {it}", self.host)),
         );
         (saved.record.saved_at, saved.record.fault, saved.failure) = (Some(now), None, None);
-        // A cluster that is restored from this backup continues with these settings.
+        // `saved` is not in the log yet. Include it, so that a restored cluster continues with these settings.
         let mut tables = tables.clone();
         tables
             .apply(&Op::SetClusterBackup(Arc::new(saved.clone())))
@@ -276,7 +277,7 @@ impl Sender {
         output: &mut dyn Write,
     ) -> io::Result<()> {
         writeln!(output, "{}", serde_json::to_string(manifest)?)?;
-        // Uploads that the schedulers have lost are a problem of their own.
+        // Bundles that the schedulers have lost do not fail the backup; `doctor` reports them separately.
         let export = self.backups.export(Arc::clone(tables), false).await;
         let mut chunks = std::pin::pin!(export.map_err(io::Error::other)?.into_stream());
         while let Some(chunk) = chunks.next().await {

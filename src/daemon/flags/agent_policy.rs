@@ -65,7 +65,7 @@ pub(crate) fn cluster_registries(values: &SettingValues) -> Result<ContainerConf
 
 fn edge(flags: &Values) -> Result<EdgeSettings, Failure> {
     let text = |name| flags.text(name).filter(|it| !it.is_empty());
-    // The values become part of Caddy's configuration.
+    // The values are inserted into Caddy's configuration, so reject characters that are syntax there.
     let is_word = |it: &str| {
         it.chars()
             .all(|c| c.is_ascii_graphic() && !"\"'`{}\\#<".contains(c))
@@ -127,7 +127,7 @@ fn docker_config(flags: &Values) -> Result<Option<DockerConfig>, Failure> {
 /// The agent's key, that of a packaged scheduler on this host, and the replica key next to each.
 fn key_files(own: &Path) -> Result<Vec<PathBuf>, Failure> {
     let named = std::path::absolute(own)?;
-    // A user may reach the target of a symlink, but not the symlink.
+    // If the key is a symlink, list its target too: a user who cannot reach the link may still read the target.
     let real = own.canonicalize().unwrap_or_else(|_| named.clone());
     let mut keys = vec![named, real, DEFAULT_KEY.into()];
     keys.dedup();

@@ -41,7 +41,7 @@ impl Values {
     /// Adds the flags of the drop-in files, in the order of their names.
     pub(super) fn read_directory(&mut self, directory: &Path) -> Result<(), FlagError> {
         let listed = fs::read_dir(directory).and_then(|it| it.map(|it| Ok(it?.path())).collect());
-        // A broken link may lead to a disk that is not mounted.
+        // A packaged directory may be missing, but a broken symlink is an error: its disk may not be mounted.
         let is_optional = PACKAGED.map(Path::new).contains(&directory) && !directory.is_symlink();
         let mut paths: Vec<PathBuf> = match listed {
             Ok(paths) => paths,

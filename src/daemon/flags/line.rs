@@ -54,7 +54,7 @@ fn value<'a>(table: &'static [Flag], text: &'a str, is_in_quotes: bool) -> Resul
         let name = word.split('=').next().unwrap_or(word).replace('-', "_");
         word.starts_with('-') && find(table, name.trim_start_matches('_')).is_some()
     };
-    // Only a value that starts with an option, such as those for the executor, may contain more.
+    // A word with a leading dash is probably a second flag, unless the value is a list of options, as for the executor.
     let has_options = text.trim_start().starts_with('-');
     let mut words = text.split_whitespace();
     if words.any(|it| is_flag(it) || !has_options && it.starts_with('-') && it != "-") {

@@ -273,7 +273,7 @@ impl Values {
                 Arg::Flag { index, value } => match self.table.get(index) {
                     Some(flag) if flag.name == files::DIRECTORY_FLAG => {
                         self.read_directory(Path::new(&value))?;
-                        // An earlier directory stays in effect.
+                        // Repeating this flag adds a directory, so `set` must not report the earlier one as replaced.
                         self.given.remove(flag.name);
                         self.set(flag, value, source)?;
                     }
@@ -293,7 +293,7 @@ impl Values {
         source: &Source,
     ) -> Result<(), FlagError> {
         let value = match quote_around(&value) {
-            // All of them: each remedy that 0.5.0 derived from a quoted pattern added another pair.
+            // Remove nested quotes too: each value that 0.5.0 suggested for a quoted pattern added another pair.
             Some(quote) if QUOTED.contains(&flag.name) => {
                 value.trim_end_matches('.').replace(quote, "")
             }

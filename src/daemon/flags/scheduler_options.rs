@@ -513,7 +513,7 @@ fn timeout_options(flags: &Values, others: EngineOptions) -> Result<EngineOption
 /// The options of job updates and of history; all others have their defaults.
 fn history_options(flags: &Values) -> Result<EngineOptions, Failure> {
     let defaults = EngineOptions::default();
-    // An operator's own period applies to any number of tasks.
+    // If the operator has set a retention period, the cluster's limit on old tasks must not prune them earlier.
     let is_default_period = flags.source("history_prune_threshold").is_none();
     Ok(EngineOptions {
         history_old_max: defaults.history_old_max.filter(|_| is_default_period),

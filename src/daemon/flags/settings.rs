@@ -93,7 +93,8 @@ impl Values {
         match self.source(name) {
             None | Some(Source::Cluster | Source::Joined(..) | Source::Package) => false,
             Some(Source::CommandLine) => true,
-            // The former leader may have had them from its join, which copies no policy of agents.
+            // A restored scheduler flag may have come from the former leader's join, not from an operator. A join
+            // copies no agent policy, so restored agent flags do count.
             Some(Source::DropIn(file, _)) => {
                 !file.ends_with(RESTORED_FILE) || find(SCHEDULER_FLAGS, name).is_none()
             }

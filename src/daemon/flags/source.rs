@@ -87,7 +87,7 @@ impl Values {
     pub(crate) fn lost_settings(&self) -> Vec<String> {
         let is_lost = |it: &&Replaced| match (&it.source, &it.by) {
             (Source::DropIn(..), _) => true,
-            // A join is meant to replace the settings of a single host.
+            // Overriding a package default is intended, as is a join that overrides the host's standalone settings.
             (Source::Package, _) | (_, Source::Joined(..)) => false,
             _ => !self.is_packaged(it),
         };

@@ -205,7 +205,7 @@ fn stop_and_reset(
     if !is_same_cluster {
         aurora_agent::host::clear_fence(&work_dir).map_err(|error| error.to_string())?;
     }
-    // Copies of a removed host's keys must stay useless.
+    // A removed host rejoins with a new host key, so that copies of its old key stay revoked.
     if cluster.has_removed_host {
         aurora_agent::host::clear_host_key(&work_dir).map_err(|error| error.to_string())?;
     }

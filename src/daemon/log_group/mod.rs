@@ -73,7 +73,8 @@ impl PeerDiscovery {
             key,
         );
         if let Some(peers) = stored {
-            // A rotation would outdate it, and the log's own handshake compares the keys.
+            // Publish no key fingerprint once the peers are known: a rotation would outdate it, and the log's handshake
+            // compares the keys anyway.
             entry.fingerprint = None;
             let keeper = self.register(&entry, Arc::default())?;
             return Ok(Group {

@@ -104,7 +104,7 @@ impl SettingsSource for LiveSettings {
         if is_mesos && setting.is_for_agents {
             return Err(SettingError::Mesos(name.to_owned()));
         }
-        // The Mesos driver builds the executor's command line at startup.
+        // The Mesos driver builds the executor's command line once at startup, so a setting could not change it.
         if is_mesos && name == "rotate_task_logs" {
             return Err(SettingError::HostFlag {
                 name: name.to_owned(),

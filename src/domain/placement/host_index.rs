@@ -322,7 +322,7 @@ impl HostIndex {
 
     /// Computes [`Self::changed`] without visiting the hosts that only received tasks. `None` if many have improved.
     fn few_improved(&self, seen: u64, rejected: u64) -> Option<Vec<(u64, &AgentHost)>> {
-        // For a new group, every host counts as improved.
+        // No host has rejected this task group yet, so every host counts as improved.
         if rejected == 0 {
             return None;
         }

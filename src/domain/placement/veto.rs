@@ -32,7 +32,7 @@ pub fn needs(config: &TaskConfig, overhead: Resources) -> Resources {
         return resources;
     }
     let mut need = resources.plus(overhead);
-    // If a task reserves no CPU, neither does its executor. That would limit a host to 100 tasks per core.
+    // If a task reserves no CPU, neither does its executor, whose overhead would limit a host to 100 tasks per core.
     if resources.cpus.0 == 0 {
         need.cpus = resources.cpus;
     }

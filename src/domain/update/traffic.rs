@@ -20,7 +20,7 @@ pub fn is_clearly_worse(new: Traffic, old: Traffic) -> bool {
     let old_rate = old_failures / old_count;
     let new_rate = new_failures / new_count;
     let increase = new_rate - old_rate;
-    // The failures of a service that already fails must double, or take half of its successes.
+    // If the old version also fails requests, the failure rate must double or the success rate must halve.
     let tolerated = old_rate.min((1.0 - old_rate) / 2.0).max(INCREASE_MIN);
     if increase < tolerated {
         return false;

@@ -34,7 +34,7 @@ impl IsolationPolicy {
         };
         let is_role = |it: &str| it == ALL_ROLES || is_identifier(it);
         for role in roles {
-            // As a role, `true` would silently require nothing.
+            // `-require_isolation=true` would name a role called `true`, and silently leave all others unrestricted.
             if !is_role(role) || ["true", "false"].contains(role) {
                 return reject(format!(
                     "-require_isolation: expected roles, or * for all, got {}",
@@ -78,7 +78,7 @@ impl IsolationPolicy {
             ));
         }
         let mut paths = Vec::from_iter(config.runtime.host_paths().iter().map(String::as_str));
-        // The agent copies local files for the task.
+        // A local URI also exposes a host path, because the agent copies that file into the sandbox.
         let uris = config
             .fetcher_uris
             .iter()
@@ -98,7 +98,8 @@ impl IsolationPolicy {
                 ));
             }
         }
-        // A task could replace a subdirectory with a symlink, which a volume follows.
+        // Require an exact match: a task could replace a subdirectory of an allowed path with a
+        // symlink, which a volume would follow.
         let is_listed = |path: &str| {
             self.paths
                 .iter()

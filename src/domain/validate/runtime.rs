@@ -70,7 +70,7 @@ impl Rules {
         if config.runtime.has_private_network() && !config.container.has_image() {
             return reject("network='private' requires an image.");
         }
-        // Nobody could add limits to the edge, which has no job file.
+        // The edge may always burst, because it has no job file in which an operator could set limits.
         let allows_burst = self.allow_burst || edge::is_edge(&config.job);
         if !allows_burst && config.runtime.burst != aurora_model::Burst::default() {
             return Err(Invalid::lifted_by(

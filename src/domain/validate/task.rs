@@ -180,7 +180,7 @@ impl Rules {
             ));
         }
         let needs = &config.resources;
-        // A task with a CPU limit of zero could not run.
+        // Without CPU burst, the reservation is also the limit, and a task with a limit of zero could not run.
         let cpus_min = i64::from(!config.runtime.burst.cpu);
         let amounts = [
             ("num_cpus", needs.cpus.0, cpus_min),

@@ -307,7 +307,7 @@ async fn serve_agent(
         hangup,
     } = connection;
     let (agent, host) = (&hello.agent, &hello.host);
-    // The scheduler cannot wait for one agent, so the queue is limited at its sources.
+    // The queue is unbounded, because a slow agent must not block the scheduler. Its producers limit what they add.
     let (outbox, orders) = rt::queue(usize::MAX);
     let supports_routes = hello.profile.capabilities.has(Capability::Runtime);
     let link = Link {
@@ -493,7 +493,7 @@ impl Registration<'_> {
                     return Err(LinkError::Unexpected("a second task list"));
                 }
             };
-            // The writer times out if the agent is not reading.
+            // Pause while too many orders are queued. If the agent never reads them, the writer's timeout ends this.
             orders.below(self.shared.options.orders).await;
             self.emit(event).await?;
             // Another message may always be ready, so yield to let the writer run.
@@ -509,7 +509,7 @@ impl Registration<'_> {
                 Ok(()) => return Ok(()),
                 Err(SendError::Full(back)) => {
                     event = Some(*back);
-                    // Each attempt also records that the agent is not silent.
+                    // Retry periodically: each attempt marks the agent as seen, so backpressure cannot time it out.
                     let refresh = rt::sleep(self.shared.options.agent_timeout / 10);
                     registry.wait_for_capacity().or(refresh).await;
                 }

@@ -61,7 +61,7 @@ impl Link {
         if let Some(flag) = &self.needs_routes
             && !flag.swap(true, Ordering::SeqCst)
         {
-            // Only wakes the writer.
+            // The empty batch wakes the writer, which then finds the flag set and sends the route table.
             self.outbox.try_send(Vec::new()).unwrap_or_default();
         }
     }

@@ -195,7 +195,8 @@ impl Follower {
                     match self.attempt(&leader, request, &head, slot).await {
                         Ok(outcome) => return Some(outcome),
                         Err(Failure::NotSent(error)) => reason = Some(error),
-                        // The leader is busy. A redirect would lose the identity of a local user.
+                        // At this level every leader supports forwarding, so one that drops the handshake is only busy.
+                        // Retry, because a redirect would lose the identity of a local user.
                         Err(Failure::Unsupported)
                             if self.app.config.source.tables().level() >= FORWARD_LEVEL =>
                         {
@@ -396,7 +397,7 @@ async fn send_rest(
     is_reusable: &mut bool,
 ) -> io::Result<()> {
     let Some(upload) = &request.upload else {
-        // The credentials of a forwarded request are the leader's concern, so only local users are known here.
+        // Only the leader checks a forwarded request's credentials, so only local users count as authenticated here.
         request.disconnect.wait_as(request.peer.uid.is_some()).await;
         *is_reusable = false;
         return link::send(writer, &Message::Disconnected).await;

@@ -107,7 +107,7 @@ async fn exchange(
     let body = receive_data(reader).await?;
     let watcher = DisconnectWatcher::default();
     let mut request = head.request(body, watcher.signal.clone())?;
-    // A follower of an older version has not done this.
+    // A follower of an older version forwards the target without normalizing it.
     request.target = routes::normalize(request.target);
     let Some(reservation) = reserve(adapter, head, &request).await else {
         return respond(writer, Budget::rejection()).await;

@@ -39,7 +39,7 @@ pub(super) fn add_members_and_problems(config: &HttpState, out: &mut Exposition)
         out.add(PROBLEMS, &[("kind", kind.name())], count as f64);
     }
     let (of_jobs, others): (Vec<_>, _) = problems.iter().partition(|it| it.subject.job().is_some());
-    // The limit must silence no alert rule and no role.
+    // Interleave by kind and role, so that truncation does not hide one kind or role from alert rules entirely.
     let mut of_jobs = interleave(of_jobs, |it| (it.kind, it.subject.job().map(JobKey::role)));
     limit(&mut of_jobs, "problem", out);
     // Summaries and details are not labels: they change, and the read policy may hide them.

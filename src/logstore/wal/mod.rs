@@ -269,7 +269,7 @@ impl Writer {
     /// Continues at the start of the other area, or of the first one after the reserve.
     fn switch_area(&mut self) -> io::Result<()> {
         if self.is_in_reserve() {
-            // Its records are obsolete. An empty frame spares every later recovery from reading them.
+            // The reserve's records are obsolete. An empty frame at its start keeps later recoveries from reading them.
             self.file.write(&[0; 16], self.length)?;
         }
         if !self.is_allocated {

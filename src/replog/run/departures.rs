@@ -100,8 +100,8 @@ impl Runner {
             self.members.join.extend(voters.take(capacity));
         }
         let owner = self.shared.lock().owner.clone();
-        // A former ensemble may claim this address, but it is about to stand down. The owner of a lone replica knows
-        // that only once it leads, and the other side dials again.
+        // Do not yield to an ensemble that a restore has replaced: it is about to stand down. A lone scheduler can
+        // recognize one only once it leads, so until then it leaves the decision to the other side's next connection.
         let may_be_replaced = owner.is_some_and(|owner| {
             let is_starting = self.core.is_alone() && me.has_jobs.is_none();
             is_starting

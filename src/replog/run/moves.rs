@@ -89,7 +89,7 @@ impl Survey {
                     return Reach::Failed(format!("{from} cannot connect to {address}: {text}"));
                 }
                 (None, Some(voter)) => reach = Reach::Unconfirmed(Arc::clone(voter)),
-                // COMPAT: releases before 0.7.0 reject the request, and do not count.
+                // COMPAT: releases before 0.7.0 reject the `Reach` request, which must not block the new address.
                 (Some(_), _) | (None, None) => {}
             }
         }
@@ -196,7 +196,7 @@ impl Runner {
         let Some(ballot) = self.core.leading() else {
             return;
         };
-        // Agents and followers could not connect to this leader, which would replace their running tasks.
+        // An unreachable leader hands over, or it would consider all agents lost and replace their running tasks.
         let must_yield = id == self.core.me().id && matches!(verdict, Verdict::Unreachable(_));
         if must_yield && self.handing_over.is_none() {
             self.handle_hand_over_request(async_channel::bounded(1).0);

@@ -177,8 +177,9 @@ impl Runner {
                 }
             }
         }
-        // A crash can lose the watermark, so the owner may object only because it has not seen the last entries again,
-        // such as a key rotation. If all owners did, nobody would learn them. It can still decline the term.
+        // Ignore `stand_aside` until the recovered entries are learned again. After a crash, every scheduler may
+        // decline to lead only because it lacks one of them, such as a key rotation, and without a leader none would
+        // learn it. An elected scheduler can still decline the term.
         let stands_aside =
             self.shared.lock().stands_aside && self.core.learned() >= self.recovered_end;
         let is_warm = self.replay.is_none()

@@ -235,7 +235,7 @@ impl Decoder {
                 self.tables.set_level(level);
                 Expected::OpaqueChunk(header, 1)
             }
-            // The trailer starts like a chunk of level 1, so it ends the run.
+            // Skip the chunks of a newer feature level. The trailer reads as level 1, so it does not match this arm.
             Expected::OpaqueChunk(header, index) if level == self.tables.level() => {
                 Expected::OpaqueChunk(header, index + 1)
             }

@@ -69,7 +69,7 @@ impl SecretCipher {
     pub fn reseal(&self, secret: &StoredSecret, name: &str) -> Option<StoredSecret> {
         let (value, entries) = (self.open(secret)?, self.0.lock());
         let key = entries.iter().find(|it| it.name.as_deref() == Some(name))?;
-        // The nonce has only ever been used with this value.
+        // Reusing the nonce is safe, because it has only ever encrypted this same value.
         let (nonce, aad) = (
             *secret.sealed.first_chunk()?,
             aad(&secret.id, secret.version),

@@ -41,9 +41,11 @@ impl Tables {
             return String::new();
         };
         let (newest, current) = (record.newest().number, record.current());
-        // Nothing here changes during a rollback, for which a deploy may be waiting.
+        // The revision must not change during a rollback, or it would invalidate the plan of a
+        // deploy that waits for it.
         let count = match record.state() {
-            // A host that joins or leaves does not invalidate a plan.
+            // Use a constant for a per-host job, so that a host that joins or leaves does not
+            // invalidate a deploy's plan.
             JobState::Active if current.job.task.runtime.is_per_host => Some(1),
             JobState::Active => Some(self.desired_count(&record)),
             JobState::ScaledToZero => Some(0),

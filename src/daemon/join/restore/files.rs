@@ -156,7 +156,7 @@ pub(super) fn install(
             replace(path, file, ctx)?;
         }
     }
-    // Marker files may have changed the packages' defaults.
+    // Read the flags again: restored marker files may have changed the defaults of the startup scripts.
     let local = Installation::read()?;
     for (daemon, own) in [
         (SCHEDULER, &local.scheduler.ok_or(NO_SCHEDULER)?),
@@ -208,7 +208,7 @@ fn install_flags(
                     "{shown} is now {value}; change -{name} if a program renews that file"
                 ));
             } else if name == "docker_config" {
-                // Leaving out any other file could open the cluster.
+                // Only this flag is safe to drop if its file is missing. Dropping another could disable access control.
                 skipped.push(format!("-{name}"));
                 continue;
             } else {

@@ -170,11 +170,11 @@ fn reset(local: &Installation, keys: &Keys, ctx: &mut Context<'_>) -> Result<()>
     // A job may have arrived since the first check.
     check_unused(local, false).inspect_err(|_| drop(services::start(&local.services())))?;
     let has_log = local.log()?.is_some();
-    // Surviving workers may already follow the log of an earlier attempt.
+    // Keep the log of an earlier attempt at this restore: surviving agents may already have accepted its leader.
     if has_log && has_keys(local, keys) {
         return Ok(());
     }
-    // ORDER: before the keys, so that they are never found with a log from before them.
+    // ORDER: move the old log before installing the keys, or a retry would pass the check above and keep that log.
     if has_log {
         let aside = aurora_replog::offline::set_aside(&path)
             .map_err(io_error("set aside the log in", &path))?;

@@ -57,12 +57,13 @@ impl Updater {
         if !is_kept && !self.is_target(&task) {
             return None;
         }
-        // A ready task waits only for the others of its batch or for reports, which have their own limits.
+        // In a switch, a ready task waits only for the rest of its batch or for the hosts' reports on ports and
+        // requests. Both waits have their own limits.
         let is_ready = self.switches && !is_kept && job.availability(&task) == Availability::Up;
         if is_ready {
             return None;
         }
-        // The task has lost its host after the switch, so the instances on other hosts decide.
+        // If the task lost its host after the switch, the instances on other hosts decide whether the version works.
         if self.uptime_elsewhere(&task, job).is_some() {
             return None;
         }

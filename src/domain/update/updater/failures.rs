@@ -42,7 +42,7 @@ impl Updater {
         let needs_turn = match self.instances.stage(id) {
             Some(Stage::Working { .. }) => self.count_failure(task),
             Some(Stage::Done) => self.counts_late_failures() && self.count_failure(task),
-            // The failed host has returned and confirmed the kill, so it needs a task again.
+            // The instance was skipped on a failed host, which has now confirmed the kill, so it needs a new task.
             Some(Stage::Skipped) if task.status == ScheduleStatus::Killed => true,
             Some(Stage::Skipped) => return self.instances.set_stage(id, Stage::Done),
             Some(Stage::Idle | Stage::Unchanged | Stage::Failed) | None => false,
@@ -62,7 +62,7 @@ impl Updater {
         if self.direction == Direction::Back || self.instances.stage(id) == Some(Stage::Failed) {
             return;
         }
-        // The task may belong to an update that this one took over from.
+        // Ignore failures of another version, such as that of an unfinished update that this one took over from.
         if !self.is_target(task) {
             return;
         }
@@ -88,7 +88,7 @@ impl Updater {
         let Some(instance) = self.instances.get_mut(task.instance) else {
             return false;
         };
-        // A host that shuts down kills its tasks without a request.
+        // KILLED without a stop request can mean that the host shut down, so tolerate it like LOST.
         if self.is_guarded && matches!(task.status, ScheduleStatus::Killed | ScheduleStatus::Lost) {
             // A lost host never fails a rollback: that version has worked, and there is no other to return to.
             if self.direction == Direction::Back && task.status == ScheduleStatus::Lost {

@@ -25,7 +25,7 @@ impl Group {
 }
 
 pub(super) fn availabilities(job: &impl JobView) -> BTreeMap<InstanceId, Availability> {
-    // A task that is being killed needs its replacement now, even if its host has not received the order.
+    // A KILLING task counts as down even if its host has not received the order, so that it is replaced first.
     let of_task = |task: &ScheduledTask| match task.status {
         ScheduleStatus::Killing => Availability::Down,
         _ => job.availability(task),
@@ -119,7 +119,7 @@ impl Updater {
         if state == Availability::Unknown || self.direction == Direction::Back {
             return true;
         }
-        // The user has asked for fewer instances, but expects the remaining ones to serve.
+        // When scaling down, remove a serving instance once all instances that will remain are up.
         if down.iter().all(|other| self.is_surplus(*other)) {
             return true;
         }
@@ -210,7 +210,7 @@ impl Updater {
 
     /// Returns the number of instances that the strategy currently allows to be down.
     fn batch_size(&self) -> usize {
-        // The batch size of a switch counts replacements, and usually covers all instances.
+        // The batch size of a switch counts replacements and usually covers all instances, so allow only one down.
         if self.switches {
             return 1;
         }

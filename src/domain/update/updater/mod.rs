@@ -87,7 +87,7 @@ impl UpdateHistory {
         if self.unchanged.contains(&instance) {
             return Stage::Unchanged;
         }
-        // An update that is not guarded records no start, and checks every instance again.
+        // `begun` is empty for an unguarded update, which therefore checks its instances again when it resumes.
         if !self.begun.contains(&instance) {
             return Stage::Idle;
         }
@@ -285,7 +285,8 @@ impl Updater {
             }
         }
         let traffic_failure = job.traffic_failure();
-        // The room of a batch shows only once the standbys of the previous one have been killed.
+        // A switch sizes its next batch by the free room. This turn may kill standbys, which `job` does not reflect
+        // yet, so the next batch waits for a later turn.
         let ends_batch = self.switches && !actions.is_empty();
         let outcome = loop {
             if let Some(failure) = self.update_failure().or(traffic_failure.as_ref()) {
@@ -326,11 +327,11 @@ impl Updater {
 
     /// Whether `autopause` requires the user to resume the update before this group starts.
     fn must_pause_before(&self, group: &[(InstanceId, NextStep)]) -> bool {
-        // The first batch after a start or a resume is what the user has just asked for.
+        // Do not pause before the first batch after a start or a resume: the user has just requested that batch.
         if !self.pauses() || !self.instances.is_any_touched() {
             return false;
         }
-        // A batch that needs no change, or that a new leader only continues, is not a new one.
+        // Do not pause before a batch that needs no change, or that had already begun before a failover.
         group.iter().any(|(instance, step)| {
             *step != NextStep::Nothing && !self.instances.is_touched(*instance)
         })

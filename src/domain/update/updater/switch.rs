@@ -51,7 +51,8 @@ impl Updater {
         debug_assert!(self.switches, "only a switch sizes its batches by room");
         let idle = self.instances.idle().iter().copied();
         let has_replacement = |id: &InstanceId| job.has_replacement(*id);
-        // In a rollback these are the standbys, to which traffic must return at once.
+        // Instances that already have a replacement go first. In a rollback, that returns traffic
+        // to the standbys at once.
         let prepared: Vec<_> = idle.clone().filter(has_replacement).collect();
         if !prepared.is_empty() {
             return Group::of(prepared);
@@ -72,7 +73,8 @@ impl Updater {
             if room < wanted {
                 return Group::default();
             }
-            // Old tasks of the previous batch may still hold database connections, which the batch size limits.
+            // Wait for the previous batch's old tasks even if there is room: the batch size also limits how many extra
+            // tasks hold database connections.
             if self.instances.is_any_touched() {
                 return Group::default();
             }
@@ -82,7 +84,8 @@ impl Updater {
         kept.sort_by_key(state);
         let down = kept.partition_point(|id| state(id) == Availability::Down);
         if room <= down {
-            // No room is left beside a task that serves, so those stop first, one at a time.
+            // Instances that are down need all the room, if any. Update one at a time, stopping the
+            // old task first if needed.
             return self.guarded_group(1, job);
         }
         kept.truncate(room);
