@@ -75,7 +75,7 @@ impl TaskRunner for TaskHost {
     }
 
     async fn launch(&self, order: LaunchOrder) -> Result<(), LaunchError> {
-        // A leader that has settings sends them first.
+        // A leader sends its settings before any launch. If none have arrived by now, it has none.
         self.settings().stop_awaiting();
         Self::launch(self, order).await
     }

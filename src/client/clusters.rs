@@ -274,7 +274,7 @@ impl Clusters {
                 return None;
             }
         }
-        // Upstream's documentation has a shorter entry of that name.
+        // An `example` entry without `slave_root` may come from upstream's documentation, and is not an alias.
         let is_from_package = example.properties.contains_key("slave_root");
         is_from_package.then(|| target.name.clone())
     }
@@ -315,7 +315,7 @@ impl Clusters {
                 })
             });
         }
-        // On a scheduler's host, the first address leads to the local socket.
+        // On a scheduler's host, always keep the first address, because it leads to the local socket.
         let is_scheduler = path.with_file_name("scheduler.flags").exists();
         for (name, mut cluster) in joined.known {
             let uri = cluster.text("scheduler_uri").ok().flatten();

@@ -44,7 +44,7 @@ impl Session<'_, '_> {
             )));
         };
         match caller["user"].as_str().unwrap_or(&ctx.settings.user) {
-            // Without authentication this may be a quickstart of root, whose agent runs that role.
+            // Reject only an authenticated root. Otherwise this may be a quickstart run by root, which allows the role.
             "root" if caller["user"].is_string() => Err(no_default(
                 "you are root, and tasks run as their role. Run this command as an ordinary user, or",
             )),
@@ -63,7 +63,7 @@ impl Session<'_, '_> {
         given: KeyDefaults<'_>,
     ) -> Outcome<()> {
         let mut keys = file.keys();
-        // Another job of the file must not become a duplicate of the selected one.
+        // If a job already has the selected key in full, completing the other keys could create a duplicate of it.
         if request.select.iter().any(|it| keys.contains(it)) {
             return Ok(());
         }

@@ -153,7 +153,7 @@ pub(super) fn resolve(
     let image = image.map_err(|error| error.to_string())?;
     let options = registry_options(cluster)?;
     let found = match Registry::at(&[address.to_owned()], &image, &options, &credentials).digest() {
-        // Only then, because a job file can otherwise be loaded without a scheduler.
+        // Ask for the cluster's registry settings only after a failure, so that loading normally needs no scheduler.
         Err(error) if error.remedy().is_some() => digest(session, &cluster.name, &image, options),
         found => found.map_err(|it| it.to_string()),
     };

@@ -56,7 +56,8 @@ impl JobName {
                 environment: environment.map(str::to_owned),
                 name,
             };
-            // A query for all jobs waits until every host has measured its tasks. Only the error message needs it.
+            // Query by name first. A query for all jobs waits until every host has measured its tasks, and only the
+            // error message for an unknown name needs it.
             let mut jobs = statuses(session, cluster, query(Some(self.name().to_owned())))?;
             if jobs.is_empty() {
                 jobs = statuses(session, cluster, query(None))?;
@@ -418,7 +419,7 @@ pub(crate) fn job_of_prefix(
         CommandError::new(unknown.exit, message)
     };
     let cluster = default_cluster(session).map_err(explain)?;
-    // A mistyped cluster must not pass for the role of a job without tasks.
+    // Require an existing job, or `CLUSTER/ROLE/ENV` with a mistyped cluster would be read as `ROLE/ENV/NAME`.
     let jobs = statuses(session, &cluster, GetJobStatuses::default());
     let keys = Vec::from_iter(jobs?.into_iter().map(|(key, _)| key));
     match name.select(&keys, &format!("cluster {cluster}")) {

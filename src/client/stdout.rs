@@ -27,7 +27,7 @@ pub fn run(
     });
     let mut err = io::stderr();
     let status = program(&mut out, &mut err);
-    // `Stdout` records a failure.
+    // A failure is not lost: `Stdout` stores it in `error`.
     out.flush().unwrap_or_default();
     let Some(error) = out.get_ref().error.map(io::Error::from) else {
         return ExitCode::from(status);

@@ -63,7 +63,7 @@ pub(crate) fn is_per_host(config: &TaskConfig) -> bool {
 /// out, unless it has no others.
 pub(crate) fn expected(tasks: &[ScheduledTask]) -> impl Iterator<Item = &ScheduledTask> {
     let is_away = |it: &ScheduledTask| {
-        // An update leaves such a task stopping.
+        // KILLING counts too, because an update leaves the task of an unreachable host in that state.
         matches!(
             it.status,
             Some(ScheduleStatus::Partitioned | ScheduleStatus::Killing)

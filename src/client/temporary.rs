@@ -58,7 +58,7 @@ impl TemporaryTask {
 
     /// Describes the task without its kind: `RUNNING on host1, started 5s ago by jane`.
     pub(crate) fn summary(&self, now: Timestamp) -> String {
-        // The task of a run is killed whenever its command has exited.
+        // The task of `aurora run` ends as KILLED even if its command succeeded, so that state would mislead.
         let has_ended = self.state == ScheduleStatus::Killed
             && self.kind == aurora_model::Temporary::kind(false);
         let (state, host, age) = (
@@ -133,7 +133,7 @@ pub(crate) fn start_build(
         &request(None),
         &format!("Failed to start the build of {key}:"),
     )?;
-    // A scheduler of 0.6.0 would start another build.
+    // A 0.6.0 scheduler ignores `awaited` and would start another build for each heartbeat, so send it none.
     let due = if result.is_awaitable == Some(true) {
         session.ctx.time().now()
     } else {

@@ -41,7 +41,7 @@ impl Drop for RawMode {
 
 /// Waits until `fd` is readable, or a signal arrives. On macOS, `poll` does not support terminals.
 pub(crate) fn wait_for_input(fd: BorrowedFd<'_>) {
-    // A descriptor beyond the limit is one of our own pipes, whose reads block.
+    // `select` cannot take a descriptor beyond `FD_SETSIZE`. Such a one is our own pipe, whose reads block anyway.
     if usize::try_from(fd.as_raw_fd()).is_ok_and(|it| it < FD_SETSIZE) {
         select(None, &mut set_of(fd), None, None, None).unwrap_or_default();
     }
@@ -110,7 +110,7 @@ impl InterruptNotice {
     /// Must be called before the spinner thread starts. Programs that start later inherit the blocked signals.
     pub(crate) fn install() -> Self {
         let text = Arc::new(Mutex::new(String::new()));
-        // SIGINT is ignored in a background job of a script. Linux would still deliver it while it is blocked.
+        // Skip ignored signals, such as SIGINT in a script's background job: once blocked, Linux would deliver them.
         let is_fatal = |it: &Signal| !ignores_signal(nix::unistd::getpid().as_raw(), *it as i32);
         let signals = SigSet::from_iter(Self::SIGNALS.into_iter().filter(is_fatal));
         if signals.thread_block().is_ok() {

@@ -36,7 +36,8 @@ pub(super) fn link(
         Some(upper) => symlink(upper, layer.join(UPPER))?,
         None => symlink(std::path::absolute(&engine.socket)?, layer.join(ENGINE))?,
     }
-    // A named volume is shared, and outlives the task. Podman's `Binds` list the anonymous ones too.
+    // A named volume is shared and outlives the task, so it does not count as the task's disk usage. The names come
+    // from the order, because Podman's `Binds` list anonymous volumes too.
     let is_named = |mount: &Value| {
         let mut sources = parameters(order, "volume");
         sources.any(|it| it.split(':').next() == mount["Name"].as_str())

@@ -39,7 +39,7 @@ pub(super) fn enter(
             restrictions = Restrictions::of_task(directory.path(), &pid.to_string(), &mut user)?;
             enter_root_of(pid, start_ticks)?;
         }
-        // Its root directory is gone, and its paths and symlinks must not lead to the host's files.
+        // The task's root directory ended with its executor. Its paths and symlinks must not lead to host files.
         None if order.has_own_root() => enter_sandbox_only(directory.path(), &sandbox)?,
         None => {}
     }

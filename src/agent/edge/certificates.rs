@@ -44,7 +44,8 @@ impl Domain {
         let mut delay = timeouts::CERTIFICATE_CHECK_INTERVAL;
         self.fault = match served {
             Ok(validity) => {
-                // Caddy renews when a third is left. A private authority may issue certificates for only hours.
+                // Caddy renews when a third of the lifetime is left, so warn no earlier than at a sixth. That matters
+                // with a private authority, whose certificates may last only hours.
                 let notice =
                     timeouts::CERTIFICATE_EXPIRY_NOTICE.min(validity.end.since(validity.start) / 6);
                 delay = (notice / 2).clamp(timeouts::EDGE_POLL_INTERVAL, delay);
@@ -71,7 +72,7 @@ impl Domain {
         let mut fault = self.fault.clone()?;
         match &self.attempt {
             Some(Attempt::Failed(reason)) => fault.reason.clone_from(reason),
-            // The first check may only have started a slow attempt.
+            // One failed check is no fault yet: its handshake may just have made Caddy request the certificate.
             Some(Attempt::Succeeded) | None
                 if self.retry_delay == timeouts::CERTIFICATE_RETRY_DELAY =>
             {
@@ -97,7 +98,8 @@ pub(super) async fn watch(edge: &Edge, settings: &Settings, host: &TaskHost) -> 
         if settings != last_settings || sites.task != last_sites.task {
             domains.clear();
         }
-        // A failed attempt costs a minute, so Caddy and the peers get one interval to follow a change.
+        // A check makes Caddy request a certificate, and a failed request costs a minute. After a change, wait one
+        // interval so that Caddy and the other edge hosts have applied it.
         let is_settled = sites == last_sites && settings == last_settings;
         if let Some(task) = sites.task.clone().filter(|_| is_settled && sites.is_listed) {
             check_due(&sites, &mut domains).await;

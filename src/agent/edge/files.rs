@@ -95,7 +95,7 @@ pub(super) fn write(
 fn caddyfile(settings: &EdgeSettings, files: &mut Files) -> String {
     // Caddy reloads only if the configuration itself differs, so new content needs a new path.
     let path_for = |content: &str| format!("tls/{:.16}", Sha256::of(content).hex());
-    // A TLS challenge that arrives at another host cannot be passed on.
+    // Use only HTTP challenges: unlike TLS ones, they can be passed on if they arrive at another edge host.
     let mut issuer = vec!["disable_tlsalpn_challenge".to_owned()];
     issuer.extend(settings.acme_server.iter().map(|it| format!("dir {it}")));
     issuer.extend(settings.acme_email.iter().map(|it| format!("email {it}")));
@@ -133,7 +133,7 @@ fn put(config: &Path, path: &Path, content: &str) -> io::Result<()> {
     for parent in path.ancestors().skip(1) {
         create_directory(&config.join(parent), 0o755)?;
     }
-    // DURABILITY: a power failure ends the task, and the next one gets new files.
+    // DURABILITY: no sync is needed. A power failure ends the edge's task, and the next one gets new files.
     let temporary = config.join("new");
     fs::write(&temporary, content)?;
     fs::set_permissions(&temporary, Permissions::from_mode(0o644))?;

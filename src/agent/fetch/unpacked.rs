@@ -69,7 +69,7 @@ impl Unpacked {
             if let Ok(entry) = root.entry(Path::new(OsStr::from_bytes(path)))
                 && Stamp::of(&entry) == Some(stamp)
             {
-                // A file that cannot be removed goes with its sandbox.
+                // If this fails, the file is deleted later, along with its sandbox.
                 entry.remove_leaf().unwrap_or_default();
             }
         }

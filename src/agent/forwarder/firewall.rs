@@ -76,7 +76,7 @@ impl Firewall {
         foreign: &BTreeSet<Endpoint>,
     ) -> io::Result<()> {
         let (table, rules) = (self.table.clone(), input_rules(closed, foreign));
-        // Marks these rules, as opposed to an older copy that was saved with the host's.
+        // Reloading the host's saved ruleset may restore an older copy of this table. The checksum reveals that.
         let comment = format!(
             "comment \"{:08x}\"",
             aurora_base::frame::checksum(rules.as_bytes())
@@ -108,13 +108,13 @@ impl Firewall {
             // ORDER: before the change, so that a flush right after it is noticed.
             self.changes = self.changes.take().or_else(|| subscribe().ok());
             super::create_directory(self.marker.parent().unwrap_or(&self.marker))?;
-            // A full disk must not leave the ports open.
+            // Install the rules even if the marker cannot be written: a full disk must not leave the ports open.
             fs::write(&self.marker, &table).unwrap_or_default();
         }
         self.installed = None;
         let result = rt::unblock(move || nft::run(&script)).await;
         if closed.is_empty() {
-            // If nft does not work, it has never created the table.
+            // A failed deletion is ignored: if nft does not work, it has never created the table.
             self.changes = None;
             self.guard = None;
             fs::remove_file(&self.marker).missing_ok()?;
@@ -134,7 +134,7 @@ impl Firewall {
         });
         match copied.await {
             Ok(guard) => self.guard = Some(guard),
-            // A flush came in between, and causes another update.
+            // The ruleset was flushed before the copy. `next_change` notices that, and the table is restored.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
                 // An outdated copy would close the wrong ports.
@@ -157,7 +157,7 @@ impl Firewall {
         changes.readable().await.unwrap_or_default();
         self.is_suspect = true;
         rt::sleep(timeouts::FIREWALL_SETTLE_TIME).await;
-        // An overflow is reported once, and is a change too.
+        // Discard the queued notifications. ENOBUFS only means that some were dropped, so keep reading after it.
         let is_overflow = |error: &io::Error| error.raw_os_error() == Some(libc::ENOBUFS);
         while changes
             .get_ref()

@@ -56,7 +56,8 @@ pub(super) struct Owner {
 
 impl Owner {
     fn holds(&self, socket: &Socket) -> bool {
-        // Root also runs the host's services, and a container has users of its own.
+        // A task's UID proves ownership, unless it is root, which also runs the host's services. Other sockets need a
+        // search of the task's processes, because a container has users of its own.
         if socket.uid != 0 && self.uids.contains(&socket.uid) {
             return true;
         }
@@ -130,7 +131,7 @@ impl ForeignSockets {
             };
             let ownership = match self.sockets.get(&socket) {
                 Some(Ownership::Own) => Ownership::Own,
-                // Each check reads the descriptors of all the owner's processes.
+                // Stop checking a socket that has long been foreign: `holds` reads all of the owner's descriptors.
                 Some(Ownership::ForeignAfter(time))
                     if *time + timeouts::FOREIGN_SOCKET_SETTLED <= now =>
                 {
@@ -141,7 +142,7 @@ impl ForeignSockets {
                 None if self.owners.contains_key(&port) => {
                     Ownership::ForeignAfter(now + timeouts::FOREIGN_SOCKET_GRACE)
                 }
-                // A task starts only after the first scan of its target.
+                // This is the port's first scan. A task starts only after that, so no grace period is needed.
                 None => Ownership::ForeignAfter(now),
             };
             match ownership {

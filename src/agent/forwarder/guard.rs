@@ -88,7 +88,7 @@ impl Guard {
         batch.extend(rules.iter().map(|it| add(libc::NFT_MSG_NEWRULE, it)));
         let [begin, end] = [libc::NFNL_MSG_BATCH_BEGIN, libc::NFNL_MSG_BATCH_END];
         let batch = [message(begin, 0, &[]), batch.concat(), message(end, 0, &[])].concat();
-        // Not permitted in a user namespace, where the default size has to suffice.
+        // The batch must fit in the send buffer. In a user namespace this call fails, and the default has to suffice.
         net::sockopt::set_socket_send_buffer_size_force(&self.socket, batch.len())
             .unwrap_or_default();
         self.exchange(&batch).map(drop).map_err(io::Error::other)

@@ -119,7 +119,7 @@ impl Listeners {
             let (port, is_public) = (route.exposed.port, route.exposed.is_public);
             let mut sockets = previous.remove(&port).unwrap_or_default();
             if sockets.first().map(|(it, _)| it.ip().is_unspecified()) != Some(is_public) {
-                // ORDER: before the bind, because a local task may exit in between.
+                // ORDER: list the tasks before the bind, because one that holds the port may exit right after it.
                 let mut tasks = local(&route.job);
                 tasks.extend(route.all_backends().map(|it| it.task.clone()));
                 match self.bind_unless_reserved(route, tasks, &sockets, foreign.remove(&port)) {

@@ -47,7 +47,7 @@ pub(super) fn ports_to_close(tasks: &Tasks, routes: &[Route]) -> BTreeMap<u16, O
         let all = task.temporary_ports.iter().chain(&task.targets);
         ports.extend(all.map(|port| (*port, None)));
     }
-    // A temporary task must not close a target on which the forwarder or an instance serves the public.
+    // A temporary task may name a port that the forwarder or an instance serves publicly. That port must stay open.
     for route in routes {
         if route.exposed.is_public && !route.is_host_local {
             ports.remove(&route.exposed.port);
@@ -65,7 +65,7 @@ pub(super) fn ports_to_close(tasks: &Tasks, routes: &[Route]) -> BTreeMap<u16, O
 
 /// Returns the closed targets, each with the tasks that may listen on it.
 pub(super) fn target_owners(tasks: &Tasks, closed: &ClosedPorts) -> BTreeMap<u16, Owner> {
-    // A run may name any target. If that is another task's assigned port, its socket must not count as foreign.
+    // The target port of an `aurora run` may be another task's assigned port, whose socket must not count as foreign.
     let mut assigned = BTreeSet::<u16>::new();
     for task in tasks.values().filter(|it| !it.is_private) {
         let exposed = task.ports.iter().map(|(_, port)| port);

@@ -143,7 +143,7 @@ impl Supervisor {
                 routing.change(),
                 self.resolver.change().or(self.reachability.change()),
             );
-            // A table also follows each new connection, which may have used a new key.
+            // Apply even an unchanged table: the leader resends it on each connection, which may use a new key.
             if let Some(mut table) = routing.take_table() {
                 routes::inherit_links(&mut table, self.table.as_ref(), &self.agent);
                 if Some(&table) != self.table.as_ref() {
@@ -158,7 +158,7 @@ impl Supervisor {
                 routing.set_blocked_ports(&self.blocked);
                 routing.set_enforced_key(self.enforced_key());
             }
-            // This comes first, because a notification that loses the race is dropped.
+            // Poll these first: if `routed` won while one of them was ready too, that notification would be lost.
             let is_stale = async {
                 let exit = next_exit(&mut self.processes, &self.directory, routing);
                 resolved
@@ -183,7 +183,7 @@ impl Supervisor {
     /// Returns the table's agent key, unless a forwarder may still serve a host that was removed before it.
     fn enforced_key(&self) -> Option<String> {
         let key = self.table.as_ref()?.agent_key.clone()?;
-        // A forwarder that did not take its configuration has a socket, but no entry.
+        // Check every socket, because a forwarder that did not accept its configuration is missing from `processes`.
         let is_current = |name: &String| {
             self.processes
                 .get(name)
@@ -258,7 +258,7 @@ impl Supervisor {
         let Err(error) = self.firewall.apply(&closed, foreign).await else {
             return Vec::new();
         };
-        // The cluster may not close ports at all.
+        // Without a route table, it is unknown whether the cluster closes task ports at all, so report nothing.
         if table.is_none() {
             return Vec::new();
         }
@@ -286,7 +286,7 @@ impl Supervisor {
             .map(|it| (it.exposed.port, it.job.clone()));
         self.ports.set_exposed(jobs.collect());
         is_complete &= self.adopt().await;
-        // A local task with the same fixed port serves this host itself.
+        // Do not forward a port that a local task binds as its fixed port: clients reach that task directly.
         let fixed = self.ports.fixed();
         let is_forwarded = |route: &&Route| {
             let port = route.exposed.port;
@@ -331,7 +331,8 @@ impl Supervisor {
             targets,
             keys: self.keys.shared(),
             hosts: hosts.into_values().collect(),
-            // A forwarder of 0.6.0, which stays active if the new one cannot start, would reject the message.
+            // Send `guard` only to this release's forwarder. One of 0.6.0, which stays active if the new one cannot
+            // start, would reject the message.
             guard: guard.filter(|_| active == process::socket_name(&self.executable).ok()),
         };
         is_complete &= self.configure(table, &current, active).await;

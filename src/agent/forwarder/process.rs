@@ -208,7 +208,7 @@ impl Process {
             match control::receive(&self.socket, &mut Vec::<OwnedFd>::new()) {
                 Ok(Message::Warning(text)) => log::warn!("forwarder: {}", text.escape_debug()),
                 Ok(Message::NoSource(backend)) => provide_source(backend.0.ip()),
-                // One that is only draining would overwrite the counts of its successor.
+                // Ignore the counts of an old forwarder that is draining: they would overwrite the active one's.
                 Ok(Message::Traffic(count)) if self.has_listeners() => routing.set_traffic(count),
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {

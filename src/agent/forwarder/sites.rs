@@ -29,7 +29,7 @@ impl Supervisor {
             }
         }
         let mut served = Vec::from_iter(table.routes.iter().filter(|it| self.is_served(it, tasks)));
-        // While a job changes its port, its names follow the majority of its ready tasks.
+        // While a job changes its port, two routes have its domains. The one with more ready tasks sorts last and wins.
         served
             .sort_by_cached_key(|route| route.all_backends().filter(|it| !it.is_fallback).count());
         for route in served {

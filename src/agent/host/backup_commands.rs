@@ -69,7 +69,8 @@ impl TaskHost {
                 match rt::timeout(timeouts::BACKUP_POLL_INTERVAL, socket.listener.accept()).await {
                     Ok(Ok((stream, _))) => {
                         if let Err(error) = host.run_for_backup(&order, &stream).await {
-                            // The first byte takes the place of the streams.
+                            // The backup's task expects the streams with the first byte, so the
+                            // message starts after a filler.
                             (&stream)
                                 .write_all(format!("!{error}").as_bytes())
                                 .await
@@ -109,7 +110,7 @@ impl TaskHost {
         let command = command.ok_or_else(|| io::Error::other("The Backup has no such command."))?;
         let owner = self.wait_for_owner(order).await?;
         let (host, task) = (self.clone(), TaskId::new(&owner.task));
-        // A temporary task ends after it.
+        // If the owner is the temporary task of a restore, it ends once this guard is dropped.
         let _counted = self.count_command(&task);
         let work = Work::Run(backup::words(&owner, &command)?);
         let launch = rt::unblock(move || host.prepare_command(&task, work)).await?;

@@ -59,7 +59,7 @@ pub(super) fn access(data_dir: &Path, order: &Order) -> Option<BackupAccess> {
     }
     let ids = id_ranges::assign(data_dir, &order.role).ok()?;
     let path = data_store::store::path_of(data_dir, order, order.runtime.data.first()?);
-    // With a writable mount, the task could create files of the host's root.
+    // Map a Docker volume's owners only for reading. A restore could otherwise create files owned by the host's root.
     let is_read_only = order.runtime.incoming().is_none();
     Some(BackupAccess {
         ids,

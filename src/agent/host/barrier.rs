@@ -23,7 +23,7 @@ pub(super) fn is_open(parent: &Path) -> bool {
 /// Closes a parent to all but the agent and the user `uid`, whose primary group is `gid`. That user's running
 /// processes never lose access.
 pub(super) fn admit(parent: &Path, uid: u32, gid: u32, access: Access) -> io::Result<()> {
-    // All tasks run as the agent's own user.
+    // An agent that is not root runs all tasks as its own user, so nobody else needs access.
     if !Uid::effective().is_root() {
         return set_mode(parent, 0o700);
     }

@@ -134,7 +134,7 @@ impl<'a> Steps<'a> {
             ))
             .await;
         } else if is_missing && !store.is_complete(&order::cache_key(builder.order)) {
-            // A host that has the job's cache builds faster, so it gets to ask first.
+            // This host lacks the job's build cache. Wait, so that one that has it asks first and runs the step.
             builder.pause(timeouts::BUILD_POLL_MIN).await?;
         }
         let _claims = (builder.claim(step_key).await?, builder.claim(&key).await?);
@@ -172,7 +172,8 @@ impl<'a> Steps<'a> {
             }
             match location {
                 Location::Nowhere => {
-                    // ORDER: once the connection closes, the leader answers other hosts, which must find it running.
+                    // ORDER: announce the step before closing the connection. The leader then answers other hosts,
+                    // which must find the step running.
                     let _running = builder.store().announce(key);
                     drop(connection);
                     return self.run(step, step_key, key).await;

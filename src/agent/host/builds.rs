@@ -197,7 +197,7 @@ impl Builder<'_> {
         if build_store::is_built(&directory) {
             return Ok(());
         }
-        // The tasks that waited for a build share its failure.
+        // If another task's attempt failed while this task was waiting, report that failure instead of building again.
         if let Some(message) = self.store().failure(key, self.age_ms()) {
             return Err(Unbuilt(Prepared::Failed(message)));
         }
@@ -208,7 +208,7 @@ impl Builder<'_> {
             return Err(fail(directory, format!("Build failed. {cause}")).await);
         }
         let finished = rt::unblock(move || {
-            // An image gets a read-only mount instead.
+            // A task with an image mounts the result read-only, so the file modes can stay.
             if !order.container.has_image() {
                 as_user(&order.identity, || make_read_only(directory.sandbox()))?;
             }
@@ -285,7 +285,7 @@ fn make_read_only(top: PathBuf) -> io::Result<()> {
         if !meta.is_symlink() {
             let mut permissions = meta.permissions();
             permissions.set_readonly(true);
-            // A hard link may belong to another user.
+            // Ignore failures: a hard link may lead to another user's file, whose mode cannot be changed.
             fs::set_permissions(&path, permissions).unwrap_or_default();
         }
     }

@@ -56,7 +56,8 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
             shared.data.make_room(&own, &is_alive);
             shared.data.sync_copies(&own)?;
             shared.data.open(&own, &directory, &is_alive)?;
-            // ORDER: before the executor starts. Without it, the scheduler may release the pin.
+            // ORDER: before the executor starts. The marker sets `has_data` in the task's reports, without which the
+            // scheduler may release the pin.
             durable::write(&directory, OPENED, b"").map_err(store::failed(&directory))?;
             restore_flag(&shared, &id, &directory);
             Ok(())
@@ -70,7 +71,7 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
             Ok(()) => return None,
             Err(OpenError::InUse(_)) if waited < timeouts::DATA_QUIET_WAIT => String::new(),
             Err(error @ OpenError::InUse(_)) => error.to_string(),
-            // A failure would release a new pin, which the remedy needs.
+            // With a new pin, wait indefinitely: failing the task would release the pin, which the remedy needs.
             Err(error @ OpenError::Mismatch { .. })
                 if waited < timeouts::DATA_MISSING || order.existing_data.is_empty() =>
             {
@@ -115,7 +116,7 @@ async fn receive(task: &LocalTask, order: &Arc<Order>) -> Prepared {
             if let Some(message) = message {
                 report(task, order, message).await;
             }
-            // Each report is an entry in the log, and a task has a limited number of them.
+            // Report less often over time: each report is a replicated log entry, and their number per task is limited.
             rt::sleep(timeouts::DATA_QUIET_WAIT.max(clock::now().since(started) / 30)).await;
         }
     };

@@ -46,7 +46,8 @@ impl TaskHost {
         };
         let shared = self.shared.clone();
         let survey = rt::unblock(move || {
-            // On a full disk, a directory stays due, and each new generation causes another survey.
+            // The pause prevents a busy loop on a full disk, where a directory stays due for a new generation, and each
+            // new generation causes another survey.
             if marks
                 && marked_at.is_none_or(|it| clock::now().since(it) > timeouts::DATA_MARK_PAUSE)
             {

@@ -344,8 +344,8 @@ impl TaskDirectory {
         let mut bytes = Vec::new();
         Record::Task(record.clone()).encode(&mut bytes);
         match durable::write(&self.path, paths::VERDICT, &bytes) {
-            // A task that has started never starts again, so the next agent also finds it terminated. Until it is
-            // reported, its data cannot be removed to free space.
+            // On a full disk, report the verdict without storing it, or the task's data could not be removed to free
+            // space. That is safe if the task has started: it never starts again, even after an agent restart.
             Err(error) if error.kind() == io::ErrorKind::StorageFull && last.is_some() => {
                 return Ok(record);
             }

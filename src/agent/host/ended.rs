@@ -113,7 +113,7 @@ impl EndedLog {
     /// The write failed; the IDs are then not recorded.
     pub(super) fn append(&mut self, tasks: &[TaskId], at: Timestamp) -> io::Result<()> {
         if self.ids.len() >= IDS_MAX {
-            // A failure may leave the open file replaced, so nothing is appended until this has succeeded.
+            // Reopening drops the oldest IDs. A failure may leave `self.file` replaced on disk, so append nothing then.
             *self = Self::open(&self.directory)?;
         }
         let mut bytes = Vec::new();

@@ -418,7 +418,7 @@ impl TaskHost {
         let (shared, ended) = (self.shared.clone(), task.clone());
         self.shared.ending.lock().push(task.clone());
         let recorded = rt::unblock(move || {
-            // Whoever gets the lock first writes for all that are waiting.
+            // Concurrent acknowledgements share one sync: the first to get the lock writes the IDs of all.
             let (mut log, at) = (shared.ended.lock(), clock::wall());
             let waiting = std::mem::take(&mut *shared.ending.lock());
             if !waiting.is_empty() {

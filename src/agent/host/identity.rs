@@ -41,7 +41,8 @@ pub(super) fn file_error(path: &Path) -> impl Fn(io::Error) -> HostError + '_ {
 /// Reads the agent's ID, generating it on first use and in a copy of the work directory on another machine.
 pub(super) fn open_agent_id(work_dir: &Path, host: &str) -> Result<AgentId, HostError> {
     let path = work_dir.join(AGENT_ID);
-    // ORDER: before the record is replaced. A full disk must not keep the original from starting.
+    // ORDER: before `claim` replaces the machine's record. A failed write is ignored, because a full disk must not keep
+    // the original agent from starting.
     if machine::has_changed(work_dir, MACHINE, host) {
         durable::write(work_dir, CHANGED, &[]).unwrap_or_default();
     }
@@ -63,7 +64,7 @@ pub(super) fn open_agent_id(work_dir: &Path, host: &str) -> Result<AgentId, Host
         }
         return Ok(AgentId::new(text));
     }
-    // Two agents must never share a key.
+    // A new agent ID needs a new host key, because two agents must never share one.
     clear_host_key(work_dir)?;
     let id = Rng::from_os().uuid();
     let bytes = format!("{id}\n").into_bytes();

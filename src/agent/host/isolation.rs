@@ -50,7 +50,7 @@ pub(super) fn view(config: &HostConfig, order: &Order) -> Result<HostView, Strin
             order.hostname
         ));
     }
-    // The first job with data may come later, and only an existing directory can be covered.
+    // A mount can hide only an existing directory, so create those that may appear later, such as the data directory.
     for path in view.covered() {
         super::layout::create_directory(path, 0o755).map_err(|error| error.to_string())?;
     }
@@ -89,7 +89,7 @@ fn advice(directory: &TaskDirectory, message: String) -> Option<String> {
             ));
         }
     }
-    // It quotes a failed health check.
+    // Search the failure message too, because it quotes a failed health check.
     texts.push(message);
     let text = texts.join("\n");
     if !order.runtime.is_isolated() {

@@ -63,7 +63,7 @@ impl Lingering {
 
     /// Watches a task if its user must linger.
     pub(super) fn add(&self, task: &TaskId, order: &Order, directory: &Path) {
-        // A temporary task cannot be restarted, which is the remedy for a gap.
+        // Skip temporary tasks: the remedy for interrupted lingering is a restart, which they do not support.
         if is_needed(order) && order.runtime.temporary.is_none() {
             let (uid, marker) = (order.identity.uid, directory.join(AT_RISK_FILE));
             let is_at_risk = marker.exists();
@@ -108,7 +108,8 @@ fn is_needed(order: &Order) -> bool {
 /// Makes the user of a new task linger if that is needed. A failure does not prevent the launch.
 pub(super) async fn prepare(host: &Lingering, task: &TaskId, order: &Order, directory: &Path) {
     if is_needed(order) {
-        // ORDER: a gap that this call finds and closes did not affect the new task.
+        // ORDER: add the task last. If lingering was off, `ensure` marks the user's tasks as at
+        // risk, and this one is not.
         ensure(host, order.identity.uid).await;
         host.add(task, order, directory);
     }

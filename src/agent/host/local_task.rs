@@ -138,7 +138,7 @@ impl LocalTask {
                 self.remove_cgroup_after_exit().await;
                 report.generations = close_data(self).await;
             }
-            // A build gets its advice with its final message.
+            // Skip builds, because `Builder` adds the same advice to their failure message.
             if report.state == TaskState::Failed
                 && !self.shared.builds.contains(&self.directory)
                 && let Some(message) = report.message.take()

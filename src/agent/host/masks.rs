@@ -41,7 +41,7 @@ impl Masks {
 
     /// Drops the masks of removed directories.
     pub(super) fn prune(&self) {
-        // Launches must not wait for the disk.
+        // Check the directories on a copy of the map, so that launches do not wait for the lock during disk access.
         let mut removed = self.0.lock().clone();
         removed.retain(|_, it| !it.0.has_order());
         self.0.lock().retain(|task, _| !removed.contains_key(task));

@@ -48,7 +48,7 @@ async fn provide(task: &LocalTask, secrets: &Secrets, watcher: Watcher) -> io::R
     .await;
     let mut own = Cow::Borrowed(&*order);
     if order.runtime.has_build_steps() {
-        // They become a layer that tasks share.
+        // With build steps, uploads are unpacked into a layer that tasks share, and not into this sandbox.
         own.to_mut().runtime.files.clear();
     }
     let has_files = !own.uris.is_empty() || !own.runtime.files.is_empty();
@@ -121,7 +121,7 @@ async fn provide_build(builder: Builder<'_>) -> Option<Prepared> {
 }
 
 fn finish_probe(task: &LocalTask, order: &Order) -> Prepared {
-    // The forwarder leaves an exposed port to a task that needs it.
+    // A listener on an exposed port is no conflict: the forwarder releases the port when a task needs it.
     let exposed = task.shared.ports.exposed().all;
     for port in order.runtime.job_targets() {
         if !exposed.contains(&port) && ports::is_listening(port) {
@@ -162,7 +162,7 @@ async fn claim_fixed_ports(task: &LocalTask, order: &Order) -> Option<Prepared> 
             return Some(Prepared::Killed);
         }
         if clock::now() >= deadline {
-            // The task may not need a port that it only takes back.
+            // Only a busy fixed port fails the task. It may never listen on a port from `take_back`.
             fixed.contains(port).then_some(())?;
             if ports::is_edge(order) {
                 return Some(Prepared::Failed(format!(

@@ -70,7 +70,8 @@ fn removal_order(kept: &Sandboxes) -> Vec<(u8, Sandbox)> {
     for (sandbox, Contents { outcome, .. }) in kept.iter().rev() {
         let instance = instance_of(&sandbox.1);
         let newer_failures = failures.entry(instance.0).or_default();
-        // The scheduler has evicted the start of a long crash loop, which must not displace tasks that it still has.
+        // In a long crash loop, the scheduler has pruned the earliest failures. Rank their sandboxes like successes, so
+        // that they do not displace those of tasks that it still lists.
         let effective = if *newer_failures < TASKS_PER_JOB {
             *outcome
         } else {

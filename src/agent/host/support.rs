@@ -78,7 +78,7 @@ impl SupportMonitor {
             let obstacles = &mut new.fixed.obstacles;
             obstacles.insert(Capability::Docker as u32, obstacle.to_owned());
         }
-        // With a lowered limit, as in a container, tasks may bind their ports themselves.
+        // If `ip_unprivileged_port_start` is lowered, as in a container, tasks may bind low ports themselves.
         if Uid::effective().is_root() && !can_bind_for_tasks() && first_unprivileged_port() >= 1_024
         {
             let obstacle = "An Expose target below 1024 needs Linux 5.6 or Docker: let the task listen on its assigned port";

@@ -17,7 +17,7 @@ pub(super) async fn fetch_files(
 ) -> Result<Unpacked, Prepared> {
     let cancel = Cancel(Arc::default());
     let owner = if task.shared.builds.contains(&task.directory) {
-        // The result is kept, so earlier inputs are not needed again.
+        // A role's builds replace each other's cached inputs: once a result is stored, its inputs are not needed.
         Some(format!("builds of {}", order.role))
     } else {
         let job = format!("{}/{}/{}", order.role, order.environment, order.job);

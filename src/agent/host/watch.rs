@@ -295,7 +295,8 @@ impl Watch {
             match read.or(woken).or(timer).await {
                 Event::Read(Ok(0)) => return Ok(()),
                 Event::Read(Ok(_)) => {
-                    // The first nudge shows that the executor serves its sockets.
+                    // Ask for the mask of secrets only now: the executor's first message shows that
+                    // it serves its sockets.
                     if std::mem::take(&mut may_lack_mask) {
                         Box::pin(self.recover_mask()).await;
                     }

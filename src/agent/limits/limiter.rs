@@ -195,7 +195,7 @@ impl Limiter {
     /// Returns the memory limit of a task in bytes; zero means unlimited.
     fn memory_limit(&self, order: &Order) -> u64 {
         match u64::try_from(order.ram_mb).unwrap_or(0) {
-            // Only a build reserves nothing.
+            // Only a build has `burst` without reserving memory. Its limit depends on the host's memory.
             0 if order.runtime.burst.ram => {
                 let info = fs::read_to_string("/proc/meminfo");
                 crate::resources::build_memory(&info.unwrap_or_default())

@@ -101,7 +101,8 @@ impl Meter {
         let found = found.filter(|it| it.start_ticks == start_ticks);
         let inside =
             |pid, start_ticks| proc::find_inside(&all, pid, start_ticks, sandbox.parent()?);
-        // The process of an image does not mention the task directory, and may be in a nested PID namespace.
+        // `find_inside` misses an image's process, which does not mention the task directory and may be in a nested PID
+        // namespace. Look for it among the executor's children.
         found.or_else(|| inside(pid, start_ticks)).or_else(|| {
             let executor = inside(header.pid, header.start_ticks)?.pid;
             let mut children = all.iter().filter(|it| it.parent == executor);

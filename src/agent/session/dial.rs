@@ -249,7 +249,7 @@ impl<R: TaskRunner> Dialer<R> {
                 let host = self.config.key.host();
                 let mut proves_host = host.is_some();
                 let mut connected = self.connect_with(&key.clone().with_host(host)).await;
-                // An older scheduler does not know the preamble.
+                // A scheduler before 0.6.0 closes a connection that offers a host key, so retry without it.
                 if proves_host
                     && matches!(connected, Err(ConnectionError::Handshake(Closed | Io(_))))
                 {

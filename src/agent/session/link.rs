@@ -143,12 +143,13 @@ async fn read_messages<R: TaskRunner>(
             match receive(&mut reader, timing.dead_after).await {
                 Ok(SchedulerMessage::Heartbeat) => {}
                 Ok(SchedulerMessage::Membership(it)) => drop(updates.force_send(*it)),
-                // A guest keeps the routes, the sandboxes and the fence of its own cluster.
+                // As a guest of another cluster's leader, the agent keeps its own cluster's routes,
+                // sandboxes and fence.
                 Ok(SchedulerMessage::Order {
                     order: Order::Housekeeping(_) | Order::Routes(_),
                     ..
                 }) if is_guest => {}
-                // A blank log that awaits its restore must not withdraw the settings either.
+                // A new cluster that awaits its restore has no settings yet, and must not clear those of a guest.
                 Ok(SchedulerMessage::Order {
                     order: Order::Settings(values),
                     ..

@@ -129,7 +129,7 @@ impl KnownMembers {
         }
         self.state.cluster.clone_from(&membership.cluster);
         self.state.members.clear();
-        // A new leader does not know the URL of a member that is down.
+        // Keep the known URLs, because a new leader does not know that of a member that is down.
         let urls = &mut self.state.urls;
         urls.extend(membership.urls.clone());
         urls.retain(|member, _| membership.addresses.contains(member));
@@ -148,7 +148,8 @@ impl KnownMembers {
     pub(super) fn identify(&mut self, scheduler: &str, membership: &Membership) {
         let is_foreign = self.is_foreign(Some(membership));
         if let Some(member) = self.state.configured.get_mut(scheduler) {
-            // A member's own name is no choice of a network, so after a rename the new one is dialed too.
+            // If `-scheduler` has the member's own name, the operator has not chosen a special network. Keep that entry
+            // after a rename, so that `learned` returns the new name and it is dialed too.
             if is_foreign || member.as_deref() != Some(scheduler) {
                 *member = membership.sender.clone().filter(|_| !is_foreign);
             }

@@ -332,7 +332,7 @@ async fn serve_forever<R: TaskRunner>(
 
 fn capabilities(offering: &OfferState) -> Capabilities {
     let probed = offering.support.capabilities;
-    // A scheduler of 0.5.0 requires this bit with and without an engine, and does not know `ImageUsers`.
+    // A 0.5.0 scheduler does not know `ImageUsers`, and requires `ImageProcess` with or without a Docker engine.
     let runs_images_as_built = offering.has_engine || probed.has(Capability::ImageUsers);
     let all = [
         Capability::Runtime,

@@ -198,7 +198,7 @@ impl<R: TaskRunner> Search<R> {
     ) {
         let is_foreign = self.members.is_foreign(membership);
         self.set_reason(scheduler, reason, membership);
-        // Tasks do not survive the boot of a copy, so an agent that has some is the original.
+        // Of two agents with the same ID, only an idle one can be the clone: tasks do not survive a clone's boot.
         let is_duplicate = !is_foreign && membership.is_some_and(|it| it.is_agent_duplicate);
         let work_dir = self.status.work_dir.as_deref();
         if is_duplicate && work_dir.is_some_and(crate::host::may_be_copy) && self.is_idle() {

@@ -41,7 +41,7 @@ impl UsageReporter {
             let changed = async {
                 runner.usage_changed().await;
                 rt::sleep(timeouts::USAGE_REPORT_DELAY).await;
-                // Tasks have started or stopped, and the memory for that is free again.
+                // Starting and stopping tasks leaves free memory in the heap. Return it to the system.
                 rt::trim_heap();
             };
             let routine = async {

@@ -49,7 +49,7 @@ pub(super) fn insert(args: &mut Vec<Arg>) -> Outcome<()> {
         Arg::Word(word) => Some(word.as_str()),
         Arg::Flag { .. } => None,
     });
-    // A mistyped file is still reported as a missing file.
+    // A word that looks like a path counts even if it does not exist, so that a typo is reported as a missing file.
     let is_path = |word: &str| {
         is_file(word)
             || word.starts_with('.')

@@ -531,7 +531,7 @@ mod tests {
     }
 
     fn check_examples(command: &CommandInfoWithArgs, path: &[&str]) {
-        // Usage errors end with them.
+        // Every command needs examples, because its usage errors end with them.
         assert!(!command.examples.is_empty(), "{path:?}");
         for example in command.examples {
             let line = example.strip_prefix("aurora ").unwrap();

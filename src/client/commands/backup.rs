@@ -129,7 +129,7 @@ fn create_draft(directory: &Path) -> io::Result<NamedTempFile> {
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let suffix = name.to_str().and_then(|it| it.strip_prefix(DRAFT_PREFIX));
-        // An empty one may not be locked yet.
+        // Keep empty files: a concurrent command may have created one, and not locked it yet.
         if suffix.is_some_and(|it| it.len() == DRAFT_SUFFIX_LENGTH)
             && entry
                 .metadata()
@@ -142,7 +142,7 @@ fn create_draft(directory: &Path) -> io::Result<NamedTempFile> {
     let mut builder = tempfile::Builder::new();
     builder.prefix(DRAFT_PREFIX).rand_bytes(DRAFT_SUFFIX_LENGTH);
     let draft = builder.tempfile_in(directory)?;
-    // On a file system without locks, nothing is removed either.
+    // If the file system has no locks, other commands cannot lock this file either, and so do not remove it.
     draft.as_file().try_lock().unwrap_or_default();
     Ok(draft)
 }
@@ -186,7 +186,7 @@ fn save(session: &mut Session<'_, '_>, args: &BackupSave) -> Outcome<()> {
             verified.header.program
         ))
     };
-    // An incomplete backup must not replace a complete one, but its tables may be all that is left.
+    // Save an incomplete backup under another name: it must not replace a complete one, but may be all that is left.
     let mut saved = target.clone();
     if lacking.is_some() {
         saved.as_mut_os_string().push(".incomplete");

@@ -66,7 +66,7 @@ fn job(cluster: &str, excluded: &[String]) -> Value {
         format!("until [ -s {CONFIG_DIRECTORY}/Caddyfile ]; do sleep 0.1; done"),
         format!("exec caddy run --watch --config {CONFIG_DIRECTORY}/Caddyfile"),
     ];
-    // With equal ports, clients connect directly, and Caddy sees their addresses.
+    // With `port` equal to `target`, clients bypass the forwarder, and Caddy sees their addresses.
     let direct = |name, port| json!({"name": name, "port": port, "target": port, "public": true, "drain_secs": 0});
     let mut job = json!({
         "cluster": cluster,

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) fn job(session: &mut Session<'_, '_>, args: &JobHistory) -> Outcome {
     let spec = args.spec.resolve(session)?;
     let key = &spec.key;
-    // COMPAT: scripts take each item of the JSON list for a task of the job itself.
+    // COMPAT: JSON output omits builds and runs, because scripts take each item for a task of the job itself.
     let (tasks, mut temporary) = match spec.instances.as_ref() {
         None if !session.ctx.json => session.tasks_and_temporary(key, &[])?,
         instances => (session.tasks(key, &[], instances)?, Vec::new()),

@@ -66,7 +66,7 @@ pub(crate) fn kill_all(session: &mut Session<'_, '_>, args: &KillAll) -> Outcome
         max_total_failures,
         message: args.message.as_deref(),
     };
-    // The scheduler would replace each batch of a per-host job.
+    // Kill a per-host job in one request, or the scheduler would replace each killed batch.
     if args.no_batching || tasks.iter().filter_map(config_of).any(is_per_host) {
         kill_unbatched(session, &options, None)?;
     } else {
@@ -80,7 +80,8 @@ pub(crate) fn kill_all(session: &mut Session<'_, '_>, args: &KillAll) -> Outcome
         if !instances.is_empty() || temporary.is_empty() {
             kill_in_batches(session, &options, &instances, &unwatched)?;
         }
-        // A request for the whole job would also turn a stopped job into a killed one.
+        // Kill builds and runs by their own keys. A request for the whole job would turn a stopped
+        // job into a killed one.
         for key in temporary.iter().map(|it| &it.key).collect::<BTreeSet<_>>() {
             send(session, &KillOptions { key, ..options }, None)?;
         }

@@ -100,7 +100,7 @@ impl<'a> Reader<'a> {
             Some(wanted) => (session.tasks(key, &[], Some(wanted))?, Vec::new()),
             None => session.tasks_and_temporary(key, &[])?,
         };
-        // If no instance has run, a build that has ended may be the reason.
+        // List ended builds and runs only for a job without tasks, where a failed build may be the reason.
         if !tasks.is_empty() {
             others.retain(TemporaryTask::is_active);
         }
@@ -283,7 +283,7 @@ impl<'a> Reader<'a> {
             if busy.contains(&task.instance) {
                 continue;
             }
-            // The successor's output must not wait for a host that may never come back, nor for an active task.
+            // An instance's later tasks wait for this log, unless its task is active or its host stays unreachable.
             if task.end.is_some()
                 && task
                     .unreachable
@@ -373,7 +373,8 @@ impl<'a> Reader<'a> {
                 self.missing.entry(reason).or_default().push(without);
             }
             LogState::Absent | LogState::Unreachable(_) | LogState::Open => {
-                // A busy task never yields an empty response, but older agents give no other sign of the end.
+                // Older agents never set `is_caught_up`, so an empty response also ends the log. That alone would not
+                // suffice for a task that keeps writing.
                 task.is_over = !self.args.follow && (is_caught_up || !has_bytes);
             }
         }

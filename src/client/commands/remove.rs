@@ -66,7 +66,8 @@ fn named_jobs(session: &mut Session<'_, '_>, args: &JobRemove) -> Outcome<Vec<Cl
         let name: JobName = text
             .parse()
             .map_err(|it: KeyError| CommandError::usage(it.to_string()))?;
-        // The name of a failed job must not select a healthy one in another environment.
+        // A killed job that `aurora status` still lists must match too, or its name could select a healthy job in
+        // another environment.
         let key =
             name.resolve_preferring(session, args.environment.as_deref(), names::is_listed)?;
         if !is_selected(args.environment.as_deref(), &key) {
@@ -117,7 +118,7 @@ pub(super) fn jobs_of_file(
         }
         let request = Request::GetJobVersions(arguments(&key));
         let versions: Option<GetJobVersionsResult> = session.query(&key.cluster, &request)?;
-        // Unrelated projects often use the same job names.
+        // Check the application, because an unrelated project may have deployed a job with the same name.
         if let Some(owner) = versions
             .and_then(|it| it.application?.name)
             .filter(|it| *it != application)

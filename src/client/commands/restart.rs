@@ -104,7 +104,7 @@ fn should_switch(
     if !deploys_switch(session, key, tasks)? {
         return Ok(false);
     }
-    // A switch would move a canary, or the instances beside it, to another version.
+    // A switch gives all instances one version, so it must not restart a job that runs several, as with a canary.
     let remedy = if has_mixed_versions(session, key)? {
         "first deploy or revert the job: its instances run different versions"
     } else if args.has_default_pace() {
@@ -155,7 +155,8 @@ fn deploys_switch(
 }
 
 fn switch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> {
-    // A switch needs its own permission. After any other rejection, a stopped instance might not start again.
+    // Suggest restarting single instances only if the user lacks the separate permission for a switch. After any other
+    // rejection, a stopped instance might not start again.
     let remedy =
         format!("\nTo stop and start single instances instead, name them: aurora restart {key}/0");
     let result =

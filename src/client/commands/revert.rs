@@ -158,7 +158,7 @@ fn build_version(
     key: &ClusterJob,
     number: Option<i32>,
 ) -> Outcome<()> {
-    // A revert needs no permission to read the versions, and reports all other errors itself.
+    // Ignore errors: a user may revert without the permission to read versions, and the revert reports other errors.
     let request = Request::GetJobVersions(arguments(key));
     let response = session.call(&key.cluster, &request, Retry::Always);
     let Ok(Some(ResponseResult::GetJobVersionsResult(found))) = response.map(|it| it.result) else {
@@ -173,7 +173,7 @@ fn build_version(
             .as_mut()
             .and_then(|it| it.runtime.as_mut())
         {
-            // Otherwise it would inherit that of the current version.
+            // If `rebuild_id` were unset, the build would inherit that of the job's current version.
             runtime.rebuild_id.get_or_insert(0);
         }
         job_build::provide(session, key, &config, timeouts::ROLLOUT)

@@ -35,10 +35,11 @@ pub(crate) fn run(session: &mut Session<'_, '_>, args: &Run) -> Outcome {
     };
     let terminal = terminal(args.tty).filter(|_| !args.no_terminal);
     let exit = attach(session, &target, &args.command, terminal)?;
-    // The end of a task hangs up or kills its command.
+    // These signals may mean that the task was stopped while the command ran, so look up the reason.
     let signals = [Signal::SIGHUP, Signal::SIGKILL];
     let is_killed = signals.iter().any(|it| exit == signal_status(*it as i32));
-    // The task's end marks its data, which tar in the next run would report as a change.
+    // With data, wait for the task to end. The agent then writes the directory's generation, which `tar` in an
+    // immediately following run would report as a change.
     let has_data = runtime_of(&task).is_some_and(|it| !it.data.is_empty());
     if (is_killed || has_data)
         && let Some(reason) = interruption(session, &target.key)

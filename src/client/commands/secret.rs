@@ -104,7 +104,7 @@ fn set(session: &mut Session<'_, '_>, args: &SecretSet) -> Outcome {
     let (cluster, key) = parse_key(session, &args.key, args.environment.as_deref())?;
     let name = full_name(&cluster, Some(&key));
     warn_if_unencrypted(session, &cluster)?;
-    // Every project has a `db`, and a replaced value cannot be read back.
+    // Another project may use the same name, such as `db`, and a replaced value cannot be read back.
     if io::stdin().is_terminal() {
         let used = used_names(session, &cluster, &key).unwrap_or_default();
         if key.name.iter().any(|it| used.contains(it)) {
@@ -182,7 +182,7 @@ fn import(session: &mut Session<'_, '_>, args: &SecretImport) -> Outcome {
     warn_if_unencrypted(session, &cluster)?;
     if !args.replace {
         let taken = conflicts(session, &cluster, &scope, &file.variables)?;
-        // Every project has a DATABASE_URL, and a replaced value cannot be read back.
+        // Another project may use the same name, such as DATABASE_URL, and a replaced value cannot be read back.
         if !taken.is_empty() {
             return Err(invalid(&format!(
                 "jobs already use {}; \"aurora secret list\" shows them. Pass --replace to change their values, or \
@@ -227,7 +227,7 @@ fn conflicts(
         }));
         let result = session.call(cluster, &request, Retry::Always)?.result;
         let result: Option<SetSecretResult> = result.and_then(|it| it.try_into().ok());
-        // A scheduler without dry runs rejects the missing `value`, so the values may differ.
+        // A scheduler without dry runs rejects the missing `value`. Assume then that the secret would change.
         if result.is_none_or(|it| it.is_changed) {
             names.push(variable.name.clone());
         }

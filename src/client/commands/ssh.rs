@@ -281,7 +281,7 @@ pub(crate) fn scp(session: &mut Session<'_, '_>, args: &TaskScp) -> Outcome {
             "aurora task scp: specify one or more files and a destination (see aurora task scp --help)",
         ));
     }
-    // Beside a full key, or in the name of an existing file, a colon is part of a local path.
+    // `NAME:PATH` is a local path if such a file exists, or if another operand names a task by its full key.
     let is_remote = |it: &String| matches!(Operand::read(it), Ok(Operand::Remote(..)));
     let has_key = args.files.iter().any(is_remote);
     let operands = args.files.iter().map(|text| {

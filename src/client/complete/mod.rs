@@ -82,7 +82,7 @@ fn query(target: Target, settings: Settings) -> BTreeSet<String> {
             Box::new(HttpTransport::new(uri, settings))
         };
         if let Ok(mut session) = Session::start(&mut context, &connect, Rng::from_os()) {
-            // Sent separately, so that cluster names do not depend on a scheduler.
+            // Send each kind separately, so that cluster names are completed even if the scheduler does not respond.
             for kind in target.kinds {
                 let mut names = names_of(&mut session, *kind, &target).unwrap_or_default();
                 names.retain(|it| it.starts_with(&target.word));

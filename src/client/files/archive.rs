@@ -107,7 +107,7 @@ impl Archive {
     pub(super) fn pack(tree: &Tree, usage: Usage) -> Result<Self, String> {
         let failed = |error| temporary_file_error(&error).to_string();
         let (chunks, unhashed) = sync_channel::<Vec<u8>>(CHUNKS_QUEUED_MAX);
-        // Without SHA instructions, hashing takes as long as everything else.
+        // Hash in a second thread: without SHA instructions, it takes as long as the rest of the packing.
         let hashing = std::thread::spawn(move || {
             let mut hash = Sha256::default();
             unhashed.iter().for_each(|chunk| hash.update(&chunk));

@@ -148,7 +148,7 @@ fn has_local_interpreter(tree: &Tree, head: &str) -> bool {
     let second = lines.next().and_then(|it| it.strip_prefix("'''exec' "));
     let quoted = second.into_iter().flat_map(|it| it.split(['"', '\'']));
     let words = shebang.split_whitespace().chain(quoted).map(Path::new);
-    // The interpreter itself is usually a symlink to the system's.
+    // Resolve only the interpreter's directory: the file itself is usually a symlink to the system's interpreter.
     let directories = words.filter(|it| it.is_absolute()).filter_map(Path::parent);
     let roots = [&tree.base, &tree.source]
         .map(|it| it.canonicalize().ok().filter(|it| it.parent().is_some()));
@@ -199,7 +199,7 @@ impl<'a> Layout<'a> {
                 }
             }
             for (hazard, mut names) in hazards {
-                // Every credential needs a decision.
+                // Never shorten the list of credentials, because the user must decide on each one.
                 if hazard != Hazard::Credential && names.len() > EXAMPLES_MAX {
                     let more = names.split_off(EXAMPLES_MAX).len();
                     names.push(format!("and {more} more"));

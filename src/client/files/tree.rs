@@ -125,9 +125,9 @@ impl Tree {
                 self.source.display()
             ));
         }
-        // Not on Linux, where existing uploads would change.
+        // Exclude Finder files only on macOS. On Linux, that would change the digests of existing uploads.
         let mut ignores = Vec::from_iter(cfg!(target_os = "macos").then(IgnoreFile::finder));
-        // A path that the job names is meant with all its content.
+        // If the job explicitly names `node_modules`, `.venv` or a path in them, do not omit dependencies.
         if self.omits_dependencies
             && !self
                 .name
@@ -141,7 +141,7 @@ impl Tree {
             ignores.push(IgnoreFile::load(&self.base.join(name), name)?);
         }
         for target in parents(&self.target) {
-            // With `to`, they need not exist locally, and all directories are packed alike.
+            // With `to`, these parents may not exist locally. `base` stands in, as all directories are packed alike.
             let source = &self.base;
             let metadata = &fs::metadata(source).map_err(at(source))?;
             visit(&Entry {
@@ -194,7 +194,7 @@ impl Tree {
                 children.push((name, source, target, metadata));
             }
         }
-        // Running a program locally must not change the digest.
+        // Omit a `__pycache__` with only stale bytecode, so that running the program locally keeps the digest.
         let is_only_cache = has_stale && children.is_empty() && entry.target != self.target;
         if !is_only_cache && !entry.target.as_os_str().is_empty() {
             visit(entry).map_err(at(entry.source))?;

@@ -43,7 +43,7 @@ pub(crate) fn plan(
                     directories,
                 };
                 let empty = context.empty_directories(step);
-                // A renamed directory is already named as staying behind.
+                // After a rename, the warning about the new, empty directory already names the old one.
                 let warnings = if empty.is_empty() {
                     detached(step)
                 } else {
@@ -95,7 +95,7 @@ fn check_skipped_batches(application: &Application, steps: &mut [Step]) {
             step.rerun_or_warn(&format!(
                 "its latest run predates the replacement of the data of {names}"
             ));
-            // The job is planned again before it is applied, without regard to data.
+            // The job is planned again before it is applied, without this check. The flag keeps the decision to run.
             step.is_rerun = step.action == Action::Run;
         }
     }

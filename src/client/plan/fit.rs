@@ -32,7 +32,7 @@ pub(crate) fn check(mut step: Step, earlier: &[Step]) -> Outcome<Step> {
         // A cron job runs later, and scheduling it stops nothing.
         _ if step.kind == Kind::Cron => false,
         Misfit::Permanent => true,
-        // The job is checked again just before it is applied.
+        // An earlier step may free the room. If it does not, the check just before this step rejects the job.
         Misfit::Occupied => !earlier.iter().any(may_free_room),
         Misfit::Temporary => false,
     };

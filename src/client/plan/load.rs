@@ -62,7 +62,7 @@ pub(crate) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome<Load
         for job in loaded.jobs {
             let key: ClusterJob = job.key.to_string().parse()?;
             session.cluster(&key.cluster)?;
-            // They come later in the file.
+            // Selecting a job also selects its backup jobs, which this loop reaches later.
             if !wanted.is_empty() {
                 let backups = backup_job_names(&job).into_iter();
                 wanted.extend(backups.map(|name| {
@@ -97,7 +97,7 @@ pub(crate) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome<Load
 
 /// Gives all jobs the same new ID, so that those with the same build still share it.
 fn request_rebuild(jobs: &mut [(ClusterJob, LoadedJob)]) -> Outcome<()> {
-    // The time, so that a new job inherits the latest.
+    // The ID is the current time, so that a new job can inherit that of the latest rebuild.
     let id = aurora_base::clock::wall().as_ms();
     let runtimes = jobs
         .iter_mut()

@@ -25,7 +25,7 @@ pub(crate) fn annotate(session: &mut Session<'_, '_>, step: &mut Step) -> Outcom
         _ => Some(&settings.update_group_size),
     };
     let batch = first.map_or(1, |it| it.unsigned_abs() as usize);
-    // Added instances start first, and surplus ones stop last.
+    // A change of the instance count avoids an outage: added instances start first, and surplus ones stop last.
     let is_interrupted =
         step.current_count == count && count <= batch && !exposed_ports(&step.job).is_empty();
     if !is_requested && !is_interrupted {

@@ -99,11 +99,12 @@ fn reserves_no_cpu(job: &LoadedJob) -> bool {
 /// Returns a variant of the job that any scheduler accepts, and from which it drops what it does not know.
 fn probe(job: &LoadedJob, runtime: Option<&RuntimeConfig>) -> JobConfiguration {
     if runtime.is_none() && job.config.cron_timezone.is_none() {
-        // `notify` also works with other executors, which would be rejected for the variable.
+        // Only `notify` needs checking. It also works with custom executors, for which `PROBE` would be rejected.
         return job.config.clone();
     }
     let domains = runtime.and_then(|it| it.domains.clone());
-    // The response has only the task configuration, so a variable stands in for all the fields.
+    // The response has only the task configuration, so the variable `PROBE` stands in for the job's extension fields: a
+    // scheduler that lacks them drops it.
     let mut probe = job.config.clone();
     let task = probe.task_config.get_or_insert_default();
     if let Some(cpus) = task.resources.iter_mut().find(|it| **it == NO_CPU) {
@@ -115,7 +116,7 @@ fn probe(job: &LoadedJob, runtime: Option<&RuntimeConfig>) -> JobConfiguration {
         image_process: runtime.and_then(|it| it.image_process.clone()),
         stop_timeout_secs: runtime.and_then(|it| it.stop_timeout_secs),
         network: runtime.and_then(|it| it.network.clone()),
-        // It also stands in for `cpu=0` and for the steps, which may need uploads and secrets.
+        // `rebuild_id` also tests support for `cpu=0` and for build steps, which may need uploads and secrets.
         rebuild_id: runtime
             .and_then(|it| it.rebuild_id)
             .or(has_stand_in.then_some(1)),

@@ -389,7 +389,8 @@ impl Scheduler {
                     Err(CommandError::api(message))
                 }
                 Err(error) => {
-                    // Only the API distinguishes an election from a log that was never initialized.
+                    // Retries help during an election, but not if the log was never initialized. Only an API call shows
+                    // which of the two makes the scheduler unavailable.
                     let probe = Request::GetRoleSummary(Box::new(NoArguments));
                     if matches!(error, TransportError::Unavailable(_))
                         && let Ok(reply) = scheduler.transport.exchange(&probe, None)

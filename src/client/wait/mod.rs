@@ -130,7 +130,7 @@ impl Waiter {
             self.host_problem = unreachable_hosts(session, key).map(|message| (message, since));
         }
         let (message, since) = self.host_problem.as_ref()?;
-        // Without a terminal, each change of the text is logged.
+        // Round the time down, because without a terminal each change of the text prints a new line.
         let waited = Duration::from_secs(
             now.since(*since).as_secs() / timeouts::HOST_REMINDER_SECS
                 * timeouts::HOST_REMINDER_SECS,
@@ -204,7 +204,8 @@ pub(crate) fn wait(
             return Ok(Some(late));
         }
         let is_waiting = |it| matches!(it, &ScheduleStatus::Pending | &ScheduleStatus::Throttled);
-        // As in `first_launch_failure`, which gives up on a task that stays pending.
+        // Agents reject a privileged role by default, so such a job may stay pending forever. `first_launch_failure`
+        // can miss that, because it stops waiting for a pending task.
         let is_suspect =
             instances.is_none() && has_privileged_role(key) && states.values().all(is_waiting);
         let rejection =

@@ -156,12 +156,12 @@ impl LogFilter {
             Err(_) if !builds.is_empty() => Vec::new(),
             Err(reason) => return TaskLogFiles::Rejected(reason.to_string()),
         };
-        // The temporary task of a build has a placeholder of that name.
+        // A build's temporary task has a placeholder process with this name. Show the build's real logs instead.
         directories.retain(|it| builds.is_empty() || it != Build::PROCESS);
         let mask_of = |order: &_| self.masks.as_ref().map_or(Ok(None), |it| it.of(order));
         let mut sources = Vec::new();
         for (name, build) in &builds {
-            // Another task may have started the build, with other versions of the secrets.
+            // Mask with the build's own order: another task may have started it, with other versions of the secrets.
             let build_order = build.read_order().ok().flatten();
             match mask_of(build_order.as_ref().unwrap_or(&order)) {
                 Ok(mask) => sources.push((&**name, build.sandbox(), ImageProcess::NAME, mask)),

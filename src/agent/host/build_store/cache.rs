@@ -20,7 +20,7 @@ impl BuildStore {
             self.create_private(key)?;
             directory.create(Some(&order.identity))?;
             if order.container.is_docker() {
-                // The image's user is not known here. The parent keeps the host's other users out.
+                // Any user may write, as the image's user is not known here. The parent keeps the host's users out.
                 fs::set_permissions(directory.sandbox(), Permissions::from_mode(0o777))?;
             }
         }

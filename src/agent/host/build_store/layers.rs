@@ -269,7 +269,7 @@ impl BuildStore {
 
     /// Answers the leader.
     pub(in crate::host) fn serve(&self, call: &BuildCall) -> Vec<u8> {
-        // ORDER: a step stores its outcome before it stops counting as running.
+        // ORDER: read this first. A step that ends meanwhile has stored its outcome, so it never appears absent.
         let is_running = self.running.lock().contains(&call.key);
         match (&call.query, self.pointer_for(call)) {
             (BuildQuery::State { .. }, Some(pointer)) => encode(&StepState::Stored(pointer.result)),

@@ -173,7 +173,7 @@ impl Manifest {
             item.create(root, path(name), removals, content)
                 .map_err(named(path(name)))?;
         }
-        // ORDER: a new entry changes the time of its directory, and needs the permission to write to it.
+        // ORDER: set the modes and times of directories last. Adding an entry changes the time and needs write access.
         for (name, item) in self.0.iter().rev() {
             if let Kind::Directory { .. } = item.kind {
                 let entry = root.entry(path(name))?;

@@ -122,7 +122,7 @@ pub(super) fn is_built(directory: &TaskDirectory) -> bool {
 }
 
 pub(super) fn mark_built(directory: &Path) -> io::Result<()> {
-    // DURABILITY: the marker must not outlive any file of the result.
+    // DURABILITY: sync the files first, or a power failure could leave an incomplete result marked as built.
     rustix::fs::syncfs(fs::File::open(directory)?)?;
     durable::write(directory, BUILT, &[])
 }
@@ -329,7 +329,7 @@ impl BuildStore {
                 }));
             }
             if all.len() == count {
-                // A build that runs without a user is from before a restart of the agent, and is due at once.
+                // A running build that no task uses is left from before a restart of the agent. Make it expire at once.
                 let is_orphan = self.directory(&key).is_executor_alive().unwrap_or(false);
                 let at = if is_orphan { Timestamp(0) } else { at };
                 all.push(LastUse {

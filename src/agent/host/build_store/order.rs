@@ -49,7 +49,7 @@ pub(in crate::host) fn assign(order: &mut Order, store: &BuildStore) {
     } else {
         std::fs::read_to_string("/etc/os-release").unwrap_or_default()
     };
-    // A result may contain a secret, and each environment has its own.
+    // A result may contain a secret, so builds that use secrets are not shared between environments.
     let has_secrets = !order.runtime.build_secrets().is_empty();
     let context = json!([
         order.role,

@@ -41,8 +41,8 @@ fn next_stamp(path: &Path, old: &Record, has_written: bool, is_in_use: bool) -> 
     if id != old.id || generation < old.generation {
         return None;
     }
-    // After a crash, a directory's own disk may move to another host without the record. Its attribute must then be
-    // current, and that cannot change while the directory is in use.
+    // After a crash, a directory's own disk may move to another host without the record, so its attribute must be
+    // current. The attribute cannot be written while the directory is in use, so the generation has to wait.
     let must_wait = is_in_use && stamp::is_mounted(path);
     if has_written && !must_wait {
         return Some((id, generation.saturating_add(1)));

@@ -26,7 +26,7 @@ const INTERRUPTED: &str =
 /// Names the staging directory. The name includes the boot ID, because files are synced only when they are installed,
 /// and those from before a power failure may be truncated.
 pub(super) fn directory_name(incoming: &Incoming) -> String {
-    // A client chooses the ID of a restore, whose tasks must not reach the files of a move.
+    // A client chooses the ID of a restore. The prefix keeps it from naming the staging directory of a move.
     let kind = if incoming.source().is_some() {
         "move-"
     } else {
@@ -73,7 +73,7 @@ fn set_aside(path: &Path, name: &str, user: &mut LastUser) -> io::Result<()> {
 /// Syncs the file system of a directory.
 fn sync(path: &Path) -> Result<(), OpenError> {
     match File::open(path) {
-        // NFS may deny root any access. It writes a file back when that is closed.
+        // NFS may deny root any access. Skipping the sync is safe there, because closing a file writes it back.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
         opened => opened
             .and_then(|it| Ok(rustix::fs::syncfs(it)?))

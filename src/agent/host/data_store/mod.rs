@@ -113,7 +113,7 @@ pub(super) fn close(
         let owner = store::parent_of(root, order, directory);
         data.advance(&owner, false, is_alive, |_| true);
     }
-    // No directory is adopted here: only the order for a survey says whether the feature level allows identities.
+    // Give no directory a new identity here: only the order for a survey says whether the feature level allows that.
     data.advance(&instance, false, is_alive, |last| last == task);
     let records = users::LastUser::read(&instance)
         .ok()??

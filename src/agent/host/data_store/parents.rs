@@ -44,7 +44,7 @@ pub(super) fn close(instance: &Path, order: &Order, has_image_user: bool) -> io:
 
 pub(super) fn barrier_of(instance: &Path) -> Barrier {
     match instance.metadata().map(|it| it.mode() & 0o777) {
-        // An unprivileged agent uses that mode for all data.
+        // An agent that is not root uses this mode for all data, so there it does not mean sealed.
         Ok(SEALED_MODE) if Uid::effective().is_root() => Barrier::Sealed,
         Ok(0o710) => Barrier::Nobody,
         _ => Barrier::Role,

@@ -157,7 +157,8 @@ impl Record {
         if self.is_superseded {
             return false;
         }
-        // The old format cannot be continued, so it is replaced right after the upgrade, and not during a later backup.
+        // A record cannot advance past an attribute in the old format. Replace that right after the upgrade, or the
+        // write could disturb a later backup.
         if self.has_attribute {
             return matches!(read_attribute(path), Some(Attribute::Old(..)));
         }

@@ -317,7 +317,7 @@ impl DataStore {
         task_dir: &Path,
         is_alive: IsAlive<'_>,
     ) -> Result<(), OpenError> {
-        // An image chooses the owner of its data.
+        // If the task runs as a user of its Docker image, its data need not belong to the role's user.
         let has_image_user = EngineSpec::has_image_user(task_dir);
         for directory in order.runtime.data.iter().filter(|it| it.of.is_some()) {
             if order.runtime.is_incoming(directory) {

@@ -30,7 +30,7 @@ const DISPOSABLE: [&str; 10] = [
 
 /// Searches the sandbox in the directory `task`, and then the task's changes to its image.
 pub(super) fn find(task: &Path) -> Option<String> {
-    // The lock is created after the sandbox has been filled, and is never written.
+    // The lock file dates the task's start: it is created after the sandbox has been filled, and is never written.
     let start = lstat(task.join(paths::LOCK)).ok()?;
     let in_sandbox = as_owner(&task.join(paths::SANDBOX), |root| {
         Ok(search(&root, Path::new(""), &start))
@@ -38,7 +38,7 @@ pub(super) fn find(task: &Path) -> Option<String> {
     if let Ok(Some(path)) = in_sandbox {
         return Some(path.display().to_string());
     }
-    // These files belong to several users of the image, and cannot be links to files of the host.
+    // No `as_owner` here: the image's files belong to several users, and cannot be links to files of the host.
     let upper = Path::new(paths::LAYER).join("upper");
     let path = search(&Root::beneath(task).ok()?, &upper, &start)?;
     Some(format!("/{}", path.strip_prefix(upper).ok()?.display()))

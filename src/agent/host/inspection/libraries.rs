@@ -27,7 +27,7 @@ pub(super) fn find(processes: &[ProcessStat], work_dir: &Path) -> Option<String>
 /// Returns the path in a line of `/proc/PID/maps` if it calls for a restart.
 fn replaced_code<'a>(line: &'a str, work_dir: &Path) -> Option<&'a str> {
     let mut fields = line.strip_suffix(" (deleted)")?.splitn(6, ' ');
-    // Locales and other data are replaced too.
+    // Only executable mappings count. Upgrades also replace locales and other data, which need no restart.
     if !fields.nth(1)?.contains('x') {
         return None;
     }

@@ -23,7 +23,7 @@ impl TaskHost {
         let shared = Arc::clone(&self.shared);
         let guard = shared.inspecting.lock_arc().await;
         rt::unblock(move || {
-            // The thread outlives a cancelled call.
+            // The thread holds the lock, because it keeps running if the call is cancelled.
             let _guard = guard;
             let meters = BTreeMap::from_iter(shared.limiter.meters());
             let mut found = Vec::new();

@@ -109,7 +109,7 @@ fn prompt(ctx: &mut Context<'_>, must_repeat: bool) -> Outcome<String> {
     let password = secret_input::read(ctx, Repository::PASSWORD);
     let password = password
         .map_err(|it| CommandError::new(it.exit, format!("RESTIC_PASSWORD: {}", it.message)))?;
-    // A typing error would only show when the cluster is lost.
+    // Ask twice for a new password, because a typo would otherwise show only during a restore.
     if must_repeat && secret_input::read(ctx, "RESTIC_PASSWORD, again")? != password {
         return Err(CommandError::parameter(
             "The passwords differ; nothing was changed.",

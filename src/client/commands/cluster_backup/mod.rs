@@ -17,7 +17,7 @@ use aurora_thrift::service::Request;
 
 pub(super) fn setup(session: &mut Session<'_, '_>, args: &BackupSetup) -> Outcome<()> {
     let cluster = host::cluster(session, args.cluster.as_ref())?;
-    // Nobody should type a password only to be denied.
+    // Check the permission first, so that nobody types a password only to be denied.
     fetch(session, &cluster)?;
     let repository = credentials::read(
         session.ctx,

@@ -88,7 +88,7 @@ pub(crate) fn run(ctx: &mut Context<'_>, args: &BackupRestore) -> Outcome {
     } else if super::fetch(session, &cluster)?.repository.is_some() {
         session.ctx.print("The state is already restored.");
     } else {
-        // Its jobs were created after a cancelled restore.
+        // A restored cluster would have a backup repository. This one got its jobs after a cancelled restore.
         return Err(CommandError::failure(
             "Cannot restore: this host has a cluster in use.",
         ));

@@ -181,7 +181,7 @@ pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outc
         }
     }
     session.ctx.report("backups", shown);
-    // After a disaster, one lost directory must not hold up the others.
+    // With `--all`, as after a disaster, a directory that cannot be restored must not hold up the others.
     if !args.list && !planned.is_empty() && (args.all || failures.is_empty()) {
         let planned = confirm(session, &scope, planned, args.yes)?;
         failures.extend(apply(session, &scope, planned, &notice));
@@ -297,7 +297,7 @@ fn apply(
             .find(|it| it.instance == instance);
         if let Err(error) = restore.complete(session, &mut parts) {
             failures.push(not_restored(owner, instance, &error));
-            // Without a pin, it would start empty.
+            // If the instance has no earlier data to fall back on, leave its job stopped, or it would start empty.
             active.retain(|it| existed.is_some() || it.key != owner.key);
             continue;
         }

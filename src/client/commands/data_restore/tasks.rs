@@ -99,7 +99,7 @@ impl Restore<'_> {
         session: &mut Session<'_, '_>,
         parts: &mut [Part<'_>],
     ) -> Outcome<()> {
-        // The server that loads a dump may need the files.
+        // Restore files before dumps, because the server that loads a dump may need them.
         parts.sort_by_key(|it| it.copy.is_dump);
         for part in parts {
             session.ctx.print(&format!(
@@ -144,7 +144,7 @@ impl Restore<'_> {
         };
         wait_until_running(session, &key).map_err(with_logs)?;
         self.run(session, part.job, &["dump", &part.copy.id])?;
-        // The agent stops it after the command, with its stop signal.
+        // Once the dump is loaded, the agent stops the temporary task with the job's stop signal.
         session
             .ctx
             .print("Loaded the dump; waiting for its task to stop.");
@@ -154,7 +154,7 @@ impl Restore<'_> {
         );
         let began = time.now();
         await_end(session, &key, ScheduleStatus::Killed).map_err(with_logs)?;
-        // The stop began slightly earlier.
+        // A stop that used up its timeout ended in a kill. Allow 10 % less, because the stop started before `began`.
         if time.now().since(began).as_secs() >= u64::from(limit - limit / 10) {
             let message = "The service had to be killed, so its files may be incomplete. Make its command pass its \
                            stop_signal on to the server, or raise stop_timeout_secs.";

@@ -87,7 +87,7 @@ impl<'a> Rollout<'a> {
 
     fn apply_all(&mut self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
         for at in 0..self.steps.len() {
-            // What such a step does to the data could break a standby, and cannot be rolled back.
+            // Let the watches end first: a change to data could break their standbys, and cannot be rolled back.
             if self.steps[at].changes_data() {
                 self.await_watches(session)?;
                 self.await_earlier_watches(session, at)?;

@@ -94,7 +94,7 @@ fn check_options(args: &Deploy, timeout: Duration) -> Outcome<()> {
     if timeout.is_zero() {
         return Err(CommandError::parameter("--timeout must be at least 1s"));
     }
-    // `--env` is a prefix of the option.
+    // `--env NAME=VALUE`, as in Docker, is parsed as an abbreviation of `--environment`.
     if args.environment.as_ref().is_some_and(|it| it.contains('=')) {
         return Err(CommandError::parameter(
             "--environment takes a name such as staging. For variables, write env={'NAME': 'value'} in the job file.",
@@ -241,7 +241,7 @@ fn plan_all(
     steps.iter_mut().for_each(Step::warn_unguarded);
     uploads::warn_about_split_builds(&mut steps);
     if steps.iter().any(undo::is_together) {
-        // A deploy that joins an update continues the one that was interrupted.
+        // A deploy that finds its update in progress continues an interrupted deploy, and so reuses that ID.
         let joined = steps
             .iter()
             .find(|it| matches!(it.action, Action::AwaitUpdate(_)));
@@ -302,7 +302,7 @@ fn converge(
     // Upload even for an unchanged job, to replace content that the schedulers have lost.
     files::upload(session, &step.job)?;
     if matches!(step.action, Action::AwaitUpdate(_) | Action::AwaitRun(_)) {
-        // The outcome counts even if the update or run has already finished.
+        // Do not plan again: the awaited update or run decides the outcome, even if it has finished since the plan.
         return apply(session, args, step, timeout);
     }
     let present = replan(session, step, timeout);
@@ -368,7 +368,7 @@ fn apply(
 ) -> Outcome<Reached> {
     let (key, config) = (&step.key, &step.job.config);
     if let Some(update) = &step.rollback {
-        // That update's failure belongs to an earlier deploy.
+        // Wait for an earlier deploy's rollback to end. Its failure must not fail this deploy.
         drop(service::follow(
             session,
             key,

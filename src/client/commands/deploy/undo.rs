@@ -59,7 +59,7 @@ pub(super) fn undo(
         text += "\nIf their previous version fits what that has changed, run \"aurora revert\".";
         return (Vec::new(), text);
     }
-    // All start before the first is awaited, so that none outlasts its standby meanwhile.
+    // Start all rollbacks before awaiting any, or a job's watch could end meanwhile and its standbys be killed.
     let begin = |at: &usize| (*at, begin(session, &steps[*at], &steps[failed]));
     let begun: Vec<_> = others.iter().rev().map(begin).collect();
     let mut undone = Vec::new();
@@ -111,7 +111,7 @@ fn begin(
     if let Some(update) = &step.started_update {
         let cause = format!("{} failed in the same deploy", failed.key.job.name());
         service::stop(session, key, update, true, &cause)?;
-        // Otherwise it has passed its watch, and only a revert undoes it.
+        // An update that has already passed its watch cannot be rolled back, and needs the revert below.
         if update_status(session, step)? != Some(JobUpdateStatus::RolledForward) {
             return Ok(Some(update.clone()));
         }

@@ -64,12 +64,13 @@ pub(super) fn fetch_from_other_port(
 ) -> Option<(Vec<Problem>, Vec<Problem>)> {
     let is_absent = |it: &Problem| matches!(it.kind.as_deref(), Some(DAEMON_DOWN | UNREACHABLE));
     let (uri, _) = session.address(cluster).ok()?;
-    // Other schedulers in a list would hide the mistake, but cannot identify local users.
+    // Check a list even if one of its schedulers responded: remote ones hide a wrong local port,
+    // but cannot identify local users.
     let home = first_local(&uri)?;
     if !found.iter().any(is_absent) && home == uri {
         return None;
     }
-    // If another entry leads to that scheduler, this one may be meant for a different one.
+    // If a cluster entry already has the local scheduler's port, `cluster` may be meant for a different scheduler.
     let port = |url: &str| UrlParts::split(url).host_port()?.port;
     let is_same = |other: &str| port(other) == port(url);
     let names = session.cluster_names();
@@ -77,7 +78,7 @@ pub(super) fn fetch_from_other_port(
     if addresses.any(|it| first_local(&it.0).is_some_and(is_same)) {
         return None;
     }
-    // The local address may be that of a proxy.
+    // A local address that responds is correct despite its different port: it may be a proxy.
     if home != uri
         && !fetch(session, cluster, Some(home))
             .ok()?

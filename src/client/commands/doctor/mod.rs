@@ -99,7 +99,7 @@ fn print(
     problems: &[Problem],
     notes: &[Problem],
 ) {
-    // monit runs this as root, and mails the output.
+    // Quote no task logs under monit, which runs this as root and mails the output.
     let quotes = if args.no_logs || is_run_by_monit() {
         BTreeMap::new()
     } else {
@@ -184,7 +184,7 @@ fn query(session: &mut Session<'_, '_>, cluster: &str, uri: &str, settings: &Set
     let deadline = time.now() + timeouts::DOCTOR_RETRY;
     loop {
         let started = time.now();
-        // monit runs this in every cycle, and ignores notes.
+        // Inspecting tasks only yields notes. Skip it for monit, which runs this in every cycle and ignores them.
         let args = GetProblems {
             inspect: Some(!is_run_by_monit()),
             ..GetProblems::default()
@@ -206,7 +206,7 @@ fn query(session: &mut Session<'_, '_>, cluster: &str, uri: &str, settings: &Set
                 (report.problems, report.notes) = (found.problems, found.notes);
             }
             Err(error) => {
-                // The transport tries no other scheduler after a broken call.
+                // After a broken call, name only that scheduler, because the transport has not gone on to the others.
                 let is_broken = matches!(error, TransportError::Broken(_));
                 let last = uri
                     .split(',')
@@ -215,7 +215,7 @@ fn query(session: &mut Session<'_, '_>, cluster: &str, uri: &str, settings: &Set
                 if error.is_permanent() || error == TransportError::UnknownMethod {
                     return report;
                 }
-                // A hung scheduler whose backlog is full no longer accepts connections.
+                // A slow failure to connect may also mean a hung scheduler, whose listen backlog is full.
                 report.is_one_sided = is_broken
                     || !uri.contains(',') && time.now() >= started + timeouts::DOCTOR_PROBE;
             }
@@ -252,7 +252,7 @@ fn is_hung(session: &mut Session<'_, '_>, uri: &str, settings: &Settings) -> boo
     let mut scheduler = session.connect_to(uri.to_owned(), &settings);
     let time = session.ctx.time();
     let started = time.now();
-    // A timer may fire slightly early.
+    // A slow failure counts as a timeout. Compare with half of the limit, because a timer may fire slightly early.
     get_problems(
         &mut scheduler,
         GetProblems::default(),

@@ -59,7 +59,7 @@ fn quote(session: &mut Session<'_, '_>, cluster: &str, problem: &Problem) -> Opt
         .iter()
         .find(|it| Some(id_of(it)) == cause.task_id.as_deref())?;
     let last = task.task_events.last()?;
-    // The read policy hides both from a user whose request for the output would be denied.
+    // If both texts are missing, the read policy has hidden them, and would deny a request for the output too.
     if problem.detail.is_none() && last.message.is_none() {
         return None;
     }

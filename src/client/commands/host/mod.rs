@@ -178,7 +178,7 @@ fn remove(session: &mut Session<'_, '_>, args: &HostRemove) -> Outcome {
         host: Some(args.host.clone()),
         forget_data: args.forget_data,
     }));
-    // Without a quorum, the request itself would be retried for minutes.
+    // Fail early if there is no leader. Without a quorum, the removal itself would be retried for minutes.
     fetch_from_leader(session, &cluster, None)?;
     let response = loop {
         let response = session.call(&cluster, &request, Retry::Always)?;

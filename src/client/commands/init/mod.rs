@@ -99,7 +99,7 @@ fn ignore(job_file: &str, project: &Project) -> io::Result<Vec<String>> {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         text => text?,
     };
-    // As part of the upload, an edit of one job would restart all of them.
+    // Ignore the job file too: if it were uploaded, an edit of one job would restart all of them.
     let patterns = IGNORED
         .iter()
         .chain(&project.ignored)
@@ -118,7 +118,7 @@ fn render(name: &str, project: &Project, jobs: &[Job], secrets: &[String]) -> St
         .env
         .iter()
         .map(|(name, value)| format!("  '{name}': '{value}',\n"));
-    // The build depends on the inferred values, and .env has those for development.
+    // An inferred variable wins over a secret from .env: the build depends on it, and .env has development values.
     let secrets = secrets
         .iter()
         .filter(|it| !project.env.contains_key(it.as_str()));

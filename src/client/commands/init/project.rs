@@ -164,7 +164,7 @@ impl Project {
             .find(|it| is_file(&format!("{it}/index.php")));
         let target = match root {
             Some(root) => format!("-t {root}"),
-            // As the document root, the project's directory would be public.
+            // Use index.php as the router script. Serving the project's directory would make all its files public.
             None if is_file("index.php") => "index.php".to_owned(),
             None => return None,
         };

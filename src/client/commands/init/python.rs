@@ -43,7 +43,7 @@ pub(super) fn add(project: &mut Project) -> Result<Option<String>, String> {
     if is_file("manage.py") {
         if site.as_deref().is_some_and(has_static_root) {
             project.step(Stage::Script, "python manage.py collectstatic --noinput");
-            // With --clear, the step could delete live files from a storage outside the sandbox.
+            // `collectstatic --clear` is no remedy: it could delete live files from a storage outside the sandbox.
             project.note("List a local STATIC_ROOT in .auroraignore, or collectstatic keeps its outdated files.");
         } else {
             project.note("No STATIC_ROOT was found in the settings, so the build does not run collectstatic.");

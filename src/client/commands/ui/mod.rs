@@ -68,7 +68,7 @@ fn upstream(session: &Session<'_, '_>, cluster: &str) -> Outcome<Option<(Web, St
         return Ok(Some((Web::through(tunnel), tunnel::URL.to_owned())));
     }
     let socket = &settings.scheduler_socket;
-    // While the scheduler is down, the browser must not be sent to its port.
+    // While the scheduler is down, another user may take its port, so the browser must not be sent there.
     let needs_socket = |url| socket.exists() || local::check_port(url, socket).is_err();
     let mut urls = uri
         .split(',')

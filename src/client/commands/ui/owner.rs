@@ -84,7 +84,7 @@ mod tests {
         // Until it is accepted, no process has the other end.
         let [peer, server] = [client.local_addr().unwrap(), address]
             .map(|it| SocketAddrV4::new(Ipv4Addr::LOCALHOST, it.port()));
-        // Its source on Linux is not a snapshot either.
+        // On Linux, `lsof` reads the same kernel table, and so can miss a socket too.
         assert!((0..ATTEMPTS).any(|_| is_own("lsof", peer, server)));
         assert!(!is_own("lsof", server, peer));
         assert!(!is_own("/missing", peer, server));

@@ -67,9 +67,9 @@ pub(super) fn derive(owner: &Value, key: &LoadedKey, places: &SourceMap) -> Vec<
 
 fn cron_job(owner: &Value, key: &LoadedKey, data: &Value) -> Value {
     let (backup, name) = (&data["backup"], text(&data["name"]).unwrap_or_default());
-    // The directories of one application are copied at about the same time.
+    // Derive the minute from the repository's secret name, so that an application's backups run at about the same time.
     let minute = aurora_base::frame::checksum(backup["to"]["name"].to_string().as_bytes()) % 60;
-    // A restore may have to choose a host.
+    // Inherit the owner's constraints, because a restore may have to choose a new host for its data.
     let mut constraints = owner["constraints"]
         .as_object()
         .cloned()
@@ -80,7 +80,7 @@ fn cron_job(owner: &Value, key: &LoadedKey, data: &Value) -> Value {
         "cron_schedule": text(&backup["schedule"]).unwrap_or(format!("{minute} 3 * * *")),
         "cron_collision_policy": "CANCEL_NEW",
         "command": format!("{} {}", Backup::PROGRAM, Backup::MODE),
-        // Only then does restic 0.14 remove its lock.
+        // When restic 0.14 is stopped, it removes its repository lock only on SIGINT.
         "stop_signal": "INT",
         "timeout_secs": TIMEOUT_SECS,
         "isolate": true,

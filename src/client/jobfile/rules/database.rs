@@ -69,7 +69,7 @@ pub(super) fn warning(job: &Value) -> Option<String> {
         None if mounts.is_empty() => {
             "add data=Data('db', path=...) with the database's directory".to_owned()
         }
-        // Any of them may be the right one.
+        // The database's directory is unknown, so any of the job's mounts may already cover it.
         None => return None,
     };
     Some(format!(

@@ -94,7 +94,7 @@ pub(super) fn warnings(job: &Value, edition: Edition) -> Vec<String> {
                        Service instead of Job; otherwise set timeout_secs.";
         warnings.push(warning.to_owned());
     }
-    // A list of two strings is read as one name and its value, which the scheduler then rejects.
+    // `env=['A=1', 'B=2']` is read as the name 'A=1' with the value 'B=2', which the scheduler then rejects.
     let mut names = job["env"].as_object().into_iter().flat_map(|it| it.keys());
     if names.any(|it| it.contains('=')) {
         warnings.push("has '=' in a variable's name. Write env={'NAME': 'value'}.".to_owned());
@@ -157,9 +157,9 @@ fn has_variable(text: &str) -> bool {
 fn expansion_warnings(job: &Value, edition: Edition) -> Vec<String> {
     let mut warnings = Vec::new();
     for (name, value) in job["env"].as_object().into_iter().flatten() {
-        // An older file may pass a template that its program expands.
+        // No warning in the first edition: an existing file may pass `$NAME` on purpose, for its program to expand.
         if edition != Edition::FIRST && value.as_str().is_some_and(has_variable) {
-            // A string command would replace the image's entrypoint.
+            // `export` needs a string command, so do not suggest it where that would replace the image's entrypoint.
             let export = if runs_as_built(job) && !job["command"].is_string() {
                 String::new()
             } else {

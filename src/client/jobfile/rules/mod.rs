@@ -118,7 +118,7 @@ impl JobFile {
         for job in given {
             backups.extend(file.add(job)?);
         }
-        // ORDER: last, because the loader knows the other jobs by their positions.
+        // ORDER: generated backup jobs come last, because the loader identifies the file's own jobs by position.
         for job in backups {
             file.add(job)?;
         }

@@ -18,7 +18,7 @@ pub(super) const MISPLACED: &str = "is allowed only in the values of `env` and i
 pub(super) fn is_allowed_in(field: &str) -> bool {
     let in_build = field.strip_prefix(".build");
     let field = in_build.map_or(field, |it| it.trim_start_matches(|it| it != '.'));
-    // A key has the same path as its value.
+    // A variable's name has the same field path as its value. The last test rejects a secret in the name.
     field.starts_with(".env[") && field.ends_with(']') && !field.contains("{{secret[")
 }
 

@@ -72,7 +72,8 @@ pub(super) fn apply_defaults(
     if edition.blocks_traffic && super::image::has_image(job) && job["network"] != "host" {
         set_default(job, "network_allow", json!([]));
     }
-    // Without an edition, an image job that needs nothing of the short form keeps its earlier, limited default.
+    // The short form lifts the limits of omitted resources. Without an edition, an image job that uses none of its
+    // notation keeps the default limits of earlier releases.
     let is_short = has_command_defaults(job, edition)
         || (omits_key || lists(job) != given || !edition.reserves_cpu) && runs_as_built(job)
         || RESOURCES.iter().any(|it| !job[it].is_null());
@@ -90,7 +91,7 @@ pub(super) fn apply_defaults(
 }
 
 fn wrap_single_values(parent: &mut Value, schema: &Schema) {
-    // A string entrypoint would look like a shell command, but name one program.
+    // Do not wrap a string `entrypoint` in a list: it would look like a shell command, but name one program.
     for field in schema
         .fields
         .iter()
@@ -136,7 +137,7 @@ fn expand_items(job: &mut Value, edition: Edition) {
             *path = json!([path]);
         }
     }
-    // Nothing passes an assigned port to the image's own command.
+    // An image's own command cannot learn an assigned port, so the exposed port is also its target.
     let is_fixed = runs_as_built(job) && !has_command(job);
     let speaks_http = edition.has_http_ports && !super::image::has_image(job);
     let mut is_http = !is_fixed && items(&job["expose"]).all(|it| it["name"] != "http");
@@ -180,7 +181,8 @@ fn apply_domain_defaults(job: &mut Value) {
     {
         set_default(only, "http", true);
     }
-    // Gunicorn and Uvicorn trust only a proxy on their own host. The clients of a public port could forge the headers.
+    // By default, Gunicorn and Uvicorn trust forwarded headers only from their own host, but the edge may be on
+    // another. Trust all hosts, unless a port is public: its clients could forge the headers.
     if items(&job["expose"]).all(|it| it["public"].is_null() || it["public"] == false) {
         set_default(&mut job["env"], "FORWARDED_ALLOW_IPS", "*");
     }
@@ -188,7 +190,7 @@ fn apply_domain_defaults(job: &mut Value) {
 
 fn apply_update_defaults(job: &mut Value, edition: Edition) {
     let is_exposed = text(&job["expose"][0]["name"]).is_some();
-    // The plan would warn at every update that such a job cannot overlap.
+    // Do not default to `overlap` for a job that cannot use it, or every plan of an update would warn.
     let can_overlap = !is_exclusive(job);
     if has_command_defaults(job, edition) && is_exposed && can_overlap && !has_writable_volume(job)
     {

@@ -23,7 +23,7 @@ impl HttpTransport {
         let home = self.home.unwrap_or(self.current);
         let is_rejected =
             is_denied(message, &first) || matches!(first, Err(TransportError::Certificate(_)));
-        // A starting scheduler may open its port before its socket.
+        // Retry a rejected request if the socket is up by now: a starting scheduler may open its port first.
         if !is_rejected || home == self.current && !is_back(self) {
             if first.is_ok() && home != self.current {
                 self.return_home(home);
@@ -44,7 +44,7 @@ impl HttpTransport {
         let others = match (&first, auth) {
             _ if !self.is_socket_down => return first,
             (Err(TransportError::Certificate(reason)), _) => reason.as_str(),
-            // The denial itself would recommend disabling access control.
+            // The cause is the local socket being down. The denial's own text would recommend disabling access control.
             (_, Authentication::Anonymous | Authentication::Default(_)) => {
                 "it cannot identify your Unix user (run the command on its host, or through ssh://)"
             }

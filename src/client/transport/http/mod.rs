@@ -196,7 +196,8 @@ impl HttpTransport {
             local::check_port(url, socket).map_err(TransportError::NotSent)?;
             return Ok(None);
         }
-        // Health checks, and a scheduler that is starting, respond regardless of the port.
+        // Remember that the socket serves this address. A health check or a starting scheduler does not prove that,
+        // because those respond regardless of the requested port.
         if response.status().is_success() && message.path != "health" {
             self.socket_address = Some(address.to_owned());
             self.returned_at = None;
@@ -546,7 +547,7 @@ impl HttpTransport {
             if status.is_redirection() {
                 let target = redirect(&url, response.headers().get(header::LOCATION))?;
                 let from = std::mem::replace(&mut url, target);
-                // A scheduler redirects only to its leader, but a proxy may redirect anywhere.
+                // Credentials must stay in the cluster: a scheduler redirects only to its leader, but a proxy anywhere.
                 let is_listed = self.endpoints.iter().any(|it| host_of(it) == host_of(&url));
                 is_in_cluster &= is_listed
                     || status == StatusCode::TEMPORARY_REDIRECT

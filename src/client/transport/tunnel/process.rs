@@ -98,7 +98,7 @@ fn supervise(
     running.retain(|it| it.exited.try_recv() == Err(std::sync::mpsc::TryRecvError::Empty));
     running.push(Running { pid, stdio, exited });
     drop(running);
-    // A minimal container has no shell. ssh then still ends with its input, or by `stop_all`.
+    // The watchdog needs a shell, which a minimal container lacks. ssh then ends with its input, or by `stop_all`.
     let watchdog = Watchdog::start(pid).ok();
     let errors_relayed = relay_errors(&mut child)?;
     let is_greeted = skip_to_greeting(&mut input);

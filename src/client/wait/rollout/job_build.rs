@@ -55,7 +55,7 @@ pub(crate) fn provide(
             while output.print(session, key, task, tasks.len() > 1) && !is_active(task) {}
         }
         let (active, ended): (Vec<_>, Vec<_>) = tasks.iter().partition(|it| is_active(it));
-        // Another host takes over from a lost one, which receives the result when it returns.
+        // With build steps, a lost host is no failure: another one takes over, and the lost one gets the result later.
         let is_replaced = has_steps
             && (!active.is_empty()
                 || ended

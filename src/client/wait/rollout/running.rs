@@ -30,7 +30,7 @@ pub(crate) fn await_running(
     let mut watch = Watch::new(session, key, timeout);
     let tasks = watch.poll(session)?;
     let earlier = ended_ids(&tasks);
-    // ORDER: a restart resets the failures of an instance.
+    // ORDER: warn first, because `skip_penalties` restarts instances, which resets their failures.
     warn_if_failing(session, key, &tasks);
     skip_penalties(session, key, &tasks)?;
     let (start, mut is_settled) = (session.ctx.time().now(), false);
@@ -46,7 +46,7 @@ pub(crate) fn await_running(
         }
         let is_late = session.ctx.time().now().since(start) >= timeout;
         is_settled = awaited.is_empty() && (is_late || !is_settling(session, key));
-        // A task that has just exited is not settling either, so the tasks are checked once more.
+        // `is_settling` is also false if a task has exited since the poll, so poll once more before succeeding.
         if is_settled {
             continue;
         }
@@ -95,7 +95,7 @@ fn crashed<'t>(
     exited.find(|task| {
         let count = losses.entry(instance_of(task)).or_default();
         *count += 1;
-        // A host that shuts down kills its tasks.
+        // KILLED counts as a loss and not as a crash, because a host that shuts down kills its tasks.
         let is_loss = matches!(
             task.status,
             Some(ScheduleStatus::Killed | ScheduleStatus::Lost)

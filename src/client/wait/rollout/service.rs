@@ -152,7 +152,7 @@ pub(crate) fn follow(
                 let is_forward = status == S::RollingForward;
                 let (heading, awaited) = awaited(&details, &tasks, is_forward);
                 let obstacle = watch.check(session, &heading, &awaited)?;
-                // The scheduler alone judges an update with a deadline. Without one, it would wait forever.
+                // The scheduler fails a stuck update only if it has a deadline. Otherwise the client must stop it.
                 if let Some(obstacle) = obstacle
                     && !has_deadline(&details)
                 {
@@ -222,7 +222,7 @@ fn batch_size_hint(details: &JobUpdateDetails, failure: &Failure) -> &'static st
         .filter_map(|it| it.failure.as_ref()?.cause);
     let may_be_limit = match causes.next() {
         Some(FailedRequests | NotReady) => true,
-        // A program that crashes prints the reason.
+        // A program that crashes prints the reason, so give the hint only if that is a connection limit.
         Some(CrashLoop | TaskExited) => failure.mentions_connection_limit(),
         _ => false,
     };

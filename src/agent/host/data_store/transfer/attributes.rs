@@ -83,7 +83,7 @@ pub(super) fn write(
             "it would run with the privileges of another user",
         ));
     }
-    // ORDER: a change of the owner clears capabilities and the setuid bit.
+    // ORDER: set the owner first, because that clears capabilities and the setuid bit.
     fchown(&file, Some(wanted.uid), Some(wanted.gid))?;
     // The new file may have inherited an ACL from its directory, which the original does not have.
     for name in extended(&file)?.keys() {
