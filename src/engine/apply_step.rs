@@ -24,7 +24,8 @@ impl Engine {
 
     /// Applies a step: its tables become the head, and its changes are added to the open batch.
     pub(super) fn apply_step(&mut self, now: Now, done: StepResult) {
-        // A restore replaces everything, and has taken the next version. A second entry with it would corrupt the log.
+        // Drop the step: the restore takes the next table version,
+        // and a second entry with that version would corrupt the log.
         if self.is_restoring() {
             return;
         }

@@ -180,7 +180,7 @@ fn kill_tasks(
     user: &str,
 ) -> Result<Reply, Reply> {
     check_not_updating(step, job)?;
-    // The instances would be added again.
+    // Reject killing only some instances of a per-host job: the scheduler would add them again for their hosts.
     if per_host::is_per_host(&step.tables, job)
         && !instances.is_empty()
         && !step.tables.active_instances(job).is_subset(instances)

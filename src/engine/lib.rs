@@ -277,7 +277,7 @@ impl Engine {
         let is_changed = std::mem::replace(&mut self.context.level, level) != level;
         self.head.set_level(level);
         if is_changed && self.replay.is_none() {
-            // Plans take the level from the published tables, and no write may follow to update those.
+            // Deploy plans read the level from the published tables. Publish now, since an idle cluster writes nothing.
             let in_flight = self.in_flight.iter_mut().flat_map(|it| &mut it.tables);
             for tables in in_flight.chain([&mut self.committed]) {
                 Arc::make_mut(tables).set_level(level);
@@ -628,7 +628,8 @@ impl Engine {
     /// Starts a snapshot of the committed tables, unless one is in progress.
     pub(crate) fn begin_snapshot(&mut self) {
         if self.is_leading() && self.leader.snapshot.is_none() && self.committed.version() > 0 {
-            // It would use up the log's reserve. The backup is still due, since it may go to another disk.
+            // On a full disk, a snapshot would use up the log's reserved space.
+            // Still trigger the backup, which may go to another disk.
             if !self.is_disk_full {
                 let attempt = self.context.rng.next_u64();
                 let snapshot = Snapshot::new(Arc::clone(&self.committed), attempt);

@@ -170,7 +170,7 @@ fn order(task: &ScheduledTask, tables: &Tables, context: &StepContext) -> Launch
         container: config.container.clone(),
         setup: options.executor.clone(),
         uris: config.fetcher_uris.iter().cloned().collect(),
-        // Only the scheduler needs this field, and older agents would reject it.
+        // Only the scheduler needs `is_per_host`, and older agents would reject it.
         runtime: aurora_model::RuntimeConfig {
             is_per_host: false,
             ..config.runtime.clone()
@@ -186,7 +186,7 @@ fn order(task: &ScheduledTask, tables: &Tables, context: &StepContext) -> Launch
 
 /// Whether a task runs a version that its update has yet to prove.
 fn is_on_trial(task: &ScheduledTask, tables: &Tables) -> bool {
-    // Only tasks with an HTTP port are told, because the agents of others may be too old for the field.
+    // Only HTTP ports use the flag, and a task without one may run on an agent that is too old for the field.
     if !task.config.runtime.has_http_port() {
         return false;
     }
@@ -194,7 +194,7 @@ fn is_on_trial(task: &ScheduledTask, tables: &Tables) -> bool {
         return false;
     };
     let update = record.update();
-    // Instances that are only added have a version that already runs.
+    // A scale-up adds instances of a version that the job already runs, so there is nothing to prove.
     let mut others = tables.active_tasks_of_job(task.job());
     let is_known = update.initial.is_empty() && others.any(|it| !update.affects(it.instance));
     update.desired_config(task.instance) == Some(&task.config) && !is_known

@@ -227,7 +227,7 @@ fn fill_references(
     let ports = unfilled.announce.unwrap_or_default().ports(assigned);
     let values = values(order, &ports);
     if is_run(order) {
-        // Only the job's ports apply. The process is never started.
+        // `aurora run` takes only the ports from the job. This placeholder process is never started.
         *job = json!({"task": {"processes": [{"name": "run", "cmdline": ""}]}});
     }
     for section in ["task", "health_check_config", "lifecycle"] {

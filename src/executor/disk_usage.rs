@@ -100,7 +100,7 @@ impl DiskUsage {
         } else if self.levels.len() < DEPTH_MAX
             && let Ok(next) = Level::open(&entry.path())
             && let Some(parent) = self.levels.last()
-            // A volume may be on the same device as the sandbox.
+            // Skip mounted volumes. Comparing device numbers would miss one on the sandbox's device.
             && !is_mount_point(&parent.directory, &next.directory)
         {
             self.levels.push(next);

@@ -143,7 +143,7 @@ impl Environment {
         let outputs = self.build_outputs.iter().map(|it| sandbox.join(it));
         let directories = outputs.flat_map(|it| [it.join("bin"), it.join(".bin")]);
         let existing = directories.filter(|it| exists_for(user, it));
-        // These need not exist yet: a step may create one, and then use it.
+        // Add these directories even if they do not exist yet: a build step may create one, and then use it.
         let usual = self
             .fixed_sandbox
             .iter()
@@ -162,12 +162,13 @@ impl Environment {
                 paths::SANDBOX_VARIABLE.to_owned(),
                 sandbox.display().to_string(),
             ));
-            // Also in an image: tools install interpreters and browsers there.
+            // HOME is the sandbox even in an image,
+            // so that a build keeps the interpreters and browsers installed there.
             job.push(("HOME".to_owned(), fixed.display().to_string()));
             // Outside a `node_modules`, the project's package.json would apply to the package manager's own code.
             let corepack = fixed.join(".cache/node_modules/corepack");
             job.push(("COREPACK_HOME".to_owned(), corepack.display().to_string()));
-            // Otherwise Yarn loads packages from the cache, which is not part of the result.
+            // Otherwise Yarn loads packages from its global cache, which is not part of the build's result.
             job.push(("YARN_ENABLE_GLOBAL_CACHE".to_owned(), "false".to_owned()));
         }
         let sandbox = self.fixed_sandbox.unwrap_or(sandbox);

@@ -61,7 +61,7 @@ impl HomePage {
     }
 
     fn new(exposed: &ExposedPort, number: u16, order: &Order) -> Option<Self> {
-        // If both ports are equal, the request would reach the task itself.
+        // The previous version is reached through the exposed port, unless this task itself listens on that number.
         let has_previous = order.is_secondary && exposed.port != number;
         (exposed.is_http && exposed.check.is_none()).then(|| Self {
             number,
@@ -146,7 +146,7 @@ impl HomePage {
             }
             _ => None,
         };
-        // A task of an accepted version has spoken HTTP before, and gets its whole startup time.
+        // Fail early only for a new version. An accepted one has served HTTP before, so it gets its whole startup time.
         if let Some(symptom) = symptom
             && self.is_on_trial
         {

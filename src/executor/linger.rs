@@ -35,7 +35,7 @@ const SYSTEM_UID_MAX: u32 = 999;
 pub fn applies_to(user: &Identity) -> bool {
     let uid = user.uid;
     let read = |path| fs::read_to_string(path).unwrap_or_default();
-    // The user's session or service manager, as under `aurora quickstart`, lasts as long as its processes.
+    // Inside the user's own session, as under `aurora quickstart`, the task's processes keep the user logged in.
     let is_in_session = || read("/proc/self/cgroup").contains(&format!("/user-{uid}.slice/"));
     Path::new("/run/systemd/seats").exists()
         && (uid > SYSTEM_UID_MAX || uid > system_uid_max(&read("/etc/login.defs")))
@@ -95,7 +95,7 @@ pub fn enable(user: &str) -> Result<bool, LingerError> {
         }
         loginctl(&["enable-linger", "--", user]).map(|_| true)
     };
-    // Root needs neither D-Bus nor a running logind.
+    // If `loginctl` fails, as without D-Bus or a running logind, root can create the linger file directly.
     let create = || -> io::Result<bool> {
         has_systemd().then_some(()).ok_or(io::ErrorKind::NotFound)?;
         fs::create_dir_all(SYSTEMD_DIR)?;

@@ -59,7 +59,7 @@ impl Mask {
         if self.0.is_empty() || quoted.is_empty() {
             return text[quoted].to_vec();
         }
-        // No piece spans lines.
+        // Secrets are matched line by line, so only the lines that overlap `quoted` need to be searched.
         let is_newline = |at: &usize| text[*at] == b'\n';
         let start = (0..quoted.start).rfind(is_newline).unwrap_or(0);
         let end = (quoted.end - 1..text.len()).find(is_newline);
@@ -143,7 +143,7 @@ fn decode(text: &[u8], encoding: Option<(u8, Unescape)>) -> (Vec<u8>, Vec<usize>
                     decoded.extend(bytes.into_iter().map(fold));
                     at += length;
                 }
-                // The text ends within the sequence.
+                // The text was cut off in the middle of an escape sequence.
                 None if next == rest && rest.iter().all(is_escape) => break,
                 None => decoded.push(byte),
             }

@@ -42,7 +42,7 @@ pub(crate) fn oom_score(order: &Order) -> i32 {
     if !order.runtime.burst.ram {
         return least;
     }
-    // Only a build reserves nothing.
+    // Only a build reserves no memory, and the kernel should kill it before any other task.
     if order.ram_mb == 0 {
         return OOM_SCORE_MAX as i32;
     }

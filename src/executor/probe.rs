@@ -293,7 +293,7 @@ fn page_text(body: &str) -> Option<String> {
 
 pub(super) fn describe(url: &str, response: &Response, mask: &Mask) -> String {
     let text = mask.text(&response.text());
-    // Decoding may have restored a secret.
+    // Mask again: extracting the text of an HTML page may have decoded a secret.
     let text = page_text(&text).map_or(text, |it| mask.text(&it));
     let words: Vec<&str> = text.split_whitespace().collect();
     let body = words.join(" ").replace(char::is_control, "");

@@ -349,7 +349,8 @@ impl Runner {
         let is_ours =
             (is_killed && counters.kills > seen) || !Path::new(SHARED_MEMORY_LIMIT).exists();
         if self.start.order.runtime.burst.ram {
-            // A lost task would be replaced without limit, although it probably caused the shortage.
+            // A task without a memory limit probably caused the host's shortage. Report it as failed, because a lost
+            // task would be replaced indefinitely.
             if is_killed && counters.kills > seen && self.runs.contains_key(&pid) {
                 let message = match self.start.order.ram_mb {
                     0 => crate::memory::BUILD_OOM,
@@ -454,7 +455,7 @@ impl Runner {
     }
 
     fn handle_checked(&mut self, now: Instant, check: CheckId, mut failure: Option<String>) {
-        // Later, only changes of readiness are recorded: a response that varies would cause reports forever.
+        // Record failure texts only during startup. Afterwards, a response that varies would cause endless reports.
         if let Some(failure) = &mut failure
             && !self.start.supervisor.has_started()
         {
@@ -468,7 +469,7 @@ impl Runner {
     }
 
     fn record_family(&mut self, port: u16, is_ipv6: bool) {
-        // After a failed write, the next probe repeats it.
+        // A failed write is ignored, because the next probe writes the address family again.
         if let Some(Ok(true)) = self
             .readiness
             .as_mut()

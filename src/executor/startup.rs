@@ -91,7 +91,7 @@ pub fn main() -> ExitCode {
         Ok(Next::Exit(code)) => code,
         Ok(Next::Run { mut runner, _lock }) => {
             runner.run();
-            // The agent may be down. It repeats this and logs any error.
+            // Remove the secret files now, in case the agent is down. The agent repeats the removal and logs any error.
             task_files::remove(Path::new(".")).unwrap_or_default();
             ExitCode::SUCCESS
         }
@@ -419,7 +419,7 @@ fn prepare(
         });
     match supervisor {
         Ok((definition, supervisor, announcer)) => Ok(Ok(RunnerSetup {
-            // Only the results of checks are quoted here.
+            // The executor masks secrets only in the results of checks, so a task without checks needs no mask.
             mask: if definition.probes.is_empty() {
                 Mask::default()
             } else {

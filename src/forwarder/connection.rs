@@ -308,7 +308,7 @@ impl Connection {
 
     fn note_failure(&mut self, backend: &Backend, error: &io::Error, context: &mut Context<'_>) {
         self.state = State::Held;
-        // The dialer of a link reports the failure itself.
+        // If the client is another forwarder's link, that forwarder records and reports the failure.
         if let Some(pool) = context.pool.as_mut().filter(|_| !self.is_link())
             && pool.note_failure(backend, context.now)
         {
@@ -358,7 +358,7 @@ impl Connection {
                 self.note_failure(&upstream.backend, &io::ErrorKind::TimedOut.into(), context)
             }
             Err(error) => {
-                // The other host may know only another of our keys.
+                // If the link's handshake failed, retry with the next key: the other host may not have this one.
                 let is_rejected = upstream
                     .socket
                     .link()
@@ -492,7 +492,7 @@ impl Connection {
         if !socket.is_eof {
             return false;
         }
-        // A request that has reached its backend may be what crashed it.
+        // Retry only a request that the backend never received. One that it did receive may be what crashed it.
         let is_missed = socket.has_missed(upstream.request, http.is_idempotent);
         let is_dropped = !is_missed && http.is_unanswered();
         let Some(requests) = http.retry().filter(|_| is_missed) else {
@@ -535,15 +535,15 @@ impl Connection {
             (true, false) => (client, backend),
             (false, true) => (backend, client),
         };
-        // No event announces an acknowledgement, so this polls with backoff. The other side may never read again,
-        // because it is blocked in writing to the broken one.
+        // One side is broken: wait until the other has acknowledged the remaining data. No event signals that, so poll
+        // with backoff. Give up after `LINGER`, since a peer that is blocked in writing may never read again.
         let acknowledged = other.acknowledged();
         upstream.stalled.take_if(|it| it.0 != acknowledged);
         let waited = now.since(upstream.stalled.get_or_insert((acknowledged, now)).1);
         self.deadline =
             Some(now + waited.clamp(timeouts::LINGER_POLL_MIN, timeouts::RETRY_INTERVAL));
         if waited >= timeouts::LINGER && broken.is_complete() {
-            // The kernel delivers the rest to a slow reader.
+            // Close without a reset, so that the kernel still delivers the buffered data to a slow reader.
             other.close();
         }
         broken.is_eof && other.is_delivered() || waited >= timeouts::LINGER

@@ -241,7 +241,7 @@ impl Link {
             out.extend((length as u16).to_be_bytes());
             let start = out.len();
             out.resize(start + length, 0);
-            // It fails only after 2^64 records. The peer then rejects the zeros.
+            // Encryption fails only after 2^64 records. The record then stays zeroed, and the peer rejects it.
             cipher
                 .write_message(plain, &mut out[start..])
                 .unwrap_or_default();

@@ -107,7 +107,7 @@ pub fn serve_sockets() -> io::Result<()> {
         let mut sockets = Vec::new();
         if namespaces.pop().is_some_and(|it| enter(&it).is_ok()) {
             sockets.extend((0..BATCH).filter_map(|_| tcp_socket(is_ipv6).ok()));
-            // Staying would keep the network alive after its task.
+            // Return to the host's network, or this process would keep the task's namespace alive after the task.
             enter(&home)?;
         }
         let sockets: Vec<_> = sockets.iter().map(AsFd::as_fd).collect();

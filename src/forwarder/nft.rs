@@ -53,7 +53,8 @@ pub fn run(script: &str) -> Result<String, NftError> {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
     let mut child = command.spawn().map_err(NftError::Spawn)?;
-    // It reads all input before it writes. If it has exited early, its message explains more than the broken pipe.
+    // `nft` reads all input before it writes, so this cannot deadlock.
+    // If it exits early, report its message instead of the broken pipe.
     let written = child
         .stdin
         .take()

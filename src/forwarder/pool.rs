@@ -30,7 +30,7 @@ impl Pool {
         failing.retain(|key, _| self.find(key).is_some());
         self.failing = failing;
         self.is_watched = route.is_watched;
-        // A watch still needs the counts of tasks that have stopped or crashed.
+        // While an update watches the traffic, keep the request counts of tasks that have stopped or crashed.
         if self.is_watched {
             self.counts.repeat();
         } else {
@@ -119,7 +119,7 @@ mod tests {
         assert_eq!(picks(&mut pool, now, 2), [3, 3]);
         pool.note_failure(&fallback, now);
         assert_eq!(pool.pick(now, |_| true), None);
-        // A client that cannot use a backend must not take its probe.
+        // A client that cannot use a failing backend must not use up that backend's next retry.
         assert_eq!(pool.pick(now + timeouts::RETRY_INTERVAL, |_| false), None);
         assert_eq!(picks(&mut pool, now + timeouts::RETRY_INTERVAL, 9).len(), 3);
         pool.note_success(&backend(2));

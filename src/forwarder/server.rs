@@ -280,7 +280,7 @@ impl Forwarder {
             return;
         };
         let port = slot.connection.port;
-        // The port of a link is unknown until it has named its task.
+        // A link counts against a port's connection limit only once it has named its task, which determines the port.
         let is_named = !slot.connection.is_anonymous();
         slot.is_admitted = slot.is_admitted || is_named && self.admit(port);
         let mut context = Context {
@@ -338,7 +338,8 @@ impl Forwarder {
     }
 
     fn connections_max(&self) -> usize {
-        // Each connection may need a backend socket, and each commit duplicates the listeners.
+        // A connection needs up to two descriptors.
+        // So does a listener, since the agent resends it with each route table.
         let fixed = self.listeners.len() + self.dialer.networks.namespaces.len() * (1 + BATCH);
         (self.descriptors_max.saturating_sub(RESERVED_DESCRIPTORS) / 2).saturating_sub(fixed)
     }
@@ -351,7 +352,7 @@ impl Forwarder {
         );
         let (common, reserve) = (total - total / 4, total / 4);
         let count = self.admitted.get(&port).copied().unwrap_or(0);
-        // Ports have no owner here, so each may take the last share.
+        // The forwarder does not know a port's role. With `ROOT`, no part of the reserve is held back for that role.
         let fits = Capacity { common, reserve }.allows(ROOT, count + 1, used);
         if fits {
             self.admitted.insert(port, count + 1);
@@ -469,7 +470,7 @@ impl Forwarder {
     }
 
     fn send_warnings(&mut self) {
-        // Kept for the next agent, which can add an address.
+        // Only an agent can add a missing source address, so keep that report until one is connected.
         let unserved = self
             .dialer
             .sources
@@ -494,7 +495,7 @@ impl Forwarder {
             return;
         }
         (self.has_new_counts, self.next_counts) = (false, self.now + timeouts::COUNTS_INTERVAL);
-        // The next agent gets all counts after its first commit.
+        // No counts are lost without an agent: all are sent again once the next one has sent its routes.
         let Some(agent) = &self.agent else {
             return;
         };

@@ -391,7 +391,8 @@ impl Socket {
         let Some(info) = TcpInfo::of(&self.stream) else {
             return;
         };
-        // Another forwarder sends keepalive probes, unless it waits for this one to read.
+        // On a link, silence means a lost host, since the other forwarder sends keepalive probes. It sends none while
+        // it waits for this one to read.
         let expects_probes = self.link.is_some() && (self.is_eof || !self.is_readable);
         match self.heard {
             Some((segments, since))
@@ -447,7 +448,8 @@ impl Socket {
 
     /// The PROXY protocol header for this client. Version 1 is the one that every implementation reads.
     pub(crate) fn proxy_header(&self, origin: Origin) -> String {
-        // The loopback address of a private network must not pass for the host's.
+        // A client in a task's private network may have a loopback address,
+        // which the backend would take for the host's.
         let from = self.stream.peer_addr().ok();
         let from = from.filter(|it| origin == Origin::Local || !source::is_loopback(it.ip()));
         let (Some(from), Ok(to)) = (from, self.stream.local_addr()) else {

@@ -52,7 +52,7 @@ pub(crate) struct Trust {
 
 impl Trust {
     pub(crate) fn set_shared(&mut self, keys: Vec<SecretValue>, now: Instant) {
-        // An agent that cannot read its key does not interrupt traffic.
+        // An agent that cannot read its key sends none. Keep the current keys, so that links keep working.
         if keys.is_empty() {
             return;
         }

@@ -169,7 +169,7 @@ fn open_host_key(log: &Path, address: &str) -> Result<HostKey, FileError> {
     let name = record.file_name().unwrap_or_default().to_string_lossy();
     let directory = file.parent().unwrap_or(&file);
     let disown = || {
-        // DURABILITY: writing the new record syncs the directory.
+        // DURABILITY: `machine::claim` syncs the directory afterwards, when it writes the new record.
         fs::write(clone_marker(log), [])?;
         fs::remove_file(&file).missing_ok().map(drop)
     };
@@ -295,7 +295,7 @@ impl Keyring {
             return Renewal::Unknown;
         };
         match request(address, self.ticket(&host.public()), host).await {
-            // The other replica's ring lacks this one's key, so it is no successor.
+            // Ignore a ring that lacks this replica's key: it does not come from a rotation of that key.
             Renewal::Replica(ring) if !self.adopt(ring.clone()) => Renewal::Unknown,
             Renewal::Removed => {
                 self.is_revoked.store(true, Ordering::Relaxed);

@@ -297,7 +297,7 @@ pub fn replace(path: &Path, key: &SecretKey) -> Result<(), KeyError> {
     let temp_path = with_suffix(path, &format!("{}.new", Rng::from_os().next_u64()));
     let replaced = write_new(&temp_path, key).and_then(|()| {
         if let Ok(old) = fs::metadata(path) {
-            // Only root can give a file away, and the writer can read its own file.
+            // Ignore failures: only root can change the owner, and any other writer can still read the new file.
             drop(chown(&temp_path, None, Some(old.gid())));
             drop(chown(&temp_path, Some(old.uid()), None));
         }

@@ -14,7 +14,7 @@ use std::{fs, io};
 
 const HARDWARE_FILES: [&str; 3] = [
     "/sys/class/dmi/id/product_uuid",
-    // Only root can read the first, so the scheduler's service copies it.
+    // Only root can read `product_uuid`, so the scheduler's service copies it here.
     "/run/aurora/hardware-id",
     "/proc/device-tree/serial-number",
 ];

@@ -42,7 +42,7 @@ fn peer_groups(stream: &UnixStream) -> io::Result<Vec<u32>> {
         };
         match Errno::result(result) {
             Err(Errno::ERANGE) => {}
-            // A kernel without the option cannot isolate tasks either.
+            // A kernel without SO_PEERGROUPS cannot isolate tasks either, so the peer is not an isolated task.
             Ok(_) | Err(Errno::ENOPROTOOPT) => return Ok(groups),
             Err(error) => return Err(error.into()),
         }

@@ -113,7 +113,8 @@ impl Handle {
             if !state.ready {
                 return Err(NotReady);
             }
-            // The log raises its level without an event, which an idle loop has not noticed.
+            // The log raises its feature level without an event. If the tables lag behind it, read through the event
+            // loop, which updates them.
             if level.is_some_and(|it| it <= state.tables.level()) {
                 return Ok(Arc::clone(&state.tables));
             }

@@ -64,7 +64,7 @@ fn needs_recording(tables: &Tables, new: &HostKeyRecord) -> bool {
     match old.state {
         // A removed daemon has connected with the current keys, as after joining again.
         KeyState::Revoked => true,
-        // The announcement has recorded the name of the member's host, which may not be the one in its address.
+        // Keep the host name that the pending removal has recorded, which may differ from the member's address.
         KeyState::RemovalAnnounced => false,
         KeyState::Active | KeyState::AwaitingRevocation => old.host != new.host,
     }

@@ -106,7 +106,7 @@ impl Succession {
         loop {
             let ready = self.scheduler.on_ready();
             let is_leading = self.scheduler.is_ready();
-            // Only a restore changes the record, and that ends the term.
+            // Only a restore changes the lost schedulers. It also ends the term, so `ready` signals any change.
             let mut lost = self.scheduler.tables().restore().lost.clone();
             let Some(last) = lost.values().copied().max().filter(|_| is_leading) else {
                 self.states.lock().clear();
@@ -208,7 +208,7 @@ impl Succession {
     }
 
     fn respond(&self, request: Request) -> FormerState {
-        // ORDER: before the tables, which are also blank until the log is replayed.
+        // ORDER: read readiness before the tables, or tables that are blank before the replay could pass for unused.
         let is_leading = self.scheduler.is_ready();
         let tables = self.scheduler.tables();
         let is_unused = self.log.cluster_id().is_none() || is_leading && tables.is_blank();

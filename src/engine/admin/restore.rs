@@ -148,7 +148,7 @@ fn detach_rehearsal(step: &mut Step<'_>, head: &Tables) {
     for host in tables.hosts().map(|it| it.host.clone()) {
         step.apply(Op::RemoveHost { host });
     }
-    // Otherwise the original's hosts could fetch the keys of a rotation here, and lose their own.
+    // With their key records, the original cluster's hosts could fetch the rehearsal's rotated keys and lose their own.
     for owner in tables.keys().all().map(|it| &it.owner) {
         let is_foreign =
             matches!(owner, KeyOwner::Agent(it) if tables.restore().foreign_agents.contains(it));
@@ -181,7 +181,7 @@ fn restored(restoring: &Restoring, head: &Tables, zone: &Arc<str>) -> Tables {
             ..CronJob::clone(cron)
         })));
     }
-    // What the jobs of a rehearsal have written must not become the real data.
+    // A real restore after a rehearsal ignores the rehearsal's pins, so that its copies do not become the real data.
     let ends_rehearsal = head.is_rehearsal() && !restoring.tables.is_rehearsal();
     let current = if ends_rehearsal {
         &Tables::default()

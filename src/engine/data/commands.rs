@@ -177,7 +177,7 @@ pub(crate) fn move_pins(step: &mut Step<'_>, from: &AgentId, to: &AgentHost) {
     for old in Vec::from_iter(step.tables.data().on_agent(from).cloned()) {
         let mut pin = moved(&old, &to.agent, &to.host);
         for state in pin.directories.values_mut() {
-            // The new agent cannot determine whether the directory was created.
+            // The new agent cannot report whether the old one's task created the directory, so assume that it did.
             if matches!(state, DataState::Unconfirmed(_)) {
                 *state = DataState::Exists;
             }

@@ -295,7 +295,7 @@ impl Engine {
         let group = self.leader.pending.group_of(task).unwrap_or_default();
         let room = self.room(now);
         let obstacle = room.obstacle(agent, &task.config, Claimant::Pinned { group });
-        // A task that is in the way comes first, because the removal of a directory may be waiting for it.
+        // Report a stray or a port conflict first: the removal of a directory may be waiting for that task.
         if let Some(obstacle @ (Obstacle::Stray | Obstacle::Port(_))) = obstacle {
             return Err(obstacle.to_string());
         }

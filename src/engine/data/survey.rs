@@ -106,7 +106,7 @@ impl Survey {
             if pin.claims.get(&key.name)?.confirmed == 0 {
                 return None;
             }
-            // The report is full, so the directory may have been cut off.
+            // The report has reached its size limit, so the directory may exist without being listed.
             if self.copies.len() >= COPIES_PER_REPORT {
                 return None;
             }

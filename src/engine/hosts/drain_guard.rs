@@ -161,7 +161,7 @@ impl DrainGuard {
         let mut hosts = Vec::from_iter(
             connected(&connections).filter(|it| it.mode < MaintenanceMode::Draining),
         );
-        // Hosts that have failed take turns behind the others.
+        // Try hosts whose last build or probe failed after the others, the oldest attempt first.
         hosts.sort_by_key(|it| {
             let failed = builds
                 .latest(&it.agent)
@@ -229,7 +229,7 @@ fn failing_replacement(step: &Step<'_>, task: &ScheduledTask, since: Timestamp) 
 fn is_current(attempt: &ScheduledTask, since: Timestamp) -> bool {
     match attempt.status {
         ScheduleStatus::Finished => attempt.last_event_at() >= Some(since),
-        // A host is a candidate again only when it no longer reports the user as missing.
+        // A failure for a missing user is outdated: a host that still lacked the user would not be a candidate.
         _ => started(attempt) >= Some(since) && cause(attempt) != Some(Cause::MissingUser),
     }
 }

@@ -333,7 +333,7 @@ impl Engine {
             let host = task.and_then(|task| task.host.as_ref());
             // The host may be back in service by now.
             let drained = host.is_some_and(|host| self.head.maintenance(host).is_some());
-            // The other hosts may have filled up since the request.
+            // Check again that the task can start elsewhere: other hosts may have filled up since the SLA request.
             let guard = self.drain_guard().zip(task.cloned());
             self.context.connections = self.connections(now);
             self.run_step(now, |step| {

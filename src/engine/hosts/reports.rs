@@ -259,7 +259,8 @@ impl Engine {
         }
         self.apply_step(now, done);
         if is_installer && report.state.is_terminal() {
-            // Finds the directories that it has replaced.
+            // A restore or a move sets replaced directories aside under new names.
+            // List them, so that they are recorded.
             self.sync_data(agent);
         }
         if report.state.is_terminal() {
@@ -414,7 +415,7 @@ fn reclaim_revocable(step: &mut Step<'_>, revocable: &Revocable, agent_host: &Ag
         let needs = needs(&task.config, options.executor_overhead);
         options.revocable.part(needs)
     };
-    // Stopping a task that reserves no CPU may reclaim nothing.
+    // Skip tasks that hold no revocable resources, since stopping them would reclaim nothing.
     lent.retain(|task| part(task) != Resources::default());
     let lends = revocable.offered_by(&agent_host.agent);
     let held = lent.iter().map(part);

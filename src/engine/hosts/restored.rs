@@ -16,7 +16,7 @@ pub(super) fn replace_original(step: &mut Step<'_>, hosts: &HostIndex, clone: &A
         return;
     };
     let original = &origin.agent;
-    // Only at its first connection, so that it never undoes a later 'aurora data move'.
+    // Move the pins only at the clone's first connection, so that a reconnect never undoes `aurora data move`.
     if step.tables.hosts().any(|it| it.agent == clone.agent) {
         return;
     }

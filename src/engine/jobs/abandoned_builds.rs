@@ -119,7 +119,7 @@ impl Engine {
         if let Some(at) = self.context.build_heartbeats.get(task.job()) {
             return now.mono.since(*at) < timeouts::BUILD_CLIENT_SILENCE;
         }
-        // The scheduler's own builds have another cause. An anonymous client leaves no actor.
+        // Recognize a client's build by its cause and not by its actor, which an anonymous client does not set.
         let is_requested = |it: &ScheduledTask| {
             it.events
                 .first()
@@ -137,7 +137,7 @@ impl Engine {
         if task.config.runtime.has_build_steps() {
             return false;
         }
-        // A client of 0.6.0 does not say that it waits, so only a later request ends its build.
+        // A 0.6.0 client sends no heartbeats, so assume that it waits until a different build of the job is requested.
         let mut all = self
             .head
             .temporary_tasks_of(self.head.owning_job(task.job()));

@@ -244,7 +244,7 @@ impl View {
         let builds = Builds::of(tables, config);
         let failures = hosts.iter().filter_map(|it| {
             match builds.ended.get(&it.agent)?.status {
-                // It ended with a stop of its job, which says nothing about the host.
+                // The build was killed, as by a stop of its job, so the host is not at fault.
                 ScheduleStatus::Killed => None,
                 status => Some((builds.failure(&it.agent)?, status == ScheduleStatus::Lost)),
             }
@@ -280,7 +280,7 @@ impl Engine {
                     .as_ref()
                     .and_then(|it| self.leader.disconnects.get(it));
                 match task.status {
-                    // The host may have been upgraded or cleaned up while it was away.
+                    // Repeat the build if the host has disconnected since: it may have been upgraded or cleaned up.
                     ScheduleStatus::Finished => left.is_some_and(|at| now.mono.since(*at) < age),
                     ScheduleStatus::Lost if cause(task) != Some(Cause::MissingUser) => {
                         age >= timeouts::INTERRUPTED_BUILD_RETRY

@@ -26,7 +26,7 @@ pub(crate) fn trigger(
     let cron = step.tables.cron_job(job).cloned()?;
     let tasks: Vec<_> = step.tables.active_tasks_of_job(job).cloned().collect();
     let mut policy = cron.job.cron_collision_policy;
-    // An instance whose host is down must not keep the others from being backed up.
+    // A backup task stays pending while its host is down. Replace that run, so that the other instances are backed up.
     if cron.job.task.runtime.backup.is_some() && tasks.iter().all(|it| !it.status.is_assigned()) {
         policy = CronCollisionPolicy::KillExisting;
     }

@@ -76,7 +76,8 @@ pub fn check_port_conflicts(tables: &Tables, config: &TaskConfig) -> Result<(), 
     }
     let updates = tables.updates().active().map(|record| record.update());
     let groups = updates.flat_map(|update| update.initial.iter().chain(&update.desired));
-    // A deploy that gives up a domain returns while its old tasks are still exiting.
+    // A deploy that gives up a domain returns before its old tasks exit.
+    // They must not block the role's next job from taking that domain.
     let is_leaving = |task: &ScheduledTask| {
         task.status == ScheduleStatus::Killing
             && task.job().role() == config.job.role()
@@ -102,7 +103,7 @@ pub fn check_port_conflicts(tables: &Tables, config: &TaskConfig) -> Result<(), 
 
 /// Checks the ports of other roles' jobs that are stopped or scaled to zero. Their clients must not reach this job.
 pub(crate) fn check_kept_ports(tables: &Tables, config: &TaskConfig) -> Result<(), PortConflict> {
-    // Earlier releases let a job take such a port, and it must remain deployable.
+    // Earlier releases let a job take a stopped job's port. A job that already has one must remain deployable.
     let own = tables.stored_record(&config.job).filter(|it| {
         it.is_idle()
             || tables.active_tasks_of_job(&config.job).next().is_some()
@@ -111,7 +112,7 @@ pub(crate) fn check_kept_ports(tables: &Tables, config: &TaskConfig) -> Result<(
     let records = tables.stored_records();
     for record in records.filter(|it| it.is_idle() && it.key().role() != config.job.role()) {
         let (job, current) = (record.key(), record.current());
-        // The deploy that starts the job may yet be rolled back.
+        // While an update starts the idle job, its previous version keeps its ports too, in case of a rollback.
         let previous = tables
             .updates()
             .active_of(job)

@@ -29,7 +29,7 @@ fn times(step: &Step<'_>, config: &Arc<TaskConfig>) -> Vec<u64> {
     if step.context.level < LEVEL {
         return vec![0; files.len()];
     }
-    // An update leaves these instances running, so the others must match them.
+    // An update does not replace tasks that already have this configuration, so new tasks must get their file times.
     let tasks = step.tables.active_tasks_of_job(&config.job);
     let staying = tasks.filter(|it| it.config.is_service && it.status != ScheduleStatus::Killing);
     let mut running = Vec::from_iter(staying.map(|it| &it.config));

@@ -162,7 +162,7 @@ pub(crate) fn instances(
     config: &TaskConfig,
 ) -> BTreeSet<InstanceId> {
     let mut vacancies = Vacancies::new(tables, connections, &config.job);
-    // An unplaced instance is needed only if it has a host.
+    // Otherwise `claim` would keep the first unplaced instance even if no host is vacant for it.
     vacancies.is_served = true;
     let tasks = tables.active_tasks_of_job(&config.job);
     let kept = tasks.filter(|task| match &task.host {
@@ -316,7 +316,7 @@ fn review(step: &mut Step<'_>, connections: &Connections, job: &JobKey) {
     end_replaced_tasks(step, connections, job);
     let tables = &step.tables;
     let update = tables.updates().active_of(job).map(|it| it.status());
-    // Nothing would restore an instance for as long as the update is paused.
+    // Remove no instance while an update is paused: none is added during an update, even if its host returns.
     if update.is_some_and(|it| !it.is_rolling()) {
         return;
     }

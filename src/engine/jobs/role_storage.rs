@@ -41,7 +41,7 @@ fn check_growth(
     [before, after]: [u64; 2],
 ) -> Result<(), Reply> {
     let share = step.context.options.max_role_storage;
-    // A role at its limit must still be able to fix a job or rotate a secret.
+    // An existing job or secret may use twice the share, so that a role at its limit can still fix or rotate it.
     if after <= before.max(share.saturating_mul(if exists { 2 } else { 1 })) {
         return Ok(());
     }

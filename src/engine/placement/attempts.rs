@@ -74,7 +74,8 @@ impl<'a> GroupSearch<'a> {
             (search.scan.seen, search.scan.rejected) = (0, 0);
             (search.scanned, search.nearest) = (now.mono, NearestFit::default());
         }
-        // A task that has left a rack lifts the limit for all hosts in it, although they have not changed.
+        // A limit constraint's count has fallen, as when a task leaves a rack.
+        // Rescan, since unchanged hosts may now fit.
         if let (Some(limits), Some(before)) = (&search.limits, &group.limits)
             && limits.is_below(before)
         {
@@ -133,7 +134,7 @@ impl<'a> GroupSearch<'a> {
         };
         // A task starts sooner on a host that has its build. After a drain, it prefers a host that passed the probe.
         if self.demand.config.runtime.has_build() || follows_drain(room.tables, task) {
-            // The hosts that this pass skips have not vetoed the group, so its progress is discarded.
+            // Use a copy of the scan state, or the full search below would treat the hosts skipped here as rejected.
             let (mut nearest, mut scan) = (NearestFit::default(), self.scan.clone());
             if let Some(host) = search(true, &mut nearest, &mut scan) {
                 return Placement::Host(host);
@@ -375,7 +376,7 @@ pub(crate) fn free_ports(
     };
     let rng = &mut step.context.rng;
     let mut ports = assign_ports(&config.port_names, &agent_host.ports, taken, rng)?;
-    // In a private network, the agent substitutes the targets.
+    // In a private network, the task keeps its host ports here, and the agent substitutes the fixed `target` ports.
     if config.runtime.has_private_network() {
         return Some(ports);
     }

@@ -155,7 +155,7 @@ impl Holds {
             return false;
         };
         let desired = record.update().desired.as_ref().map(|it| &it.config);
-        // A task of the old version has its own room.
+        // Only the update's new tasks run within holds. An old task frees its resources when it exits.
         if desired != Some(&task.config) {
             return false;
         }
@@ -168,7 +168,7 @@ impl Holds {
         if !is_eligible(tables, task) {
             return false;
         }
-        // With `overlap`, the instance already has its other task.
+        // A secondary task's instance is represented by another task, which decides whether a hold is needed.
         if task.is_secondary {
             return self.is_needed(tables, &key_of(task), needs(&task.config, self.overhead));
         }

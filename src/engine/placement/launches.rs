@@ -44,7 +44,7 @@ impl Engine {
         {
             // A task that the previous leader assigned was never counted.
             *count = count.saturating_sub(1);
-            // Reopening just below the limit would retry all groups after every single start.
+            // A busy host reopens at half the limit. Just below the limit, every task start would retry all groups.
             if *count <= limit / 2 && busy.remove(agent) {
                 self.leader.hosts.touch(agent);
                 if self.leader.pending.len() <= MAX_RETRIED_GROUPS {

@@ -153,7 +153,7 @@ impl Engine {
             if group.limits.is_none() {
                 return false;
             }
-            // Rechecking the limits also counts as work.
+            // Comparing the limit counts takes time too, so report it as work although no search follows.
             if !group.have_limits_fallen(&self.leader.limit_counts, &self.head) {
                 return true;
             }
@@ -184,7 +184,7 @@ impl Engine {
     }
 
     fn has_waited(&self, task: &ScheduledTask, now: Now) -> bool {
-        // A secondary task gets its room from the task that it replaces.
+        // A replacement never preempts other jobs: if it does not fit, the update stops the old task to make room.
         if task.is_secondary {
             return false;
         }

@@ -46,7 +46,7 @@ impl Reservations {
 
     /// Returns the host that is reserved for a task's instance.
     pub(super) fn host_of_instance(&self, task: &ScheduledTask) -> Option<&AgentId> {
-        // Every placement asks, so the key is built only during updates.
+        // This runs for every placement, so avoid cloning the job key unless an update has reserved a host.
         if self.for_instances.is_empty() {
             return None;
         }

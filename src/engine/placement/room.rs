@@ -108,13 +108,13 @@ impl<'a> Room<'a> {
             Claimant::Unpinned { group } | Claimant::Pinned { group } => group != owner,
             // The instance takes back the room that its old task had.
             Claimant::Returning => false,
-            // Even the owner must use the room of its earlier victims before it kills more here.
+            // Even the group that reserved this host must use the room of its earlier victims before it preempts more.
             Claimant::Preemptor => true,
         }
     }
 
     fn is_reserved_for_instance(&self, agent: &AgentId, claimant: Claimant) -> bool {
-        // Without update affinity, only per-host instances have reservations, and those share their hosts.
+        // Without update affinity, only per-host jobs reserve hosts, and they must not keep other jobs off them.
         if self.options.update_affinity.is_none() {
             return false;
         }

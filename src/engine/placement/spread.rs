@@ -52,7 +52,7 @@ impl<'a> Spread<'a> {
         let new: Vec<_> = secondary
             .filter(|it| it.status != ScheduleStatus::Killing)
             .collect();
-        // All tasks of a new job are in this group, so none has a host.
+        // If all of the job's tasks are pending, as in a new job, none has a host to count.
         if active <= self.pending && new.is_empty() {
             return Some(counts);
         }

@@ -18,7 +18,8 @@ const PRUNE_BATCH_SIZE: usize = 1_000;
 const SCAN_BATCH_SIZE: usize = 10_000;
 
 fn outcome(tables: &Tables, task: &ScheduledTask) -> Outcome {
-    // Without its retry, a failed attempt would appear to be the result of its run.
+    // Rank a retry like the failed attempt before it.
+    // If the retry were pruned first, a successful run would look failed.
     if !task.config.is_service
         && task
             .ancestor

@@ -69,7 +69,7 @@ impl Engine {
             return false;
         }
         if routes.last.is_none() {
-            // A blank log may have replaced a lost one. Its tasks keep running, and so must their routes.
+            // If a blank log has replaced a lost one, the old tasks still run. An empty table would drop their routes.
             return !self.committed.is_blank() || self.context.kills_unknown;
         }
         let version = self.committed.version();
@@ -192,7 +192,8 @@ fn task_routes(
     absent: &BTreeSet<AgentId>,
 ) -> BTreeMap<u16, Route> {
     let switched = switched_jobs(tables);
-    // A task that has been killed to make room keeps its route until it really stops.
+    // An old task that was killed to make room for its unplaced replacement is secondary,
+    // but stays in the table until it has stopped.
     let is_routed = |task: &&Arc<ScheduledTask>| {
         let successor = || tables.active_instance(task.job(), task.instance);
         !task.is_secondary
@@ -265,7 +266,8 @@ fn role(tables: &Tables, task: &ScheduledTask, switched: &BTreeSet<&JobKey>) -> 
         return Role::Ordinary;
     }
     let is_fallback = if is_back {
-        // Its standby may be gone. Batches that have passed keep their traffic, which the others could not carry.
+        // In a rollback, a task of the rejected version becomes a fallback even if its standby is gone. Instances that
+        // have passed their watch keep their traffic, which the others could not carry.
         update.initial_config(instance) != Some(&task.config)
             && !record.has_action(instance, UpdateAction::Updated)
     } else {
@@ -350,7 +352,8 @@ fn routed_until(task: &ScheduledTask) -> Option<Timestamp> {
     if !task.is_secondary {
         return task.last_event_at();
     }
-    // A task that is stopped to make room becomes secondary as it is killed.
+    // If no second task fits, an update hands over and kills the old task in one step. That task ends as a secondary
+    // one, but had the route until the kill.
     let mut events = task.events.iter();
     // A cancelled replacement that never ran had no route.
     events.find(|it| it.status == ScheduleStatus::Running)?;
@@ -413,7 +416,8 @@ fn add_backend(
     absent: &BTreeSet<AgentId>,
 ) {
     use ScheduleStatus::{Draining, Killing, Lost, Partitioned, Preempting, Restarting, Running};
-    // A kill order has not reached an unreachable agent, but a user who kills a task wants no more traffic to it.
+    // A task on an unreachable host may still serve, since no kill order has reached it. Keep it as a fallback if an
+    // update killed it, but not if a user did.
     let may_serve = || {
         let mut events = task.events.iter();
         events.clone().any(|it| it.status == Running)
@@ -428,7 +432,7 @@ fn add_backend(
         }
         _ => false,
     };
-    // Its host knows when it has recovered, even if there is no leader by then.
+    // List an unready running task as a fallback, so that its host can use it once it recovers, even without a leader.
     let is_unready = !is_fallback && !readiness.is_ready(task);
     if is_unready && (task.status != Running || task.is_secondary) {
         return;

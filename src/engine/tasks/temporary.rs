@@ -123,7 +123,7 @@ pub(crate) fn must_wait(step: &Step<'_>, command: &Command, reply: &Reply) -> bo
             is_source_dead: true,
             ..
         } => return false,
-        // The pin must not move alone because the source is about to reconnect.
+        // No copy task has started. If the source host is only reconnecting, the pin would move without the data.
         TemporaryKind::Move { .. } => step.tables.job(&command.key).is_none(),
         _ => false,
     };
@@ -169,7 +169,7 @@ pub(crate) fn launch(
     host: &AgentHost,
     reason: Reason,
 ) -> Result<(), Reply> {
-    // The agent detects a port that a stray still holds.
+    // Ignore the ports of strays here: the agent detects a port that one still holds.
     let ports = free_ports(step, config, host, &Strays::default());
     let exhausted = || Reply::invalid(format!("Host {} has too few free ports.", host.host));
     let ports = ports.ok_or_else(exhausted)?;
@@ -324,7 +324,7 @@ impl Engine {
                 .is_some_and(|it| *it.state() != JobState::Killed);
             let kept = if exists { HISTORY_PER_JOB } else { 0 };
             history.sort_by_key(|it| Reverse(it.last_event_at()));
-            // An old probe would mislead placement.
+            // Keep no history of probes: placement after a later drain would prefer hosts by their outdated results.
             let (probes, history): (Vec<_>, Vec<_>) = history
                 .into_iter()
                 .partition(|it| it.config.runtime.is_probe());

@@ -136,7 +136,7 @@ impl ActiveUpdates {
         if rolling.updater.is_working(task.instance) {
             self.mark(task.job().clone(), Some(task.instance));
         } else if task.is_secondary {
-            // The next batch of a switch may be waiting for its room.
+            // The next batch of a switch may be waiting for the room that this secondary task frees when it exits.
             self.mark(task.job().clone(), None);
         }
     }

@@ -23,7 +23,7 @@ fn needs_build_first(
     if record.status() != UpdateStatus::RollingForward {
         return false;
     }
-    // The wait only precedes the first change of an instance.
+    // An update waits for the build only before it changes its first instance.
     if !record.instance_events().is_empty() {
         return false;
     }
@@ -32,7 +32,7 @@ fn needs_build_first(
     if update.initial.is_empty() {
         return false;
     }
-    // A wait that has begun needs its closing event, even if the drain that caused it is over.
+    // Once the update waits, it must record the end of the wait, even if the drain that required the build is over.
     if was_waiting {
         return true;
     }

@@ -39,7 +39,8 @@ impl UpdatedJob<'_> {
                 new
             };
         }
-        // A switch waits between its batches instead, so that an open connection does not delay its verdict.
+        // A switch waits for stopping tasks between batches, not here. Otherwise an open connection to an old task
+        // would delay the result of the watch.
         if self.record.update().settings.switch {
             return task;
         }
@@ -70,7 +71,7 @@ impl UpdatedJob<'_> {
         if old.status != ScheduleStatus::Running || self.engine.is_reported_unready(old) {
             return true;
         }
-        // In a rollback, `old` runs the version that is being withdrawn.
+        // In a rollback, `old` runs the rejected version, so hand over without the minimum wait.
         if self.record.status() == UpdateStatus::RollingBack {
             return true;
         }
@@ -91,11 +92,13 @@ impl UpdatedJob<'_> {
         if pending_for < timeouts::OVERLAP_PENDING_MIN {
             return false;
         }
-        // Giving up an instance that was lost with its host frees no room, and drops its route.
+        // `old` is pending, but its predecessor may still serve on an unreachable host. Stopping `old` would free no
+        // room, and would drop that route.
         if old.agent.is_none() && self.availability(old) == Availability::Unknown {
             return false;
         }
-        // A long wait alone does not disprove the forecast: a missing host or secret may have only just arrived.
+        // Override a forecast of free room only if placement has vetoed `new`. A long wait alone may be due to a host
+        // or secret that has only just arrived.
         let is_overdue = pending_for >= timeouts::OVERLAP_PENDING_MAX && self.was_vetoed(new);
         if !is_overdue && self.has_room_for(new) {
             return false;

@@ -44,7 +44,8 @@ fn watches_processes(record: &UpdateRecord, task: &ScheduledTask) -> bool {
     if !update.settings.is_guarded() || resumed(record.status()) != UpdateStatus::RollingForward {
         return false;
     }
-    // Added instances replace nothing that works, and may be waiting for a job that is deployed later.
+    // An update that only adds instances puts no working task at risk, and its processes may be failing only until a
+    // job that they need is deployed.
     if update.initial.is_empty() {
         return false;
     }
@@ -69,7 +70,7 @@ fn counted_failures(task: &Task, process: &Process, latest: &ProcessFailure) -> 
             return 0;
         }
     }
-    // The failure that makes a streak a crash loop is the first to count.
+    // Ignore consecutive failures until there are `LOOP_FAILURES`, which make a crash loop and count as one.
     (latest.streak + 1).saturating_sub(LOOP_FAILURES as u32)
 }
 

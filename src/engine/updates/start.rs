@@ -104,7 +104,7 @@ fn planned(step: &mut Step<'_>, request: &UpdateRequest, diff: &Diff, user: &str
         (settings.guarded, settings.progress_deadline_secs) = (None, None);
     }
     if request.config.runtime.is_per_host {
-        // A version that fails on every host must not pass, however few hosts there are.
+        // Tolerate fewer failures than there are hosts, or a version that fails on all of them would pass.
         let hosts = step
             .context
             .connections

@@ -36,7 +36,8 @@ fn is_superseded(tables: &Tables, record: &UpdateRecord) -> bool {
     if !record.status().is_active() {
         return false;
     }
-    // Releases that set `guarded` lose no updates. Theirs would only look superseded if the clock was set back.
+    // Only releases from before the `guarded` field could lose an update. One that has the field would look superseded
+    // only if the clock was set back.
     if record.update().settings.guarded.is_some() {
         return false;
     }

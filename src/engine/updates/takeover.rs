@@ -105,7 +105,7 @@ fn inherit(diff: &mut Diff, previous: &JobUpdate, count: u32) {
     let new = previous.desired.iter().flat_map(|group| group.instances());
     for instance in new.filter(|id| previous.initial_config(*id).is_none()) {
         match previous.initial.first() {
-            // Without an earlier version, a rollback keeps what runs now.
+            // `previous` only added instances, so there is no earlier version, and a rollback keeps what runs now.
             None if instance >= count || diff.update.contains_key(&instance) => {}
             // `previous` added the instance and this update removes it. A rollback gives it the version that passed.
             Some(earlier) if instance >= count => {

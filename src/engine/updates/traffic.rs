@@ -76,7 +76,7 @@ impl UpdatedJob<'_> {
             return false;
         }
         match task.status {
-            // The requests that were cut off with a host are no fault of the version.
+            // Requests to a task on an unreachable host fail through no fault of the new version.
             ScheduleStatus::Running => self.is_reachable_task(task),
             // A task from before this update failed in an earlier deploy, for a reason that may have been fixed.
             ScheduleStatus::Failed | ScheduleStatus::Finished => {
@@ -111,7 +111,8 @@ impl UpdatedJob<'_> {
             }
         }
         if self.has_new_leader() {
-            // Only the previous leader knew which hosts had requests.
+            // A new leader does not know which hosts had requests,
+            // so every host that has yet to connect counts as silent.
             let unseen = self
                 .engine
                 .head
@@ -157,7 +158,7 @@ impl UpdatedJob<'_> {
         if !is_clearly_worse(new, old) {
             return None;
         }
-        // An old version that neither runs nor has answered anything would be no improvement.
+        // Do not roll back to an old version that has neither a running task nor any counted requests.
         let (tables, update) = (&self.engine.head, self.record.update());
         let job = &update.key.job;
         let mut tasks = tables

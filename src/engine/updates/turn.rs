@@ -77,7 +77,7 @@ impl Engine {
         }
         let view = UpdatedJob::new(self, &record, now);
         if update.settings.switch && view.is_batch_ready() {
-            // The last replacement to become ready lets all of them take over.
+            // A switch hands over its whole batch at once, so evaluate all replacements when the last one is ready.
             instances.extend(view.replacements().map(|task| task.instance));
         }
         let turn = rolling.updater.evaluate(instances, &view);
@@ -302,7 +302,7 @@ fn replace(
 ) {
     let (instance, settings) = (task.instance, &record.update().settings);
     let next = rolling.updater.target(instance).cloned();
-    // In a switch, the updater has already found that no replacement can start.
+    // A switch starts its replacements earlier. If this instance has none by now, none can start beside its task.
     let tries_overlap = settings.overlap && !settings.switch;
     if tries_overlap
         && let Some(next) = &next

@@ -56,7 +56,7 @@ impl<'a> UpdatedJob<'a> {
     fn is_reachable(&self, agent: &AgentId) -> bool {
         match self.engine.leader.hosts.get(agent) {
             Some(host) => host.connected,
-            // Mesos does not announce a host that has nothing to offer.
+            // Only on Mesos is an unknown host assumed reachable: Mesos does not announce a host with nothing to offer.
             None => {
                 let options = &self.engine.context.options;
                 options.agent_reconnect_timeout.is_none() || InjectedBug::TrustUnseenAgents.is_on()
@@ -208,13 +208,13 @@ impl JobView for UpdatedJob<'_> {
     }
 
     fn will_place(&self, task: &ScheduledTask) -> bool {
-        // Another instance's replacement may have taken the room, which returns at its handover.
+        // Another instance runs two tasks during its overlap, and frees the room of one after its handover.
         let mut secondary = self.engine.head.secondary_tasks(task.job());
         if secondary.any(|other| other.instance != task.instance && other.agent.is_some()) {
             return true;
         }
         let forecast = self.forecast();
-        // Each instance with data needs its own host, so the forecast for another does not apply.
+        // A pinned task fits only on the host of its data, so it cannot use the result cached for its configuration.
         if self.engine.head.is_pinned(task) {
             return forecast.will_place(task);
         }
@@ -256,7 +256,7 @@ impl JobView for UpdatedJob<'_> {
     }
 
     fn is_on_failed_host(&self, task: &ScheduledTask) -> bool {
-        // The tasks of other jobs can move to another host.
+        // Only per-host instances are skipped on a failed host. Others can move to another host.
         if !task.config.runtime.is_per_host {
             return false;
         }
@@ -278,8 +278,8 @@ impl JobView for UpdatedJob<'_> {
     }
 
     fn can_start_beside(&self, task: &ScheduledTask, config: &TaskConfig) -> bool {
-        // On an unreachable host, a task may be running whatever its last known state. Plain `overlap` may stop such a
-        // task first, within its batch size, but the batch of a switch has all instances.
+        // Treat a task on an unreachable host as serving, whatever its last state. A switch has all instances in one
+        // batch, so unlike plain `overlap` it could otherwise stop all such tasks at once.
         let is_cut_off = task.agent.is_some() && !self.is_reachable_task(task);
         if !is_cut_off && !overlap::may_be_serving(task) {
             return false;

@@ -228,7 +228,7 @@ fn restart(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply,
     let settings = record.current().settings.clone();
     let mut settings = settings.unwrap_or_else(|| default_settings(&config));
     settings.max_failed_instances = 0;
-    // Without old tasks to return to, a rollback would only restart working instances again.
+    // Only a switch keeps old tasks to return to. Any other rollback would just restart working instances again.
     settings.rollback_on_failure = settings.switch;
     if !settings.switch {
         settings.strategy = UpdateStrategy::Queue { group_size: 1 };
@@ -459,7 +459,7 @@ pub(crate) fn stop_all(step: &mut Step<'_>, user: &str) {
         };
         // The caller has checked the feature level, and an active update can always be aborted.
         drop(stop(step, &record, user));
-        // A job that waits for its first host counts as not running.
+        // `stop` leaves a per-host job without tasks active, so it would start as soon as a matching host joins.
         if per_host::is_per_host(&tables, job) && *record.state() == JobState::Active {
             let instances = InstanceRange::of(tables.active_instances(job));
             set_state(
@@ -519,7 +519,8 @@ fn remove(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, 
     stop(step, record, user)?;
     set_state(step, key, JobState::Killed);
     application::set(step, record, None);
-    // Otherwise, whether a deploy runs the job again would depend on when the record is pruned.
+    // A deploy skips a batch job that has succeeded. Forget the success now, so that a removed job runs again whether
+    // or not its record has been pruned.
     for version in record.versions() {
         if version.kind() == JobKind::Batch && version.is_good {
             super::failures::set_good(step, JobVersion::clone(version), false);

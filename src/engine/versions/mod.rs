@@ -211,7 +211,8 @@ fn submit(step: &mut Step<'_>, mut new: JobVersion) {
         return apply(step, VersionOp::Put(Arc::new(new)));
     };
     let current = record.current();
-    // Ending an update has made the target of a revert current. Without a number, a repeated revert would go on.
+    // A revert that aborts an update finds its target already current. Record it as a new version anyway, or a repeated
+    // revert would not be recognized and would go back further.
     let ends_update = new.reverts_to != 0 && record.newest().outcome == VersionOutcome::Aborted;
     if current.matches(&new.job) && !ends_update {
         let mut merged = JobVersion::clone(current);

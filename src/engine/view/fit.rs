@@ -43,7 +43,8 @@ impl Forecast {
         let mut found = (Remedy::Waiting, obstacle(Remedy::Nothing, count)?);
         let constraints = config.constraints.iter();
         let limits = constraints.filter(|it| matches!(it.kind, ConstraintKind::Limit(_)));
-        // With several limits, another choice of hosts may fit more instances. Revocable resources come and go.
+        // A failed trial is no proof with several limit constraints, where another choice of hosts may fit more
+        // instances, or with revocable resources, which vary over time.
         let is_uncertain = limits.count() > 1 && obstacle(Remedy::Nothing, 1).is_none();
         if is_uncertain || self.has_unseen_hosts() || is_revocable(config, &self.options) {
             // Right after a failover, an agent that is about to connect may have the room.
@@ -161,7 +162,7 @@ impl<'a> Trial<'a> {
         let no_users = BTreeSet::new();
         let mut host = agent_host.candidate();
         if self.assumed >= Remedy::Waiting {
-            // Maintenance ends, and the operator creates the role's user.
+            // Assume that, given time, maintenance ends and the operator creates the role's user.
             host.mode = MaintenanceMode::None;
             host.missing_users = &no_users;
         }
@@ -193,7 +194,7 @@ impl<'a> Trial<'a> {
         {
             return Some(conflict.port);
         }
-        // An earlier instance of this trial has all of the job's fixed ports.
+        // This trial has already placed an instance on the host, which takes the job's fixed ports.
         if self.used.contains_key(agent) {
             return config.runtime.fixed_ports().next();
         }

@@ -229,7 +229,7 @@ impl PendingReasons<'_> {
             let most = self.most.get_or_init(|| view.max_resources());
             return most.explain_all(&group.reasons, &need);
         };
-        // Only the host of its data counts.
+        // A pinned task can run only on the host of its data, so report that host's free resources.
         let is_open = |it: &&AgentView| it.connected && it.mode == MaintenanceMode::None;
         let host = view
             .agents

@@ -24,7 +24,7 @@ case "$1" in *[!\|]\|[!\|]*) set -o pipefail; esac; eval "$1""#;
 /// The command has a reference that the task cannot resolve.
 pub fn words(owner: &Order, command: &str) -> io::Result<Vec<String>> {
     let mut command = command.to_owned();
-    // Otherwise the executor resolves them.
+    // In a task of `aurora run`, the executor resolves the command's references itself.
     if !is_run(owner) {
         command = reference_values(owner)
             .map_err(io::Error::other)?
@@ -80,7 +80,7 @@ pub(super) fn drain(to: &mut dyn Write) -> Result<(), Error> {
 /// Runs the restore command on what `produce` writes.
 pub(super) fn feed(produce: impl FnOnce(&mut dyn Write) -> Result<(), Error>) -> Result<(), Error> {
     run(|mut input, mut output| {
-        // Database clients echo every statement.
+        // Discard the command's output, since database clients echo every statement.
         thread::Builder::new().spawn(move || io::copy(&mut output, &mut io::sink()))?;
         produce(&mut input)
     })

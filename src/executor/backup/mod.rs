@@ -71,7 +71,7 @@ impl Subject {
 
     fn restic(&self) -> Result<Restic, Error> {
         let repository = Repository::parse(&env::var(Backup::VARIABLE).unwrap_or_default())?;
-        // One in the sandbox or in /tmp would work, and vanish with the task.
+        // A local repository must be in a host path. In the sandbox or /tmp, it would vanish with the task.
         if let Some(path) = repository.local_path()
             && (!self.host_paths.iter().any(|it| path.starts_with(it))
                 || path.components().any(|it| it == Component::ParentDir))

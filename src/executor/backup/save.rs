@@ -44,7 +44,8 @@ struct Run<'a> {
 impl<'a> Run<'a> {
     fn open(subject: &'a Subject) -> Result<Self, Error> {
         let restic = subject.restic()?;
-        // One that has vanished, as when its disk is not mounted, must not be replaced unnoticed.
+        // If a repository that was used before has vanished,
+        // as when its disk is not mounted, fail instead of creating an empty one.
         if subject.claim.backup.repository == restic.address_checksum() {
             restic.open()?;
         } else {
@@ -104,10 +105,10 @@ impl<'a> Run<'a> {
                 say(&format!("Saved {key}."));
             }
         }
-        // The copy counts even if the task is killed from here on.
+        // Report now, so that the backup is recorded even if the task is killed during the cleanup below.
         report(record)?;
         let may_delete = backup.keep != Retention::default();
-        // An accepted directory has no identity until its job starts.
+        // Delete no snapshots while the directory has no identity, as between `--accept` and the job's next start.
         if may_delete && claim.id != 0 {
             self.forget_passes()?;
             // Inconsistent copies must not displace the last good one.
@@ -130,7 +131,7 @@ impl<'a> Run<'a> {
     /// Returns whether the copy is good.
     fn copy_files(&mut self, options: &[&str]) -> Result<bool, Error> {
         let mut previous = self.pass(options)?;
-        // Writes through a memory map need not change the times of a file, so only its content tells.
+        // Writes through a memory map need not change a file's times, so `--force` makes restic read the content again.
         let rereads = format!("--force={}", !self.subject.backup.allows_changes);
         for _ in 0..RETRIES {
             let tag = format!("{PREVIOUS_TREE}={}", previous.tree);

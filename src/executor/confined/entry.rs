@@ -176,7 +176,8 @@ impl Entry {
             if let Some(name) = pending.pop() {
                 if !remove_leaf(&current, &name)? {
                     if !rustix::process::geteuid().is_root() {
-                        // It may be closed even to its owner. If it belongs to another user, the removal fails.
+                        // The directory's mode may deny even its owner access.
+                        // If chmod fails, the removal reports the error.
                         fs::chmodat(&current, &name, Mode::RWXU, AtFlags::empty())
                             .unwrap_or_default();
                     }

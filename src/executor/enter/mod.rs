@@ -118,7 +118,8 @@ impl ExecTarget {
         let mut order = Order::decode(&order).map_err(io::Error::other)?;
         let flags = ExecutorFlags::of_text(&order.flags).map_err(io::Error::other)?;
         let RootSpec { image, view, .. } = RootSpec::read()?.unwrap_or_default();
-        // ORDER: while the host's files are visible.
+        // ORDER: before entering the task's namespaces,
+        // because the advice looks for host files that the task cannot see.
         let explain = |view: &HostView| {
             as_user(&order.identity, || Ok(view.explain(&words.join(" ")))).ok()?
         };

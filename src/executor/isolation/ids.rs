@@ -105,7 +105,7 @@ impl BackupNamespace {
 
     /// Makes this process the namespace's root, and returns that user.
     pub(super) fn enter(&self, role: &Identity) -> io::Result<Identity> {
-        // ORDER: the groups have no IDs inside.
+        // ORDER: set the role's groups before entering the user namespace, which does not map their IDs.
         setgroups(&Vec::from_iter(
             role.groups.iter().copied().map(Gid::from_raw),
         ))?;

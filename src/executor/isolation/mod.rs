@@ -64,7 +64,7 @@ impl Restrictions {
         Self {
             capabilities,
             namespace,
-            // A host without user namespaces has no data of images either.
+            // Ignore a failure: a host without user namespaces has no files of image users for a backup to map.
             backup: root
                 .backup
                 .as_ref()

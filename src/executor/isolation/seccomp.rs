@@ -160,7 +160,7 @@ fn return_if_any(values: &[u32], action: u32) -> Vec<sock_filter> {
     let offset = |count: usize| u8::try_from(count).expect("the lists are short");
     let mut sorted = values.to_vec();
     sorted.sort_unstable();
-    // Built backwards, so that its length is the distance to its end.
+    // The filter is built backwards, so that its current length is the jump distance to its end.
     let mut filter = vec![statement(libc::BPF_RET, action)];
     for (groups_after, group) in sorted.chunks(GROUP_SIZE).rev().enumerate() {
         for (values_after, value) in group.iter().rev().enumerate() {
@@ -212,8 +212,8 @@ fn denials(
 }
 
 pub(super) fn default_filter() -> Vec<sock_filter> {
-    // libc falls back to older calls only after ENOSYS. A filter cannot read the flags of `clone3`. The limit also
-    // covers the x32 ABI.
+    // Calls above `NEWEST_CALL`, including the x32 ABI, and `clone3`, whose flags a filter cannot read, get ENOSYS.
+    // Only that error makes libc fall back to an older call.
     let missing = libc::SECCOMP_RET_ERRNO | libc::ENOSYS.unsigned_abs();
     let mut filter = vec![LOAD_CALL_NUMBER];
     filter.extend(return_if(libc::BPF_JGT, NEWEST_CALL, missing));

@@ -72,7 +72,7 @@ fn prepare(info: &Value, host: &str, flags: &ExecutorFlags) -> Result<Task, Stri
         fs::write(paths::ORDER, order.encode())
     };
     prepare_directory().map_err(|error| format!("Cannot prepare the sandbox: {error}"))?;
-    // ORDER: while the host's file system is still visible.
+    // ORDER: enable lingering before entering the container, which hides the host's systemd files.
     if linger::applies_to(&order.identity)
         && let Err(message) = linger::enable(&order.identity.user)
     {

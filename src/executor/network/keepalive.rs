@@ -50,7 +50,7 @@ impl Keepalive {
     ///
     /// The task has no helper, or has ended.
     pub fn open(task_directory: &Path, executor_host_pid: i32) -> io::Result<Self> {
-        // The helper has inherited this descriptor.
+        // The helper has inherited the executor's descriptor of the network namespace, and is found by it.
         let link = format!("fd/{}", NetworkRecord::read(task_directory)?.namespace);
         let namespace = fs::read_link(format!("/proc/{executor_host_pid}/{link}"))?;
         let holders = processes_by_link(&link)
@@ -163,7 +163,7 @@ impl Settings {
         sockopt::set_tcp_keepintvl(stream, self.interval)?;
         sockopt::set_tcp_user_timeout(stream, self.user_timeout_ms)?;
         sockopt::set_socket_keepalive(stream, true)?;
-        // ORDER: last, so that the time for which the connection has been idle counts.
+        // ORDER: set the idle time after enabling keepalive, so that the kernel counts the time already spent idle.
         Ok(sockopt::set_tcp_keepidle(stream, self.idle)?)
     }
 }

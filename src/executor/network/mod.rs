@@ -249,7 +249,7 @@ impl StartingHelper {
             .env_clear()
             .env("PATH", SYSTEM_PATH)
             .current_dir("/");
-        // Opened now, because the helper's `/dev` has no such file.
+        // Open /dev/null now, because `provide_tun` replaces the helper's `/dev` before it starts.
         let null = Stdio::from(File::options().write(true).open("/dev/null")?);
         command.stdin(exit_reader).stdout(null);
         spawn_helper(command, cgroup, errors_writer, || {
@@ -290,7 +290,7 @@ impl StartingHelper {
 /// Replaces `/dev` with one that has only a tun device for all users. The host's may be missing, or for root alone.
 /// Must be called in a new mount namespace.
 fn provide_tun() -> io::Result<()> {
-    // A private copy would keep file systems in use that the host unmounts.
+    // With private instead of slave mounts, this namespace would keep file systems in use that the host unmounts.
     change_mount("/", MsFlags::MS_REC | MsFlags::MS_SLAVE)?;
     mount_tmpfs(Path::new("/dev"), MsFlags::MS_NOSUID)?;
     fs::create_dir("/dev/net")?;

@@ -50,7 +50,7 @@ pub(crate) fn configuration_files(order: &Order, has_ipv6: bool) -> Vec<(&'stati
 ///
 /// The task has edited its file, which is then kept. [`io::ErrorKind::NotFound`] if it has none to update.
 pub fn update_resolver(task_directory: &Path, of_host: &[u8]) -> io::Result<()> {
-    // A task of root can change its directory.
+    // A task that runs as root can put symlinks into its task directory, so paths must resolve beneath it.
     let (directory, record) = (Root::beneath(task_directory)?, Path::new(paths::RESOLVER));
     let mut previous = Vec::new();
     directory.open_file(record)?.read_to_end(&mut previous)?;
@@ -61,7 +61,8 @@ pub fn update_resolver(task_directory: &Path, of_host: &[u8]) -> io::Result<()> 
     if wanted == previous {
         return Ok(());
     }
-    // The task's mount may be read-only. An overlay caches names but no contents, so the file is changed in place.
+    // Write to the overlay's upper directory, since the task's mount may be read-only. Change the file in place,
+    // because the overlay caches names and would miss a rename.
     let layer = directory.open(Path::new(paths::LAYER), OFlags::PATH)?;
     let flags = OFlags::RDWR | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let (path, resolve) = (format!("upper{RESOLVER_FILE}"), ResolveFlags::NO_SYMLINKS);

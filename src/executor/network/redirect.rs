@@ -180,7 +180,7 @@ impl PrivateNetwork {
         if self.installed.as_ref() == Some(&rules) {
             return Ok(());
         }
-        // ORDER: first, so that the next agent does not rely on it.
+        // ORDER: remove the record first, or a restarted agent could assume that the initial rules are still installed.
         fs::remove_file(&self.initial_rules).missing_ok()?;
         self.installed = None;
         let run = || super::enter(&self.namespace).and_then(|()| Ok(nft::run(&rules)?));
@@ -210,10 +210,11 @@ fn listen(ip: IpAddr) -> io::Result<TcpListener> {
         setsockopt(&socket, sockopt::Ipv6V6Only, &false)?;
     }
     setsockopt(&socket, sockopt::IpTransparent, &true)?;
-    // Connections inherit both. Without the first, they would keep the task from binding their port.
+    // Accepted connections inherit both options.
+    // Without SO_REUSEADDR, they would keep the task from binding their port.
     setsockopt(&socket, sockopt::ReuseAddr, &true)?;
     setsockopt(&socket, sockopt::TcpNoDelay, &true)?;
-    // In an engine's network, the forwarder may still have the listener of the previous agent.
+    // In a Docker container's network, the forwarder may still hold the listener from before an agent restart.
     setsockopt(&socket, sockopt::ReusePort, &true)?;
     let address = SockaddrStorage::from(SocketAddr::new(ip, LISTENER_PORT));
     bind(socket.as_raw_fd(), &address)?;

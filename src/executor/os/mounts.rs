@@ -74,7 +74,7 @@ impl Tree {
     }
 
     fn set_attributes(&self, flags: u64, namespace: u64) -> io::Result<()> {
-        // The host's later mounts would arrive writable.
+        // Make a read-only tree private: mounts that the host adds later would propagate into it as writable.
         let is_read_only = flags & libc::MOUNT_ATTR_RDONLY != 0;
         let propagation = if is_read_only { libc::MS_PRIVATE } else { 0 };
         // The fields of `struct mount_attr`: attr_set, attr_clr, propagation, userns_fd.

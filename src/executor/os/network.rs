@@ -40,7 +40,8 @@ pub(crate) fn spawn_helper(
     if let ForkResult::Parent { .. } = clone(cgroup.as_ref(), flags)? {
         return Ok(());
     }
-    // It must outlast a task that is signaled as a whole, and the reader of `errors` is closed once it has started.
+    // The helper must survive a signal to all of the task's processes,
+    // and a write to `errors` after the reader has closed.
     let signals = Signal::SIGHUP | Signal::SIGINT | Signal::SIGTERM | Signal::SIGPIPE;
     let block = move || Ok(signals.thread_set_mask()?);
     // SAFETY: the process is single-threaded, and `exec` does not fork.

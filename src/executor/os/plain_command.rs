@@ -62,7 +62,7 @@ impl PlainCommand {
     pub(super) fn exec(&self) -> Option<()> {
         let program = &self.words[0];
         let path = if program.contains('/') {
-            // `exec` would make the path absolute.
+            // Leave `exec ./program` to the shell, whose `exec` makes the path absolute.
             (program.starts_with('/') || !self.has_exec).then(|| program.clone())?
         } else {
             let directories = self.environment.get("PATH")?.split(':');

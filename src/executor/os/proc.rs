@@ -38,7 +38,7 @@ pub fn find(pid: i32, start_ticks: u64, task_dir: &Path) -> Option<ProcessStat> 
     // Root in a Docker container can write the checkpoint, and could therefore point at any host process.
     let is_trusted = !task_dir.join(crate::paths::CONTAINER).exists();
     let own = stat(pid).filter(|it| is_trusted && it.start_ticks == start_ticks);
-    // Saves a scan of all processes for each new task.
+    // Try the host PID that the executor has recorded, which saves a scan of all processes for each new task.
     let recorded = || {
         let link = fs::read_link(task_dir.join(crate::paths::HOST_PID)).ok()?;
         find_inside(
@@ -66,7 +66,7 @@ pub fn find_inside(
     };
     let mut same_time = all.iter().filter(|it| it.start_ticks == start_ticks);
     let found = same_time.find(|it| {
-        // An image's process 1 is the child of an executor that has the same PID.
+        // An image's init and its parent, the executor, can both be PID 1 in their namespaces. Select the parent.
         innermost_pid(it.pid) == Some(pid)
             && (it.parent <= 1 || innermost_pid(it.parent) != Some(pid))
             && (mentions_task_dir(it.pid, "cmdline") || mentions_task_dir(it.pid, "environ"))
@@ -120,7 +120,7 @@ fn children(pid: i32) -> Option<BTreeSet<i32>> {
                 Err(_) if !thread.exists() => break,
                 Err(_) => return None,
             };
-            // Only a child that follows a listed one can be omitted.
+            // An empty list needs no second read: the kernel can only omit a child that follows a listed one.
             if text.is_empty() {
                 break;
             }
@@ -137,7 +137,7 @@ fn children(pid: i32) -> Option<BTreeSet<i32>> {
 /// Returns the directories of a process's threads.
 fn threads(pid: i32) -> io::Result<Vec<PathBuf>> {
     let directory = PathBuf::from(format!("/proc/{pid}/task"));
-    // It has two links plus one per thread. Listing it costs several times as much as this check.
+    // The directory has two links plus one per thread, so 3 means a single thread. Listing it is several times slower.
     if directory.metadata()?.nlink() == 3 {
         return Ok(vec![directory.join(pid.to_string())]);
     }

@@ -214,7 +214,8 @@ impl PreExec {
         std::env::set_current_dir(&self.directory)?;
         // After switching user, which clears this setting. The shell must not outlive its executor.
         set_pdeathsig(Signal::SIGKILL)?;
-        // A nested process cannot see its parent, but is killed with the parent's namespace.
+        // Detect an executor that died before `set_pdeathsig`. A process in a nested PID namespace cannot see its
+        // parent, but is killed with the parent's namespace.
         if !self.is_nested && getppid() != self.parent {
             return Err(io::Error::from(io::ErrorKind::BrokenPipe));
         }

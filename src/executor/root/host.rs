@@ -51,7 +51,7 @@ pub(super) fn replace_root(sandbox: &Path, staging: &Path) -> io::Result<()> {
     let current = std::env::current_dir()?;
     let alias = staging.join(paths::HOST_SANDBOX_ALIAS.trim_start_matches('/'));
     mount_tmpfs(staging, MsFlags::empty())?;
-    // Otherwise the new root would appear in itself.
+    // Otherwise the recursive bind mounts below would include `staging`, and the new root would appear in itself.
     change_mount(staging, MsFlags::MS_UNBINDABLE)?;
     for entry in fs::read_dir("/")? {
         let entry = entry?;
@@ -77,7 +77,7 @@ pub(super) fn replace_root(sandbox: &Path, staging: &Path) -> io::Result<()> {
     fs::create_dir_all(&alias)?;
     mount(Some(sandbox), &alias, NONE, BIND, NONE).map_err(named(sandbox))?;
     chdir(staging)?;
-    // A file in the root directory would vanish with the task.
+    // Make the new root read-only: it is a tmpfs, so a file written there would vanish with the task.
     change_mount(
         ".",
         MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY,

@@ -118,7 +118,7 @@ impl ImageSpec {
         }
         let take_sandbox = || {
             let tree = take(&sandbox)?.restrict(false)?;
-            // An overlay cannot be mapped, so its layers are.
+            // An overlay cannot be ID-mapped. If the sandbox is one, `layers.mount` has mapped its layers instead.
             if let Some(mapping) = &mapping
                 && layers.layers.is_empty()
             {

@@ -38,10 +38,10 @@ impl HostView {
         let task = std::env::current_dir()?;
         let (layer, sandbox) = (task.join(paths::LAYER), task.join(paths::SANDBOX));
         create_directory(&layer, 0o700)?;
-        // On disk, because builds unpack large archives there.
+        // The task's /tmp is on disk instead of a tmpfs, because builds unpack large archives there.
         let temporary = create_directory(&layer.join(paths::TMP), 0o1777)?;
         let mut mounts = Mounts::new();
-        // Without their directory, PHP only warns, and nobody can log in.
+        // Provide PHP's session directory too. Without it, PHP only warns, and logins to the application fail.
         let sessions = PHP_SESSIONS
             .into_iter()
             .filter(|it| Path::new(it).is_dir() && !self.shows(Path::new(it)));
@@ -61,12 +61,13 @@ impl HostView {
         for path in own {
             root.create_directories(path).map_err(named(path))?;
         }
-        // Other users have no access to the masked settings.
+        // Only root could access the sensitive kernel files in /proc and /sys, so other users need no masks.
         if user.uid == 0 {
             system::mask("/")?;
         }
         root.create_directories(&sandbox).map_err(named(&sandbox))?;
-        // The executor reaches its files by relative paths, beneath a directory that has only the sandbox.
+        // Cover the task directory with one that has only the sandbox. The executor keeps the real one as its working
+        // directory, and reaches its files by relative paths.
         let target = root.open(&task, OFlags::PATH)?;
         let cover = Tree::take(&target)?.restrict(true)?;
         let own = attach(task_tree, target)?;
@@ -111,7 +112,7 @@ impl HostView {
                 .and_then(|it| attach(tree, it))
                 .map_err(named(path))?;
         }
-        // An earlier link may already lead there.
+        // Skip a path that already exists, as it may through a symlink that this loop has created.
         for (path, target) in self
             .links
             .iter()

@@ -149,7 +149,7 @@ impl RootSpec {
         if self.has_own_root() {
             Isolation::All
         } else if self.volumes.is_empty() {
-            // `enter` creates the namespace, in a way that needs neither root nor a recent kernel.
+            // `enter` creates the mount namespace later, in a way that needs neither root nor a recent kernel.
             Isolation::None
         } else {
             Isolation::Mounts
@@ -161,12 +161,12 @@ impl RootSpec {
         if self.isolation() == Isolation::None {
             return host::unshare();
         }
-        // The host's /proc is still mounted. The link only speeds up a search.
+        // Record the host PID while the host's /proc is mounted. If that fails, the agent scans all processes.
         drop(
             fs::read_link("/proc/self")
                 .and_then(|pid| std::os::unix::fs::symlink(pid, paths::HOST_PID)),
         );
-        // `paths` get the host's later mounts.
+        // An isolated task must see what the host mounts later below the job's `paths`.
         let propagation = if self.view.is_some() {
             MsFlags::MS_SLAVE
         } else {
@@ -189,7 +189,7 @@ impl RootSpec {
             std::env::current_dir()?,
             self.sandbox.clone().unwrap_or_default(),
         );
-        // Otherwise the owner of the files is not known yet.
+        // With an ID range, the layers are mounted later, once the image's user, who owns their files, is known.
         if self.ids.is_none() {
             layers.mount(&task, None)?;
         }
@@ -265,7 +265,7 @@ impl RootSpec {
             change_mount("/", flags | image::root_flags(self.ids))?;
         }
         if self.view.is_some() {
-            // Here, so that the task's processes still reach each other's.
+            // Restrict the executor instead of each process, so that the task's processes can share abstract sockets.
             scope_abstract_sockets()?;
         }
         Ok(())

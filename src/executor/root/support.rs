@@ -51,7 +51,7 @@ fn try_all(scratch: &Path, store: &Path, capability: &mut Capability) -> io::Res
         ))
     })?;
     change_mount("/", MsFlags::MS_REC | MsFlags::MS_PRIVATE)?;
-    // The store is created by the first pull.
+    // The store does not exist before the first pull, so test its nearest existing ancestor.
     let existing = store.ancestors().find_map(|it| File::open(it).ok());
     let store_tree = Tree::take_top(existing.ok_or(io::ErrorKind::NotFound)?);
     let store_tree = store_tree.and_then(|it| it.restrict(false)).map_err(|error| {
@@ -72,7 +72,7 @@ fn try_all(scratch: &Path, store: &Path, capability: &mut Capability) -> io::Res
         map_ids(&store_tree, &namespace, store)?;
         image.mount(&scratch.join("mapped"), Some((IDS, &namespace)), NO_SYNC)
     });
-    // Most hosts need only one mount to prove both.
+    // An ID-mapped mount proves both `ImageLayers` and `ImageUsers`. If it fails, test `ImageLayers` alone.
     if mapped.is_err() {
         image.mount(&scratch.join("plain"), None, NO_SYNC)?;
     }

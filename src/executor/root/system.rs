@@ -137,7 +137,7 @@ pub(super) fn mount_in_tmpfs(devices: Devices, sys: Option<Tree>) -> io::Result<
     })?;
     create_directory(Path::new("/dev"), 0o755)?;
     devices.mount(None)?;
-    // As a mount of its own, it stays writable.
+    // Bind /dev/shm onto itself, so that it stays writable when the root directory becomes read-only.
     let shared_memory = create_directory(Path::new(SHARED_MEMORY), 0o1777)?;
     Tree::take(&shared_memory)?.put(&shared_memory)?;
     match sys {
@@ -158,7 +158,7 @@ pub(super) fn take_sys_without_root() -> io::Result<Option<Tree>> {
 
 fn mount_sys() -> io::Result<()> {
     mount_new("/sys", "sysfs", READ_ONLY, None)?;
-    // The limits apply regardless.
+    // A failure is not fatal: the mount only lets the task read its limits, which apply regardless.
     if let Err(error) = mount_cgroups() {
         journal::note(format_args!("cannot mount {CGROUPS}: {error}"));
     }

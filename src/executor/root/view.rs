@@ -86,7 +86,8 @@ impl HostView {
         self.entries.retain(|it, visibility| match visibility {
             _ if !it.starts_with(&real) => true,
             Visibility::Private => true,
-            // The plan cannot know that /srv has the home, and so cannot warn about it.
+            // Granting a parent such as /srv keeps a home in it hidden. The deploy plan warns only about the usual
+            // locations of homes, so it could not warn about this one.
             Visibility::Hidden => *it != real && !Isolation::is_personal(&real),
             Visibility::ReadOnly | Visibility::Granted => false,
         });
@@ -185,7 +186,8 @@ impl HostView {
         if devices.any(|it| path.starts_with(Path::new("/dev").join(it))) {
             return None;
         }
-        // Granting its target would not make a hidden symlink appear. `grant` follows root's links to directories.
+        // Suggest a hidden symlink itself, since granting its target would not make it appear. Root's links to
+        // directories are exempt, because `grant` follows them.
         let links = path.ancestors().filter(|it| {
             it.is_symlink()
                 && !self.links.contains_key(*it)

@@ -95,9 +95,9 @@ impl TaskDefinition {
             return;
         }
         self.kill_wait = timeout;
-        // A worker is also stopped when another process of its task fails.
+        // The timeout also applies when a process is stopped because another process of its task has failed.
         self.finalization_wait = self.finalization_wait.max(timeout);
-        // The children of a worker do the work that it waits for.
+        // Signal only top-level processes: a queue worker, for example, waits for its children to finish their work.
         self.signals_all = false;
     }
 }

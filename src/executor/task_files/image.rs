@@ -147,11 +147,11 @@ impl ImageWriter<'_> {
     /// Runs `work` with the credentials that may write to `path`.
     fn write<T>(&self, path: &Path, work: impl Fn(&Root) -> io::Result<T>) -> io::Result<T> {
         if !self.order.container.has_image() {
-            // The root directory would be the host's.
+            // Without an image, the file would be written to the host's root file system.
             return Err(io::Error::other("an absolute path requires an image"));
         }
         let written = match create_as_root(self.users.ids(), || work(&image_root()?)) {
-            // Other mounts may contain the host's files.
+            // The path is on another mount, such as a volume with the host's files, so drop privileges to write it.
             Err(error) if error.kind() == ErrorKind::CrossesDevices => {
                 let root = Root::system()?;
                 let owner = self.directory_owner(&root, path);

@@ -89,7 +89,7 @@ fn mount_tmpfs(path: PathBuf) -> io::Result<PathBuf> {
 
 fn create_shared(record: &Path, user: &Identity) -> io::Result<PathBuf> {
     let path = PathBuf::from(format!("{SHARED_PREFIX}{}", Rng::from_os().uuid()));
-    // ORDER: first, so that the agent finds the directory whenever this process is killed.
+    // ORDER: record the path before creating it, so that the agent can remove it even if this process is killed.
     symlink(&path, record).map_err(named(record))?;
     as_user(user, || DirBuilder::new().mode(0o700).create(&path)).map_err(named(&path))?;
     Ok(path)
@@ -99,7 +99,7 @@ fn create_shared(record: &Path, user: &Identity) -> io::Result<PathBuf> {
 pub(super) fn remove(task: &Path) -> io::Result<()> {
     let record = task.join(paths::SECRET_FILES);
     let path = fs::read_link(&record).unwrap_or_default();
-    // Some tasks can write to their task directory.
+    // Some tasks can write to their task directory and redirect the link, so check its target before removing it.
     match path.to_str().and_then(|it| it.strip_prefix(SHARED_PREFIX)) {
         Some(id) if !id.contains('/') => remove_tree(&path),
         _ => Ok(()),

@@ -55,7 +55,7 @@ pub(crate) fn install(
         index: as_user(user, || create_index(&sandbox))?,
         memory: MemoryDirectory::create(order, directory)?,
         sandbox: &sandbox,
-        // Entrypoints that start as root drop privileges before the program reads its configuration.
+        // An entrypoint that starts as root may switch to another user, who must still be able to read the secrets.
         secret_mask: if users.is_root(user) { 0o755 } else { 0o700 },
     };
     as_user(user, || installer.render_all(order, secrets))?;

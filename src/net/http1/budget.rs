@@ -109,7 +109,7 @@ struct Buffers {
 impl Buffers {
     fn add(&mut self, bytes: usize, sender: Sender<()>, bytes_max: usize) -> u64 {
         self.next_id += 1;
-        // In a burst, new connections run before the evicted ones can free their memory.
+        // In a burst, evicted connections have yet to free their memory. Evict the new one at once to bound the total.
         if self.evicted_bytes > bytes_max {
             self.evicted_bytes += bytes;
             return self.next_id;

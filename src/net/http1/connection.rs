@@ -155,7 +155,8 @@ where
             if self.skip_empty_lines() {
                 scan = Scan::default();
             }
-            // Bytes beyond the limit must not decide the status, because they may or may not have arrived.
+            // Scan only up to the limit, so that the status for an oversized head does not depend
+            // on how much has arrived.
             let end = self.wire.buf.len().min(limits.head_bytes_max);
             match scan.advance(&self.wire.buf[..end]) {
                 Ok(Some(len)) => return self.take_head(len),
@@ -282,7 +283,7 @@ where
                 // Boxed, so that the fibers of other connections stay small.
                 Some(source) => Box::pin(source.serve(wire, &shared.limits)).await,
                 None => {
-                    // Anonymous clients must not evict an authenticated one.
+                    // An authenticated request counts as 0 bytes, so that anonymous clients cannot evict it.
                     let held = |is_authenticated| if is_authenticated { 0 } else { held };
                     disconnect
                         .watch(|it| abandoned(wire, shared, held(it)))
@@ -352,7 +353,7 @@ where
             .hold(held, shared.handler.is_authenticated(request))
             .await;
         let is_authenticated = is_authenticated.ok_or(ReadError::OverBudget)?;
-        // Anonymous clients must not evict an authenticated one.
+        // An authenticated request counts as 0 bytes, so that anonymous clients cannot evict it.
         let held = if is_authenticated { 0 } else { held };
         let reserved = budget
             .hold(held, budget.bodies(is_authenticated).reserve(size))
@@ -555,7 +556,7 @@ async fn abandoned<S: AsyncRead + AsyncWrite + Unpin, H>(
     held: usize,
 ) {
     let (budget, max) = (&shared.budget, shared.limits.head_bytes_max);
-    // The second wait also counts pipelined requests.
+    // If pipelined requests fill the first `FREE_BYTES`, keep waiting, but charge their buffer to the budget too.
     if budget
         .hold(held, wire.closed(FREE_BYTES.min(max)))
         .await

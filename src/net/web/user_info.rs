@@ -12,7 +12,7 @@ pub(super) fn move_to_header(
     next: MiddlewareNext<'_>,
 ) -> Result<Response<Body>, Error> {
     if let Some((uri, authorization)) = split(request.uri())? {
-        // Otherwise a relative redirect would inherit the encoded form.
+        // If the URL kept its credentials, a relative redirect would inherit them still percent-encoded.
         *request.uri_mut() = uri;
         let headers = request.headers_mut();
         headers.entry(AUTHORIZATION).or_insert(authorization);

@@ -149,7 +149,8 @@ impl BackupDirectory {
                 let bundles = referenced_by(&tables);
                 let mut skipped = content::write(&mut file, &self.dir, store, bundles.keys())?;
                 let needed = needed_files(&tables, |id| skipped.contains_key(id));
-                // Content that only earlier versions use fails the backup only if the scheduler has it.
+                // A missing bundle is an error only if a job still needs it.
+                // A stored one that cannot be copied always is.
                 skipped.retain(|_, cause| !matches!(cause, BundleError::Missing));
                 left_out = skipped.into_values().next();
                 if !needed.is_empty() {

@@ -112,7 +112,8 @@ impl Backups {
         let (mut pending, mut missing_count) = (Vec::new(), 0);
         if let Some(bundles) = &self.bundles {
             let missing = bundles.fetch_all(&tables).await;
-            // The client cannot look into wrapped tables, and would replace a complete backup with this one.
+            // An old client cannot detect that a wrapped backup lacks bundles,
+            // and would overwrite a complete one with it.
             if is_wrapped && !missing.is_empty() {
                 let lacking = needed_files(&tables, |id| missing.contains_key(id));
                 if !lacking.is_empty() {

@@ -211,7 +211,7 @@ impl Bundles {
         }
         let turn = self.0.admission.lock().await;
         let start = move |store: &Arc<Store>, id: &BundleId| {
-            // ORDER: a full disk is the better explanation, so the write starts before the share is checked.
+            // ORDER: start the write before checking the role's share, so that a full disk is reported as such.
             let (disk, writer) = (store.disk_use(), store.write(id, size)?);
             if let Some((disk, tables)) = disk.zip(tables) {
                 let is_shared = tables

@@ -25,7 +25,8 @@ impl DiskUse {
         references: &References,
         is_shared: bool,
     ) -> Result<(), BundleError> {
-        // Restoring lost content is always allowed, but not in parallel.
+        // Uploading a bundle that a job references restores lost content, so it is exempt from the share. Parallel
+        // uploads of that bundle are not, or they could fill the disk.
         if references.contains_key(id) && self.partial.iter().all(|it| it.0 != *id) {
             return Ok(());
         }
@@ -42,7 +43,7 @@ impl DiskUse {
         let space = self.space.saturating_sub(all_kept);
         let (common, reserve) = (space - space / 4, space / 4);
         let capacity = Capacity { common, reserve };
-        // A single upload may be as large as the disk allows.
+        // A role's first unreferenced upload does not count, so it may be as large as the disk allows.
         let added = if held == 0 { 0 } else { size };
         if !capacity.allows(role, held + added, used + added) {
             let [held, used, share] = [held, used, capacity.share()].map(format::bytes);
@@ -51,7 +52,7 @@ impl DiskUse {
                  free disk space on the leader, or retry once they expire after -files_grace_period"
             )));
         }
-        // A role could otherwise fill the disk by referencing its uploads.
+        // Limit referenced bundles too, or a role could fill the disk by using its uploads in jobs.
         let share = (space + own_kept) / 8 * 7;
         if is_shared && own_kept + held + size > share {
             let [needed, share] = [own_kept + held + size, share].map(format::bytes);

@@ -97,7 +97,7 @@ impl Store {
     pub(super) fn disk_use(&self) -> Option<DiskUse> {
         let (free, reserve) = free_space(&self.dir).ok()??;
         let length = |path: &PathBuf| fs::metadata(path).map_or(0, |it| it.len());
-        // ORDER: first, so that a write that completes meanwhile is not missed.
+        // ORDER: read the partial writes before the stored bundles, so that one that completes meanwhile is not missed.
         let partial = self.partial.lock().clone();
         let mut space = free.saturating_sub(reserve) + partial.keys().map(length).sum::<u64>();
         let (mut stored, partial) = (Vec::new(), partial.into_values().collect());

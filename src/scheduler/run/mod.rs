@@ -423,7 +423,8 @@ impl<L: LogPort> Loop<L> {
                 self.replies.insert(self.next_token, submission.reply);
                 let request = submission.request.as_deref();
                 let command = self.with_own_key(submission.command);
-                // ORDER: the log raises its level without an event, and the caller may already know of that.
+                // ORDER: the log raises its feature level without an event,
+                // and the command may already rely on the new level.
                 self.check_level();
                 self.engine
                     .handle_command(now, self.next_token, request, &command);

@@ -35,7 +35,7 @@ impl WorkTimer {
     pub(super) fn elapsed(&self) -> Duration {
         let real = clock::now().since(self.began);
         match (self.cpu_time, thread_cpu_time()) {
-            // Some kernels count CPU time in whole ticks.
+            // Some kernels count CPU time in whole ticks, so it can exceed the real time.
             (Some(before), Some(after)) => after.saturating_sub(before).min(real),
             _ => real,
         }
