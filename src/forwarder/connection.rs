@@ -492,7 +492,7 @@ impl Connection {
         if !socket.is_eof {
             return false;
         }
-        // Retry only a request that the backend never received. One that it did receive may be what crashed it.
+        // Do not retry a request that is known to have reached the backend: it may be what crashed it.
         let is_missed = socket.has_missed(upstream.request, http.is_idempotent);
         let is_dropped = !is_missed && http.is_unanswered();
         let Some(requests) = http.retry().filter(|_| is_missed) else {

@@ -32,7 +32,7 @@ impl Reachability {
         let mut checks = self.0.0.lock();
         let (mut previous, mut blocked) = (std::mem::take(&mut *checks), Vec::new());
         for route in routes {
-            // Skip fallbacks: they are standbys, or on unreachable hosts, which the leader reports itself.
+            // Skip fallbacks: an update has taken their traffic away, or the leader reports their host itself.
             let preferred = route.backends.iter().filter(|it| !it.is_fallback);
             let links = preferred.map(|it| Some(SocketAddr::new(it.address.0.ip(), it.link_port?)));
             let links = links.collect::<Option<BTreeSet<_>>>();

@@ -59,7 +59,8 @@ pub(super) fn access(data_dir: &Path, order: &Order) -> Option<BackupAccess> {
     }
     let ids = id_ranges::assign(data_dir, &order.role).ok()?;
     let path = data_store::store::path_of(data_dir, order, order.runtime.data.first()?);
-    // Map a Docker volume's owners only for reading. A restore could otherwise create files owned by the host's root.
+    // The executor mounts the volume in `unmapped` with an ID map. A restore must not get that mount, through which it
+    // could create files owned by the host's root.
     let is_read_only = order.runtime.incoming().is_none();
     Some(BackupAccess {
         ids,

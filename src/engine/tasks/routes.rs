@@ -352,8 +352,8 @@ fn routed_until(task: &ScheduledTask) -> Option<Timestamp> {
     if !task.is_secondary {
         return task.last_event_at();
     }
-    // If no second task fits, an update hands over and kills the old task in one step. That task ends as a secondary
-    // one, but had the route until the kill.
+    // If its replacement does not fit beside it, an old task is killed and made secondary in one step. It had the route
+    // until that kill.
     let mut events = task.events.iter();
     // A cancelled replacement that never ran had no route.
     events.find(|it| it.status == ScheduleStatus::Running)?;

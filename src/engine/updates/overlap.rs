@@ -97,8 +97,8 @@ impl UpdatedJob<'_> {
         if old.agent.is_none() && self.availability(old) == Availability::Unknown {
             return false;
         }
-        // Override a forecast of free room only if placement has vetoed `new`. A long wait alone may be due to a host
-        // or secret that has only just arrived.
+        // `has_room_for` can be wrong, so ignore it once `new` has waited long and was vetoed. Without a veto, `new`
+        // may only have lacked a host or a secret.
         let is_overdue = pending_for >= timeouts::OVERLAP_PENDING_MAX && self.was_vetoed(new);
         if !is_overdue && self.has_room_for(new) {
             return false;

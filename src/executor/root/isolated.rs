@@ -112,7 +112,7 @@ impl HostView {
                 .and_then(|it| attach(tree, it))
                 .map_err(named(path))?;
         }
-        // Skip a path that already exists, as it may through a symlink that this loop has created.
+        // A path may already exist because an earlier iteration has linked one of its parents.
         for (path, target) in self
             .links
             .iter()
