@@ -39,6 +39,12 @@ pub enum DataState {
 }
 
 impl DataPin {
+    /// Whether an agent may run the instance: the pin's own, or its successor after a reset of the host's work
+    /// directory. A clone of the machine has the same name too, but its task would run on a second copy of the data.
+    pub fn accepts(&self, agent: &AgentId, host: &str, is_clone: bool) -> bool {
+        *agent == self.agent || (host == self.host && !is_clone)
+    }
+
     /// Returns a pin without directories. It needs at least one before it is stored.
     pub fn new(job: JobKey, instance: InstanceId, agent: AgentId, host: String) -> Self {
         Self {

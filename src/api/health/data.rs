@@ -42,7 +42,7 @@ fn awaited_restore(facts: &Facts<'_>, pin: &DataPin) -> Option<Finding> {
     let mut agents = facts.view.agents.iter();
     if !runtime.is_per_host
         || !aurora_engine::predates_restore(facts.tables, pin)
-        || agents.any(|it| it.connected && it.host == pin.host)
+        || agents.any(|it| it.connected && pin.accepts(&it.agent, &it.host, it.profile.is_clone))
     {
         return None;
     }

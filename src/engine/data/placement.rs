@@ -26,15 +26,10 @@ pub enum SharedDataError {
     Elsewhere { data: String, host: String },
 }
 
-/// Whether an agent takes over a pin whose own agent is disconnected, as after a reset of the host's work directory.
-/// A clone of the machine has the same name too, but its task would run on a second copy of the data.
-fn is_successor(host: &AgentHost, pin: &DataPin) -> bool {
-    *host.host == pin.host && (!host.profile.is_clone || InjectedBug::CloneIsSuccessor.is_on())
-}
-
 /// Whether an agent may run the tasks of a pin.
 pub(crate) fn matches_pin(host: &AgentHost, pin: &DataPin) -> bool {
-    host.agent == pin.agent || is_successor(host, pin)
+    let is_clone = host.profile.is_clone && !InjectedBug::CloneIsSuccessor.is_on();
+    pin.accepts(&host.agent, &host.host, is_clone)
 }
 
 /// Returns the connected agent of a pin: the original one, or else its successor.
@@ -53,7 +48,7 @@ pub(crate) fn pinned_among<'m>(
     find: impl Fn(&AgentId) -> Option<&'m AgentHost>,
 ) -> Option<&'m AgentHost> {
     let connected = |agent: &AgentId| find(agent).filter(|it| it.connected);
-    let successor = || connected(&tables.host(&pin.host)?.agent).filter(|it| is_successor(it, pin));
+    let successor = || connected(&tables.host(&pin.host)?.agent).filter(|it| matches_pin(it, pin));
     connected(&pin.agent).or_else(successor)
 }
 

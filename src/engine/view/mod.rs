@@ -235,7 +235,7 @@ impl PendingReasons<'_> {
             .agents
             .iter()
             .filter(is_open)
-            .find(|it| it.host == pin.host)?;
+            .find(|it| pin.accepts(&it.agent, &it.host, it.profile.is_clone))?;
         let free = host
             .free
             .minus(view.overhead())
