@@ -155,6 +155,9 @@ def run_tests(options: Options, results: Results, deadline: float, progress: Pro
 
 def main() -> int:
     options = parse(sys.argv[1:])
+    is_comparing_builds = options.is_release_check and "packages" in options.stages
+    if is_comparing_builds and not stages.succeeds("git", "diff", "--quiet", "HEAD"):
+        usage_error("the release check compares the binaries with a build of the last commit: commit your changes")
     for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
         signal.signal(number, lambda *_: sys.exit(130))
     rmtree(WORK / "logs", ignore_errors=True)
