@@ -432,6 +432,8 @@ class Updates(LoaderTest):
         for config, words in (
             ("batch_size = 0", "batch_size: must be more than 0"),
             ("pulse_interval_secs = 59", "pulse_interval_secs: must be at least 60"),
+            ("switch = True, overlap = False", "switch: cannot be combined"),
+            ("switch = True, guarded = False", "switch: cannot be combined"),
             ("batch_size = 2, update_strategy = QueueUpdateStrategy()", "batch_size: cannot be combined"),
             (
                 "wait_for_batch_completion = True, update_strategy = QueueUpdateStrategy()",

@@ -28,6 +28,10 @@ pub(super) fn settings(config: &Value) -> Result<JobUpdateSettings, ValidationEr
             format!("must be at least 60, got {pulse}"),
         );
     }
+    if config["switch"] == true && (config["overlap"] == false || config["guarded"] == false) {
+        let message = "cannot be combined with overlap=False or guarded=False".to_owned();
+        return reject("switch", message);
+    }
     if strategy.is_some() && waits {
         let message = "cannot be combined with an update_strategy".to_owned();
         return reject("wait_for_batch_completion", message);
@@ -60,11 +64,7 @@ pub(super) fn settings(config: &Value) -> Result<JobUpdateSettings, ValidationEr
         update_only_these_instances: Vec::new(),
         guarded: config["guarded"].as_bool(),
         progress_deadline_secs: progress_deadline(config)?,
-        overlap: if config["switch"] == true {
-            Some(config["overlap"] != false)
-        } else {
-            (config["overlap"] == true).then_some(true)
-        },
+        overlap: (config["switch"] == true || config["overlap"] == true).then_some(true),
         switch: (config["switch"] == true).then_some(true),
         watch_traffic: (config["watch_traffic"] == false).then_some(false),
     })
