@@ -11,7 +11,10 @@ use aurora_thrift::api::{JobUpdateStrategy, OverlapForecast};
 const ANNOUNCED: &str =
     "if the cluster uses ZooKeeper, its clients can reach a replacement before it takes over";
 
-/// Adds a line if the update cannot use `overlap` as requested, or if it interrupts an exposed service.
+const UNWATCHED: &str =
+    "failed requests do not roll this update back; with UpdateConfig(switch=True), they do";
+
+/// Adds a line if the update cannot use `overlap` as requested, interrupts an exposed service, or ignores its requests.
 pub(crate) fn annotate(session: &mut Session<'_, '_>, step: &mut Step) -> Outcome<()> {
     if step.action != Action::Update {
         return Ok(());
@@ -28,7 +31,8 @@ pub(crate) fn annotate(session: &mut Session<'_, '_>, step: &mut Step) -> Outcom
     // A change of the instance count avoids an outage: added instances start first, and surplus ones stop last.
     let is_interrupted =
         step.current_count == count && count <= batch && !exposed_ports(&step.job).is_empty();
-    if !is_requested && !is_interrupted {
+    let is_unwatched = is_unwatched(step);
+    if !is_requested && !is_interrupted && !is_unwatched {
         return Ok(());
     }
     let diff = update_diff(session, &step.key.cluster, &update)?;
@@ -48,17 +52,31 @@ pub(crate) fn annotate(session: &mut Session<'_, '_>, step: &mut Step) -> Outcom
     if is_requested && is_announced && forecast == Some(OverlapForecast::Possible) {
         step.hints.push(ANNOUNCED.to_owned());
     }
-    let lines = if is_requested {
-        &mut step.warnings
-    } else {
-        &mut step.hints
-    };
-    lines.extend(text(
-        is_requested,
-        is_interrupted.then_some(count),
+    let line = text(is_requested, is_interrupted.then_some(count), forecast);
+    if is_requested {
+        step.warnings.extend(line);
+    } else if is_interrupted {
+        step.hints.extend(line);
+    }
+    // For any other job, a switch would also start a second task, which its file may have ruled out on purpose.
+    let is_exclusive = matches!(
         forecast,
-    ));
+        Some(OverlapForecast::Data | OverlapForecast::FixedPort | OverlapForecast::PerHost)
+    );
+    if is_unwatched && is_exclusive {
+        step.hints.push(UNWATCHED.to_owned());
+    }
     Ok(())
+}
+
+/// Whether a job serves HTTP without a switch, although its file has not ruled one out.
+fn is_unwatched(step: &Step) -> bool {
+    let config = &step.job.job["update_config"];
+    if !config["switch"].is_null() || config["overlap"] == false || config["guarded"] == false {
+        return false;
+    }
+    let mut ports = exposed_ports(&step.job).iter();
+    ports.any(|port| port.is_http == Some(true) || port.check.is_some())
 }
 
 /// `interrupted` is the number of instances of an exposed service, if they all stop at once.

@@ -161,6 +161,18 @@ fn requests_decide_whether_a_release_stays() {
 }
 
 #[test]
+fn plan_shows_how_requests_can_roll_back_a_service_with_data() {
+    const REMEDY: &str = "UpdateConfig(switch=True)";
+    let app = App::new("switch-data");
+    app.deploy("web('one', data='d')", "", 0);
+    assert_has(&app.deploy("web('two', data='d')", "", 0), &[REMEDY]);
+    let jobs = format!("web('errors', data='d')(update_config={REMEDY}(watch_secs=300))");
+    let (output, _) = app.under_load("two", || app.deploy(&jobs, "", 4));
+    assert_has(&output, &["the new version failed"]);
+    assert!(!output.contains(REMEDY), "{output}");
+}
+
+#[test]
 fn long_polls_that_end_without_a_response_do_not_count() {
     let app = App::new("switch-polls");
     app.deploy("web('one')", "", 0);

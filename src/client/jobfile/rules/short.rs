@@ -200,11 +200,11 @@ fn apply_update_defaults(job: &mut Value, edition: Edition) {
     if edition.switches && can_overlap && update["overlap"] == true && update["guarded"] != false {
         set_default(&mut job["update_config"], "switch", true);
     }
-    if job["update_config"]["switch"] == true && can_overlap {
+    if job["update_config"]["switch"] == true {
         let instances = job.get("instances").cloned().unwrap_or_default();
         let update = &mut job["update_config"];
         set_default(update, "watch_secs", SWITCH_WATCH_SECS);
-        if update["update_strategy"].is_null() && !instances.is_null() {
+        if can_overlap && update["update_strategy"].is_null() && !instances.is_null() {
             set_default(update, "batch_size", instances);
         }
     }

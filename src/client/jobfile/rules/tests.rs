@@ -339,6 +339,10 @@ fn edition_only_chooses_defaults() {
         (r#""image": "i""#, (true, true, 3, 10, false)),
         (r#""data": "d""#, (false, false, 1, 2, true)),
         (
+            r#""data": "d", "update_config": {"switch": true}"#,
+            (true, true, 1, 10, true),
+        ),
+        (
             r#""update_config": {"batch_size": 1, "watch_secs": 4}"#,
             (true, true, 1, 4, true),
         ),
