@@ -1,19 +1,21 @@
 //! The jobs that a restore concerns, as deployed or from a file.
 
+use super::scope::is_lost;
 use crate::args::{DataRestore, default_file};
 use crate::commands::versions::{arguments, await_stop, send};
-use crate::exit::Outcome;
+use crate::exit::{CommandError, Exit, Outcome};
 use crate::jobfile::LoadedJob;
 use crate::key::ClusterJob;
 use crate::names::{JobName, statuses};
-use crate::plan::current::{current_version, versions};
+use crate::plan::current::{current_version, data_directories, job_of, versions};
 use crate::session::{JobSource, Session};
 use crate::timeouts;
 use crate::wait::rollout::service;
 use aurora_model::RuntimeConfig;
-use aurora_thrift::api::{GetJobStatuses, JobConfiguration, JobState};
+use aurora_thrift::api::{GetJobStatuses, JobConfiguration, JobState, ListData};
 use aurora_thrift::convert::runtime_config;
 use aurora_thrift::service::{Request, StartCronJob};
+use std::collections::BTreeSet;
 use std::path::Path;
 
 pub(super) struct Job {
@@ -53,7 +55,7 @@ impl Job {
     }
 }
 
-/// Returns the jobs in the role and environment of `beside`, or all.
+/// Returns the jobs in the role and environment of `beside`, or all that the user may read.
 pub(super) fn deployed(
     session: &mut Session<'_, '_>,
     cluster: &str,
@@ -64,9 +66,17 @@ pub(super) fn deployed(
         environment: beside.map(|it| it.job.environment().to_owned()),
         name: None,
     };
-    let mut jobs = Vec::new();
+    let (mut jobs, mut denied) = (Vec::new(), Vec::new());
     for (key, status) in statuses(session, cluster, query)? {
-        if let Some(config) = versions(session, &key)?.as_ref().and_then(current_version) {
+        let found = match versions(session, &key) {
+            // A job of another role, such as the edge, must not prevent the restore of the user's own data.
+            Err(error) if error.exit == Exit::Auth && beside.is_none() => {
+                denied.push((key, error));
+                continue;
+            }
+            result => result?,
+        };
+        if let Some(config) = found.as_ref().and_then(current_version) {
             // There is nothing to stop in a service that is scaled to zero.
             let state = status
                 .state
@@ -74,7 +84,37 @@ pub(super) fn deployed(
             jobs.push(Job::new(key, config, state));
         }
     }
+    if denied.is_empty() {
+        return Ok(jobs);
+    }
+    // A user without any job of their own has probably not logged in, or has forgotten sudo.
+    if jobs.is_empty() {
+        let (_, error) = denied.remove(0);
+        return Err(error);
+    }
+    warn_about_denied(session, cluster, &denied)?;
     Ok(jobs)
+}
+
+/// Names the jobs that have lost data which this user cannot restore.
+fn warn_about_denied(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+    denied: &[(ClusterJob, CommandError)],
+) -> Outcome<()> {
+    let directories = data_directories(session, cluster, ListData::default())?;
+    let lost = BTreeSet::from_iter(
+        directories
+            .iter()
+            .filter(|it| is_lost(it))
+            .filter_map(job_of),
+    );
+    for (key, _) in denied.iter().filter(|(key, _)| lost.contains(&key.job)) {
+        session.ctx.warn(&format!(
+            "Skipped {key}, which has lost data: repeat this command as its role, or with sudo."
+        ));
+    }
+    Ok(())
 }
 
 /// Returns the key of a job in a file, and that job with its backup jobs.

@@ -197,7 +197,9 @@ pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outc
         return Err(CommandError::failure(failures.join("\n")));
     }
     if wanted.is_empty() {
-        session.ctx.print("No directory with a backup is missing.");
+        session
+            .ctx
+            .print("None of your directories with a backup is missing.");
     }
     Ok(Exit::Ok)
 }
