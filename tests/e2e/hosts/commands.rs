@@ -126,7 +126,10 @@ fn workers_are_drained_activated_and_removed() {
     expect(&world, "host remove one", 10, "aurora host drain one");
     expect(&world, "host remove 127.0.0.1", 10, "Cannot remove");
 
-    assert!(interrupt_drain(&world, "one").contains("one keeps draining"));
+    let output = interrupt_drain(&world, "one");
+    let (before, after) = output.split_once("Draining one").unwrap();
+    assert!(before.contains("db/0 will be down"), "{output}");
+    assert!(after.contains("one keeps draining"), "{output}");
     expect(
         &world,
         "host drain one --timeout 0s",

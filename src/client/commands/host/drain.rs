@@ -4,6 +4,7 @@ use super::{agent_host, cluster, fetch, only};
 use crate::args::HostDrain;
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
+use crate::plan::current::{data_directories, job_of};
 use crate::session::Session;
 use crate::timeouts;
 use crate::transport::scheduler::Retry;
@@ -11,10 +12,12 @@ use crate::tty::InterruptNotice;
 use crate::wait::progress::Progress;
 use aurora_base::terminal::escape_line;
 use aurora_thrift::api::{
-    DrainWait, DrainingInstance, MaintenanceMode, PercentageSlaPolicy, SlaPolicy,
+    DataUsage, DrainWait, DrainingInstance, ListData, MaintenanceMode, PercentageSlaPolicy,
+    SlaPolicy,
 };
 use aurora_thrift::service::{DrainHosts, Request, SlaDrainHosts};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Maximum number of instances in the progress line and in the final report.
@@ -124,6 +127,27 @@ fn follow(
     }
 }
 
+fn warn_about_data(session: &mut Session<'_, '_>, cluster: &str, host: &str) -> Outcome<()> {
+    let query = ListData {
+        job: None,
+        hosts: vec![host.to_owned()],
+    };
+    let mut instances = BTreeSet::new();
+    for directory in data_directories(session, cluster, query)? {
+        if directory.usage == Some(DataUsage::InUse)
+            && let Some(job) = job_of(&directory)
+        {
+            instances.insert(format!("{job}/{}", directory.instance));
+        }
+    }
+    for instance in instances.iter().take(REPORT_MAX) {
+        session.ctx.warn(&format!(
+            "{instance} will be down, because its data is on {host}. To run it elsewhere, see 'aurora data move'."
+        ));
+    }
+    Ok(())
+}
+
 /// Drains a host and waits.
 pub(super) fn drain(session: &mut Session<'_, '_>, args: &HostDrain) -> Outcome {
     let cluster = cluster(session, args.cluster.as_ref())?;
@@ -135,6 +159,7 @@ pub(super) fn drain(session: &mut Session<'_, '_>, args: &HostDrain) -> Outcome 
             "{host} will stop serving ports 80 and 443. Point your domains to other hosts."
         ));
     }
+    warn_about_data(session, &cluster, &host)?;
     let (request, heading) = (request(&host, args.force), format!("Cannot drain {host}:"));
     session.call_ok(&cluster, &request, Retry::Always, &heading)?;
     let continues = format!(
