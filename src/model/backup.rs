@@ -146,7 +146,9 @@ impl BackupFault {
             Self::Missing => {
                 "Check RESTIC_REPOSITORY and its mount. Replace a lost one with 'restic init'."
             }
-            Self::Unreachable => "Check its address, its server and the network.",
+            Self::Unreachable => {
+                "Check its address, its server and the network; for SFTP, also the user and the key."
+            }
             Self::Denied => {
                 "Check its credentials and permissions; SFTP needs SSH_KEY and SSH_KNOWN_HOSTS."
             }

@@ -83,7 +83,8 @@ fn mention_alternatives(session: &mut Session<'_, '_>, copies: &[SavedCopy], cho
     } else if let Some(earlier) = copies.iter().rfind(|it| it.series != chosen.series) {
         let earlier = describe(session, earlier);
         session.ctx.print(&format!(
-            "  The directory was restored or started empty after the backup of {earlier}."
+            "  The directory was replaced after the backup of {earlier}. That is expected after a restore; if it \
+             started empty instead, choose that backup with --at."
         ));
     }
 }
