@@ -65,6 +65,8 @@ pub struct CommandError {
     pub message: String,
     /// The message without its heading, if the scheduler rejected the request.
     pub rejection: Option<String>,
+    /// Whether the user lacks a login or a permission. As in upstream, the status is not always [`Exit::Auth`] then.
+    pub is_denied: bool,
 }
 
 impl CommandError {
@@ -74,6 +76,7 @@ impl CommandError {
             exit,
             message: message.into(),
             rejection: None,
+            is_denied: exit == Exit::Auth,
         }
     }
 

@@ -74,6 +74,11 @@ fn only_a_missing_permission_suggests_restarting_one_instance() {
             false,
         ),
         (
+            Fault::Code(ResponseCode::AuthFailed, "not permitted".to_owned()),
+            "not permitted",
+            true,
+        ),
+        (
             Fault::Http("403 Forbidden".to_owned()),
             "rejected restartJob",
             true,

@@ -161,7 +161,7 @@ fn switch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> {
         format!("\nTo stop and start single instances instead, name them: aurora restart {key}/0");
     let result =
         submit(session, key, &Request::RestartJob(arguments(key))).map_err(|mut error| {
-            if error.exit == Exit::Auth {
+            if error.is_denied {
                 error.message += &remedy;
             }
             error

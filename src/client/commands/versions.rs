@@ -204,7 +204,10 @@ pub(super) fn send(
 ) -> Outcome<Response> {
     let response = session.call(&key.cluster, request, Retry::ById)?;
     if response.response_code != Some(ResponseCode::Ok) {
-        return Err(CommandError::api(details(&response)));
+        return Err(CommandError {
+            is_denied: response.response_code == Some(ResponseCode::AuthFailed),
+            ..CommandError::api(details(&response))
+        });
     }
     Ok(response)
 }

@@ -607,6 +607,7 @@ pub(crate) fn expect_ok(
                 exit: Exit::Api,
                 message: format!("{heading}\n\t{reason}"),
                 rejection: Some(reason),
+                is_denied: code == Some(ResponseCode::AuthFailed),
             })
         }
     }

@@ -3,7 +3,7 @@
 use super::scope::is_lost;
 use crate::args::{DataRestore, default_file};
 use crate::commands::versions::{arguments, await_stop, send};
-use crate::exit::{CommandError, Exit, Outcome};
+use crate::exit::{CommandError, Outcome};
 use crate::jobfile::LoadedJob;
 use crate::key::ClusterJob;
 use crate::names::{JobName, statuses};
@@ -70,7 +70,7 @@ pub(super) fn deployed(
     for (key, status) in statuses(session, cluster, query)? {
         let found = match versions(session, &key) {
             // A job of another role, such as the edge, must not prevent the restore of the user's own data.
-            Err(error) if error.exit == Exit::Auth && beside.is_none() => {
+            Err(error) if error.is_denied && beside.is_none() => {
                 denied.push((key, error));
                 continue;
             }
