@@ -1,11 +1,13 @@
 //! Accessors for the tasks in a scheduler response.
 
 use crate::session::instance_of;
+use aurora_domain::update::overlap_conflict;
 use aurora_model::Cause;
 use aurora_thrift::api::{
     ACTIVE_STATES, JobConfiguration, RuntimeConfig, ScheduleStatus, ScheduledTask, TaskConfig,
     TaskEvent,
 };
+use aurora_thrift::convert::task_config;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -53,6 +55,11 @@ pub(crate) fn has_private_network(config: &TaskConfig) -> bool {
         .runtime
         .iter()
         .any(|it| it.network.as_deref() == private)
+}
+
+/// Whether an instance never has two tasks at once, not even in a switch.
+pub(crate) fn is_exclusive(config: &TaskConfig) -> bool {
+    task_config(config).is_ok_and(|config| overlap_conflict(&config, &config).is_some())
 }
 
 pub(crate) fn is_per_host(config: &TaskConfig) -> bool {

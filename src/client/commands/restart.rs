@@ -11,7 +11,7 @@ use crate::plan::current::{is_equivalent, versions};
 use crate::plan::notes::warn_about_database;
 use crate::render::name_instances;
 use crate::session::{Session, instance_of, show_instances, task_query, wire_instances};
-use crate::task::{config_of, expected, id_of, instances_of};
+use crate::task::{config_of, expected, id_of, instances_of, is_exclusive};
 use crate::timeouts;
 use crate::transport::scheduler::Retry;
 use crate::tty::InterruptNotice;
@@ -144,6 +144,10 @@ fn deploys_switch(
     tasks: &[ScheduledTask],
 ) -> Outcome<bool> {
     if runtime_of(tasks).is_none_or(|it| it.expose.is_empty()) {
+        return Ok(false);
+    }
+    // Its old tasks would not keep serving, so a switch has no advantage.
+    if tasks.first().and_then(config_of).is_some_and(is_exclusive) {
         return Ok(false);
     }
     let found = versions(session, key)?.unwrap_or_default();

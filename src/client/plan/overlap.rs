@@ -5,23 +5,33 @@ use super::request::{instances, update_diff};
 use super::step::{Action, Step};
 use crate::exit::Outcome;
 use crate::session::Session;
-use aurora_thrift::api::{JobUpdateStrategy, OverlapForecast};
+use crate::task::is_exclusive;
+use aurora_thrift::api::{JobUpdateStrategy, OverlapForecast, TaskConfig};
+use aurora_thrift::convert::runtime_config;
 
 /// The client cannot determine whether the cluster's executors use ZooKeeper.
 const ANNOUNCED: &str =
     "if the cluster uses ZooKeeper, its clients can reach a replacement before it takes over";
 
-const UNWATCHED: &str =
-    "failed requests do not roll this update back; with UpdateConfig(switch=True), they do";
-
 /// Adds a line if the update cannot use `overlap` as requested, interrupts an exposed service, or ignores its requests.
-pub(crate) fn annotate(session: &mut Session<'_, '_>, step: &mut Step) -> Outcome<()> {
+/// `config` is the task as the scheduler has completed it.
+pub(crate) fn annotate(
+    session: &mut Session<'_, '_>,
+    step: &mut Step,
+    config: &TaskConfig,
+) -> Outcome<()> {
     if step.action != Action::Update {
         return Ok(());
     }
     let mut update = step.update()?;
     let settings = update.request.settings.get_or_insert_default();
-    let is_requested = settings.overlap.replace(true) == Some(true);
+    let mut is_requested = settings.overlap.replace(true) == Some(true);
+    if is_exclusive(config) {
+        // `switch` implies overlap, but such a job sets it only for the watch.
+        is_requested &= step.job.job["update_config"]["overlap"] == true;
+        let note = unwatched_note(step, config);
+        step.hints.extend(note);
+    }
     let count = step.count() as usize;
     let first = match &settings.update_strategy {
         Some(JobUpdateStrategy::VarBatchStrategy(it)) => it.group_sizes.first(),
@@ -31,8 +41,7 @@ pub(crate) fn annotate(session: &mut Session<'_, '_>, step: &mut Step) -> Outcom
     // A change of the instance count avoids an outage: added instances start first, and surplus ones stop last.
     let is_interrupted =
         step.current_count == count && count <= batch && !exposed_ports(&step.job).is_empty();
-    let is_unwatched = is_unwatched(step);
-    if !is_requested && !is_interrupted && !is_unwatched {
+    if !is_requested && !is_interrupted {
         return Ok(());
     }
     let diff = update_diff(session, &step.key.cluster, &update)?;
@@ -52,31 +61,41 @@ pub(crate) fn annotate(session: &mut Session<'_, '_>, step: &mut Step) -> Outcom
     if is_requested && is_announced && forecast == Some(OverlapForecast::Possible) {
         step.hints.push(ANNOUNCED.to_owned());
     }
-    let line = text(is_requested, is_interrupted.then_some(count), forecast);
-    if is_requested {
-        step.warnings.extend(line);
-    } else if is_interrupted {
-        step.hints.extend(line);
-    }
-    // For any other job, a switch would also start a second task, which its file may have ruled out on purpose.
-    let is_exclusive = matches!(
+    let lines = if is_requested {
+        &mut step.warnings
+    } else {
+        &mut step.hints
+    };
+    lines.extend(text(
+        is_requested,
+        is_interrupted.then_some(count),
         forecast,
-        Some(OverlapForecast::Data | OverlapForecast::FixedPort | OverlapForecast::PerHost)
-    );
-    if is_unwatched && is_exclusive {
-        step.hints.push(UNWATCHED.to_owned());
-    }
+    ));
     Ok(())
 }
 
-/// Whether a job serves HTTP without a switch, although its file has not ruled one out.
-fn is_unwatched(step: &Step) -> bool {
-    let config = &step.job.job["update_config"];
-    if !config["switch"].is_null() || config["overlap"] == false || config["guarded"] == false {
-        return false;
+/// Suggests a switch for a job that has none by default, because its tasks cannot overlap.
+fn unwatched_note(step: &Step, config: &TaskConfig) -> Option<String> {
+    let update = &step.job.job["update_config"];
+    // The file has decided on a switch, or has disabled something that its rollback needs.
+    let needed = ["overlap", "guarded", "watch_traffic", "rollback_on_failure"];
+    if !update["switch"].is_null() || needed.iter().any(|name| update[name] == false) {
+        return None;
     }
-    let mut ports = exposed_ports(&step.job).iter();
-    ports.any(|port| port.is_http == Some(true) || port.check.is_some())
+    // Only forwarders count requests, and clients bypass them if the task listens on the exposed port itself.
+    let runtime = runtime_config(config.runtime.as_ref()).ok()?;
+    let is_forwarded = |port| runtime.fixed_ports().all(|fixed| fixed != port);
+    let mut ports = runtime.expose.iter();
+    if !ports.any(|it| it.speaks_http() && is_forwarded(it.port)) {
+        return None;
+    }
+    let mut note =
+        "failed requests do not roll this update back. With UpdateConfig(switch=True), they do"
+            .to_owned();
+    if !runtime.data.is_empty() {
+        note += "; the previous version then gets the data as the new one left it";
+    }
+    Some(note)
 }
 
 /// `interrupted` is the number of instances of an exposed service, if they all stop at once.

@@ -224,7 +224,7 @@ impl Step {
         } else if self.action == Action::Update && is_shown {
             super::notes::warn_about_database(session, &self.key, Vec::new())?;
         }
-        super::overlap::annotate(session, self)
+        super::overlap::annotate(session, self, wanted)
     }
 
     pub(crate) fn count(&self) -> u32 {

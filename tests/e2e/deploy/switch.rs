@@ -170,6 +170,7 @@ fn plan_shows_how_requests_can_roll_back_a_service_with_data() {
     let (output, _) = app.under_load("two", || app.deploy(&jobs, "", 4));
     assert_has(&output, &["the new version failed"]);
     assert!(!output.contains(REMEDY), "{output}");
+    assert!(!output.contains("no overlap"), "{output}");
 }
 
 #[test]

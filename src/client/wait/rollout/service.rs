@@ -11,7 +11,9 @@ use crate::plan::updates::{
 };
 use crate::render::name_instances;
 use crate::session::{Session, instance_of};
-use crate::task::{changed_at, has_exited, instances_of, is_active, is_pending, label, newest};
+use crate::task::{
+    changed_at, has_exited, instances_of, is_active, is_exclusive, is_pending, label, newest,
+};
 use crate::transport::scheduler::{Retry, expect_ok};
 use aurora_base::terminal::escape_line;
 use aurora_thrift::api::{
@@ -213,7 +215,8 @@ fn batch_size_hint(details: &JobUpdateDetails, failure: &Failure) -> &'static st
     use JobUpdateFailureCause::{CrashLoop, FailedRequests, NotReady, TaskExited};
     let instructions = instructions_of(details);
     let initial = instructions.iter().flat_map(|it| &it.initial_state);
-    let replaced = numbers(initial.flat_map(|group| &group.instances)).len();
+    let overlapping = initial.filter(|group| !group.task.as_ref().is_some_and(is_exclusive));
+    let replaced = numbers(overlapping.flat_map(|group| &group.instances)).len();
     let is_batched =
         settings_of(details).is_some_and(|it| it.switch == Some(true) && it.update_group_size > 1);
     let mut causes = details
