@@ -140,11 +140,14 @@ fn warn_about_data(session: &mut Session<'_, '_>, cluster: &str, host: &str) -> 
             instances.insert(format!("{job}/{}", directory.instance));
         }
     }
-    for instance in instances.iter().take(REPORT_MAX) {
-        session.ctx.warn(&format!(
-            "{instance} will be down, because its data is on {host}. To run it elsewhere, see 'aurora data move'."
-        ));
+    if instances.is_empty() {
+        return Ok(());
     }
+    let names = Vec::from_iter(instances).join(", ");
+    session.ctx.warn(&format!(
+        "{names} will be down until 'aurora host activate {host}', because data stays on its host. See also 'aurora \
+         data move'."
+    ));
     Ok(())
 }
 
