@@ -413,6 +413,24 @@ fn watch_without_requests_is_reported() {
 }
 
 #[test]
+fn failed_requests_are_reported_if_nothing_shows_that_the_old_version_worked() {
+    let mut service = Service::switched(switch(3));
+    for standby in service.tasks(1, T::Running) {
+        service.report(&standby, TaskState::Failed);
+    }
+    service.world.run_until_idle();
+    for _ in 0..WATCH_SECS {
+        service.serve(&[(2, 100)]);
+        service.world.skip(1);
+    }
+    let record = service.world.record(&service.update);
+    let last = record.events().last().unwrap();
+    assert_eq!(last.status, S::RolledForward);
+    let message = last.message.as_deref().unwrap();
+    assert!(message.contains("failed 300 of 300"), "{message}");
+}
+
+#[test]
 fn deploy_during_the_watch_keeps_the_way_back() {
     let mut service = Service::switched(switch(3));
     let first = service.update.clone();

@@ -180,7 +180,7 @@ impl UpdatedJob<'_> {
         })
     }
 
-    /// Returns a notice if a watch that counts requests has seen none, or not those of every host.
+    /// Returns a notice if a watch that counts requests has seen none, not those of every host, or failed ones.
     pub(super) fn unchecked_traffic_notice(&self) -> Option<String> {
         let mut notices = Vec::new();
         for (agent, _) in self.silent_hosts() {
@@ -192,9 +192,17 @@ impl UpdatedJob<'_> {
         }
         let config = &self.record.update().desired.as_ref()?.config;
         let mut ports = config.runtime.expose.iter();
+        let Evidence { new, old, .. } = self.evidence();
+        // `judge_traffic` keeps a failing version if nothing shows that the old one worked.
+        if self.record.watches_traffic() && is_clearly_worse(new, old) {
+            notices.push(format!(
+                "{}, so there was no rollback",
+                self.describe_traffic()
+            ));
+        }
         let is_untested = self.record.watches_traffic()
             && ports.any(ExposedPort::speaks_http)
-            && self.evidence().new.requests() == 0;
+            && new.requests() == 0;
         let notice = "no request was answered during the watch, so it only checked that the tasks keep running";
         if is_untested {
             notices.push(notice.to_owned());
