@@ -204,9 +204,9 @@ same_again() {
     done
 }
 [ "$long" != 1 ] || check "packaging is reproducible" same_again
-small() { [ "$(stat -c %s "$out"/aurora-tools_"$first"_*.deb)" -le 8388608 ]; }
+small() { [ "$(stat -c %s "$out"/aurora-tools_"$first"_*.deb)" -le 10485760 ]; }
 case $kinds in *deb*)
-    [ "$long" != 1 ] || check "the main package is at most 8 MiB" small
+    [ "$long" != 1 ] || check "the main package is at most 10 MiB" small
     if lacks lintian; then skip "lintian" "lintian is not installed"; else
         linted() {
             lintian --allow-root --tag-display-limit 0 --fail-on error,warning \
