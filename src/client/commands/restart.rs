@@ -112,6 +112,10 @@ fn should_switch(
     } else {
         "omit --batch-size, --watch-secs, --max-total-failures and --max-per-instance-failures"
     };
+    // A switch would stop such a job's tasks first too, so the remedy would not help.
+    if tasks.first().and_then(config_of).is_some_and(is_exclusive) {
+        return Ok(false);
+    }
     let cost = if instances_of(tasks).len() <= args.batch_size as usize {
         "is unavailable"
     } else {
@@ -144,10 +148,6 @@ fn deploys_switch(
     tasks: &[ScheduledTask],
 ) -> Outcome<bool> {
     if runtime_of(tasks).is_none_or(|it| it.expose.is_empty()) {
-        return Ok(false);
-    }
-    // Its old tasks would not keep serving, so a switch has no advantage.
-    if tasks.first().and_then(config_of).is_some_and(is_exclusive) {
         return Ok(false);
     }
     let found = versions(session, key)?.unwrap_or_default();
