@@ -26,7 +26,7 @@ pub(crate) fn annotate(
     let mut update = step.update()?;
     let settings = update.request.settings.get_or_insert_default();
     let mut is_requested = settings.overlap.replace(true) == Some(true);
-    if is_exclusive(config) {
+    if is_exclusive(config) && has_counted_requests(config) {
         // `switch` implies overlap, but such a job sets it only for the watch.
         is_requested &= step.job.job["update_config"]["overlap"] == true;
         let note = unwatched_note(step, config);
@@ -74,6 +74,14 @@ pub(crate) fn annotate(
     Ok(())
 }
 
+/// Only forwarders count requests, and clients bypass them if the task listens on the exposed port itself.
+fn has_counted_requests(config: &TaskConfig) -> bool {
+    let runtime = runtime_config(config.runtime.as_ref()).unwrap_or_default();
+    let is_forwarded = |port| runtime.fixed_ports().all(|fixed| fixed != port);
+    let mut ports = runtime.expose.iter();
+    ports.any(|it| it.speaks_http() && is_forwarded(it.port))
+}
+
 /// Suggests a switch for a job that has none by default, because its tasks cannot overlap.
 fn unwatched_note(step: &Step, config: &TaskConfig) -> Option<String> {
     let update = &step.job.job["update_config"];
@@ -82,17 +90,10 @@ fn unwatched_note(step: &Step, config: &TaskConfig) -> Option<String> {
     if !update["switch"].is_null() || needed.iter().any(|name| update[name] == false) {
         return None;
     }
-    // Only forwarders count requests, and clients bypass them if the task listens on the exposed port itself.
-    let runtime = runtime_config(config.runtime.as_ref()).ok()?;
-    let is_forwarded = |port| runtime.fixed_ports().all(|fixed| fixed != port);
-    let mut ports = runtime.expose.iter();
-    if !ports.any(|it| it.speaks_http() && is_forwarded(it.port)) {
-        return None;
-    }
     let mut note =
         "failed requests do not roll this update back. With UpdateConfig(switch=True), they do"
             .to_owned();
-    if !runtime.data.is_empty() {
+    if config.runtime.iter().any(|it| !it.data.is_empty()) {
         note += "; the previous version then gets the data as the new one left it";
     }
     Some(note)
