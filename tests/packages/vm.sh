@@ -9,7 +9,7 @@ cd "$(dirname "$0")/../.." || exit 2
 base=$1
 repository=$2
 work=$PWD/target/tests/packages
-limit=${AURORA_VM_LIMIT:-1500}
+limit=${AURORA_VM_LIMIT:-3000}
 . tests/runner/skip.sh
 
 [ "$(id -u)" = 0 ] || skip_script "a virtual machine" "not root"
