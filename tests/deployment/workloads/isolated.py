@@ -33,6 +33,8 @@ def mosquitto_reads_its_secret_file(cluster):
 
 
 def prometheus_scrapes_every_host(cluster):
+    # Only the first agent has this as a flag, and doctor warns about hosts that disagree.
+    cluster.hosts[0].run(f"aurora setting set insecure_registries {cluster.network.outside}:5000")
     for name in "two", "three":
         user.add_agent(cluster, name)
     for host in cluster.hosts:
