@@ -171,6 +171,13 @@ fn plan_shows_how_requests_can_roll_back_a_service_with_data() {
     assert_has(&output, &["the new version failed"]);
     assert!(!output.contains(REMEDY), "{output}");
     assert!(!output.contains("no overlap"), "{output}");
+
+    // Without counted requests, the switch has no effect at all.
+    let port = app.ports[0];
+    for bypass in ["http=False".to_owned(), format!("http=True, target={port}")] {
+        let jobs = format!("{jobs}(expose=Expose('http', {port}, {bypass}))");
+        assert_has(&app.deploy(&jobs, "--dry-run", 0), &["no overlap"]);
+    }
 }
 
 #[test]
@@ -434,6 +441,25 @@ fn restart_warns_if_it_cannot_switch() {
     let canary = format!("update start --wait local/{}/prod/web/0 {file}", role());
     run(&app.world, &canary, 0);
     assert_has(&run(&app.world, restart, 0), &["run different versions"]);
+}
+
+#[test]
+fn scheduler_restarts_a_service_with_data_and_a_switch() {
+    const BY_CLIENT: &str = "Each instance must stay up";
+    let app = App::new("switch-restart-data");
+    let jobs = "web('one', data='d')(update_config=UpdateConfig(switch=True, watch_secs=1))";
+    app.deploy(jobs, "", 0);
+    let pid = || get(app.ports[0], "/pid").unwrap();
+    let before = pid();
+    let output = run(&app.world, "restart web", 0);
+    assert!(!output.contains(BY_CLIENT), "{output}");
+    assert_ne!(pid(), before);
+
+    // No option would keep the old task serving, so there is no remedy to suggest.
+    let paced = "restart web --watch-secs=0 --healthcheck-interval-seconds=1";
+    let output = run(&app.world, paced, 0);
+    assert_has(&output, &[BY_CLIENT]);
+    assert!(!output.contains("omit --batch-size"), "{output}");
 }
 
 #[test]
