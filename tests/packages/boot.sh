@@ -45,12 +45,6 @@ for unit in dev-hugepages.mount proc-sys-fs-binfmt_misc.automount sys-fs-fuse-co
     sys-kernel-debug.mount sys-kernel-tracing.mount systemd-udevd-control.socket systemd-udevd-kernel.socket; do
     mask "system/$unit"
 done
-# These run at random times, and may hold the package manager's lock.
-mask system/apt-daily.timer
-mask system/apt-daily-upgrade.timer
-# These run at midnight, and would move logs or create files that the tests compare.
-mask system/dpkg-db-backup.timer
-mask system/logrotate.timer
 # Each installation reloads systemd several times, and these generators have nothing to do in a container.
 mkdir -p "$tree/etc/systemd/system-generators"
 for name in cryptsetup debug getty gpt-auto hibernate-resume integritysetup rc-local run system-update veritysetup; do

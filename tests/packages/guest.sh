@@ -37,8 +37,6 @@ trap '[ "${failed:-0}" = 0 ] || { tail -n 30 "$log"; systemctl list-jobs; journa
     tail -n 40; }' EXIT
 until_ok 60 sh -c 'systemctl is-system-running | grep -Eq "running|degraded"' || :
 echo "booted: systemd $(systemctl --version | sed -n '1s/systemd \([0-9]*\).*/\1/p'), $(uname -r)"
-# At midnight, logrotate and dpkg would write files that look like leftovers of the packages.
-systemctl stop '*.timer'
 useradd --create-home worker
 
 # --- install: running, uninitialized, and reporting the next step
