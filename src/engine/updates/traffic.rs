@@ -149,6 +149,22 @@ impl UpdatedJob<'_> {
         !before.status.is_rolling() && self.age(last.at) < timeouts::FIRST_TRAFFIC_DELAY
     }
 
+    /// Whether a task of the old version is running, or was running until this update stopped it.
+    fn is_working_old_task(&self, task: &ScheduledTask) -> bool {
+        if self.record.update().initial_config(task.instance) != Some(&task.config) {
+            return false;
+        }
+        if task.status == ScheduleStatus::Running {
+            return true;
+        }
+        // Without overlap, as for a service with data, the old task stops before the new one gets a request.
+        task.events.windows(2).any(|pair| {
+            pair[0].status == ScheduleStatus::Running
+                && pair[1].status == ScheduleStatus::Killing
+                && pair[1].at >= self.record.created()
+        })
+    }
+
     /// Returns the failure of a new version whose requests are clearly worse than those of the old one.
     pub(super) fn judge_traffic(&self) -> Option<UpdateFailure> {
         if !self.record.watches_traffic() || InjectedBug::IgnoreTraffic.is_on() {
@@ -158,17 +174,9 @@ impl UpdatedJob<'_> {
         if !is_clearly_worse(new, old) {
             return None;
         }
-        // Do not roll back to an old version that has neither a running task nor any counted requests.
-        let (tables, update) = (&self.engine.head, self.record.update());
-        let job = &update.key.job;
-        let mut tasks = tables
-            .active_tasks_of_job(job)
-            .chain(tables.secondary_tasks(job));
-        let is_old_running = tasks.any(|task| {
-            task.status == ScheduleStatus::Running
-                && update.initial_config(task.instance) == Some(&task.config)
-        });
-        if !is_old_running && old.requests() == 0 {
+        // Do not roll back if nothing shows that the old version works.
+        let mut tasks = self.engine.head.tasks_of_job(&self.record.key().job);
+        if old.requests() == 0 && !tasks.any(|task| self.is_working_old_task(task)) {
             return None;
         }
         debug_assert!(worst.is_some(), "failed requests belong to a new task");

@@ -161,6 +161,29 @@ fn requests_decide_whether_a_release_stays() {
 }
 
 #[test]
+fn requests_roll_back_a_service_with_data_that_was_idle() {
+    let app = App::new("switch-idle-data");
+    app.deploy("web('one', data='d')", "", 0);
+    let jobs = "web('errors', data='d')(update_config=UpdateConfig(switch=True, watch_secs=30))";
+    let output = thread::scope(|scope| {
+        let deploy = scope.spawn(|| app.deploy(jobs, "", 4));
+        wait("the probe of the new version", || {
+            read(&app.world, "requests").contains("errors /\n")
+        });
+        while !deploy.is_finished() {
+            // The port has no backend while the tasks are being replaced.
+            drop(get(app.ports[0], "/work"));
+            thread::sleep(Duration::from_millis(30));
+        }
+        deploy.join().unwrap()
+    });
+    assert_has(&output, &["the previous version had no recent request"]);
+    wait("the previous version", || {
+        get(app.ports[0], "/work").is_ok_and(|it| it == "one")
+    });
+}
+
+#[test]
 fn plan_shows_how_requests_can_roll_back_a_service_with_data() {
     const REMEDY: &str = "UpdateConfig(switch=True)";
     let app = App::new("switch-data");
