@@ -5,12 +5,13 @@ use crate::exit::{Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::render::fields::{Difference, differences};
 use crate::session::Session;
+use crate::transport::scheduler::Retry;
 use aurora_domain::update::is_same_config;
 use aurora_model::JobKey;
 use aurora_thrift::api::ListData;
-use aurora_thrift::api::{DataStatus, ListDataResult};
+use aurora_thrift::api::{DataStatus, DataUsage, ListDataResult};
 use aurora_thrift::api::{
-    GetJobVersionsResult, GetJobsResult, JobArguments, JobConfiguration, TaskConfig,
+    GetJobVersionsResult, GetJobsResult, JobArguments, JobConfiguration, ResponseResult, TaskConfig,
 };
 use aurora_thrift::convert::task_config;
 use aurora_thrift::service::{GetJobs, Request};
@@ -81,6 +82,23 @@ pub(crate) fn data_directories(
     let request = Request::ListData(Box::new(query));
     let found: Option<ListDataResult> = session.query(cluster, &request)?;
     Ok(found.unwrap_or_default().directories)
+}
+
+/// Returns the directories that pin an instance to one of these hosts, including those of a cron job between runs.
+pub(crate) fn pinning_directories(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+    hosts: Vec<String>,
+) -> Vec<DataStatus> {
+    let request = Request::ListData(Box::new(ListData { job: None, hosts }));
+    // An older scheduler rejects the method, and has no pins.
+    let response = session.call(cluster, &request, Retry::Always);
+    let Some(ResponseResult::ListDataResult(found)) = response.ok().and_then(|it| it.result) else {
+        return Vec::new();
+    };
+    let mut directories = found.directories;
+    directories.retain(|it| matches!(it.usage, Some(DataUsage::InUse | DataUsage::Idle)));
+    directories
 }
 
 pub(crate) fn job_of(directory: &DataStatus) -> Option<JobKey> {

@@ -164,6 +164,17 @@ fn workers_are_drained_activated_and_removed() {
 }
 
 #[test]
+fn drain_warns_about_data_that_no_task_is_using() {
+    let mut world = World::new("hosts-idle-data");
+    world.start_scheduler();
+    world.wait_for_leader();
+    let _one = agent(&world, "one", world.peer_port);
+    create(&world, "db", "one", 1);
+    expect(&world, "stop db", 0, "");
+    expect(&world, "host drain one", 0, "db/0 will be down");
+}
+
+#[test]
 fn dead_host_confirms_no_stop_and_releases_its_data() {
     let mut world = World::new("hosts-dead");
     world.start_scheduler();

@@ -4,7 +4,7 @@ use super::{agent_host, cluster, fetch, only};
 use crate::args::HostDrain;
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
-use crate::plan::current::{data_directories, job_of};
+use crate::plan::current::{job_of, pinning_directories};
 use crate::session::Session;
 use crate::timeouts;
 use crate::transport::scheduler::Retry;
@@ -12,8 +12,7 @@ use crate::tty::InterruptNotice;
 use crate::wait::progress::Progress;
 use aurora_base::terminal::escape_line;
 use aurora_thrift::api::{
-    DataUsage, DrainWait, DrainingInstance, ListData, MaintenanceMode, PercentageSlaPolicy,
-    SlaPolicy,
+    DrainWait, DrainingInstance, MaintenanceMode, PercentageSlaPolicy, SlaPolicy,
 };
 use aurora_thrift::service::{DrainHosts, Request, SlaDrainHosts};
 use serde_json::{Value, json};
@@ -127,28 +126,21 @@ fn follow(
     }
 }
 
-fn warn_about_data(session: &mut Session<'_, '_>, cluster: &str, host: &str) -> Outcome<()> {
-    let query = ListData {
-        job: None,
-        hosts: vec![host.to_owned()],
-    };
+fn warn_about_data(session: &mut Session<'_, '_>, cluster: &str, host: &str) {
     let mut instances = BTreeSet::new();
-    for directory in data_directories(session, cluster, query)? {
-        if directory.usage == Some(DataUsage::InUse)
-            && let Some(job) = job_of(&directory)
-        {
+    for directory in pinning_directories(session, cluster, vec![host.to_owned()]) {
+        if let Some(job) = job_of(&directory) {
             instances.insert(format!("{job}/{}", directory.instance));
         }
     }
     if instances.is_empty() {
-        return Ok(());
+        return;
     }
     let names = Vec::from_iter(instances).join(", ");
     session.ctx.warn(&format!(
         "{names} will be down until 'aurora host activate {host}', because data stays on its host. See also 'aurora \
          data move'."
     ));
-    Ok(())
 }
 
 /// Drains a host and waits.
@@ -162,7 +154,7 @@ pub(super) fn drain(session: &mut Session<'_, '_>, args: &HostDrain) -> Outcome 
             "{host} will stop serving ports 80 and 443. Point your domains to other hosts."
         ));
     }
-    warn_about_data(session, &cluster, &host)?;
+    warn_about_data(session, &cluster, &host);
     let (request, heading) = (request(&host, args.force), format!("Cannot drain {host}:"));
     session.call_ok(&cluster, &request, Retry::Always, &heading)?;
     let continues = format!(
