@@ -236,8 +236,9 @@ def every_host_is_lost_and_a_new_one_takes_over(cluster):
     hosts = wait_for("the instance", lambda: host.run(f"grep -B9 four {DATA}/dba/prod/each/*/own/hosts"))
     assert not hosts.startswith("four"), "it has started empty"
     wait_for("the problem", lambda: "new hosts get no instance" in host.attempt("aurora doctor").stdout)
-    other_role = host.attempt("aurora data restore --all --yes", "shop")
+    other_role = host.attempt("aurora data restore --all --yes --json", "shop")
     assert other_role.returncode == 0 and "Skipped local/dba/prod/each," in other_role.stderr, other_role
+    assert "local/dba/prod/each" in json.loads(other_role.stdout)["skipped"], other_role
     stored = wait_for("the orders", lambda: tutorial.get(host, "/orders"))
     assert cluster.orders and not cluster.orders - set(stored.split()), "orders from before the backup are missing"
     wait_for("the service", lambda: host.attempt("aurora exec media -- true", "dba").returncode == 0)

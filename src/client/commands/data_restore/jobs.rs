@@ -109,11 +109,14 @@ fn warn_about_denied(
             .filter(|it| is_lost(it))
             .filter_map(job_of),
     );
+    let mut skipped = Vec::new();
     for (key, _) in denied.iter().filter(|(key, _)| lost.contains(&key.job)) {
         session.ctx.warn(&format!(
             "Skipped {key}, which has lost data: repeat this command as its role, or with sudo."
         ));
+        skipped.push(key.to_string());
     }
+    session.ctx.report("skipped", skipped);
     Ok(())
 }
 
