@@ -400,6 +400,11 @@ impl RuntimeConfig {
         self.targets().filter(|_| !self.has_private_network())
     }
 
+    /// Whether the task itself listens on this port of its host, so that clients reach it directly.
+    pub fn bypasses_forwarder(&self, exposed: &ExposedPort) -> bool {
+        self.fixed_ports().any(|port| port == exposed.port)
+    }
+
     /// The [fixed ports](Self::fixed_ports) of the task's job, also for a temporary task.
     pub fn job_targets(&self) -> Vec<u16> {
         match &self.temporary {

@@ -74,12 +74,11 @@ pub(crate) fn annotate(
     Ok(())
 }
 
-/// Only forwarders count requests, and clients bypass them if the task listens on the exposed port itself.
+/// Only forwarders count requests.
 fn has_counted_requests(config: &TaskConfig) -> bool {
     let runtime = runtime_config(config.runtime.as_ref()).unwrap_or_default();
-    let is_forwarded = |port| runtime.fixed_ports().all(|fixed| fixed != port);
     let mut ports = runtime.expose.iter();
-    ports.any(|it| it.speaks_http() && is_forwarded(it.port))
+    ports.any(|it| it.speaks_http() && !runtime.bypasses_forwarder(it))
 }
 
 /// Suggests a switch for a job that has none by default, because its tasks cannot overlap.

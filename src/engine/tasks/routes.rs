@@ -162,7 +162,7 @@ impl Engine {
         let older: Vec<_> = older.map(|it| peer(&it.agent, &it.host)).collect();
         for task in self.committed.exposed_tasks() {
             let runtime = &task.config.runtime;
-            let is_direct = |it: &&ExposedPort| runtime.fixed_ports().any(|port| port == it.port);
+            let is_direct = |it: &&ExposedPort| runtime.bypasses_forwarder(it);
             for exposed in runtime.expose.iter().filter(is_direct) {
                 if let (Some(route), Some(agent), Some(host)) =
                     (by_port.get_mut(&exposed.port), &task.agent, &task.host)
