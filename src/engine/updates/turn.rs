@@ -333,7 +333,7 @@ fn replace(
     };
     if settings.switch && task.status == ScheduleStatus::Running {
         let action = rolling.updater.direction().started();
-        let text = "No second task fits beside the previous one, so that stops first.";
+        let text = "No second task can run beside the previous one, so that stops first.";
         effects
             .events
             .push(instance_event(step, record, instance, action, Some(text)));

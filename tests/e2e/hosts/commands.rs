@@ -128,7 +128,7 @@ fn workers_are_drained_activated_and_removed() {
 
     let output = interrupt_drain(&world, "one");
     let (before, after) = output.split_once("Draining one").unwrap();
-    assert!(before.contains("db/0 will be down"), "{output}");
+    assert!(before.contains("db/0 cannot run until"), "{output}");
     assert!(after.contains("one keeps draining"), "{output}");
     expect(
         &world,
@@ -171,7 +171,7 @@ fn drain_warns_about_data_that_no_task_is_using() {
     let _one = agent(&world, "one", world.peer_port);
     create(&world, "db", "one", 1);
     expect(&world, "stop db", 0, "");
-    expect(&world, "host drain one", 0, "db/0 will be down");
+    expect(&world, "host drain one", 0, "db/0 cannot run until");
 }
 
 #[test]

@@ -138,7 +138,7 @@ fn warn_about_data(session: &mut Session<'_, '_>, cluster: &str, host: &str) {
     }
     let names = Vec::from_iter(instances).join(", ");
     session.ctx.warn(&format!(
-        "{names} will be down until 'aurora host activate {host}', because data stays on its host. See also 'aurora \
+        "{names} cannot run until 'aurora host activate {host}', because data stays on its host. See also 'aurora \
          data move'."
     ));
 }

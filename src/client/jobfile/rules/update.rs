@@ -29,8 +29,9 @@ pub(super) fn settings(config: &Value) -> Result<JobUpdateSettings, ValidationEr
         );
     }
     if config["switch"] == true && (config["overlap"] == false || config["guarded"] == false) {
-        let message = "cannot be combined with overlap=False or guarded=False".to_owned();
-        return reject("switch", message);
+        let message = "cannot be combined with overlap=False or guarded=False; remove one of them. \
+                       A service with data never overlaps, even with switch=True";
+        return reject("switch", message.to_owned());
     }
     if strategy.is_some() && waits {
         let message = "cannot be combined with an update_strategy".to_owned();
