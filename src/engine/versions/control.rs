@@ -113,8 +113,7 @@ fn revert(
     };
     let number = target.number;
     if current.kind() == JobKind::Service && !is_idle(step, key) {
-        let settings = target.settings.as_ref().or(current.settings.as_ref());
-        let settings = settings.map_or_else(|| default_settings(&job.task), Clone::clone);
+        let settings = revert_settings(&step.tables, record, target);
         let count = step.tables.active_instances(key).len() as u32;
         let message = format!("Revert to version {number}");
         let Some(update) = roll_to(step, &job.task, settings, message, user)? else {
@@ -144,6 +143,31 @@ fn revert(
     ok(format!(
         "Reverted {key} to version {number}. The job is not running and was not started."
     ))
+}
+
+/// Returns the target's settings, without overlap if a running version was deployed without it.
+fn revert_settings(tables: &Tables, record: &JobRecord, target: &JobVersion) -> UpdateSettings {
+    let current = record.current();
+    let settings = target.settings.as_ref().or(current.settings.as_ref());
+    let mut settings = settings.map_or_else(|| default_settings(&target.job.task), Clone::clone);
+    // After an unfinished rollback, a version that is newer than the current one is running too.
+    let must_run_alone = record.versions().iter().any(|version| {
+        version.number >= current.number
+            && version.settings.iter().any(|it| !it.overlap)
+            && is_running(tables, version)
+    });
+    if must_run_alone && settings.overlap {
+        (settings.overlap, settings.switch) = (false, false);
+        settings.ignores_traffic = false;
+        // The batch of a switch would stop all instances at once.
+        settings.strategy = UpdateStrategy::Queue { group_size: 1 };
+    }
+    settings
+}
+
+fn is_running(tables: &Tables, version: &JobVersion) -> bool {
+    let mut tasks = tables.active_tasks_of_job(&version.job.key);
+    tasks.any(|task| is_same_config(&version.job.task, &task.config))
 }
 
 fn nothing_to_revert(step: &Step<'_>, current: &JobVersion, target: &JobVersion) -> Reply {
@@ -198,13 +222,9 @@ fn revert_target(record: &JobRecord, number: Option<u32>) -> Result<&JobVersion,
 /// Returns the current version if it is good, but a rollback to it has left instances on a newer one.
 pub fn unfinished_rollback(tables: &Tables, record: &JobRecord) -> Option<u32> {
     let current = record.current();
-    let is_running = |version: &JobVersion| {
-        let mut tasks = tables.active_tasks_of_job(record.key());
-        tasks.any(|task| is_same_config(&version.job.task, &task.config))
-    };
     let versions = record.versions().iter();
     let mut newer = versions.filter(|it| it.number > current.number && !it.matches(&current.job));
-    let is_left = current.is_good && newer.any(|it| is_running(it));
+    let is_left = current.is_good && newer.any(|it| is_running(tables, it));
     is_left.then_some(current.number)
 }
 
