@@ -3,8 +3,9 @@
 use super::respond::{self, Handled, ReadResult};
 use super::{Api, Origin};
 use aurora_access::Caller;
+use aurora_domain::update::check_settings;
 use aurora_engine::command::{Command, DeployCommand, JobAction, JobCommand};
-use aurora_model::{JobKey, is_identifier};
+use aurora_model::{JobKey, UpdateSettings, is_identifier};
 use aurora_storage::{Application, JobState};
 use aurora_thrift::api::{
     ApplicationJob, DeployedJob, Deployment, GetApplication, GetApplicationResult,
@@ -22,7 +23,10 @@ impl Api {
         deployment: Option<Deployment>,
     ) -> Handled {
         let command = match deployment {
-            Some(deployment) => deploy(job, Some(change), deployment)?,
+            Some(deployment) => {
+                let settings = self.deployed_settings(&job, &deployment)?;
+                deploy(job, Some(change), deployment, settings)?
+            }
             None => change,
         };
         self.submit(origin, command).await
@@ -36,7 +40,28 @@ impl Api {
         let job = respond::asserted_key(args.job.as_ref())?;
         let deployment = respond::required(args.deployment, "deployment")?;
         respond::required(deployment.application.as_ref(), "application")?;
-        self.submit(origin, deploy(job, None, deployment)?).await
+        let settings = self.deployed_settings(&job, &deployment)?;
+        let command = deploy(job, None, deployment, settings)?;
+        self.submit(origin, command).await
+    }
+
+    /// Validates the update settings of a deploy against the job's current version.
+    fn deployed_settings(
+        &self,
+        job: &JobKey,
+        deployment: &Deployment,
+    ) -> Result<Option<UpdateSettings>, respond::Rejection> {
+        let Some(settings) = &deployment.update_settings else {
+            return Ok(None);
+        };
+        let Some(record) = self.scheduler.tables().job_record(job) else {
+            return Ok(None);
+        };
+        let settings = convert::update_settings(settings)?;
+        let limit = self.config.get().rules.max_update_failures;
+        // The instance count may be about to change, so apply the failure limit to a single instance.
+        check_settings(&settings, &record.current().job.task, 1, limit)?;
+        Ok(Some(settings))
     }
 
     pub(super) async fn remove_job(&self, origin: Origin<'_>, args: DeployedJob) -> Handled {
@@ -95,6 +120,7 @@ fn deploy(
     job: JobKey,
     change: Option<Command>,
     deployment: Deployment,
+    update_settings: Option<UpdateSettings>,
 ) -> Result<Command, respond::Rejection> {
     let application = deployment.application.map(|it| Application {
         name: it.name.unwrap_or_default(),
@@ -120,6 +146,7 @@ fn deploy(
         application,
         replaces_data: deployment.replaces_data,
         id: deployment.id,
+        update_settings,
         change,
     })))
 }

@@ -167,8 +167,8 @@ fn implicit_name(file: &JobFile) -> String {
     name.chars().map(valid).take(255).collect()
 }
 
-/// Records the application of a job that is not submitted, which also keeps an older deploy from changing it. A failure
-/// is at most a warning, because deploying an unchanged job needs no permission.
+/// Records the application and the update settings of a job that is not submitted, which also keeps an older deploy
+/// from changing it. A failure is at most a warning, because deploying an unchanged job needs no permission.
 pub(crate) fn record(session: &mut Session<'_, '_>, step: &Step) {
     let wanted = step.application.as_ref();
     if step.action.is_change() || wanted.is_none() {
@@ -178,9 +178,13 @@ pub(crate) fn record(session: &mut Session<'_, '_>, step: &Step) {
         job: Some(convert::job_key(&step.key.job)),
         deployment: Some(step.deployment()),
     }));
-    let heading = format!("Warning: the application of {} was not recorded:", step.key);
+    let subject = match step.new_settings {
+        Some(_) => "update_config",
+        None => "application",
+    };
+    let heading = format!("Warning: the {subject} of {} was not recorded:", step.key);
     if let Err(error) = session.call_ok(&step.key.cluster, &request, Retry::ById, &heading)
-        && wanted != step.recorded_application()
+        && (wanted != step.recorded_application() || step.new_settings.is_some())
     {
         session.ctx.print_error_block(&error.message);
     }

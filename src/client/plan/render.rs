@@ -33,7 +33,7 @@ pub(crate) fn plan(steps: &[Step], leftovers: &[Leftover], prune: bool) -> Vec<L
         for warning in &step.warnings {
             lines.push((Color::Yellow, format!("      Warning: {warning}")));
         }
-        if step.action.is_change() {
+        if step.action.is_change() || step.new_settings.is_some() {
             for hint in &step.hints {
                 lines.push((Color::Plain, format!("      Note: {hint}")));
             }

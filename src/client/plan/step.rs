@@ -127,6 +127,8 @@ pub(crate) struct Step {
     pub is_rerun: bool,
     /// The application to record, if the cluster supports that.
     pub application: Option<Application>,
+    /// Update settings to store for a version that stays current.
+    pub new_settings: Option<JobUpdateSettings>,
     /// Whether the job starts with an empty data directory in place of an earlier one.
     pub replaces_data: bool,
     /// An earlier update that is still being watched.
@@ -168,6 +170,7 @@ impl Step {
             versions: None,
             is_rerun,
             application: None,
+            new_settings: None,
             replaces_data: false,
             watched_update: None,
             deploy_id: None,
@@ -256,6 +259,7 @@ impl Step {
             application: self.application.clone(),
             replaces_data: self.replaces_data,
             id: self.deploy_id.clone(),
+            update_settings: self.new_settings.clone(),
         }
     }
 

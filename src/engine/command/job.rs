@@ -1,7 +1,7 @@
 //! Commands that change a job without a new configuration from the client, and the conditions of a deploy.
 
 use super::Command;
-use aurora_model::{InstanceId, JobConfiguration, JobKey};
+use aurora_model::{InstanceId, JobConfiguration, JobKey, UpdateSettings};
 use aurora_storage::Application;
 
 /// A change to an existing job.
@@ -43,6 +43,8 @@ pub struct DeployCommand {
     pub replaces_data: bool,
     /// Identifies the deploy across its jobs.
     pub id: Option<String>,
+    /// Replaces the update settings of the current version.
+    pub update_settings: Option<UpdateSettings>,
     /// The change to the job, if any.
     pub change: Option<Command>,
 }

@@ -392,6 +392,7 @@ fn planned(world: &World, change: Option<Command>) -> Command {
         replaces_data: false,
         change,
         id: None,
+        update_settings: None,
     }))
 }
 

@@ -5,7 +5,10 @@ use crate::command::DeployCommand;
 use crate::commands;
 use crate::step::Step;
 use aurora_model::JobKey;
-use aurora_storage::{Application, DataPin, DeployedChange, JobKind, JobRecord, Reply, VersionOp};
+use aurora_storage::{
+    Application, DataPin, DeployedChange, JobKind, JobRecord, JobVersion, Reply, VersionOp,
+};
+use std::sync::Arc;
 
 /// Runs a step of a deploy. The check and the change are one step of the engine, so nothing can come between them.
 pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
@@ -46,6 +49,13 @@ pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
             });
         }
         set(step, &record, Some(application));
+    }
+    if let Some(settings) = &command.update_settings
+        && let Some(record) = adopt(step, job)
+    {
+        let mut version = JobVersion::clone(record.current());
+        version.settings = Some(settings.clone());
+        apply(step, VersionOp::Put(Arc::new(version)));
     }
     reply
 }

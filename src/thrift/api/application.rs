@@ -1,6 +1,6 @@
 //! Applications, and the conditions under which a deploy changes a job.
 
-use super::JobKey;
+use super::{JobKey, JobUpdateSettings};
 use crate::describe::thrift_struct;
 
 thrift_struct! {
@@ -18,6 +18,8 @@ thrift_struct! {
         3 replaces_data "replacesData": plain bool,
         // The same in all calls of one deploy. It is recorded for each job that they change.
         4 id "id": opt String,
+        // For later restarts and reverts of a service whose task configuration stays the same.
+        5 update_settings "updateSettings": opt JobUpdateSettings,
     }
 
     /// The arguments of `removeJob` and `setJobApplication`.

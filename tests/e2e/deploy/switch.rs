@@ -467,6 +467,33 @@ fn restart_warns_if_it_cannot_switch() {
 }
 
 #[test]
+fn restart_and_revert_respect_a_later_overlap_setting() {
+    const EDITED: &str = "update_config has changed";
+    let app = App::new("switch-settings");
+    // A second task of this program fails.
+    let lock = app.world.path("lock");
+    let locking = format!(
+        "import fcntl\nlock = open({lock:?}, 'w')\nfcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)"
+    );
+    fs::write(app.world.path("server.py"), locking + SERVER).unwrap();
+    let alone = "(update_config=UpdateConfig(overlap=False, watch_secs=1))";
+    app.deploy("web('one')", "", 0);
+    assert!(!app.deploy("web('one')", "", 0).contains(EDITED));
+    app.deploy(&format!("web('two'){alone}"), "", 0);
+    run(&app.world, "revert web", 0);
+
+    let pid = || get(app.ports[0], "/pid").unwrap();
+    let before = pid();
+    assert_has(&app.deploy("web('one')", "", 0), &["unchanged", EDITED]);
+    assert_has(&run(&app.world, "restart web", 4), &["rolled back"]);
+    app.deploy(&format!("web('one'){alone}"), "", 0);
+    assert_eq!(pid(), before);
+    let paced = "restart web --watch-secs=0 --healthcheck-interval-seconds=1";
+    let output = run(&app.world, paced, 0);
+    assert!(!output.contains("keep the old tasks"), "{output}");
+}
+
+#[test]
 fn scheduler_restarts_a_service_with_data_and_a_switch() {
     const BY_CLIENT: &str = "Each instance must stay up";
     let app = App::new("switch-restart-data");

@@ -15,7 +15,7 @@ use crate::key::ClusterJob;
 use crate::plan::application::Leftover;
 use crate::plan::cron_job;
 use crate::plan::step::{Action, Kind, Step};
-use crate::plan::{application, data, fit, image_users, load, render, uploads};
+use crate::plan::{application, data, fit, image_users, load, render, settings, uploads};
 use crate::render::layout::Color;
 use crate::session::Session;
 use crate::timeouts;
@@ -55,6 +55,7 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         cron_job::warn_about_time_zone(session, &step.key, &step.job.config);
     }
     let has_changes = steps.iter().any(|step| step.action.is_change())
+        || steps.iter().any(|step| step.new_settings.is_some())
         || args.prune && leftovers.iter().any(|it| it.is_prunable);
     if args.dry_run {
         return Ok(Exit::Ok);
@@ -239,6 +240,7 @@ fn plan_all(
         return Err(CommandError::api(message));
     }
     steps.iter_mut().for_each(Step::warn_unguarded);
+    steps.iter_mut().for_each(|it| settings::plan(session, it));
     uploads::warn_about_split_builds(&mut steps);
     if steps.iter().any(undo::is_together) {
         // A deploy that finds its update in progress continues an interrupted deploy, and so reuses that ID.
