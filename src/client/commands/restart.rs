@@ -7,7 +7,7 @@ use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
-use crate::plan::current::{is_equivalent, versions};
+use crate::plan::current::{current_settings, is_equivalent, versions};
 use crate::plan::notes::warn_about_database;
 use crate::render::name_instances;
 use crate::session::{Session, instance_of, show_instances, task_query, wire_instances};
@@ -151,11 +151,7 @@ fn deploys_switch(
         return Ok(false);
     }
     let found = versions(session, key)?.unwrap_or_default();
-    let current = found
-        .versions
-        .iter()
-        .find(|it| it.number == found.current_version);
-    Ok(current.and_then(|it| it.settings.as_ref()?.switch) == Some(true))
+    Ok(current_settings(&found).is_some_and(|it| it.switch == Some(true)))
 }
 
 fn switch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> {

@@ -11,7 +11,8 @@ use aurora_model::JobKey;
 use aurora_thrift::api::ListData;
 use aurora_thrift::api::{DataStatus, DataUsage, ListDataResult};
 use aurora_thrift::api::{
-    GetJobVersionsResult, GetJobsResult, JobArguments, JobConfiguration, ResponseResult, TaskConfig,
+    GetJobVersionsResult, GetJobsResult, JobArguments, JobConfiguration, JobUpdateSettings,
+    JobVersion, ResponseResult, TaskConfig,
 };
 use aurora_thrift::convert::task_config;
 use aurora_thrift::service::{GetJobs, Request};
@@ -69,9 +70,17 @@ pub(crate) fn is_equivalent(old: &TaskConfig, new: &TaskConfig) -> bool {
 }
 
 pub(crate) fn current_version(versions: &GetJobVersionsResult) -> Option<&JobConfiguration> {
+    find_current(versions)?.configuration.as_ref()
+}
+
+/// Returns the update settings that a restart would use.
+pub(crate) fn current_settings(versions: &GetJobVersionsResult) -> Option<&JobUpdateSettings> {
+    find_current(versions)?.settings.as_ref()
+}
+
+fn find_current(versions: &GetJobVersionsResult) -> Option<&JobVersion> {
     let mut all = versions.versions.iter();
-    let current = all.find(|it| it.number == versions.current_version)?;
-    current.configuration.as_ref()
+    all.find(|it| it.number == versions.current_version)
 }
 
 pub(crate) fn data_directories(

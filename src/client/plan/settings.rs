@@ -1,5 +1,6 @@
 //! Detects an edit of `update_config` that arrives without a new version. Restarts and reverts use the stored settings.
 
+use super::current::current_settings;
 use super::step::{Action, Kind, Step};
 use crate::session::Session;
 use crate::timeouts;
@@ -29,10 +30,7 @@ pub(crate) fn plan(session: &Session<'_, '_>, step: &mut Step) {
 }
 
 fn changed(step: &Step) -> Option<JobUpdateSettings> {
-    let found = step.versions.as_ref()?;
-    let mut versions = found.versions.iter();
-    let current = versions.find(|it| it.number == found.current_version)?;
-    let mut stored = current.settings.clone()?;
+    let mut stored = current_settings(step.versions.as_ref()?)?.clone();
     let mut wanted = step.job.update.clone().ok()?;
     // A deadline that is not in the file comes from `--timeout`. Keep a long one, which the version may need to start.
     if wanted.progress_deadline_secs.is_none() {
