@@ -94,7 +94,8 @@ fn job_data(config: &Value) -> Option<Value> {
     data.is_object().then_some(data)
 }
 
-fn compare(old: &Value, new: &Value) -> Vec<Difference> {
+/// Returns the differences between two JSON objects, sorted by field.
+pub(crate) fn compare(old: &Value, new: &Value) -> Vec<Difference> {
     let (mut before, mut after) = (BTreeMap::new(), BTreeMap::new());
     flatten(old, String::new(), &mut before);
     flatten(new, String::new(), &mut after);
@@ -143,7 +144,7 @@ fn step(item: &Value, at: usize) -> String {
 }
 
 /// Formats differences one per line. Long values are shown as a line diff.
-fn text(differences: &[Difference]) -> Vec<String> {
+pub(crate) fn text(differences: &[Difference]) -> Vec<String> {
     if differences.is_empty() {
         return vec!["only the order of lists".to_owned()];
     }

@@ -494,6 +494,23 @@ fn restart_and_revert_respect_a_later_overlap_setting() {
 }
 
 #[test]
+fn scaling_reports_edited_settings_but_not_the_default_batch_size() {
+    const EDITED: &str = "update_config has changed";
+    let app = App::new("switch-scale-settings");
+    app.deploy("web('one', instances=3)", "", 0);
+    for _ in 0..2 {
+        let output = app.deploy("web('one', instances=2)", "", 0);
+        assert!(!output.contains(EDITED), "{output}");
+    }
+
+    app.deploy("web('two', instances=2, watch=300)", "--no-watch", 0);
+    let output = app.deploy("web('two')", "", 0);
+    assert_has(&output, &["ends the update", "(watch_secs: 300 -> 1)"]);
+    let output = app.deploy("web('two')", "", 0);
+    assert!(!output.contains(EDITED), "{output}");
+}
+
+#[test]
 fn scheduler_restarts_a_service_with_data_and_a_switch() {
     const BY_CLIENT: &str = "Each instance must stay up";
     let app = App::new("switch-restart-data");

@@ -344,6 +344,8 @@ fn refresh(session: &mut Session<'_, '_>, step: &mut Step, present: Step) -> Out
     }
     *step = Step {
         warnings,
+        // The plan of a single job lacks the hints that `plan_all` adds.
+        hints: std::mem::take(&mut step.hints),
         ..present
     };
     Ok(())
