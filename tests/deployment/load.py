@@ -44,10 +44,14 @@ class Client(threading.Thread):
         if self.is_local:
             self.host.enter_network()
         while not self.done.wait(self.pause):
+            started = time.monotonic()
             try:
                 self.send()
             except Exception as error:
-                self.failures.append(f"{time.strftime('%T')} {self.host.name} keep-alive={self.keep_alive}: {error!r}")
+                self.failures.append(
+                    f"{time.strftime('%T')} {self.host.name} keep-alive={self.keep_alive}, request {self.requests} "
+                    f"after {time.monotonic() - started:.1f} s: {error!r}"
+                )
                 self.connection.close()
             self.requests += 1
             if not self.keep_alive:
