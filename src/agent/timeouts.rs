@@ -236,6 +236,8 @@ pub(crate) const FORWARDER_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const FORWARDER_RESPONSE: Duration = Duration::from_secs(10);
 /// How long a task's start waits for the supervisor, which may be waiting for a forwarder that does not respond.
 pub(crate) const FORWARDER_APPLY: Duration = Duration::from_secs(30);
+/// How long a task's kill waits for the supervisor, which a slow disk or `nft` can delay.
+pub(crate) const WITHDRAWAL: Duration = Duration::from_secs(10);
 pub(crate) const HOST_ADDRESS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) const IMAGE_NETWORK_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Allows one retransmitted SYN.

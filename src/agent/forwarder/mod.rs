@@ -92,7 +92,7 @@ impl Supervisor {
             host.agent_id(),
             host.exposed_tasks(),
         );
-        tasks.set_applied(0);
+        tasks.set_applied(Some(0));
         let reserved = fs::read(directory.join(RESERVED_FILE)).unwrap_or_default();
         let reserved = serde_json::from_slice(&reserved).unwrap_or_default();
         Self {
@@ -154,7 +154,7 @@ impl Supervisor {
             if apply_at <= clock::now() || !self.tasks.is_applied() {
                 let (tasks, version) = self.tasks.snapshot();
                 apply_at = self.apply(&tasks).await;
-                self.tasks.set_applied(version);
+                self.tasks.set_applied(Some(version));
                 routing.set_blocked_ports(&self.blocked);
                 routing.set_enforced_key(self.enforced_key());
             }

@@ -26,6 +26,8 @@ pub(crate) struct ExposedTask {
     pub(crate) processes: BTreeSet<(i32, u64)>,
     pub(crate) is_ready: bool,
     pub(crate) is_terminal: bool,
+    /// Whether it is about to be stopped, so that no later report makes it ready again.
+    pub(crate) is_withdrawn: bool,
     /// The task's ports whose readiness probe has succeeded on `::1`.
     pub(crate) ipv6_ports: Vec<u16>,
     pub(crate) is_private: bool,
@@ -115,9 +117,28 @@ impl ExposedTasks {
 
     pub(super) fn note_report(&self, report: &TaskReport) {
         self.update(&report.task, |it| {
-            it.is_ready = report.state == TaskState::Running && !report.is_unready;
+            it.is_ready =
+                report.state == TaskState::Running && !report.is_unready && !it.is_withdrawn;
             it.is_terminal = report.state.is_terminal();
         });
+    }
+
+    /// Waits until this host's forwarder, through which other hosts connect too, sends no new clients to a task.
+    pub(super) async fn withdraw(&self, task: &TaskId) {
+        let mut is_forwarded = false;
+        self.update(task, |it| {
+            is_forwarded = !it.ports.is_empty();
+            if is_forwarded {
+                (it.is_ready, it.is_withdrawn) = (false, true);
+            }
+        });
+        if !is_forwarded {
+            return;
+        }
+        let applied = rt::timeout(timeouts::WITHDRAWAL, self.wait_until_applied());
+        if applied.await.is_err() {
+            log::warn!("task {task}: stopping it although the forwarder may still send it clients");
+        }
     }
 
     /// Reads what a running executor has recorded.
@@ -192,8 +213,9 @@ impl ExposedTasks {
         state.applied == Some(state.version)
     }
 
-    pub(crate) fn set_applied(&self, version: u64) {
-        self.0.0.lock().applied = Some(version);
+    /// `None` means that the supervisor has stopped, which ends all waits for it.
+    pub(crate) fn set_applied(&self, version: Option<u64>) {
+        self.0.0.lock().applied = version;
         self.0.2.notify_all();
     }
 }

@@ -278,6 +278,8 @@ impl Watch {
             }
             let killed_at = self.task.killed_at();
             if killed_at.is_some() && !is_killed {
+                // ORDER: the executor stops the task once it has no connections, so no new one may arrive after that.
+                self.task.shared.exposed.withdraw(&self.task.id).await;
                 stream.write_all(&Control::Kill.encode()).await?;
                 is_killed = true;
             }
@@ -351,7 +353,7 @@ impl Watch {
         let runtime = order.map(|it| it.runtime).unwrap_or_default();
         // Draining connections must not shorten the time for the shutdown itself.
         let drain = runtime.expose.iter().map(readiness::drain_time).max();
-        runtime.stop_timeout() + drain.unwrap_or_default()
+        runtime.stop_timeout() + drain.map_or(Duration::ZERO, |it| timeouts::WITHDRAWAL + it)
     }
 
     /// Kills an executor that has not terminated its task in time.

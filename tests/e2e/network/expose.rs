@@ -4,7 +4,8 @@ use aurora_harness::world::{
     AURORA, WAIT_TIMEOUT, World, free_port, processes_below, role, text, wait,
 };
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::stat::Mode;
+use nix::unistd::{Pid, mkfifo};
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
@@ -14,6 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 /// Has no graceful shutdown, so a request that is in flight at the stop signal fails.
 const SERVER: &str = r#"
@@ -310,6 +312,31 @@ fn overlap_hides_a_broken_release_from_clients() {
     let batch = ("watch_secs=1", "watch_secs=1, batch_size=2");
     assert!(!plan(&[two]).contains("interrupts"));
     assert!(plan(&[two, batch]).contains("all instances stop in one batch"));
+}
+
+#[test]
+fn task_serves_until_a_slow_agent_has_removed_its_route() {
+    let world = crate::deploy::plans::started("expose-slow-agent");
+    let port = free_port();
+    deploy(&world, "v1", &port.to_string());
+    // Stands in for a slow disk: the agent cannot store a route table until this pipe is opened.
+    let pipe = world.path("agent/forwarder/routes.new");
+    wait("the pipe", || mkfifo(&pipe, Mode::S_IRWXU).is_ok());
+    let key = format!("local/{}/prod/web", role());
+    thread::scope(|scope| {
+        scope.spawn(|| succeed(&world, &["job", "killall", &key]));
+        wait("the kill", || {
+            succeed(&world, &["job", "status", &key]).contains("KILL")
+        });
+        // A task without connections would have stopped by now.
+        thread::sleep(Duration::from_millis(800));
+        let reply = request("localhost", port);
+        let _reader = fs::File::options().read(true).write(true).open(&pipe);
+        assert_eq!(reply.unwrap(), "v1");
+        wait("the port to close", || {
+            Client::connect("localhost", port).is_err()
+        });
+    });
 }
 
 #[test]
