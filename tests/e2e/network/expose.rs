@@ -322,6 +322,10 @@ fn task_serves_until_a_slow_agent_has_removed_its_route() {
     // Stands in for a slow disk: the agent cannot store a route table until this pipe is opened.
     let pipe = world.path("agent/forwarder/routes.new");
     wait("the pipe", || mkfifo(&pipe, Mode::S_IRWXU).is_ok());
+    let [other, file] = job(&world, "other", "v1", &free_port().to_string());
+    succeed(&world, &["job", "create", &other, &file]);
+    // The leader may delay that job's table by 0.2 seconds.
+    thread::sleep(Duration::from_millis(300));
     let key = format!("local/{}/prod/web", role());
     thread::scope(|scope| {
         scope.spawn(|| succeed(&world, &["job", "killall", &key]));
@@ -337,6 +341,8 @@ fn task_serves_until_a_slow_agent_has_removed_its_route() {
             Client::connect("localhost", port).is_err()
         });
     });
+    let log = fs::read_to_string(world.path("agent.log")).unwrap();
+    assert!(!log.contains("may still send it clients"), "{log}");
 }
 
 #[test]
