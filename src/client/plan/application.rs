@@ -1,5 +1,6 @@
 //! The job file as an application: which jobs belong to it, and which have left it.
 
+use super::settings;
 use super::step::Step;
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
@@ -168,24 +169,39 @@ fn implicit_name(file: &JobFile) -> String {
 }
 
 /// Records the application and the update settings of a job that is not submitted, which also keeps an older deploy
-/// from changing it. A failure is at most a warning, because deploying an unchanged job needs no permission.
-pub(crate) fn record(session: &mut Session<'_, '_>, step: &Step) {
+/// from changing it. A denial is at most a warning, because deploying an unchanged job needs no permission.
+pub(crate) fn record(session: &mut Session<'_, '_>, step: &Step) -> Outcome<()> {
     let wanted = step.application.as_ref();
     if step.action.is_change() || wanted.is_none() {
-        return;
+        return Ok(());
     }
     let request = Request::SetJobApplication(Box::new(DeployedJob {
         job: Some(convert::job_key(&step.key.job)),
         deployment: Some(step.deployment()),
     }));
-    let subject = match step.new_settings {
-        Some(_) => "update_config",
-        None => "application",
-    };
-    let heading = format!("Warning: the {subject} of {} was not recorded:", step.key);
-    if let Err(error) = session.call_ok(&step.key.cluster, &request, Retry::ById, &heading)
-        && (wanted != step.recorded_application() || step.new_settings.is_some())
-    {
-        session.ctx.print_error_block(&error.message);
+    let key = &step.key;
+    if step.new_settings.is_none() {
+        let heading = format!("Warning: the application of {key} was not recorded:");
+        if let Err(error) = session.call_ok(&key.cluster, &request, Retry::ById, &heading)
+            && wanted != step.recorded_application()
+        {
+            session.ctx.print_error_block(&error.message);
+        }
+        return Ok(());
     }
+    let heading = format!("The update_config of {key} was not stored:");
+    let result = session.call_ok(&key.cluster, &request, Retry::ById, &heading);
+    // Even after an error: a concurrent deploy of the same file may have stored them.
+    if settings::are_stored(session, step)? {
+        return Ok(());
+    }
+    let message = match result {
+        Ok(_) => format!("{heading} that needs schedulers of version 0.7.0 or later."),
+        Err(error) if error.is_denied => error.message,
+        Err(error) => return Err(error),
+    };
+    session
+        .ctx
+        .print_error_block(&format!("Warning: {message}"));
+    Ok(())
 }

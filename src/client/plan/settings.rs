@@ -1,28 +1,31 @@
 //! Detects an edit of `update_config` that arrives without a new version. Restarts and reverts use the stored settings.
 
-use super::current::current_settings;
+use super::current::{current_settings, versions};
 use super::step::{Action, Kind, Step};
+use crate::exit::Outcome;
 use crate::render::fields::{self, Difference};
-use crate::session::Session;
+use crate::session::{Session, configuration_error};
 use crate::timeouts;
+use aurora_domain::update::check_settings;
 use aurora_model::{UpdateSettings, UpdateStrategy};
 use aurora_thrift::api::JobUpdateSettings;
-use aurora_thrift::convert::update_settings;
+use aurora_thrift::convert::{task_config, update_settings};
 use serde_json::{Value, json};
 
 /// Adds the file's settings to a step if they differ from those of the version that stays current.
-pub(crate) fn plan(session: &Session<'_, '_>, step: &mut Step) {
+pub(crate) fn plan(session: &Session<'_, '_>, step: &mut Step) -> Outcome<()> {
     // A cluster that records no applications does not store these settings either.
     if step.kind != Kind::Service || !keeps_version(step) || step.application.is_none() {
-        return;
+        return Ok(());
     }
     // A hook may have edited the stored settings, and it runs only for an update.
     if session.hooks.apply_to(&step.job) {
-        return;
+        return Ok(());
     }
     let Some((wanted, mut changes)) = changed(step) else {
-        return;
+        return Ok(());
     };
+    check(step, &wanted)?;
     step.new_settings = Some(wanted);
     // The default batch size follows the instance count, which the plan already shows.
     let resized = Difference {
@@ -33,10 +36,28 @@ pub(crate) fn plan(session: &Session<'_, '_>, step: &mut Step) {
     changes.retain(|it| *it != resized);
     if !changes.is_empty() {
         step.hints.push(format!(
-            "update_config has changed ({}). No task restarts for that; later restarts and reverts use it",
+            "update_config has changed ({}). No task restarts for that; it is stored with the running version",
             fields::text(&changes).join(", ")
         ));
     }
+    Ok(())
+}
+
+/// Returns whether the scheduler has the file's settings by now. One of 0.6.0 accepts them, but drops them.
+pub(super) fn are_stored(session: &mut Session<'_, '_>, step: &Step) -> Outcome<bool> {
+    let mut present = step.clone();
+    present.versions = versions(session, &step.key)?;
+    Ok(changed(&present).is_none())
+}
+
+/// Applies the scheduler's rules, because an unchanged job gets no dry run. Only the scheduler knows its failure limit.
+fn check(step: &Step, settings: &JobUpdateSettings) -> Outcome<()> {
+    let config = step.job.config.task_config.as_ref().map(task_config);
+    let (Some(Ok(config)), Ok(settings)) = (config, update_settings(settings)) else {
+        return Ok(());
+    };
+    check_settings(&settings, &config, step.count(), i64::MAX)
+        .map_err(|reason| configuration_error(&format!("update_config of {}: {reason}", step.key)))
 }
 
 fn keeps_version(step: &Step) -> bool {

@@ -77,7 +77,7 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     };
     let reused = build_all(session, &steps, timeout, &notice).map_err(remind)?;
     for step in &steps {
-        application::record(session, step);
+        application::record(session, step)?;
     }
     let removals = if args.prune { &*leftovers } else { &[] };
     Rollout::new(args, &mut steps, removals, timeout, &notice)
@@ -240,7 +240,9 @@ fn plan_all(
         return Err(CommandError::api(message));
     }
     steps.iter_mut().for_each(Step::warn_unguarded);
-    steps.iter_mut().for_each(|it| settings::plan(session, it));
+    for step in &mut steps {
+        settings::plan(session, step)?;
+    }
     uploads::warn_about_split_builds(&mut steps);
     if steps.iter().any(undo::is_together) {
         // A deploy that finds its update in progress continues an interrupted deploy, and so reuses that ID.
