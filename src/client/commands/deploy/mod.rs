@@ -77,7 +77,7 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     };
     let reused = build_all(session, &steps, timeout, &notice).map_err(remind)?;
     for step in &steps {
-        application::record(session, step)?;
+        application::record(session, step).map_err(remind)?;
     }
     let removals = if args.prune { &*leftovers } else { &[] };
     Rollout::new(args, &mut steps, removals, timeout, &notice)
