@@ -146,9 +146,7 @@ pub async fn run(
     unless_duplicate(serving, duplicate, &work_dir).await?;
     call_fiber.join().await;
     if options.kill_tasks_on_exit {
-        host.exposed_tasks().set_applied(None);
-        let discard = async { while reports.recv().await.is_ok() {} };
-        stop::kill_all(&host, kill_limit).or(discard).await;
+        stop::after_session(&host, &reports, kill_limit).await;
     }
     if options.kill_tasks_on_exit || options.drain.is_host_shutting_down() {
         forwarder.stop().await;

@@ -3,8 +3,11 @@
 use super::host::TaskHost;
 use super::session::Drain;
 use crate::timeouts;
+use async_channel::Receiver;
 use aurora_base::clock;
+use aurora_model::TaskReport;
 use aurora_net::rt::{self, Shutdown, ShutdownTrigger};
+use futures_lite::FutureExt;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -40,8 +43,19 @@ pub(super) async fn before_exit(
     session.fire();
 }
 
+/// Kills all tasks once neither the session nor the forwarder's supervisor runs.
+pub(super) async fn after_session(
+    host: &TaskHost,
+    reports: &Receiver<TaskReport>,
+    timeout: Duration,
+) {
+    host.exposed_tasks().set_applied(None);
+    let discard = async { while reports.recv().await.is_ok() {} };
+    kill_all(host, timeout).or(discard).await;
+}
+
 /// Kills all tasks, including those that arrive in the meantime, and waits until they have exited.
-pub(super) async fn kill_all(host: &TaskHost, timeout: Duration) {
+async fn kill_all(host: &TaskHost, timeout: Duration) {
     let started = clock::now();
     let mut killed = BTreeSet::new();
     loop {
