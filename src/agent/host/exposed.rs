@@ -219,3 +219,42 @@ impl ExposedTasks {
         self.0.2.notify_all();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn late_report_does_not_make_a_withdrawn_task_ready() {
+        let (tasks, id) = (ExposedTasks::default(), TaskId::new("web"));
+        let exposed = ExposedPort {
+            name: "http".to_owned(),
+            port: 8000,
+            is_public: false,
+            check: None,
+            uses_proxy_protocol: false,
+            drain_secs: 0,
+            target: None,
+            is_http: false,
+        };
+        let task = ExposedTask {
+            ports: vec![(exposed, 31_000)],
+            ..ExposedTask::default()
+        };
+        tasks.change(|all| all.insert(id.clone(), task).is_none());
+        let is_ready = || tasks.snapshot().0[&id].is_ready;
+        let running = TaskReport::new(
+            id.clone(),
+            1,
+            TaskState::Running,
+            aurora_base::clock::wall(),
+        );
+        tasks.note_report(&running);
+        assert!(is_ready());
+
+        rt::block_on(tasks.withdraw(&id));
+        assert!(!is_ready());
+        tasks.note_report(&running);
+        assert!(!is_ready());
+    }
+}
