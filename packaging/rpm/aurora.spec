@@ -424,7 +424,7 @@ fi
   last deploy. aurora deploy has --no-watch
 - A host that is lost during a guarded update no longer rolls it back
 - A job with a writable host volume no longer overlaps by default
-- A drain stops per-host jobs last
+- A drain stops per-host jobs last, and warns about public ports
 - In edition 2, a build has steps and runs on one host. Every task gets the whole result, writable and at the same
   path. aurora deploy has --rebuild
 - aurora init writes builds for pip, uv, npm, pnpm, Yarn, Bundler, Composer and Go

@@ -46,6 +46,7 @@ mod versions;
 
 pub use entry::ApiReply;
 pub use expose::ExposeRules;
+pub use hosts::public_ports::drain_warnings;
 pub use hosts::{LogMembers, MemberRemoval, MemberRemovalError};
 pub use invitations::TokenIssuer;
 pub use media::BINARY;
@@ -67,7 +68,7 @@ use aurora_engine::view::STOOD_DOWN;
 use aurora_scheduler::{Backups, Handle};
 use aurora_storage::secrets::SecretCipher;
 use aurora_thrift::api::ResponseResult;
-use aurora_thrift::api::{Response, ResponseCode, ServerInfo};
+use aurora_thrift::api::{Response, ResponseCode, ResponseDetail, ServerInfo};
 use aurora_thrift::service::Scope;
 use aurora_thrift::stream::Rows;
 use aurora_thrift::{Protocol, Request, message};
@@ -146,6 +147,16 @@ pub enum Outcome {
 impl Outcome {
     fn is_ok(&self) -> bool {
         matches!(self, Self::Response(response) if response.response_code == Some(ResponseCode::Ok))
+    }
+
+    /// Appends messages to a regular response.
+    fn with_notes(mut self, notes: impl IntoIterator<Item = String>) -> Self {
+        if let Self::Response(response) = &mut self {
+            for message in notes.into_iter().map(Some) {
+                response.details.push(ResponseDetail { message });
+            }
+        }
+        self
     }
 }
 

@@ -1,5 +1,6 @@
 //! The problems that the health monitor has published, and `getProblems`.
 
+use super::hosts::public_ports;
 use super::respond::{self, ReadResult, Rejection};
 use super::{Api, health};
 use aurora_access::Caller;
@@ -71,9 +72,12 @@ impl Api {
 
     pub(super) async fn get_problems(&self, caller: &Caller, args: &GetProblems) -> ReadResult {
         let mut inspected = Vec::new();
+        let mut drained = Vec::new();
         let mut notes = Vec::new();
         let problems = if let Ok(tables) = self.scheduler.read().await {
-            notes = health::ports::open_ports(&tables, &self.scheduler.view());
+            let view = self.scheduler.view();
+            notes = health::ports::open_ports(&tables, &view);
+            drained = public_ports::notes(&tables, &view);
             notes.extend(health::data_backups::notes(&tables));
             // The caller may be verifying a fix, which the regular reports would show only after a minute. A command
             // that is about to stop one job must not make every host measure all its tasks.
@@ -94,6 +98,7 @@ impl Api {
         let notes = notes.iter().map(|it| &it.problem).collect();
         let mut notes = self.visible_problems(caller, notes).await?;
         notes.extend(inspected);
+        notes.extend(drained);
         notes.extend(self.host_notes(caller));
         notes.extend(self.scheduler.tables().is_rehearsal().then(rehearsal_note));
         Ok(respond::found(GetProblemsResult { problems, notes }))

@@ -5,6 +5,7 @@ use super::layout::Context;
 use super::links::observer_root;
 use super::text;
 use aurora_access::Requirement;
+use aurora_api::drain_warnings;
 use aurora_model::MaintenanceMode;
 use aurora_site::path;
 use aurora_site::path::parameter;
@@ -97,6 +98,7 @@ impl Change for HostChange {
                     " with data on this host will stay down until it is activated."
                 }
             }
+            @for warning in drain_warnings(tables, [host]) { p.reason { (warning) } }
             @if !has_other { p.reason { "No other host is in service, so stopped tasks will stay pending." } }
         }
     }

@@ -133,7 +133,12 @@ impl Api {
             timeout_secs,
         };
         let result = |statuses| DrainHostsResult { statuses };
-        self.on_hosts(origin, hosts, command, result).await
+        let warnings = crate::drain_warnings(&self.scheduler.tables(), &names(hosts)?);
+        let outcome = self.on_hosts(origin, hosts, command, result).await?;
+        if !outcome.is_ok() {
+            return Ok(outcome);
+        }
+        Ok(outcome.with_notes(warnings))
     }
 
     pub(super) async fn maintenance_status(&self, args: &MaintenanceStatus) -> respond::ReadResult {

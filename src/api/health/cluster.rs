@@ -89,7 +89,7 @@ fn is_leader(member: &MemberSummary) -> bool {
     member.role == Some(MemberRole::Leader)
 }
 
-fn is_drained(record: &HostAttributes) -> bool {
+pub(crate) fn is_drained(record: &HostAttributes) -> bool {
     record.mode == MaintenanceMode::Drained
 }
 

@@ -4,6 +4,7 @@ mod dead;
 mod draining;
 mod keys;
 pub(super) mod merge;
+pub(super) mod public_ports;
 
 use super::respond::{self, Handled, ReadResult, Rejection};
 use super::{Api, Origin, Outcome};
@@ -17,7 +18,7 @@ use aurora_storage::keys::KeyState;
 use aurora_storage::{AgentLoad, RemovedHost, Tables};
 use aurora_thrift::api::{
     AgentConnection, AgentSummary, HostResources, HostSummary, ListHosts, ListHostsResult,
-    MemberRole, MemberSummary, RemoveHost, ResponseCode, ResponseDetail,
+    MemberRole, MemberSummary, RemoveHost, ResponseCode,
 };
 use aurora_thrift::service::Request;
 use merge::Host;
@@ -103,9 +104,6 @@ fn agent_summary(tables: &Tables, view: &View, record: &HostAttributes) -> Agent
     let offering = live.filter(|it| it.profile.state == AgentState::Ready);
     let used = offering.map(|it| it.total.minus(it.free));
     let tasks = load.map_or(0, AgentLoad::task_count);
-    let runs_edge = tables
-        .tasks_on_agent(&record.agent)
-        .any(|it| aurora_model::edge::is_edge(it.job()));
     AgentSummary {
         id: Some(record.agent.to_string()),
         version: live
@@ -123,7 +121,6 @@ fn agent_summary(tables: &Tables, view: &View, record: &HostAttributes) -> Agent
         )),
         total: offering.map(|it| resources(it.total)),
         tasks: i32::try_from(tasks).unwrap_or(i32::MAX),
-        runs_edge: runs_edge.then_some(true),
     }
 }
 
@@ -335,20 +332,12 @@ impl Api {
                 return Ok(respond::with(ResponseCode::Warning, [message]).into());
             }
         }
-        let mut outcome = self.submit(origin, command).await?;
-        let is_ok = outcome.is_ok();
-        if let Outcome::Response(response) = &mut outcome {
-            if is_ok {
-                notes.push(format!("{} is removed.", host.name));
-                notes.extend(self.revoke_keys().await?);
-            }
-            let details = notes
-                .into_iter()
-                .map(Some)
-                .map(|message| ResponseDetail { message });
-            response.details.extend(details);
+        let outcome = self.submit(origin, command).await?;
+        if outcome.is_ok() {
+            notes.push(format!("{} is removed.", host.name));
+            notes.extend(self.revoke_keys().await?);
         }
-        Ok(outcome)
+        Ok(outcome.with_notes(notes))
     }
 }
 

@@ -71,7 +71,6 @@ thrift_struct! {
         6 used "used": opt HostResources,
         7 total "total": opt HostResources,
         8 tasks "tasks": plain i32,
-        9 runs_edge "runsEdge": opt bool,
     }
 
     /// An instance that a drain has not finished moving.

@@ -1,5 +1,6 @@
 //! Exposed ports: the forwarder under load, its supervision, and the ports that a job may not have.
 
+use crate::hosts::commands::{agent, wait_for};
 use aurora_harness::world::{
     AURORA, WAIT_TIMEOUT, World, free_port, processes_below, role, text, wait,
 };
@@ -522,4 +523,46 @@ fn second_agent_on_host_takes_over_port() {
     wait("the second forwarder", || {
         request("127.0.0.1", port).is_ok()
     });
+}
+
+#[test]
+fn drain_and_doctor_report_the_public_ports_of_a_drained_host() {
+    let mut world = World::new("expose-drained");
+    world.start_all();
+    let port = free_port();
+    deploy(&world, "v1", &port.to_string());
+    let spare = agent(&world, "spare", world.peer_port);
+    let drain = || succeed(&world, &["host", "drain", "spare"]);
+    let doctor = || text(&world.client(&["doctor"]));
+    assert!(!drain().contains("public ports"), "the port is private");
+
+    deploy(&world, "v2", &format!("{port}, public=True"));
+    let (_, page) = world.get("/agents/spare?do=drain").unwrap();
+    let admin = succeed(
+        &world,
+        &["admin", "sla_host_drain", "local", "--hosts=spare"],
+    );
+    for output in [drain(), admin, page] {
+        assert!(
+            output.contains(&format!("public ports ({port})")),
+            "{output}"
+        );
+    }
+    let note = "requests to drained host spare can fail";
+    assert!(!doctor().contains(note), "its agent is connected");
+
+    drop(spare);
+    wait_for(&world, "spare", "/agent/connected", &false.into());
+    let report = doctor();
+    let is_noted = report
+        .lines()
+        .any(|it| it.contains("NOTE") && it.contains(note));
+    assert!(is_noted, "{report}");
+
+    succeed(&world, &["host", "activate", "spare"]);
+    assert!(!doctor().contains(note), "the host is in service");
+
+    succeed(&world, &["host", "remove", "spare"]);
+    let output = succeed(&world, &["host", "drain", "127.0.0.1"]);
+    assert!(!output.contains("public ports"), "the only host: {output}");
 }

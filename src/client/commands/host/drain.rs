@@ -7,12 +7,12 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::plan::current::{job_of, pinning_directories};
 use crate::session::Session;
 use crate::timeouts;
-use crate::transport::scheduler::Retry;
+use crate::transport::scheduler::{Retry, expect_ok};
 use crate::tty::InterruptNotice;
 use crate::wait::progress::Progress;
 use aurora_base::terminal::escape_line;
 use aurora_thrift::api::{
-    DrainWait, DrainingInstance, MaintenanceMode, PercentageSlaPolicy, SlaPolicy,
+    DrainWait, DrainingInstance, MaintenanceMode, PercentageSlaPolicy, ResponseCode, SlaPolicy,
 };
 use aurora_thrift::service::{DrainHosts, Request, SlaDrainHosts};
 use serde_json::{Value, json};
@@ -146,17 +146,18 @@ fn warn_about_data(session: &mut Session<'_, '_>, cluster: &str, host: &str) {
 /// Drains a host and waits.
 pub(super) fn drain(session: &mut Session<'_, '_>, args: &HostDrain) -> Outcome {
     let cluster = cluster(session, args.cluster.as_ref())?;
-    let Some((host, agent)) = agent_host(session, &cluster, &args.host)? else {
+    let Some(host) = agent_host(session, &cluster, &args.host)? else {
         return Ok(Exit::Ok);
     };
-    if agent.runs_edge == Some(true) {
-        session.ctx.warn(&format!(
-            "{host} will stop serving ports 80 and 443. Point your domains to other hosts."
-        ));
-    }
     warn_about_data(session, &cluster, &host);
     let (request, heading) = (request(&host, args.force), format!("Cannot drain {host}:"));
-    session.call_ok(&cluster, &request, Retry::Always, &heading)?;
+    let mut response = session.call(&cluster, &request, Retry::Always)?;
+    if response.response_code == Some(ResponseCode::Ok) {
+        for warning in response.details.drain(..).filter_map(|it| it.message) {
+            session.ctx.warn(&warning);
+        }
+    }
+    expect_ok(session.ctx, response, &heading)?;
     let continues = format!(
         "{host} keeps draining. Repeat this command to wait again, or cancel with 'aurora host activate {host}'."
     );

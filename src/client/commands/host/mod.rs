@@ -15,8 +15,8 @@ use crate::transport::scheduler::Retry;
 use crate::wait::progress::Progress;
 use aurora_net::keys::{self, KeyKind};
 use aurora_thrift::api::{
-    AgentSummary, HostSummary, Hosts, ListHosts, ListHostsResult, MemberRole, RemoveHost, Response,
-    ResponseCode, VerifyKey,
+    HostSummary, Hosts, ListHosts, ListHostsResult, MemberRole, RemoveHost, Response, ResponseCode,
+    VerifyKey,
 };
 use aurora_thrift::service::{EndMaintenance, Request};
 use std::path::Path;
@@ -130,21 +130,17 @@ fn no_leader(found: &ListHostsResult) -> CommandError {
 }
 
 /// Returns the name of a host that runs an agent. For a known host without one, prints a notice and returns `None`.
-fn agent_host(
-    session: &mut Session<'_, '_>,
-    cluster: &str,
-    host: &str,
-) -> Outcome<Option<(String, AgentSummary)>> {
+fn agent_host(session: &mut Session<'_, '_>, cluster: &str, host: &str) -> Outcome<Option<String>> {
     let found = fetch_from_leader(session, cluster, Some(host))?.pop();
     let found = found.ok_or_else(|| CommandError::missing("host"))?;
     let name = found.name.unwrap_or_default();
     session.ctx.report("host", name.as_str());
-    let Some(agent) = found.agent else {
+    if found.agent.is_none() {
         let line = format!("{name} has no agent, so it runs no tasks.");
         session.ctx.print(&line);
         return Ok(None);
-    };
-    Ok(Some((name, agent)))
+    }
+    Ok(Some(name))
 }
 
 fn only(host: &str) -> Hosts {
@@ -155,7 +151,7 @@ fn only(host: &str) -> Hosts {
 
 fn activate(session: &mut Session<'_, '_>, args: &HostActivate) -> Outcome {
     let cluster = cluster(session, args.cluster.as_ref())?;
-    let Some((host, _)) = agent_host(session, &cluster, &args.host)? else {
+    let Some(host) = agent_host(session, &cluster, &args.host)? else {
         return Ok(Exit::Ok);
     };
     let hosts = Some(only(&host));
