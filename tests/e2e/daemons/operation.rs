@@ -539,8 +539,9 @@ fn full_disk_exits_with_status_70_without_data_loss() {
             break;
         };
         let response = String::from_utf8(response).unwrap();
-        // The database hits the full disk in the background, possibly between two calls.
-        if response.contains("Storage is not READY") {
+        // The database hits the full disk in the background, possibly between two calls. The scheduler's periodic disk
+        // check can notice that just before the write fails.
+        if response.contains("Storage is not READY") || response.contains("scheduler is full") {
             rejected = Some(name);
             break;
         }
