@@ -61,15 +61,18 @@ pub fn drain_warnings<'a>(
 
 /// Returns a note for each drained host without an agent. A problem would alert during planned maintenance.
 pub(crate) fn notes(tables: &Tables, view: &View) -> Vec<Problem> {
+    let mut hosts = Vec::from_iter(tables.hosts().filter(|it| is_drained(it)));
+    hosts.retain(|it| connection(view, it) == AgentConnection::Disconnected);
+    // Usually there is none, which saves a visit to every exposed task.
+    if hosts.is_empty() {
+        return Vec::new();
+    }
     let Some(ports) = public_ports(tables) else {
         return Vec::new();
     };
     let remedy = "Keep that host out of your load balancer or DNS until it is back in service.";
     let mut notes = Vec::new();
-    for record in tables.hosts() {
-        if !is_drained(record) || connection(view, record) != AgentConnection::Disconnected {
-            continue;
-        }
+    for record in hosts {
         let host = &record.host;
         notes.push(Problem {
             kind: Some("routes_not_updated".to_owned()),
