@@ -23,10 +23,12 @@ pub trait TaskRunner: Clone + Send + Sync + 'static {
 
     fn kill(&self, task: &TaskId) -> impl Future<Output = Result<(), UnknownTask>> + Send;
 
-    /// Returns the latest report of every known task.
+    /// Returns the latest report of every stored task.
+    ///
+    /// The scheduler never resends the launch of a reported task, so a crash would lose one that is not on disk yet.
     fn reports(&self) -> Vec<TaskReport>;
 
-    /// Returns the latest report of a task, if it is known.
+    /// Returns the latest report of a task, if it is stored.
     fn report(&self, task: &TaskId) -> Option<TaskReport> {
         self.reports().into_iter().find(|it| it.task == *task)
     }
@@ -97,11 +99,11 @@ impl TaskRunner for TaskHost {
     }
 
     fn reports(&self) -> Vec<TaskReport> {
-        Self::reports(self)
+        self.stored_reports()
     }
 
     fn report(&self, task: &TaskId) -> Option<TaskReport> {
-        Self::report(self, task)
+        self.stored_report(task)
     }
 
     async fn acknowledge(&self, task: &TaskId, sequence: u64) {

@@ -1,10 +1,12 @@
 //! Tests of the task host: launch, adoption and termination.
 
 use crate::fixture::{Directory, TIMEOUT, executor_path, processes_of, until};
+use aurora_agent::TaskRunner;
 use aurora_agent::host::{HostConfig, HostError, LaunchError, TaskHost};
 use aurora_base::clock::{self, Instant};
 use aurora_executor::checkpoint::{Record, Tail};
 use aurora_executor::confined::as_user;
+use aurora_executor::paths;
 use aurora_model::{JobKey, LaunchOrder, TaskId, TaskReport, TaskState};
 use aurora_net::rt;
 use aurora_protocol::housekeeping::Housekeeping;
@@ -647,4 +649,36 @@ fn stop_timeout_of_the_job_overrides_those_of_the_host() {
     agent.kill("t");
     agent.wait("t", TaskState::Killed);
     assert!(has("finished"));
+}
+
+/// The scheduler resends a launch only until the first report, so an earlier report would let a crash lose the task.
+#[test]
+fn task_is_reported_only_once_its_order_is_stored() {
+    let root = Directory::new("host-stored");
+    let agent = Agent::open(config(&root.0));
+    let is_listed = |task: &TaskId| {
+        let reports = TaskRunner::reports(&agent.host);
+        reports.iter().any(|it| it.task == *task)
+    };
+    let is_found = |task: &TaskId| TaskRunner::report(&agent.host, task).is_some();
+    let mut tasks = Vec::new();
+    for number in 0..10 {
+        let task = TaskId::new(&format!("t{number}"));
+        std::thread::scope(|scope| {
+            let launch = scope.spawn(|| agent.launch(task.as_str(), "true").unwrap());
+            while !launch.is_finished() {
+                if is_listed(&task) || is_found(&task) {
+                    let order = agent.directory(task.as_str()).join(paths::ORDER);
+                    assert!(order.exists(), "{task} is reported without an order");
+                }
+                std::thread::yield_now();
+            }
+        });
+        assert!(is_listed(&task) && is_found(&task), "{task}");
+        agent.wait(task.as_str(), TaskState::Finished);
+        tasks.push(task);
+    }
+    let agent = agent.reopen(config(&root.0));
+    let adopted = TaskRunner::reports(&agent.host);
+    assert_eq!(Vec::from_iter(adopted.into_iter().map(|it| it.task)), tasks);
 }

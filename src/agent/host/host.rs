@@ -229,6 +229,7 @@ impl TaskHost {
         last: Option<&TaskRecord>,
     ) -> Option<Receiver<()>> {
         let woken = self.shared.register(task, directory, clock::wall())?;
+        self.shared.with(task, |entry| entry.is_stored = true);
         data_access::restore_flag(&self.shared, task, directory.path());
         if let Some(last) = last {
             let mut report = to_report(task, last);
@@ -348,7 +349,11 @@ impl TaskHost {
         let is_backup = order.runtime.backup.is_some();
         let secrets = Secrets::take(&mut order);
         let (shared, task_dir) = (self.shared.clone(), directory.clone());
-        match rt::unblock(move || launch::store(&shared, &task_dir, &order)).await {
+        let stored = rt::unblock(move || launch::store(&shared, &task_dir, &order)).await;
+        if stored.is_ok() {
+            self.shared.with(&task, |entry| entry.is_stored = true);
+        }
+        match stored {
             Ok(None) => {
                 if is_backup {
                     self.serve_backup(&task, &directory);
@@ -393,16 +398,22 @@ impl TaskHost {
             .with(task, |entry| entry.kill_reason = Some(reason));
     }
 
-    /// Returns the latest report of every known task.
+    /// Returns the latest report of every known task, including those that are still being stored.
     ///
     /// A task that was accepted but has not reported yet is `Starting` with sequence 0.
     pub fn reports(&self) -> Vec<TaskReport> {
         self.shared.all_reports()
     }
 
-    /// Returns the latest report of a task, if it is known.
-    pub fn report(&self, task: &TaskId) -> Option<TaskReport> {
-        self.shared.with(task, |entry| entry.report.clone())
+    /// Returns the latest report of every task that would survive a crash of the agent.
+    pub(crate) fn stored_reports(&self) -> Vec<TaskReport> {
+        self.shared.reports_where(|entry| entry.is_stored)
+    }
+
+    /// Returns the latest report of a task, if it is stored.
+    pub(crate) fn stored_report(&self, task: &TaskId) -> Option<TaskReport> {
+        self.shared
+            .with(task, |entry| entry.is_stored.then(|| entry.report.clone()))?
     }
 
     /// Records that the scheduler has stored a report. If the report was terminal, the task is forgotten: its ID is

@@ -49,6 +49,8 @@ pub(super) type RetainedSandboxes = BTreeSet<(Timestamp, PathBuf)>;
 pub(super) struct Entry {
     pub(super) directory: TaskDirectory,
     pub(super) report: TaskReport,
+    /// Whether its order or verdict is on disk, so that the next agent would adopt it.
+    pub(super) is_stored: bool,
     /// When the scheduler requested the kill.
     pub(super) killed_at: Option<Instant>,
     /// Replaces the message of its KILLED report, because the executor does not know why it is killed.
@@ -232,6 +234,7 @@ impl Shared {
         let entry = Entry {
             directory: directory.clone(),
             report,
+            is_stored: false,
             killed_at: None,
             kill_reason: None,
             has_port_conflict: false,
@@ -270,10 +273,14 @@ impl Shared {
     }
 
     pub(super) fn all_reports(&self) -> Vec<TaskReport> {
+        self.reports_where(|_| true)
+    }
+
+    pub(super) fn reports_where(&self, is_wanted: fn(&Entry) -> bool) -> Vec<TaskReport> {
         let tasks = self.tasks.lock();
         let scheduled = tasks
             .values()
-            .filter(|it| !self.builds.contains(&it.directory));
+            .filter(|it| is_wanted(it) && !self.builds.contains(&it.directory));
         scheduled.map(|entry| entry.report.clone()).collect()
     }
 
