@@ -26,11 +26,13 @@ pub trait TaskRunner: Clone + Send + Sync + 'static {
     /// Returns the latest report of every stored task.
     ///
     /// The scheduler never resends the launch of a reported task, so a crash would lose one that is not on disk yet.
-    fn reports(&self) -> Vec<TaskReport>;
+    fn stored_reports(&self) -> Vec<TaskReport>;
 
     /// Returns the latest report of a task, if it is stored.
-    fn report(&self, task: &TaskId) -> Option<TaskReport> {
-        self.reports().into_iter().find(|it| it.task == *task)
+    fn stored_report(&self, task: &TaskId) -> Option<TaskReport> {
+        self.stored_reports()
+            .into_iter()
+            .find(|it| it.task == *task)
     }
 
     /// Records that the scheduler has stored a report.
@@ -98,12 +100,12 @@ impl TaskRunner for TaskHost {
         Self::kill(self, task).await
     }
 
-    fn reports(&self) -> Vec<TaskReport> {
-        self.stored_reports()
+    fn stored_reports(&self) -> Vec<TaskReport> {
+        Self::stored_reports(self)
     }
 
-    fn report(&self, task: &TaskId) -> Option<TaskReport> {
-        self.stored_report(task)
+    fn stored_report(&self, task: &TaskId) -> Option<TaskReport> {
+        Self::stored_report(self, task)
     }
 
     async fn acknowledge(&self, task: &TaskId, sequence: u64) {

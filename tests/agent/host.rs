@@ -657,10 +657,10 @@ fn task_is_reported_only_once_its_order_is_stored() {
     let root = Directory::new("host-stored");
     let agent = Agent::open(config(&root.0));
     let is_listed = |task: &TaskId| {
-        let reports = TaskRunner::reports(&agent.host);
+        let reports = TaskRunner::stored_reports(&agent.host);
         reports.iter().any(|it| it.task == *task)
     };
-    let is_found = |task: &TaskId| TaskRunner::report(&agent.host, task).is_some();
+    let is_found = |task: &TaskId| TaskRunner::stored_report(&agent.host, task).is_some();
     let mut tasks = Vec::new();
     for number in 0..10 {
         let task = TaskId::new(&format!("t{number}"));
@@ -679,6 +679,6 @@ fn task_is_reported_only_once_its_order_is_stored() {
         tasks.push(task);
     }
     let agent = agent.reopen(config(&root.0));
-    let adopted = TaskRunner::reports(&agent.host);
+    let adopted = TaskRunner::stored_reports(&agent.host);
     assert_eq!(Vec::from_iter(adopted.into_iter().map(|it| it.task)), tasks);
 }

@@ -72,7 +72,7 @@ impl TaskRunner for Host {
         Err(UnknownTask(task.clone()))
     }
 
-    fn reports(&self) -> Vec<TaskReport> {
+    fn stored_reports(&self) -> Vec<TaskReport> {
         Vec::new()
     }
 

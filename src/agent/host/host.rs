@@ -162,7 +162,7 @@ impl TaskHost {
                     TaskState::Lost,
                     "The task's order file is corrupt.",
                 )?;
-                self.register(&task, &directory, Some(&record));
+                self.register_adopted(&task, &directory, Some(&record));
                 return Ok(None);
             }
             // The previous agent exited before it accepted the task, so nothing depends on it. Remove it before orders
@@ -177,7 +177,7 @@ impl TaskHost {
             self.shared.exposed.add(&task, order, &directory);
             self.shared.exposed.refresh(&task, &directory, &mut history);
         }
-        let Some(woken) = self.register(&task, &directory, last) else {
+        let Some(woken) = self.register_adopted(&task, &directory, last) else {
             log::error!("{} is a duplicate directory of task {task}", path.display());
             return Ok(None);
         };
@@ -222,7 +222,7 @@ impl TaskHost {
         shared.ports.reserve_fixed(task, fixed);
     }
 
-    fn register(
+    fn register_adopted(
         &self,
         task: &TaskId,
         directory: &TaskDirectory,

@@ -81,7 +81,11 @@ pub(super) async fn end_tasks(runner: &impl TaskRunner, status: &SessionStatus) 
         closes_task_ports: true,
         ..RouteTable::default()
     });
-    for report in runner.reports().iter().filter(|it| !it.state.is_terminal()) {
+    for report in runner
+        .stored_reports()
+        .iter()
+        .filter(|it| !it.state.is_terminal())
+    {
         // An unknown task has already ended.
         drop(runner.kill(&report.task).await);
     }

@@ -239,7 +239,7 @@ impl LinkWriter {
 
     /// Sends the state of all tasks, then the queued messages, interleaved with heartbeats and resent reports.
     async fn write_messages(&mut self, runner: &impl TaskRunner) -> Result<(), LinkError> {
-        self.send_tasks(runner.reports()).await?;
+        self.send_tasks(runner.stored_reports()).await?;
         let mut beat = rt::next_tick(self.timing.heartbeat);
         loop {
             let tick = async {
@@ -302,7 +302,11 @@ impl LinkWriter {
             if ledger.is_settled() {
                 return;
             }
-            ledger.poll_resend(runner.reports(), clock::now(), self.timing.resend_after)
+            ledger.poll_resend(
+                runner.stored_reports(),
+                clock::now(),
+                self.timing.resend_after,
+            )
         };
         for report in due {
             if self.writer.buffered() >= BATCH_BYTES {

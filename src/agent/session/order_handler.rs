@@ -153,7 +153,7 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
 
     async fn launch(&self, order: LaunchOrder, session: AgentSession) -> Result<(), LinkError> {
         let task = order.task.clone();
-        if let Some(known) = self.runner.report(&task) {
+        if let Some(known) = self.runner.stored_report(&task) {
             // A retransmitted order: the scheduler may have missed the report.
             return self.send_report(known).await;
         }
@@ -182,7 +182,7 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
     }
 
     async fn reconcile(&self, tasks: &[TaskId]) -> Result<(), LinkError> {
-        let reports = self.runner.reports();
+        let reports = self.runner.stored_reports();
         let mut known: BTreeMap<TaskId, TaskReport> =
             reports.into_iter().map(|r| (r.task.clone(), r)).collect();
         if tasks.is_empty() {

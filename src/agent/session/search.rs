@@ -297,7 +297,7 @@ impl<R: TaskRunner> Search<R> {
 
     fn is_idle(&self) -> bool {
         self.runner
-            .reports()
+            .stored_reports()
             .iter()
             .all(|it| it.state.is_terminal())
     }

@@ -181,7 +181,7 @@ impl TaskRunner for Fake {
         }
     }
 
-    fn reports(&self) -> Vec<TaskReport> {
+    fn stored_reports(&self) -> Vec<TaskReport> {
         self.disk().latest.values().cloned().collect()
     }
 
