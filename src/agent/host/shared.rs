@@ -49,7 +49,7 @@ pub(super) type RetainedSandboxes = BTreeSet<(Timestamp, PathBuf)>;
 pub(super) struct Entry {
     pub(super) directory: TaskDirectory,
     pub(super) report: TaskReport,
-    /// Whether its order or verdict is on disk, so that the next agent would adopt it.
+    /// Whether its order or verdict is on disk, so that the next agent would adopt it. Unused for builds.
     pub(super) is_stored: bool,
     /// When the scheduler requested the kill.
     pub(super) killed_at: Option<Instant>,

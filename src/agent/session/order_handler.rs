@@ -182,6 +182,7 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
     }
 
     async fn reconcile(&self, tasks: &[TaskId]) -> Result<(), LinkError> {
+        // ORDER: never concurrently with a launch, whose task would be reported as lost until it is stored.
         let reports = self.runner.stored_reports();
         let mut known: BTreeMap<TaskId, TaskReport> =
             reports.into_iter().map(|r| (r.task.clone(), r)).collect();

@@ -63,7 +63,7 @@ pub fn drain_warnings<'a>(
 pub(crate) fn notes(tables: &Tables, view: &View) -> Vec<Problem> {
     let mut hosts = Vec::from_iter(tables.hosts().filter(|it| is_drained(it)));
     hosts.retain(|it| connection(view, it) == AgentConnection::Disconnected);
-    // Usually there is none, which saves a visit to every exposed task.
+    // Avoid scanning all exposed tasks in the common case.
     if hosts.is_empty() {
         return Vec::new();
     }

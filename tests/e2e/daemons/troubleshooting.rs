@@ -7,9 +7,9 @@
 //! |---|---|
 //! | RPCs and the web UI report `Storage is not READY` | [`uninitialized_scheduler_reports_storage_not_ready`] |
 //! | the log repeats `Replica in EMPTY status` | the same |
-//! | solution: initialize | the same, and `programs::empty_log_waits_for_initialize_and_restart` |
+//! | solution: initialize | the same, and `operation::empty_log_waits_for_initialize_and_restart` |
 //! | rationale: a wrong path changes nothing | [`wrong_log_path_does_not_create_new_cluster`] |
-//! | rationale: lost disks change nothing | `programs::initialize_does_not_overwrite_existing_data` |
+//! | rationale: lost disks change nothing | `operation::initialize_does_not_overwrite_existing_data` |
 //!
 //! **Scheduler not registered**
 //!
@@ -22,7 +22,7 @@
 //!
 //! | symptom or solution | test |
 //! |---|---|
-//! | it exits on errors | `programs::full_disk_exits_...`, `failing` |
+//! | it exits on errors | `operation::full_disk_exits_...`, `failing` |
 //! | it exits deliberately | [`scheduler_resumes_after_deliberate_exit`] |
 //! | solution: monit, with the guide's check | [`monit_configuration_contains_documented_check`] |
 //! | the same with a real monit | `monit::monit_restarts_only_hung_scheduler` |
