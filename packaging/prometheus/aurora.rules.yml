@@ -151,6 +151,11 @@ groups:
         annotations:
           summary: "{{ $labels.subject }} could not be started or deployed again"
           description: *doctor
+      - alert: AuroraNotSpread
+        expr: max without (instance) (aurora_problem{kind="not_spread"})
+        annotations:
+          summary: "All instances of {{ $labels.subject }} run on one host"
+          description: *doctor
       - alert: AuroraBuildsDiffer
         expr: max without (instance) (aurora_problem{kind="builds_differ"})
         annotations:

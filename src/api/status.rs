@@ -104,6 +104,7 @@ fn problem(cause: &JobCause, shows_detail: bool) -> JobProblem {
         C::Updating => K::Updating,
         C::UpdateFailed => K::UpdateFailed,
         C::MixedVersions => K::MixedVersions,
+        C::NotSpread => K::NotSpread,
         C::Unready | C::Starting | C::Stopping => K::Unready,
     };
     JobProblem {

@@ -117,6 +117,8 @@ pub enum ProblemKind {
     CrashLoop,
     /// A job runs fewer instances than it should.
     InstancesMissing,
+    /// All instances of a service run on one host, although others have room.
+    NotSpread,
     /// A host cannot listen on an exposed port.
     PortBlocked,
     /// Other machines can reach the task port behind an exposed port.
@@ -157,7 +159,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 41] = [
+    pub const ALL: [Self; 42] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -181,6 +183,7 @@ impl ProblemKind {
         Self::DataBackup,
         Self::CrashLoop,
         Self::InstancesMissing,
+        Self::NotSpread,
         Self::PortBlocked,
         Self::PortOpen,
         Self::Domain,
@@ -227,6 +230,7 @@ impl ProblemKind {
             Self::DataBackup => "data_backup",
             Self::CrashLoop => "crash_loop",
             Self::InstancesMissing => "instances_missing",
+            Self::NotSpread => "not_spread",
             Self::PortBlocked => "port_blocked",
             Self::PortOpen => "port_open",
             Self::Domain => "domain",
@@ -363,6 +367,7 @@ tagged_enum! {
         60 FormerScheduler since 7,
         64 ClusterBackup since 7,
         65 CannotStart since 7,
+        66 NotSpread since 8,
     }
     Severity { 0 Critical, 1 Warning }
     Subject { 0 Cluster, 1 Member(address), 2 Host(name), 3 Job(job) }

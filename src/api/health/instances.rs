@@ -149,7 +149,31 @@ pub(super) fn causes(
     }
     let causes = found.into_values().chain(mixed_versions(states, record));
     let causes = causes.chain(unreachable_replacement(states, job));
+    let causes = causes.chain(not_spread(states, record));
     (causes.collect(), missing.len() + more_pending)
+}
+
+/// Finds a service with several instances that the loss of one host would take down.
+fn not_spread(states: &JobStates<'_>, record: &JobRecord) -> Option<JobCause> {
+    let (tables, job) = (states.tables, record.key());
+    if states.view.agents.connected() < 2 || record.current().kind() != JobKind::Service {
+        return None;
+    }
+    let count = tables.job(job)?.active_count();
+    if count < 2 || tables.updates().active_of(job).is_some() {
+        return None;
+    }
+    let mut tasks = tables.active_tasks_of_job(job).peekable();
+    let first = *tasks.peek()?;
+    let is_stacked = tasks.all(|it| it.agent == first.agent && states.is_running(it));
+    if !is_stacked || !states.view.forecast.as_ref()?.can_spread(first) {
+        return None;
+    }
+    let summary = format!(
+        "all {count} instances run on host {}; 'aurora restart {job}' spreads them",
+        first.host.as_deref()?
+    );
+    Some(JobCause::new(CauseKind::NotSpread, &summary))
 }
 
 fn unreachable_replacement(states: &JobStates<'_>, job: &JobKey) -> Option<JobCause> {

@@ -169,6 +169,16 @@ impl Job<'_> {
                 self.finding(ProblemKind::RunFailed, "failed", remedy)
             }
             K::UpdateFailed if is_active => self.rollback(cause)?,
+            K::NotSpread => {
+                let active = self.health.active;
+                let what = format!("depends on one host, which runs all of its {active} instances");
+                let remedy = format!(
+                    "Run 'aurora restart {key}' to spread them. If they belong on that host, say so in the job's \
+                     constraints."
+                );
+                let found = self.finding(ProblemKind::NotSpread, &what, remedy);
+                found.after(timeouts::HOST_CHANGE_GRACE)
+            }
             _ => return None,
         };
         Some(found.with_detail(cause.detail.as_deref()))

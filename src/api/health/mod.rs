@@ -253,7 +253,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey, last_batch: Durat
         K::DuplicateHost | K::FlagsDiffer | K::FormerScheduler => is_new_leader,
         // A new leader restarts the grace period of each omitted finding, so it takes longer to count them again.
         K::ProblemsOmitted => facts.leader.leading_for < 4 * timeouts::LEADER_WARM_UP,
-        K::AddressUnreachable => is_new_leader,
+        K::AddressUnreachable | K::NotSpread => is_new_leader,
         K::CannotStart => facts.leader.leading_for < last_batch + timeouts::LEADER_WARM_UP,
         K::KeysNotRevoked | K::KeyNotSaved | K::KeysFromImage => false,
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,

@@ -58,6 +58,8 @@ pub enum CauseKind {
     Stopping,
     /// A process of a new task exited successfully and ran again, which may be intended.
     ProcessRepeats,
+    /// All instances run on one host, and a restart would spread them.
+    NotSpread,
 }
 
 impl CauseKind {
@@ -348,7 +350,7 @@ fn condition(record: &JobRecord, health: &JobHealth) -> JobCondition {
         K::StopUnconfirmed | K::Stopping => Some(C::Stopping),
         // A failed first deploy leaves no tasks. Show the job as failed, because no user has killed it.
         K::UpdateFailed if health.lifecycle == api::JobState::Killed => Some(C::Failed),
-        K::UpdateFailed | K::ProcessRepeats => None,
+        K::UpdateFailed | K::ProcessRepeats | K::NotSpread => None,
     });
     implied.min().unwrap_or(match health.lifecycle {
         api::JobState::Active if *record.state() == JobState::ScaledToZero => C::ScaledToZero,

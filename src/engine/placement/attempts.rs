@@ -3,7 +3,7 @@
 use super::capacity::is_revocable;
 use super::pending::Group;
 use super::room::{Claimant, Room};
-use super::spread::Spread;
+use super::spread::{Spread, awaits_hosts};
 use crate::hosts::drain_guard::follows_drain;
 use crate::hosts::strays::Strays;
 use crate::jobs::builds::Builds;
@@ -40,6 +40,8 @@ struct GroupSearch<'a> {
     placed: usize,
     /// The instances among them that have a reservation to release.
     placed_with_reservation: Vec<InstanceKey>,
+    /// Whether a task that fits is waiting for a host without an instance of its job.
+    awaits_hosts: bool,
 }
 
 impl<'a> GroupSearch<'a> {
@@ -69,6 +71,7 @@ impl<'a> GroupSearch<'a> {
             searched: group.searched,
             placed: 0,
             placed_with_reservation: Vec::new(),
+            awaits_hosts: false,
         };
         if now.mono.since(search.scanned) >= timeouts::HOST_RESCAN_INTERVAL {
             (search.scan.seen, search.scan.rejected) = (0, 0);
@@ -132,18 +135,21 @@ impl<'a> GroupSearch<'a> {
             };
             hosts.find(&query, nearest, scan)
         };
+        let mut found = None;
         // A task starts sooner on a host that has its build. After a drain, it prefers a host that passed the probe.
         if self.demand.config.runtime.has_build() || follows_drain(room.tables, task) {
             // Use a copy of the scan state, or the full search below would treat the hosts skipped here as rejected.
             let (mut nearest, mut scan) = (NearestFit::default(), self.scan.clone());
-            if let Some(host) = search(true, &mut nearest, &mut scan) {
-                return Placement::Host(host);
-            }
+            found = search(true, &mut nearest, &mut scan);
         }
-        match search(false, &mut self.nearest, &mut self.scan) {
-            Some(host) => Placement::Host(host),
-            None => Placement::Nowhere,
+        let Some(host) = found.or_else(|| search(false, &mut self.nearest, &mut self.scan)) else {
+            return Placement::Nowhere;
+        };
+        if instances(host) > 0 && awaits_hosts(room, task) {
+            self.awaits_hosts = true;
+            return Placement::Later;
         }
+        Placement::Host(host)
     }
 }
 
@@ -151,7 +157,7 @@ impl<'a> GroupSearch<'a> {
 enum Placement<'e> {
     /// The task fits on this host.
     Host(&'e AgentHost),
-    /// The task must wait for its reserved host.
+    /// The task must wait for its reserved host, or for hosts that are about to return.
     Later,
     /// No host fits this task or any identical one.
     Nowhere,
@@ -330,6 +336,11 @@ impl Engine {
             (group.seen, group.rejected) = (search.scan.seen, search.scan.rejected);
             (group.scanned, group.nearest) = (search.scanned, search.nearest);
             (group.limits, group.searched) = (search.limits, search.searched);
+            group.awaits_hosts = search.awaits_hosts;
+        }
+        if search.awaits_hosts {
+            let delay = timeouts::HOST_RETURN_POLL_INTERVAL;
+            self.leader.pending.postpone(now.mono, id, delay);
         }
         self.apply_step(now, done);
         self.end_reservations(now, &search.placed_with_reservation);

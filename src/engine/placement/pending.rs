@@ -29,6 +29,8 @@ pub(crate) struct Group {
     pub(crate) nearest: NearestFit,
     /// The host index's change number when preemption last found no capacity.
     pub(crate) searched: Option<u64>,
+    /// Whether its last attempt left a task pending only in order to spread the job.
+    pub(crate) awaits_hosts: bool,
 }
 
 impl Group {
@@ -110,6 +112,7 @@ impl Pending {
                 scanned: now,
                 nearest: NearestFit::default(),
                 searched: None,
+                awaits_hosts: false,
             };
             self.due.insert((group.due, id));
             self.groups.insert(id, group);

@@ -1,6 +1,11 @@
 //! Counts a job's instances per host, so that placement can spread them.
 
-use aurora_model::{AgentId, JobKey, ScheduleStatus};
+use super::room::Room;
+use crate::timeouts;
+use aurora_domain::placement::AgentHost;
+use aurora_model::{
+    AgentId, AgentState, Cause, JobKey, MaintenanceMode, ScheduleStatus, ScheduledTask,
+};
 use aurora_storage::Tables;
 use foldhash::HashMap;
 use std::cell::OnceCell;
@@ -64,5 +69,59 @@ impl<'a> Spread<'a> {
             }
         }
         Some(counts)
+    }
+}
+
+/// Whether a task should wait for hosts that are about to return, rather than join another instance of its service.
+///
+/// That is so shortly after a cold start: all instances that run again are replacing ones that a shutdown has stopped.
+pub(super) fn awaits_hosts(room: &Room<'_>, task: &ScheduledTask) -> bool {
+    let (tables, hosts) = (room.tables, &room.leader.hosts);
+    // With `-offer_order`, the operator prefers packing to spreading.
+    if !task.config.is_service || !room.options.offer_order.is_empty() {
+        return false;
+    }
+    if task.is_secondary || !follows_shutdown(tables, task) {
+        return false;
+    }
+    let is_up = |agent: &AgentId| hosts.get(agent).is_some_and(is_in_service);
+    let mut has_started = false;
+    for other in tables.active_tasks_of_job(task.job()) {
+        if !other.agent.as_ref().is_some_and(is_up) {
+            continue;
+        }
+        let mut events = other.events.iter();
+        let assigned = events.find(|it| it.status == ScheduleStatus::Assigned);
+        let is_new = assigned.is_some_and(|it| room.now.wall.since(it.at) < timeouts::HOST_RETURN);
+        if !is_new || !follows_shutdown(tables, other) {
+            return false;
+        }
+        has_started = true;
+    }
+    let mut known = tables.hosts();
+    has_started && known.any(|it| it.mode == MaintenanceMode::None && !is_up(&it.agent))
+}
+
+/// Whether a host is connected, and is not shutting down.
+fn is_in_service(host: &AgentHost) -> bool {
+    host.connected && host.profile.state != AgentState::Draining
+}
+
+/// Whether the task's host, rather than the scheduler or a failure, has stopped its predecessor.
+fn follows_shutdown(tables: &Tables, task: &ScheduledTask) -> bool {
+    let Some(ancestor) = task.ancestor.as_ref().and_then(|it| tables.task(it)) else {
+        return false;
+    };
+    let Some(end) = ancestor.events.last() else {
+        return false;
+    };
+    if ancestor.events.iter().any(|it| it.status.is_stopping()) {
+        return false;
+    }
+    match end.status {
+        ScheduleStatus::Killed => true,
+        // The launch came too late, or the host has reported the end only after it counted as unreachable.
+        ScheduleStatus::Lost => end.cause == Some(Cause::AgentReport),
+        _ => false,
     }
 }

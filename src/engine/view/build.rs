@@ -122,6 +122,10 @@ impl Engine {
         if self.leader.hosts.connected() == 0 {
             return vec![PendingReason::Text("No host is connected".to_owned())];
         }
+        if group.awaits_hosts {
+            let text = "Waiting briefly for more hosts to return, so that the instances are spread";
+            return vec![PendingReason::Text(text.to_owned())];
+        }
         let config = &*group.config;
         let mut reasons = nearest_reasons(&group.nearest, self.leader.hosts.iter(), config);
         reasons.extend(self.missing_user(config.job.role()));

@@ -7,6 +7,7 @@ mod fit;
 mod forecast;
 mod lost;
 mod replacement;
+mod stacked;
 
 pub use crate::data::survey::{Copies, Survey};
 pub use crate::hosts::drain_guard::{DrainHold, DrainHolds};

@@ -43,6 +43,7 @@ thrift_enum! {
         PortUnavailable "PORT_UNAVAILABLE" = 8,
         Restarted "RESTARTED" = 9,
         MixedVersions "MIXED_VERSIONS" = 10,
+        NotSpread "NOT_SPREAD" = 11,
     }
 }
 

@@ -1,0 +1,44 @@
+//! Finds services that depend on one host although a restart would spread them.
+
+use super::forecast::Forecast;
+use crate::jobs::builds::Builds;
+use crate::placement::fixed_ports;
+use aurora_domain::placement::{Demand, evaluate};
+use aurora_model::{AgentState, MaintenanceMode, ScheduledTask};
+
+/// Bounds the work for a job that its constraints bind to one host of a large cluster.
+const HOSTS_MAX: usize = 100;
+
+impl Forecast {
+    /// Whether placement would move the task to another host if it were restarted beside other instances of its job.
+    pub fn can_spread(&self, task: &ScheduledTask) -> bool {
+        let config = &*task.config;
+        if !self.options.offer_order.is_empty() || !config.runtime.data.is_empty() {
+            return false;
+        }
+        let demand = Demand::new(config, self.options.executor_overhead);
+        let (limits, builds) = (
+            self.lasting_limits(config),
+            Builds::of(&self.tables, config),
+        );
+        for host in self.hosts.values().take(HOSTS_MAX) {
+            let is_open = host.connected
+                && host.mode == MaintenanceMode::None
+                && host.profile.state == AgentState::Ready;
+            if !is_open || task.agent.as_ref() == Some(&host.agent) {
+                continue;
+            }
+            if config.runtime.has_build() && !builds.is_preferred(&host.agent) {
+                continue;
+            }
+            if fixed_ports::conflict(&self.tables, &host.agent, config).is_some() {
+                continue;
+            }
+            let free = || self.eventual_capacity(host, config, false);
+            if evaluate(&demand, &host.candidate(), limits.as_ref(), free).is_none() {
+                return true;
+            }
+        }
+        false
+    }
+}
