@@ -334,7 +334,7 @@ impl Engine {
                 "versions increase"
             );
 
-            self.leader.routes.follow_keys(&self.committed, &tables);
+            self.leader.routes.follow_tables(&self.committed, &tables);
             self.committed = tables;
             self.position = position;
             self.effects

@@ -492,10 +492,10 @@ impl Connection {
         if !socket.is_eof {
             return false;
         }
-        // Do not retry a request that is known to have reached the backend: it may be what crashed it.
-        let is_missed = socket.has_missed(upstream.request, http.is_idempotent);
-        let is_dropped = !is_missed && http.is_unanswered();
-        let Some(requests) = http.retry().filter(|_| is_missed) else {
+        // Do not retry a request that may be what crashed the backend.
+        let may_retry = socket.allows_retry(upstream.request, http.is_idempotent);
+        let is_dropped = !may_retry && http.is_unanswered();
+        let Some(requests) = http.retry().filter(|_| may_retry) else {
             let is_client_waiting = !self.client.is_eof && !self.client.is_broken;
             let is_prompt = context.now.since(upstream.sent_at) <= timeouts::UNANSWERED_AGE_MAX;
             if is_dropped && is_client_waiting && is_prompt {

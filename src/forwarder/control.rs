@@ -59,6 +59,9 @@ pub enum Message {
     Target((u16, Backend)),
     /// Carries listening sockets as ancillary data.
     Listeners,
+    /// Carries the sockets that hold the ports of stopped jobs. The forwarder only keeps them open, and includes them in
+    /// its greeting.
+    Placeholders,
     /// The host has no address from which to connect to this backend for a remote client.
     NoSource(Address),
     /// A route. Further messages for the same port append backends.
@@ -147,7 +150,7 @@ impl Tagged for Address {
 tagged_enum!(Message {
     0 Commit, 1 Listeners, 2 Route(route), 3 Warning(text), 4 Exit, 5 DetectsRemoteClients, 6 NoSource(backend),
     7 Keys(keys), 8 LinkPort(port), 9 Network(task), 10 Sockets { 0 is_ipv6 }, 11 Target(target), 12 Traffic(count),
-    13 Guard, 14 Hosts(hosts),
+    13 Guard, 14 Hosts(hosts), 15 Placeholders,
 });
 tagged_struct! {
     Route { 0 port, 1 is_http, 2 backends, 3 is_watched }

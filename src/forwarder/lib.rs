@@ -2,7 +2,7 @@
 //!
 //! The forwarder is a mode of `aurora-executor`: one thread, one epoll loop, no privileges and no DNS. The agent binds
 //! the listeners, resolves host names, and passes both over the [`control`] socket. Without an agent the forwarder
-//! keeps its last routes. It exits when it has no listeners, connections or closed ports.
+//! keeps its last routes. It exits when it has no listeners, placeholders, connections or closed ports.
 //!
 //! A connection to another host goes over an encrypted link to the forwarder there, which connects to the task.
 //!
@@ -34,7 +34,7 @@ pub use networks::{HELPER_MODE, Networks, serve_sockets};
 pub use os::TcpInfo;
 pub use privileges::{UID, drop_privileges};
 pub use server::Forwarder;
-pub use socket::listen;
+pub use socket::{hold, is_listening, listen};
 pub use source::host_addresses;
 
 /// The first argument that selects this mode of `aurora-executor`.

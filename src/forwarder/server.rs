@@ -64,6 +64,7 @@ struct Agent {
 struct Configuration {
     /// Each with whether it is in a private network.
     listeners: Vec<(OwnedFd, bool)>,
+    placeholders: Vec<OwnedFd>,
     link_port: Option<u16>,
     hosts: Vec<Host>,
     routes: BTreeMap<u16, Route>,
@@ -97,6 +98,8 @@ pub struct Forwarder {
     /// False until the first agent has committed or disconnected.
     may_exit: bool,
     listeners: Vec<Listener>,
+    /// See [`Message::Placeholders`].
+    placeholders: Vec<OwnedFd>,
     link_port: Option<u16>,
     /// The slots of links that are not authenticated yet, oldest first.
     anonymous: BTreeSet<(Instant, usize)>,
@@ -141,6 +144,7 @@ impl Forwarder {
             guard: None,
             may_exit: false,
             listeners: Vec::new(),
+            placeholders: Vec::new(),
             link_port: None,
             anonymous: BTreeSet::new(),
             pools: BTreeMap::new(),
@@ -166,7 +170,7 @@ impl Forwarder {
         Ok(forwarder)
     }
 
-    /// Forwards until there are no listeners, connections or closed ports.
+    /// Forwards until there are no listeners, placeholders, connections or closed ports.
     ///
     /// # Errors
     ///
@@ -218,7 +222,8 @@ impl Forwarder {
     }
 
     fn is_needed(&self) -> bool {
-        !self.listeners.is_empty() || self.connection_count() > 0 || self.guard.is_some()
+        let has_ports = !self.listeners.is_empty() || !self.placeholders.is_empty();
+        has_ports || self.connection_count() > 0 || self.guard.is_some()
     }
 
     fn connection_count(&self) -> usize {
@@ -340,7 +345,8 @@ impl Forwarder {
     fn connections_max(&self) -> usize {
         // A connection needs up to two descriptors.
         // So does a listener, since the agent resends it with each route table.
-        let fixed = self.listeners.len() + self.dialer.networks.namespaces.len() * (1 + BATCH);
+        let ports = self.listeners.len() + self.placeholders.len();
+        let fixed = ports + self.dialer.networks.namespaces.len() * (1 + BATCH);
         (self.descriptors_max.saturating_sub(RESERVED_DESCRIPTORS) / 2).saturating_sub(fixed)
     }
 
@@ -528,6 +534,7 @@ impl Forwarder {
                 Ok(Message::Commit) => {
                     let next = std::mem::take(next);
                     self.set_listeners(next.listeners)?;
+                    self.placeholders = next.placeholders;
                     self.link_port = next.link_port;
                     self.guard = next.guard;
                     self.dialer.targets = next.targets;
@@ -543,6 +550,7 @@ impl Forwarder {
                 Ok(Message::Listeners) => next
                     .listeners
                     .extend(files.into_iter().map(|it| (it, false))),
+                Ok(Message::Placeholders) => next.placeholders.extend(files),
                 Ok(Message::Network(task)) => {
                     let mut files = files.into_iter();
                     next.namespaces.extend(files.next().map(|it| (task, it)));
@@ -576,6 +584,10 @@ impl Forwarder {
         let listeners: Vec<_> = listeners.map(|it| it.socket.as_fd()).collect();
         for part in listeners.chunks(LISTENERS_PER_MESSAGE) {
             control::send(agent, &Message::Listeners, part)?;
+        }
+        let placeholders = Vec::from_iter(self.placeholders.iter().map(AsFd::as_fd));
+        for part in placeholders.chunks(LISTENERS_PER_MESSAGE) {
+            control::send(agent, &Message::Placeholders, part)?;
         }
         if let Some(port) = self.link_port {
             control::send(agent, &Message::LinkPort(port), &[])?;

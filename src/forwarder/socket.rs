@@ -50,6 +50,31 @@ fn keep_alive(socket: &OwnedFd, address: SocketAddr) -> io::Result<()> {
 ///
 /// The address is in use, not permitted, or not configured.
 pub fn listen(address: SocketAddr, replaced: &[&TcpListener]) -> io::Result<TcpListener> {
+    bind(address, replaced, |it| rustix::net::listen(it, BACKLOG))
+}
+
+/// Like [`listen`], but creates a placeholder: clients are refused, and no other program can listen on the address.
+///
+/// # Errors
+///
+/// The address is in use, not permitted, or not configured.
+pub fn hold(address: SocketAddr, replaced: &[&TcpListener]) -> io::Result<TcpListener> {
+    // The option was needed to bind beside old connections. Now it would let any program share the port.
+    bind(address, replaced, |it| {
+        sockopt::set_socket_reuseaddr(it, false)
+    })
+}
+
+/// Whether a socket is from [`listen`] rather than from [`hold`].
+pub fn is_listening(socket: &TcpListener) -> bool {
+    sockopt::socket_acceptconn(socket).unwrap_or(true)
+}
+
+fn bind(
+    address: SocketAddr,
+    replaced: &[&TcpListener],
+    finish: impl FnOnce(&OwnedFd) -> Result<(), Errno>,
+) -> io::Result<TcpListener> {
     let socket = tcp_socket(address.is_ipv6())?;
     keep_alive(&socket, address)?;
     sockopt::set_socket_reuseaddr(&socket, true)?;
@@ -64,7 +89,7 @@ pub fn listen(address: SocketAddr, replaced: &[&TcpListener]) -> io::Result<TcpL
     };
     let bound = share(true)
         .and_then(|()| rustix::net::bind(&socket, &address))
-        .and_then(|()| rustix::net::listen(&socket, BACKLOG));
+        .and_then(|()| finish(&socket));
     share(false).and(bound)?;
     Ok(socket.into())
 }
@@ -76,7 +101,7 @@ enum Ending {
     /// A link has closed after its task received this many bytes.
     ClosedAfter(u64),
     Reset,
-    /// The peer's host has stopped responding.
+    /// The peer's host has stopped responding, or has rebooted.
     Lost,
 }
 
@@ -294,9 +319,15 @@ impl Socket {
             _ if self.is_eof => self.ending,
             // The reset came after a FIN.
             io::ErrorKind::BrokenPipe => self.ending,
+            // A reset in reply to a probe or a retransmission comes from a host that has rebooted, not from its task.
+            io::ErrorKind::ConnectionReset if self.is_retrying() => Ending::Lost,
             io::ErrorKind::ConnectionReset => Ending::Reset,
             _ => Ending::Lost,
         };
+    }
+
+    fn is_retrying(&self) -> bool {
+        TcpInfo::of(&self.stream).is_some_and(|it| it.is_retrying)
     }
 
     fn fail(&mut self, ending: Ending) {
@@ -374,13 +405,13 @@ impl Socket {
         TcpInfo::of(&self.stream).map_or(u64::MAX, |it| it.acknowledged)
     }
 
-    /// Whether a backend that has ended received nothing from `position` on. A lost host may have lost only the
-    /// acknowledgement, which is harmless if the data `is_idempotent`. A reset acknowledges nothing, so it is no proof.
-    pub(crate) fn has_missed(&self, position: Position, is_idempotent: bool) -> bool {
+    /// Whether the data from `position` on may go to another backend, after this one has ended: it has received none of
+    /// it, or has ended only because its host was lost and the data `is_idempotent`. A reset proves neither.
+    pub(crate) fn allows_retry(&self, position: Position, is_idempotent: bool) -> bool {
         match self.ending {
             Ending::Closed => self.acknowledged() <= position.wire,
             Ending::ClosedAfter(received) => received <= position.data,
-            Ending::Lost => is_idempotent && self.acknowledged() <= position.wire,
+            Ending::Lost => is_idempotent,
             Ending::Reset => false,
         }
     }
@@ -498,7 +529,54 @@ mod tests {
             std::thread::sleep(Duration::from_millis(10));
         }
         assert!(!survives_silence(&mut socket));
-        assert!(socket.has_missed(position, true) && !socket.has_missed(position, false));
+        assert!(socket.allows_retry(position, true) && !socket.allows_retry(position, false));
+    }
+
+    /// Returns a socket whose peer has received a request, and the position of that request.
+    fn pair_with_request() -> (Socket, TcpStream, Position) {
+        let (mut socket, mut peer) = pair();
+        let position = socket.position();
+        socket.send(b"request");
+        peer.read_exact(&mut [0; 7]).unwrap();
+        while !socket.is_delivered() {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        (socket, peer, position)
+    }
+
+    fn read_to_end(socket: &mut Socket) {
+        while !socket.is_eof {
+            socket.is_readable = true;
+            socket.read(&mut [0; SLACK_BYTES + 1]);
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+
+    #[test]
+    fn delivered_request_is_retried_if_its_host_goes_silent() {
+        let (mut socket, _dead, position) = pair_with_request();
+        socket.start_link(Link::accept(crate::trust::Keys::default()), Vec::new());
+        assert!(!survives_silence(&mut socket));
+        assert!(socket.allows_retry(position, true) && !socket.allows_retry(position, false));
+    }
+
+    #[test]
+    fn delivered_request_is_retried_after_a_reboot_but_not_after_a_crash() {
+        for has_rebooted in [false, true] {
+            let (mut socket, peer, position) = pair_with_request();
+            if has_rebooted {
+                crate::os::drop_input(&peer);
+                sockopt::set_socket_keepalive(&socket.stream, true).unwrap();
+                sockopt::set_tcp_keepidle(&socket.stream, Duration::from_secs(1)).unwrap();
+                while !socket.is_retrying() {
+                    std::thread::sleep(Duration::from_millis(10));
+                }
+            }
+            sockopt::set_socket_linger(&peer, Some(Duration::ZERO)).unwrap();
+            drop(peer);
+            read_to_end(&mut socket);
+            assert_eq!(socket.allows_retry(position, true), has_rebooted);
+        }
     }
 
     #[test]

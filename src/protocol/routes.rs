@@ -2,7 +2,7 @@
 
 use aurora_base::tagged_struct;
 use aurora_model::{AgentId, ExposedPort, JobKey, TaskId};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the name of the abstract socket with which an agent marks a port that it exposes.
 pub fn port_marker(port: u16) -> String {
@@ -21,6 +21,8 @@ pub struct RouteTable {
     /// The hosts that may open links, and to which closed task ports stay open. Empty without routes. An agent of 0.6.0
     /// admits only [`Route::peers`].
     pub hosts: Vec<Peer>,
+    /// The ports of jobs without tasks, which no other program may take, and whether each is public.
+    pub kept_ports: BTreeMap<u16, bool>,
 }
 
 /// One exposed port and its backends.
@@ -111,7 +113,7 @@ pub struct BlockedPort {
 tagged_struct! {
     BlockedPort { 0 port, 1 reason, 2 is_open }
     Route { 0 job, 1 exposed, 2 backends, 3 linked, 4 peers, 5 is_host_local, 6 is_http, 7 is_watched, 8 domains }
-    RouteTable { 0 routes, 1 closes_task_ports, 2 hosts, 3 agent_key }
+    RouteTable { 0 routes, 1 closes_task_ports, 2 hosts, 3 agent_key, 4 kept_ports }
     Peer { 0 agent, 1 host, 2 address, 3 key }
     ContactReport { 0 agent_key, 1 unreachable }
     Backend {

@@ -1,6 +1,9 @@
 //! Binds the exposed ports, so that the forwarder needs no privileges.
+//!
+//! The port of a stopped job has placeholders instead of listeners, so that no other program gets its clients.
 
 use aurora_base::clock::{self, Instant};
+use aurora_forwarder::{hold, is_listening, listen};
 use aurora_model::{JobKey, Ports, TaskId};
 use aurora_protocol::routes::{BlockedPort, Route};
 use nix::errno::Errno;
@@ -18,7 +21,10 @@ const DEFAULT_RANGE: RangeInclusive<u16> = 31_000..=32_000;
 
 type Sockets = Vec<(SocketAddr, TcpListener)>;
 
-/// The listening sockets of each port.
+/// [`listen`] or [`hold`].
+type Open = fn(SocketAddr, &[&TcpListener]) -> io::Result<TcpListener>;
+
+/// The listeners or placeholders of each port.
 #[derive(Debug, Default)]
 pub(super) struct Listeners {
     sockets: BTreeMap<u16, Sockets>,
@@ -65,9 +71,13 @@ impl Listeners {
         self.sockets.values().flatten()
     }
 
-    /// Whether the port is bound on all addresses; `None` if it is not bound.
+    /// Whether the port has listeners on all addresses; `None` if it has no listeners.
     pub(super) fn is_public(&self, port: u16) -> Option<bool> {
-        Some(self.sockets.get(&port)?.first()?.0.ip().is_unspecified())
+        listens_publicly(self.sockets.get(&port)?)
+    }
+
+    pub(super) fn has_placeholders(&self) -> bool {
+        self.iter().any(|(_, socket)| !is_listening(socket))
     }
 
     /// Adds the sockets of a running forwarder, for ports that have none.
@@ -97,7 +107,7 @@ impl Listeners {
             .free(claimed)
             .filter(|_| range.count() >= SPARE_RANGE_MIN);
         let candidates: Vec<u16> = others.chain(spare).collect();
-        let try_bind = |it| Some((it, bind(it, true, &[]).ok()?));
+        let try_bind = |it| Some((it, bind(it, true, &[], listen).ok()?));
         let (port, sockets) = candidates.into_iter().rev().find_map(try_bind)?;
         self.sockets.insert(port, sockets);
         self.link_port = Some(port);
@@ -105,10 +115,12 @@ impl Listeners {
     }
 
     /// Binds and closes sockets to match the routes. Returns the ports that could not be bound. `local` lists a job's
-    /// tasks on this host, one of which may be the program that holds its port.
+    /// tasks on this host, one of which may be the program that holds its port. `kept` are the ports to hold, and
+    /// whether each is public.
     pub(super) fn update<'a>(
         &mut self,
         routes: impl Iterator<Item = &'a Route>,
+        kept: &BTreeMap<u16, bool>,
         local: impl Fn(&JobKey) -> Vec<TaskId>,
     ) -> Vec<BlockedPort> {
         let (mut previous, mut blocked) = (std::mem::take(&mut self.sockets), Vec::new());
@@ -118,7 +130,7 @@ impl Listeners {
         for route in routes {
             let (port, is_public) = (route.exposed.port, route.exposed.is_public);
             let mut sockets = previous.remove(&port).unwrap_or_default();
-            if sockets.first().map(|(it, _)| it.ip().is_unspecified()) != Some(is_public) {
+            if listens_publicly(&sockets) != Some(is_public) {
                 // ORDER: list the tasks before the bind, because one that holds the port may exit right after it.
                 let mut tasks = local(&route.job);
                 tasks.extend(route.all_backends().map(|it| it.task.clone()));
@@ -139,6 +151,10 @@ impl Listeners {
                 self.sockets.insert(port, sockets);
             }
         }
+        for (&port, &is_public) in kept {
+            let sockets = previous.remove(&port).unwrap_or_default();
+            self.hold_unless_reserved(port, is_public, sockets, foreign.remove(&port));
+        }
         self.markers
             .retain(|port, _| self.sockets.contains_key(port));
         for port in self.sockets.keys() {
@@ -151,6 +167,35 @@ impl Listeners {
         blocked
     }
 
+    /// Replaces a port's `sockets` with placeholders. A port that another program has held is left to it.
+    fn hold_unless_reserved(
+        &mut self,
+        port: u16,
+        is_public: bool,
+        sockets: Sockets,
+        holder: Option<Holder>,
+    ) {
+        let has_expired = matches!(holder, Some(Holder::Returning(at)) if clock::now() >= at);
+        if let Some(holder) = holder.filter(|_| !has_expired) {
+            self.foreign.insert(port, holder);
+            return;
+        }
+        let is_held = sockets.first().is_some_and(|(address, socket)| {
+            !is_listening(socket) && address.ip().is_unspecified() == is_public
+        });
+        if is_held {
+            self.sockets.insert(port, sockets);
+            return;
+        }
+        match bind(port, is_public, &sockets, hold) {
+            Ok(held) => drop(self.sockets.insert(port, held)),
+            Err(error) => {
+                log::warn!("cannot hold port {port} for its stopped job: {error}");
+                self.foreign.insert(port, Holder::Program(Vec::new()));
+            }
+        }
+    }
+
     fn bind_unless_reserved(
         &mut self,
         route: &Route,
@@ -160,7 +205,8 @@ impl Listeners {
     ) -> Result<Sockets, String> {
         let port = route.exposed.port;
         let is_marked = || UnixDatagram::unbound()?.connect_addr(&marker(port)?);
-        let (holder, reason) = match (bind(port, route.exposed.is_public, replaced), holder) {
+        let bound = bind(port, route.exposed.is_public, replaced, listen);
+        let (holder, reason) = match (bound, holder) {
             (Err(error), _) if error.kind() != io::ErrorKind::AddrInUse => {
                 return Err(error.to_string());
             }
@@ -186,12 +232,22 @@ impl Listeners {
     }
 }
 
+fn listens_publicly(sockets: &Sockets) -> Option<bool> {
+    let (address, socket) = sockets.first()?;
+    is_listening(socket).then(|| address.ip().is_unspecified())
+}
+
 fn marker(port: u16) -> io::Result<unix::SocketAddr> {
     unix::SocketAddr::from_abstract_name(aurora_protocol::routes::port_marker(port))
 }
 
 /// Binds both address families or neither, so that `localhost` cannot reach two different programs.
-fn bind(port: u16, is_public: bool, replaced: &[(SocketAddr, TcpListener)]) -> io::Result<Sockets> {
+fn bind(
+    port: u16,
+    is_public: bool,
+    replaced: &[(SocketAddr, TcpListener)],
+    open: Open,
+) -> io::Result<Sockets> {
     let ips: [IpAddr; 2] = if is_public {
         [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()]
     } else {
@@ -200,7 +256,7 @@ fn bind(port: u16, is_public: bool, replaced: &[(SocketAddr, TcpListener)]) -> i
     let replaced: Vec<_> = replaced.iter().map(|(_, socket)| socket).collect();
     let mut sockets = Vec::new();
     for address in ips.map(|ip| SocketAddr::new(ip, port)) {
-        match aurora_forwarder::listen(address, &replaced) {
+        match open(address, &replaced) {
             Ok(socket) => sockets.push((address, socket)),
             Err(error) if address.is_ipv6() && is_unsupported(&error) => {}
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
@@ -270,7 +326,7 @@ mod tests {
         let mut reasons = |task| {
             Vec::from_iter(
                 listeners
-                    .update([route(port, task)].iter(), |_| Vec::new())
+                    .update([route(port, task)].iter(), &BTreeMap::new(), |_| Vec::new())
                     .into_iter()
                     .map(|it| it.reason),
             )
@@ -279,6 +335,48 @@ mod tests {
         drop(daemon);
         assert!(reasons("a")[0].contains("reserved") && reasons("a")[0].contains("reserved"));
         assert_eq!(reasons("b"), [""; 0]);
+    }
+
+    fn keep(listeners: &mut Listeners, port: u16, is_public: bool) {
+        let kept = [(port, is_public)].into();
+        assert_eq!(listeners.update([].iter(), &kept, |_| Vec::new()), []);
+    }
+
+    #[test]
+    fn kept_port_refuses_clients_and_other_programs_until_its_job_runs_again() {
+        for is_public in [false, true] {
+            let address = TcpListener::bind("127.0.0.1:0")
+                .unwrap()
+                .local_addr()
+                .unwrap();
+            let (port, mut listeners) = (address.port(), Listeners::default());
+            let mut routes = [route(port, "a")];
+            routes[0].exposed.is_public = is_public;
+            for _ in 0..2 {
+                keep(&mut listeners, port, is_public);
+                let refusal = std::net::TcpStream::connect(address).unwrap_err();
+                assert_eq!(refusal.kind(), io::ErrorKind::ConnectionRefused);
+                for ip in ["127.0.0.1", "0.0.0.0", "::"] {
+                    assert!(TcpListener::bind((ip, port)).is_err(), "{ip}");
+                }
+                assert_eq!(listeners.is_public(port), None);
+                let none = BTreeMap::new();
+                assert_eq!(listeners.update(routes.iter(), &none, |_| Vec::new()), []);
+                std::net::TcpStream::connect(address).unwrap();
+            }
+            listeners.update([].iter(), &BTreeMap::new(), |_| Vec::new());
+            TcpListener::bind(address).unwrap();
+        }
+    }
+
+    #[test]
+    fn kept_port_of_another_program_is_not_taken_while_that_restarts() {
+        let daemon = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (address, mut listeners) = (daemon.local_addr().unwrap(), Listeners::default());
+        keep(&mut listeners, address.port(), false);
+        drop(daemon);
+        keep(&mut listeners, address.port(), false);
+        TcpListener::bind(address).unwrap();
     }
 
     #[test]
@@ -290,12 +388,17 @@ mod tests {
         );
         assert_eq!(
             listeners
-                .update(routes.iter(), |_| vec![TaskId::new("old")])
+                .update(routes.iter(), &BTreeMap::new(), |_| vec![TaskId::new(
+                    "old"
+                )])
                 .len(),
             1
         );
         drop(old);
-        assert_eq!(listeners.update(routes.iter(), |_| Vec::new()), []);
+        assert_eq!(
+            listeners.update(routes.iter(), &BTreeMap::new(), |_| Vec::new()),
+            []
+        );
     }
 
     #[test]
@@ -308,7 +411,7 @@ mod tests {
                 .port();
             let mut listeners = Listeners::reserving([port].into(), deadline);
             for task in ["a", "b"] {
-                listeners.update([route(port, task)].iter(), |_| Vec::new());
+                listeners.update([route(port, task)].iter(), &BTreeMap::new(), |_| Vec::new());
                 assert_eq!(listeners.is_public(port).is_none(), is_reserved);
                 assert_eq!(listeners.reserved().contains(&port), is_reserved);
             }

@@ -9,7 +9,7 @@ use aurora_forwarder::control::Backend;
 use aurora_forwarder::host_addresses;
 use aurora_model::TaskId;
 use aurora_net::rt;
-use aurora_protocol::routes::Route;
+use aurora_protocol::routes::{Route, RouteTable};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -37,6 +37,26 @@ pub(super) fn targets(tasks: &Tasks) -> Targets {
         }
     }
     targets
+}
+
+/// Returns the kept ports that need placeholders, and whether each is public. `fixed` are the ports that tasks bind.
+pub(super) fn ports_to_hold(
+    table: &RouteTable,
+    tasks: &Tasks,
+    fixed: &BTreeSet<u16>,
+) -> BTreeMap<u16, bool> {
+    let mut ports = table.kept_ports.clone();
+    if ports.is_empty() {
+        return ports;
+    }
+    // A task needs the scheduler's permission for a privileged port.
+    let first = aurora_executor::isolation::first_unprivileged_port();
+    ports.retain(|port, _| *port >= first && !fixed.contains(port));
+    // `aurora run` may start the server of a stopped job on its usual port.
+    for task in tasks.values().filter(|it| !it.is_terminal) {
+        ports.retain(|port, _| !task.targets.contains(port));
+    }
+    ports
 }
 
 /// Returns the task ports of the host that are not public, each with its exposed port, if it has one.

@@ -208,7 +208,8 @@ impl Supervisor {
     }
 
     async fn store(&mut self, table: RouteTable) {
-        if !table.routes.is_empty() || self.directory.exists() {
+        let has_ports = !table.routes.is_empty() || !table.kept_ports.is_empty();
+        if has_ports || self.directory.exists() {
             let mut bytes = Vec::new();
             frame::encode(&Encoder::message(Vec::new()).finish(&table), &mut bytes);
             write(&self.directory, TABLE_FILE, bytes).await;
@@ -297,11 +298,11 @@ impl Supervisor {
             !fixed.contains(&port) && (!route.is_host_local || private.any(|it| it.0.port == port))
         };
         let reserved = self.listeners.reserved();
+        let forwarded = table.routes.iter().filter(is_forwarded);
+        let kept = local::ports_to_hold(table, tasks, &fixed);
         let mut blocked = self
             .listeners
-            .update(table.routes.iter().filter(is_forwarded), |it| {
-                self.tasks.of_job(it)
-            });
+            .update(forwarded, &kept, |it| self.tasks.of_job(it));
         if reserved != self.listeners.reserved() {
             let ports = json!(self.listeners.reserved()).to_string();
             write(&self.directory, RESERVED_FILE, ports.into()).await;
@@ -310,12 +311,14 @@ impl Supervisor {
         self.ports.set_public(routes::public_ports(table, is_held));
         is_complete &= self.networks.update(tasks, self.ports.exposed()).await;
         let guard = self.firewall.guard.clone();
-        let is_needed = !routes.is_empty() || !targets.is_empty() || guard.is_some();
+        let has_ports = !routes.is_empty() || self.listeners.has_placeholders();
+        let is_needed = has_ports || !targets.is_empty() || guard.is_some();
         let active = match self.active(is_needed).await {
             Ok(active) => active,
             Err(error) => {
                 // Refusing clients is better than leaving them in a backlog that nobody accepts from.
-                self.listeners.update(std::iter::empty(), |_| Vec::new());
+                self.listeners
+                    .update(std::iter::empty(), &kept, |_| Vec::new());
                 let reason = format!("cannot start the forwarder: {error}");
                 let block = |port| BlockedPort {
                     port,

@@ -10,7 +10,7 @@ use crate::timeouts;
 use aurora_forwarder::control::{
     self, BACKENDS_PER_MESSAGE, HOSTS_PER_MESSAGE, Host, LISTENERS_PER_MESSAGE, Message, Route,
 };
-use aurora_forwarder::dummy;
+use aurora_forwarder::{dummy, is_listening};
 use aurora_model::{SecretValue, TaskId};
 use aurora_net::rt;
 use futures_lite::future;
@@ -48,8 +48,16 @@ pub(super) struct Process {
     pub(super) identifies_hosts: bool,
     /// The port on which it accepted links when the agent connected.
     pub(super) link_port: Option<u16>,
-    /// The configuration, listeners and networks that were last sent.
-    sent: Option<(Configuration, Vec<SocketAddr>, Vec<TaskId>)>,
+    sent: Option<Sent>,
+}
+
+/// What a forwarder was last sent.
+#[derive(PartialEq)]
+struct Sent {
+    configuration: Configuration,
+    listeners: Vec<SocketAddr>,
+    placeholders: Vec<SocketAddr>,
+    networks: Vec<TaskId>,
 }
 
 impl Process {
@@ -74,7 +82,7 @@ impl Process {
         Ok(Self::read_greeting(socket).await?.0)
     }
 
-    /// Connects to a forwarder and returns its listeners. If it has exited, removes its socket.
+    /// Connects to a forwarder and returns its listeners and placeholders. If it has exited, removes its socket.
     pub(super) async fn adopt(
         directory: &Path,
         name: &str,
@@ -120,7 +128,7 @@ impl Process {
     pub(super) fn has_listeners(&self) -> bool {
         self.sent
             .as_ref()
-            .is_some_and(|(_, addresses, _)| !addresses.is_empty())
+            .is_some_and(|it| !it.listeners.is_empty())
     }
 
     /// Replaces the forwarder's configuration. Without `listeners`, it only serves the connections that it has.
@@ -130,16 +138,14 @@ impl Process {
         listeners: Option<&Listeners>,
         networks: &Networks,
     ) -> io::Result<()> {
-        let (addresses, sockets): (Vec<_>, Vec<_>) = listeners
-            .into_iter()
-            .flat_map(Listeners::iter)
-            .map(|(address, socket)| (*address, socket.as_fd()))
-            .unzip();
-        let next = (
+        let sockets = listeners.into_iter().flat_map(Listeners::iter);
+        let (listening, held): (Vec<_>, Vec<_>) = sockets.partition(|it| is_listening(&it.1));
+        let next = Sent {
             configuration,
-            addresses,
-            networks.open.keys().cloned().collect(),
-        );
+            listeners: listening.iter().map(|it| it.0).collect(),
+            placeholders: held.iter().map(|it| it.0).collect(),
+            networks: networks.open.keys().cloned().collect(),
+        };
         if Some(&next) == self.sent.as_ref() {
             return Ok(());
         }
@@ -149,7 +155,7 @@ impl Process {
             keys,
             hosts,
             guard,
-        } = &next.0;
+        } = &next.configuration;
         self.send(&Message::Keys(keys.clone()), &[]).await?;
         if self.identifies_hosts {
             for part in hosts.chunks(HOSTS_PER_MESSAGE) {
@@ -182,8 +188,14 @@ impl Process {
                     .await?;
             }
         }
-        for part in sockets.chunks(LISTENERS_PER_MESSAGE) {
-            self.send(&Message::Listeners, part).await?;
+        for (message, sockets) in [
+            (Message::Listeners, listening),
+            (Message::Placeholders, held),
+        ] {
+            let files = Vec::from_iter(sockets.iter().map(|it| it.1.as_fd()));
+            for part in files.chunks(LISTENERS_PER_MESSAGE) {
+                self.send(&message, part).await?;
+            }
         }
         self.send(&Message::Commit, &[]).await?;
         self.sent = Some(next);

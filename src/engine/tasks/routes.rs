@@ -33,9 +33,10 @@ impl Routes {
         self.is_stale = true;
     }
 
-    pub(crate) fn follow_keys(&mut self, before: &Tables, after: &Tables) {
+    pub(crate) fn follow_tables(&mut self, before: &Tables, after: &Tables) {
         self.is_stale |= !after.keys().is_unchanged_since(before.keys());
         self.is_stale |= after.agent_key() != before.agent_key();
+        self.is_stale |= !after.keeps_same_ports(before);
     }
 
     pub(crate) fn stop_awaiting(&mut self, agent: &AgentId) {
@@ -102,9 +103,13 @@ impl Engine {
         self.leader.routes.is_stale = false;
         self.leader.routes.provisional =
             (by_port.len() > from_tasks).then(|| self.committed.version());
+        let kept = self.committed.kept_ports();
+        let kept = kept.filter(|it| !by_port.contains_key(&it.port));
+        let kept_ports = kept.map(|it| (it.port, it.is_public)).collect();
         let routes = by_port.into_values().collect();
         let table = Arc::new(RouteTable {
             routes,
+            kept_ports,
             agent_key: self.committed.agent_key().map(str::to_owned),
             closes_task_ports,
             hosts,

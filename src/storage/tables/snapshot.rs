@@ -136,6 +136,7 @@ impl Snapshot {
             counts: _,
             reply_ages: _,
             exposed: _,
+            port_keepers: _,
             temporary: _,
             version_bytes: _,
         } = &*self.tables;

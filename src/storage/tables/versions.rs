@@ -7,7 +7,8 @@ use crate::op::ApplyError;
 use crate::versions::{JobKind, JobRecord, JobState, JobVersion, VersionOp, VersionOutcome};
 use aurora_base::{frame, tagged::Encoder};
 use aurora_model::{
-    CronJob, InstanceId, InstanceRange, JobKey, ScheduleStatus, TaskConfig, UpdateStatus,
+    CronJob, ExposedPort, InstanceId, InstanceRange, JobKey, ScheduleStatus, TaskConfig,
+    UpdateStatus,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -199,6 +200,34 @@ impl Tables {
             0 => self.version_bytes.remove(role),
             bytes => self.version_bytes.insert(role.to_owned(), bytes),
         };
+        self.index_port_keeper(op.job());
         Ok(())
+    }
+
+    fn index_port_keeper(&mut self, job: &JobKey) {
+        let config = self.stored_record(job).and_then(|record| {
+            let current = record.current();
+            let is_scheduled =
+                current.kind() == JobKind::Cron && *record.state() == JobState::Active;
+            let has_ports = !current.job.task.runtime.expose.is_empty();
+            (has_ports && (record.is_idle() || is_scheduled)).then(|| Arc::clone(&current.job.task))
+        });
+        if self.port_keepers.get(job) == config.as_ref() {
+            return;
+        }
+        match config {
+            Some(config) => self.port_keepers.insert(job.clone(), config),
+            None => self.port_keepers.remove(job),
+        };
+    }
+
+    /// Returns the ports of jobs that are stopped, scaled to zero or on a cron schedule.
+    pub fn kept_ports(&self) -> impl Iterator<Item = &ExposedPort> {
+        self.port_keepers.values().flat_map(|it| &it.runtime.expose)
+    }
+
+    /// Whether [`Self::kept_ports`] is known to be the same as in an earlier version of these tables.
+    pub fn keeps_same_ports(&self, earlier: &Self) -> bool {
+        self.port_keepers.ptr_eq(&earlier.port_keepers)
     }
 }
