@@ -1,10 +1,9 @@
 //! The socket of the local scheduler. The kernel identifies the caller there, so no credentials are needed.
 
+use super::listeners::{self, Listener};
 use crate::timeouts;
 use aurora_base::address::UrlParts;
 use nix::unistd::{User, geteuid};
-use std::fs::File;
-use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
@@ -64,7 +63,7 @@ fn is_own(ip: IpAddr) -> bool {
 ///
 /// # Errors
 ///
-/// Nothing listens there, or a program of a user other than this one, root and the packaged scheduler's.
+/// Nothing listens there, or a job, or a program of a user other than this one, root and the packaged scheduler's.
 pub(crate) fn check_port(url: &str, socket: &Path) -> Result<(), String> {
     // The certificate identifies the server.
     if url.starts_with("https://") {
@@ -76,12 +75,13 @@ pub(crate) fn check_port(url: &str, socket: &Path) -> Result<(), String> {
         [0, geteuid().as_raw()].contains(uid)
             || matches!(User::from_name("aurora"), Ok(Some(it)) if it.uid.as_raw() == *uid)
     };
-    let owners = listener_owners(port);
-    let owner = match owners.iter().find(|it| !is_trusted(it)) {
-        Some(uid) => format!("uid {uid}"),
+    let listeners = listeners::on_port(port);
+    let owner = match listeners.iter().find(|it| !is_trusted(&it.uid)) {
+        Some(listener) => format!("uid {}", listener.uid),
         #[cfg(target_os = "linux")]
         None if is_exposed(port) => "a job".to_owned(),
-        None if !owners.is_empty() => return Ok(()),
+        None if listeners.iter().any(Listener::may_belong_to_task) => "a job".to_owned(),
+        None if !listeners.is_empty() => return Ok(()),
         None if addresses.iter().any(is_open) => "an unknown user".to_owned(),
         None => return Err("connection refused".to_owned()),
     };
@@ -106,26 +106,6 @@ fn is_exposed(port: u16) -> bool {
 
 pub(crate) fn not_listening(socket: &Path) -> String {
     format!("no scheduler is listening on {}", socket.display())
-}
-
-/// Empty without `/proc`, as on macOS, so that no listener is trusted there.
-fn listener_owners(port: u16) -> Vec<u32> {
-    let (suffix, mut owners) = (format!(":{port:04X}"), Vec::new());
-    for table in ["/proc/net/tcp", "/proc/net/tcp6"]
-        .iter()
-        .flat_map(File::open)
-    {
-        for line in BufReader::new(table).lines().map_while(Result::ok) {
-            let fields: Vec<&str> = line.split_whitespace().collect();
-            // State 0A is LISTEN.
-            if let [_, address, _, "0A", _, _, _, uid, ..] = fields[..]
-                && address.ends_with(&suffix)
-            {
-                owners.push(uid.parse().unwrap_or(u32::MAX));
-            }
-        }
-    }
-    owners
 }
 
 #[cfg(test)]
