@@ -5,10 +5,10 @@ use super::session::Drain;
 use crate::timeouts;
 use async_channel::Receiver;
 use aurora_base::clock;
-use aurora_model::TaskReport;
+use aurora_model::{RuntimeConfig, TaskId, TaskReport};
 use aurora_net::rt::{self, Shutdown, ShutdownTrigger};
 use futures_lite::FutureExt;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Closes the session after `exit`. At host shutdown, first stops all tasks and lets the session report them.
@@ -54,21 +54,50 @@ pub(super) async fn after_session(
     kill_all(host, timeout).or(discard).await;
 }
 
-/// Kills all tasks, including those that arrive in the meantime, and waits until they have exited.
+/// The order in which tasks are stopped, so that each can still save its work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum StopGroup {
+    WithoutData,
+    /// For example a website with uploads, which may also use a database.
+    WithData,
+    /// It has data, and a port that does not speak HTTP.
+    Database,
+}
+
+impl StopGroup {
+    fn of(runtime: &RuntimeConfig) -> Self {
+        let has_own_data = runtime.data.iter().any(|it| it.of.is_none());
+        if !has_own_data || runtime.temporary.is_some() {
+            Self::WithoutData
+        } else if runtime.expose.iter().all(|it| it.speaks_http()) {
+            Self::WithData
+        } else {
+            Self::Database
+        }
+    }
+}
+
+/// Kills all tasks, including those that arrive in the meantime, and waits until they have exited. Even the last group
+/// gets all of `timeout`.
 async fn kill_all(host: &TaskHost, timeout: Duration) {
     let started = clock::now();
+    let groups = stop_groups(host).await;
+    let group_of = |task: &TaskId| groups.get(task).copied().unwrap_or(StopGroup::WithoutData);
     let mut killed = BTreeSet::new();
     loop {
         let mut alive = host.reports();
         alive.retain(|report| !report.state.is_terminal());
         let elapsed = clock::now().since(started);
-        if alive.is_empty() {
+        let Some(mut due) = alive.iter().map(|it| group_of(&it.task)).min() else {
             return log::info!("killed {} tasks in {elapsed:?}", killed.len());
+        };
+        if elapsed >= timeouts::DATA_CLIENTS_STOP {
+            due = StopGroup::Database;
         }
-        if elapsed > timeout {
-            return log::error!("{} tasks did not exit within {timeout:?}", alive.len());
+        if elapsed > timeouts::DATA_CLIENTS_STOP + timeout {
+            return log::error!("{} tasks did not exit within {elapsed:?}", alive.len());
         }
-        for report in alive {
+        for report in alive.iter().filter(|it| group_of(&it.task) <= due) {
             if killed.insert(report.task.clone())
                 && let Err(error) = host.kill(&report.task).await
             {
@@ -77,4 +106,15 @@ async fn kill_all(host: &TaskHost, timeout: Duration) {
         }
         rt::sleep(timeouts::KILL_ALL_POLL_INTERVAL).await;
     }
+}
+
+/// Returns the group of each task that has opened data directories.
+async fn stop_groups(host: &TaskHost) -> BTreeMap<TaskId, StopGroup> {
+    let mut groups = BTreeMap::new();
+    for report in host.reports().into_iter().filter(|it| it.has_data) {
+        if let Some(runtime) = host.runtime(&report.task).await {
+            groups.insert(report.task, StopGroup::of(&runtime));
+        }
+    }
+    groups
 }

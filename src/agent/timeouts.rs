@@ -8,6 +8,8 @@ use std::time::Duration;
 pub(crate) const WORK_DIR_LOCK_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Extra time allowed for killing all tasks, on top of the host's own timeouts.
 pub(crate) const KILL_ALL_SLACK: Duration = WITHDRAWAL.saturating_add(Duration::from_secs(10));
+/// How long tasks with data keep running while the others stop. `stop-tasks-at-shutdown` and `end-tasks` allow for it.
+pub(crate) const DATA_CLIENTS_STOP: Duration = Duration::from_secs(30);
 pub(crate) const KILL_ALL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Covers a reconnect or a failover. It is short because the whole cluster may be shutting down.
 pub(crate) const SHUTDOWN_ACKNOWLEDGEMENT: Duration = Duration::from_secs(5);

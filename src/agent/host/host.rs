@@ -392,6 +392,13 @@ impl TaskHost {
             .ok_or_else(|| UnknownTask(task.clone()))
     }
 
+    /// Reads a task's settings from its stored order.
+    pub(crate) async fn runtime(&self, task: &TaskId) -> Option<aurora_model::RuntimeConfig> {
+        let directory = self.shared.with(task, |entry| entry.directory.clone())?;
+        let order = rt::unblock(move || directory.read_order()).await;
+        Some(order.ok()??.runtime)
+    }
+
     /// Sets the message that a task reports when it is killed. It is not stored.
     pub(crate) fn set_kill_reason(&self, task: &TaskId, reason: &'static str) {
         self.shared
