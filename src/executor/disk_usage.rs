@@ -13,7 +13,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
 /// The unit of `st_blocks`, independent of the file system's block size.
-const BLOCK_BYTES: u64 = 512;
+pub const BLOCK_BYTES: u64 = 512;
 /// Deeper directories are not counted: each level holds a descriptor.
 const DEPTH_MAX: usize = 256;
 const ENTRIES_PER_STEP: u32 = 512;
@@ -44,6 +44,7 @@ pub struct DiskUsage {
     /// Hard-linked inodes that have already been counted.
     linked: BTreeSet<u64>,
     bytes: u64,
+    entry_count: u64,
     changed_ms: Option<i64>,
 }
 
@@ -60,6 +61,7 @@ impl DiskUsage {
             levels: vec![first],
             linked: BTreeSet::new(),
             bytes: 0,
+            entry_count: 0,
             changed_ms: None,
         })
     }
@@ -83,10 +85,16 @@ impl DiskUsage {
         self.changed_ms
     }
 
+    /// Returns the number of files, directories and links read so far.
+    pub fn entry_count(&self) -> u64 {
+        self.entry_count
+    }
+
     fn add(&mut self, entry: &DirEntry) {
         let Some(meta) = entry.metadata().ok().filter(|it| it.dev() == self.device) else {
             return;
         };
+        self.entry_count += 1;
         if meta.is_file() {
             self.changed_ms = self
                 .changed_ms

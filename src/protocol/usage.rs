@@ -97,6 +97,55 @@ pub struct DiskSpace {
     pub free_bytes: u64,
     /// The total size.
     pub total_bytes: u64,
+    pub free_inodes: u64,
+    /// Zero if the file system has no such limit, and before release 0.8.0.
+    pub total_inodes: u64,
+    /// The task that takes the most of the space or of the inodes, whichever are scarcer.
+    pub largest_task: Option<TaskFiles>,
+}
+
+/// The files that a task has on the agent's disk, including deleted ones that it keeps open.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TaskFiles {
+    pub task: TaskId,
+    pub bytes: u64,
+    pub count: u64,
+}
+
+impl DiskSpace {
+    /// Converts inodes to the same share of the disk's size, so that one threshold serves for both.
+    pub fn inode_bytes(&self, inodes: u64) -> u64 {
+        let each = self.total_bytes.checked_div(self.total_inodes);
+        inodes.saturating_mul(each.unwrap_or(0))
+    }
+
+    /// The free inodes in [those units](Self::inode_bytes).
+    pub fn free_inode_bytes(&self) -> u64 {
+        // Some file systems report no limit, and others an arbitrary huge one.
+        if self.inode_bytes(1) == 0 {
+            return self.total_bytes;
+        }
+        self.inode_bytes(self.free_inodes)
+    }
+
+    /// Whether inodes run out before space does.
+    pub fn lacks_inodes(&self) -> bool {
+        self.free_inode_bytes() < self.free_bytes
+    }
+
+    /// What is free of the scarcer of the two.
+    pub fn scarcest_bytes(&self) -> u64 {
+        self.free_bytes.min(self.free_inode_bytes())
+    }
+
+    /// The amount below which the disk is low: a tenth of its size, and at most [`DISK_LOW_BYTES`].
+    pub fn low_bytes(&self) -> u64 {
+        (self.total_bytes / 10).min(DISK_LOW_BYTES)
+    }
+
+    pub fn is_low(&self) -> bool {
+        self.scarcest_bytes() < self.low_bytes()
+    }
 }
 
 /// The measurements of one task, including its executor.
@@ -172,7 +221,8 @@ tagged_struct! {
         0 at, 1 disks, 2 certificate_expiry, 3 tasks, 4 available_memory_bytes, 5 certificate_faults, 6 checked_roles,
     }
     CertificateFault { 0 expiry, 1 reason }
-    DiskSpace { 0 path, 1 free_bytes, 2 total_bytes }
+    DiskSpace { 0 path, 1 free_bytes, 2 total_bytes, 3 free_inodes, 4 total_inodes, 5 largest_task }
+    TaskFiles { 0 task, 1 bytes, 2 count }
     TaskSample {
         0 task, 1 cpu_milli, 2 memory_bytes, 3 disk_bytes, 4 process_restarts, 5 failure, 6 is_shared_memory_at_risk,
         7 last_probe, 8 build,

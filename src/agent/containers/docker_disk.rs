@@ -73,7 +73,7 @@ fn upper_of_root(mountinfo: &str) -> Option<PathBuf> {
 /// `usage` measures a directory. Blocks.
 pub(crate) fn image_changes(
     directory: &Path,
-    usage: fn(&Path) -> io::Result<u64>,
+    mut usage: impl FnMut(&Path) -> io::Result<u64>,
 ) -> io::Result<u64> {
     let mut bytes = 0;
     let entries = fs::read_dir(directory.join(paths::LAYER));

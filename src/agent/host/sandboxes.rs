@@ -6,7 +6,7 @@
 use super::directory::{History, TaskDirectory};
 use super::disk_space::DiskSpaceMonitor;
 use super::shared::{RetainedSandboxes, Shared};
-use crate::limits::disk_usage;
+use crate::limits::{disk_space, disk_usage};
 use crate::timeouts;
 use async_channel::Receiver;
 use aurora_base::clock::{self, Timestamp};
@@ -15,7 +15,6 @@ use aurora_executor::paths::LOGS;
 use aurora_model::history::{Outcome, TASKS_PER_JOB, eviction_order};
 use aurora_net::rt;
 use aurora_protocol::usage::DISK_LOW_BYTES;
-use nix::sys::statvfs::statvfs;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -194,20 +193,17 @@ fn take_excess(
     due
 }
 
-/// Returns the free percentage of the disk, or 100 if it is unknown.
+/// Returns the free percentage of the disk's space or inodes, whichever is lower, or 100 if it is unknown.
 fn free_percent(directory: &Path) -> f64 {
-    let Ok(disk) = statvfs(directory) else {
-        return 100.0;
-    };
-    let (free, all) = (disk.blocks_available() as f64, disk.blocks() as f64);
+    let disk = disk_space(directory).unwrap_or_default();
+    let (free, all) = (disk.scarcest_bytes() as f64, disk.total_bytes as f64);
     if all > 0.0 { free / all * 100.0 } else { 100.0 }
 }
 
 /// Whether builds must make room. A rollback needs them, so a large disk keeps them below its headroom.
 fn is_space_low(directory: &Path, headroom: f64) -> bool {
-    let free_bytes =
-        statvfs(directory).map(|it| it.blocks_available().saturating_mul(it.fragment_size()));
-    free_percent(directory) < headroom && free_bytes.is_ok_and(|it| it < DISK_LOW_BYTES)
+    let free_bytes = disk_space(directory).map(|it| it.scarcest_bytes());
+    free_percent(directory) < headroom && free_bytes.is_some_and(|it| it < DISK_LOW_BYTES)
 }
 
 /// Returns the minimum age of directories to remove for space, or `None` if enough is free.

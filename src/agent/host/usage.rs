@@ -94,7 +94,7 @@ impl UsageTracker {
             task,
             cpu_milli: reading.cpu_milli,
             memory_bytes: reading.memory_bytes,
-            disk_bytes: meter.disk_bytes,
+            disk_bytes: meter.disk.bytes,
             process_restarts: tracked.restarts,
             failure: tracked.failure.clone(),
             last_probe: tracked.last_probe.clone(),

@@ -3,13 +3,13 @@
 use super::host::TaskHost;
 use super::shared::Shared;
 use super::usage::ReportCause;
+use crate::limits::disk_space;
 use aurora_base::clock::{self};
 use aurora_net::rt;
 use aurora_net::tls::ServerTls;
 use aurora_protocol::usage::{
-    CertificateFault, DiskSpace, TASKS_PER_REPORT, TaskSample, UsageReport,
+    CertificateFault, DiskSpace, TASKS_PER_REPORT, TaskFiles, TaskSample, UsageReport,
 };
-use nix::sys::statvfs::statvfs;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -57,7 +57,7 @@ fn report(shared: &Shared, cause: ReportCause) -> UsageReport {
                 ..it
             })
             .collect(),
-        disks: disks([&shared.config.work_dir, &shared.config.data_dir]),
+        disks: disks(shared),
         certificate_expiry: usage.certificate.get().and_then(ServerTls::expiry),
         available_memory_bytes: crate::resources::available_memory(),
         certificate_faults: usage.certificate_faults.lock().clone(),
@@ -66,16 +66,38 @@ fn report(shared: &Shared, cause: ReportCause) -> UsageReport {
     }
 }
 
-fn disks(directories: [&Path; 2]) -> Vec<DiskSpace> {
+/// Returns the file systems of the work directory and of the data directory, each once.
+fn disks(shared: &Shared) -> Vec<DiskSpace> {
     let mut devices = BTreeSet::new();
-    let measure = |path: &Path| {
+    let mut measure = |path: &Path| {
         let is_new = devices.insert(fs::metadata(path).ok()?.dev());
-        let disk = statvfs(path).ok().filter(|_| is_new)?;
-        Some(DiskSpace {
-            path: path.display().to_string(),
-            free_bytes: disk.blocks_available().saturating_mul(disk.fragment_size()),
-            total_bytes: disk.blocks().saturating_mul(disk.fragment_size()),
-        })
+        disk_space(path).filter(|_| is_new)
     };
-    directories.into_iter().filter_map(measure).collect()
+    let mut work = measure(&shared.config.work_dir);
+    if let Some(disk) = work.as_mut().filter(|it| it.is_low()) {
+        disk.largest_task = largest_task(shared, disk);
+    }
+    work.into_iter()
+        .chain(measure(&shared.config.data_dir))
+        .collect()
+}
+
+fn largest_task(shared: &Shared, disk: &DiskSpace) -> Option<TaskFiles> {
+    let size = |files: &TaskFiles| {
+        if disk.lacks_inodes() {
+            disk.inode_bytes(files.count)
+        } else {
+            files.bytes
+        }
+    };
+    let meters = shared.limiter.meters().into_iter();
+    let tasks = meters.map(|(task, meter)| TaskFiles {
+        task,
+        bytes: meter.disk.total_bytes(),
+        count: meter.disk.entries,
+    });
+    // A small task is not worth a look, even if the others are smaller.
+    tasks
+        .max_by_key(size)
+        .filter(|it| size(it) > disk.low_bytes() / 10)
 }

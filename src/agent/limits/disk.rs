@@ -2,8 +2,12 @@
 
 use crate::timeouts;
 use aurora_base::{clock, format};
-use aurora_executor::disk_usage::DiskUsage;
+use aurora_executor::disk_usage::{BLOCK_BYTES, DiskUsage};
+use aurora_protocol::usage::DiskSpace;
+use std::collections::BTreeSet;
+use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// Sleep time as a multiple of the preceding work.
@@ -23,29 +27,123 @@ pub(crate) fn usage(root: &Path) -> io::Result<u64> {
 
 /// Like [`usage`], and also returns when a file was last modified.
 pub(crate) fn measure(root: &Path) -> io::Result<(u64, Option<i64>)> {
+    let (bytes, usage) = walk(root)?;
+    Ok((bytes, usage.changed_ms()))
+}
+
+fn walk(root: &Path) -> io::Result<(u64, DiskUsage)> {
     let mut usage = DiskUsage::start(root)?;
     loop {
         let began = clock::now();
         if let Some(bytes) = usage.step() {
-            return Ok((bytes, usage.changed_ms()));
+            return Ok((bytes, usage));
         }
         let worked = clock::now().since(began);
         std::thread::sleep((worked * IDLE_FACTOR).min(timeouts::DISK_SCAN_PAUSE_MAX));
     }
 }
 
-/// Returns the failure message for a task without a disk limit that is filling the disk, which the daemons need too.
-pub(super) fn check_shortage(sandbox: &Path, reserved: u64, used: u64) -> Option<String> {
-    let disk = rustix::fs::statvfs(sandbox).ok()?;
-    let [free, size] = [disk.f_bavail, disk.f_blocks].map(|it| it.saturating_mul(disk.f_frsize));
-    is_cause_of_shortage(used.saturating_sub(reserved), free, size).then(|| {
-        format!(
-            "The host's disk is nearly full, and this task uses {} but reserves {}. Set `disk` on the job to reserve \
-             what it needs, or add space.",
-            format::bytes(used),
-            format::bytes(reserved)
-        )
+/// Returns the capacity of the file system of `path`. Blocks.
+pub fn disk_space(path: &Path) -> Option<DiskSpace> {
+    let disk = rustix::fs::statvfs(path).ok()?;
+    Some(DiskSpace {
+        path: path.display().to_string(),
+        free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
+        total_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
+        free_inodes: disk.f_favail,
+        total_inodes: disk.f_files,
+        largest_task: None,
     })
+}
+
+/// What a task takes of the agent's disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Footprint {
+    /// The size of its files, to which its limit applies.
+    pub(crate) bytes: u64,
+    /// The size of the deleted files that it keeps open.
+    pub(crate) deleted_bytes: u64,
+    pub(crate) entries: u64,
+}
+
+impl Footprint {
+    /// Measures the sandbox and the task's changes to its image. Blocks.
+    pub(super) fn of(sandbox: &Path) -> io::Result<Self> {
+        let mut entries = 0;
+        let mut usage = |root: &Path| {
+            let (bytes, usage) = walk(root)?;
+            entries += usage.entry_count();
+            Ok(bytes)
+        };
+        let directory = sandbox.parent().unwrap_or(sandbox);
+        let bytes = usage(sandbox)? + crate::containers::image_changes(directory, usage)?;
+        Ok(Self {
+            bytes,
+            deleted_bytes: 0,
+            entries,
+        })
+    }
+
+    /// Adds the deleted files on `disk` that these processes have open. Blocks.
+    pub(super) fn add_deleted(&mut self, pids: impl Iterator<Item = i32>, disk: &DiskSpace) {
+        let mut seen = BTreeSet::new();
+        let descriptors = pids.flat_map(|pid| fs::read_dir(format!("/proc/{pid}/fd")));
+        for path in descriptors.flatten().flatten().map(|it| it.path()) {
+            // ORDER: following the link of any other file could hang on a dead network mount.
+            let target = fs::read_link(&path).unwrap_or_default();
+            if !target
+                .as_os_str()
+                .as_encoded_bytes()
+                .ends_with(b" (deleted)")
+            {
+                continue;
+            }
+            let Ok(file) = fs::metadata(&path) else {
+                continue;
+            };
+            // An overlay has its own device number, but reports the size of the disk below it.
+            let is_on_disk = disk_space(&path).is_some_and(|it| it.total_bytes == disk.total_bytes);
+            if file.nlink() == 0 && is_on_disk && seen.insert(file.ino()) {
+                self.deleted_bytes += file.blocks() * BLOCK_BYTES;
+                self.entries += 1;
+            }
+        }
+    }
+
+    pub(crate) fn total_bytes(self) -> u64 {
+        self.bytes.saturating_add(self.deleted_bytes)
+    }
+
+    /// Returns the failure message for a task that is filling the disk, which the daemons need too.
+    pub(super) fn check_shortage(self, disk: &DiskSpace, reserved: u64) -> Option<String> {
+        let is_cause = |used: u64, free: u64| {
+            is_cause_of_shortage(used.saturating_sub(reserved), free, disk.total_bytes)
+        };
+        let reservation = format::bytes(reserved);
+        if is_cause(disk.inode_bytes(self.entries), disk.free_inode_bytes()) {
+            return Some(format!(
+                "The host's disk has almost no inodes left, and this task has {} files and directories, far more than \
+                 its {reservation} of `disk` allow for. Make it delete old files, or raise `disk` and enlarge the disk.",
+                self.entries
+            ));
+        }
+        if !is_cause(self.total_bytes(), disk.free_bytes) {
+            return None;
+        }
+        let used = format::bytes(self.total_bytes());
+        let cause = format!(
+            "The host's disk is nearly full, and this task uses {used} but reserves {reservation}."
+        );
+        if self.deleted_bytes > self.bytes {
+            let deleted = format::bytes(self.deleted_bytes);
+            return Some(format!(
+                "{cause} It keeps {deleted} of deleted files open. Make it close them, or add space."
+            ));
+        }
+        Some(format!(
+            "{cause} Set `disk` on the job to reserve what it needs, or add space."
+        ))
+    }
 }
 
 /// A task is stopped only if that ends the shortage.
@@ -58,8 +156,9 @@ fn is_cause_of_shortage(excess: u64, free: u64, size: u64) -> bool {
 mod tests {
     use super::*;
     use aurora_testkit::temp_dir;
-    use std::fs::{self, File};
+    use std::fs::File;
     use std::os::unix::fs::symlink;
+    use std::process::Stdio;
 
     #[test]
     fn only_a_large_task_on_a_full_disk_causes_a_shortage() {
@@ -70,6 +169,58 @@ mod tests {
         assert!(!check(1, 0, 40));
         assert!(!check(30, 2, 40));
         assert!(!check(900, 6, 1_000));
+    }
+
+    #[test]
+    fn entries_and_deleted_files_count_only_for_the_cause_of_a_shortage() {
+        const GB: u64 = 1 << 30;
+        let disk = |free_gb: u64, free_inodes| DiskSpace {
+            free_bytes: free_gb * GB,
+            total_bytes: 40 * GB,
+            free_inodes,
+            total_inodes: 2_000_000,
+            ..DiskSpace::default()
+        };
+        let task = |deleted_bytes, entries| Footprint {
+            bytes: GB - 1,
+            deleted_bytes,
+            entries,
+        };
+        let check = |task: Footprint, disk| task.check_shortage(&disk, GB).unwrap_or_default();
+        assert_eq!(check(task(9 * GB, 900_000), disk(20, 900_000)), "");
+        assert!(check(task(0, 900_000), disk(20, 50)).contains("900000 files"));
+        assert!(check(task(9 * GB, 0), disk(1, 900_000)).contains("deleted files open"));
+        // A task at its limit survives on a disk that something else has filled.
+        assert_eq!(check(task(GB / 4, 90_000), disk(0, 0)), "");
+        let without_inodes = DiskSpace {
+            total_inodes: 0,
+            ..disk(20, 0)
+        };
+        assert_eq!(check(task(0, 900_000), without_inodes), "");
+    }
+
+    #[test]
+    fn deleted_open_file_is_counted_once() {
+        let temp = temp_dir("deleted");
+        let path = temp.path().join("file");
+        fs::write(&path, vec![1; 1 << 20]).unwrap();
+        let file = File::open(&path).unwrap();
+        file.sync_all().unwrap();
+        let mut command = std::process::Command::new("sleep");
+        command.arg("60").stdin(file.try_clone().unwrap());
+        let mut child = command.stdout(file).stderr(Stdio::null()).spawn().unwrap();
+        let disk = disk_space(temp.path()).unwrap();
+        let measure = || {
+            let mut footprint = Footprint::default();
+            footprint.add_deleted([child.id() as i32].into_iter(), &disk);
+            (footprint.deleted_bytes >> 20, footprint.entries)
+        };
+        let before = measure();
+        fs::remove_file(&path).unwrap();
+        let after = measure();
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert_eq!([before, after], [(0, 0), (1, 1)]);
     }
 
     #[test]

@@ -2,8 +2,9 @@
 
 use super::commands::{CommandCgroup, CommandCgroups, CommandKind};
 use super::confinement::Confinement;
+use super::disk::{Footprint, disk_space};
 use super::meter::TaskMeter;
-use super::{disk, log_advice, memory};
+use super::{log_advice, memory};
 use crate::cgroup::{CgroupLimits, Cgroups, TaskCgroup};
 use crate::settings::TaskPolicy;
 use crate::wakeup::Wakeup;
@@ -14,13 +15,13 @@ use aurora_executor::paths;
 use aurora_executor::supervise::limits::{Exceeded, MB, MemoryCounters, check_disk, check_memory};
 use aurora_model::{Burst, TaskId};
 use aurora_protocol::order::Order;
+use aurora_protocol::usage::DiskSpace;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Rounds of SIGKILL, which take about 90 seconds; a process that survives them is stuck in the kernel.
 const KILL_ROUNDS: u32 = 1_000;
@@ -48,7 +49,7 @@ pub(crate) struct LimitedTask {
     /// PID and start time of the executor.
     executor: Option<(i32, u64)>,
     /// Result of the last disk check, which runs on a clone.
-    disk_bytes: Arc<AtomicU64>,
+    footprint: Arc<Mutex<Footprint>>,
 }
 
 impl LimitedTask {
@@ -101,11 +102,12 @@ impl LimitedTask {
         }
     }
 
-    /// Returns the size of the sandbox plus the task's changes to its image.
-    fn disk_used(&self) -> io::Result<u64> {
-        let directory = self.sandbox.parent().unwrap_or(&self.sandbox);
-        let changes = crate::containers::image_changes(directory, disk::usage)?;
-        Ok(disk::usage(&self.sandbox)? + changes)
+    fn meter(&self) -> Option<TaskMeter> {
+        Some(TaskMeter {
+            cgroup: self.cgroup.clone(),
+            executor: self.executor?,
+            disk: *self.footprint.lock(),
+        })
     }
 
     fn log_advice(&self, used: u64) -> Option<String> {
@@ -118,27 +120,23 @@ impl LimitedTask {
         if self.disk_mb <= 0 {
             return None;
         }
-        match self.disk_used() {
-            Ok(used) => {
-                self.disk_bytes.store(used, Ordering::Relaxed);
-                if self.burst.disk {
-                    return disk::check_shortage(
-                        &self.sandbox,
-                        self.disk_mb.unsigned_abs().saturating_mul(MB),
-                        used,
-                    );
-                }
-                let exceeded = check_disk(self.disk_mb, used)?;
-                Some(match self.log_advice(used) {
-                    Some(advice) => format!("{exceeded} {advice}"),
-                    None => exceeded.to_string(),
-                })
-            }
-            Err(error) => {
-                log::debug!("{}: {error}", self.sandbox.display());
-                None
-            }
+        let log_error = |error: &io::Error| log::debug!("{}: {error}", self.sandbox.display());
+        let mut footprint = Footprint::of(&self.sandbox).inspect_err(log_error).ok()?;
+        let low_disk = disk_space(&self.sandbox).filter(DiskSpace::is_low);
+        if let Some(disk) = &low_disk {
+            let processes = self.meter().and_then(|it| it.processes());
+            footprint.add_deleted(processes.iter().flatten().map(|it| it.pid), disk);
         }
+        *self.footprint.lock() = footprint;
+        let used = footprint.bytes;
+        if let Some(exceeded) = check_disk(self.disk_mb, used).filter(|_| !self.burst.disk) {
+            return Some(match self.log_advice(used) {
+                Some(advice) => format!("{exceeded} {advice}"),
+                None => exceeded.to_string(),
+            });
+        }
+        let reserved = self.disk_mb.unsigned_abs().saturating_mul(MB);
+        footprint.check_shortage(&low_disk?, reserved)
     }
 }
 
@@ -221,7 +219,7 @@ impl Limiter {
             host_oom_kills: 0,
             is_memory_checked: false,
             executor: None,
-            disk_bytes: Arc::default(),
+            footprint: Arc::default(),
         };
         self.tasks.lock().insert(task.clone(), limited);
     }
@@ -406,14 +404,9 @@ impl Limiter {
     /// The meters of all tasks that have an executor.
     pub(crate) fn meters(&self) -> Vec<(TaskId, TaskMeter)> {
         let tasks = self.tasks.lock();
-        let meters = tasks.iter().filter_map(|(task, limited)| {
-            let meter = TaskMeter {
-                cgroup: limited.cgroup.clone(),
-                executor: limited.executor?,
-                disk_bytes: limited.disk_bytes.load(Ordering::Relaxed),
-            };
-            Some((task.clone(), meter))
-        });
+        let meters = tasks
+            .iter()
+            .filter_map(|(task, limited)| Some((task.clone(), limited.meter()?)));
         meters.collect()
     }
 
@@ -529,7 +522,7 @@ mod tests {
             host_oom_kills: 0,
             is_memory_checked: false,
             executor: None,
-            disk_bytes: Arc::default(),
+            footprint: Arc::default(),
         };
         let resume = || {
             let mut limited = open();

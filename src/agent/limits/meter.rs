@@ -1,5 +1,6 @@
 //! Reads the CPU time and memory of a task from its cgroup, or else from `/proc`.
 
+use super::disk::Footprint;
 use super::memory;
 use crate::cgroup::TaskCgroup;
 use aurora_base::kernel_file;
@@ -14,8 +15,8 @@ pub(crate) struct TaskMeter {
     pub(super) cgroup: Option<TaskCgroup>,
     /// The executor's process ID and start time.
     pub(super) executor: (i32, u64),
-    /// Size of the sandbox at the last disk limit check.
-    pub(crate) disk_bytes: u64,
+    /// The result of the last disk limit check.
+    pub(crate) disk: Footprint,
 }
 
 impl TaskMeter {

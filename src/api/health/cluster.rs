@@ -9,14 +9,11 @@ use aurora_base::clock::Timestamp;
 use aurora_base::format;
 use aurora_engine::view::{STOOD_DOWN, View};
 use aurora_model::{AgentState, HostAttributes, JobKey, MaintenanceMode, ProblemKind, Subject};
-use aurora_protocol::usage::DISK_LOW_BYTES;
 use aurora_protocol::usage::DiskSpace;
 use aurora_thrift::api::{MemberRole, MemberSummary};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Disk space is low below 1/`DISK_LOW_PART` of the size, but never with more than [`DISK_LOW_BYTES`] free.
-const DISK_LOW_PART: u64 = 10;
 /// The critical threshold is the low threshold divided by this.
 const DISK_CRITICAL_PART: u64 = 5;
 
@@ -289,7 +286,13 @@ fn agent(facts: &Facts<'_>, record: &HostAttributes) -> Option<Finding> {
     let AgentState::DiskPressure(reason) = &live?.profile.state else {
         return None;
     };
-    let summary = format!("{name} accepts no tasks because its disk is full");
+    let reports = facts.reports.iter().filter(|it| it.host == *name);
+    let mut disks = reports.flat_map(|it| &it.disks);
+    let largest = disks.find_map(|it| largest_task(facts, it));
+    let summary = format!(
+        "{name} accepts no tasks because its disk is full{}",
+        largest.unwrap_or_default()
+    );
     let finding = Finding::new(ProblemKind::LowDisk, subject(), &summary, DISK_REMEDY);
     Some(finding.with_detail(Some(reason)).critical_if(true))
 }
@@ -303,20 +306,32 @@ fn low_disks(facts: &Facts<'_>, subject: &Subject, disks: &[DiskSpace]) -> Vec<F
 }
 
 fn low_disk(facts: &Facts<'_>, subject: &Subject, disk: &DiskSpace) -> Option<Finding> {
-    let low = (disk.total_bytes / DISK_LOW_PART).min(DISK_LOW_BYTES);
+    let (low, free) = (disk.low_bytes(), disk.scarcest_bytes());
     let is_open = facts.is_open(ProblemKind::LowDisk, subject.clone());
-    if disk.free_bytes >= if is_open { low + low / 5 } else { low } {
+    if free >= if is_open { low + low / 5 } else { low } {
         return None;
     }
-    let summary = format!(
-        "{} is low on disk space: {} of {} free",
-        subject.name(),
-        format::bytes(disk.free_bytes),
-        format::bytes(disk.total_bytes)
-    );
+    let lack = if disk.lacks_inodes() {
+        format!("inodes: {} of {}", disk.free_inodes, disk.total_inodes)
+    } else {
+        let [free, total] = [disk.free_bytes, disk.total_bytes].map(format::bytes);
+        format!("disk space: {free} of {total}")
+    };
+    let largest = largest_task(facts, disk).unwrap_or_default();
+    let summary = format!("{} is low on {lack} free{largest}", subject.name());
     let finding = Finding::new(ProblemKind::LowDisk, subject.clone(), &summary, DISK_REMEDY);
     let finding = finding.with_detail(Some(&format!("the file system of {}", disk.path)));
-    Some(finding.critical_if(disk.free_bytes < low / DISK_CRITICAL_PART))
+    Some(finding.critical_if(free < low / DISK_CRITICAL_PART))
+}
+
+/// Returns the end of a summary, which names the job that takes the most of a disk.
+fn largest_task(facts: &Facts<'_>, disk: &DiskSpace) -> Option<String> {
+    let files = disk.largest_task.as_ref()?;
+    let job = facts
+        .tables
+        .owning_job(facts.tables.task(&files.task)?.job());
+    let (size, count) = (format::bytes(files.bytes), files.count);
+    Some(format!("; a task of {job} has {size} in {count} files"))
 }
 
 fn clock_skew(facts: &Facts<'_>, subject: Subject, offset_ms: i64) -> Option<Finding> {

@@ -12,16 +12,14 @@ use aurora_engine::EngineOptions;
 use aurora_model::{ProblemKey, history};
 use aurora_net::tls::ServerTls;
 use aurora_protocol::housekeeping::Housekeeping;
-use aurora_protocol::usage::DiskSpace;
 use aurora_replog::LogHandle;
 use aurora_scheduler::bundles::Bundles;
 use aurora_scheduler::usage::HostUsage;
 use aurora_scheduler::{Backups, Handle};
 use aurora_storage::Tables;
 use aurora_storage::secrets::SecretCipher;
-use nix::sys::statvfs::statvfs;
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -118,7 +116,7 @@ impl Sources {
             secret_cipher: self.secret_cipher.clone(),
             disks: [self.log_path.as_path(), self.backups.dir()]
                 .into_iter()
-                .filter_map(disk)
+                .filter_map(aurora_agent::limits::disk_space)
                 .collect(),
             certificate_expiry: self.tls.as_ref().and_then(ServerTls::expiry),
         };
@@ -157,17 +155,6 @@ impl Sources {
 /// An installation that has shortened the history to save memory must not lose output by an upgrade.
 fn sandbox_retention(options: &EngineOptions) -> Duration {
     options.retention().max(history::RETENTION)
-}
-
-fn disk(path: &Path) -> Option<DiskSpace> {
-    let stats = statvfs(path).ok()?;
-    Some(DiskSpace {
-        path: path.display().to_string(),
-        free_bytes: stats
-            .blocks_available()
-            .saturating_mul(stats.fragment_size()),
-        total_bytes: stats.blocks().saturating_mul(stats.fragment_size()),
-    })
 }
 
 fn report(host: &HostUsage) -> HostReport {

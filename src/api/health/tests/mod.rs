@@ -17,7 +17,7 @@ use aurora_model::{
     HostAttributes, JobKey, JobUpdate, MaintenanceMode, NotifyUrl, TaskId, UpdateEvent,
     UpdateFailure, UpdateFailureCause, UpdateKey,
 };
-use aurora_protocol::usage::{ProcessFailure, TaskSample, UsageReport};
+use aurora_protocol::usage::{ProcessFailure, TaskFiles, TaskSample, UsageReport};
 use aurora_scheduler::usage::UsageStore;
 use aurora_storage::{AlertStatus, JobVersion, Op, UpdateOp, VersionOp, VersionOutcome};
 use aurora_testkit::{agents, tasks};
@@ -313,6 +313,7 @@ fn disk_and_clock_clear_beyond_their_thresholds() {
             path,
             free_bytes,
             total_bytes: 1_000 * GB,
+            ..DiskSpace::default()
         }];
         cluster.leader.disks.clone_from(&cluster.report.disks);
         cluster.report.clock_offset_ms = clock_offset_ms;
@@ -323,6 +324,32 @@ fn disk_and_clock_clear_beyond_their_thresholds() {
         };
         assert_eq!(cluster.kinds(0), expected, "{free_gb}");
     }
+}
+
+#[test]
+fn lack_of_inodes_is_reported_with_the_largest_job() {
+    let mut cluster = Cluster::new();
+    cluster.add_tasks(&[(S::Running, 0, None)]);
+    let mut disk = DiskSpace {
+        path: "/work".to_owned(),
+        free_bytes: 30 * GB,
+        total_bytes: 40 * GB,
+        free_inodes: 200_000,
+        total_inodes: 1_000_000,
+        largest_task: Some(TaskFiles {
+            task: TaskId::new("t0"),
+            bytes: 0,
+            count: 700_000,
+        }),
+    };
+    cluster.report.disks = vec![disk.clone()];
+    assert_eq!(cluster.kinds(0), []);
+    disk.free_inodes = 90_000;
+    cluster.report.disks = vec![disk];
+    assert_eq!(
+        cluster.find(K::LowDisk).unwrap().summary,
+        "a is low on inodes: 90000 of 1000000 free; a task of r/e/j has 0 B in 700000 files"
+    );
 }
 
 #[test]
