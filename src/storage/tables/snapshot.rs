@@ -103,6 +103,7 @@ impl Snapshot {
     ///
     /// A new table does not compile until it is named below and used, so snapshots and backups cannot omit it.
     #[deny(unused_variables)]
+    #[expect(clippy::too_many_lines, reason = "it names every table")]
     fn take(&self, next: Next, ops: &mut Vec<Op>) -> Next {
         let Tables {
             framework_id,
