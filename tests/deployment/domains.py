@@ -6,6 +6,7 @@ import http.client
 import json
 import socket
 import ssl
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import grow
@@ -20,8 +21,13 @@ from setup import CERTIFY
 PAGE = "packaging/manual/domains.md"
 SHOP, BLOG, OTHER = "shop.example.com", "blog.example.com", "other.example.org"
 APP = """
+import os, time
 def app(environ, start_response):
     environ['wsgi.input'].read()
+    if environ['PATH_INFO'] == '/crash':
+        os.killpg(0, 9)
+    if environ['PATH_INFO'] == '/slow':
+        time.sleep(8)
     seen = [environ.get(it, '-') for it in ('wsgi.url_scheme', 'HTTP_HOST', 'HTTP_X_FORWARDED_FOR', 'HTTP_X_REAL_IP')]
     status = '200 OK'
     start_response(status, [])
@@ -30,6 +36,21 @@ def app(environ, start_response):
 BLOG_JOB = f"""edition = 2
 jobs = [Service(name='blog', files='config.ru', command='puma -b tcp://127.0.0.1:$PORT', expose=8001, domain='{BLOG}',
                 constraints={{'host': 'one'}}, update_config=UpdateConfig(watch_secs=1))]
+"""
+ECHO = "echo.example.com"
+# Responds with the head of the request, which no server has interpreted.
+ECHO_JOB = f"""edition = 2
+program = '''
+import http.server, os
+class Echo(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(self.headers.as_bytes())
+http.server.HTTPServer(('127.0.0.1', int(os.environ['PORT'])), Echo).serve_forever()
+'''
+jobs = [Service(name='echo', command=['python3', '-c', program], expose=8005, domain='{ECHO}',
+                update_config=UpdateConfig(watch_secs=1))]
 """
 # The user `pull` with the password `secret`.
 HTPASSWD = "pull:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n"
@@ -49,9 +70,9 @@ class Connection(http.client.HTTPConnection):
         self.sock = self.trust.wrap_socket(stream, server_hostname=self.host)
 
 
-def fetch(cluster, host, name, path="/", method="GET"):
+def fetch(cluster, host, name, path="/", method="GET", headers=None):
     with contextlib.closing(Connection(cluster, host, name)) as connection:
-        connection.request(method, path, headers={"X-Forwarded-For": "192.0.2.1", "X-Real-IP": "192.0.2.1"})
+        connection.request(method, path, headers=headers or {"X-Forwarded-For": "192.0.2.1", "X-Real-IP": "192.0.2.1"})
         response = connection.getresponse()
         return response.status, response.read().decode()
 
@@ -196,6 +217,27 @@ def second_domain_interrupts_nothing(cluster):
         check_shop(cluster, cluster.hosts, "first")
 
 
+def visitor_cannot_forge_headers(cluster):
+    point(ECHO, [host.address for host in cluster.hosts])
+    cluster.desk.write("/srv/echo.aurora", ECHO_JOB)
+    cluster.desk.run("aurora deploy /srv/echo.aurora", "blog")
+    forged = ["X_Forwarded_For", "x-forwarded_HOST", "X.Real.IP", "X~Forwarded~Proto", "X*Real*IP", "X-Forwarded-Ssl"]
+    forged += ["SCRIPT_NAME", "Remote_User", "Content_Length", "Forwarded", "Proxy"]
+    kept = ["Api_key", "X_api_token", "X-Amz-Meta-A.b", "X-Forwarded-User"]
+    headers = dict.fromkeys(forged + kept, "chosen")
+    status, text = wait_for("the name", lambda: fetch(cluster, cluster.desk, ECHO, headers=headers))
+    arrived = [line.split(":")[0] for line in text.splitlines() if "chosen" in line]
+    assert (status, sorted(arrived)) == (200, sorted(kept)), text
+    cluster.desk.run("aurora remove --yes echo", "blog")
+
+
+def request_crashes_only_one_instance(cluster):
+    before = set(cluster.tasks("wiki", "RUNNING"))
+    assert fetch(cluster, cluster.desk, SHOP, "/crash")[0] == 502
+    after = wait_for("the replacement", lambda: len(it := set(cluster.tasks("wiki", "RUNNING"))) == 3 and it - before)
+    assert len(after) == 1 and len(cluster.tasks("wiki", "FAILED")) == 1
+
+
 def role_cannot_take_the_name_of_another(cluster):
     def rejection(name):
         script = f"cd app; sed 's/{SHOP}/{name}/' shop.aurora > ../taken.aurora; aurora deploy ../taken.aurora"
@@ -207,13 +249,19 @@ def role_cannot_take_the_name_of_another(cluster):
     assert "wildcard" in rejection("*.example.com")
     cluster.desk.run("aurora stop blog", "blog")
     assert "keeps its domains against other roles" in rejection(BLOG)
-    # A program that takes the port meanwhile must not become public under the name.
     host = cluster.hosts[2]
     wait_for("the route to end", lambda: fetch(cluster, host, BLOG)[0] == 503)
     wait_for("the port to close", lambda: not host.run("ss -Hltn sport = 8001"))
-    host.run("systemd-run --unit=private python3 -m http.server --bind 127.0.0.1 8001")
+    program = "python3 -m http.server --bind 127.0.0.1 8001"
+    host.run("systemctl stop aurora-agent")
+    assert "Address already in use" in host.attempt(f"timeout 20 {program}", "shop").stderr
+    host.run("systemctl start aurora-agent")
+    # A program that takes the port after its release must not become public under the name.
+    cluster.desk.run("aurora remove --yes blog", "blog")
+    wait_for("the release", lambda: host.run(f"timeout 1 {program} || test $? = 124") is not None)
+    host.run(f"systemd-run --unit=private {program}")
     wait_for("the program", lambda: host.run("curl -fsS localhost:8001"))
-    cluster.desk.run("aurora start blog", "blog")
+    deploy(cluster, "blog")
     assert fetch(cluster, host, BLOG)[0] == 503
     host.run("systemctl stop private")
     cluster.desk.run("aurora stop blog; aurora start blog", "blog")
@@ -302,10 +350,14 @@ def power_cut_fails_no_request_and_keeps_the_certificates(cluster):
     victim = next(it for it in [cluster.leader(), *cluster.hosts] if it.name in placed)
     others = [it for it in cluster.hosts if it is not victim]
     before = serial_number(cluster, victim, SHOP)
-    with load(cluster, others, SHOP):
+    with load(cluster, others, SHOP), ThreadPoolExecutor(3) as pool:
+        # One of these has arrived on the victim, and is still being processed.
+        slow = [pool.submit(fetch, cluster, others[0], SHOP, "/slow") for _ in range(3)]
+        time.sleep(1)
         victim.crash()
         check_shop(cluster, others, "second")
         victim.boot()
+        assert [it.result()[0] for it in slow] == [200] * 3
     assert wait_for("its edge", lambda: serial_number(cluster, victim, SHOP)) == before
     check_shop(cluster, [victim], "second")
     wait_for("its scheduler", lambda: cluster.request(victim, "/leaderhealth")[0] in (200, 503))

@@ -191,6 +191,8 @@ SCENARIOS = {
         domains.plan_names_the_missing_edge,
         domains.every_host_serves_the_domain,
         domains.second_domain_interrupts_nothing,
+        domains.visitor_cannot_forge_headers,
+        domains.request_crashes_only_one_instance,
         domains.role_cannot_take_the_name_of_another,
         domains.deploy_fails_no_request_and_a_broken_one_is_rolled_back,
         domains.failed_certificate_is_reported_until_one_is_supplied,

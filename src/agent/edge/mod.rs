@@ -7,6 +7,7 @@
 
 mod certificates;
 mod files;
+mod headers;
 
 pub(crate) use files::add_mounts;
 

@@ -1,0 +1,71 @@
+//! The headers that the edge removes from a visitor's request.
+//!
+//! WSGI, Rack and CGI servers turn `-` and `_` into the same character, PHP also `.`, and some servers any punctuation.
+//! A visitor could thus forge one of the edge's headers under another spelling.
+
+/// The edge sets or checks these itself, so only their other spellings are removed.
+const OWN: [&str; 8] = [
+    "Content-Length",
+    "Content-Type",
+    "Transfer-Encoding",
+    "X-Forwarded-For",
+    "X-Forwarded-Host",
+    "X-Forwarded-Port",
+    "X-Forwarded-Proto",
+    "X-Real-IP",
+];
+
+/// Removed in every spelling.
+const FORBIDDEN: [&str; 25] = [
+    // Servers take these in place of the edge's headers.
+    "Forwarded",
+    "X-Forwarded-Protocol",
+    "X-Forwarded-Scheme",
+    "X-Forwarded-Ssl",
+    // As `HTTP_PROXY`, it would redirect the application's own requests.
+    "Proxy",
+    // The variables of RFC 3875, and those that common servers add.
+    "Auth-Type",
+    "Document-Root",
+    "Gateway-Interface",
+    "Path-Info",
+    "Path-Translated",
+    "Query-String",
+    "Remote-Addr",
+    "Remote-Host",
+    "Remote-Ident",
+    "Remote-Port",
+    "Remote-User",
+    "Request-Method",
+    "Request-Uri",
+    "Script-Filename",
+    "Script-Name",
+    "Server-Addr",
+    "Server-Name",
+    "Server-Port",
+    "Server-Protocol",
+    "Server-Software",
+];
+
+/// APIs use these in their own headers.
+const SEPARATORS: [char; 3] = ['-', '_', '.'];
+/// The other punctuation that a name may contain. Such a header is removed whatever its name.
+const UNUSUAL: &str = "!#$%&'*+^`|~";
+
+/// Returns the lines of a `reverse_proxy` block that remove them.
+pub(super) fn removals() -> String {
+    let mut names = Vec::from_iter(FORBIDDEN.into_iter().flat_map(spellings));
+    for own in OWN {
+        names.extend(spellings(own).into_iter().filter(|it| it != own));
+    }
+    names.extend(UNUSUAL.chars().map(|it| format!("*{it}*")));
+    String::from_iter(names.iter().map(|it| format!("header_up \"-{it}\"\n")))
+}
+
+fn spellings(name: &str) -> Vec<String> {
+    let Some((first, rest)) = name.split_once('-') else {
+        return vec![name.to_owned()];
+    };
+    let join = |rest: String| SEPARATORS.map(|it| format!("{first}{it}{rest}"));
+    spellings(rest).into_iter().flat_map(join).collect()
+}
