@@ -12,6 +12,8 @@ const REPLACEMENT: &[u8] = aurora_base::secret::HIDDEN.as_bytes();
 const PIECE_BYTES_MAX: usize = 32;
 /// Anything shorter occurs by chance, and is masked only as a complete piece and a whole word.
 const MATCH_BYTES_MIN: usize = 4;
+/// Anything shorter, as in `WORKERS=2`, is not masked: that would garble the text, and reveal the value all the same.
+const PIECE_BYTES_MIN: usize = 3;
 /// The length of a surrogate pair in JSON.
 const ESCAPE_BYTES_MAX: usize = 12;
 /// How much text on each side of a quote is needed to recognize a value that crosses its boundary.
@@ -42,7 +44,8 @@ impl Mask {
             let lines = value.split(['\n', '\r']).chain([password, &decoded]);
             // Skip empty lines, and the braces of a JSON document.
             let is_content = |it: &&str| {
-                it.len() >= MATCH_BYTES_MIN || *it == value || it.contains(char::is_alphanumeric)
+                let is_word = *it == value || it.contains(char::is_alphanumeric);
+                it.len() >= MATCH_BYTES_MIN || it.len() >= PIECE_BYTES_MIN && is_word
             };
             for line in lines.map(str::trim).filter(is_content) {
                 let line: Vec<u8> = line.bytes().map(fold).collect();
@@ -249,7 +252,9 @@ pub(crate) mod tests {
             "db://u:p%40ss@h",
             "ter2000",
             "it's",
+            "2",
             "42",
+            "123",
         ]);
         for (text, expected) in [
             ("> second line\n> }\n", "> ***\n> }\n"),
@@ -260,7 +265,8 @@ pub(crate) mod tests {
             ("overlap hunter2000.", "overlap ***."),
             ("as p@ss.", "as ***."),
             (r#"'it'\''s' 'it'"'"'s'."#, "'***' '***'."),
-            ("42, 1420", "**, 1420"),
+            ("123, 41234", "***, 41234"),
+            ("version 4.2.2, line 42", "version 4.2.2, line 42"),
             ("a hunter 100% \\ &x; fir", "a hunter 100% \\ &x; fir"),
         ] {
             assert_eq!(mask.text(text), expected);
