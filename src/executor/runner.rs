@@ -463,7 +463,12 @@ impl Runner {
             if let Some(cause) = self.sockets.explain(now, check, definition, exposed) {
                 *failure = cause;
             }
-            self.record_probe(failure);
+            // Every server starts that way, so it must not read like an error. A timeout still quotes the failure.
+            if failure.ends_with(crate::http::UNREACHABLE) {
+                self.record_probe("the program is not listening on its port yet");
+            } else {
+                self.record_probe(failure);
+            }
         }
         self.start.supervisor.handle_checked(now, check, failure);
     }

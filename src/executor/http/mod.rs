@@ -23,12 +23,15 @@ const LOOPBACK: &[IpAddr] = &[
 ];
 const HEADERS: &str = "User-Agent: aurora-executor\r\nAccept: */*\r\nAccept-Encoding: identity\r\nConnection: close\r\n";
 
+/// Ends the text of an error if neither loopback address accepts a connection.
+pub(crate) const UNREACHABLE: &str = "on 127.0.0.1 and on ::1";
+
 /// Why a request has no response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HttpError {
     #[error("the path contains spaces or control characters")]
     InvalidPath,
-    #[error("{0}, on 127.0.0.1 and on ::1")]
+    #[error("{0}, {UNREACHABLE}")]
     Unreachable(io::Error),
     #[error("timed out {0}")]
     TimedOut(&'static str),
