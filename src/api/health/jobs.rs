@@ -1,10 +1,11 @@
 //! Renders the states of jobs as findings. A cause that is usually brief, or that a user requested, is not reported.
 
+use super::outcomes::has_cause;
 use super::state::{CauseKind, JobCause, JobHealth, JobStates};
 use super::{Facts, Finding};
 use crate::timeouts;
 use aurora_base::clock::Timestamp;
-use aurora_model::{ProblemKind, UpdateStatus};
+use aurora_model::{Cause, ProblemKind, UpdateStatus};
 use aurora_storage::{JobKind, JobRecord, JobState};
 use std::collections::BTreeSet;
 
@@ -139,7 +140,11 @@ impl Job<'_> {
                 return Some(found.critical_if(cause.kind == K::PortUnavailable(port)));
             }
             K::CronFailed => {
-                let remedy = match cause.task {
+                let remedy = match &cause.task {
+                    Some(task) if has_cause(task, Cause::CronCollision) => format!(
+                        "Read 'aurora logs {key}'. If a run needs that long, schedule the job less often, or set \
+                         cron_collision_policy='CANCEL_NEW' to skip the next run instead."
+                    ),
                     Some(_) => format!(
                         "Read 'aurora logs {key}', fix the cause, and run 'aurora cron start {key}'."
                     ),

@@ -63,15 +63,22 @@ fn cron_failed(states: &JobStates<'_>, cron: &CronJob) -> Option<JobCause> {
         return None;
     }
     let cause = JobCause::new(CauseKind::CronFailed, "last run failed");
-    let was_killed = |it: &ScheduledTask| it.events.iter().any(|it| it.cause == Some(Cause::Kill));
     let mut tasks = unfinished(states, job, period).peekable();
     // If no task is left, the run was killed while pending, which is no failure, or its failed tasks were pruned. An
     // open problem indicates the latter.
     let was_reported = tasks.peek().is_none() && states.is_open(ProblemKind::CronFailed, job);
-    match tasks.find(|it| !was_killed(it)) {
+    match tasks.find(|it| !has_cause(it, Cause::Kill)) {
+        Some(task) if has_cause(task, Cause::CronCollision) => {
+            let detail = "it was still running when the next run was due, and was killed";
+            Some(cause.with_task(task).with_detail(Some(detail)))
+        }
         Some(task) => Some(cause.with_task(task)),
         None => was_reported.then_some(cause),
     }
+}
+
+pub(super) fn has_cause(task: &ScheduledTask, cause: Cause) -> bool {
+    task.events.iter().any(|it| it.cause == Some(cause))
 }
 
 fn cron_missed(states: &JobStates<'_>, cron: &CronJob) -> Option<JobCause> {
