@@ -11,6 +11,8 @@ pub const HEALTH_CHECK: &str = "Failed health check! ";
 pub const HIDDEN_PATH: &str = "The task is isolated and does not see";
 /// Precedes the name of an image.
 pub const IMAGE_PULL: &str = "Cannot pull image";
+/// The remedy for a job that runs `sendmail` or `mail`.
+pub const MAIL_REMEDY: &str = "A job that runs sendmail needs isolate=False, setuid=True. Or send its mail by SMTP to localhost.";
 /// A script exists, but cannot be executed.
 pub const NO_INTERPRETER: &str = "The interpreter in the script's first line was not found";
 /// Follows the name of a port, and precedes the error of its last probe.

@@ -105,6 +105,27 @@ impl Isolation {
             .any(|it| path.starts_with(it))
     }
 
+    /// Whether a path belongs to the host's mail server, which accepts mail only through a setuid or setgid program.
+    pub fn is_mail_queue(path: &Path) -> bool {
+        const SERVERS: [&str; 8] = [
+            "clientmqueue",
+            "dma",
+            "exim",
+            "mqueue",
+            "nullmailer",
+            "postfix",
+            "sendmail",
+            "smtpd",
+        ];
+        let parents = ["/var/lib", "/var/log", "/var/spool"];
+        let Some(rest) = parents.iter().find_map(|it| path.strip_prefix(it).ok()) else {
+            return false;
+        };
+        let name = rest.iter().next().unwrap_or_default().to_string_lossy();
+        let name = name.trim_end_matches(['4']).trim_end_matches("-client");
+        SERVERS.contains(&name)
+    }
+
     /// Whether a path is a usual home, or has the keys or the session of a user, or programs that its login runs.
     pub fn is_personal(path: &Path) -> bool {
         let is_home = |it: &Path| {

@@ -35,6 +35,12 @@ class Isolation(LoaderTest):
         ]:
             self.assertEqual(f"Job.{field}", self.answer(fields, edition)["error"]["field"])
 
+    def test_mail_queue_gets_the_remedy_for_sendmail(self) -> None:
+        for path in "/var/spool/postfix", "/var/spool/exim4/input", "/var/spool/mqueue-client":
+            [warning] = self.answer(f"paths='{path}'")["warnings"]
+            self.assertIn("isolate=False, setuid=True", warning)
+        self.assertEqual([], self.answer("paths='/var/spool/uploads'")["warnings"])
+
     def test_hidden_programs_and_whole_homes_get_a_warning(self) -> None:
         path = "env={'PATH': '/home/a/node/bin:/usr/bin:bin'}"
         for fields, text in [(path, "PATH has /home/a/node/bin"), ("paths='/home/a'", "can act as its user")]:

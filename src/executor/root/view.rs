@@ -4,7 +4,7 @@
 
 use crate::paths;
 use aurora_model::Isolation;
-use aurora_model::failure_text::{HIDDEN_PATH, NO_INTERPRETER};
+use aurora_model::failure_text::{HIDDEN_PATH, MAIL_REMEDY, NO_INTERPRETER};
 use aurora_protocol::order::Identity;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -140,6 +140,8 @@ impl HostView {
             let (seen, needed) = (path.display(), self.directory_for(&path));
             let remedy = if path.ends_with("docker.sock") {
                 "A job that uses a container engine needs isolate=False".to_owned()
+            } else if Isolation::is_mail_queue(&path) {
+                MAIL_REMEDY.trim_end_matches('.').to_owned()
             } else if belongs_to_package_manager(&path) {
                 "It cannot install system packages: install them on the host".to_owned()
             } else if needed == Path::new("/var/log") {

@@ -3,6 +3,7 @@
 use super::convert::items;
 use super::image::has_image;
 use super::node::ValidationError;
+use aurora_model::failure_text::MAIL_REMEDY;
 use aurora_model::{BlockedTraffic, Isolation};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -75,6 +76,15 @@ pub(super) fn warnings(job: &Value) -> Vec<String> {
         .iter()
         .filter(|it| Isolation::is_personal(Path::new(it)));
     let mut all = Vec::from_iter(homes.map(|it| format!("with the path {it}, a task can act as its user, as through ~/.ssh. List a smaller directory")));
+    if let Some(queue) = paths
+        .iter()
+        .find(|it| Isolation::is_mail_queue(Path::new(it)))
+    {
+        let remedy = MAIL_REMEDY.trim_end_matches('.');
+        all.push(format!(
+            "the path {queue} does not let a task send mail. {remedy}"
+        ));
+    }
     let own = ["/aurora-sandbox", "/dev", "/proc", "/sys", "/tmp"].map(str::to_owned);
     let view = Isolation {
         paths: [&paths[..], &own].concat(),

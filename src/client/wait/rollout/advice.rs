@@ -144,6 +144,18 @@ const RULES: &[Rule] = &[
                  localhost:PORT.",
     },
     Rule {
+        applies: |it| {
+            it.runtime.has_no_new_privileges == Some(true)
+                && it.mentions(&[
+                    "postdrop: ",
+                    "/var/spool/exim",
+                    "/var/log/exim",
+                    "/var/spool/mqueue",
+                ])
+        },
+        remedy: failure_text::MAIL_REMEDY,
+    },
+    Rule {
         applies: |it| it.mentions(&["sudo: "]),
         remedy: "Remove sudo from the command, and install packages on the host.",
     },
