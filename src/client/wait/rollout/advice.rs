@@ -119,7 +119,7 @@ const RULES: &[Rule] = &[
     Rule {
         applies: |it| it.lacks_variable(),
         remedy: "A task does not inherit the variables of your shell. If one is missing, write env={'NAME': 'value'} \
-                 in the job.",
+                 in the job, or env={'NAME': Secret('NAME')} for a password or a key.",
     },
     Rule {
         applies: |it| it.mentions(&["eof when reading a line", "is not a tty"]),
@@ -311,6 +311,27 @@ pub(super) fn for_task(
     Some(rule.remedy)
 }
 
+/// Whether a remedy suggests that a variable is missing.
+pub(super) fn suggests_variable(remedy: &str) -> bool {
+    remedy.contains("env={")
+}
+
+/// Returns the remedy if `output` names a variable that is not `given`, although one of the `secrets` has its name.
+pub(super) fn for_unused_secret(
+    output: &str,
+    given: &[&str],
+    secrets: &[String],
+) -> Option<String> {
+    let words = output.rsplit(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+    let mut variables = words.filter(|it| !it.contains(char::is_lowercase) && !given.contains(it));
+    variables.find_map(|variable| {
+        let secret = secrets.iter().find(|it| it.replace('-', "_").eq_ignore_ascii_case(variable))?;
+        Some(format!(
+            "The secret {secret} exists, but a job or its Build gets it only with env={{'{variable}': Secret('{secret}')}}."
+        ))
+    })
+}
+
 /// Returns a remedy for a failed build.
 pub(super) fn for_build(job: &JobConfiguration) -> Option<&'static str> {
     let runtime = job_runtime(job)?;
@@ -335,6 +356,16 @@ pub(super) fn for_build(job: &JobConfiguration) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn missing_variable_is_matched_with_an_unused_secret() {
+        let secrets = ["API_KEY", "db-password", "error"].map(str::to_owned);
+        let advise = |output, given| for_unused_secret(output, given, &secrets).unwrap_or_default();
+        assert!(advise("KeyError: 'API_KEY'", &[]).contains("{'API_KEY': Secret('API_KEY')}"));
+        assert!(advise("DB_PASSWORD is not set", &[]).contains("Secret('db-password')"));
+        assert_eq!(advise("API_KEY is wrong", &["API_KEY"]), "");
+        assert_eq!(advise("an error in OTHER_API_KEY", &[]), "");
+    }
 
     #[test]
     fn each_class_of_failure_has_a_remedy() {

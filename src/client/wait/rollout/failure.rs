@@ -1,10 +1,11 @@
 //! Explains a failure: what happened to the task, and the tail of its output.
 
+use super::advice;
 use super::watch::Obstacle;
 use crate::exit::{CommandError, Exit};
 use crate::key::ClusterJob;
 use crate::session::{Session, instance_of};
-use crate::task::{host_of, id_of, label, message_of};
+use crate::task::{host_of, id_of, label, message_of, runtime_of};
 use aurora_base::format;
 use aurora_base::terminal::escape_line;
 use aurora_protocol::log_details::LogOptions;
@@ -14,7 +15,11 @@ use aurora_protocol::task_calls::{
 use aurora_thrift::api::JobUpdateFailureCause::{
     CrashLoop, FailedRequests, InstanceDown, NotReady, TaskExited, Unplaceable,
 };
-use aurora_thrift::api::{JobUpdateEvent, JobUpdateFailureCause, ScheduleStatus, ScheduledTask};
+use aurora_thrift::api::{
+    JobUpdateEvent, JobUpdateFailureCause, ListSecrets, ListSecretsResult, ScheduleStatus,
+    ScheduledTask,
+};
+use aurora_thrift::service::Request;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -79,17 +84,31 @@ impl Failure {
             .last()
             .and_then(|it| it.failed_process.as_deref());
         let cause = format!("{} {what}{}", label(task), detail.unwrap_or_default());
-        Self::new(cause).explained(task, TaskExited, output(session, key, task, process))
+        let output = output(session, key, task, process);
+        Self::new(cause).explained(session, key, task, TaskExited, output)
     }
 
     /// Adds the output of the task at fault, and a remedy.
     fn explained(
         mut self,
+        session: &mut Session<'_, '_>,
+        key: &ClusterJob,
         task: &ScheduledTask,
         kind: JobUpdateFailureCause,
         output: String,
     ) -> Self {
-        let remedy = super::advice::for_task(task, kind, &self.cause, &output);
+        let mut given = Vec::new();
+        if let Some(runtime) = runtime_of(task) {
+            given.extend(runtime.env.keys().map(String::as_str));
+            given.extend(
+                runtime
+                    .secrets
+                    .iter()
+                    .filter_map(|it| it.variable.as_deref()),
+            );
+        }
+        let remedy = advice::for_task(task, kind, &self.cause, &output);
+        let remedy = remedy.map(|it| prefer_secret(session, key, it, &output, &given));
         self.output = output;
         self.output.extend(remedy.map(|it| format!("\n{it}")));
         self
@@ -132,7 +151,8 @@ impl Failure {
         Some(match (failure.cause, task) {
             (Some(TaskExited), Some(task)) => Self::of_task(session, key, task),
             (Some(kind @ (CrashLoop | FailedRequests | InstanceDown | NotReady)), Some(task)) => {
-                found.explained(task, kind, output(session, key, task, None))
+                let output = output(session, key, task, None);
+                found.explained(session, key, task, kind, output)
             }
             _ => found,
         })
@@ -149,19 +169,20 @@ impl Failure {
                 "{} does not fit on any host: {reason}",
                 label(task)
             ))
-            .explained(task, Unplaceable, String::new()),
+            .explained(session, key, task, Unplaceable, String::new()),
             Obstacle::TimedOut(task, timeout, reason) => {
                 let status = task.status.map_or("", ScheduleStatus::name);
                 let detail = reason.as_deref().or(message_of(task));
                 let detail = detail.map(|it| format!(": {it}")).unwrap_or_default();
                 let (task_name, timeout) = (label(task), format::duration(*timeout));
+                let output = output(session, key, task, None);
                 Self {
                     exit: Exit::Timeout,
                     ..Self::new(format!(
                         "{task_name} is not ready after {timeout}; it is {status}{detail}"
                     ))
                 }
-                .explained(task, NotReady, output(session, key, task, None))
+                .explained(session, key, task, NotReady, output)
             }
         }
     }
@@ -177,6 +198,29 @@ impl Failure {
         let message = format!("{key}: {}{}\n{state}", self.cause, self.output);
         CommandError::new(self.exit, message.trim_end())
     }
+}
+
+/// Returns `remedy`, unless it suggests a variable and `output` names a secret that is not among the `given` variables.
+pub(super) fn prefer_secret(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    remedy: &str,
+    output: &str,
+    given: &[&str],
+) -> String {
+    if !advice::suggests_variable(remedy) {
+        return remedy.to_owned();
+    }
+    let request = Request::ListSecrets(Box::new(ListSecrets {
+        role: Some(key.job.role().to_owned()),
+        environment: Some(key.job.environment().to_owned()),
+    }));
+    // The general remedy still applies if the user may not list secrets.
+    let found: Option<ListSecretsResult> =
+        session.query(&key.cluster, &request).unwrap_or_default();
+    let secrets = found.unwrap_or_default().secrets.into_iter();
+    let names = Vec::from_iter(secrets.filter_map(|it| it.key?.name));
+    advice::for_unused_secret(output, given, &names).unwrap_or_else(|| remedy.to_owned())
 }
 
 /// Formats the tail of each process's stderr, or of its stdout if stderr is empty. Uses the `culprit` process if it has

@@ -2,7 +2,7 @@
 //!
 //! The scheduler also builds before an update stops a task, but only a client can build all jobs of a file first.
 
-use super::failure::{Failure, quote};
+use super::failure::{self, Failure, quote};
 use super::watch::Watch;
 use crate::exit::{CommandError, Outcome};
 use crate::key::ClusterJob;
@@ -26,6 +26,22 @@ pub(crate) fn has_build(config: &JobConfiguration) -> bool {
 pub(crate) fn step_count(config: &JobConfiguration) -> usize {
     let steps = job_runtime(config).and_then(|it| it.build_steps.as_ref());
     steps.map_or(0, |it| it.steps.len())
+}
+
+/// Returns the remedy for a job's build, which has failed in `task`.
+fn remedy(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    config: &JobConfiguration,
+    task: &ScheduledTask,
+) -> Option<String> {
+    let general = super::advice::for_build(config)?;
+    let variables = job_runtime(config)?.builds().flat_map(|it| it.env.keys());
+    let given = Vec::from_iter(variables.map(String::as_str));
+    let output = failure::output(session, key, task, None);
+    Some(failure::prefer_secret(
+        session, key, general, &output, &given,
+    ))
 }
 
 /// Waits until every available host that may run the job has its build, if it has one. The inputs must be uploaded.
@@ -81,11 +97,11 @@ pub(crate) fn provide(
         });
         let mut causes = Vec::from_iter(causes);
         if !causes.is_empty() {
-            if tasks
+            if let Some(task) = tasks
                 .iter()
-                .any(|it| it.status == Some(ScheduleStatus::Failed))
+                .find(|it| it.status == Some(ScheduleStatus::Failed))
             {
-                causes.extend(super::advice::for_build(config).map(str::to_owned));
+                causes.extend(remedy(session, key, config, task));
             }
             let message = format!("{key}: {}", causes.join("\n"));
             return Err(CommandError::failure(message));
