@@ -59,8 +59,8 @@ pub enum Message {
     Target((u16, Backend)),
     /// Carries listening sockets as ancillary data.
     Listeners,
-    /// Carries the sockets that hold the ports of stopped jobs. The forwarder only keeps them open, and includes them in
-    /// its greeting.
+    /// Carries the sockets that hold the ports of stopped jobs. The forwarder only keeps them open, and includes
+    /// them in its greeting.
     Placeholders,
     /// The host has no address from which to connect to this backend for a remote client.
     NoSource(Address),

@@ -3,7 +3,7 @@
 use super::capacity::is_revocable;
 use super::pending::Group;
 use super::room::{Claimant, Room};
-use super::spread::{Spread, awaits_hosts};
+use super::spread::{Spread, waits_for_hosts};
 use crate::hosts::drain_guard::follows_drain;
 use crate::hosts::strays::Strays;
 use crate::jobs::builds::Builds;
@@ -41,7 +41,7 @@ struct GroupSearch<'a> {
     /// The instances among them that have a reservation to release.
     placed_with_reservation: Vec<InstanceKey>,
     /// Whether a task that fits is waiting for a host without an instance of its job.
-    awaits_hosts: bool,
+    waits_for_hosts: bool,
 }
 
 impl<'a> GroupSearch<'a> {
@@ -71,7 +71,7 @@ impl<'a> GroupSearch<'a> {
             searched: group.searched,
             placed: 0,
             placed_with_reservation: Vec::new(),
-            awaits_hosts: false,
+            waits_for_hosts: false,
         };
         if now.mono.since(search.scanned) >= timeouts::HOST_RESCAN_INTERVAL {
             (search.scan.seen, search.scan.rejected) = (0, 0);
@@ -145,8 +145,8 @@ impl<'a> GroupSearch<'a> {
         let Some(host) = found.or_else(|| search(false, &mut self.nearest, &mut self.scan)) else {
             return Placement::Nowhere;
         };
-        if instances(host) > 0 && awaits_hosts(room, task) {
-            self.awaits_hosts = true;
+        if instances(host) > 0 && waits_for_hosts(room, task) {
+            self.waits_for_hosts = true;
             return Placement::Later;
         }
         Placement::Host(host)
@@ -336,9 +336,9 @@ impl Engine {
             (group.seen, group.rejected) = (search.scan.seen, search.scan.rejected);
             (group.scanned, group.nearest) = (search.scanned, search.nearest);
             (group.limits, group.searched) = (search.limits, search.searched);
-            group.awaits_hosts = search.awaits_hosts;
+            group.waits_for_hosts = search.waits_for_hosts;
         }
-        if search.awaits_hosts {
+        if search.waits_for_hosts {
             let delay = timeouts::HOST_RETURN_POLL_INTERVAL;
             self.leader.pending.postpone(now.mono, id, delay);
         }

@@ -30,7 +30,7 @@ pub(crate) struct Group {
     /// The host index's change number when preemption last found no capacity.
     pub(crate) searched: Option<u64>,
     /// Whether its last attempt left a task pending only in order to spread the job.
-    pub(crate) awaits_hosts: bool,
+    pub(crate) waits_for_hosts: bool,
 }
 
 impl Group {
@@ -112,7 +112,7 @@ impl Pending {
                 scanned: now,
                 nearest: NearestFit::default(),
                 searched: None,
-                awaits_hosts: false,
+                waits_for_hosts: false,
             };
             self.due.insert((group.due, id));
             self.groups.insert(id, group);

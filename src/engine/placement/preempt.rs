@@ -161,7 +161,7 @@ impl Engine {
         // Never preempt for tasks that already fit somewhere.
         self.attempt(now, id);
         let options = Arc::clone(&self.context.options);
-        let Some(group) = self.leader.pending.get(id).filter(|it| !it.awaits_hosts) else {
+        let Some(group) = self.leader.pending.get(id).filter(|it| !it.waits_for_hosts) else {
             return true;
         };
         let config = Arc::clone(&group.config);

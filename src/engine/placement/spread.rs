@@ -75,7 +75,7 @@ impl<'a> Spread<'a> {
 /// Whether a task should wait for hosts that are about to return, rather than join another instance of its service.
 ///
 /// That is so shortly after a cold start: all instances that run again are replacing ones that a shutdown has stopped.
-pub(super) fn awaits_hosts(room: &Room<'_>, task: &ScheduledTask) -> bool {
+pub(super) fn waits_for_hosts(room: &Room<'_>, task: &ScheduledTask) -> bool {
     let (tables, hosts) = (room.tables, &room.leader.hosts);
     // With `-offer_order`, the operator prefers packing to spreading.
     if !task.config.is_service || !room.options.offer_order.is_empty() {

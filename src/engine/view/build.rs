@@ -122,7 +122,7 @@ impl Engine {
         if self.leader.hosts.connected() == 0 {
             return vec![PendingReason::Text("No host is connected".to_owned())];
         }
-        if group.awaits_hosts {
+        if group.waits_for_hosts {
             let text = "Waiting briefly for more hosts to return, so that the instances are spread";
             return vec![PendingReason::Text(text.to_owned())];
         }
