@@ -111,6 +111,7 @@ pub async fn run(
     status
         .support
         .probe_view(&options.host.executor_path, host.tasks_dir());
+    host.adapt_to_quickstart(&mut status.support);
     status.work_dir = Some(work_dir.clone());
     bundles.follow(&status);
     let (trigger, shutdown) = Shutdown::new();

@@ -2,7 +2,7 @@
 
 use super::Api;
 use aurora_domain::validate::{Invalid, reject};
-use aurora_model::{Network, TaskConfig};
+use aurora_model::{Capability, Network, TaskConfig};
 use aurora_storage::JobState;
 use aurora_storage::Tables;
 use aurora_thrift::api::JobConfiguration;
@@ -38,6 +38,14 @@ impl Api {
 
     /// Tells a job, when its isolation changes, what its tasks can still do or now need.
     pub(super) fn isolation_note(&self, tables: &Tables, task: &TaskConfig) -> Option<String> {
+        if let Some(host) = self.scheduler.view().quickstart_host() {
+            let cannot_isolate = host
+                .profile
+                .obstacles
+                .contains_key(&(Capability::Isolation as u32));
+            let note = "under quickstart it runs without isolation, because this host restricts namespaces";
+            return (cannot_isolate && task.runtime.is_isolated()).then(|| note.to_owned());
+        }
         let stored = tables.stored_record(&task.job);
         if !task.runtime.is_isolated()
             || stored

@@ -111,7 +111,8 @@ impl Api {
             it != Capability::PrivateNetwork as u32 || self.config.get().expose.has_private_networks
         };
         let mut notes = Vec::new();
-        for agent in view.agents.iter().filter(|it| it.connected) {
+        let connected = view.agents.iter().filter(|it| it.connected);
+        for agent in connected.filter(|it| !it.profile.is_quickstart) {
             let note = |kind: &str, summary: &str, cause: &str, remedy: &str| api::Problem {
                 kind: Some(kind.to_owned()),
                 subject_type: Some("host".to_owned()),

@@ -8,6 +8,7 @@ use super::flags::{QUICKSTART_FLAGS, QuickstartOptions, Values, help};
 use super::log_tool;
 use crate::daemon::timeouts;
 use async_channel::Receiver;
+use aurora_agent::host::QUICKSTART_LIMITS;
 use indicatif::{ProgressBar, ProgressStyle};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, Uid, User};
@@ -20,6 +21,12 @@ use std::process::{Child, Command, Stdio};
 
 const EXAMPLE: &str = include_str!("../../packaging/examples/hello_world.aurora");
 pub(super) const MARKER: &str = ".aurora-quickstart";
+
+/// The agent adds those of its host.
+const LIMITS: [&str; 2] = [
+    "Every user and task of this host can deploy jobs, with your rights.",
+    "Other machines may reach a task that listens on all addresses.",
+];
 
 /// The data directories of jobs, which outlive a run.
 const DATA: &str = "data";
@@ -406,6 +413,7 @@ impl Session<'_> {
             self.plan.http_port
         )?;
         writeln!(out, "  files    {}\n", self.plan.dir.display())?;
+        self.write_limits(out)?;
         let path = std::env::var("PATH").unwrap_or_default();
         // Directories before /usr/bin, as from nvm or pyenv, override system programs, but isolation may hide them.
         let first = path
@@ -435,6 +443,17 @@ impl Session<'_> {
         writeln!(out, "  {program} deploy FILE.aurora\n")?;
         writeln!(out, "Ctrl-C stops everything that was started here.")?;
         out.flush()?;
+        Ok(())
+    }
+
+    /// Plans and `aurora doctor` do not repeat these.
+    fn write_limits(&self, out: &mut dyn Write) -> Result<(), Failure> {
+        let of_host = fs::read_to_string(self.path(QUICKSTART_LIMITS))?;
+        writeln!(out, "This is a trial, not an installation:\n")?;
+        for limit in LIMITS.into_iter().chain(of_host.lines()) {
+            writeln!(out, "  {limit}")?;
+        }
+        writeln!(out)?;
         Ok(())
     }
 

@@ -266,6 +266,9 @@ pub struct AgentProfile {
     pub platform: crate::Platform,
     /// Empty without [`Capability::Settings`].
     pub own_flags: crate::settings::OwnFlags,
+    /// Whether it belongs to `aurora quickstart`, which states its limits once. If it cannot isolate tasks, it has that
+    /// obstacle but still accepts them.
+    pub is_quickstart: bool,
 }
 
 /// What a clone reports in order to replace its original.
@@ -292,7 +295,7 @@ tagged_enum! {
 tagged_struct! {
     AgentProfile {
         0 capabilities, 1 state, 2 revocable, 3 observer, 4 missing_users, 5 version, 6 link_port, 7 obstacles,
-        8 is_clone, 9 cgroup_error, 10 origin, 11 platform, 12 own_flags,
+        8 is_clone, 9 cgroup_error, 10 origin, 11 platform, 12 own_flags, 13 is_quickstart,
     }
     CloneOrigin { 0 agent, 1 machine_id }
 }

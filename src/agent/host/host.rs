@@ -29,6 +29,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Capacity of the report queue to the session.
@@ -344,6 +345,9 @@ impl TaskHost {
         woken: Receiver<()>,
     ) -> io::Result<()> {
         let task = order.task.clone();
+        if self.shared.skips_isolation.load(Ordering::Relaxed) {
+            order.runtime.isolation = None;
+        }
         self.watch_run(&task, &order.runtime);
         let stop_timeout = launch::stop_timeout(&order.setup.flags);
         let is_backup = order.runtime.backup.is_some();

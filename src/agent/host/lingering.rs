@@ -1,5 +1,6 @@
 //! Keeps the users of this host's tasks lingering: see [`linger`].
 
+use super::config::HostConfig;
 use crate::timeouts;
 use crate::wakeup::Wakeup;
 use aurora_base::clock::{self, Instant};
@@ -44,6 +45,8 @@ struct Task {
 #[derive(Debug)]
 pub(super) struct Lingering {
     directory: PathBuf,
+    /// A trial ends with its user's session, and must not change the host's settings.
+    is_quickstart: bool,
     /// Signals that the usage report is outdated.
     changes: Wakeup,
     tasks: Mutex<BTreeMap<TaskId, Task>>,
@@ -52,9 +55,10 @@ pub(super) struct Lingering {
 }
 
 impl Lingering {
-    pub(super) fn new(work_dir: &Path, changes: Wakeup) -> Self {
+    pub(super) fn new(config: &HostConfig, changes: Wakeup) -> Self {
         Self {
-            directory: work_dir.join(DIRECTORY),
+            directory: config.work_dir.join(DIRECTORY),
+            is_quickstart: config.quickstart_dir.is_some(),
             changes,
             tasks: Mutex::default(),
             users: Mutex::default(),
@@ -64,7 +68,7 @@ impl Lingering {
     /// Watches a task if its user must linger.
     pub(super) fn add(&self, task: &TaskId, order: &Order, directory: &Path) {
         // Skip temporary tasks: the remedy for interrupted lingering is a restart, which they do not support.
-        if is_needed(order) && order.runtime.temporary.is_none() {
+        if self.is_needed(order) && order.runtime.temporary.is_none() {
             let (uid, marker) = (order.identity.uid, directory.join(AT_RISK_FILE));
             let is_at_risk = marker.exists();
             self.tasks.lock().insert(
@@ -99,15 +103,15 @@ impl Lingering {
         }
         has_changed
     }
-}
 
-fn is_needed(order: &Order) -> bool {
-    linger::applies_to(&order.identity) && linger::shares_host_ipc(order)
+    fn is_needed(&self, order: &Order) -> bool {
+        !self.is_quickstart && linger::applies_to(&order.identity) && linger::shares_host_ipc(order)
+    }
 }
 
 /// Makes the user of a new task linger if that is needed. A failure does not prevent the launch.
 pub(super) async fn prepare(host: &Lingering, task: &TaskId, order: &Order, directory: &Path) {
-    if is_needed(order) {
+    if host.is_needed(order) {
         // ORDER: add the task last. If lingering was off, `ensure` marks the user's tasks as at
         // risk, and this one is not.
         ensure(host, order.identity.uid).await;

@@ -35,6 +35,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 /// Number of concurrent fetches before shares apply; far below the size of the blocking thread pool.
 const FETCHES_COMMON: usize = 128;
@@ -76,6 +77,8 @@ pub(super) struct Shared {
     pub(super) layout: Layout,
     pub(super) disk_space: DiskSpaceMonitor,
     pub(super) lingering: Lingering,
+    /// Whether isolated jobs run without isolation, which only `aurora quickstart` allows.
+    pub(super) skips_isolation: AtomicBool,
     pub(super) masks: Arc<Masks>,
     pub(super) missing_users: MissingUsers,
     pub(super) checked_roles: CheckedRoles,
@@ -182,7 +185,8 @@ impl Shared {
             limiter: Limiter::open(policy.clone(), agent_id.as_str()),
             layout: Layout::open(&config.work_dir, &agent_id),
             disk_space: DiskSpaceMonitor::default(),
-            lingering: Lingering::new(&config.work_dir, usage.changes.clone()),
+            lingering: Lingering::new(&config, usage.changes.clone()),
+            skips_isolation: AtomicBool::default(),
             usage,
             inspecting: Arc::default(),
             masks: Arc::default(),

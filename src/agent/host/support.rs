@@ -29,6 +29,7 @@ pub(crate) struct Support {
     /// As in [`AgentProfile::obstacles`](aurora_model::AgentProfile::obstacles).
     pub(crate) obstacles: BTreeMap<u32, String>,
     pub(crate) cgroup_error: Option<String>,
+    pub(crate) is_quickstart: bool,
 }
 
 /// Changes when a package is installed or removed that matters to private networks: the missing packages and, because
@@ -117,6 +118,18 @@ impl SupportMonitor {
                 ),
             );
         }
+    }
+
+    /// Marks the host as that of `aurora quickstart`. Returns whether its tasks must run without isolation.
+    pub(super) fn set_quickstart(&mut self) -> bool {
+        self.fixed.is_quickstart = true;
+        let obstacles = &mut self.fixed.obstacles;
+        if !obstacles.contains_key(&(Capability::Isolation as u32)) {
+            return false;
+        }
+        let obstacle = "backups and moves of data need isolation, which this host does not allow";
+        obstacles.insert(Capability::Recovery as u32, obstacle.to_owned());
+        true
     }
 
     pub(crate) fn current(&self) -> Support {

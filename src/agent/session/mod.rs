@@ -355,6 +355,12 @@ fn capabilities(offering: &OfferState) -> Capabilities {
         .chain(offering.has_engine.then_some(Capability::Docker))
         .filter(|it| !offering.support.obstacles.contains_key(&(*it as u32)))
         .chain(runs_images_as_built.then_some(Capability::ImageProcess))
+        .chain(
+            offering
+                .support
+                .is_quickstart
+                .then_some(Capability::Isolation),
+        )
         .fold(probed, Capabilities::with)
 }
 
@@ -396,6 +402,7 @@ pub fn hello<R: TaskRunner>(runner: &R, config: &SessionConfig, offering: &Offer
             }),
             cgroup_error: offering.support.cgroup_error.clone(),
             platform: crate::host::platform(),
+            is_quickstart: offering.support.is_quickstart,
         },
         waits_for_leader: true,
         accepts_membership: true,

@@ -188,6 +188,13 @@ impl View {
         }
     }
 
+    /// Returns the only host, if this is the trial cluster of `aurora quickstart`.
+    pub fn quickstart_host(&self) -> Option<&AgentView> {
+        // Checking the count first avoids listing the hosts of a large cluster.
+        let only = (self.agents.connected() == 1).then(|| self.agents.first())??;
+        only.profile.is_quickstart.then_some(only)
+    }
+
     /// Returns the most that a task can request. Visits every host.
     pub fn max_resources(&self) -> MaxResources {
         MaxResources::among(self.agents.iter(), self.overhead())

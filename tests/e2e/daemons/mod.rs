@@ -1,6 +1,7 @@
 //! The daemons as operators run them.
 
 pub(crate) mod config_files;
+pub(crate) mod first_minutes;
 pub(crate) mod operation;
 pub(crate) mod processes;
 pub(crate) mod troubleshooting;

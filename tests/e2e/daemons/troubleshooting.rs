@@ -22,7 +22,7 @@
 //!
 //! | symptom or solution | test |
 //! |---|---|
-//! | it exits on errors | `operation::full_disk_exits_...`, `failing` |
+//! | it exits on errors | `operation::full_disk_exits_...` |
 //! | it exits deliberately | [`scheduler_resumes_after_deliberate_exit`] |
 //! | solution: monit, with the guide's check | [`monit_configuration_contains_documented_check`] |
 //! | the same with a real monit | `monit::monit_restarts_only_hung_scheduler` |
