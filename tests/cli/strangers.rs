@@ -2,9 +2,12 @@
 
 use crate::rejections::{run_killall, serve, serve_by};
 use crate::{TestDir, reach::at};
+use std::io::Read;
 use std::net::TcpListener;
+use std::os::fd::OwnedFd;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram, UnixListener};
+use std::process::{Command, Stdio};
 use std::sync::mpsc::Receiver;
 
 const DENIED: &str = "403 Forbidden";
@@ -46,6 +49,30 @@ fn port_of_another_user_is_skipped() {
     // A path that is not a socket disables the check, as /dev/null does.
     dir.file("scheduler.sock", "");
     assert_eq!(run_killall(&dir).status, 30);
+}
+
+#[test]
+fn port_of_the_users_own_task_is_skipped() {
+    if !aurora_testkit::require_root() {
+        return;
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let mut task = Command::new("setpriv")
+        .args(["--groups=65531", "sh", "-c", "echo; exec sleep 600"])
+        .stdin(OwnedFd::from(listener))
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    task.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+    let of_task = run_killall(&at(&url));
+    // The user's own scheduler is still trusted while that task runs.
+    let (url, _heads) = server("127.0.0.1", DENIED);
+    let of_user = run_killall(&at(&url));
+    task.kill().unwrap();
+    task.wait().unwrap();
+    assert!(of_task.err.contains("belongs to a job"), "{of_task:?}");
+    assert_eq!(of_user.status, 30, "{of_user:?}");
 }
 
 #[test]

@@ -6,6 +6,13 @@ import re
 from hosts import CURL_AS_ROOT, PROJECT, documented, shell, wait_for
 
 EXAMPLE = "/usr/share/doc/aurora-tools/examples/hello_world.aurora"
+STOP_ORDER_JOBS = """edition = 2
+def job(name, seconds, **fields):
+  command = "trap 'sleep %d; echo %s >> /srv/stopped; exit' TERM; while :; do sleep 1; done" % (seconds, name)
+  return Service(role='nobody', name=name, command=command, paths=['/srv/stopped'], **fields,
+                 update_config=UpdateConfig(watch_secs=1))
+jobs = [job('db', 0, data=Data('db')), job('worker', 3)]
+"""
 
 
 def running_task(cluster):
@@ -80,10 +87,14 @@ def reboot_notifies_the_local_scheduler(cluster):
 def reboot_stops_tasks_of_a_stopped_agent(cluster):
     [host] = cluster.hosts
     task = running_task(cluster)
+    host.write("/srv/order.aurora", STOP_ORDER_JOBS)
+    host.run("install -m 666 /dev/null /srv/stopped; aurora deploy --yes /srv/order.aurora")
     host.run("systemctl stop aurora-agent")
     host.shut_down()
+    assert host.path("/srv/stopped").read_text() == "worker\ndb\n"
     host.boot()
-    assert "Stopping the tasks on this host: 1," in host.run("journalctl -u aurora-tasks")
+    host.run("aurora remove --yes /srv/order.aurora")
+    assert "Stopping the tasks on this host: 3," in host.run("journalctl -u aurora-tasks")
     wait_for("a replacement", lambda: running_task(cluster) != task)
 
 

@@ -1,9 +1,11 @@
 //! Agent behavior when its host or its leader has a fault.
 
+use crate::deploy::plans::{assert_has, await_agent, run};
 use crate::ensemble::chaos::call_with_retries;
 use crate::ensemble::failover::Ensemble;
+use crate::images::image_jobs::write_jobs;
 use aurora_harness::job::{create, id_of, job_of, tasks_with_retries};
-use aurora_harness::world::{AURORA, World, exchange, processes_below, wait};
+use aurora_harness::world::{AURORA, World, exchange, processes_below, role, text, wait};
 use aurora_testkit::require_root;
 use aurora_thrift::api::ScheduleStatus;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -126,6 +128,60 @@ fn host_with_full_disk_gets_no_tasks_until_space_is_freed() {
     );
 }
 
+#[test]
+fn task_that_fills_the_disk_unseen_is_stopped() {
+    if !require_root() {
+        return;
+    }
+    let mut world = World::new("unseen-use");
+    let options = "size=100m,nr_inodes=5000,mode=755";
+    let _disk = Disk::at(world.path("agent"), options, MsFlags::empty());
+    world.start_scheduler();
+    world.wait_for_leader();
+    let interval = vec!["-disk_check_interval=1secs".to_owned()];
+    world.start_agent_as([world.agent_args(), interval].concat());
+    await_agent(&world);
+    let deploy = |name: &str, kind: &str, command: &str, status| {
+        let fields = format!("role='{}', name='{name}', disk='2MB'", role());
+        let settings = "update_config=UpdateConfig(watch_secs=1)";
+        let source = format!(
+            "edition = 2\njobs = [{kind}({fields}, command='{command}; exec sleep 600', {settings})]"
+        );
+        run(
+            &world,
+            &format!("deploy --yes {}", write_jobs(&world, &source)),
+            status,
+        )
+    };
+    deploy(
+        "full",
+        "Service",
+        "head -c 1900K /dev/zero > big; touch $(seq 150)",
+        0,
+    );
+    let output = deploy("empty", "Job", "cd /tmp; touch $(seq 4650)", 4);
+    assert_has(&output, &["almost no inodes left"]);
+    let output = deploy(
+        "deleted",
+        "Job",
+        "exec 3> gone; rm gone; head -c 94M /dev/zero >&3",
+        4,
+    );
+    assert_has(&output, &["94 MB of deleted files open"]);
+    let of_full = tasks_with_retries(&world)
+        .into_iter()
+        .filter(|it| job_of(it) == "full");
+    assert_eq!(
+        Vec::from_iter(of_full.map(|it| it.status)),
+        [Some(ScheduleStatus::Running)]
+    );
+    // It leaves 8 % of the inodes, which is too much for a stop.
+    deploy("many", "Service", "touch $(seq 4300)", 0);
+    wait("doctor to name the job", || {
+        text(&world.client(&["doctor"])).contains("/prod/many has")
+    });
+}
+
 /// Kills a child when dropped.
 struct KillOnDrop(Child);
 
@@ -212,7 +268,7 @@ fn scheduler_that_returns_after_a_restore_elsewhere_rejects_changes() {
     fs::remove_dir_all(&db).unwrap();
     fs::rename(&old, &db).unwrap();
     world.start_scheduler();
-    let output = |args: &[&str]| aurora_harness::world::text(&world.client(args));
+    let output = |args: &[&str]| text(&world.client(args));
     wait("the problem", || {
         output(&["doctor"]).contains("the hosts follow a later one")
     });

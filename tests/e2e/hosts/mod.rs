@@ -12,3 +12,5 @@ pub(crate) mod maintenance;
 pub(crate) mod outage;
 pub(crate) mod rename;
 pub(crate) mod settings;
+pub(crate) mod shutdown;
+pub(crate) mod spread;

@@ -286,6 +286,16 @@ fn successful_cron_run_clears_failure_and_kill_is_not_one() {
 }
 
 #[test]
+fn cron_run_that_the_next_one_killed_says_so() {
+    let mut cluster = Cluster::new();
+    cluster.add_tasks(&[(S::Killed, -1, Some(Cause::CronCollision))]);
+    cluster.set_cron_runs(&[ended(1)]);
+    let problem = cluster.find(K::CronFailed).unwrap();
+    assert!(problem.detail.unwrap().contains("next run was due"));
+    assert!(problem.remedy.contains("CANCEL_NEW"));
+}
+
+#[test]
 fn missed_cron_run_is_reported_despite_quick_catch_up() {
     let (mut cluster, missed) = (
         Cluster::new(),

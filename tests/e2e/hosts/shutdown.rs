@@ -1,0 +1,38 @@
+//! The order in which a host stops its tasks.
+
+use crate::deploy::plans::{read, run, started};
+use crate::images::image_jobs::write_jobs;
+use aurora_harness::world::{free_port, role, wait};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+#[test]
+fn database_stops_after_the_jobs_that_may_use_it() {
+    let mut world = started("shutdown-order");
+    let source = format!(
+        r#"
+def job(name, seconds, **fields):
+  script = "trap 'sleep %d; echo %s >> {log}; exit' TERM; echo >> {log}.ready; " % (seconds, name)
+  if 'expose' in fields:
+    script += 'python3 -m http.server $PORT & '
+  return Service(role='{role}', name=name, command=script + 'while :; do sleep 0.1; done', **fields,
+                 update_config=UpdateConfig(watch_secs=1))
+jobs = [job('db', 0, data=Data('db'), expose=Expose('sql', {port})), job('site', 1, data=Data('uploads')),
+        job('worker', 2)]"#,
+        log = world.path("stopped").display(),
+        role = role(),
+        port = free_port(),
+    );
+    run(
+        &world,
+        &format!("deploy --yes {}", write_jobs(&world, &source)),
+        0,
+    );
+    wait("the traps", || read(&world, "stopped.ready").len() == 3);
+    let (mut scheduler, mut agent) = world.take();
+    kill(Pid::from_raw(agent.id().cast_signed()), Signal::SIGPWR).unwrap();
+    agent.wait().unwrap();
+    scheduler.kill().unwrap();
+    scheduler.wait().unwrap();
+    assert_eq!(read(&world, "stopped"), "worker\nsite\ndb\n");
+}
