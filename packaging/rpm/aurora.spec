@@ -403,6 +403,16 @@ fi
 %changelog
 * Sun Jan 03 2027 The Aurora developers <aurora@aurora.invalid> - 0.8.0-1
 - Feature level 8
+- A service stays spread after a reboot of all hosts. aurora status and aurora doctor report one whose instances all
+  run on one host
+- The edge removes other spellings of its headers, and CGI variable names. It no longer repeats a request that crashed
+  an instance
+- At a host's shutdown, tasks with data stop after the others
+- The exposed ports of a stopped job stay bound. The client does not take an isolated task for the scheduler
+- A host that is short of space or inodes counts empty and deleted files. aurora doctor names the job
+- aurora quickstart states its limits once, and runs tasks without isolation where user namespaces are restricted
+- Clearer messages for sendmail, overlapping cron runs, missing variables and starting tasks. Secrets of one or two
+  bytes are not masked
 
 * Wed Dec 30 2026 The Aurora developers <aurora@aurora.invalid> - 0.7.0-1
 - Backups with restic: Data(backup=Backup(...)) and aurora data restore for data; aurora backup setup and backup
