@@ -49,8 +49,8 @@ class Echo(http.server.BaseHTTPRequestHandler):
         self.wfile.write(self.headers.as_bytes())
 http.server.HTTPServer(('127.0.0.1', int(os.environ['PORT'])), Echo).serve_forever()
 '''
-jobs = [Service(name='echo', command=['python3', '-c', program], expose=8005, domain='{ECHO}',
-                update_config=UpdateConfig(watch_secs=1))]
+jobs = [Service(name='echo', command='python3 -c "$PROGRAM"', env={{'PROGRAM': program}}, expose=8005,
+                domain='{ECHO}', update_config=UpdateConfig(watch_secs=1))]
 """
 # The user `pull` with the password `secret`.
 HTPASSWD = "pull:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n"
