@@ -60,6 +60,11 @@ jobs = [Service(
   task=Task(processes=[Process(name='main', cmdline='exec sleep 600')],
             resources=Resources(cpu=0.1, ram=16*MB, disk=16*MB)))]
 """
+# Releases before 0.7.0 cannot load this file. No host has room for the job, so it needs neither isolation nor Caddy.
+SITE_JOBS = f"""edition = 2
+jobs = [Service(cluster='local', role='{ROLE}', environment='devel', name='site', command='true', cpu=1000,
+                expose=EXPOSED_PORT, domain='site.example.com')]
+"""
 
 # Each line is run with --json, if the release has the command. @NAME is the key of a job. Some fail on
 # purpose, to show the fields of an error.
@@ -76,6 +81,7 @@ secret set @key
 secret set @unused
 secret import games/devel imported.env
 deploy --yes stateful.aurora
+job create @site site.aurora
 backup save backup
 """
 READS = f"""
@@ -86,6 +92,7 @@ cron history @nightly
 cron show @nightly
 data list
 deploy --dry-run jobs.aurora web --bind version=3
+deploy --dry-run site.aurora
 doctor
 host list
 edge list
@@ -101,6 +108,7 @@ job plan @web jobs.aurora --bind version=3
 job status @absent
 job status @failing
 job status @huge
+job status @site
 job status @web
 job versions @web
 log status --peer=PEER --key=replica.key
@@ -134,6 +142,9 @@ data remove --yes @store
 secret remove @unused
 cron deschedule @nightly
 job remove --yes @failing
+job remove --yes @site
+setting set max_tasks_per_job 200
+setting unset max_tasks_per_job
 host invite --address={HOST}
 host drain --force {HOST}
 host activate {HOST}
@@ -143,10 +154,10 @@ host rotate-keys
 NOT_RUN = "backup restore, host join, host remove, job open, run, task exec, task run, task scp, task ssh, ui"
 # It needs the packages, so the scenario upgrade-app compares its fields.
 NOT_RUN += ", host config"
-# These need the packages too, and run in the scenario domains.
-NOT_RUN += ", edge disable, edge enable, setting set, setting unset"
-# These need restic.
-NOT_RUN += ", backup now, backup off, backup setup, backup status"
+# These need Caddy, and print the fields of `deploy` and `job remove`.
+NOT_RUN += ", edge disable, edge enable"
+# These need restic, so the scenario upgrade-web compares the fields of those that have any.
+NOT_RUN += ", backup now, backup off, backup setup, backup status, data restore"
 # These are short for verbs of `job` and `task`.
 NOT_RUN += ", exec, logs, remove, restart, revert, scale, start, stop"
 PROGRAMS = ["admin", "agent", "log", "observer", "quickstart", "scheduler", "thermos"]
@@ -228,7 +239,7 @@ class Collector:
         self.released = released
         self.names: set[str] = set()
         self.failures: dict[str, str] = {}
-        self.http_port, self.peer_port, self.observer_port = free_ports(3)
+        self.http_port, self.peer_port, self.observer_port, self.exposed_port = free_ports(4)
         self.update = ""
 
     def add(self, name: str) -> None:
@@ -277,7 +288,8 @@ class Collector:
     def run_commands(self, lines: str) -> None:
         for line in filter(None, lines.splitlines()):
             command = self.command_of(line)
-            if command is None:
+            # A release without domains would print an error, whose fields later releases do not.
+            if command is None or ("site" in line and "command aurora edge" not in self.names):
                 continue
             text = line.replace("@", f"{SCOPE}/").replace("UPDATE", self.update)
             args = text.replace("PEER", f"{HOST}:{self.peer_port}").split()
@@ -364,6 +376,7 @@ class Collector:
         (self.directory / "jobs.aurora").write_text(JOBS)
         (self.directory / "imported.env").write_text("A=x\n")
         (self.directory / "stateful.aurora").write_text(STATEFUL_JOBS)
+        (self.directory / "site.aurora").write_text(SITE_JOBS.replace("EXPOSED_PORT", str(self.exposed_port)))
         self.run("log", "initialize", "--path=db").check_returncode()
         periods = ["async_slot_stat_update_interval", "async_task_stat_update_interval", "sla_stat_refresh_interval"]
         has_socket = "option aurora scheduler -local_socket" in self.names
@@ -374,6 +387,8 @@ class Collector:
             f"-peer_port={self.peer_port}",
             f"-native_log_file_path={self.directory}/db",
             f"-backup_dir={self.directory}/backups",
+            # `setting set` lists the hosts whose flag overrides the setting.
+            "-max_tasks_per_job=100",
             *(f"-{name}=1secs" for name in periods),
             *([f"-local_socket={self.directory}/socket"] if has_socket else []),
         )
@@ -420,8 +435,9 @@ def main() -> None:
     released = {it for it in FIXTURE.read_text().splitlines() if not it.startswith("#")}
     if os.geteuid() != 0:
         if is_recording:
-            sys.exit("run this as root: only root may invite hosts")
-        released = {it for it in released if not it.startswith("json aurora host invite ")}
+            sys.exit("run this as root: only root may invite hosts and change settings")
+        privileged = tuple(f"json aurora {it} " for it in ("host invite", "setting set", "setting unset"))
+        released = {it for it in released if not it.startswith(privileged)}
     with tempfile.TemporaryDirectory(prefix="aurora-interfaces-") as directory:
         # Tasks run as another user.
         Path(directory).chmod(0o755)
