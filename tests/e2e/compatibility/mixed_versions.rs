@@ -5,6 +5,7 @@ use crate::ensemble::chaos::call_with_retries;
 use crate::ensemble::failover::{Ensemble, page, status};
 use aurora_base::version;
 use aurora_harness::job::{create, id_of, tasks};
+use aurora_harness::releases;
 use aurora_harness::world::{AURORA, World, text, wait};
 use aurora_thrift::api::ScheduleStatus;
 use std::fs;
@@ -81,12 +82,10 @@ fn replace(ensemble: &mut Ensemble, index: usize, program: &Path) {
     ensemble.start(index);
 }
 
-#[test]
-fn rolling_upgrade_tolerates_outdated_member() {
-    let mut ensemble = Ensemble::new("versions");
+/// `old` is a program whose feature level is `old_level`.
+fn upgrade_and_downgrade_one_member(mut ensemble: Ensemble, old: &Path, old_level: u32) {
     // The fixture initializes the logs with the real binary, so the new version needs its level.
     let current = version::feature_level();
-    let old = stamped(&ensemble.world.dir, "1.0.0", current - 1);
     let new = stamped(&ensemble.world.dir, "1.1.0-rc1", current);
     let printed = Command::new(&new)
         .args(["scheduler", "--version"])
@@ -95,14 +94,14 @@ fn rolling_upgrade_tolerates_outdated_member() {
     let expected = format!("aurora-scheduler 1.1.0-rc1 ({})", aurora::daemon::COMMIT);
     assert_eq!(text(&printed).trim(), expected);
     ensemble.flags = vec!["-feature_level_delay=0secs".to_owned()];
-    for (index, program) in [&new, &new, &old].into_iter().enumerate() {
-        ensemble.members[index].program.clone_from(program);
+    for (index, program) in [&new, &new, old].into_iter().enumerate() {
+        program.clone_into(&mut ensemble.members[index].program);
     }
 
     // A log starts at the feature level of the binary that initializes it.
     fs::remove_dir_all(ensemble.disk(2)).unwrap();
     let path = format!("--path={}", ensemble.disk(2).display());
-    let mut initialize = Command::new(&old);
+    let mut initialize = Command::new(old);
     let output = initialize
         .args(["log", "initialize", &path])
         .output()
@@ -124,7 +123,7 @@ fn rolling_upgrade_tolerates_outdated_member() {
     let tasks_run = run(&ensemble, "first", &[]);
     assert_eq!(
         level(&ensemble, leader),
-        Some(current - 1),
+        Some(old_level),
         "one member does not support a higher level"
     );
 
@@ -137,7 +136,7 @@ fn rolling_upgrade_tolerates_outdated_member() {
     let mut tasks_run = run(&ensemble, "second", &tasks_run);
 
     // After a downgrade, the member cannot read the log but stays up.
-    replace(&mut ensemble, 2, &old);
+    replace(&mut ensemble, 2, old);
     wait("the old version to detect the new level", || {
         is_outdated(&ensemble, 2)
     });
@@ -165,4 +164,19 @@ fn rolling_upgrade_tolerates_outdated_member() {
     wait("the same tasks to run", || {
         running(&ensemble.world) == tasks_run
     });
+}
+
+#[test]
+fn rolling_upgrade_tolerates_outdated_member() {
+    let ensemble = Ensemble::new("versions");
+    let level = version::feature_level() - 1;
+    let old = stamped(&ensemble.world.dir, "1.0.0", level);
+    upgrade_and_downgrade_one_member(ensemble, &old, level);
+}
+
+#[test]
+fn rolling_upgrade_tolerates_member_of_0_7_0() {
+    let ensemble = Ensemble::new("versions-90b6073");
+    let old = releases::install("90b6073", &ensemble.world.path("old"));
+    upgrade_and_downgrade_one_member(ensemble, &old, 7);
 }

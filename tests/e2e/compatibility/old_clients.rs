@@ -43,22 +43,42 @@ fn restore(world: &mut World, program: &Path, scheduler: &Path) -> String {
     restoring.join().unwrap()
 }
 
-fn assert_corruption_is_detected(world: &World) {
+fn assert_corruption_is_detected(world: &World, program: &Path) {
     let bytes = fs::read(world.path("saved")).unwrap();
-    // In the upload, the tables and the placeholder.
+    // In the upload, the tables and a wrapped backup's placeholder.
     for at in [bytes.len() / 2, bytes.len() - 600, bytes.len() - 1] {
         let mut flipped = bytes.clone();
         flipped[at] ^= 1;
         for corrupt in [&flipped, &bytes[..at]] {
             fs::write(world.path("damaged"), corrupt).unwrap();
-            let mut verify = client(world, Path::new(AURORA), &["backup", "verify", "damaged"]);
+            let mut verify = client(world, program, &["backup", "verify", "damaged"]);
             let output = text(&verify.output().unwrap());
             assert!(output.contains("is not a usable backup"), "{at}: {output}");
         }
     }
 }
 
-fn old_client_works(commit: &str) {
+/// What the client of a release prints about the backups of a newer scheduler.
+struct Messages {
+    save: &'static str,
+    verify: &'static str,
+    /// Why `save` fails when the scheduler has lost an upload.
+    incomplete: &'static str,
+}
+
+const WRAPPED: Messages = Messages {
+    save: "Do not restore it to older schedulers",
+    verify: ", 0 task(s), 2 Files upload(s)",
+    incomplete: "upgrade this client to 0.7.0",
+};
+
+const UNWRAPPED: Messages = Messages {
+    save: ", 2 task(s), 1 Files upload(s)",
+    verify: "to check that the backup has the uploads of all its jobs",
+    incomplete: "It lacks 1 Files upload(s). Upgrade this client",
+};
+
+fn old_client_works(commit: &str, messages: &Messages) {
     let mut world = start(&format!("client-{commit}"), |_| AURORA.into());
     let (old, new) = (
         releases::install(commit, &world.path("old")),
@@ -85,17 +105,16 @@ fn old_client_works(commit: &str) {
     }
 
     let saved = run(&world, &old, "backup save saved");
-    assert!(
-        saved.contains("Do not restore it to older schedulers"),
-        "{saved}"
-    );
-    run(&world, &old, "backup verify saved");
+    assert!(saved.contains(messages.save), "{saved}");
+    let verified = run(&world, &old, "backup verify saved");
+    assert!(verified.contains(messages.verify), "{verified}");
     let verified = run(&world, new, "backup verify saved");
     assert!(
         verified.contains(", 2 task(s), 1 Files upload(s)"),
         "{verified}"
     );
-    assert_corruption_is_detected(&world);
+    assert_corruption_is_detected(&world, new);
+    assert_corruption_is_detected(&world, &old);
 
     // Without the upload, a download must not replace the complete backup.
     world.kill_scheduler();
@@ -106,7 +125,7 @@ fn old_client_works(commit: &str) {
         .output()
         .unwrap();
     assert!(
-        text(&rejected).contains("upgrade this client to 0.7.0"),
+        !rejected.status.success() && text(&rejected).contains(messages.incomplete),
         "{}",
         text(&rejected)
     );
@@ -122,12 +141,17 @@ fn old_client_works(commit: &str) {
 
 #[test]
 fn client_of_0_5_0_deploys_saves_and_restores() {
-    old_client_works("aea4e6b");
+    old_client_works("aea4e6b", &WRAPPED);
 }
 
 #[test]
 fn client_of_0_6_0_deploys_saves_and_restores() {
-    old_client_works("7180edc");
+    old_client_works("7180edc", &WRAPPED);
+}
+
+#[test]
+fn client_of_0_7_0_deploys_saves_and_restores() {
+    old_client_works("90b6073", &UNWRAPPED);
 }
 
 #[test]
