@@ -30,6 +30,7 @@ import tutorial
 import upgrade
 import upgrade_application
 import upgrade_cluster
+import upgrade_web
 import workloads
 from cluster import Cluster
 from hosts import Network, shell
@@ -116,6 +117,15 @@ SCENARIOS = {
         upgrade_application.old_release_takes_over_again,
         upgrade_application.old_client_works_after_the_level_has_risen,
         upgrade_application.backups_of_the_old_client_are_restored,
+    ],
+    "upgrade-web": [
+        upgrade_web.old_release_serves_the_site,
+        upgrade_web.old_release_backs_up_the_data_and_the_cluster,
+        upgrade_web.upgrade_changes_nothing,
+        upgrade_web.old_release_takes_over_again,
+        upgrade_web.raised_level_changes_nothing,
+        upgrade_web.old_data_backup_is_restored_and_the_old_build_reused,
+        upgrade_web.old_cluster_backup_is_restored_on_an_empty_host,
     ],
     "shop3": [
         *INSTALL,
@@ -246,6 +256,10 @@ def missing_requirement(name):
         "upgrade-app": (
             upgrade_application.OLD_PACKAGES and images.is_available(),
             "no packages in $AURORA_RELEASES/7180edc, no docker-registry, or no images in $AURORA_TEST_IMAGES",
+        ),
+        "upgrade-web": (
+            upgrade_web.OLD_PACKAGES and shutil.which("pebble") and shutil.which("restic"),
+            "no packages in $AURORA_RELEASES/90b6073, no pebble, or no restic",
         ),
         "zookeeper": (zookeeper.JAR.exists(), "ZooKeeper is not installed"),
         "rescue": (recovery.is_available(), "no restic, or no SeaweedFS from conda-forge"),

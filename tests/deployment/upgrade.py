@@ -26,6 +26,21 @@ def level(host):
     return json.loads(host.run("aurora-log status --peer=localhost:8083 --json"))["feature_level"]
 
 
+def add_old_packages(host, packages):
+    host.path("/srv/packages/old").mkdir()
+    for package in packages:
+        shutil.copy(package, host.path("/srv/packages/old"))
+
+
+def install(cluster, release):
+    """Replaces the packages of the only host with those in /srv/packages/RELEASE."""
+    [host] = cluster.hosts
+    before = host.run("aurora-scheduler --version")
+    host.run(f"apt install --allow-downgrades /srv/packages/{release}/*.deb")
+    cluster.wait_for_members()
+    assert host.run("aurora-scheduler --version") != before
+
+
 def serving(cluster, name):
     """Waits until the job responds. Returns its task IDs."""
     [host] = cluster.hosts
@@ -44,16 +59,13 @@ def replace_packages(cluster, release, *jobs):
         return [serving(cluster, job) for job in jobs], host.run("pgrep gunicorn")
 
     before = state()
-    host.run(f"apt install --allow-downgrades /srv/packages/{release}/*.deb")
-    cluster.wait_for_members()
+    install(cluster, release)
     assert state() == before
 
 
 def install_old_release(cluster):
     host = cluster.network.add_host("one")
-    host.path("/srv/packages/old").mkdir()
-    for package in OLD_PACKAGES:
-        shutil.copy(package, host.path("/srv/packages/old"))
+    add_old_packages(host, OLD_PACKAGES)
     host.write("/opt/jobs.aurora", JOBS)
     host.boot()
     host.run("useradd --create-home shop; apt install /srv/packages/old/*.deb")

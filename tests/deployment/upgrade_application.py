@@ -5,12 +5,12 @@ import shutil
 
 import images
 from hosts import PROJECT, RELEASES, documented, wait_for
-from upgrade import level
+from upgrade import add_old_packages, install, level
 from upgrade_cluster import LEVEL
 
 OLD_PACKAGES = sorted(RELEASES.glob("7180edc/*.deb"))
 OLD_LEVEL = 6
-# The client of 0.6.0, as on a laptop or a backup host that is upgraded later.
+# The client of the old release, as on a laptop or a backup host that is upgraded later.
 OLD_CLIENT = "/opt/old/aurora"
 SERVICES = "notes", "counter"
 
@@ -26,6 +26,12 @@ def served(cluster):
 
 def tasks(cluster):
     return [set(cluster.tasks(job, "RUNNING")) for job in SERVICES]
+
+
+def check_fields_remain(old, new):
+    """Compares the JSON output of two releases."""
+    old_fields, new_fields = (set(re.findall(r'"(\w+)":', it)) for it in (old, new))
+    assert old_fields and old_fields <= new_fields, (old, new)
 
 
 def check_shared_data(cluster, client="aurora"):
@@ -55,11 +61,8 @@ def deploy_page(cluster, text, client="aurora"):
 
 
 def replace_packages(cluster, release):
-    [host] = cluster.hosts
     before = tasks(cluster), served(cluster)
-    host.run(f"apt install --allow-downgrades /srv/packages/{release}/*.deb")
-    cluster.wait_for_members()
-    assert ("7180edc1" in host.run("aurora --version")) == (release == "old")
+    install(cluster, release)
     assert (tasks(cluster), served(cluster)) == before
 
 
@@ -67,9 +70,7 @@ def old_release_runs_the_application(cluster):
     registry = images.start_registry(cluster.network, ["scratch"])
     host = cluster.network.add_host("one")
     host.add_disk("/var/lib/aurora")
-    host.path("/srv/packages/old").mkdir()
-    for package in OLD_PACKAGES:
-        shutil.copy(package, host.path("/srv/packages/old"))
+    add_old_packages(host, OLD_PACKAGES)
     shutil.copy(PROJECT / "tests/deployment/jobs/notes.aurora", host.path("/srv"))
     host.boot()
     host.run("apt install /srv/packages/old/*.deb; useradd --create-home shop")
@@ -92,7 +93,7 @@ def upgrade_changes_no_job(cluster):
     assert tasks(cluster) == before
     assert level(cluster.hosts[0]) == OLD_LEVEL
     old, new = (cluster.hosts[0].run(f"{it} host config --all --json") for it in (OLD_CLIENT, "aurora"))
-    assert set(re.findall(r'"(\w+)":', old)) <= set(re.findall(r'"(\w+)":', new)), (old, new)
+    check_fields_remain(old, new)
     check_shared_data(cluster)
     restart_services(cluster)
     deploy_page(cluster, "second")

@@ -5,7 +5,6 @@ The example and the commands are those that 0.5.0 installed, so later changes to
 
 import json
 import re
-import shutil
 import uuid
 
 import grow
@@ -13,7 +12,7 @@ import tutorial
 from hosts import NAMES, PROJECT, RELEASES, documented, wait_for
 from load import load
 from operations import DAEMONS
-from upgrade import level
+from upgrade import add_old_packages, level
 
 OLD_PACKAGES = sorted(RELEASES.glob("aea4e6b/*.deb"))
 OLD_LEVEL = 5
@@ -74,9 +73,7 @@ def check_health(cluster):
 def old_release_runs_the_tutorial(cluster):
     for name in NAMES:
         host = cluster.network.add_host(name, is_member=False)
-        host.path("/srv/packages/old").mkdir()
-        for package in OLD_PACKAGES:
-            shutil.copy(package, host.path("/srv/packages/old"))
+        add_old_packages(host, OLD_PACKAGES)
         host.boot()
         host.run("apt install /srv/packages/old/*.deb; useradd --create-home shop")
         page = host.path("/usr/share/doc/aurora-tools/manual/tutorial.md")
