@@ -59,8 +59,11 @@ pub fn listen(address: SocketAddr, replaced: &[&TcpListener]) -> io::Result<TcpL
 ///
 /// The address is in use, not permitted, or not configured.
 pub fn hold(address: SocketAddr, replaced: &[&TcpListener]) -> io::Result<TcpListener> {
-    // The option was needed to bind beside old connections. Now it would let any program share the port.
     bind(address, replaced, |it| {
+        // `SO_REUSEADDR` was needed to bind beside old connections. Now it would let any program share the port. The
+        // kernel also caches it for the port, until a socket listens there.
+        rustix::net::listen(it, 0)?;
+        rustix::net::shutdown(it, rustix::net::Shutdown::Read)?;
         sockopt::set_socket_reuseaddr(it, false)
     })
 }

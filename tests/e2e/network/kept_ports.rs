@@ -4,7 +4,8 @@ use crate::deploy::plans::{key, run, started};
 use crate::images::image_jobs::write_jobs;
 use aurora_harness::world::{World, exchange, free_port, role, wait};
 use std::io::ErrorKind;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
+use std::process::Command;
 
 fn deploy(world: &World, kind: &str, fields: &str) {
     let common = format!(
@@ -26,7 +27,13 @@ fn is_refused(port: u16) -> bool {
 }
 
 fn can_listen(port: u16) -> bool {
-    TcpListener::bind(("127.0.0.1", port)).is_ok()
+    // Both options to share a port, as another user if possible.
+    let listen = format!(
+        "import os, socket\nif os.getuid() == 0: os.setuid(65534)\n\
+         socket.create_server(('127.0.0.1', {port}), reuse_port=True)"
+    );
+    let output = Command::new("python3").args(["-c", &listen]).output();
+    output.unwrap().status.success()
 }
 
 /// Whether the agent has bound the port. Binding it here could take it first.
