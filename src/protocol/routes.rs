@@ -21,8 +21,15 @@ pub struct RouteTable {
     /// The hosts that may open links, and to which closed task ports stay open. Empty without routes. An agent of 0.6.0
     /// admits only [`Route::peers`].
     pub hosts: Vec<Peer>,
-    /// The ports of jobs without tasks, which no other program may take, and whether each is public.
-    pub kept_ports: BTreeMap<u16, bool>,
+    /// The ports of jobs without tasks, which no other program may take.
+    pub kept_ports: BTreeMap<u16, KeptPort>,
+}
+
+/// An exposed port whose job has no tasks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeptPort {
+    pub role: String,
+    pub is_public: bool,
 }
 
 /// One exposed port and its backends.
@@ -114,6 +121,7 @@ tagged_struct! {
     BlockedPort { 0 port, 1 reason, 2 is_open }
     Route { 0 job, 1 exposed, 2 backends, 3 linked, 4 peers, 5 is_host_local, 6 is_http, 7 is_watched, 8 domains }
     RouteTable { 0 routes, 1 closes_task_ports, 2 hosts, 3 agent_key, 4 kept_ports }
+    KeptPort { 0 role, 1 is_public }
     Peer { 0 agent, 1 host, 2 address, 3 key }
     ContactReport { 0 agent_key, 1 unreachable }
     Backend {

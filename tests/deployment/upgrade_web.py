@@ -65,7 +65,9 @@ def check_unchanged(cluster, *clients):
 
 def check_port_is_held(host):
     listen = f"""python3 -c 'import socket; socket.create_server(("127.0.0.1", {STOPPED_PORT}))'"""
-    wait_for("the agent to hold the port", lambda: "already in use" in host.attempt(listen, "shop").stderr)
+    # Polling with a bind could take the port before the agent does.
+    wait_for("the agent to hold the port", lambda: host.run(f"grep @aurora-port-{STOPPED_PORT} /proc/net/unix"))
+    assert "already in use" in host.attempt(listen, "shop").stderr
 
 
 def check_stopped_job_starts(host):

@@ -3,6 +3,7 @@
 //! The port of a stopped job has placeholders instead of listeners, so that no other program gets its clients.
 
 use aurora_base::clock::{self, Instant};
+use aurora_executor::os::listening_sockets;
 use aurora_forwarder::{hold, is_listening, listen};
 use aurora_model::{JobKey, Ports, TaskId};
 use aurora_protocol::routes::{BlockedPort, Route};
@@ -189,11 +190,23 @@ impl Listeners {
         }
         match bind(port, is_public, &sockets, hold) {
             Ok(held) => drop(self.sockets.insert(port, held)),
-            Err(error) => {
+            Err(_) if sockets.is_empty() && is_marked(port) => {
+                self.foreign.insert(port, Holder::Agent);
+            }
+            Err(error) if listening_sockets().any(|it| it.address.port() == port) => {
                 log::warn!("cannot hold port {port} for its stopped job: {error}");
                 self.foreign.insert(port, Holder::Program(Vec::new()));
             }
+            // For example, the last connections of a task that had the port as its target are still in TIME_WAIT.
+            Err(error) => log::debug!("cannot hold port {port} yet: {error}"),
         }
+    }
+
+    /// Whether a kept port needs no further attempt: it is bound, or left to another program.
+    pub(super) fn is_settled(&self, port: u16) -> bool {
+        let holder = self.foreign.get(&port);
+        self.sockets.contains_key(&port)
+            || matches!(holder, Some(Holder::Agent | Holder::Program(_)))
     }
 
     fn bind_unless_reserved(
@@ -204,14 +217,13 @@ impl Listeners {
         holder: Option<Holder>,
     ) -> Result<Sockets, String> {
         let port = route.exposed.port;
-        let is_marked = || UnixDatagram::unbound()?.connect_addr(&marker(port)?);
         let bound = bind(port, route.exposed.is_public, replaced, listen);
         let (holder, reason) = match (bound, holder) {
             (Err(error), _) if error.kind() != io::ErrorKind::AddrInUse => {
                 return Err(error.to_string());
             }
             (Err(error), Some(Holder::Agent)) => (Holder::Agent, error.to_string()),
-            (Err(error), _) if replaced.is_empty() && is_marked().is_ok() => {
+            (Err(error), _) if replaced.is_empty() && is_marked(port) => {
                 (Holder::Agent, error.to_string())
             }
             (Err(error), _) => (Holder::Program(tasks), error.to_string()),
@@ -239,6 +251,11 @@ fn listens_publicly(sockets: &Sockets) -> Option<bool> {
 
 fn marker(port: u16) -> io::Result<unix::SocketAddr> {
     unix::SocketAddr::from_abstract_name(aurora_protocol::routes::port_marker(port))
+}
+
+fn is_marked(port: u16) -> bool {
+    let connect = || UnixDatagram::unbound()?.connect_addr(&marker(port)?);
+    connect().is_ok()
 }
 
 /// Binds both address families or neither, so that `localhost` cannot reach two different programs.
@@ -377,6 +394,21 @@ mod tests {
         drop(daemon);
         keep(&mut listeners, address.port(), false);
         TcpListener::bind(address).unwrap();
+    }
+
+    #[test]
+    fn kept_port_is_bound_once_a_socket_that_does_not_listen_is_gone() {
+        let address = TcpListener::bind("127.0.0.1:0")
+            .unwrap()
+            .local_addr()
+            .unwrap();
+        let (port, mut listeners) = (address.port(), Listeners::default());
+        let leftover = hold(address, &[]).unwrap();
+        keep(&mut listeners, port, false);
+        assert!(!listeners.is_settled(port) && listeners.reserved().is_empty());
+        drop(leftover);
+        keep(&mut listeners, port, false);
+        assert!(listeners.is_settled(port) && TcpListener::bind(address).is_err());
     }
 
     #[test]

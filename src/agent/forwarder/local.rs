@@ -47,16 +47,17 @@ pub(super) fn ports_to_hold(
 ) -> BTreeMap<u16, bool> {
     let mut ports = table.kept_ports.clone();
     if ports.is_empty() {
-        return ports;
+        return BTreeMap::new();
     }
     // A task needs the scheduler's permission for a privileged port.
     let first = aurora_executor::isolation::first_unprivileged_port();
     ports.retain(|port, _| *port >= first && !fixed.contains(port));
-    // `aurora run` may start the server of a stopped job on its usual port.
+    // The role's own `aurora run` may start the server of a stopped job on its usual port.
     for task in tasks.values().filter(|it| !it.is_terminal) {
-        ports.retain(|port, _| !task.targets.contains(port));
+        ports.retain(|port, kept| kept.role != task.role || !task.targets.contains(port));
     }
-    ports
+    let ports = ports.into_iter();
+    ports.map(|(port, kept)| (port, kept.is_public)).collect()
 }
 
 /// Returns the task ports of the host that are not public, each with its exposed port, if it has one.
@@ -171,6 +172,29 @@ impl Networks {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use aurora_protocol::routes::KeptPort;
+
+    #[test]
+    fn kept_port_is_released_only_for_a_task_of_its_role() {
+        let kept = KeptPort {
+            role: "dba".to_owned(),
+            is_public: false,
+        };
+        let table = RouteTable {
+            kept_ports: [(5432, kept)].into(),
+            ..RouteTable::default()
+        };
+        for (role, is_held) in [("dba", false), ("shop", true)] {
+            let task = ExposedTask {
+                role: role.to_owned(),
+                targets: vec![5432],
+                ..ExposedTask::default()
+            };
+            let tasks = Tasks::from([(TaskId::new("run"), task)]);
+            let held = ports_to_hold(&table, &tasks, &BTreeSet::new());
+            assert_eq!(held.contains_key(&5432), is_held);
+        }
+    }
     use aurora_model::ExposedPort;
 
     #[test]

@@ -303,6 +303,7 @@ impl Supervisor {
         let mut blocked = self
             .listeners
             .update(forwarded, &kept, |it| self.tasks.of_job(it));
+        is_complete &= kept.keys().all(|it| self.listeners.is_settled(*it));
         if reserved != self.listeners.reserved() {
             let ports = json!(self.listeners.reserved()).to_string();
             write(&self.directory, RESERVED_FILE, ports.into()).await;

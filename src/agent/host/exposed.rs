@@ -21,6 +21,7 @@ pub(crate) struct ExposedTask {
     pub(crate) temporary_ports: Vec<u16>,
     /// Its job's targets in the host's network. A temporary task or a build may listen on them too.
     pub(crate) targets: Vec<u16>,
+    pub(crate) role: String,
     pub(crate) uid: u32,
     /// The PID and start time of its executor and its commands, if it has targets.
     pub(crate) processes: BTreeSet<(i32, u64)>,
@@ -63,6 +64,7 @@ impl ExposedTasks {
         let mut new = ExposedTask {
             ports: order.runtime.expose.iter().filter_map(number).collect(),
             targets: order.runtime.job_targets(),
+            role: order.role.clone(),
             uid: order.identity.uid,
             is_private: order.runtime.has_private_network(),
             has_own_image: order.container.has_image() && !order.container.is_docker(),
@@ -85,6 +87,7 @@ impl ExposedTasks {
     pub(super) async fn add_build(&self, build: &TaskId, parent: &Order) {
         let new = ExposedTask {
             targets: parent.runtime.job_targets(),
+            role: parent.role.clone(),
             uid: parent.identity.uid,
             ..ExposedTask::default()
         };

@@ -9,7 +9,7 @@ use aurora_model::{
     AgentId, Cause, ExposedPort, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig,
     UpdateAction, UpdateStatus,
 };
-use aurora_protocol::routes::{Backend, BlockedPort, Peer, Route, RouteTable};
+use aurora_protocol::routes::{Backend, BlockedPort, KeptPort, Peer, Route, RouteTable};
 use aurora_storage::Tables;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -103,9 +103,13 @@ impl Engine {
         self.leader.routes.is_stale = false;
         self.leader.routes.provisional =
             (by_port.len() > from_tasks).then(|| self.committed.version());
-        let kept = self.committed.kept_ports();
-        let kept = kept.filter(|it| !by_port.contains_key(&it.port));
-        let kept_ports = kept.map(|it| (it.port, it.is_public)).collect();
+        let mut kept_ports = BTreeMap::new();
+        for (job, exposed) in self.committed.kept_ports() {
+            if !by_port.contains_key(&exposed.port) {
+                let (role, is_public) = (job.role().to_owned(), exposed.is_public);
+                kept_ports.insert(exposed.port, KeptPort { role, is_public });
+            }
+        }
         let routes = by_port.into_values().collect();
         let table = Arc::new(RouteTable {
             routes,

@@ -69,13 +69,14 @@ fn search_proc(port: u16) -> Option<bool> {
 }
 
 /// A TCP socket in the state LISTEN.
-pub(crate) struct ListeningSocket {
-    pub(crate) address: SocketAddr,
+#[derive(Debug)]
+pub struct ListeningSocket {
+    pub address: SocketAddr,
     pub(crate) inode: u64,
 }
 
 /// Returns all listening sockets. The kernel lists them first, so the expensive rest of each file is never read.
-pub(crate) fn listening_sockets() -> impl Iterator<Item = ListeningSocket> {
+pub fn listening_sockets() -> impl Iterator<Item = ListeningSocket> {
     let files = ["/proc/net/tcp", "/proc/net/tcp6"].map(File::open);
     files.into_iter().flatten().flat_map(|file| {
         let lines = BufReader::new(file).lines().skip(1);

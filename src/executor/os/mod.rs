@@ -28,7 +28,8 @@ mod spawn;
 mod wait;
 
 pub(super) use buffer::MappedBuffer;
-pub(super) use connections::{ListeningSocket, has_connections, listening_sockets};
+pub(super) use connections::has_connections;
+pub use connections::{ListeningSocket, listening_sockets};
 pub(super) use detach::{Detached, Isolation, Ready, detach};
 pub(super) use exec::{Namespaces, fork_once, receive_files, spawn_command, take_streams};
 pub(super) use landlock::scope_abstract_sockets;

@@ -222,8 +222,9 @@ impl Tables {
     }
 
     /// Returns the ports of jobs that are stopped, scaled to zero or on a cron schedule.
-    pub fn kept_ports(&self) -> impl Iterator<Item = &ExposedPort> {
-        self.port_keepers.values().flat_map(|it| &it.runtime.expose)
+    pub fn kept_ports(&self) -> impl Iterator<Item = (&JobKey, &ExposedPort)> {
+        let keepers = self.port_keepers.iter();
+        keepers.flat_map(|(job, config)| config.runtime.expose.iter().map(move |it| (job, it)))
     }
 
     /// Whether [`Self::kept_ports`] is known to be the same as in an earlier version of these tables.
