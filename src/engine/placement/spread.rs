@@ -2,7 +2,7 @@
 
 use super::room::Room;
 use crate::timeouts;
-use aurora_domain::placement::AgentHost;
+use aurora_domain::placement::{AgentHost, satisfies};
 use aurora_model::{
     AgentId, AgentState, Cause, JobKey, MaintenanceMode, ScheduleStatus, ScheduledTask,
 };
@@ -98,8 +98,9 @@ pub(super) fn waits_for_hosts(room: &Room<'_>, task: &ScheduledTask) -> bool {
         }
         has_started = true;
     }
-    let mut known = tables.hosts();
-    has_started && known.any(|it| it.mode == MaintenanceMode::None && !is_up(&it.agent))
+    let known = tables.hosts();
+    let mut absent = known.filter(|it| it.mode == MaintenanceMode::None && !is_up(&it.agent));
+    has_started && absent.any(|it| satisfies(&task.config, &it.attributes))
 }
 
 /// Whether a host is connected, and is not shutting down.

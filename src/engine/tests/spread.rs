@@ -3,7 +3,9 @@
 use super::updates::{settings, start, version};
 use super::world::{World, config, create, key};
 use crate::timeouts;
-use aurora_model::{AgentId, AgentState, TaskState, UpdateSettings, UpdateStatus};
+use aurora_model::{
+    AgentId, AgentState, ScheduledTask, TaskConfig, TaskState, UpdateSettings, UpdateStatus,
+};
 use std::time::Duration;
 
 fn hosts(world: &World) -> Vec<String> {
@@ -147,6 +149,13 @@ fn instances_share_a_host_if_the_others_stay_down() {
     assert!(!can_spread(&world));
     world.agent_up("a");
     assert!(can_spread(&world));
+    let mut task = ScheduledTask::clone(world.tables().active_instance(&key("j"), 0).unwrap());
+    let mut config = TaskConfig::clone(&task.config);
+    config.runtime.isolation = Some(aurora_model::Isolation {
+        paths: vec!["/srv/uploads".to_owned()],
+    });
+    task.config = config.into();
+    assert!(!world.engine.forecast().can_spread(&task));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use super::forecast::Forecast;
 use crate::jobs::builds::Builds;
 use crate::placement::fixed_ports;
 use aurora_domain::placement::{Demand, evaluate};
-use aurora_model::{AgentState, MaintenanceMode, ScheduledTask};
+use aurora_model::{AgentState, Container, MaintenanceMode, ScheduledTask, TaskConfig};
 
 /// Bounds the work for a job that its constraints bind to one host of a large cluster.
 const HOSTS_MAX: usize = 100;
@@ -13,7 +13,7 @@ impl Forecast {
     /// Whether placement would move the task to another host if it were restarted beside other instances of its job.
     pub fn can_spread(&self, task: &ScheduledTask) -> bool {
         let config = &*task.config;
-        if !self.options.offer_order.is_empty() || !config.runtime.data.is_empty() {
+        if !self.options.offer_order.is_empty() || uses_files_of_its_host(config) {
             return false;
         }
         let demand = Demand::new(config, self.options.executor_overhead);
@@ -41,4 +41,13 @@ impl Forecast {
         }
         false
     }
+}
+
+/// Whether an instance might miss its files on another host, or write to a second copy there.
+fn uses_files_of_its_host(config: &TaskConfig) -> bool {
+    let has_volumes = match &config.container {
+        Container::Mesos { volumes, .. } => !volumes.is_empty(),
+        Container::Docker { .. } => config.container.has_parameter(&["mount", "v", "volume"]),
+    };
+    has_volumes || !config.runtime.data.is_empty() || !config.runtime.host_paths().is_empty()
 }
