@@ -5,7 +5,7 @@ use super::session::Drain;
 use crate::timeouts;
 use async_channel::Receiver;
 use aurora_base::clock;
-use aurora_model::{RuntimeConfig, TaskId, TaskReport};
+use aurora_model::{ExposedPort, RuntimeConfig, TaskId, TaskReport};
 use aurora_net::rt::{self, Shutdown, ShutdownTrigger};
 use futures_lite::FutureExt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,27 +54,33 @@ pub(super) async fn after_session(
     kill_all(host, timeout).or(discard).await;
 }
 
-/// The order in which tasks are stopped, so that each can still save its work.
+/// The order in which tasks are stopped, so that each can still save its work. `end-tasks` reads the numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum StopGroup {
-    WithoutData,
+pub(crate) enum StopGroup {
+    WithoutData = 0,
     /// For example a website with uploads, which may also use a database.
-    WithData,
-    /// It has data, and a port that does not speak HTTP.
-    Database,
+    WithData = 1,
+    /// It has data, and a port that is not a website's.
+    Database = 2,
 }
 
 impl StopGroup {
-    fn of(runtime: &RuntimeConfig) -> Self {
+    pub(crate) fn of(runtime: &RuntimeConfig) -> Self {
         let has_own_data = runtime.data.iter().any(|it| it.of.is_none());
         if !has_own_data || runtime.temporary.is_some() {
             Self::WithoutData
-        } else if runtime.expose.iter().all(|it| it.speaks_http()) {
+        } else if runtime.expose.iter().all(is_website) {
             Self::WithData
         } else {
             Self::Database
         }
     }
+}
+
+fn is_website(port: &ExposedPort) -> bool {
+    // An image's port is not known to speak HTTP. Without a target, `http` is also the default name of any other port.
+    let is_named = port.target.is_some() && port.name == "http";
+    port.speaks_http() || port.is_public || is_named || port.target == Some(80)
 }
 
 /// Kills all tasks, including those that arrive in the meantime, and waits until they have exited. Even the last group
@@ -117,4 +123,32 @@ async fn stop_groups(host: &TaskHost) -> BTreeMap<TaskId, StopGroup> {
         }
     }
     groups
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn images_of_websites_are_told_from_those_of_databases() {
+        for (name, target, is_public, expected) in [
+            ("port80", Some(80), false, true),
+            ("http", Some(3000), false, true),
+            ("port3000", Some(3000), true, true),
+            ("port3306", Some(3306), false, false),
+            ("http", None, false, false),
+        ] {
+            let port = ExposedPort {
+                name: name.to_owned(),
+                port: 8000,
+                is_public,
+                check: None,
+                uses_proxy_protocol: false,
+                drain_secs: 0,
+                target,
+                is_http: false,
+            };
+            assert_eq!(is_website(&port), expected, "{port:?}");
+        }
+    }
 }

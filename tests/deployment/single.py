@@ -8,10 +8,12 @@ from hosts import CURL_AS_ROOT, PROJECT, documented, shell, wait_for
 EXAMPLE = "/usr/share/doc/aurora-tools/examples/hello_world.aurora"
 STOP_ORDER_JOBS = """edition = 2
 def job(name, seconds, **fields):
-  command = "trap 'sleep %d; echo %s >> /srv/stopped; exit' TERM; while :; do sleep 1; done" % (seconds, name)
+  command = "trap 'sleep %d; echo %s >> /srv/stopped; exit' TERM; " % (seconds, name)
+  command += 'python3 -m http.server $PORT & wait' if 'expose' in fields else 'sleep infinity & wait'
   return Service(role='nobody', name=name, command=command, paths=['/srv/stopped'], **fields,
                  update_config=UpdateConfig(watch_secs=1))
-jobs = [job('db', 0, data=Data('db')), job('worker', 3)]
+jobs = [job('db', 0, data=Data('db'), expose=Expose('sql', 5433)),
+        job('site', 2, data=Data('uploads'), expose=8009), job('worker', 3)]
 """
 
 
@@ -91,10 +93,10 @@ def reboot_stops_tasks_of_a_stopped_agent(cluster):
     host.run("install -m 666 /dev/null /srv/stopped; aurora deploy --yes /srv/order.aurora")
     host.run("systemctl stop aurora-agent")
     host.shut_down()
-    assert host.path("/srv/stopped").read_text() == "worker\ndb\n"
+    assert host.path("/srv/stopped").read_text() == "worker\nsite\ndb\n"
     host.boot()
     host.run("aurora remove --yes /srv/order.aurora")
-    assert "Stopping the tasks on this host: 3," in host.run("journalctl -u aurora-tasks")
+    assert "Stopping the tasks on this host: 4," in host.run("journalctl -u aurora-tasks")
     wait_for("a replacement", lambda: running_task(cluster) != task)
 
 

@@ -5,6 +5,7 @@ use super::data_store::transfer::Move;
 use super::local_task::{LocalTask, Prepared, report};
 use super::shared::Shared;
 use crate::fetch::DataLink;
+use crate::stop::StopGroup;
 use crate::timeouts;
 use aurora_base::sync::Mutex;
 use aurora_base::{clock, durable};
@@ -16,7 +17,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Marker file in a task directory: the task has opened its data directories.
+/// Marker file in a task directory: the task has opened its data directories. It holds the [`StopGroup`].
 const OPENED: &str = "data";
 
 /// Sets [`has_data`](aurora_model::TaskReport::has_data) for a task that has opened its directories.
@@ -58,7 +59,9 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
             shared.data.open(&own, &directory, &is_alive)?;
             // ORDER: before the executor starts. The marker sets `has_data` in the task's reports, without which the
             // scheduler may release the pin.
-            durable::write(&directory, OPENED, b"").map_err(store::failed(&directory))?;
+            let group = (StopGroup::of(&own.runtime) as u8).to_string();
+            durable::write(&directory, OPENED, group.as_bytes())
+                .map_err(store::failed(&directory))?;
             restore_flag(&shared, &id, &directory);
             Ok(())
         });

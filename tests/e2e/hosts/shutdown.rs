@@ -17,11 +17,12 @@ def job(name, seconds, **fields):
     script += 'python3 -m http.server $PORT & '
   return Service(role='{role}', name=name, command=script + 'while :; do sleep 0.1; done', **fields,
                  update_config=UpdateConfig(watch_secs=1))
-jobs = [job('db', 0, data=Data('db'), expose=Expose('sql', {port})), job('site', 1, data=Data('uploads')),
-        job('worker', 2)]"#,
+jobs = [job('db', 0, data=Data('db'), expose=Expose('sql', {port})),
+        job('site', 1, data=Data('uploads'), expose=Expose('http', {site}, check='/')), job('worker', 2)]"#,
         log = world.path("stopped").display(),
         role = role(),
         port = free_port(),
+        site = free_port(),
     );
     run(
         &world,
