@@ -85,7 +85,7 @@ impl DiskUsage {
         self.changed_ms
     }
 
-    /// Returns the number of files, directories and links read so far.
+    /// Returns the number of inodes seen so far.
     pub fn entry_count(&self) -> u64 {
         self.entry_count
     }
@@ -94,14 +94,15 @@ impl DiskUsage {
         let Some(meta) = entry.metadata().ok().filter(|it| it.dev() == self.device) else {
             return;
         };
-        self.entry_count += 1;
+        let is_new = meta.is_dir() || meta.nlink() < 2 || self.linked.insert(meta.ino());
+        self.entry_count += u64::from(is_new);
         if meta.is_file() {
             self.changed_ms = self
                 .changed_ms
                 .max(Some(meta.mtime().saturating_mul(1_000)));
         }
         if !meta.is_dir() {
-            if meta.nlink() < 2 || self.linked.insert(meta.ino()) {
+            if is_new {
                 let bytes = meta.blocks().saturating_mul(BLOCK_BYTES);
                 self.bytes = self.bytes.saturating_add(bytes);
             }

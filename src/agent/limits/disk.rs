@@ -10,6 +10,8 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+/// What a file of one byte takes. A reservation covers as many inodes as such files fit into it.
+const SMALL_FILE_BYTES: u64 = 4096;
 /// Sleep time as a multiple of the preceding work.
 const IDLE_FACTOR: u32 = 3;
 /// A disk is nearly full when less than this fraction is free, and less than [`MARGIN_MAX`].
@@ -116,18 +118,18 @@ impl Footprint {
 
     /// Returns the failure message for a task that is filling the disk, which the daemons need too.
     pub(super) fn check_shortage(self, disk: &DiskSpace, reserved: u64) -> Option<String> {
-        let is_cause = |used: u64, free: u64| {
-            is_cause_of_shortage(used.saturating_sub(reserved), free, disk.total_bytes)
-        };
+        let is_cause =
+            |excess: u64, free: u64| is_cause_of_shortage(excess, free, disk.total_bytes);
         let reservation = format::bytes(reserved);
-        if is_cause(disk.inode_bytes(self.entries), disk.free_inode_bytes()) {
+        let excess_entries = self.entries.saturating_sub(reserved / SMALL_FILE_BYTES);
+        if is_cause(disk.inode_bytes(excess_entries), disk.free_inode_bytes()) {
             return Some(format!(
                 "The host's disk has almost no inodes left, and this task has {} files and directories, far more than \
                  its {reservation} of `disk` allow for. Make it delete old files, or raise `disk` and enlarge the disk.",
                 self.entries
             ));
         }
-        if !is_cause(self.total_bytes(), disk.free_bytes) {
+        if !is_cause(self.total_bytes().saturating_sub(reserved), disk.free_bytes) {
             return None;
         }
         let used = format::bytes(self.total_bytes());
@@ -191,7 +193,7 @@ mod tests {
         assert!(check(task(0, 900_000), disk(20, 50)).contains("900000 files"));
         assert!(check(task(9 * GB, 0), disk(1, 900_000)).contains("deleted files open"));
         // A task at its limit survives on a disk that something else has filled.
-        assert_eq!(check(task(GB / 4, 90_000), disk(0, 0)), "");
+        assert_eq!(check(task(GB / 4, 260_000), disk(0, 0)), "");
         let without_inodes = DiskSpace {
             total_inodes: 0,
             ..disk(20, 0)
