@@ -493,7 +493,7 @@ impl Connection {
             return false;
         }
         // Do not retry a request that may be what crashed the backend.
-        let may_retry = socket.allows_retry(upstream.request, http.is_idempotent);
+        let may_retry = socket.allows_retry(upstream.request, http.methods);
         let is_dropped = !may_retry && http.is_unanswered();
         let Some(requests) = http.retry().filter(|_| may_retry) else {
             let is_client_waiting = !self.client.is_eof && !self.client.is_broken;

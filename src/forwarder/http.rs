@@ -15,7 +15,26 @@ const PIPELINE_MAX: usize = 1_024;
 /// Maximum size of a request that is kept for a retry.
 const REPLAY_BYTES_MAX: usize = 16 << 10;
 const RETRIES_MAX: u8 = 2;
-const IDEMPOTENT: [&str; 6] = ["GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"];
+
+/// What repeating a request does, in the terms of RFC 9110.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MethodKind {
+    #[default]
+    Safe,
+    /// A late repetition can still undo a newer write.
+    Idempotent,
+    Other,
+}
+
+impl MethodKind {
+    fn of(method: &str) -> Self {
+        match method {
+            "GET" | "HEAD" | "OPTIONS" | "TRACE" => Self::Safe,
+            "PUT" | "DELETE" => Self::Idempotent,
+            _ => Self::Other,
+        }
+    }
+}
 
 /// The connection has no further boundaries: it is not HTTP/1, was upgraded, or ends with this message.
 #[derive(Debug, PartialEq, Eq)]
@@ -29,8 +48,8 @@ pub struct Tracker {
     pending: VecDeque<Request>,
     /// All request bytes since the connection was idle, while they are few and unanswered.
     replay: Option<Vec<u8>>,
-    /// Whether all those requests may be processed twice.
-    pub is_idempotent: bool,
+    /// The least repeatable among those requests.
+    pub methods: MethodKind,
     retries: u8,
     /// Request bytes since the connection was idle.
     request_bytes: usize,
@@ -78,7 +97,7 @@ impl Tracker {
     pub fn observe_request(&mut self, bytes: &[u8]) -> Result<(), Opaque> {
         if self.is_idle() {
             (self.replay, self.retries, self.request_bytes) = (Some(Vec::new()), 0, 0);
-            self.is_idempotent = true;
+            self.methods = MethodKind::Safe;
         }
         self.request_bytes = self.request_bytes.saturating_add(bytes.len());
         self.requests.observe(bytes, |bytes| {
@@ -92,7 +111,7 @@ impl Tracker {
             if method == "CONNECT" || self.pending.len() >= PIPELINE_MAX {
                 return Err(Opaque);
             }
-            self.is_idempotent &= IDEMPOTENT.contains(&method);
+            self.methods = self.methods.max(MethodKind::of(method));
             self.pending.push_back(Request {
                 is_head: method == "HEAD",
                 is_last: !is_persistent(head.version, head.headers),
@@ -341,13 +360,14 @@ mod tests {
         assert_eq!(retries(GET, "H"), 0);
         assert_eq!(retries(&GET.repeat(1_000), ""), 0);
         let mut tracker = Tracker::default();
-        for (request, is_idempotent) in [
-            (GET, true),
-            ("POST / HTTP/1.1\r\n\r\n", false),
-            (GET, false),
+        for (request, methods) in [
+            (GET, MethodKind::Safe),
+            ("PUT / HTTP/1.1\r\n\r\n", MethodKind::Idempotent),
+            ("POST / HTTP/1.1\r\n\r\n", MethodKind::Other),
+            (GET, MethodKind::Other),
         ] {
             tracker.observe_request(request.as_bytes()).unwrap();
-            assert_eq!(tracker.is_idempotent, is_idempotent);
+            assert_eq!(tracker.methods, methods);
         }
     }
 }

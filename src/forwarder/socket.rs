@@ -1,5 +1,6 @@
 //! Non-blocking TCP sockets for edge-triggered epoll.
 
+use crate::http::MethodKind;
 use crate::link::{Decoded, Link, SLACK_BYTES, Signal};
 use crate::os::TcpInfo;
 use crate::source::{self, Origin};
@@ -409,12 +410,17 @@ impl Socket {
     }
 
     /// Whether the data from `position` on may go to another backend, after this one has ended: it has received none of
-    /// it, or has ended only because its host was lost and the data `is_idempotent`. A reset proves neither.
-    pub(crate) fn allows_retry(&self, position: Position, is_idempotent: bool) -> bool {
+    /// it, or has ended only because its host was lost and the `methods` allow that. A reset proves neither.
+    pub(crate) fn allows_retry(&self, position: Position, methods: MethodKind) -> bool {
         match self.ending {
             Ending::Closed => self.acknowledged() <= position.wire,
             Ending::ClosedAfter(received) => received <= position.data,
-            Ending::Lost => is_idempotent,
+            Ending::Lost => match methods {
+                MethodKind::Safe => true,
+                // The host may have lost only the acknowledgement.
+                MethodKind::Idempotent => self.acknowledged() <= position.wire,
+                MethodKind::Other => false,
+            },
             Ending::Reset => false,
         }
     }
@@ -532,7 +538,8 @@ mod tests {
             std::thread::sleep(Duration::from_millis(10));
         }
         assert!(!survives_silence(&mut socket));
-        assert!(socket.allows_retry(position, true) && !socket.allows_retry(position, false));
+        assert!(socket.allows_retry(position, MethodKind::Idempotent));
+        assert!(!socket.allows_retry(position, MethodKind::Other));
     }
 
     /// Returns a socket whose peer has received a request, and the position of that request.
@@ -560,7 +567,8 @@ mod tests {
         let (mut socket, _dead, position) = pair_with_request();
         socket.start_link(Link::accept(crate::trust::Keys::default()), Vec::new());
         assert!(!survives_silence(&mut socket));
-        assert!(socket.allows_retry(position, true) && !socket.allows_retry(position, false));
+        assert!(socket.allows_retry(position, MethodKind::Safe));
+        assert!(!socket.allows_retry(position, MethodKind::Idempotent));
     }
 
     #[test]
@@ -578,7 +586,10 @@ mod tests {
             sockopt::set_socket_linger(&peer, Some(Duration::ZERO)).unwrap();
             drop(peer);
             read_to_end(&mut socket);
-            assert_eq!(socket.allows_retry(position, true), has_rebooted);
+            assert_eq!(
+                socket.allows_retry(position, MethodKind::Safe),
+                has_rebooted
+            );
         }
     }
 

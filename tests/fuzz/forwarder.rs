@@ -2,7 +2,7 @@
 
 use crate::input::{Split, fragmented, whole};
 use crate::{http, memory};
-use aurora_forwarder::http::Tracker;
+use aurora_forwarder::http::{MethodKind, Tracker};
 
 const TURNS_MAX: usize = 16;
 /// Two partial heads and a replay, in buffers that grow by doubling.
@@ -13,7 +13,7 @@ struct State {
     is_idle: bool,
     is_between_requests: bool,
     /// Set if the requests can be replayed. After an early response, that depends on where a read ends.
-    is_idempotent: Option<bool>,
+    methods: Option<MethodKind>,
 }
 
 /// Returns the state after each turn, until the connection becomes opaque.
@@ -44,7 +44,7 @@ fn track(input: &[u8], split: Split) -> Vec<State> {
                 assert_eq!(replay, sent, "the replay differs from the requests");
             }
             states.push(State {
-                is_idempotent: replay.is_some().then_some(tracker.is_idempotent),
+                methods: replay.is_some().then_some(tracker.methods),
                 is_idle: tracker.is_idle(),
                 is_between_requests: tracker.is_between_requests(),
             });
@@ -58,9 +58,7 @@ pub(crate) fn check(input: &[u8]) {
     let common = expected.len().min(found.len());
     for (a, b) in expected.iter().zip(&found) {
         let is_same = (a.is_idle, a.is_between_requests) == (b.is_idle, b.is_between_requests)
-            && a.is_idempotent
-                .zip(b.is_idempotent)
-                .is_none_or(|(a, b)| a == b);
+            && a.methods.zip(b.methods).is_none_or(|(a, b)| a == b);
         assert!(is_same, "the split changes {a:?} to {b:?}");
     }
     // An error in a partial line may be noticed only at its end. The connection must not move meanwhile.
