@@ -1,10 +1,11 @@
 //! Remedies for a task or build that fails a deploy.
 
 use crate::task::{config_of, has_private_network, job_runtime};
-use aurora_model::failure_text;
+use aurora_model::{Isolation, failure_text};
 use aurora_thrift::api::{
     JobConfiguration, JobUpdateFailureCause, RuntimeConfig, ScheduleStatus, ScheduledTask,
 };
+use std::path::Path;
 
 /// The shell's exit status for a file that it cannot run.
 const NOT_EXECUTABLE: i32 = 126;
@@ -145,13 +146,10 @@ const RULES: &[Rule] = &[
     },
     Rule {
         applies: |it| {
+            let mut words = it.output.split([' ', '\n', '"', '\'', ':', '(', ')']);
+            let names_queue = words.any(|word| Isolation::is_mail_queue(Path::new(word)));
             it.runtime.has_no_new_privileges == Some(true)
-                && it.mentions(&[
-                    "postdrop: ",
-                    "/var/spool/exim",
-                    "/var/log/exim",
-                    "/var/spool/mqueue",
-                ])
+                && (names_queue || it.mentions(&["postdrop: "]))
         },
         remedy: failure_text::MAIL_REMEDY,
     },
