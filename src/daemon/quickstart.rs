@@ -21,6 +21,8 @@ use std::process::{Child, Command, Stdio};
 
 const EXAMPLE: &str = include_str!("../../packaging/examples/hello_world.aurora");
 pub(super) const MARKER: &str = ".aurora-quickstart";
+/// Enables the agent's exceptions for a trial.
+pub(super) const DIRECTORY_VARIABLE: &str = "AURORA_QUICKSTART_DIR";
 
 /// The agent adds those of its host.
 const LIMITS: [&str; 2] = [
@@ -269,6 +271,7 @@ impl Session<'_> {
             .arg(name)
             .args(args)
             .arg("-exit_with_parent=true")
+            .env(DIRECTORY_VARIABLE, &self.plan.dir)
             // Ctrl-C in a terminal signals the whole process group. The daemons get their own group, so that we can
             // stop them in order and do not mistake their exit for a crash.
             .process_group(0)

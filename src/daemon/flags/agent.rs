@@ -4,6 +4,7 @@ use super::access::{access, open};
 use super::shared::{hostname, listen_address, log_level, tls};
 use super::{Values, agent_policy};
 use crate::daemon::exit::Failure;
+use crate::daemon::quickstart;
 use aurora_agent::AgentOptions;
 use aurora_agent::host::HostConfig;
 use aurora_agent::resources;
@@ -167,8 +168,7 @@ fn options(flags: &Values) -> Result<AgentOptions, Failure> {
     let mut host = host_config(flags, HostConfig::new(work_dir, executor, &hostname))?;
     let key_file = flags.text("agent_key_file").unwrap_or(DEFAULT_KEY);
     let key = AgentKey::from_file(std::path::absolute(key_file)?);
-    let parent = host.work_dir.parent().map(Path::to_owned);
-    host.quickstart_dir = parent.filter(|it| it.join(crate::daemon::quickstart::MARKER).exists());
+    host.quickstart_dir = std::env::var_os(quickstart::DIRECTORY_VARIABLE).map(Into::into);
     flags.required("scheduler")?;
     let schedulers: Vec<String> = flags.list("scheduler").map(str::to_owned).collect();
     if schedulers.is_empty() {
