@@ -180,13 +180,17 @@ impl Daemon {
         let unit = Unit::read(self.name);
         let user = (self.name == SCHEDULER).then(|| unit.scheduler_user());
         let user = user.flatten().unwrap_or(Uid::from_raw(0));
+        let is_confined = is_confined_root();
         let checked = as_service(&unit, user, || {
-            self.check(&script, &unit, geteuid() == user, &mut config)
+            let has_same_access = geteuid() == user && !is_confined;
+            self.check(&script, &unit, has_same_access, &mut config)
         });
-        config.error = match checked {
-            Ok(checked) => checked.err().map(|it| it.to_string()),
-            Err(error) => Some(format!("cannot check as the daemon's user: {error}")),
-        };
+        match checked {
+            Ok(checked) => config.error = checked.err().map(|it| it.to_string()),
+            Err(error) => {
+                config.unchecked = Some(format!("cannot switch to the daemon's user: {error}"));
+            }
+        }
         Some(config)
     }
 
@@ -325,29 +329,38 @@ impl Daemon {
     }
 }
 
+/// Whether this is root without its privileges, as in monit's unit on Debian 13, which also hides directories.
+fn is_confined_root() -> bool {
+    geteuid().is_root() && getgroups().and_then(|it| setgroups(&it)).is_err()
+}
+
 /// Runs `work` in the root directory and, if this process is root, as the `user` of `unit`.
 fn as_service<T>(unit: &Unit, user: Uid, work: impl FnOnce() -> T) -> io::Result<T> {
     let (uid, gid, groups) = (geteuid(), getegid(), getgroups()?);
     let user = User::from_uid(user)?.filter(|it| uid.is_root() && it.uid != uid);
     let directory = std::env::current_dir();
     std::env::set_current_dir("/")?;
-    if let Some(user) = &user {
-        let own = getgrouplist(&CString::new(user.name.as_str())?, user.gid)?;
-        setgroups(&[own, unit.groups()].concat())?;
-        // `work` runs a shell file that this user may own, so it must not regain root. Only the saved IDs stay root's,
-        // and an exec overwrites them.
-        setresgid(user.gid, user.gid, gid)?;
-        setresuid(user.uid, user.uid, uid)?;
-    }
-    let result = work();
-    if user.is_some() {
+    let switched = user.as_ref().map_or(Ok(()), |it| switch_to(it, unit));
+    let result = switched.map(|()| work());
+    // A failed switch may have changed some of the IDs.
+    let restored = user.map_or(Ok(()), |_| {
         setresuid(uid, uid, uid)?;
         setresgid(gid, gid, gid)?;
-        setgroups(&groups)?;
-    }
+        setgroups(&groups)
+    });
     // Ignore a failure: after sudo, the caller may have no access to its original working directory.
     directory
         .and_then(std::env::set_current_dir)
         .unwrap_or_default();
-    Ok(result)
+    restored?;
+    result
+}
+
+fn switch_to(user: &User, unit: &Unit) -> io::Result<()> {
+    let own = getgrouplist(&CString::new(user.name.as_str())?, user.gid)?;
+    setgroups(&[own, unit.groups()].concat())?;
+    // The check runs a shell file that this user may own, so it must not regain root. Only the saved IDs stay root's,
+    // and an exec overwrites them.
+    setresgid(user.gid, user.gid, getegid())?;
+    Ok(setresuid(user.uid, user.uid, geteuid())?)
 }

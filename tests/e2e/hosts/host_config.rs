@@ -1,7 +1,7 @@
 //! Drop-in files, `aurora host config` and `aurora doctor` on a host with the packages' files.
 
 use super::join::{Host, Network};
-use aurora_harness::world::text;
+use aurora_harness::world::{text, wait};
 
 const FILE: &str = "/etc/aurora/scheduler.d/local.flags";
 
@@ -138,4 +138,34 @@ fn changes_that_leave_tasks_or_the_log_behind_are_reported() {
         "mv /var/lib/aurora/agent /var/lib/aurora/moved; echo -work_dir=/var/lib/aurora/moved > {agent}"
     ));
     expect(&host, check, 1, "running in /var/lib/aurora/agent,");
+}
+
+#[test]
+fn root_without_privileges_reports_no_finding_for_a_check_that_cannot_run() {
+    let Some(network) = Network::new() else {
+        return;
+    };
+    let host = network.host("one", 1, "deb");
+    host.initialize();
+    wait("a healthy cluster", || {
+        host.run("aurora doctor").status.success()
+    });
+    // The capabilities of monit's unit on Debian 13, and a set with which the switch fails halfway.
+    let monit = "setpriv --bounding-set=-all,+dac_read_search,+net_raw,+sys_ptrace";
+    for confined in [monit, "setpriv --bounding-set=-setuid"] {
+        let doctor = format!("{confined} aurora doctor");
+        expect(&host, &doctor, 0, "cannot switch to the daemon's user");
+        let check = format!("{confined} aurora host config");
+        expect(&host, &check, 1, "nothing was checked");
+    }
+    // That unit hides the home directories, which the agent can read.
+    let (agent, doctor) = (
+        "/etc/aurora/agent.d/local.flags",
+        format!("{monit} aurora doctor"),
+    );
+    host.ok(&format!("echo -agent_key_file=/root/hidden > {agent}"));
+    expect(&host, "aurora doctor", 1, "-agent_key_file");
+    expect(&host, &doctor, 0, "has no problems");
+    host.ok(&format!("echo -no_such_flag=1 > {agent}"));
+    expect(&host, &doctor, 1, "no_such_flag");
 }

@@ -32,8 +32,9 @@ pub(super) fn problems(daemon: &DaemonConfig) -> impl Iterator<Item = Problem> {
 }
 
 pub(super) fn notes(daemon: &DaemonConfig) -> impl Iterator<Item = Problem> {
-    let unchecked = daemon.unreadable.first().map(|file| {
-        let detail = format!("you cannot read {}", file.display());
+    let unreadable = daemon.unreadable.first();
+    let unreadable = unreadable.map(|it| format!("you cannot read {}", it.display()));
+    let unchecked = daemon.unchecked.clone().or(unreadable).map(|detail| {
         let (state, remedy) = ("was not checked", "Run this command with sudo.");
         warning(daemon, "config_unchecked", state, &detail, remedy)
     });

@@ -28,6 +28,8 @@ pub struct DaemonConfig {
     pub notes: Vec<String>,
     /// The files that were left out, because this user cannot read them.
     pub unreadable: Vec<PathBuf>,
+    /// Why the check could not run.
+    pub unchecked: Option<String>,
     /// A file that has changed since the running daemon read it.
     pub changed: Option<PathBuf>,
     /// The address of a scheduler for local clients.
@@ -53,6 +55,8 @@ pub(super) fn config(ctx: &mut Context<'_>, args: &HostConfig) -> Outcome {
     }
     for daemon in &mut daemons {
         daemon.flags.retain(|it| args.all || it.source.is_some());
+        let unchecked = daemon.unchecked.iter();
+        (daemon.warnings).extend(unchecked.map(|it| format!("nothing was checked: {it}")));
         daemon.warnings.extend(daemon.unreadable.iter().map(|it| {
             let file = it.display();
             format!(
