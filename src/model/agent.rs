@@ -105,7 +105,8 @@ impl Capability {
             Self::Recovery => "Agent cannot back up, restore or copy data: upgrade it",
             Self::Settings => "Agent ignores the cluster's settings: upgrade it",
             Self::Edge => {
-                "Caddy is missing: run 'sudo apt install caddy' and 'sudo systemctl disable --now caddy' on the host"
+                "Caddy is missing: run 'sudo apt install caddy' and 'sudo systemctl disable --now caddy' on the host; \
+                 if it has no such package, like Ubuntu 22.04, see https://caddyserver.com/docs/install"
             }
             Self::Probes => "Agent cannot check whether a job could start: upgrade it",
             Self::Init => "Agent does not support init: upgrade it",

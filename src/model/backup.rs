@@ -118,7 +118,7 @@ impl BackupFault {
     pub fn cause(self) -> &'static str {
         match self {
             Self::Other => "restic failed",
-            Self::NotInstalled => "restic is not installed",
+            Self::NotInstalled => "restic 0.14 or later is not installed",
             Self::Settings => "the repository's settings are invalid",
             Self::Missing => "there is no repository at that address",
             Self::Unreachable => "the repository is unreachable",
@@ -139,7 +139,10 @@ impl BackupFault {
     pub fn remedy(self) -> &'static str {
         match self {
             Self::Other => "Its output has the reason.",
-            Self::NotInstalled => "Install the package restic on that host.",
+            Self::NotInstalled => {
+                "Install the package restic on that host. If that is too old, as on Ubuntu 22.04, save the \
+                 program from https://github.com/restic/restic/releases as /usr/local/bin/restic."
+            }
             Self::Settings => {
                 "They need the lines RESTIC_REPOSITORY=ADDRESS and RESTIC_PASSWORD=PASSWORD."
             }

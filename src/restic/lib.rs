@@ -6,6 +6,6 @@ mod repository;
 mod snapshot;
 
 pub use error::Error;
-pub use program::Restic;
+pub use program::{Restic, outdated};
 pub use repository::Repository;
 pub use snapshot::{CLUSTER_TAG, DATA_TAG, SavedCopy, Snapshot};

@@ -25,6 +25,20 @@ const INCOMPLETE: i32 = 3;
 /// Restic 0.18 stores a snapshot with this tree if its input fails.
 const EMPTY_TREE: &str = "ac08ce34ba4f8123618661bef2425f7028ffb9ac740578a3ee88684d2523fee8";
 
+/// Describes the installed restic if it is older than 0.14, which introduced the current repository format.
+pub fn outdated() -> Option<String> {
+    let output = Command::new("restic").arg("version").output().ok()?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let version = text.split_whitespace().nth(1)?;
+    let minor: u32 = version
+        .strip_prefix("0.")?
+        .split('.')
+        .next()?
+        .parse()
+        .ok()?;
+    (minor < 14).then(|| format!("found restic {version}, but 0.14 or later is needed"))
+}
+
 /// Runs restic on one repository.
 #[derive(Debug)]
 pub struct Restic {
@@ -174,7 +188,16 @@ impl Restic {
 
     /// Checks that the repository exists and that the password opens it. Writes nothing.
     pub fn open(&self) -> Result<(), Error> {
-        self.contact(&["cat", "config", "--no-lock"], BackupFault::Missing)
+        let opened = self.contact(&["cat", "config", "--no-lock"], BackupFault::Missing);
+        // An old restic cannot read a current repository, and must not create one. Those that it can open keep working.
+        if let Err(error) = &opened
+            && error.fault == BackupFault::Missing
+            && let Some(found) = outdated()
+        {
+            let detail = format!("{}\n{found}", error.detail);
+            return Err(Error::new(BackupFault::NotInstalled, detail));
+        }
+        opened
     }
 
     /// Tells repositories apart without revealing their addresses.

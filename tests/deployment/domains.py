@@ -328,6 +328,7 @@ def later_host_pulls_a_private_image_and_serves_both_names(cluster):
     with websocket(cluster, cluster.hosts[2]):
         grow.join(cluster, four, cluster.desk, role="")
         wait_for("the missing Caddy", lambda: install in doctor(cluster))
+        assert "https://caddyserver.com/docs/install" in doctor(cluster)
         # Debian's package starts its own service.
         four.run("systemctl stop aurora-agent; mv caddy /usr/bin; systemctl unmask caddy; systemctl start caddy")
         four.run(f"{install}; systemctl start aurora-agent")

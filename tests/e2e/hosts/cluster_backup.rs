@@ -195,3 +195,21 @@ fn old_backups_expire() {
         "{left}"
     );
 }
+
+#[test]
+fn old_restic_is_named_and_keeps_a_repository_that_it_can_open() {
+    let Some((network, storage)) = Network::new().zip(Storage::new()) else {
+        return;
+    };
+    let host = storage.host(&network, "one", 1, "deb");
+    host.initialize();
+    assert!(!text(&host.run("aurora doctor")).contains("restic"));
+    host.ok(r#"rm /usr/sbin/restic
+        printf '%s\n' '#!/bin/sh' '[ "$1" = version ] || exec /run/shared/restic "$@"' \
+            'echo restic 0.12.1 compiled with go1.18.1 on linux/amd64' > /usr/sbin/restic
+        chmod 755 /usr/sbin/restic"#);
+    let found = "found restic 0.12.1, but 0.14 or later is needed";
+    await_problem(&host, found);
+    host.rejects(&SETUP.replace("/cluster", "/new"), found);
+    host.prints(SETUP, "Last backup:");
+}

@@ -1,4 +1,4 @@
-//! Problems in the configuration of this host's daemons.
+//! Problems in the configuration of this host's daemons, and in the programs that they run.
 
 use super::{DAEMON_DOWN, UNREACHABLE, critical, fetch};
 use crate::DaemonConfig;
@@ -6,7 +6,7 @@ use crate::session::Session;
 use crate::transport::local;
 use aurora_base::address::UrlParts;
 use aurora_base::secret::hide;
-use aurora_model::Severity;
+use aurora_model::{BackupFault, Severity};
 use aurora_thrift::api::Problem;
 use std::path::Path;
 
@@ -50,6 +50,18 @@ pub(super) fn notes(daemon: &DaemonConfig) -> impl Iterator<Item = Problem> {
         )
     });
     unchecked.into_iter().chain(changed)
+}
+
+/// Only a note, because this host may make no backups. Those that fail are problems.
+pub(super) fn outdated_restic() -> Option<Problem> {
+    let (detail, fault) = (aurora_restic::outdated()?, BackupFault::NotInstalled);
+    let summary = "restic on this host is too old for backups";
+    Some(critical(
+        "restic_outdated",
+        summary,
+        &detail,
+        fault.remedy(),
+    ))
 }
 
 fn first_local(uri: &str) -> Option<&str> {

@@ -61,6 +61,9 @@ pub(crate) fn doctor(session: &mut Session<'_, '_>, args: &Doctor) -> Outcome {
     problems.extend(found);
     problems.extend(configs.iter().flat_map(configuration::problems));
     notes.extend(configs.iter().flat_map(configuration::notes));
+    if !configs.is_empty() {
+        notes.extend(configuration::outdated_restic());
+    }
     notes.retain(|note| {
         !problems
             .iter()
