@@ -13,7 +13,7 @@
 //! `DelegateSubgroup=agent`, available since systemd 254) keeps its tasks within the unit. Any other agent that runs as
 //! root keeps them under the hierarchy's root, because systemd cannot restart it in a unit cgroup that has controllers
 //! enabled for its children. A parent cgroup must contain no processes, so an agent that may use only its own cgroup
-//! moves itself into a child; in a container, where that cgroup is the root, all processes are moved.
+//! moves itself into a child. In a delegated unit and at the root of a container, all processes are moved.
 //!
 //! cgroup v1 has one hierarchy per controller. The cpu, memory, pids and freezer hierarchies are used if they are
 //! mounted and writable.

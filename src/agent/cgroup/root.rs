@@ -14,7 +14,7 @@ use thiserror::Error;
 const OWN_LEAF: &str = "agent";
 /// Longest name that file systems allow, without the prefix.
 const NAME_BYTES_MAX: usize = 250;
-/// Maximum attempts to move all processes of a container, where new ones may keep appearing.
+/// Maximum attempts to move all processes of a cgroup, where new ones may keep appearing.
 const MOVES_MAX: u32 = 20;
 
 /// The reason cgroups are unavailable.
@@ -91,6 +91,12 @@ impl Cgroups {
         TaskCgroup::new(self.version, self.parents.iter().map(directory).collect())
     }
 
+    /// Counts the tasks that the limits of the agent's unit do not cover, because they started before its delegation.
+    pub(crate) fn count_outside_unit(&self) -> usize {
+        let entries = self.earlier.iter().flat_map(fs::read_dir).flatten();
+        entries.flatten().filter(|it| it.path().is_dir()).count()
+    }
+
     /// Describes the version, controllers and path for the log.
     pub fn describe(&self) -> String {
         let names: Vec<&str> = self.parents.keys().map(|it| it.name()).collect();
@@ -156,11 +162,22 @@ fn open_v2(hierarchy: &Hierarchy, own: &str, subtree: &Path) -> Result<Cgroups, 
     }
     let own = hierarchy.own_cgroup(own);
     let first = top.join(subtree);
+    let is_in_leaf = own.as_ref().is_some_and(|it| it.ends_with(OWN_LEAF));
     if let Some(given) = own.as_deref().and_then(delegated) {
         let parent = given.join(subtree);
-        // On failure, try the other locations.
-        if create_v2(given, subtree).is_ok() {
-            return Ok(of_v2(parent, Some(first).filter(|it| it.is_dir())));
+        let created = match create_v2(given, subtree) {
+            // An agent without `DelegateSubgroup=` has left processes in the unit's cgroup, such as the forwarder.
+            Err(error) if error.kind() == io::ErrorKind::ResourceBusy && is_in_leaf => {
+                create_v2_after_moving_all(given, subtree)
+            }
+            other => other,
+        };
+        match created {
+            Ok(()) => return Ok(of_v2(parent, Some(first).filter(|it| it.is_dir()))),
+            Err(error) => log::warn!(
+                "cannot create {}, so the limits of that unit may not cover tasks: {error}",
+                parent.display()
+            ),
         }
     }
     let own = own.map(without_leaf);
@@ -177,7 +194,7 @@ fn open_v2(hierarchy: &Hierarchy, own: &str, subtree: &Path) -> Result<Cgroups, 
         (Err(CgroupError::Create { source, .. }), _)
             if source.kind() == io::ErrorKind::ResourceBusy =>
         {
-            create_v2_in_container(top, subtree).map_err(create_error(&first))?;
+            create_v2_after_moving_all(top, subtree).map_err(create_error(&first))?;
             first
         }
         (Err(error), _) => return Err(error),
@@ -249,8 +266,8 @@ fn create_v2_below_self(own: &Path, subtree: &Path) -> io::Result<()> {
     create_v2(own, subtree)
 }
 
-/// Creates `subtree` at the root of a container, after moving all its processes into a leaf.
-fn create_v2_in_container(top: &Path, subtree: &Path) -> io::Result<()> {
+/// Creates `subtree` in the cgroup of a container or a unit, after moving all its processes into a leaf.
+fn create_v2_after_moving_all(top: &Path, subtree: &Path) -> io::Result<()> {
     let leaf = top.join(OWN_LEAF);
     create_cgroup(&leaf)?;
     for _ in 0..MOVES_MAX {
@@ -426,5 +443,6 @@ mod tests {
             .collect();
         assert_eq!(names, [Some("t-new".to_owned()), Some("t-old".to_owned())]);
         assert!(groups.leftovers().iter().all(TaskCgroup::exists));
+        assert_eq!(groups.count_outside_unit(), 1);
     }
 }

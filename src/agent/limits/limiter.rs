@@ -164,6 +164,11 @@ impl Limiter {
         let cgroups = match cgroups {
             Some(Ok(cgroups)) => {
                 log::info!("using cgroups: {}", cgroups.describe());
+                if let count @ 1.. = cgroups.count_outside_unit() {
+                    log::warn!(
+                        "tasks outside the limits of the agent's unit until they restart: {count}"
+                    );
+                }
                 Some(cgroups)
             }
             Some(Err(reason)) => {
