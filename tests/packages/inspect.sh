@@ -82,8 +82,8 @@ else
     check "shellcheck: scripts" shellcheck -S warning -e SC1090,SC1091,SC2034,SC2069,SC2154 packaging/build \
         packaging/generate packaging/install packaging/repo packaging/bin/* packaging/init.d/aurora-* debian/*.p* \
         tests/packages/*.sh tests/deployment/run tests/deployment/prepare tests/vm/kernel tests/run \
-        tests/runner/*.sh tests/runner/programs debian/*.sh packaging/client.sh tests/platforms/*.sh tests/vm/debian11 \
-        tests/runner/debian-tree
+        tests/runner/*.sh tests/runner/programs debian/*.sh packaging/client.sh tests/platforms/*.sh tests/vm/debian* \
+        tests/vm/acceleration tests/runner/debian-tree
 fi
 variables() {
     # shellcheck disable=SC2013

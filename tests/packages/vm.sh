@@ -53,14 +53,7 @@ ln -s ../aurora-test.service "$tree/etc/systemd/system/multi-user.target.wants/a
 (cd "$tree" && find . -xdev | cpio --quiet -o -H newc) > "$work/initrd"
 rm -rf "$tree"
 
-# Some hosts have a /dev/kvm that cannot boot a kernel, so skip KVM if there is no output within a few seconds.
-# Emulate only one CPU: several can block each other for minutes on a loaded host.
-how="-accel tcg -cpu max -smp 1"
-if [ -w /dev/kvm ]; then
-    timeout 10 qemu-system-x86_64 -accel kvm -cpu host -m 256 -nodefaults -no-reboot -display none -serial stdio \
-        -kernel "$vmlinuz" -append "console=ttyS0 panic=-1" < /dev/null > "$work/kvm.log" 2>&1
-    grep -a -q 'Linux version' "$work/kvm.log" && how="-accel kvm -cpu host -smp 2"
-fi
+how=$(sh tests/vm/acceleration "$vmlinuz")
 echo "guest: $how"
 # shellcheck disable=SC2086
 timeout "$limit" qemu-system-x86_64 $how -m 3072 -nodefaults -no-reboot -display none -serial stdio \

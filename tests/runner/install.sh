@@ -132,7 +132,7 @@ if for_any web; then need node:nodejs npm:npm chromium:chromium; fi
 if for_any vm; then need qemu-system-x86_64:qemu-system-x86 cpio:cpio; fi
 if for_any platforms; then need /usr/bin/python3:python3; fi
 if for_any platforms vm && [ "${AURORA_LONG:-0}" = 1 ]; then
-    need dh:debhelper patchelf:patchelf mmdebstrap:mmdebstrap apt-ftparchive:apt-utils gpg:gnupg
+    need dh:debhelper patchelf:patchelf mmdebstrap:mmdebstrap apt-ftparchive:apt-utils gpg:gnupg mke2fs:e2fsprogs
 fi
 if for_any deployment; then need dh:debhelper iptables:iptables pebble:pebble; fi
 if for_any workloads; then

@@ -227,14 +227,16 @@ def platforms() -> Iterator[Job]:
 
 
 def vm() -> Iterator[Job]:
-    """The agent's tests in a virtual machine that has only cgroup v2, and the packages on an older distribution."""
+    """The agent's tests in a virtual machine that has only cgroup v2, and the packages on other releases of Debian."""
     require_download(WORK / "vm/kernel", "a kernel")
     yield Job("vm", "cgroup v2", ["sh", "tests/vm/run"], "libtest")
     if is_long() and can_run_old_linux():
         job = Job("vm", "Debian 11", ["sh", "tests/vm/debian11", PORTABLE], "lines", after=[portable_packages()])
         yield with_toolchain(job, "cross/zig")
+        command = ["sh", "tests/vm/debian13", str(WORK / "deployment/packages/srv/packages/current")]
+        yield Job("vm", "Debian 13", command, "lines", after=[host_packages()])
     elif is_long():
-        yield skipped("vm", "Debian 11", "needs root on x86-64")
+        yield skipped("vm", "Debian 11 and 13", "needs root on x86-64")
 
 
 def web() -> Iterator[Job]:
