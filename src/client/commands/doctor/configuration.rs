@@ -35,7 +35,11 @@ pub(super) fn notes(daemon: &DaemonConfig) -> impl Iterator<Item = Problem> {
     let unreadable = daemon.unreadable.first();
     let unreadable = unreadable.map(|it| format!("you cannot read {}", it.display()));
     let unchecked = daemon.unchecked.clone().or(unreadable).map(|detail| {
-        let (state, remedy) = ("was not checked", "Run this command with sudo.");
+        let remedy = match daemon.unchecked {
+            Some(_) => "Run this command with sudo in a terminal, not from a confined service.",
+            None => "Run this command with sudo.",
+        };
+        let state = "was not checked";
         warning(daemon, "config_unchecked", state, &detail, remedy)
     });
     let changed = daemon.changed.as_ref().map(|file| {
@@ -56,12 +60,10 @@ pub(super) fn notes(daemon: &DaemonConfig) -> impl Iterator<Item = Problem> {
 pub(super) fn outdated_restic() -> Option<Problem> {
     let (detail, fault) = (aurora_restic::outdated()?, BackupFault::NotInstalled);
     let summary = "restic on this host is too old for backups";
-    Some(critical(
-        "restic_outdated",
-        summary,
-        &detail,
-        fault.remedy(),
-    ))
+    Some(Problem {
+        severity: Some(Severity::Warning.name().to_owned()),
+        ..critical("restic_outdated", summary, &detail, fault.remedy())
+    })
 }
 
 fn first_local(uri: &str) -> Option<&str> {
