@@ -413,6 +413,9 @@ fi
 - aurora quickstart states its limits once, and runs tasks without isolation where user namespaces are restricted
 - Clearer messages for sendmail, overlapping cron runs, missing variables and starting tasks. Secrets of one or two
   bytes are not masked
+- aurora doctor does not blame the configuration if a confined monit cannot check it
+- DelegateSubgroup=agent takes effect without a reboot
+- aurora doctor and failed backups name a restic older than 0.14
 
 * Wed Dec 30 2026 The Aurora developers <aurora@aurora.invalid> - 0.7.0-1
 - Backups with restic: Data(backup=Backup(...)) and aurora data restore for data; aurora backup setup and backup
