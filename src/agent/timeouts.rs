@@ -10,6 +10,8 @@ pub(crate) const WORK_DIR_LOCK_RETRY_DELAY: Duration = Duration::from_millis(100
 pub(crate) const KILL_ALL_SLACK: Duration = WITHDRAWAL.saturating_add(Duration::from_secs(10));
 /// How long tasks with data keep running while the others stop. `stop-tasks-at-shutdown` and `end-tasks` allow for it.
 pub(crate) const DATA_CLIENTS_STOP: Duration = Duration::from_secs(30);
+/// The part of that after which websites with data stop, so that a slow task leaves them time to use their database.
+pub(crate) const DATALESS_STOP: Duration = Duration::from_secs(20);
 pub(crate) const KILL_ALL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Covers a reconnect or a failover. It is short because the whole cluster may be shutting down.
 pub(crate) const SHUTDOWN_ACKNOWLEDGEMENT: Duration = Duration::from_secs(5);
@@ -80,6 +82,7 @@ pub(crate) const EARLY_MEMORY_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) const DISK_SPACE_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval while space is ample. A failed write is detected immediately in any case.
 pub(crate) const AMPLE_DISK_SPACE_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const FULL_DISK_SCAN_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) const DISK_SCAN_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Minimum period for a CPU average: `/proc` counts in hundredths of a second.
 pub(crate) const CPU_SAMPLE_PERIOD_MIN: Duration = Duration::from_secs(1);

@@ -15,6 +15,7 @@ use super::watch::Watch;
 use super::{container, data_access, launch, limits, lingering};
 use crate::settings::Settings;
 use crate::timeouts;
+use crate::wakeup::Wakeup;
 use async_channel::Receiver;
 use aurora_base::clock::{self, Timestamp};
 use aurora_base::sync::Mutex;
@@ -109,8 +110,13 @@ impl TaskHost {
         let starts = self.shared.limiter.sampled_starts();
         let memory = limits::watch_memory(weak(), starts, config.memory_interval);
         rt::spawn("memory", memory).detach();
-        rt::spawn("disk", limits::watch_disk(weak(), config.disk_interval)).detach();
-        rt::spawn("room", limits::watch_disk_space(weak())).detach();
+        let full = Wakeup::default();
+        rt::spawn(
+            "disk",
+            limits::watch_disk(weak(), full.clone(), config.disk_interval),
+        )
+        .detach();
+        rt::spawn("room", limits::watch_disk_space(weak(), full)).detach();
         rt::spawn("strays", limits::remove_strays(self.shared.clone())).detach();
     }
 

@@ -76,8 +76,8 @@ fn memory_delay(age: Duration, interval: Duration) -> Duration {
     (age / 2).max(timeouts::EARLY_MEMORY_INTERVAL).min(interval)
 }
 
-/// Checks free disk space until the host is closed.
-pub(super) async fn watch_disk_space(shared: Weak<Shared>) {
+/// Checks free disk space until the host is closed, and signals `full` while there is none.
+pub(super) async fn watch_disk_space(shared: Weak<Shared>, full: Wakeup) {
     let mut interval = timeouts::DISK_SPACE_INTERVAL;
     loop {
         rt::tick(interval).await;
@@ -98,17 +98,21 @@ pub(super) async fn watch_disk_space(shared: Weak<Shared>) {
         };
         if !has_space {
             host.request_cleanup();
+            full.signal();
         }
     }
 }
 
-/// Checks the size of each sandbox in turn, until the host is closed.
-pub(super) async fn watch_disk(shared: Weak<Shared>, interval: Duration) {
+/// Checks the size of each sandbox in turn, until the host is closed. A `full` disk shortens the interval.
+pub(super) async fn watch_disk(shared: Weak<Shared>, full: Wakeup, interval: Duration) {
     if interval.is_zero() {
         return;
     }
     loop {
-        rt::sleep(interval).await;
+        let shortest = interval.min(timeouts::FULL_DISK_SCAN_INTERVAL);
+        rt::sleep(shortest).await;
+        let rest = interval.saturating_sub(shortest);
+        rt::timeout(rest, full.wait()).await.unwrap_or_default();
         let Some(tasks) = shared.upgrade().map(|host| host.limiter.tasks()) else {
             return;
         };

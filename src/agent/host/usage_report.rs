@@ -99,5 +99,5 @@ fn largest_task(shared: &Shared, disk: &DiskSpace) -> Option<TaskFiles> {
     // A small task is not worth a look, even if the others are smaller.
     tasks
         .max_by_key(size)
-        .filter(|it| size(it) > disk.low_bytes() / 10)
+        .filter(|it| size(it) > disk.low_bytes() / 2)
 }

@@ -86,10 +86,11 @@ impl Footprint {
         })
     }
 
-    /// Adds the deleted files on `disk` that these processes have open. Blocks.
+    /// Adds the deleted files on `disk` that these processes have open or mapped. Blocks.
     pub(super) fn add_deleted(&mut self, pids: impl Iterator<Item = i32>, disk: &DiskSpace) {
         let mut seen = BTreeSet::new();
-        let descriptors = pids.flat_map(|pid| fs::read_dir(format!("/proc/{pid}/fd")));
+        let lists = pids.flat_map(|pid| ["fd", "map_files"].map(|it| format!("/proc/{pid}/{it}")));
+        let descriptors = lists.flat_map(fs::read_dir);
         for path in descriptors.flatten().flatten().map(|it| it.path()) {
             // ORDER: following the link of any other file could hang on a dead network mount.
             let target = fs::read_link(&path).unwrap_or_default();

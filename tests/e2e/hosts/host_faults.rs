@@ -168,6 +168,17 @@ fn task_that_fills_the_disk_unseen_is_stopped() {
         4,
     );
     assert_has(&output, &["94 MB of deleted files open"]);
+    // Python's own mmap keeps a descriptor.
+    let map = "import ctypes, os, time; ctypes.CDLL(None).mmap(0, 4096, 1, 1, 3, 0); os.close(3); time.sleep(600)";
+    let output = deploy(
+        "mapped",
+        "Job",
+        &format!(
+            "exec 3<> gone; rm gone; (sleep 3; head -c 94M /dev/zero) >&3 & exec python3 -c \"{map}\""
+        ),
+        4,
+    );
+    assert_has(&output, &["94 MB of deleted files open"]);
     let of_full = tasks_with_retries(&world)
         .into_iter()
         .filter(|it| job_of(it) == "full");
