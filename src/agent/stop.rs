@@ -99,6 +99,8 @@ async fn kill_all(host: &TaskHost, timeout: Duration) {
         };
         if elapsed >= timeouts::DATA_CLIENTS_STOP {
             due = StopGroup::Database;
+        } else if elapsed >= timeouts::DATALESS_STOP {
+            due = due.max(StopGroup::WithData);
         }
         if elapsed > timeouts::DATA_CLIENTS_STOP + timeout {
             return log::error!("{} tasks did not exit within {elapsed:?}", alive.len());

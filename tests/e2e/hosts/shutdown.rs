@@ -8,6 +8,15 @@ use nix::unistd::Pid;
 
 #[test]
 fn database_stops_after_the_jobs_that_may_use_it() {
+    assert_eq!(stop_order(2), "worker\nsite\ndb\n");
+}
+
+#[test]
+fn slow_job_delays_the_others_but_keeps_their_order() {
+    assert_eq!(stop_order(38), "site\ndb\nworker\n");
+}
+
+fn stop_order(worker_secs: u32) -> String {
     let mut world = started("shutdown-order");
     let source = format!(
         r#"
@@ -18,7 +27,8 @@ def job(name, seconds, **fields):
   return Service(role='{role}', name=name, command=script + 'while :; do sleep 0.1; done', **fields,
                  update_config=UpdateConfig(watch_secs=1))
 jobs = [job('db', 0, data=Data('db'), expose=Expose('sql', {port})),
-        job('site', 1, data=Data('uploads'), expose=Expose('http', {site}, check='/')), job('worker', 2)]"#,
+        job('site', 1, data=Data('uploads'), expose=Expose('http', {site}, check='/')),
+        job('worker', {worker_secs}, stop_timeout_secs=60)]"#,
         log = world.path("stopped").display(),
         role = role(),
         port = free_port(),
@@ -35,5 +45,5 @@ jobs = [job('db', 0, data=Data('db'), expose=Expose('sql', {port})),
     agent.wait().unwrap();
     scheduler.kill().unwrap();
     scheduler.wait().unwrap();
-    assert_eq!(read(&world, "stopped"), "worker\nsite\ndb\n");
+    read(&world, "stopped")
 }
