@@ -222,7 +222,7 @@ def visitor_cannot_forge_headers(cluster):
     cluster.desk.write("/srv/echo.aurora", ECHO_JOB)
     cluster.desk.run("aurora deploy /srv/echo.aurora", "blog")
     forged = ["X_Forwarded_For", "x-forwarded_HOST", "X.Real.IP", "X~Forwarded~Proto", "X*Real*IP", "X-Forwarded-Ssl"]
-    forged += ["SCRIPT_NAME", "Remote_User", "Content_Length", "Forwarded", "Proxy"]
+    forged += ["SCRIPT_NAME", "Remote_User", "Content_Length", "Forwarded", "Proxy", "Client-IP", "X-Script-Name"]
     kept = ["Api_key", "X_api_token", "X-Amz-Meta-A.b", "X-Forwarded-User"]
     headers = dict.fromkeys(forged + kept, "chosen")
     status, text = wait_for("the name", lambda: fetch(cluster, cluster.desk, ECHO, headers=headers))

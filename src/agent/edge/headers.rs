@@ -16,12 +16,17 @@ const OWN: [&str; 8] = [
 ];
 
 /// Removed in every spelling.
-const FORBIDDEN: [&str; 25] = [
+const FORBIDDEN: [&str; 30] = [
     // Servers take these in place of the edge's headers.
+    "Client-IP",
     "Forwarded",
+    "X-Client-IP",
+    "X-Forwarded-Prefix",
     "X-Forwarded-Protocol",
     "X-Forwarded-Scheme",
+    "X-Forwarded-Server",
     "X-Forwarded-Ssl",
+    "X-Script-Name",
     // As `HTTP_PROXY`, it would redirect the application's own requests.
     "Proxy",
     // The variables of RFC 3875, and those that common servers add.
