@@ -106,9 +106,7 @@ impl SupportMonitor {
         };
         add(
             Capability::Isolation,
-            format!(
-                "cannot isolate tasks, which needs Linux 5.12: {error}. {need}, or set isolate=False"
-            ),
+            format!("cannot isolate tasks: {error}. {need}, or set isolate=False"),
         );
         if let Err(error) = run_probe(executor, root::PROBE_VIEW, tasks_dir) {
             add(

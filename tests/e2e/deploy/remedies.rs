@@ -57,7 +57,10 @@ fn sendmail_needs_setuid_rather_than_paths() {
         output.contains("isolate=False, setuid=True") && !output.contains("paths="),
         "{output}"
     );
-    let error = "echo postdrop: warning: mail_queue_enter: Permission denied; exit 1";
-    let output = failure(&world, &format!("isolate=False, command='{error}'"));
+    let error = "echo postdrop: warning: mail_queue_enter: Permission denied; sleep 600";
+    let output = failure(
+        &world,
+        &format!("isolate=False, timeout_secs=2, command='{error}'"),
+    );
     assert_has(&output, &["isolate=False, setuid=True"]);
 }

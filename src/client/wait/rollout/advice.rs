@@ -70,7 +70,12 @@ impl Evidence<'_> {
 
     fn lacks_variable(&self) -> bool {
         let is_key_error = self.mentions(&["os.environ["]) && self.mentions(&["keyerror"]);
-        is_key_error || self.mentions(&["unbound variable"])
+        is_key_error
+            || self.mentions(&[
+                "unbound variable",
+                ": parameter not set",
+                ": parameter null or not set",
+            ])
     }
 }
 
@@ -94,6 +99,21 @@ const RULES: &[Rule] = &[
     Rule {
         applies: |it| it.reports(failure_text::DISK_LIMIT),
         remedy: "Raise the limit, as in disk='2GB', or keep large files in a data directory.",
+    },
+    // Postfix retries forever, so this precedes the timeout.
+    Rule {
+        applies: |it| {
+            let mut words = it.output.split([' ', '\n', '"', '\'', ':', '(', ')']);
+            let names_queue = words.any(|word| Isolation::is_mail_queue(Path::new(word)));
+            it.runtime.has_no_new_privileges == Some(true)
+                && (names_queue || it.mentions(&["postdrop: "]))
+        },
+        remedy: failure_text::MAIL_REMEDY,
+    },
+    Rule {
+        applies: |it| it.failed_with(&["sendmail: no such file", "sendmail: command not found"]),
+        remedy: "Send the mail by SMTP. To run sendmail, the host needs a mail server, and the job isolate=False, \
+                 setuid=True.",
     },
     Rule {
         applies: |it| it.reports(failure_text::TIMED_OUT),
@@ -143,15 +163,6 @@ const RULES: &[Rule] = &[
         },
         remedy: "If that host name is meant to be another job, give that job expose=PORT, and connect to \
                  localhost:PORT.",
-    },
-    Rule {
-        applies: |it| {
-            let mut words = it.output.split([' ', '\n', '"', '\'', ':', '(', ')']);
-            let names_queue = words.any(|word| Isolation::is_mail_queue(Path::new(word)));
-            it.runtime.has_no_new_privileges == Some(true)
-                && (names_queue || it.mentions(&["postdrop: "]))
-        },
-        remedy: failure_text::MAIL_REMEDY,
     },
     Rule {
         applies: |it| it.mentions(&["sudo: "]),
@@ -400,6 +411,8 @@ mod tests {
             ("", Some(126), "permission denied", "chmod +x"),
             ("", Some(127), "sh: 1: serve: not found", "./serve"),
             ("", Some(127), "./serve: no such file", "uploads no files"),
+            ("", Some(127), "key: parameter null or not set", "env="),
+            ("", Some(127), "/usr/sbin/sendmail: no such file", "SMTP"),
             ("any wording", None, "", "--timeout"),
             ("Failed health check! 500", None, "", "health_check_config"),
             ("Task timed out after 1s", None, "", "timeout_secs"),
