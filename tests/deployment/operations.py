@@ -73,7 +73,8 @@ def events_keep_their_actor_after_the_failover(cluster):
     for task in cluster.tasks("web", "RUNNING").values():
         created, running = task["taskEvents"][0], task["taskEvents"][-1]
         assert (created["cause"], created["actor"], running["cause"]) == ("CREATE_JOB", "shop", "AGENT_REPORT"), task
-    assert "feature level" in cluster.follower().run("sudo aurora-log raise-level")
+    # If monit has noticed the kill too, it restarts the former leader once more.
+    wait_for("the level", lambda: "feature level" in cluster.follower().run("sudo aurora-log raise-level"))
 
 
 def database_host_reboots(cluster):
