@@ -415,7 +415,7 @@ fn ports_of_builds_and_runs_are_closed() {
 
     succeed(&world, &["stop", "web"]);
     wait("the service to stop", || {
-        TcpListener::bind("[::]:8000").is_ok()
+        TcpStream::connect("127.0.0.1:8000").is_err()
     });
     let run = format!("{hold} $PORT 8000");
     check(&["run", "web", "--", "sh", "-c", &run], &[false, false]);
