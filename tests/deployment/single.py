@@ -7,12 +7,12 @@ from hosts import CURL_AS_ROOT, PROJECT, documented, shell, wait_for
 
 EXAMPLE = "/usr/share/doc/aurora-tools/examples/hello_world.aurora"
 STOP_ORDER_JOBS = """edition = 2
-def job(name, seconds, **fields):
-  command = "trap 'sleep %d; echo %s >> /srv/stopped; exit' TERM; " % (seconds, name)
+def job(name, seconds, last_request='curl -sf localhost:5433', **fields):
+  command = "trap 'sleep %d; %s && echo %s >> /srv/stopped; exit' TERM; " % (seconds, last_request, name)
   command += 'python3 -m http.server $PORT & wait' if 'expose' in fields else 'sleep infinity & wait'
   return Service(role='nobody', name=name, command=command, paths=['/srv/stopped'], **fields,
                  update_config=UpdateConfig(watch_secs=1))
-jobs = [job('db', 0, data=Data('db'), expose=Expose('sql', 5433)),
+jobs = [job('db', 0, 'true', data=Data('db'), expose=Expose('sql', 5433)),
         job('site', 2, data=Data('uploads'), expose=8009), job('worker', 3)]
 """
 
