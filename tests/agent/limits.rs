@@ -523,12 +523,17 @@ fn processes_have_rlimits_and_a_minimal_environment() {
     let lines: Vec<&str> = output.lines().collect();
     // The hard limits prevent raising them again.
     assert_eq!(lines[..6], ["321", "4321", "0", "321", "4321", "0"]);
-    // The shell adds its own variables, and the host may have more locale variables.
+    // The shell adds its own variables, and the names of the locale variables depend on the host.
+    assert!(
+        ["LANG", "LC_ALL", "LC_CTYPE"]
+            .iter()
+            .any(|it| lines.contains(it))
+    );
     let other = |it: &&&str| {
-        ["OLDPWD", "PWD", "SHLVL", "_", "LANGUAGE"].contains(*it) || it.starts_with("LC_")
+        ["OLDPWD", "PWD", "SHLVL", "_", "LANG", "LANGUAGE"].contains(*it) || it.starts_with("LC_")
     };
     let given: Vec<_> = lines[6..].iter().filter(|it| !other(it)).collect();
-    assert_eq!(given, [&"HOME", &"LANG", &"LOGNAME", &"PATH", &"USER"]);
+    assert_eq!(given, [&"HOME", &"LOGNAME", &"PATH", &"USER"]);
 }
 
 #[test]

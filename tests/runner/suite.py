@@ -5,6 +5,7 @@ It first builds and installs, side by side, and then runs the tests of all stage
 
 import math
 import os
+import resource
 import signal
 import sys
 import time
@@ -153,6 +154,12 @@ def run_tests(options: Options, results: Results, deadline: float, progress: Pro
         results.record_not_started(job)
 
 
+def raise_open_files_limit() -> None:
+    """A login has a soft limit of 1024, which is too low for the tests with hundreds of hosts."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, 16384)), hard))
+
+
 def main() -> int:
     options = parse(sys.argv[1:])
     is_comparing_builds = options.is_release_check and "packages" in options.stages
@@ -160,6 +167,7 @@ def main() -> int:
         usage_error("the release check compares the binaries with a build of the last commit: commit your changes")
     for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
         signal.signal(number, lambda *_: sys.exit(130))
+    raise_open_files_limit()
     rmtree(WORK / "logs", ignore_errors=True)
     WORK.mkdir(parents=True, exist_ok=True)
     results, deadline = Results(WORK), time.monotonic() + options.minutes * 60

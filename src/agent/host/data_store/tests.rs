@@ -315,6 +315,10 @@ fn survey_adopts_a_directory_and_advances_it_while_its_task_runs() {
 
 #[test]
 fn user_of_a_docker_image_shares_only_data_that_is_closed_to_the_host() {
+    // Without root, all data is closed.
+    if !require_root() {
+        return;
+    }
     let fixture = Fixture::new();
     let run_as_image_user = |task: &str| {
         fs::create_dir(fixture.path(task)).unwrap();
