@@ -61,6 +61,8 @@ fn agent_offers_its_host_and_stops_on_shutdown() {
         let (trigger, stop) = Shutdown::new();
         let mut own = options(&dir, scheduler, any());
         own.drain = drain.clone();
+        // The agents of other tests bind their link ports in the usual range, which would reduce the offer.
+        own.resources = parse_resources("cpus:2;mem:512;disk:100;ports:[30990-30999]").unwrap();
         let agent = rt::spawn("agent", run(own, stop, |_| {}));
         let event = rt::timeout(TIMEOUT, events.recv()).await.unwrap().unwrap();
         let DriverEvent::AgentUp { offer, tasks } = event else {
