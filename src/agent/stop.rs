@@ -77,10 +77,15 @@ impl StopGroup {
     }
 }
 
+/// Those of MySQL, PostgreSQL, Redis and MongoDB.
+const DATABASE_PORTS: [u16; 4] = [3306, 5432, 6379, 27017];
+
 fn is_website(port: &ExposedPort) -> bool {
     // An image's port is not known to speak HTTP. Without a target, `http` is also the default name of any other port.
     let is_named = port.target.is_some() && port.name == "http";
-    port.speaks_http() || port.is_public || is_named || port.target == Some(80)
+    let is_public_site =
+        port.is_public && !DATABASE_PORTS.contains(&port.target.unwrap_or(port.port));
+    port.speaks_http() || is_public_site || is_named || port.target == Some(80)
 }
 
 /// Kills all tasks, including those that arrive in the meantime, and waits until they have exited. Even the last group
@@ -138,6 +143,7 @@ mod tests {
             ("http", Some(3000), false, true),
             ("port3000", Some(3000), true, true),
             ("port3306", Some(3306), false, false),
+            ("port5432", Some(5432), true, false),
             ("http", None, false, false),
         ] {
             let port = ExposedPort {
