@@ -122,7 +122,10 @@ impl Footprint {
         let is_cause =
             |excess: u64, free: u64| is_cause_of_shortage(excess, free, disk.total_bytes);
         let reservation = format::bytes(reserved);
-        let excess_entries = self.entries.saturating_sub(reserved / SMALL_FILE_BYTES);
+        // Uncapped, a quarter of an ext4 disk would cover all its inodes. Files with content are always covered.
+        let covered = (reserved / SMALL_FILE_BYTES).min(disk.total_inodes / 2);
+        let with_content = self.bytes.min(reserved) / SMALL_FILE_BYTES;
+        let excess_entries = self.entries.saturating_sub(covered.max(with_content));
         if is_cause(disk.inode_bytes(excess_entries), disk.free_inode_bytes()) {
             return Some(format!(
                 "The host's disk has almost no inodes left, and this task has {} files and directories, far more than \
@@ -195,6 +198,16 @@ mod tests {
         assert!(check(task(9 * GB, 0), disk(1, 900_000)).contains("deleted files open"));
         // A task at its limit survives on a disk that something else has filled.
         assert_eq!(check(task(GB / 4, 260_000), disk(0, 0)), "");
+        for (bytes, is_stopped) in [(0, true), (8 * GB, false)] {
+            let large = Footprint {
+                bytes,
+                ..task(0, 1_990_000)
+            };
+            assert_eq!(
+                large.check_shortage(&disk(20, 0), 10 * GB).is_some(),
+                is_stopped
+            );
+        }
         let without_inodes = DiskSpace {
             total_inodes: 0,
             ..disk(20, 0)
