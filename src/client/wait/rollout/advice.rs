@@ -105,13 +105,20 @@ const RULES: &[Rule] = &[
         applies: |it| {
             let mut words = it.output.split([' ', '\n', '"', '\'', ':', '(', ')']);
             let names_queue = words.any(|word| Isolation::is_mail_queue(Path::new(word)));
+            let is_denied = it.mentions(&["permission denied", "read-only", "no such file"]);
             it.runtime.has_no_new_privileges == Some(true)
-                && (names_queue || it.mentions(&["postdrop: "]))
+                && (names_queue && is_denied || it.mentions(&["postdrop: "]))
         },
         remedy: failure_text::MAIL_REMEDY,
     },
     Rule {
-        applies: |it| it.failed_with(&["sendmail: no such file", "sendmail: command not found"]),
+        applies: |it| {
+            it.failed_with(&[
+                "sendmail: no such file",
+                "sendmail: command not found",
+                "sendmail: not found",
+            ])
+        },
         remedy: "Send the mail by SMTP. To run sendmail, the host needs a mail server, and the job isolate=False, \
                  setuid=True.",
     },
@@ -413,6 +420,7 @@ mod tests {
             ("", Some(127), "./serve: no such file", "uploads no files"),
             ("", Some(127), "key: parameter null or not set", "env="),
             ("", Some(127), "/usr/sbin/sendmail: no such file", "SMTP"),
+            ("", Some(127), "sh: 1: sendmail: not found", "SMTP"),
             ("any wording", None, "", "--timeout"),
             ("Failed health check! 500", None, "", "health_check_config"),
             ("Task timed out after 1s", None, "", "timeout_secs"),
