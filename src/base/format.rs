@@ -82,6 +82,33 @@ pub fn decimal(value: f64) -> String {
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
+/// Formats events per second, or per minute if they are rare: `12.5/s`, `3/min`.
+pub fn rate(per_second: f64) -> String {
+    let (value, unit) = if per_second < 1.0 {
+        (per_second * 60.0, "min")
+    } else {
+        (per_second, "s")
+    };
+    let digits = if value < 100.0 { 10.0 } else { 1.0 };
+    format!("{}/{unit}", decimal((value * digits).round() / digits))
+}
+
+/// Formats a share. Only none of the whole is `0%`, and only all of it `100%`.
+pub fn percent(part: u64, whole: u64) -> String {
+    let percent = 100.0 * part as f64 / whole.max(1) as f64;
+    if part > 0 && percent < 1.0 {
+        return "<1%".to_owned();
+    }
+    format!(
+        "{}%",
+        if part < whole {
+            percent.round().min(99.0)
+        } else {
+            percent
+        }
+    )
+}
+
 /// Lists inclusive ranges: `0-3, 7`.
 pub fn range_list(ranges: impl IntoIterator<Item = (u32, u32)>) -> String {
     let show = |(first, last): (u32, u32)| {
