@@ -151,6 +151,11 @@ groups:
         annotations:
           summary: "{{ $labels.subject }} could not be started or deployed again"
           description: *doctor
+      - alert: AuroraRequestsFailing
+        expr: max without (instance) (aurora_problem{kind="requests_failing"})
+        annotations:
+          summary: "{{ $labels.subject }} fails its HTTP requests"
+          description: *doctor
       - alert: AuroraNotSpread
         expr: max without (instance) (aurora_problem{kind="not_spread"})
         annotations:

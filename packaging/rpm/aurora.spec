@@ -403,6 +403,11 @@ fi
 %changelog
 * Sun Jan 03 2027 The Aurora developers <aurora@aurora.invalid> - 0.8.0-1
 - Feature level 8
+- aurora status, the job page and /metrics show HTTP requests. A service that fails them is a problem. A version on
+  which nothing succeeds is rolled back even on a quiet site, and a deploy prints what its watch saw
+- Probes of a job with a domain look like visitors. A deploy fails if a service that it changed has failed by its end
+- Downloads and uploads finish after a switch. Open streams no longer prolong an update that stops first
+- A warning that becomes critical notifies again
 - A service stays spread after a reboot of all hosts. aurora status and aurora doctor report one whose instances all
   run on one host
 - The edge removes other spellings of its headers, and CGI variable names. It no longer repeats a request that crashed

@@ -92,6 +92,7 @@ fn is_website(port: &ExposedPort) -> bool {
 /// gets all of `timeout`.
 async fn kill_all(host: &TaskHost, timeout: Duration) {
     let started = clock::now();
+    host.exposed_tasks().skip_transfers();
     let groups = stop_groups(host).await;
     let group_of = |task: &TaskId| groups.get(task).copied().unwrap_or(StopGroup::WithoutData);
     let mut killed = BTreeSet::new();

@@ -90,6 +90,8 @@ pub(crate) const CPU_SAMPLE_PERIOD_MIN: Duration = Duration::from_secs(1);
 pub(crate) const IDLE_SAMPLE_AGE_MAX: Duration = Duration::from_secs(170);
 /// Delay from a change to its report. It batches changes, and lets a new task finish starting.
 pub(crate) const USAGE_REPORT_DELAY: Duration = Duration::from_secs(2);
+/// The same after a forwarded request. It bounds how often a busy host reports.
+pub(crate) const REQUESTS_REPORT_DELAY: Duration = Duration::from_secs(9);
 /// Interval between checks while no task terminates.
 pub(crate) const SANDBOX_GC_INTERVAL: Duration = Duration::from_secs(60);
 /// Age up to which a directory counts as recent, so that an overnight failure can be investigated in the morning.
@@ -243,6 +245,9 @@ pub(crate) const FORWARDER_RESPONSE: Duration = Duration::from_secs(10);
 pub(crate) const FORWARDER_APPLY: Duration = Duration::from_secs(30);
 /// How long a task's kill waits for the supervisor, which a slow disk or `nft` can delay.
 pub(crate) const WITHDRAWAL: Duration = Duration::from_secs(10);
+/// How long a kill waits for the forwarder to report, or to repeat, that the task has a transfer.
+pub(crate) const TRANSFER_REPORT: Duration = Duration::from_secs(3);
+pub(crate) const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) const HOST_ADDRESS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) const IMAGE_NETWORK_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Allows one retransmitted SYN.

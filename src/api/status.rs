@@ -9,7 +9,7 @@ use aurora_base::clock::{self, Timestamp};
 use aurora_domain::cron;
 use aurora_engine::view::View;
 use aurora_model::{AgentId, Capability, InstanceId, JobKey, Problem, ScheduledTask};
-use aurora_scheduler::usage::Usage;
+use aurora_scheduler::usage::{Usage, UsageStore};
 use aurora_storage::{JobKind, JobRecord, Tables};
 use aurora_thrift::api::{self, GetJobStatuses, GetJobStatusesResult, JobProblem, JobProblemKind};
 use aurora_thrift::convert;
@@ -105,6 +105,8 @@ fn problem(cause: &JobCause, shows_detail: bool) -> JobProblem {
         C::UpdateFailed => K::UpdateFailed,
         C::MixedVersions => K::MixedVersions,
         C::NotSpread => K::NotSpread,
+        C::RequestsFailing => K::RequestsFailing,
+        C::Domain => K::Domain,
         C::Unready | C::Starting | C::Stopping => K::Unready,
     };
     JobProblem {
@@ -181,6 +183,12 @@ impl Context<'_> {
             next_cron_run_ms: next_run.map(|at| at.as_ms()),
             problems: problems.collect(),
             usage: self.usage(key).filter(|_| !tasks.is_empty()),
+            requests: current
+                .job
+                .task
+                .runtime
+                .domain_port()
+                .and_then(|_| self.requests(key)),
             ..api::JobStatus::default()
         }
     }
@@ -202,6 +210,17 @@ impl Context<'_> {
             reserved_memory_bytes: totals.reserved.memory_bytes.cast_signed(),
             is_cpu_limited: Some(is_cpu_limited),
             is_memory_limited: Some(is_memory_limited),
+        })
+    }
+
+    fn requests(&self, job: &JobKey) -> Option<api::JobRequests> {
+        let read = |store: &UsageStore| Some(store.job_history(job)?.recent_requests(clock::now()));
+        let (requests, period) = self.usage.read(read)?;
+        Some(api::JobRequests {
+            period_secs: period.as_secs_f64(),
+            count: requests.count().cast_signed(),
+            failed: requests.failures().cast_signed(),
+            timed_out: requests.timed_out.cast_signed(),
         })
     }
 

@@ -59,6 +59,12 @@ pub(crate) const RUNTIME_GRACE: Duration = Duration::from_secs(15);
 pub(crate) const RESCHEDULE_GRACE: Duration = Duration::from_secs(30);
 /// How long a complete rollback is reported.
 pub(crate) const ROLLBACK_REPORTED: Duration = Duration::from_secs(3_600);
+/// How long the requests that have failed an update can be read after its last event.
+pub(crate) const FAILED_REQUESTS_SHOWN: Duration = Duration::from_secs(60);
+/// Time for a new version to get enough requests for a verdict.
+pub(crate) const REQUESTS_WARM_UP: Duration = Duration::from_secs(90);
+/// A problem that becomes critical again within this time does not notify again.
+pub(crate) const ESCALATION_HOLD: Duration = Duration::from_secs(300);
 /// How long a failed batch job is reported.
 pub(crate) const FAILED_RUN_REPORTED: Duration = Duration::from_secs(24 * 3_600);
 

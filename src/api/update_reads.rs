@@ -5,10 +5,14 @@ use super::overlap;
 use super::redact::{self, Hidden};
 use super::respond::Handled;
 use super::respond::{self, Listing, ReadResult, Rejection};
+use crate::timeouts;
 use aurora_access::Caller;
 use aurora_base::{clock, stats};
 use aurora_domain::update::group;
-use aurora_model::{InstanceConfig, InstanceId, JobKey, TaskConfig, UpdateKey, UpdateStatus};
+use aurora_model::{
+    InstanceConfig, InstanceId, JobKey, ReadPolicy, RequestExample, TaskConfig, UpdateKey,
+    UpdateStatus,
+};
 use aurora_storage::{Tables, UpdateRecord};
 use aurora_thrift::api::*;
 use aurora_thrift::convert;
@@ -97,6 +101,7 @@ fn details(tables: &Tables, record: &UpdateRecord, hidden: &Hidden) -> JobUpdate
             summary: Some(summary(record)),
             instructions: Some(convert::update_instructions_to_wire(record.update())),
         }),
+        failed_requests: None,
         is_serving: tables.is_serving(record).then_some(true),
         update_events: events.map(convert::update_event_to_wire).collect(),
         instance_events: instance_events
@@ -139,9 +144,45 @@ impl Api {
         let found = query.run(&tables);
         let jobs: Vec<&JobKey> = found.iter().map(|record| &record.key().job).collect();
         let hidden = self.hidden(caller, jobs).await?;
-        let rows = Rows::new(found, move |record| details(&tables, record, &hidden));
+        let failed_requests = match (&query.key, found.first()) {
+            (Some(_), Some(record)) => self.failed_requests(caller, record).await,
+            _ => None,
+        };
+        let rows = Rows::new(found, move |record| JobUpdateDetails {
+            failed_requests: failed_requests.clone(),
+            ..details(&tables, record, &hidden)
+        });
         let empty = GetJobUpdateDetailsResult::default();
         Ok((ResponseResult::GetJobUpdateDetailsResult(empty), rows))
+    }
+
+    /// Paths can contain tokens, so they are shown like logs, and only to a client that follows the update.
+    async fn failed_requests(
+        &self,
+        caller: &Caller,
+        record: &UpdateRecord,
+    ) -> Option<FailedRequests> {
+        let (view, job) = (self.scheduler.view(), &record.key().job);
+        let found = view
+            .failed_requests
+            .get(job)
+            .filter(|it| it.0 == *record.key());
+        let is_recent = clock::wall().since(record.modified()) < timeouts::FAILED_REQUESTS_SHOWN;
+        let (_, examples) = found.filter(|_| is_recent)?;
+        let policy = if self.access.is_open() {
+            ReadPolicy::Public
+        } else {
+            ReadPolicy::Private
+        };
+        if !self.access.shows_output(policy, caller, job).await {
+            return None;
+        }
+        let to_wire = |it: &RequestExample| FailedRequest {
+            request: Some(it.request.clone()),
+            status: (it.status != 0).then_some(it.status.into()),
+        };
+        let examples = examples.iter().map(to_wire).collect();
+        Some(FailedRequests { examples })
     }
 
     async fn update_details_by_key(

@@ -79,6 +79,8 @@ pub(crate) const UNPLACEABLE_GRACE: Duration = Duration::from_secs(3);
 pub(crate) const UNPLACEABLE_GRACE_OLD: Duration = Duration::from_secs(30);
 /// Short, because the other jobs of an application go back only once a failure is noticed.
 pub(crate) const WATCH_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long the end of a deploy waits for a service that has stopped being ready.
+pub(crate) const READY_AGAIN: Duration = Duration::from_secs(60);
 /// Polling interval for updates.
 pub(crate) const UPDATE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 

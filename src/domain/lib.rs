@@ -12,6 +12,7 @@ pub mod maintenance;
 pub mod placement;
 pub mod preemption;
 pub mod quota;
+pub mod requests;
 pub mod sla;
 pub mod temporary;
 mod timeouts;

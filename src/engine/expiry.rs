@@ -2,9 +2,10 @@
 
 use super::Engine;
 use super::step::Reason;
+use super::tasks::stops;
 use super::timers::{TaskTimer, Timer};
 use aurora_base::clock::Now;
-use aurora_model::{Cause, ScheduleStatus, ScheduledTask, TaskId};
+use aurora_model::{Cause, ScheduleStatus, ScheduledTask, StopMode, TaskId};
 use std::time::Duration;
 
 use crate::timeouts;
@@ -22,6 +23,10 @@ impl Engine {
             S::Assigned => (start_limit, TaskTimer::TimedOut),
             S::Preempting | S::Restarting | S::Draining => (limit, TaskTimer::TimedOut),
             S::Killing => {
+                let limit = match stops::mode(&self.head, task) {
+                    Some(StopMode::FinishTransfers) => limit + StopMode::TRANSFERS_MAX,
+                    Some(StopMode::CloseConnections) | None => limit,
+                };
                 let delay = options
                     .kill_retry
                     .next(Duration::ZERO, &mut self.context.rng);

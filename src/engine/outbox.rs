@@ -187,7 +187,7 @@ fn order(task: &ScheduledTask, tables: &Tables, context: &StepContext) -> Launch
 /// Whether a task runs a version that its update has yet to prove.
 fn is_on_trial(task: &ScheduledTask, tables: &Tables) -> bool {
     // Only HTTP ports use the flag, and a task without one may run on an agent that is too old for the field.
-    if !task.config.runtime.has_http_port() {
+    if !task.config.runtime.has_http_port() && task.config.runtime.domains.is_empty() {
         return false;
     }
     let Some(record) = tables.updates().active_of(task.job()) else {

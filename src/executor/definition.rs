@@ -56,6 +56,8 @@ pub(super) struct PortProbe {
     pub(super) number: u16,
     /// A path that must return 2xx. Without it, the port only has to accept connections.
     pub(super) check: Option<String>,
+    /// The domain to request it from, once that has passed.
+    pub(super) domain: Option<String>,
 }
 
 /// An HTTP request to the task and its expected response.
@@ -200,7 +202,11 @@ impl Definition {
             });
             let check = exposed.check.clone();
             self.probes.push(ProbeDefinition {
-                probe: HealthProbe::Port(PortProbe { number, check }),
+                probe: HealthProbe::Port(PortProbe {
+                    number,
+                    check,
+                    domain: None,
+                }),
                 timeout: timeouts::PORT_PROBE.max(health.timeout_secs),
                 can_snooze: false,
             });

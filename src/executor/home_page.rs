@@ -1,20 +1,24 @@
-//! The first readiness of an HTTP port without a `check`, which requests `/`.
+//! The first readiness of an HTTP port, which requests its `check`, or else `/`, as a visitor would.
 //!
-//! Once that has passed, the port only has to accept connections: a slow home page must not take every instance out.
+//! ```text
+//! Visit ──3xx, 4xx──▶ Local ──▶ ready, or not
+//!   └──5xx in an update──┴──▶ Previous ──▶ ready if the previous version fails in the same way
+//! ```
+//!
+//! Without a domain, the visit is the local request. Once the port has been ready, it only has to pass its `check`, or
+//! else to accept connections: a slow home page must not take every instance out.
 
 use super::definition::Definition;
-use super::http::{Call, HttpError, Method, Response};
+use super::http::{Call, HttpError, Method, RedirectError, Response};
 use super::mask::Mask;
-use super::probe::{Outcome, describe};
+use super::probe::{Outcome, describe, failed_check};
 use crate::supervise::CheckId;
 use crate::timeouts;
 use aurora_base::clock::Instant;
-use aurora_model::ExposedPort;
+use aurora_model::{ExposedPort, Visit};
 use aurora_protocol::order::Order;
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-const PATH: &str = "/";
 
 /// The state of one port's first readiness.
 #[derive(Debug)]
@@ -22,18 +26,38 @@ pub(super) struct HomePage {
     /// The task's port.
     pub(super) number: u16,
     exposed: ExposedPort,
+    /// Whether it is the port that gets the job's domains, if there are any.
+    is_site: bool,
+    domains: Vec<String>,
     is_on_trial: bool,
+    step: Step,
+    visit: Option<Visit>,
     /// When the previous version may be asked next; `None` if there is none.
     next_comparison: Option<Instant>,
     timeout: Duration,
     closing_since: Option<Instant>,
     errors_since: Option<Instant>,
-    /// While the previous version is asked: the task's own status, and its description.
-    own_error: Option<(u16, String)>,
     /// Whether the task has answered on ::1.
     pub(super) uses_ipv6: bool,
+    /// The domain with which the port has passed, unless the local request has decided.
+    pub(super) accepted_domain: Option<String>,
     /// Set once the port is known to speak another protocol. It is the message with which the task fails.
     pub(super) rejection: Option<String>,
+}
+
+/// The request in progress.
+#[derive(Debug)]
+enum Step {
+    /// As a visitor, following the redirects within the site.
+    Visit,
+    /// For `localhost`, because some applications answer a probe only under that name.
+    Local,
+    /// To the previous version, after the task has answered with this error.
+    Previous {
+        status: u16,
+        description: String,
+        is_visit: bool,
+    },
 }
 
 /// What follows a response.
@@ -53,7 +77,10 @@ impl HomePage {
             .zip(&definition.task.exposed.ports);
         let mut pages = BTreeMap::new();
         for (check, (exposed, port)) in (definition.task.checks.len()..).zip(ports) {
-            if let Some(page) = Self::new(exposed, port.number, order) {
+            if let Some(mut page) = Self::new(exposed, port.number, order) {
+                if exposed.check.is_some() {
+                    page.timeout = definition.probes[check].timeout;
+                }
                 pages.insert(CheckId(check), Box::new(page));
             }
         }
@@ -63,25 +90,55 @@ impl HomePage {
     fn new(exposed: &ExposedPort, number: u16, order: &Order) -> Option<Self> {
         // The previous version is reached through the exposed port, unless this task itself listens on that number.
         let has_previous = order.is_secondary && exposed.port != number;
-        (exposed.is_http && exposed.check.is_none()).then(|| Self {
+        let is_site = order.runtime.domain_port() == Some(exposed.port);
+        let domains = Vec::from_iter(order.runtime.domains.iter().filter(|_| is_site).cloned());
+        let is_needed = !domains.is_empty() || exposed.is_http && exposed.check.is_none();
+        is_needed.then(|| Self {
             number,
             exposed: exposed.clone(),
+            is_site,
+            domains,
             is_on_trial: order.is_on_trial,
+            step: Step::Visit,
+            visit: None,
             next_comparison: has_previous.then_some(Instant::ZERO),
             timeout: timeouts::HOME_PAGE_MIN,
             closing_since: None,
             errors_since: None,
-            own_error: None,
             uses_ipv6: false,
+            accepted_domain: None,
             rejection: None,
         })
     }
 
-    /// Starts a request to the task.
-    pub(super) fn begin(&self, now: Instant) -> Result<Call, String> {
-        let (has_header, deadline) = (self.exposed.uses_proxy_protocol, now + self.timeout);
-        let call = Call::begin(Method::Get, self.number, PATH, has_header, deadline);
+    /// Returns what a visitor would get from the job's site.
+    pub(super) fn visit(&self) -> Option<Visit> {
+        self.visit.filter(|_| self.is_site)
+    }
+
+    fn path(&self) -> &str {
+        self.exposed.check.as_deref().unwrap_or("/")
+    }
+
+    /// Starts a probe of the task.
+    pub(super) fn begin(&mut self, now: Instant) -> Result<Call, String> {
+        (self.step, self.visit) = (Step::Visit, None);
+        let call = self.call(now, self.number, true);
         call.map_err(|reason| self.failure(&reason))
+    }
+
+    fn call(&self, now: Instant, port: u16, is_visit: bool) -> Result<Call, HttpError> {
+        let domain = self.domains.first().filter(|_| is_visit);
+        let has_header = self.exposed.uses_proxy_protocol && port == self.number;
+        let (path, deadline) = (self.path(), now + self.timeout);
+        Call::begin_for(
+            domain.map(String::as_str),
+            Method::Get,
+            port,
+            path,
+            has_header,
+            deadline,
+        )
     }
 
     /// Handles the result of `call`.
@@ -92,15 +149,89 @@ impl HomePage {
         result: Result<Response, HttpError>,
         mask: &Mask,
     ) -> Next {
-        if let Some((status, description)) = self.own_error.take() {
-            let is_as_before = result.is_ok_and(|previous| previous.status == status);
-            return Next::Done((!is_as_before).then_some(description));
+        match std::mem::replace(&mut self.step, Step::Visit) {
+            Step::Visit => self.handle_visit(now, call, result, mask),
+            Step::Local => self.handle_local(now, call, result, mask),
+            Step::Previous {
+                status,
+                description,
+                is_visit,
+            } => {
+                if !result.is_ok_and(|previous| previous.status == status) {
+                    Next::Done(Some(description))
+                } else if is_visit && self.exposed.check.is_some() {
+                    self.ask_local(now)
+                } else {
+                    Next::Done(None)
+                }
+            }
         }
+    }
+
+    fn handle_visit(
+        &mut self,
+        now: Instant,
+        call: &Call,
+        result: Result<Response, HttpError>,
+        mask: &Mask,
+    ) -> Next {
+        if let Ok(response) = &result {
+            (self.closing_since, self.uses_ipv6) = (None, call.uses_ipv6());
+            let next = call.follow_in_site(response, &self.domains);
+            self.visit = Some(Visit {
+                status: response.status,
+                is_loop: matches!(next, Some(Err(RedirectError::TooMany))),
+            });
+            if let Some(Ok(next)) = next {
+                return Next::Ask(Box::new(next));
+            }
+        }
+        // Only the first response decides readiness. The later ones just show where a visitor ends up.
+        match (self.domains.first(), call.was_redirected()) {
+            (None, true) => Next::Done(None),
+            (None, false) => self.handle_local(now, call, result, mask),
+            (Some(_), true) => self.ask_local(now),
+            (Some(domain), false) => match result {
+                Ok(response) if response.status < 300 => {
+                    self.accepted_domain = Some(domain.clone());
+                    Next::Done(None)
+                }
+                Ok(response) if response.status >= 500 && self.is_on_trial => {
+                    let description = describe(&call.url(mask), &response, mask);
+                    self.ask_previous(now, response.status, description, true)
+                }
+                Err(reason) if self.is_on_trial || matches!(reason, HttpError::Unreachable(_)) => {
+                    Next::Done(Some(self.handle_failure(now, call, &reason)))
+                }
+                Ok(_) | Err(_) => self.ask_local(now),
+            },
+        }
+    }
+
+    fn ask_local(&mut self, now: Instant) -> Next {
+        self.step = Step::Local;
+        match self.call(now, self.number, false) {
+            Ok(call) => Next::Ask(Box::new(call)),
+            Err(reason) => Next::Done(Some(self.failure(&reason))),
+        }
+    }
+
+    fn handle_local(
+        &mut self,
+        now: Instant,
+        call: &Call,
+        result: Result<Response, HttpError>,
+        mask: &Mask,
+    ) -> Next {
         let response = match result {
             Ok(response) => response,
             Err(reason) => return Next::Done(Some(self.handle_failure(now, call, &reason))),
         };
         (self.closing_since, self.uses_ipv6) = (None, call.uses_ipv6());
+        if self.exposed.check.is_some() {
+            let has_failed = !(200..300).contains(&response.status);
+            return Next::Done(has_failed.then(|| self.failed_check(call, &response, mask)));
+        }
         if response.status < 500 {
             return Next::Done(None);
         }
@@ -109,27 +240,50 @@ impl HomePage {
             return Next::Done(None);
         }
         let description = describe(&call.url(mask), &response, mask);
+        self.ask_previous(now, response.status, description, false)
+    }
+
+    fn failed_check(&self, call: &Call, response: &Response, mask: &Mask) -> String {
+        let text = failed_check(&call.url(mask), response, mask);
+        match (self.domains.first(), self.visit) {
+            (Some(domain), Some(visit)) if visit.status != response.status => {
+                format!(
+                    "as {domain}, the check ends with status {}, and {text}",
+                    visit.status
+                )
+            }
+            _ => text,
+        }
+    }
+
+    fn ask_previous(
+        &mut self,
+        now: Instant,
+        status: u16,
+        description: String,
+        is_visit: bool,
+    ) -> Next {
         if self.next_comparison.is_none_or(|at| now < at) {
             return Next::Done(Some(description));
         }
         // The exposed port leads to the previous version, since this task gets no traffic yet.
         self.next_comparison = Some(now + timeouts::HOME_PAGE_COMPARISON_INTERVAL);
-        match Call::begin(
-            Method::Get,
-            self.exposed.port,
-            PATH,
-            false,
-            now + self.timeout,
-        ) {
-            Ok(call) => {
-                self.own_error = Some((response.status, description));
-                Next::Ask(Box::new(call))
-            }
-            Err(_) => Next::Done(Some(description)),
-        }
+        let Ok(call) = self.call(now, self.exposed.port, is_visit) else {
+            return Next::Done(Some(description));
+        };
+        self.step = Step::Previous {
+            status,
+            description,
+            is_visit,
+        };
+        Next::Ask(Box::new(call))
     }
 
     fn handle_failure(&mut self, now: Instant, call: &Call, reason: &HttpError) -> String {
+        // A `check` must keep to its timeout later on too, and shows by itself that the port is meant to speak HTTP.
+        if self.exposed.check.is_some() {
+            return self.failure(reason);
+        }
         if now >= call.deadline() {
             self.timeout = (self.timeout * 2).min(timeouts::HOME_PAGE_MAX);
         }
@@ -161,6 +315,10 @@ impl HomePage {
     }
 
     fn failure(&self, reason: &HttpError) -> String {
-        format!("GET {PATH} on localhost:{} failed: {reason}", self.number)
+        format!(
+            "GET {} on localhost:{} failed: {reason}",
+            self.path(),
+            self.number
+        )
     }
 }

@@ -86,7 +86,15 @@ impl Probe {
             Some(path) => (Method::Get, path.as_str()),
             None => (Method::Connect, ""),
         };
-        let call = Call::begin(method, port.number, path, uses_proxy_protocol, deadline);
+        let domain = port.domain.as_deref();
+        let call = Call::begin_for(
+            domain,
+            method,
+            port.number,
+            path,
+            uses_proxy_protocol,
+            deadline,
+        );
         Ok(Self::Port {
             call: call.map_err(|reason| port_error(port, &reason))?,
             port: port.clone(),
@@ -236,7 +244,7 @@ impl Expected {
     }
 }
 
-fn failed_check(url: &str, response: &Response, mask: &Mask) -> String {
+pub(super) fn failed_check(url: &str, response: &Response, mask: &Mask) -> String {
     let text = describe(url, response, mask);
     if response.status != 404 {
         return text;

@@ -4,13 +4,13 @@
 //! fixed-size frame instead, which agents of older releases never open. Its sequence number comes from the same counter
 //! as those of the checkpoint. It is not synced, because the task does not survive a power loss.
 //!
-//! A second frame holds the result of the last failed probe, and a third the ports that respond only on ::1. Agents
-//! before 0.6.0 read only the first.
+//! A second frame holds the result of the last failed probe, a third the ports that respond only on ::1, and a fourth
+//! what a visitor would get. Agents before 0.6.0 read only the first.
 
 use super::paths;
 use crate::timeouts;
 use aurora_base::{frame, terminal};
-use aurora_model::ExposedPort;
+use aurora_model::{ExposedPort, Visit};
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -23,8 +23,11 @@ const PROBE_OFFSET: usize = frame::HEADER_BYTES + PAYLOAD_BYTES;
 /// Maximum length of a probe result, in characters.
 const PROBE_CHARS_MAX: usize = 300;
 const IPV6_OFFSET: usize = PROBE_OFFSET + frame::HEADER_BYTES + PROBE_CHARS_MAX * 4;
-/// Two bytes per port. The frame ends within the file's first block.
+/// Two bytes per port.
 const IPV6_BYTES_MAX: usize = 2_048;
+/// This last frame ends within the file's first block.
+const VISIT_OFFSET: usize = IPV6_OFFSET + frame::HEADER_BYTES + IPV6_BYTES_MAX;
+const VISIT_BYTES: usize = 3;
 
 /// How long open connections to this port may delay the stop signal.
 pub fn drain_time(exposed: &ExposedPort) -> Duration {
@@ -77,6 +80,16 @@ pub fn ipv6_ports(bytes: &[u8]) -> Vec<u16> {
     ports.copied().map(u16::from_le_bytes).collect()
 }
 
+/// Returns what the first successful probe has found out about the task's visitors.
+pub fn visit(bytes: &[u8]) -> Option<Visit> {
+    let (payload, _) = frame::decode(bytes, VISIT_OFFSET, VISIT_BYTES).ok()??;
+    let (status, flag) = payload.split_first_chunk()?;
+    Some(Visit {
+        status: u16::from_le_bytes(*status),
+        is_loop: flag != [0],
+    })
+}
+
 /// Writes the readiness file.
 #[derive(Debug)]
 pub(super) struct ReadinessWriter {
@@ -116,6 +129,15 @@ impl ReadinessWriter {
         self.file.write_all_at(&bytes, IPV6_OFFSET as u64)?;
         self.ipv6_ports = ports;
         Ok(true)
+    }
+
+    pub(super) fn write_visit(&self, visit: Visit) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        frame::encode_with(&mut bytes, |payload| {
+            payload.extend(visit.status.to_le_bytes());
+            payload.push(visit.is_loop.into());
+        });
+        self.file.write_all_at(&bytes, VISIT_OFFSET as u64)
     }
 
     /// Replaces the probe result, or clears it with an empty one. Returns whether it changed.

@@ -438,9 +438,7 @@ impl Runner {
                 (Some(Probe::Port { call, port }), None) => {
                     self.record_family(port.number, call.uses_ipv6())
                 }
-                (Some(Probe::Home { page, .. }), None) => {
-                    self.record_family(page.number, page.uses_ipv6)
-                }
+                (Some(Probe::Home { page, .. }), None) => self.accept_home_page(check, *page),
                 (Some(Probe::Home { mut page, .. }), Some(_)) => {
                     if let Some(message) = page.rejection.take() {
                         self.start.supervisor.fail(now, message);
@@ -471,6 +469,21 @@ impl Runner {
             }
         }
         self.start.supervisor.handle_checked(now, check, failure);
+    }
+
+    fn accept_home_page(&mut self, check: CheckId, page: HomePage) {
+        self.record_family(page.number, page.uses_ipv6);
+        if let (Some(file), Some(visit)) = (&self.readiness, page.visit())
+            && let Err(error) = file.write_visit(visit)
+        {
+            journal::note(format_args!(
+                "cannot record the result of the probe: {error}"
+            ));
+        }
+        let definition = self.start.definition.probes.get_mut(check.0);
+        if let Some(HealthProbe::Port(port)) = definition.map(|it| &mut it.probe) {
+            port.domain = page.accepted_domain;
+        }
     }
 
     fn record_family(&mut self, port: u16, is_ipv6: bool) {
@@ -661,7 +674,7 @@ impl Runner {
 
     fn begin_check(&mut self, check: CheckId) {
         let now = clock::now();
-        if let Some(page) = self.home_pages.remove(&check) {
+        if let Some(mut page) = self.home_pages.remove(&check) {
             return match page.begin(now) {
                 Ok(call) => drop(self.probes.insert(check, Probe::Home { call, page })),
                 Err(reason) => {

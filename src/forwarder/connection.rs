@@ -13,6 +13,7 @@
 
 use crate::control::Backend;
 use crate::dial::Dialer;
+use crate::exchange::Wait;
 use crate::http::Tracker;
 use crate::link::{Link, Signal};
 use crate::pool::Pool;
@@ -21,7 +22,7 @@ use crate::source::Origin;
 use crate::timeouts;
 use crate::trust::{LinkKey, Trust};
 use aurora_base::clock::Instant;
-use aurora_model::Traffic;
+use aurora_model::TaskId;
 use rustix::event::epoll::EventFlags;
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -40,19 +41,18 @@ pub(crate) struct Context<'a> {
     pub(crate) pool: Option<&'a mut Pool>,
     pub(crate) dialer: &'a mut Dialer,
     pub(crate) warnings: &'a mut Vec<String>,
-    /// Set when the counts of a watched port change.
-    pub(crate) has_new_counts: &'a mut bool,
+    pub(crate) due: &'a mut Due,
 }
 
-impl Context<'_> {
-    fn count(&mut self, backend: &Backend, traffic: Traffic) {
-        if traffic.requests() > 0
-            && let (Some(pool), Some(task)) = (&mut self.pool, &backend.task)
-        {
-            pool.counts.add(task, traffic, self.now);
-            *self.has_new_counts |= pool.is_watched;
-        }
-    }
+/// The periodic work that connections have caused.
+#[derive(Debug, Default)]
+pub(crate) struct Due {
+    /// A watched port has counts that the agent lacks.
+    pub(crate) latest_counts: bool,
+    /// Any port has.
+    pub(crate) new_counts: bool,
+    /// A request may become delayed.
+    pub(crate) sweep: bool,
 }
 
 /// The result of [`Connection::advance`].
@@ -88,8 +88,11 @@ struct Upstream {
     is_used: bool,
     /// Where the unanswered HTTP requests begin.
     request: Position,
-    /// When the backend was last sent data.
-    sent_at: Instant,
+    wait: Wait,
+    /// Whether an ordinary response has begun that ends only with the connection.
+    has_last_response: bool,
+    /// While its task stops: the bytes that both sides have received, and since when.
+    moved: Option<(u64, Instant)>,
     /// Once one side is broken: the bytes that the other has acknowledged, and since when.
     stalled: Option<(u64, Instant)>,
 }
@@ -189,6 +192,58 @@ impl Connection {
         }
     }
 
+    /// Returns when a request that is waiting for its response becomes delayed.
+    pub(crate) fn delayed_at(&self) -> Option<Instant> {
+        self.upstream()?.wait.delayed_at()
+    }
+
+    fn upstream(&self) -> Option<&Upstream> {
+        match &self.state {
+            State::Connected(upstream) => Some(upstream),
+            State::Accepting | State::Idle | State::Held | State::Connecting(_) => None,
+        }
+    }
+
+    /// Returns the task that still has this connection open.
+    pub(crate) fn serving_task(&self) -> Option<&TaskId> {
+        let upstream = self.upstream().filter(|it| !it.socket.has_ended())?;
+        upstream.backend.task.as_ref()
+    }
+
+    /// Whether it is known to carry a stream or another protocol. A forwarder of 0.7.0 does not tell.
+    pub(crate) fn is_stream(&self) -> bool {
+        let is_known = !self.is_link() || self.client.has_exchange.is_some();
+        is_known && !self.has_exchange()
+    }
+
+    /// Whether an HTTP request or its response is in progress, other than a stream.
+    fn has_exchange(&self) -> bool {
+        self.upstream().is_some_and(|it| self.has_exchange_with(it))
+    }
+
+    fn has_exchange_with(&self, upstream: &Upstream) -> bool {
+        match &self.http {
+            Some(http) => !http.is_idle() && !http.is_stream,
+            None => upstream.has_last_response || self.client.has_exchange == Some(true),
+        }
+    }
+
+    /// Whether it has an exchange that has not stalled since the first call.
+    pub(crate) fn is_transferring(&mut self, now: Instant) -> bool {
+        let has_exchange = self.has_exchange();
+        let (State::Connected(upstream), true) = (&mut self.state, has_exchange) else {
+            return false;
+        };
+        let received = (self.client.acknowledged()).wrapping_add(upstream.socket.acknowledged());
+        upstream.moved.take_if(|it| it.0 != received);
+        let stalled = now.since(upstream.moved.get_or_insert((received, now)).1);
+        if self.client.is_delivered() && upstream.socket.is_delivered() {
+            stalled < timeouts::SENDER_STALL
+        } else {
+            stalled < timeouts::RECEIVER_STALL
+        }
+    }
+
     /// Makes as much progress as possible without blocking. Sockets that are dropped without a close are reset.
     pub(crate) fn advance(&mut self, context: &mut Context<'_>) -> Progress {
         loop {
@@ -267,6 +322,9 @@ impl Connection {
     fn connect(&mut self, context: &mut Context<'_>) -> Option<Progress> {
         let now = context.now;
         let Some(pool) = context.pool.as_mut().filter(|_| now < self.hold_until) else {
+            if self.http.is_some() {
+                context.count_unserved();
+            }
             return Some(Progress::Closed);
         };
         let Some(backend) = pool.pick(now, |it| {
@@ -293,7 +351,9 @@ impl Connection {
                     is_draining: false,
                     is_used: false,
                     request: Position::default(),
-                    sent_at: context.now,
+                    wait: Wait::new(context.now),
+                    has_last_response: false,
+                    moved: None,
                     stalled: None,
                 };
                 self.enter(
@@ -345,6 +405,7 @@ impl Connection {
                 if !self.replay.is_empty() {
                     upstream.socket.set_ack_timeout(upstream.is_remote());
                     upstream.socket.send(&std::mem::take(&mut self.replay));
+                    upstream.wait.note_request(self.http.as_ref(), context);
                 }
                 let is_remote = upstream.is_remote() || self.has_remote_link();
                 self.deadline = is_remote.then(|| context.now + timeouts::SILENCE_CHECK_INTERVAL);
@@ -456,8 +517,21 @@ impl Connection {
         if !upstream.socket.is_eof {
             has_more |= self.relay_to_backend(&mut upstream, context);
         }
+        let (http, has_client) = (
+            self.http.as_ref(),
+            !self.client.is_eof && !self.client.is_broken,
+        );
+        upstream
+            .wait
+            .check(&upstream.backend, http, has_client, context);
         if self.leave_backend(&mut upstream, context) {
             return None;
+        }
+        if upstream.is_draining {
+            let is_active = self.has_exchange_with(&upstream);
+            if upstream.socket.has_exchange.replace(is_active) != Some(is_active) {
+                upstream.socket.send_signal(&Signal::Exchange(is_active));
+            }
         }
         if upstream.socket.is_eof {
             // The client may keep sending after the backend's FIN.
@@ -477,6 +551,9 @@ impl Connection {
     /// Detaches an HTTP client from its backend, between two requests or for a retry. Returns whether it has.
     fn leave_backend(&mut self, upstream: &mut Upstream, context: &mut Context<'_>) -> bool {
         let (Some(http), socket) = (&mut self.http, &mut upstream.socket) else {
+            if upstream.socket.is_eof {
+                upstream.wait.cancel();
+            }
             return false;
         };
         if http.is_idle() && (socket.is_eof || upstream.is_draining && socket.flush()) {
@@ -495,16 +572,16 @@ impl Connection {
         // Do not retry a request that may be what crashed the backend.
         let may_retry = socket.allows_retry(upstream.request, http.methods);
         let is_dropped = !may_retry && http.is_unanswered();
-        let Some(requests) = http.retry().filter(|_| may_retry) else {
+        // A client that has closed its side needs no retry.
+        let Some(requests) = http
+            .retry()
+            .filter(|_| may_retry && !self.client.is_complete())
+        else {
             let is_client_waiting = !self.client.is_eof && !self.client.is_broken;
-            let is_prompt = context.now.since(upstream.sent_at) <= timeouts::UNANSWERED_AGE_MAX;
-            if is_dropped && is_client_waiting && is_prompt {
-                let unanswered = Traffic {
-                    unanswered: 1,
-                    ..Traffic::default()
-                };
-                context.count(&upstream.backend, unanswered);
+            if is_dropped && is_client_waiting {
+                upstream.wait.note_close(&upstream.backend, http, context);
             }
+            upstream.wait.cancel();
             self.http = None;
             return false;
         };
@@ -520,8 +597,8 @@ impl Connection {
             client.shut_down(|| backend.acknowledged());
         }
         if client.is_complete() {
-            // A client that has closed its side needs no retry.
-            self.http = None;
+            // Keep following a request that is waiting, to tell a task that hangs from a client that aborts.
+            self.http.take_if(|_| !upstream.wait.is_active());
             backend.shut_down(|| u64::MAX);
             if backend.is_complete() && (client.flush() || client.is_broken) && backend.flush() {
                 client.close();
@@ -558,16 +635,21 @@ impl Connection {
             let Some(bytes) = upstream.socket.read(context.buffer) else {
                 return false;
             };
-            let mut answered = Traffic::default();
-            if let Some(http) = &mut self.http {
-                let observed = http.observe_response(bytes);
-                answered = std::mem::take(&mut http.answered);
-                if observed.is_err() {
-                    self.http = None;
-                }
-            }
+            let is_opaque = self
+                .http
+                .as_mut()
+                .is_none_or(|it| it.observe_response(bytes).is_err());
             self.client.send(bytes);
-            context.count(&upstream.backend, answered);
+            if let Some(http) = self.http.as_mut().filter(|it| it.answered.responses > 0) {
+                upstream.has_last_response = is_opaque && !http.is_stream;
+                upstream
+                    .wait
+                    .note_response(&upstream.backend, http, context);
+            }
+            if is_opaque {
+                self.http = None;
+                upstream.wait.cancel();
+            }
         }
         true
     }
@@ -584,7 +666,7 @@ impl Connection {
             let Some(bytes) = self.client.read(context.buffer) else {
                 return false;
             };
-            (upstream.is_used, upstream.sent_at) = (true, context.now);
+            upstream.is_used = true;
             if self.http.as_ref().is_some_and(Tracker::is_idle) {
                 upstream.request = upstream.socket.position();
             }
@@ -595,6 +677,7 @@ impl Connection {
                 .socket
                 .set_ack_timeout(is_small && upstream.is_remote());
             upstream.socket.send(bytes);
+            upstream.wait.note_request(self.http.as_ref(), context);
         }
         true
     }

@@ -7,7 +7,7 @@
 
 use aurora_base::tagged::{DecodeError, Decoder, Encoder, Tagged};
 use aurora_base::{tagged_enum, tagged_struct};
-use aurora_model::{SecretValue, TaskId, TaskTraffic};
+use aurora_model::{PortTraffic, SecretValue, StopMode, TaskId, TaskTraffic};
 use rustix::net::{
     AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, SocketAddrUnix, SocketFlags, SocketType,
@@ -64,12 +64,27 @@ pub enum Message {
     Placeholders,
     /// The host has no address from which to connect to this backend for a remote client.
     NoSource(Address),
+    /// The requests to a port since the last such message.
+    Requests(PortTraffic),
     /// A route. Further messages for the same port append backends.
     Route(Route),
     /// The latest requests of a task behind a [watched](Route::is_watched) port.
-    Traffic(TaskTraffic),
+    Traffic(Box<TaskTraffic>),
+    /// A task of this host that is being stopped.
+    Stop(Stop),
+    /// Repeated for each task that is to [finish its transfers](StopMode::FinishTransfers): whether it has any.
+    Transfers((TaskId, bool)),
     /// A line for the agent's log.
     Warning(String),
+}
+
+/// How one exposed port of a task is stopped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stop {
+    pub task: TaskId,
+    pub port: u16,
+    pub drain_secs: u32,
+    pub mode: StopMode,
 }
 
 /// A host of the cluster.
@@ -150,12 +165,13 @@ impl Tagged for Address {
 tagged_enum!(Message {
     0 Commit, 1 Listeners, 2 Route(route), 3 Warning(text), 4 Exit, 5 DetectsRemoteClients, 6 NoSource(backend),
     7 Keys(keys), 8 LinkPort(port), 9 Network(task), 10 Sockets { 0 is_ipv6 }, 11 Target(target), 12 Traffic(count),
-    13 Guard, 14 Hosts(hosts), 15 Placeholders,
+    13 Guard, 14 Hosts(hosts), 15 Placeholders, 16 Requests(count), 17 Stop(stop), 18 Transfers(state),
 });
 tagged_struct! {
     Route { 0 port, 1 is_http, 2 backends, 3 is_watched }
     Backend { 0 address, 1 is_fallback, 2 uses_proxy_protocol, 3 task, 4 link_port, 5 is_private, 6 pair }
     Host { 0 key, 1 addresses }
+    Stop { 0 task, 1 port, 2 drain_secs, 3 mode }
 }
 
 fn socket() -> io::Result<OwnedFd> {

@@ -1,65 +1,133 @@
-//! Counts how the requests of each task end, and reports that while an update watches them.
+//! Counts what becomes of the requests to one port: all of them for the usage report, and the latest ones of each task
+//! for an update that watches them.
 
 use crate::timeouts;
 use aurora_base::clock::Instant;
-use aurora_model::{TaskId, Traffic};
+use aurora_model::{PortTraffic, RequestExample, Symptom, TaskId, TaskTraffic, Traffic};
 use std::collections::BTreeMap;
 
 /// A period lasts until it has this many requests. A quiet service thus keeps a sample from long ago.
 const PERIOD_REQUESTS_MIN: u64 = 20;
+/// Maximum number of examples of one symptom for a task.
+const EXAMPLES_MAX: usize = 3;
 
-/// The latest requests of the tasks behind one port.
+/// The requests to one port.
 #[derive(Debug, Default)]
-pub(crate) struct Counts(BTreeMap<TaskId, Periods>);
+pub(crate) struct Counts {
+    latest: BTreeMap<TaskId, Periods>,
+    /// Those since the last usage report, by the task that they reached.
+    unsent: BTreeMap<Option<TaskId>, Traffic>,
+}
 
 /// Only new requests end a period, so a standby keeps the counts from just before the switch.
 #[derive(Debug, Default)]
 struct Periods {
     previous: Traffic,
     current: Traffic,
+    /// All before `current`.
+    earlier: Traffic,
     since: Instant,
+    examples: Vec<RequestExample>,
     is_reported: bool,
 }
 
 impl Counts {
-    pub(crate) fn add(&mut self, task: &TaskId, traffic: Traffic, now: Instant) {
-        let periods = self.0.entry(task.clone()).or_insert_with(|| Periods {
+    pub(crate) fn add(&mut self, task: Option<&TaskId>, traffic: Traffic, now: Instant) {
+        *self.unsent.entry(task.cloned()).or_default() += traffic;
+        let Some(task) = task else {
+            return;
+        };
+        let periods = self.latest.entry(task.clone()).or_insert_with(|| Periods {
             since: now,
             ..Periods::default()
         });
         if now.since(periods.since) >= timeouts::COUNTS_PERIOD_MIN
-            && periods.current.requests() >= PERIOD_REQUESTS_MIN
+            && periods.current.ended() >= PERIOD_REQUESTS_MIN
         {
             periods.previous = std::mem::take(&mut periods.current);
+            periods.earlier += periods.previous;
             periods.since = now;
         }
         periods.current += traffic;
         periods.is_reported = false;
     }
 
+    /// Keeps a request that was just counted as an example, unless there are enough.
+    pub(crate) fn add_example(
+        &mut self,
+        task: &TaskId,
+        symptom: Symptom,
+        request: &str,
+        status: u16,
+    ) {
+        let Some(Periods { examples, .. }) = self.latest.get_mut(task) else {
+            return;
+        };
+        let similar = || examples.iter().filter(|it| it.symptom == symptom);
+        if similar().count() < EXAMPLES_MAX && similar().all(|it| it.request != request) {
+            examples.push(RequestExample {
+                symptom,
+                request: request.to_owned(),
+                status,
+            });
+        }
+    }
+
+    /// Ends a watch: discards the examples, and the latest requests of the tasks that are not kept.
     pub(crate) fn retain(&mut self, is_kept: impl Fn(&TaskId) -> bool) {
-        self.0.retain(|task, _| is_kept(task));
+        self.latest.retain(|task, periods| {
+            periods.examples = Vec::new();
+            is_kept(task)
+        });
     }
 
     /// Makes the next report include every task, for an agent that may know none.
     pub(crate) fn repeat(&mut self) {
-        for periods in self.0.values_mut() {
+        for periods in self.latest.values_mut() {
             periods.is_reported = false;
         }
     }
 
-    /// Passes the counts that have changed to `send`, which returns whether they were delivered. Returns whether all
-    /// were.
-    pub(crate) fn report(&mut self, mut send: impl FnMut(&TaskId, Traffic) -> bool) -> bool {
-        for (task, periods) in self.0.iter_mut().filter(|(_, it)| !it.is_reported) {
-            let mut traffic = periods.previous;
-            traffic += periods.current;
-            if !send(task, traffic) {
+    /// Passes the latest requests of each task that has had new ones to `send`, which returns whether they were
+    /// delivered. Returns whether all were.
+    pub(crate) fn report_latest(
+        &mut self,
+        port: u16,
+        mut send: impl FnMut(TaskTraffic) -> bool,
+    ) -> bool {
+        for (task, periods) in self.latest.iter_mut().filter(|(_, it)| !it.is_reported) {
+            let mut count = TaskTraffic {
+                task: task.clone(),
+                port,
+                traffic: periods.previous,
+                total: periods.earlier,
+                examples: periods.examples.clone(),
+            };
+            count.traffic += periods.current;
+            count.total += periods.current;
+            if !send(count) {
                 return false;
             }
             periods.is_reported = true;
         }
         true
+    }
+
+    /// Like [`Self::report_latest`], but passes each request only once.
+    pub(crate) fn report_new(
+        &mut self,
+        port: u16,
+        mut send: impl FnMut(PortTraffic) -> bool,
+    ) -> bool {
+        self.unsent.retain(|task, traffic| {
+            let (task, traffic) = (task.clone(), *traffic);
+            !send(PortTraffic {
+                port,
+                task,
+                traffic,
+            })
+        });
+        self.unsent.is_empty()
     }
 }
 
@@ -68,10 +136,10 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
-    fn reported(counts: &mut Counts) -> Vec<u64> {
+    fn reported(counts: &mut Counts) -> Vec<(u64, u64)> {
         let mut found = Vec::new();
-        counts.report(|_, traffic| {
-            found.push(traffic.responses);
+        counts.report_latest(80, |it| {
+            found.push((it.traffic.responses, it.total.responses));
             true
         });
         found
@@ -81,22 +149,43 @@ mod tests {
     fn counts_cover_the_last_two_periods_that_had_requests() {
         let (mut counts, task) = (Counts::default(), TaskId::new("t"));
         for (secs, responses, expected) in [
-            (0, 100, 100),
-            (4, 1, 101),
-            (5, 2, 103),
-            (3_600, 18, 121),
-            (3_601, 1, 21),
+            (0, 100, (100, 100)),
+            (4, 1, (101, 101)),
+            (5, 2, (103, 103)),
+            (3_600, 18, (121, 121)),
+            (3_601, 1, (21, 122)),
         ] {
             let traffic = Traffic {
                 responses,
                 ..Traffic::default()
             };
-            counts.add(&task, traffic, Instant::ZERO + Duration::from_secs(secs));
-            assert!(!counts.report(|_, _| false));
+            counts.add(
+                Some(&task),
+                traffic,
+                Instant::ZERO + Duration::from_secs(secs),
+            );
+            assert!(!counts.report_latest(80, |_| false));
             assert_eq!(reported(&mut counts), [expected]);
         }
         assert!(reported(&mut counts).is_empty());
         counts.repeat();
-        assert_eq!(reported(&mut counts), [21]);
+        assert_eq!(reported(&mut counts), [(21, 122)]);
+    }
+
+    #[test]
+    fn new_requests_are_kept_until_they_are_delivered_even_if_their_task_is_gone() {
+        let (mut counts, task) = (Counts::default(), TaskId::new("t"));
+        counts.add(Some(&task), Traffic::of_response(200), Instant::ZERO);
+        assert!(!counts.report_new(80, |_| false));
+        counts.add(Some(&task), Traffic::of_response(500), Instant::ZERO);
+        counts.retain(|_| false);
+        let mut found = Vec::new();
+        for _ in 0..2 {
+            assert!(counts.report_new(80, |it| {
+                found.push((it.traffic.responses, it.traffic.errors));
+                true
+            }));
+        }
+        assert_eq!(found, [(2, 1)]);
     }
 }

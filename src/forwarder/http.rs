@@ -15,6 +15,10 @@ const PIPELINE_MAX: usize = 1_024;
 /// Maximum size of a request that is kept for a retry.
 const REPLAY_BYTES_MAX: usize = 16 << 10;
 const RETRIES_MAX: u8 = 2;
+/// Maximum length of [`Tracker::request`].
+const REQUEST_BYTES_MAX: usize = 120;
+/// The types of responses that are not meant to end.
+const STREAM_TYPES: [&str; 2] = ["text/event-stream", "multipart/x-mixed-replace"];
 
 /// What repeating a request does, in the terms of RFC 9110.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,6 +59,12 @@ pub struct Tracker {
     request_bytes: usize,
     /// The responses so far, for the caller to take.
     pub answered: Traffic,
+    /// The method and the path of the latest request, without its query.
+    pub request: Vec<u8>,
+    /// The status of the latest response.
+    pub status: u16,
+    /// Whether that response began an event stream or another protocol.
+    pub is_stream: bool,
 }
 
 /// The properties of a request that affect its response.
@@ -80,6 +90,11 @@ impl Tracker {
         !self.pending.is_empty() && self.responses.is_at_boundary()
     }
 
+    /// Whether a request is complete, and its response has not begun.
+    pub fn is_waiting(&self) -> bool {
+        self.is_unanswered() && self.is_between_requests()
+    }
+
     /// Whether the current requests fit into any receive window.
     pub fn is_small(&self) -> bool {
         self.request_bytes <= REPLAY_BYTES_MAX
@@ -97,7 +112,7 @@ impl Tracker {
     pub fn observe_request(&mut self, bytes: &[u8]) -> Result<(), Opaque> {
         if self.is_idle() {
             (self.replay, self.retries, self.request_bytes) = (Some(Vec::new()), 0, 0);
-            self.methods = MethodKind::Safe;
+            (self.methods, self.is_stream) = (MethodKind::Safe, false);
         }
         self.request_bytes = self.request_bytes.saturating_add(bytes.len());
         self.requests.observe(bytes, |bytes| {
@@ -112,6 +127,12 @@ impl Tracker {
                 return Err(Opaque);
             }
             self.methods = self.methods.max(MethodKind::of(method));
+            let path = head.path.unwrap_or_default().split(['?', '#']).next();
+            self.request.clear();
+            for part in [method, " ", path.unwrap_or_default()] {
+                let length = part.len().min(REQUEST_BYTES_MAX - self.request.len());
+                self.request.extend_from_slice(&part.as_bytes()[..length]);
+            }
             self.pending.push_back(Request {
                 is_head: method == "HEAD",
                 is_last: !is_persistent(head.version, head.headers),
@@ -144,8 +165,8 @@ impl Tracker {
             if is_interim(code) {
                 return Ok(Some((length, Framing::EMPTY)));
             }
-            self.answered.responses += 1;
-            self.answered.errors += u64::from(code >= 500);
+            self.answered += Traffic::of_response(code);
+            (self.status, self.is_stream) = (code, code == 101 || is_stream(head.headers));
             if code == 101 {
                 return Err(Opaque);
             }
@@ -176,6 +197,15 @@ fn values<'a>(headers: &'a [Header<'a>], name: &'a str) -> impl Iterator<Item = 
         .iter()
         .filter(move |it| it.name.eq_ignore_ascii_case(name));
     named.flat_map(|it| it.value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii))
+}
+
+fn is_stream(headers: &[Header<'_>]) -> bool {
+    let Some(value) = values(headers, "content-type").next() else {
+        return false;
+    };
+    let name = value.split(|byte| *byte == b';').next().unwrap_or_default();
+    let mut types = STREAM_TYPES.iter();
+    types.any(|it| name.trim_ascii().eq_ignore_ascii_case(it.as_bytes()))
 }
 
 fn is_persistent(minor_version: Option<u8>, headers: &[Header<'_>]) -> bool {

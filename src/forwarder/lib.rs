@@ -8,13 +8,15 @@
 //!
 //! It never modifies the data. On HTTP ports it tracks message boundaries (`http`), because a busy keep-alive
 //! connection never closes on its own, and can move to another backend only between two requests. It also counts
-//! how requests end (`counts`), by which an update judges a new version.
+//! what becomes of requests (`counts`), by which a version is judged. `stops` lets the transfers of a stopping task
+//! finish, or closes its connections.
 
 mod connection;
 pub mod control;
 mod counts;
 mod dial;
 pub mod dummy;
+mod exchange;
 pub mod http;
 mod link;
 mod networks;
@@ -25,6 +27,7 @@ mod privileges;
 mod server;
 mod socket;
 mod source;
+mod stops;
 #[cfg(test)]
 mod tests;
 mod timeouts;

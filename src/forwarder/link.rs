@@ -44,6 +44,8 @@ pub(crate) enum Signal {
     Connected,
     /// The task is no longer ready, so an HTTP client should move at the next boundary.
     Drain,
+    /// From a dialer that drains: whether a request or its response is in progress. Only the dialer follows HTTP.
+    Exchange(bool),
     /// The sender's side has closed cleanly.
     End {
         /// How many bytes the task had received when it closed.
@@ -51,7 +53,9 @@ pub(crate) enum Signal {
     },
 }
 
-tagged_enum!(Signal { 0 Open { 0 task, 1 port, 2 is_local }, 1 Connected, 2 Drain, 3 End { 0 received } });
+tagged_enum!(Signal {
+    0 Open { 0 task, 1 port, 2 is_local }, 1 Connected, 2 Drain, 3 End { 0 received }, 4 Exchange(is_active),
+});
 
 /// The result of [`Link::decode`].
 #[derive(Debug, PartialEq, Eq)]

@@ -1,17 +1,18 @@
 //! The event loop: listeners, connections, timers and the control socket.
 
-use crate::connection::{Connection, Context, Progress};
-use crate::control::{self, Backend, Host, LISTENERS_PER_MESSAGE, Message, Route};
+use crate::connection::{Connection, Context, Due, Progress};
+use crate::control::{self, Backend, Host, LISTENERS_PER_MESSAGE, Message, Route, Stop};
 use crate::dial::Dialer;
 use crate::link::{Link, SLACK_BYTES};
 use crate::networks::{BATCH, Networks};
 use crate::pool::Pool;
 use crate::socket::Socket;
 use crate::source::Origin;
+use crate::stops::Stops;
 use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::share::{Capacity, ROOT};
-use aurora_model::{TaskId, TaskTraffic};
+use aurora_model::TaskId;
 use rustix::buffer::spare_capacity;
 use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
@@ -71,6 +72,7 @@ struct Configuration {
     targets: BTreeMap<(TaskId, u16), Backend>,
     namespaces: BTreeMap<TaskId, OwnedFd>,
     guard: Option<OwnedFd>,
+    stops: Vec<Stop>,
 }
 
 #[derive(Debug)]
@@ -84,6 +86,7 @@ struct Slot {
     is_admitted: bool,
     is_held: bool,
     is_queued: bool,
+    /// Whether to reset it: its host was removed, or its task is stopping.
     is_revoked: bool,
 }
 
@@ -116,9 +119,11 @@ pub struct Forwarder {
     pub(crate) descriptors_max: usize,
     paused_until: Option<Instant>,
     next_overload_warning: Instant,
-    /// Whether a watched port has counts that the agent lacks.
-    has_new_counts: bool,
-    next_counts: Instant,
+    stops: Stops,
+    due: Due,
+    next_latest_counts: Instant,
+    next_new_counts: Instant,
+    next_sweep: Instant,
     dialer: Dialer,
     warnings: Vec<String>,
     buffer: Vec<u8>,
@@ -159,8 +164,11 @@ impl Forwarder {
                 .unwrap_or(usize::MAX),
             paused_until: None,
             next_overload_warning: Instant::ZERO,
-            has_new_counts: false,
-            next_counts: Instant::ZERO,
+            stops: Stops::default(),
+            due: Due::default(),
+            next_latest_counts: Instant::ZERO,
+            next_new_counts: Instant::ZERO,
+            next_sweep: Instant::ZERO,
             dialer,
             warnings: Vec::new(),
             buffer: vec![0; BUFFER_BYTES],
@@ -210,6 +218,7 @@ impl Forwarder {
             }
             self.expire_timers()?;
             self.advance_queued();
+            self.sweep();
             self.send_warnings();
             self.send_counts();
             if self.dialer.networks.is_broken {
@@ -235,8 +244,10 @@ impl Forwarder {
             return Some(Timespec::default());
         }
         let timer = self.timers.first().map(|(at, _)| *at);
-        let counts = self.has_new_counts.then_some(self.next_counts);
-        let next = [timer, self.paused_until, counts]
+        let latest = self.due.latest_counts.then_some(self.next_latest_counts);
+        let new = self.due.new_counts.then_some(self.next_new_counts);
+        let sweep = self.due.sweep.then_some(self.next_sweep);
+        let next = [timer, self.paused_until, latest, new, sweep]
             .into_iter()
             .flatten()
             .min()?;
@@ -296,7 +307,7 @@ impl Forwarder {
             pool: self.pools.get_mut(&port),
             dialer: &mut self.dialer,
             warnings: &mut self.warnings,
-            has_new_counts: &mut self.has_new_counts,
+            due: &mut self.due,
         };
         let mut progress = if slot.is_revoked || is_named && !slot.is_admitted {
             Progress::Closed
@@ -496,26 +507,67 @@ impl Forwarder {
         }
     }
 
-    fn send_counts(&mut self) {
-        if !self.has_new_counts || self.now < self.next_counts {
+    /// Finds the requests that have become delayed, and reviews the connections of stopping tasks. That is cheaper
+    /// than a timer for each request.
+    fn sweep(&mut self) {
+        if !self.due.sweep || self.now < self.next_sweep {
             return;
         }
-        (self.has_new_counts, self.next_counts) = (false, self.now + timeouts::COUNTS_INTERVAL);
-        // No counts are lost without an agent: all are sent again once the next one has sent its routes.
+        (self.due.sweep, self.next_sweep) = (false, self.now + timeouts::SWEEP_INTERVAL);
+        for index in 0..self.slots.len() {
+            let slot = self.slots[index].as_ref();
+            match slot.and_then(|it| it.connection.delayed_at()) {
+                Some(at) if at <= self.now => drop(self.enqueue(index)),
+                Some(_) => self.due.sweep = true,
+                None => {}
+            }
+        }
+        if self.stops.is_empty() {
+            return;
+        }
+        self.due.sweep = true;
+        let slots = self.slots.iter_mut().enumerate();
+        let connections =
+            slots.filter_map(|(index, it)| Some((index, &mut it.as_mut()?.connection)));
+        let review = self.stops.review(connections, self.now);
+        for index in review.closed {
+            if let Some(slot) = self.enqueue(index) {
+                slot.is_revoked = true;
+            }
+        }
+        if let Some(agent) = &self.agent {
+            for state in review.transfers {
+                control::send(&agent.socket, &Message::Transfers(state), &[]).unwrap_or_default();
+            }
+        }
+    }
+
+    fn send_counts(&mut self) {
+        // No counts are lost without an agent: they are sent once the next one has sent its routes.
         let Some(agent) = &self.agent else {
+            (self.due.latest_counts, self.due.new_counts) = (false, false);
             return;
         };
-        for (&port, pool) in self.pools.iter_mut().filter(|(_, it)| it.is_watched) {
-            let is_complete = pool.counts.report(|task, traffic| {
-                let task = task.clone();
-                let count = TaskTraffic {
-                    task,
-                    port,
-                    traffic,
-                };
-                control::send(&agent.socket, &Message::Traffic(count), &[]).is_ok()
-            });
-            self.has_new_counts |= !is_complete;
+        let send = |message| control::send(&agent.socket, &message, &[]).is_ok();
+        if self.due.latest_counts && self.now >= self.next_latest_counts {
+            self.due.latest_counts = false;
+            self.next_latest_counts = self.now + timeouts::COUNTS_INTERVAL;
+            for (&port, pool) in self.pools.iter_mut().filter(|(_, it)| it.is_watched) {
+                let is_complete = pool
+                    .counts
+                    .report_latest(port, |it| send(Message::Traffic(Box::new(it))));
+                self.due.latest_counts |= !is_complete;
+            }
+        }
+        if self.due.new_counts && self.now >= self.next_new_counts {
+            self.due.new_counts = false;
+            self.next_new_counts = self.now + timeouts::NEW_COUNTS_INTERVAL;
+            for (&port, pool) in &mut self.pools {
+                let is_complete = pool
+                    .counts
+                    .report_new(port, |it| send(Message::Requests(it)));
+                self.due.new_counts |= !is_complete;
+            }
         }
     }
 
@@ -541,6 +593,7 @@ impl Forwarder {
                     self.dialer.networks.set(next.namespaces);
                     self.dialer.trust.set_hosts(next.hosts);
                     self.set_routes(next.routes);
+                    self.set_stops(next.stops);
                     self.may_exit = true;
                 }
                 Ok(Message::Guard) => next.guard = files.pop(),
@@ -564,12 +617,15 @@ impl Forwarder {
                     next.targets
                         .extend(backend.task.clone().map(|it| ((it, port), backend)));
                 }
+                Ok(Message::Stop(stop)) => next.stops.push(stop),
                 Ok(Message::Exit) => return Ok(ControlFlow::Break(())),
                 Ok(
                     Message::DetectsRemoteClients
                     | Message::Sockets { .. }
                     | Message::NoSource(_)
+                    | Message::Requests(_)
                     | Message::Traffic(_)
+                    | Message::Transfers(_)
                     | Message::Warning(_),
                 ) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
@@ -620,11 +676,19 @@ impl Forwarder {
         self.resume_accepting()
     }
 
+    fn set_stops(&mut self, stops: Vec<Stop>) {
+        // Other hosts first need time to learn of a new stop, and to tell which of their links carry a transfer.
+        if self.stops.set(stops, self.now) {
+            (self.due.sweep, self.next_sweep) = (true, self.now + timeouts::SWEEP_INTERVAL);
+        }
+    }
+
     fn set_routes(&mut self, routes: BTreeMap<u16, Route>) {
         self.pools.retain(|port, _| routes.contains_key(port));
         let mut grown = BTreeSet::new();
+        self.due.new_counts = true;
         for (port, route) in routes {
-            self.has_new_counts |= route.is_watched;
+            self.due.latest_counts |= route.is_watched;
             if self.pools.entry(port).or_default().update(route) {
                 grown.insert(port);
             }
@@ -642,7 +706,7 @@ impl Forwarder {
                             pool.find(&it.key()).is_some_and(|it| !it.is_fallback)
                         }),
                     });
-                slot.is_revoked = slot.connection.is_revoked(&self.dialer.trust);
+                slot.is_revoked |= slot.connection.is_revoked(&self.dialer.trust);
                 self.enqueue(index);
             }
         }

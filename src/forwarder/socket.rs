@@ -127,6 +127,8 @@ pub(crate) struct Socket {
     link: Option<Box<Link>>,
     /// The last signal of the link, until it is handled.
     pub(crate) signal: Option<Signal>,
+    /// The last [`Signal::Exchange`] of the link, in either direction.
+    pub(crate) has_exchange: Option<bool>,
     /// Bytes that the kernel has not accepted yet.
     pending: Vec<u8>,
     sent: u64,
@@ -153,6 +155,7 @@ impl Socket {
             stream: socket.into(),
             link: None,
             signal: None,
+            has_exchange: None,
             pending: Vec::new(),
             sent: 0,
             written: 0,
@@ -267,6 +270,9 @@ impl Socket {
                     (self.is_eof, self.ending) = (true, Ending::ClosedAfter(received));
                 }
                 Ok(Decoded::Signal(Signal::Drain)) => self.signal = Some(Signal::Drain),
+                Ok(Decoded::Signal(Signal::Exchange(is_active))) => {
+                    self.has_exchange = Some(is_active)
+                }
                 Ok(Decoded::Signal(signal)) => {
                     self.signal = Some(signal);
                     break;
@@ -338,6 +344,11 @@ impl Socket {
         (self.is_eof, self.is_broken, self.ending) = (true, true, ending);
     }
 
+    /// Whether the peer has sent all that it ever will, even if some of that is unread.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.is_eof || self.has_fin
+    }
+
     /// Whether all data has been read, and the peer has marked it as complete.
     pub(crate) fn is_complete(&self) -> bool {
         self.is_eof && matches!(self.ending, Ending::Closed | Ending::ClosedAfter(_))
@@ -404,7 +415,7 @@ impl Socket {
         }
     }
 
-    /// The number of bytes that a backend has acknowledged.
+    /// The number of bytes that the peer has acknowledged.
     pub(crate) fn acknowledged(&self) -> u64 {
         TcpInfo::of(&self.stream).map_or(u64::MAX, |it| it.acknowledged)
     }

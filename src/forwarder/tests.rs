@@ -1,8 +1,8 @@
 //! Tests of a forwarder thread with real sockets. The test acts as the agent, the clients and the backends.
 
-use crate::control::{self, Backend, Message, Route};
+use crate::control::{self, Backend, Message, Route, Stop};
 use crate::{Forwarder, Networks, listen};
-use aurora_model::{SecretValue, TaskId};
+use aurora_model::{SecretValue, StopMode, TaskId, Traffic};
 use aurora_testkit::{TempDir, temp_dir};
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -352,6 +352,93 @@ fn upgraded_connection_stays_with_its_backend() {
     pass(&client, &task, GET);
     drop(task);
     expect_eof(&client);
+}
+
+#[test]
+fn each_request_is_counted_once_by_how_it_ends() {
+    locally_and_linked(true, |forwarder, server| {
+        let [answered, closed, left, slow, abandoned, dropped] = [(); 6].map(|()| {
+            let client = forwarder.connect();
+            send(&client, GET);
+            let task = server.accept();
+            expect(&task, GET);
+            (client, task)
+        });
+        pass(
+            &answered.1,
+            &answered.0,
+            "HTTP/1.1 404 X\r\nContent-Length: 0\r\n\r\n",
+        );
+        drop(closed.1);
+        // Its task does not notice, and answers later.
+        drop(left.0);
+        let mut total = Traffic::default();
+        let mut count_until = |is_done: fn(&Traffic) -> bool| {
+            while !is_done(&total) {
+                if let Message::Requests(count) = forwarder.receive(&mut Vec::new()) {
+                    total += count.traffic;
+                }
+            }
+            total
+        };
+        assert_eq!(count_until(|it| it.delayed == 4).hanging(), 4);
+        pass(&slow.1, &slow.0, OK);
+        send(&left.1, OK);
+        drop((abandoned.0, dropped.1));
+        let total = count_until(|it| it.ended() == 6);
+        let expected = Traffic {
+            responses: 3,
+            unanswered: 1,
+            client_errors: 1,
+            misses: 1,
+            delayed: 4,
+            abandoned: 1,
+            dropped: 1,
+            durations: total.durations,
+            ..Traffic::default()
+        };
+        assert_eq!(
+            (total, total.durations.delayed(), total.hanging()),
+            (expected, 2, 2)
+        );
+    });
+}
+
+#[test]
+fn host_of_a_stopping_task_tells_the_transfers_of_other_hosts_from_their_streams() {
+    let Hosts {
+        mut near,
+        mut far,
+        server,
+    } = Hosts::new(true);
+    let heads = ["Content-Length: 2", "Content-Type: text/event-stream"];
+    let [download, events] = heads.map(|header| {
+        let client = near.connect();
+        send(&client, GET);
+        let task = server.accept();
+        expect(&task, GET);
+        pass(
+            &task,
+            &client,
+            &format!("HTTP/1.1 200 OK\r\n{header}\r\n\r\nx"),
+        );
+        (client, task)
+    });
+    near.set(&[]);
+    far.extra.push(Message::Stop(Stop {
+        task: TaskId::new("task"),
+        port: near.port,
+        drain_secs: 0,
+        mode: StopMode::FinishTransfers,
+    }));
+    far.set(&[]);
+    let await_report = |has_any| {
+        while far.receive(&mut Vec::new()) != Message::Transfers((TaskId::new("task"), has_any)) {}
+    };
+    await_report(true);
+    expect_reset(&events.0);
+    pass(&download.1, &download.0, "x");
+    await_report(false);
 }
 
 #[test]

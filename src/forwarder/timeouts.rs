@@ -50,8 +50,19 @@ pub(crate) const SILENCE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) const COUNTS_INTERVAL: Duration = Duration::from_millis(100);
 /// A period ends once it is this old and has enough requests.
 pub(crate) const COUNTS_PERIOD_MIN: Duration = Duration::from_secs(5);
-/// A request that is closed unanswered after more than this may be a long poll, and does not count as failed.
-pub(crate) const UNANSWERED_AGE_MAX: Duration = Duration::from_secs(2);
+/// Minimum interval between the counts for the agent's usage report.
+pub(crate) const NEW_COUNTS_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between passes over all connections, while a request waits or a task stops.
+pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
+
+// Stopping tasks
+
+/// Time for a server that has received its stop signal to end its connections in an orderly way.
+pub(crate) const CLOSE_AFTER_DRAIN: Duration = Duration::from_secs(2);
+/// A transfer has stalled once its sender has been silent for this long.
+pub(crate) const SENDER_STALL: Duration = Duration::from_secs(10);
+/// The same for a receiver. The buffers on the way hold megabytes, so a slow one makes room only now and then.
+pub(crate) const RECEIVER_STALL: Duration = Duration::from_secs(60);
 
 // Warnings
 

@@ -117,6 +117,8 @@ pub struct TaskReport {
     pub generations: BTreeMap<u64, u64>,
     /// In the terminal report of a backup, its result, by the identity of the directory.
     pub backups: BTreeMap<u64, crate::BackupRecord>,
+    /// What a visitor would get from a running task's first HTTP port.
+    pub visit: Option<crate::Visit>,
 }
 
 impl TaskReport {
@@ -135,6 +137,7 @@ impl TaskReport {
             has_port_conflict: false,
             generations: BTreeMap::new(),
             backups: BTreeMap::new(),
+            visit: None,
         }
     }
 }
@@ -148,7 +151,7 @@ tagged_struct! {
     ExecutorSetup { 0 flags, 1 path, 2 resources, 3 mounts }
     TaskReport {
         0 task, 1 sequence, 2 state, 3 message, 4 at, 5 exit, 6 is_unready, 7 has_data,
-        8 has_port_conflict, 9 generations, 10 failed_process, 11 backups,
+        8 has_port_conflict, 9 generations, 10 failed_process, 11 backups, 12 visit,
     }
 }
 tagged_enum!(TaskState { 0 Failed, 1 Finished, 2 Killed, 3 Lost, 4 Running, 5 Starting });

@@ -59,14 +59,14 @@ pub use read_policy::ReadPolicy;
 pub use resources::{MilliCpus, NamedPorts, PortRange, Ports, Resources};
 pub use runtime::{
     BlockedTraffic, Bundle, Burst, DataDirectory, ExposedPort, Isolation, Network, RuntimeConfig,
-    SecretFile, SecretRef, SecretValue, Temporary,
+    SecretFile, SecretRef, SecretValue, StopMode, Temporary,
 };
 pub use status::ScheduleStatus;
 pub use task::{
     ExecutorConfig, FetcherUri, InstanceId, InstanceKey, Metadata, PartitionPolicy, ScheduledTask,
     SlaPolicy, TaskConfig, TaskId, UNSECURE,
 };
-pub use traffic::{TaskTraffic, Traffic};
+pub use traffic::{Durations, PortTraffic, RequestExample, Symptom, TaskTraffic, Traffic, Visit};
 pub use update::{
     InstanceConfig, InstanceRange, InstanceUpdateEvent, JobUpdate, PulseStatus, UpdateAction,
     UpdateEvent, UpdateFailure, UpdateFailureCause, UpdateKey, UpdateSettings, UpdateStatus,

@@ -15,7 +15,10 @@ pub enum JobCondition {
     Failed,
     /// No instance is reachable and ready.
     Down,
-    /// Some instances are pending, unreachable or not ready, or a port is blocked on some hosts.
+    /// Instances are ready, but fail their requests.
+    Failing,
+    /// Some instances are pending, unreachable or not ready, a port is blocked on some hosts, or a domain is not
+    /// served.
     Degraded,
     /// The job is waiting for hosts.
     Pending,
@@ -51,6 +54,7 @@ impl JobCondition {
             Self::NeverReady => "never_ready",
             Self::Failed => "failed",
             Self::Down => "down",
+            Self::Failing => "failing",
             Self::Degraded => "degraded",
             Self::Pending => "pending",
             Self::Deploying => "deploying",
@@ -117,6 +121,8 @@ pub enum ProblemKind {
     CrashLoop,
     /// A job runs fewer instances than it should.
     InstancesMissing,
+    /// A service fails its HTTP requests.
+    RequestsFailing,
     /// All instances of a service run on one host, although others have room.
     NotSpread,
     /// A host cannot listen on an exposed port.
@@ -159,7 +165,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 42] = [
+    pub const ALL: [Self; 43] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -183,6 +189,7 @@ impl ProblemKind {
         Self::DataBackup,
         Self::CrashLoop,
         Self::InstancesMissing,
+        Self::RequestsFailing,
         Self::NotSpread,
         Self::PortBlocked,
         Self::PortOpen,
@@ -230,6 +237,7 @@ impl ProblemKind {
             Self::DataBackup => "data_backup",
             Self::CrashLoop => "crash_loop",
             Self::InstancesMissing => "instances_missing",
+            Self::RequestsFailing => "requests_failing",
             Self::NotSpread => "not_spread",
             Self::PortBlocked => "port_blocked",
             Self::PortOpen => "port_open",
@@ -367,7 +375,7 @@ tagged_enum! {
         60 FormerScheduler since 7,
         64 ClusterBackup since 7,
         65 CannotStart since 7,
-        66 NotSpread since 8,
+        66 NotSpread since 8, 67 RequestsFailing since 8,
     }
     Severity { 0 Critical, 1 Warning }
     Subject { 0 Cluster, 1 Member(address), 2 Host(name), 3 Job(job) }

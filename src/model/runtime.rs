@@ -651,14 +651,36 @@ pub struct ExposedPort {
 }
 
 impl ExposedPort {
+    const DEFAULT_DRAIN_SECS: u32 = 10;
+
     /// Whether forwarders may read its requests and responses.
     pub fn speaks_http(&self) -> bool {
         self.is_http || self.check.is_some()
     }
+
+    /// Whether a download or an upload may delay the stop of its task. A job that sets `drain_secs` has chosen a limit.
+    pub fn may_finish_transfers(&self) -> bool {
+        self.speaks_http() && self.drain_secs == Self::DEFAULT_DRAIN_SECS
+    }
+}
+
+/// What happens to the forwarded connections of a task that is being stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StopMode {
+    /// Its replacement is serving, so the stop waits for transfers that are still moving.
+    FinishTransfers,
+    /// Its replacement is waiting for it, so its connections are closed after the drain.
+    CloseConnections,
+}
+
+impl StopMode {
+    /// How long transfers can delay a stop.
+    pub const TRANSFERS_MAX: Duration = Duration::from_secs(300);
 }
 
 tagged_newtype!(SecretValue);
 tagged_enum!(Network { 0 Host, 1 Private });
+tagged_enum!(StopMode { 0 FinishTransfers, 1 CloseConnections });
 tagged_struct! {
     RuntimeConfig optional {
         0 env, 1 secrets, 2 files, 3 data, 4 expose, 5 timeout_secs, 6 has_stop_signal, 7 image_process since 5,

@@ -1,7 +1,7 @@
 //! The routing table for exposed ports. The leader sends it to every agent, which passes it to its forwarder.
 
 use aurora_base::tagged_struct;
-use aurora_model::{AgentId, ExposedPort, JobKey, TaskId};
+use aurora_model::{AgentId, ExposedPort, JobKey, StopMode, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the name of the abstract socket with which an agent marks a port that it exposes.
@@ -23,6 +23,8 @@ pub struct RouteTable {
     pub hosts: Vec<Peer>,
     /// The ports of jobs without tasks, which no other program may take.
     pub kept_ports: BTreeMap<u16, KeptPort>,
+    /// The stopping tasks whose connections need more than the drain.
+    pub stops: BTreeMap<TaskId, StopMode>,
 }
 
 /// An exposed port whose job has no tasks.
@@ -120,7 +122,7 @@ pub struct BlockedPort {
 tagged_struct! {
     BlockedPort { 0 port, 1 reason, 2 is_open }
     Route { 0 job, 1 exposed, 2 backends, 3 linked, 4 peers, 5 is_host_local, 6 is_http, 7 is_watched, 8 domains }
-    RouteTable { 0 routes, 1 closes_task_ports, 2 hosts, 3 agent_key, 4 kept_ports }
+    RouteTable { 0 routes, 1 closes_task_ports, 2 hosts, 3 agent_key, 4 kept_ports, 5 stops }
     KeptPort { 0 role, 1 is_public }
     Peer { 0 agent, 1 host, 2 address, 3 key }
     ContactReport { 0 agent_key, 1 unreachable }

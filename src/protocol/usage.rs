@@ -3,11 +3,12 @@
 //! An agent with [`Hello::reports_usage`](crate::agent::Hello::reports_usage) sends one in reply to each
 //! [`Order::ReportUsage`](crate::agent::Order::ReportUsage). After the first order on a connection, it also sends one
 //! every [`REPORT_INTERVAL`], and shortly after a task starts or exits, one of its processes fails or restarts, or its
-//! probe result changes. Reports are not acknowledged and never enter the log.
+//! probe result changes. A host that forwards requests reports more often. Reports are not acknowledged and never
+//! enter the log.
 
 use aurora_base::clock::Timestamp;
 use aurora_base::tagged_struct;
-use aurora_model::{AgentId, BuildIdentity, Exit, TaskId};
+use aurora_model::{AgentId, BuildIdentity, Exit, PortTraffic, TaskId};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
@@ -52,6 +53,8 @@ pub struct UsageReport {
     /// The roles of the last user check, each with the reason if it could not start a task on the host. Nothing is
     /// known about other roles. `None` if the agent does not check users.
     pub checked_roles: Option<BTreeMap<String, Option<String>>>,
+    /// The HTTP requests that the host has forwarded since its previous report.
+    pub requests: Vec<PortTraffic>,
 }
 
 /// What is wrong with the certificate of a domain.
@@ -219,6 +222,7 @@ impl ProcessFailure {
 tagged_struct! {
     UsageReport {
         0 at, 1 disks, 2 certificate_expiry, 3 tasks, 4 available_memory_bytes, 5 certificate_faults, 6 checked_roles,
+        7 requests,
     }
     CertificateFault { 0 expiry, 1 reason }
     DiskSpace { 0 path, 1 free_bytes, 2 total_bytes, 3 free_inodes, 4 total_inodes, 5 largest_task }

@@ -91,10 +91,14 @@ pub(crate) const RECENT_RESTORE: Duration = Duration::from_secs(7 * 86_400);
 /// The time span of a history.
 pub const HISTORY_SPAN: Duration = Duration::from_secs(3600);
 /// A history has at most one point in each period of this length.
-pub(crate) const HISTORY_RESOLUTION: Duration = Duration::from_secs(30);
+pub const HISTORY_RESOLUTION: Duration = Duration::from_secs(30);
 /// Minimum interval between refreshes.
 pub(crate) const USAGE_REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(3);
 /// Each agent extends that interval, which limits refreshes to ten reports a second.
 pub(crate) const USAGE_REFRESH_PER_AGENT: Duration = Duration::from_millis(100);
 /// How long [`crate::usage::Usage::refreshed`] waits for agents.
 pub(crate) const USAGE_REFRESH: Duration = Duration::from_millis(250);
+/// A rate of requests covers at least the time between two reports of a busy host.
+pub(crate) const REQUEST_RATE_PERIOD_MIN: Duration = Duration::from_secs(10);
+/// A version counts as just deployed for this long, which includes its build.
+pub(crate) const FRESH_VERSION: Duration = Duration::from_secs(600);

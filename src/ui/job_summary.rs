@@ -101,7 +101,9 @@ impl Group {
         use JobCondition as C;
         match health.condition {
             C::Degraded if health.causes[0].kind == CauseKind::Pending => Self::Waiting,
-            C::CrashLoop | C::NeverReady | C::Failed | C::Down | C::Degraded => Self::Broken,
+            C::CrashLoop | C::NeverReady | C::Failed | C::Down | C::Failing | C::Degraded => {
+                Self::Broken
+            }
             C::Pending | C::Starting | C::Stopping => Self::Waiting,
             C::Deploying | C::MixedVersions | C::Recovering | C::Healthy => Self::Running,
             C::Scheduled => Self::Scheduled,

@@ -34,6 +34,7 @@ mod pending;
 mod problems;
 pub mod relay;
 mod relayed;
+mod requests;
 mod schedulers;
 mod search;
 mod stderr;

@@ -1,6 +1,7 @@
 //! Graphs of measured CPU and memory against the reservation, for the pages of jobs and hosts.
 
 use super::layout::Context;
+use super::requests;
 use aurora_base::clock::{self, Instant};
 use aurora_base::format;
 use aurora_model::JobKey;
@@ -50,7 +51,10 @@ pub(super) fn of_job(context: &Context, job: &JobKey) -> Markup {
             store.job(job).map(|it| it.totals),
         )
     });
-    section(context, history, totals)
+    let record = context.tables.job_record(job);
+    let has_http_port =
+        record.is_some_and(|it| it.current().job.task.runtime.domain_port().is_some());
+    section(context, history, totals, has_http_port)
 }
 
 pub(super) fn of_host(context: &Context, host: &str) -> Markup {
@@ -61,10 +65,15 @@ pub(super) fn of_host(context: &Context, host: &str) -> Markup {
             current.map(|(_, it)| it.totals),
         )
     });
-    section(context, history, totals)
+    section(context, history, totals, false)
 }
 
-fn section(context: &Context, history: Option<History>, totals: Option<Totals>) -> Markup {
+fn section(
+    context: &Context,
+    history: Option<History>,
+    totals: Option<Totals>,
+    has_requests: bool,
+) -> Markup {
     if context.app.config.uses_mesos {
         return html! { p.soft { "Usage is not available on Mesos: see /monitor/statistics of its agents." } };
     }
@@ -82,6 +91,7 @@ fn section(context: &Context, history: Option<History>, totals: Option<Totals>) 
             h2 #usage { "Usage" small { "last hour; the dashed line is the reservation" } }
             div.tiles.graphs #graphs {
                 @for resource in &RESOURCES { (graph(resource, &points, current.as_ref(), now)) }
+                @if let Some(history) = history.filter(|_| has_requests) { (requests::graphs(&history, now)) }
             }
         }
     }
@@ -91,9 +101,7 @@ fn graph(resource: &Resource, points: &[Point], current: Option<&Point>, now: In
     let amounts = || points.iter().chain(current).map(resource.of);
     let peak = amounts().map(|it| it.0).max().unwrap_or(0);
     let top = amounts().map(|it| it.1).fold(peak, u64::max).max(1);
-    let x = |age: Duration| WIDTH * (1.0 - age.div_duration_f64(HISTORY_SPAN)).max(0.0);
-    // The margin keeps the highest line inside the graph.
-    let y = |amount: u64| HEIGHT - (HEIGHT - 4.0) * amount as f64 / top as f64;
+    let y = |amount: u64| y(amount as f64 / top as f64);
     let (mut used, mut reserved) = (String::new(), String::new());
     let mut previous: Option<Duration> = None;
     for point in points {
@@ -114,26 +122,53 @@ fn graph(resource: &Resource, points: &[Point], current: Option<&Point>, now: In
         }
         .unwrap_or_default();
     }
-    let label = format!(
-        "{} in the last hour, peak {}",
+    let headline = match current.map(resource.of) {
+        Some((used, 0)) => html! { ((resource.format)(used)) },
+        Some((used, reserved)) => {
+            html! { ((resource.format)(used)) small { " of " ((resource.format)(reserved)) " reserved" } }
+        }
+        None => html! { small { "no measurements of running tasks" } },
+    };
+    let paths = html! {
+        path.used d={ "M0 " (HEIGHT) (used) "V" (HEIGHT) } {}
+        path.reserved d={ "M0 0" (reserved) } {}
+    };
+    tile(
         resource.title,
-        (resource.format)(peak)
-    );
+        &headline,
+        &paths,
+        &(resource.format)(peak),
+        None,
+    )
+}
+
+/// The position of a time in a graph.
+pub(super) fn x(age: Duration) -> f64 {
+    WIDTH * (1.0 - age.div_duration_f64(HISTORY_SPAN)).max(0.0)
+}
+
+/// The position of a share of the highest value. A margin keeps that inside the graph.
+pub(super) fn y(share: f64) -> f64 {
+    HEIGHT - (HEIGHT - 4.0) * share
+}
+
+pub(super) fn tile(
+    title: &str,
+    headline: &Markup,
+    paths: &Markup,
+    peak: &str,
+    legend: Option<Markup>,
+) -> Markup {
+    let label = format!("{title} in the last hour, peak {peak}");
     html! {
         div.tile {
-            span { (resource.title) }
-            @match current.map(resource.of) {
-                Some((used, 0)) => { b { ((resource.format)(used)) } },
-                Some((used, reserved)) => {
-                    b { ((resource.format)(used)) small { " of " ((resource.format)(reserved)) " reserved" } }
-                },
-                None => { b { small { "no measurements of running tasks" } } },
-            }
+            span { (title) }
+            b { (headline) }
             svg.graph viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img" aria-label=(label) {
-                path.used d={ "M0 " (HEIGHT) (used) "V" (HEIGHT) } {}
-                path.reserved d={ "M0 0" (reserved) } {}
+                (paths)
             }
-            span.axis { span { "1 h ago" } span { "peak " ((resource.format)(peak)) } span { "now" } }
+            span.axis { span { "1 h ago" } span { "peak " (peak) } span { "now" } }
+            @if let Some(legend) = legend { (legend) }
         }
     }
 }
@@ -151,6 +186,7 @@ mod tests {
             reserved_cpu_milli: 500,
             memory_bytes: 0,
             reserved_memory_bytes: 0,
+            requests: aurora_scheduler::usage::Requests::default(),
         });
         let svg = graph(&RESOURCES[0], &points, None, at(3_600)).into_string();
         assert!(

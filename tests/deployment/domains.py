@@ -291,6 +291,7 @@ def failed_certificate_is_reported_until_one_is_supplied(cluster):
     reason = f"{cluster.network.outside}:80: connect: connection refused"
     report = wait_for("the reason", lambda: reason in (it := doctor(cluster)) and it)
     assert f"blog/prod/blog has no valid certificate for {OTHER}" in report, report
+    assert "degraded" in cluster.desk.attempt("aurora status", "blog").stdout
     names = "-subj /CN=own -addext 'subjectAltName=DNS:*.example.org'"
     past = "LD_PRELOAD=$(echo /usr/lib/*/faketime/libfaketime.so.1) FAKETIME=-60d"
     cluster.desk.run(f"{past} {CERTIFY} {names} -keyout key.pem -out chain.pem")

@@ -5,9 +5,9 @@ use super::foreign_sockets::Owner;
 use crate::host::ExposedTask;
 use crate::timeouts;
 use aurora_executor::network::{ExposedPorts, PrivateNetwork};
-use aurora_forwarder::control::Backend;
+use aurora_forwarder::control::{Backend, Stop};
 use aurora_forwarder::host_addresses;
-use aurora_model::TaskId;
+use aurora_model::{StopMode, TaskId};
 use aurora_net::rt;
 use aurora_protocol::routes::{Route, RouteTable};
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +37,30 @@ pub(super) fn targets(tasks: &Tasks) -> Targets {
         }
     }
     targets
+}
+
+/// Returns the table's stops of this host's tasks, once their kill has arrived.
+pub(super) fn stops(table: &RouteTable, tasks: &Tasks) -> Vec<Stop> {
+    let mut stops = Vec::new();
+    for (id, &mode) in &table.stops {
+        let Some(task) = tasks
+            .get(id)
+            .filter(|it| it.is_withdrawn && !it.is_terminal)
+        else {
+            continue;
+        };
+        for (exposed, _) in &task.ports {
+            if mode == StopMode::CloseConnections || exposed.may_finish_transfers() {
+                stops.push(Stop {
+                    task: id.clone(),
+                    port: exposed.port,
+                    drain_secs: exposed.drain_secs,
+                    mode,
+                });
+            }
+        }
+    }
+    stops
 }
 
 /// Returns the kept ports that need placeholders, and whether each is public. `fixed` are the ports that tasks bind.

@@ -160,7 +160,7 @@ impl Supervisor {
             }
             // Poll these first: if `routed` won while one of them was ready too, that notification would be lost.
             let is_stale = async {
-                let exit = next_exit(&mut self.processes, &self.directory, routing);
+                let exit = next_exit(&mut self.processes, &self.directory, routing, &self.tasks);
                 resolved
                     .or(local)
                     .or(exit)
@@ -330,7 +330,10 @@ impl Supervisor {
                 None
             }
         };
+        let stops = local::stops(table, tasks);
+        self.tasks.set_transferring(&stops);
         let current = Configuration {
+            stops,
             routes,
             targets,
             keys: self.keys.shared(),
@@ -464,11 +467,16 @@ impl Supervisor {
 }
 
 /// Handles the forwarders' messages until one of them exits.
-async fn next_exit(processes: &mut BTreeMap<String, Process>, directory: &Path, routing: &Routing) {
+async fn next_exit(
+    processes: &mut BTreeMap<String, Process>,
+    directory: &Path,
+    routing: &Routing,
+    tasks: &ExposedTasks,
+) {
     let name = future::poll_fn(|context| {
         let exited = processes
             .iter()
-            .find(|(_, it)| it.poll_exit(routing, context).is_ready());
+            .find(|(_, it)| it.poll_exit(routing, tasks, context).is_ready());
         exited.map_or(Poll::Pending, |(name, _)| Poll::Ready(name.clone()))
     });
     let name = name.await;

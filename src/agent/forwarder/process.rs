@@ -4,11 +4,13 @@ use super::guard::Guard;
 use super::listeners::Listeners;
 use super::local::{Networks, Targets};
 use crate::files::with_short_path;
+use crate::host::ExposedTasks;
 use crate::os;
 use crate::session::Routing;
 use crate::timeouts;
 use aurora_forwarder::control::{
     self, BACKENDS_PER_MESSAGE, HOSTS_PER_MESSAGE, Host, LISTENERS_PER_MESSAGE, Message, Route,
+    Stop,
 };
 use aurora_forwarder::{dummy, is_listening};
 use aurora_model::{SecretValue, TaskId};
@@ -37,6 +39,7 @@ pub(super) struct Configuration {
     pub(super) keys: Vec<SecretValue>,
     pub(super) hosts: Vec<Host>,
     pub(super) guard: Option<Arc<Guard>>,
+    pub(super) stops: Vec<Stop>,
 }
 
 /// A running forwarder. Dropping this leaves it running.
@@ -155,6 +158,7 @@ impl Process {
             keys,
             hosts,
             guard,
+            stops,
         } = &next.configuration;
         self.send(&Message::Keys(keys.clone()), &[]).await?;
         if self.identifies_hosts {
@@ -168,6 +172,9 @@ impl Process {
         for ((_, port), backend) in targets {
             self.send(&Message::Target((*port, backend.clone())), &[])
                 .await?;
+        }
+        for stop in stops {
+            self.send(&Message::Stop(stop.clone()), &[]).await?;
         }
         for (task, network) in &networks.open {
             let files = [network.namespace.as_fd(), network.listener.as_fd()];
@@ -214,6 +221,7 @@ impl Process {
     pub(super) fn poll_exit(
         &self,
         routing: &Routing,
+        tasks: &ExposedTasks,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
         loop {
@@ -221,7 +229,9 @@ impl Process {
                 Ok(Message::Warning(text)) => log::warn!("forwarder: {}", text.escape_debug()),
                 Ok(Message::NoSource(backend)) => provide_source(backend.0.ip()),
                 // Ignore the counts of an old forwarder that is draining: they would overwrite the active one's.
-                Ok(Message::Traffic(count)) if self.has_listeners() => routing.set_traffic(count),
+                Ok(Message::Traffic(count)) if self.has_listeners() => routing.set_traffic(*count),
+                Ok(Message::Requests(count)) => routing.add_requests(count),
+                Ok(Message::Transfers((task, has_any))) => tasks.note_transfers(&task, has_any),
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     ready!(self.socket.poll_readable(context))?;
@@ -233,10 +243,10 @@ impl Process {
 
     /// Terminates the forwarder and waits for it to exit.
     pub(super) async fn stop(self) {
-        let ignored = Routing::default();
+        let (routing, tasks) = (Routing::default(), ExposedTasks::default());
         if self.send(&Message::Exit, &[]).await.is_ok()
             && let Err(error) =
-                with_timeout(future::poll_fn(|it| self.poll_exit(&ignored, it))).await
+                with_timeout(future::poll_fn(|it| self.poll_exit(&routing, &tasks, it))).await
         {
             log::warn!("the forwarder did not exit: {error}");
         }

@@ -2,10 +2,12 @@
 
 use super::directory::{History, TaskDirectory};
 use crate::timeouts;
+use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_executor::os::proc;
 use aurora_executor::readiness;
-use aurora_model::{ExposedPort, JobKey, TaskId, TaskReport, TaskState};
+use aurora_forwarder::control::Stop;
+use aurora_model::{ExposedPort, JobKey, StopMode, TaskId, TaskReport, TaskState, Visit};
 use aurora_net::rt::{self, Notified, Notify};
 use aurora_protocol::order::Order;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +33,7 @@ pub(crate) struct ExposedTask {
     pub(crate) is_withdrawn: bool,
     /// The task's ports whose readiness probe has succeeded on `::1`.
     pub(crate) ipv6_ports: Vec<u16>,
+    pub(crate) visit: Option<Visit>,
     pub(crate) is_private: bool,
     /// Whether it runs in an image without an engine.
     pub(crate) has_own_image: bool,
@@ -48,6 +51,10 @@ struct State {
     tasks: BTreeMap<TaskId, ExposedTask>,
     /// The job of every task on this host.
     jobs: BTreeMap<TaskId, JobKey>,
+    /// The tasks that may finish their transfers, each with the time until which its kill is delayed.
+    transferring: BTreeMap<TaskId, Option<Instant>>,
+    /// Whether all tasks are being stopped, so that none can wait for its transfers.
+    is_hurried: bool,
     version: u64,
     /// The version that the firewall and the forwarder have; `None` without a supervisor.
     applied: Option<u64>,
@@ -144,6 +151,54 @@ impl ExposedTasks {
         }
     }
 
+    pub(crate) fn set_transferring(&self, stops: &[Stop]) {
+        let mut state = self.0.0.lock();
+        let known = std::mem::take(&mut state.transferring);
+        for stop in stops
+            .iter()
+            .filter(|it| it.mode == StopMode::FinishTransfers)
+        {
+            let until = known.get(&stop.task).copied().flatten();
+            state.transferring.insert(stop.task.clone(), until);
+        }
+    }
+
+    /// Handles a forwarder's report. After an upgrade there are two, so one without transfers ends no other's.
+    pub(crate) fn note_transfers(&self, task: &TaskId, has_any: bool) {
+        match self.0.0.lock().transferring.get_mut(task) {
+            Some(until) if has_any => *until = Some(clock::now() + timeouts::TRANSFER_REPORT),
+            Some(until @ None) => *until = Some(clock::now()),
+            Some(Some(_)) | None => {}
+        }
+    }
+
+    pub(crate) fn skip_transfers(&self) {
+        self.0.0.lock().is_hurried = true;
+    }
+
+    /// Waits while a withdrawn task has a download or an upload that it may finish. Returns whether it may.
+    pub(super) async fn wait_for_transfers(&self, task: &TaskId, killed_at: Instant) -> bool {
+        let unreported = clock::now() + timeouts::TRANSFER_REPORT;
+        let end = || {
+            let state = self.0.0.lock();
+            let until = state.transferring.get(task).filter(|_| !state.is_hurried)?;
+            Some(
+                until
+                    .unwrap_or(unreported)
+                    .min(killed_at + StopMode::TRANSFERS_MAX),
+            )
+        };
+        let may_wait = end().is_some();
+        while end().is_some_and(|end| clock::now() < end) {
+            rt::sleep(timeouts::TRANSFER_POLL_INTERVAL).await;
+        }
+        may_wait
+    }
+
+    pub(super) fn visit(&self, task: &TaskId) -> Option<Visit> {
+        self.0.0.lock().tasks.get(task)?.visit
+    }
+
     /// Reads what a running executor has recorded.
     pub(super) fn refresh(&self, task: &TaskId, directory: &TaskDirectory, history: &mut History) {
         if self.0.0.lock().tasks.contains_key(task) {
@@ -152,12 +207,11 @@ impl ExposedTasks {
                 self.add_process(task, process);
             }
             let executor = executor.map(|(pid, _)| pid);
-            let ipv6_ports = readiness::ipv6_ports(&directory.read_readiness_file());
+            let file = directory.read_readiness_file();
             self.update(task, |it| {
-                (it.executor, it.ipv6_ports) = (
-                    executor.filter(|_| it.is_private || it.has_own_image),
-                    ipv6_ports,
-                )
+                it.executor = executor.filter(|_| it.is_private || it.has_own_image);
+                it.ipv6_ports = readiness::ipv6_ports(&file);
+                it.visit = readiness::visit(&file);
             });
         }
     }
@@ -246,12 +300,7 @@ mod tests {
         };
         tasks.change(|all| all.insert(id.clone(), task).is_none());
         let is_ready = || tasks.snapshot().0[&id].is_ready;
-        let running = TaskReport::new(
-            id.clone(),
-            1,
-            TaskState::Running,
-            aurora_base::clock::wall(),
-        );
+        let running = TaskReport::new(id.clone(), 1, TaskState::Running, clock::wall());
         tasks.note_report(&running);
         assert!(is_ready());
 

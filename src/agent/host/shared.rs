@@ -296,6 +296,7 @@ impl Shared {
                 self.exposed.note_report(report);
                 entry.report = TaskReport {
                     has_data: entry.report.has_data,
+                    visit: self.exposed.visit(&report.task),
                     ..report.clone()
                 };
             }
@@ -321,6 +322,7 @@ impl Shared {
             report.message = Some(reason.to_owned());
         }
         self.add_data(&mut report);
+        report.visit = self.exposed.visit(&report.task);
         report.has_port_conflict = report.state == TaskState::Lost
             && self.with(&report.task, |entry| entry.has_port_conflict) == Some(true);
         let is_build = self.with(&report.task, |entry| self.builds.contains(&entry.directory));

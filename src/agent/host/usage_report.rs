@@ -62,6 +62,8 @@ fn report(shared: &Shared, cause: ReportCause) -> UsageReport {
         available_memory_bytes: crate::resources::available_memory(),
         certificate_faults: usage.certificate_faults.lock().clone(),
         checked_roles: Some(shared.checked_roles.results()),
+        // The session adds them.
+        requests: Vec::new(),
         at: clock::wall(),
     }
 }

@@ -265,7 +265,7 @@ impl Watch {
     async fn follow(&mut self) -> io::Result<()> {
         let mut stream = self.task.directory.connect(paths::CONTROL).await?;
         let mut may_lack_mask = self.secrets.0.is_empty();
-        let (mut is_killed, mut is_failed) = (false, false);
+        let (mut is_killed, mut is_failed, mut transfers_ended) = (false, false, None);
         loop {
             let failed = self.task.failed();
             if let Some((_, reason)) = &failed
@@ -277,13 +277,18 @@ impl Watch {
                 is_failed = true;
             }
             let killed_at = self.task.killed_at();
-            if killed_at.is_some() && !is_killed {
+            if let Some(at) = killed_at
+                && !is_killed
+            {
+                let (exposed, id) = (&self.task.shared.exposed, &self.task.id);
                 // ORDER: the executor stops the task once it has no connections, so no new one may arrive after that.
-                self.task.shared.exposed.withdraw(&self.task.id).await;
+                exposed.withdraw(id).await;
+                transfers_ended = exposed.wait_for_transfers(id, at).await.then(clock::now);
                 stream.write_all(&Control::Kill.encode()).await?;
                 is_killed = true;
             }
             let ending_since = killed_at.into_iter().chain(failed.map(|it| it.0)).min();
+            let ending_since = ending_since.max(transfers_ended);
             let mut buffer = [0; 64];
             let read = async { Event::Read(stream.read(&mut buffer).await) };
             let woken = async {

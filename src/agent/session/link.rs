@@ -119,7 +119,7 @@ pub(super) async fn serve<R: TaskRunner>(
     let reason = reading
         .or(leaving)
         .or(handler.report_ports())
-        .or(handler.usage.run(runner, &outbox))
+        .or(handler.usage.run(runner, routing, &outbox))
         .await;
     hangup.hang_up();
     forwarder.disconnect();

@@ -1,9 +1,12 @@
 //! The state that the session shares with the forwarder's supervisor.
 
+use crate::wakeup::Wakeup;
+use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
-use aurora_model::{TaskId, TaskTraffic};
+use aurora_model::{PortTraffic, TaskId, TaskTraffic, Traffic};
 use aurora_net::rt::{Notified, Notify};
 use aurora_protocol::routes::{BlockedPort, ContactReport, RouteTable};
+use aurora_protocol::usage::{REPORT_INTERVAL, TASKS_PER_REPORT};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,6 +20,8 @@ struct Shared {
     table: Mutex<Option<RouteTable>>,
     blocked_ports: Mutex<Vec<BlockedPort>>,
     counts: Mutex<Counts>,
+    requests: Mutex<Requests>,
+    has_requests: Wakeup,
     contacts: Mutex<ContactReport>,
     /// Whether the latest table has requested them.
     reports_contacts: AtomicBool,
@@ -28,6 +33,22 @@ struct Counts {
     /// The ports that the leader watches. A restarted agent may get counts before it has heard of any.
     watched: BTreeSet<u16>,
     latest: BTreeMap<(u16, TaskId), TaskTraffic>,
+}
+
+/// The requests for the next usage report.
+#[derive(Debug, Default)]
+struct Requests {
+    counts: BTreeMap<(u16, Option<TaskId>), Traffic>,
+    since: Instant,
+}
+
+impl Requests {
+    /// Without a leader, counts pile up. Reported all at once, they would look like a burst.
+    fn discard_if_old(&mut self) {
+        if self.counts.is_empty() || clock::now().since(self.since) > REPORT_INTERVAL {
+            (self.counts, self.since) = (BTreeMap::new(), clock::now());
+        }
+    }
 }
 
 impl Routing {
@@ -90,7 +111,32 @@ impl Routing {
             .collect()
     }
 
-    /// Completes when anything is set.
+    pub(crate) fn add_requests(&self, count: PortTraffic) {
+        let mut requests = self.0.requests.lock();
+        requests.discard_if_old();
+        *requests.counts.entry((count.port, count.task)).or_default() += count.traffic;
+        self.0.has_requests.signal();
+    }
+
+    pub(super) fn take_requests(&self) -> Vec<PortTraffic> {
+        let mut requests = self.0.requests.lock();
+        requests.discard_if_old();
+        self.0.has_requests.clear();
+        let counts = std::mem::take(&mut requests.counts).into_iter();
+        let counts = counts.map(|((port, task), traffic)| PortTraffic {
+            port,
+            task,
+            traffic,
+        });
+        counts.take(TASKS_PER_REPORT).collect()
+    }
+
+    /// Completes once there are requests to take. Only one caller may wait.
+    pub(super) async fn wait_for_requests(&self) {
+        self.0.has_requests.wait().await;
+    }
+
+    /// Completes when anything else is set.
     pub(crate) fn change(&self) -> Notified {
         self.0.change.listen()
     }

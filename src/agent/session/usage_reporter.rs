@@ -1,5 +1,6 @@
 //! Decides when usage reports are sent on a connection.
 
+use super::Routing;
 use crate::host::ReportCause;
 use crate::runner::TaskRunner;
 use crate::timeouts;
@@ -25,6 +26,7 @@ impl UsageReporter {
     pub(super) async fn run<T>(
         &self,
         runner: &impl TaskRunner,
+        routing: &Routing,
         outbox: &Sender<Box<AgentMessage>>,
     ) -> T {
         let requested = || async {
@@ -33,8 +35,9 @@ impl UsageReporter {
         };
         let mut cause = requested().await;
         loop {
-            if let Some(report) = runner.usage(cause).await {
-                // If the connection is closing, the next one repeats the report.
+            if let Some(mut report) = runner.usage(cause).await {
+                report.requests = routing.take_requests();
+                // If the connection is closing, the next one repeats the report, but for its requests.
                 let message = Box::new(AgentMessage::Usage(report));
                 outbox.send(message).await.unwrap_or_default();
             }
@@ -44,8 +47,12 @@ impl UsageReporter {
                 // Starting and stopping tasks leaves free memory in the heap. Return it to the system.
                 rt::trim_heap();
             };
+            let forwarded = async {
+                routing.wait_for_requests().await;
+                rt::sleep(timeouts::REQUESTS_REPORT_DELAY).await;
+            };
             let routine = async {
-                changed.or(rt::sleep(REPORT_INTERVAL)).await;
+                changed.or(forwarded).or(rt::sleep(REPORT_INTERVAL)).await;
                 ReportCause::Routine
             };
             cause = requested().or(routine).await;

@@ -1,9 +1,12 @@
 //! Finds the domains that are not served: the edge is not enabled, or it has no valid certificate.
 
 use super::cluster::list;
+use super::state::{CauseKind, JobCause, JobStates};
 use super::{Facts, Finding};
-use aurora_model::{ProblemKind, TaskConfig, edge};
-use aurora_storage::Tables;
+use aurora_base::clock::Timestamp;
+use aurora_model::{ProblemKind, Severity, TaskConfig, edge};
+use aurora_scheduler::usage::{Usage, UsageStore};
+use aurora_storage::{JobRecord, Tables};
 use std::collections::BTreeSet;
 
 const WEEKLY_CERTIFICATES: u32 = 5;
@@ -40,22 +43,59 @@ pub(crate) fn plan_warning(tables: &Tables, config: &TaskConfig, count: u32) -> 
     Some(format!("Nothing serves its domain yet. {ENABLE}"))
 }
 
+/// What is wrong with the domains of a job.
+struct Fault {
+    /// What follows the job's key in a sentence about it.
+    what: String,
+    reason: Option<String>,
+    remedy: &'static str,
+    severity: Severity,
+    /// Whether visitors can still reach the job.
+    is_served: bool,
+}
+
+fn fault(now: Timestamp, tables: &Tables, usage: &Usage, record: &JobRecord) -> Option<Fault> {
+    let domains = &record.current().job.task.runtime.domains;
+    if domains.is_empty() || tables.active_tasks_of_job(record.key()).next().is_none() {
+        return None;
+    }
+    if is_enabled(tables) {
+        let hosts = edge_hosts(tables);
+        return usage.read(|store| certificate(now, store, &hosts, domains));
+    }
+    let names = list(domains.iter().map(String::as_str));
+    Some(Fault {
+        what: format!("is not served as {names}, because the edge is not running"),
+        reason: None,
+        remedy: ENABLE,
+        severity: Severity::Warning,
+        is_served: false,
+    })
+}
+
+/// Returns the cause of a job that visitors cannot reach under one of its domains.
+pub(super) fn cause(states: &JobStates<'_>, record: &JobRecord) -> Option<JobCause> {
+    let fault =
+        fault(states.now, states.tables, states.usage, record).filter(|it| !it.is_served)?;
+    Some(JobCause::new(CauseKind::Domain, &fault.what).with_detail(fault.reason.as_deref()))
+}
+
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
-    let (tables, mut found) = (facts.tables, Vec::new());
-    let is_enabled = is_enabled(tables);
-    let hosts = edge_hosts(tables);
-    for record in tables.stored_records() {
-        let (job, config) = (record.key(), &record.current().job.task);
-        if config.runtime.domains.is_empty() || tables.active_tasks_of_job(job).next().is_none() {
-            continue;
-        }
-        if is_enabled {
-            found.extend(certificate(facts, &hosts, config));
-        } else {
-            let names = list(config.runtime.domains.iter().map(String::as_str));
-            let summary =
-                format!("{job} is not served as {names}, because the edge is not running");
-            found.push(Finding::of_job(ProblemKind::Domain, job, &summary, ENABLE));
+    let mut found = Vec::new();
+    for record in facts.tables.stored_records() {
+        if let Some(fault) = fault(facts.now, facts.tables, facts.usage, record) {
+            let (job, is_critical) = (record.key(), fault.severity == Severity::Critical);
+            let finding = Finding::of_job(
+                ProblemKind::Domain,
+                job,
+                &format!("{job} {}", fault.what),
+                fault.remedy,
+            );
+            found.push(
+                finding
+                    .with_detail(fault.reason.as_deref())
+                    .critical_if(is_critical),
+            );
         }
     }
     found
@@ -72,16 +112,20 @@ fn edge_hosts(tables: &Tables) -> BTreeSet<&str> {
         .collect()
 }
 
-fn certificate(facts: &Facts<'_>, hosts: &BTreeSet<&str>, config: &TaskConfig) -> Option<Finding> {
+fn certificate(
+    now: Timestamp,
+    store: &UsageStore,
+    hosts: &BTreeSet<&str>,
+    domains: &BTreeSet<String>,
+) -> Option<Fault> {
     let mut faults = Vec::new();
-    for name in &config.runtime.domains {
-        for report in facts
-            .reports
-            .iter()
-            .filter(|it| hosts.contains(it.host.as_str()))
-        {
+    for (_, report) in store
+        .hosts()
+        .filter(|(_, it)| hosts.contains(it.host.as_str()))
+    {
+        for name in domains {
             if let Some(fault) = report.certificate_faults.get(name) {
-                let is_still_valid = fault.expiry.is_some_and(|it| it > facts.now);
+                let is_still_valid = fault.expiry.is_some_and(|it| it > now);
                 faults.push((
                     is_still_valid,
                     name.as_str(),
@@ -96,19 +140,25 @@ fn certificate(facts: &Facts<'_>, hosts: &BTreeSet<&str>, config: &TaskConfig) -
     faults.retain(|it| it.0 == is_still_valid);
     let names = list(BTreeSet::from_iter(faults.iter().map(|it| it.1)).into_iter());
     let hosts = list(BTreeSet::from_iter(faults.iter().map(|it| it.2)).into_iter());
-    let job = &config.job;
-    let summary = if is_still_valid {
-        format!("the certificate of {job} for {names} on {hosts} expires soon")
+    let (what, severity) = if is_still_valid {
+        (
+            format!("has a certificate for {names} on {hosts} that expires soon"),
+            Severity::Warning,
+        )
     } else {
-        format!("{job} has no valid certificate for {names} on {hosts}")
+        (
+            format!("has no valid certificate for {names} on {hosts}"),
+            Severity::Critical,
+        )
     };
     let remedy = "Point the name's A and AAAA records only to running hosts of the edge, and open their ports 80 and \
                   443; check the setting acme_server. The edge tries again. Renew a supplied certificate with \
                   'sudo aurora setting set edge_certificates_file FILE'.";
-    let finding = Finding::of_job(ProblemKind::Domain, job, &summary, remedy);
-    Some(
-        finding
-            .with_detail(Some(reason))
-            .critical_if(!is_still_valid),
-    )
+    Some(Fault {
+        what,
+        reason: Some(reason.to_owned()),
+        remedy,
+        severity,
+        is_served: is_still_valid,
+    })
 }

@@ -2,7 +2,7 @@
 
 use super::outcomes::has_cause;
 use super::state::{CauseKind, JobCause, JobHealth, JobStates};
-use super::{Facts, Finding};
+use super::{Facts, Finding, requests};
 use crate::timeouts;
 use aurora_base::clock::Timestamp;
 use aurora_model::{Cause, ProblemKind, UpdateStatus};
@@ -19,6 +19,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         if health.causes.is_empty() {
             continue;
         }
+        found.extend(requests::finding(facts, &states, &record, &health));
         let job = Job {
             now: facts.now,
             key: format!("{}/{}", facts.leader.cluster, record.key()),

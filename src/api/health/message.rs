@@ -52,11 +52,17 @@ impl Notification {
             kind,
             subject,
             since,
+            severity,
             ..
         } = &self.problem;
+        // A receiver that drops repeats must not drop the message about a warning that has become critical.
+        let severity = match (self.status, severity) {
+            (AlertStatus::Firing, Severity::Critical) => "-critical",
+            _ => "",
+        };
         let checksum = aurora_base::frame::checksum(subject.name().as_bytes());
         format!(
-            "{}-{checksum:08x}-{}-{}",
+            "{}-{checksum:08x}-{}{severity}-{}",
             kind.name(),
             since.as_ms(),
             self.status.name()

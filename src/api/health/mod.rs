@@ -16,6 +16,7 @@ pub(crate) mod keys;
 mod message;
 mod outcomes;
 pub(crate) mod ports;
+mod requests;
 mod restart;
 mod restore;
 mod settings;
@@ -37,7 +38,6 @@ use aurora_base::clock::Timestamp;
 use aurora_base::{format, terminal};
 use aurora_engine::view::{AgentView, View};
 use aurora_model::{JobKey, Problem, ProblemKey, ProblemKind, Severity, Subject};
-use aurora_protocol::usage::CertificateFault;
 use aurora_protocol::usage::DiskSpace;
 use aurora_scheduler::backups::BackupStatus;
 use aurora_scheduler::bundles::FilesByJob;
@@ -139,8 +139,6 @@ pub struct HostReport {
     pub disks: Vec<DiskSpace>,
     /// Expiry time of the TLS certificate.
     pub certificate_expiry: Option<Timestamp>,
-    /// By domain.
-    pub certificate_faults: BTreeMap<String, CertificateFault>,
     /// Jobs with a task whose shared memory logind may have deleted, or may delete.
     pub shared_memory_at_risk: BTreeSet<JobKey>,
 }
@@ -254,6 +252,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey, last_batch: Durat
         // A new leader restarts the grace period of each omitted finding, so it takes longer to count them again.
         K::ProblemsOmitted => facts.leader.leading_for < 4 * timeouts::LEADER_WARM_UP,
         K::AddressUnreachable | K::NotSpread => is_new_leader,
+        K::RequestsFailing => requests::is_unknown(facts, subject),
         K::CannotStart => facts.leader.leading_for < last_batch + timeouts::LEADER_WARM_UP,
         K::KeysNotRevoked | K::KeyNotSaved | K::KeysFromImage => false,
         K::NoLeader | K::QuorumAtRisk | K::MemberDown | K::HostDown | K::BackupStale => false,

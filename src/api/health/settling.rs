@@ -20,10 +20,9 @@ impl JobStates<'_> {
             task.config.is_service && task.status == ScheduleStatus::Running
         };
         let running: Vec<_> = tasks.map(|task| &**task).filter(is_running).collect();
-        if running
-            .iter()
-            .any(|task| uptime(task) < self.required_uptime(task))
-        {
+        if running.iter().any(|task| {
+            uptime(task) < self.required_uptime(task) || self.has_new_process_failure(task)
+        }) {
             return true;
         }
         let Some(oldest) = running.into_iter().max_by_key(|task| uptime(task)) else {
@@ -31,6 +30,16 @@ impl JobStates<'_> {
         };
         uptime(oldest) < timeouts::PROCESS_RESTART_MAX
             && first_restart(&oldest.config).is_some_and(|after| uptime(oldest) < after)
+    }
+
+    /// Whether a process has failed too recently to tell whether it will again.
+    fn has_new_process_failure(&self, task: &ScheduledTask) -> bool {
+        let Some(failure) = self.usage.of_task(task).and_then(|it| it.failure) else {
+            return false;
+        };
+        !failure.is_loop()
+            && self.now.since(failure.restarted_at.unwrap_or(failure.at))
+                < timeouts::RECOVERED_UPTIME
     }
 
     fn required_uptime(&self, task: &ScheduledTask) -> Duration {

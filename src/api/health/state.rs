@@ -1,6 +1,6 @@
 //! The state of a job and its causes. Commands, pages, metrics and problems only render it.
 
-use super::{instances, one_line, outcomes};
+use super::{domains, instances, one_line, outcomes, requests};
 use crate::expose::blocked_port;
 use aurora_base::clock::Timestamp;
 use aurora_engine::view::{PendingReasons, View};
@@ -40,6 +40,8 @@ pub enum CauseKind {
     Restarted,
     /// The host of an instance is unreachable.
     Unreachable,
+    /// The service fails its HTTP requests.
+    RequestsFailing,
     /// An update is active.
     Updating,
     /// The host of a replacement is unreachable. Another task still represents its instance.
@@ -58,6 +60,8 @@ pub enum CauseKind {
     Stopping,
     /// A process of a new task exited successfully and ran again, which may be intended.
     ProcessRepeats,
+    /// A domain is not served, or has no valid certificate.
+    Domain,
     /// All instances run on one host, and a restart would spread them.
     NotSpread,
 }
@@ -314,6 +318,8 @@ impl<'a> JobStates<'a> {
         let is_mixed = causes.iter().any(|it| it.kind == CauseKind::MixedVersions);
         causes.extend(outcomes::of_update(self, record, is_mixed));
         causes.extend(outcomes::of_runs(self, record));
+        causes.extend(requests::cause(self, record));
+        causes.extend(domains::cause(self, record));
         let runtime = &record.current().job.task.runtime;
         for exposed in &runtime.expose {
             if let Some((kind, message)) =
@@ -343,6 +349,10 @@ fn condition(record: &JobRecord, health: &JobHealth) -> JobCondition {
         K::PortUnavailable(_) => Some(C::Down),
         K::Unreachable | K::Unready if is_down => Some(C::Down),
         K::Pending | K::PortBlocked(_) | K::Unreachable | K::Unready => Some(C::Degraded),
+        K::RequestsFailing => Some(C::Failing),
+        // A first deploy is expected to lack its certificate.
+        K::Domain if health.cause(K::Updating).is_some() => None,
+        K::Domain => Some(C::Degraded),
         K::Updating | K::ReplacementUnreachable => Some(C::Deploying),
         K::MixedVersions => Some(C::MixedVersions),
         K::Restarted => Some(C::Recovering),

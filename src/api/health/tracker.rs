@@ -8,13 +8,14 @@
 //! ```
 //!
 //! Readers see only open problems. Receivers get a message on entering `open` from outside and on entering
-//! `resolved`, so a problem that returns while it is clearing sends nothing.
+//! `resolved`, so a problem that returns while it is clearing sends nothing. A warning that becomes critical is sent
+//! again.
 
 use super::{Evaluation, Finding, Notification, Receiver};
 use crate::timeouts;
 use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::share::Capacity;
-use aurora_model::{JobKey, Problem, ProblemKey, ProblemKind, Subject};
+use aurora_model::{JobKey, Problem, ProblemKey, ProblemKind, Severity, Subject};
 use aurora_storage::{Alert, AlertStatus, JobState, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -45,6 +46,8 @@ struct Entry {
     alert: Alert,
     /// Time since which an unresolved alert has had no finding.
     absent_since: Option<Instant>,
+    /// When it last went from critical to a warning.
+    eased_at: Option<Instant>,
 }
 
 impl Entry {
@@ -52,6 +55,18 @@ impl Entry {
         Self {
             alert,
             absent_since: None,
+            eased_at: None,
+        }
+    }
+
+    fn change_severity(&mut self, now: Instant, severity: Severity) {
+        if severity == Severity::Warning {
+            self.eased_at = Some(now);
+        } else if self
+            .eased_at
+            .is_none_or(|at| now.since(at) >= timeouts::ESCALATION_HOLD)
+        {
+            (self.alert.sent_to_cluster, self.alert.sent_to_job) = (None, None);
         }
     }
 
@@ -172,6 +187,7 @@ impl Tracker {
         {
             problem.since = entry.alert.problem.since;
             if problem.severity != entry.alert.problem.severity {
+                entry.change_severity(now.mono, problem.severity);
                 self.unsaved.insert(key);
             }
             (entry.alert.problem, entry.absent_since) = (problem, None);
@@ -191,7 +207,11 @@ impl Tracker {
         problem.since = start.wall;
         let previous = self.entries.remove(&key).map(|it| it.alert);
         // A receiver that has not been sent the resolution yet still regards the problem as open.
-        let carry = |sent: Option<AlertStatus>| sent.filter(|it| *it == AlertStatus::Firing);
+        let is_worse = previous
+            .as_ref()
+            .is_some_and(|it| problem.severity < it.problem.severity);
+        let carry =
+            |sent: Option<AlertStatus>| sent.filter(|it| *it == AlertStatus::Firing && !is_worse);
         let alert = Alert {
             problem,
             resolved: None,
@@ -364,6 +384,11 @@ impl Tracker {
         }
         outbox.attempts.remove(&key);
         if let Some(Entry { alert, .. }) = self.entries.get_mut(&key) {
+            // The problem has become critical while the warning was on its way.
+            if sent.status == AlertStatus::Firing && alert.problem.severity < sent.problem.severity
+            {
+                return;
+            }
             match sent.receiver {
                 Receiver::Cluster => alert.sent_to_cluster = Some(sent.status),
                 Receiver::Job(_) => alert.sent_to_job = Some(sent.status),

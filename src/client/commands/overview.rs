@@ -9,7 +9,7 @@ use crate::render::layout::wrap;
 use crate::session::Session;
 use crate::temporary::TemporaryTask;
 use aurora_base::{argv, format};
-use aurora_thrift::api::{GetJobStatuses, JobKind, JobState, JobStatus, JobUsage};
+use aurora_thrift::api::{GetJobStatuses, JobKind, JobRequests, JobState, JobStatus, JobUsage};
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 
@@ -159,6 +159,13 @@ fn row(status: &JobStatus) -> [String; 7] {
 /// Returns what is too long for a column.
 fn details(status: &JobStatus, zone: &TimeZone) -> Vec<String> {
     let mut all = Vec::from_iter(status.problems.iter().filter_map(|it| it.message.clone()));
+    all.extend(
+        status
+            .requests
+            .as_ref()
+            .filter(|it| it.count > 0)
+            .map(requests),
+    );
     if let Some(at) = status.next_cron_run_ms {
         all.push(format!(
             "next run: {}",
@@ -170,6 +177,20 @@ fn details(status: &JobStatus, zone: &TimeZone) -> Vec<String> {
         all.push(format!("ports: {}", ports.replace(',', ", ")));
     }
     all
+}
+
+fn requests(requests: &JobRequests) -> String {
+    let share = |count: i64| format::percent(count.unsigned_abs(), requests.count.unsigned_abs());
+    let rate = format::rate(requests.count as f64 / requests.period_secs);
+    let mut text = format!("requests: {rate}");
+    // "0% failed" would contradict the problem of a service that hangs.
+    if requests.failed > 0 || requests.timed_out == 0 {
+        text += &format!(", {} failed", share(requests.failed));
+    }
+    if requests.timed_out > 0 {
+        text += &format!(", {} timed out", share(requests.timed_out));
+    }
+    text
 }
 
 fn ports(status: &JobStatus) -> String {
@@ -218,6 +239,12 @@ fn to_json(key: &ClusterJob, status: &JobStatus, zone: &TimeZone) -> Value {
             "reserved_memory_bytes": it.reserved_memory_bytes,
             "cpu_limited": it.is_cpu_limited,
             "memory_limited": it.is_memory_limited,
+        })),
+        "requests": status.requests.as_ref().map(|it| json!({
+            "period_secs": it.period_secs,
+            "count": it.count,
+            "failed": it.failed,
+            "timed_out": it.timed_out,
         })),
         "ports": status.exposed_ports,
         "next_run": next_run,

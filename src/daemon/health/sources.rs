@@ -164,7 +164,6 @@ fn report(host: &HostUsage) -> HostReport {
         clock_offset_ms: host.clock_offset_ms,
         disks: host.disks.clone(),
         certificate_expiry: host.certificate_expiry,
-        certificate_faults: host.certificate_faults.clone(),
         shared_memory_at_risk: at_risk.map(|it| it.job.clone()).collect(),
     }
 }

@@ -1,96 +1,159 @@
-//! Decides whether the requests of a new version are clearly worse than those of the old one.
+//! Judges a new version by its requests during the watch.
 
-use aurora_model::Traffic;
+use crate::requests::Tally;
+use crate::timeouts;
+use aurora_model::{Symptom, Traffic, Visit};
+use std::time::Duration;
 
-/// Fewer failures never fail a version.
-const FAILURES_MIN: u64 = 5;
-/// The least increase of the failure rate that counts.
-const INCREASE_MIN: f64 = 0.05;
-/// The least increase in standard errors. It is high, because the test is repeated with every report.
-const SIGNIFICANCE_MIN: f64 = 3.3;
+/// The requests to both versions of an update, and the results of their probes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Evidence {
+    pub new: Traffic,
+    pub old: Traffic,
+    pub new_visit: Option<Visit>,
+    pub old_visit: Option<Visit>,
+}
 
-/// Whether `new` fails so much more often than `old` that chance does not explain it.
-pub fn is_clearly_worse(new: Traffic, old: Traffic) -> bool {
-    if new.failures() < FAILURES_MIN {
-        return false;
+/// The result of [`Evidence::verdict`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Passes,
+    /// No request has succeeded, but it is too early to tell. The watch must not end yet.
+    Undecided,
+    Fails,
+}
+
+impl Evidence {
+    /// Returns how the probe of the new version has failed, if that of the old one has not.
+    pub fn probe_symptom(&self) -> Option<Symptom> {
+        self.old_visit.filter(|it| it.symptom().is_none())?;
+        self.new_visit?.symptom()
     }
-    // An old version without requests counts as one success, so only a version that hardly works is worse.
-    let (new_count, old_count) = (new.requests() as f64, old.requests().max(1) as f64);
-    let (new_failures, old_failures) = (new.failures() as f64, old.failures() as f64);
-    let old_rate = old_failures / old_count;
-    let new_rate = new_failures / new_count;
-    let increase = new_rate - old_rate;
-    // If the old version also fails requests, the failure rate must double or the success rate must halve.
-    let tolerated = old_rate.min((1.0 - old_rate) / 2.0).max(INCREASE_MIN);
-    if increase < tolerated {
-        return false;
+
+    /// Returns the responses that count as failed only because the probe got the same. Scanners cause them all day.
+    pub fn like_probe(&self, traffic: &Traffic) -> u64 {
+        match self.probe_symptom() {
+            Some(Symptom::Miss) => traffic.misses,
+            Some(Symptom::Redirect) => traffic.redirects,
+            Some(Symptom::Error | Symptom::Unanswered | Symptom::Delayed) | None => 0,
+        }
     }
-    // The two-proportion z-test. The pooled variance alone is too small for the first few requests.
-    let variance = |rate: f64, count: f64| rate * (1.0 - rate) / count;
-    let rate = (new_failures + old_failures) / (new_count + old_count);
-    let pooled = variance(rate, new_count) + variance(rate, old_count);
-    let separate = variance(new_rate, new_count) + variance(old_rate, old_count);
-    increase >= SIGNIFICANCE_MIN * pooled.max(separate).sqrt()
+
+    fn answered(&self, traffic: &Traffic) -> Tally {
+        let mut tally = Tally::of(traffic);
+        tally.failures = tally.failures.saturating_add(self.like_probe(traffic));
+        tally
+    }
+
+    /// Returns the requests that count as failed because they hang.
+    pub fn hanging(&self) -> u64 {
+        if self.answered(&self.new).successes() > 0 {
+            return 0;
+        }
+        // Clients that were polling the old version now poll the new one.
+        let polls = self.old.hanging().saturating_add(self.old.durations.long());
+        self.new.hanging().saturating_sub(polls.saturating_mul(2))
+    }
+
+    pub fn new_tally(&self) -> Tally {
+        self.answered(&self.new).with_failures(self.hanging())
+    }
+
+    pub fn old_tally(&self) -> Tally {
+        self.answered(&self.old)
+    }
+
+    /// Judges a version that has had the traffic for `watched`, of a watch that is to last for `watch`.
+    pub fn verdict(&self, watched: Duration, watch: Duration) -> Verdict {
+        if self.answered(&self.new).is_clearly_worse(self.old_tally()) {
+            return Verdict::Fails;
+        }
+        let new = self.new_tally();
+        let has_old_worked =
+            self.old_tally().successes() > 0 && !Tally::of(&self.old).has_mostly_failed();
+        if new.failures == 0 || new.successes() > 0 || !has_old_worked {
+            return Verdict::Passes;
+        }
+        if new.failures >= Tally::FAILURES_WITHOUT_SUCCESS && watched >= timeouts::FIRST_SUCCESS {
+            return Verdict::Fails;
+        }
+        if watched < watch.max(timeouts::FIRST_SUCCESS) + timeouts::WATCH_EXTENSION {
+            return Verdict::Undecided;
+        }
+        Verdict::Passes
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use aurora_base::rng::Rng;
-
-    fn traffic(errors: u64, responses: u64) -> Traffic {
-        Traffic {
-            responses,
-            errors,
-            unanswered: 0,
-        }
-    }
+    use crate::requests::tests::traffic;
 
     #[test]
-    fn only_a_clear_difference_counts() {
-        for (new, old, expected) in [
-            ((4, 4), (0, 1_000), false),
-            ((5, 5), (0, 1_000), true),
-            ((5, 5), (0, 10), true),
-            ((5, 5), (0, 0), false),
-            ((10, 10), (0, 0), true),
-            ((50, 100), (0, 0), false),
-            ((30, 1_000), (0, 1_000), false),
-            ((100, 1_000), (0, 1_000), true),
-            ((500, 1_000), (1_000, 1_000), false),
-            ((1_000, 1_000), (1_000, 1_000), false),
-            ((300, 1_000), (200, 1_000), false),
-            ((1_000, 1_000), (600, 1_000), true),
+    fn version_on_which_nothing_succeeds_fails_after_ten_seconds() {
+        use Verdict::{Fails, Passes, Undecided};
+        for (new, old, secs, expected) in [
+            ("500x3", "200", 10, Fails),
+            ("500x3", "200", 9, Undecided),
+            ("500x5", "200x100", 0, Fails),
+            ("500 closed hangs", "200", 10, Fails),
+            ("hangsx100", "200x100", 9, Undecided),
+            ("hangsx100", "200x100", 10, Fails),
+            ("abandonedx3", "200x100", 10, Fails),
+            ("500x2", "200", 19, Undecided),
+            ("500x2", "200", 20, Passes),
+            ("", "200", 0, Passes),
+            ("500x3 200", "200x2", 10, Passes),
+            ("500x3 401", "200x2", 10, Passes),
+            ("hangsx100 200", "200x100", 10, Passes),
+            // Nothing shows that the old version works.
+            ("500x3", "", 10, Passes),
+            ("500x3", "200 500", 10, Passes),
+            // Long polls, and requests that are merely slow.
+            ("hangsx5", "200x20 hangsx3", 10, Passes),
+            ("hangsx9", "200x20 hangsx3", 10, Fails),
+            ("hangsx5", "slowx3", 10, Passes),
+            ("droppedx20", "200 droppedx10", 10, Passes),
+            ("droppedx20", "200", 10, Fails),
+            ("hangsx3", "200x20 latex2", 10, Fails),
+            ("hangsx9 slow", "200", 10, Passes),
         ] {
-            let is_worse = is_clearly_worse(traffic(new.0, new.1), traffic(old.0, old.1));
-            assert_eq!(is_worse, expected, "{new:?} after {old:?}");
+            let evidence = Evidence {
+                new: traffic(new),
+                old: traffic(old),
+                ..Evidence::default()
+            };
+            let verdict = evidence.verdict(Duration::from_secs(secs), Duration::from_secs(10));
+            assert_eq!(verdict, expected, "{new} after {old}, at {secs} s");
         }
-        let unanswered = Traffic {
-            unanswered: 5,
-            ..Traffic::default()
-        };
-        assert!(is_clearly_worse(unanswered, traffic(0, 100)));
     }
 
     #[test]
-    fn version_that_fails_as_often_as_the_old_one_is_rarely_rolled_back() {
-        const DEPLOYS: usize = 1_000;
-        let mut rng = Rng::from_seed(1);
-        for (percent, count) in [(1, 300), (10, 30), (10, 300), (50, 30), (50, 300)] {
-            let is_rolled_back = |_: &usize| {
-                let mut request = || traffic((rng.below(100) < percent).into(), 1);
-                let (mut old, mut new) = (Traffic::default(), Traffic::default());
-                (0..count).for_each(|_| old += request());
-                (0..count).any(|_| {
-                    new += request();
-                    is_clearly_worse(new, old)
-                })
+    fn statuses_below_500_count_only_if_the_probe_has_become_worse_in_the_same_way() {
+        let visit = |status, is_loop| Some(Visit { status, is_loop });
+        let (fine, missing, circle) = (visit(200, false), visit(404, false), visit(301, true));
+        for (new, old, new_visit, old_visit, fails) in [
+            ("404x3", "200", missing, fine, true),
+            ("400x3", "200 404x20", visit(400, false), fine, true),
+            ("301x3", "200", circle, fine, true),
+            ("404x50 200x50", "200x100", missing, fine, true),
+            ("404x3", "200", fine, fine, false),
+            ("404x3", "200", missing, missing, false),
+            ("404x3", "200", missing, None, false),
+            ("404x3", "200", circle, fine, false),
+            ("302x3", "200", visit(302, false), fine, false),
+            ("404x3", "404", missing, fine, false),
+            ("200x3", "200", missing, fine, false),
+            ("", "200", missing, fine, false),
+        ] {
+            let evidence = Evidence {
+                new: traffic(new),
+                old: traffic(old),
+                new_visit,
+                old_visit,
             };
-            let rollbacks = (0..DEPLOYS).filter(is_rolled_back).count();
-            assert!(
-                rollbacks <= DEPLOYS / 100,
-                "{percent} % of {count}: {rollbacks}"
-            );
+            let verdict = evidence.verdict(Duration::from_secs(10), Duration::from_secs(10));
+            assert_eq!(verdict == Verdict::Fails, fails, "{evidence:?}");
         }
     }
 }

@@ -4,5 +4,6 @@ pub(crate) mod history;
 pub(crate) mod readiness;
 pub(crate) mod resume_tasks;
 pub(crate) mod routes;
+pub(crate) mod stops;
 pub(crate) mod task_map;
 pub(crate) mod temporary;

@@ -114,6 +114,7 @@ impl Engine {
         let table = Arc::new(RouteTable {
             routes,
             kept_ports,
+            stops: super::stops::all(&self.committed),
             agent_key: self.committed.agent_key().map(str::to_owned),
             closes_task_ports,
             hosts,

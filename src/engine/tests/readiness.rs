@@ -275,7 +275,7 @@ fn task_that_an_update_cannot_stop_stays_a_fallback() {
     let fallback = Some(vec![(8000, vec![true])]);
     assert_eq!(world.routes(), fallback);
     world.submit(&start(exposed(8000, 1), 1, settings(1)));
-    assert_eq!(world.routes(), None, "the kill order has not arrived");
+    assert_eq!(world.routes(), fallback, "the kill order has not arrived");
     world.crash(0);
     world.run_until_idle();
     assert_eq!(world.routes(), fallback);

@@ -8,8 +8,9 @@ use super::world::{World, key};
 use crate::command::{JobAction, UpdateChange};
 use aurora_domain::update::RECONNECT_GRACE;
 use aurora_model::{
-    AgentId, MilliCpus, ScheduleStatus as T, ScheduledTask, TaskConfig, TaskState, TaskTraffic,
-    Traffic, UpdateFailureCause, UpdateKey, UpdateSettings, UpdateStatus as S,
+    AgentId, MilliCpus, RequestExample, ScheduleStatus as T, ScheduledTask, StopMode, Symptom,
+    TaskConfig, TaskState, TaskTraffic, Traffic, UpdateFailureCause, UpdateKey, UpdateSettings,
+    UpdateStatus as S,
 };
 use aurora_protocol::driver::DriverEvent;
 use aurora_protocol::routes::RouteTable;
@@ -25,6 +26,8 @@ const GB: u64 = 1 << 30;
 fn web(version: i64) -> TaskConfig {
     let mut config = exposed(8000, 0);
     config.resources.cpus = MilliCpus(100 + version);
+    config.runtime.expose[0].check = Some("/".to_owned());
+    config.runtime.expose[0].drain_secs = 10;
     config
 }
 
@@ -128,11 +131,17 @@ impl Service {
                         traffic: Traffic {
                             responses: 100,
                             errors,
-                            unanswered: 0,
+                            ..Traffic::default()
                         },
+                        total: Traffic::default(),
+                        examples: Vec::new(),
                     }),
             );
         }
+        self.report_traffic(counts);
+    }
+
+    fn report_traffic(&mut self, counts: Vec<TaskTraffic>) {
         let event = DriverEvent::Traffic {
             agent: AgentId::new("a"),
             counts,
@@ -389,14 +398,12 @@ fn rollback_does_not_wait_for_the_host_of_a_standby() {
 }
 
 #[test]
-fn watch_without_requests_is_reported() {
-    for has_requests in [false, true] {
-        let mut service = Service::on(&["a"]);
-        let mut config = web(2);
-        config.runtime.expose[0].check = Some("/".to_owned());
-        service.update = service.world.started(&start(config, 3, switch(3)));
-        service.world.run_until_idle();
-        service.make_ready(3);
+fn watch_reports_what_it_has_seen() {
+    for (has_requests, expected) in [
+        (false, "no request was answered"),
+        (true, "300 requests, none failed"),
+    ] {
+        let mut service = Service::switched(switch(3));
         for _ in 0..WATCH_SECS {
             if has_requests {
                 service.serve(&[(2, 0)]);
@@ -405,9 +412,86 @@ fn watch_without_requests_is_reported() {
         }
         let record = service.world.record(&service.update);
         let last = record.events().last().unwrap();
+        assert_eq!(last.status, S::RolledForward);
+        assert!(
+            last.message.as_deref().unwrap().starts_with(expected),
+            "{last:?}"
+        );
+    }
+}
+
+#[test]
+fn watch_on_which_nothing_succeeds_waits_for_a_third_request() {
+    for (failures, expected) in [(2, S::RolledForward), (3, S::RolledBack)] {
+        let mut service = Service::switched(switch(3));
+        let count = |service: &Service, version, responses, errors| {
+            let traffic = Traffic {
+                responses,
+                errors,
+                ..Traffic::default()
+            };
+            let example = RequestExample {
+                symptom: Symptom::Error,
+                request: "GET /secret".to_owned(),
+                status: 500,
+            };
+            let task = service.tasks(version, T::Running)[0].id.clone();
+            TaskTraffic {
+                task,
+                port: 8000,
+                traffic,
+                total: traffic,
+                examples: vec![example],
+            }
+        };
+        let (old, start) = (count(&service, 1, 1, 0), service.world.now.mono);
+        while service.state() == S::RollingForward {
+            let secs = service.world.now.mono.since(start).as_secs();
+            let failures = if secs <= WATCH_SECS { 1 } else { failures };
+            service.report_traffic(vec![old.clone(), count(&service, 2, failures, failures)]);
+            service.world.pass(std::time::Duration::from_secs(1));
+            service.world.run_until_idle();
+            assert!(secs < WATCH_SECS + 15);
+        }
+        assert_eq!(service.state(), expected);
+        let shown = service.world.engine.view().failed_requests;
+        assert_eq!(shown.len(), usize::from(expected == S::RolledBack));
+        assert!(!format!("{:?}", service.world.record(&service.update)).contains("/secret"));
+    }
+}
+
+#[test]
+fn old_task_finishes_its_transfers_unless_its_replacement_waits() {
+    for (room, expected) in [
+        (3, StopMode::FinishTransfers),
+        (0, StopMode::CloseConnections),
+    ] {
+        let mut service = Service::on(&["a"]);
+        service
+            .world
+            .agents
+            .values_mut()
+            .for_each(|it| it.stopping = Some(BTreeSet::new()));
+        service.measure("a", room);
+        service.deploy(2, switch(3));
+        service.make_ready(3);
+        service.world.skip(WATCH_SECS + 1);
+        service.routed();
+        let stopping = service.tasks(1, T::Killing);
+        assert!(!stopping.is_empty());
         assert_eq!(
-            (last.status, last.message.is_none()),
-            (S::RolledForward, has_requests)
+            service.routes.stops,
+            stopping
+                .iter()
+                .map(|it| (it.id.clone(), expected))
+                .collect()
+        );
+
+        // The scheduler must not give the task up meanwhile.
+        service.world.skip(330);
+        assert_eq!(
+            service.tasks(1, T::Lost).is_empty(),
+            expected == StopMode::FinishTransfers
         );
     }
 }

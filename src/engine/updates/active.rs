@@ -6,8 +6,8 @@ use crate::TaskChange;
 use aurora_base::clock::{Instant, Now};
 use aurora_domain::update::{Direction, UpdateHistory, Updater};
 use aurora_model::{
-    AgentId, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskId, TaskTraffic, UpdateKey,
-    UpdateStatus,
+    AgentId, InstanceId, JobKey, RequestExample, ScheduleStatus, ScheduledTask, TaskId,
+    TaskTraffic, UpdateKey, UpdateStatus, Visit,
 };
 use aurora_storage::{Tables, UpdateOp, UpdateRecord};
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +37,11 @@ pub(crate) struct ActiveUpdates {
     pub(super) restarting: BTreeMap<TaskId, Restarting>,
     /// The latest counts of each host that has any, and the time of their report.
     pub(crate) traffic: BTreeMap<AgentId, (Vec<TaskTraffic>, Instant)>,
+    /// The results of the tasks' first probes.
+    pub(super) visits: BTreeMap<JobKey, BTreeMap<TaskId, Visit>>,
+    /// Examples of the requests that have failed the latest such update of each job.
+    pub(crate) failed_requests: imbl::OrdMap<JobKey, (UpdateKey, Vec<RequestExample>)>,
+    pub(super) has_new_failed_requests: bool,
     marked: BTreeMap<JobKey, BTreeSet<InstanceId>>,
     due: BTreeSet<(Instant, JobKey, Option<InstanceId>)>,
 }
@@ -72,6 +77,14 @@ impl ActiveUpdates {
         let record = tables.updates().get(key);
         if record.is_none_or(|record| !record.status().is_active()) {
             pulses.remove(key);
+        }
+        if record.is_none()
+            && self
+                .failed_requests
+                .get(&key.job)
+                .is_some_and(|it| it.0 == *key)
+        {
+            self.failed_requests.remove(&key.job);
         }
         // Pruning an old update of the job must not remove the updater of its current one.
         if let Some(rolling) = self.rolling.get(&key.job)
@@ -123,6 +136,14 @@ impl ActiveUpdates {
         let Some(task) = change.after.as_ref().or(change.before.as_ref()) else {
             return;
         };
+        if change.after.is_none()
+            && let Some(visits) = self.visits.get_mut(task.job())
+        {
+            visits.remove(&task.id);
+            if visits.is_empty() {
+                self.visits.remove(task.job());
+            }
+        }
         let Some(rolling) = self.rolling.get_mut(task.job()) else {
             return;
         };
@@ -139,6 +160,12 @@ impl ActiveUpdates {
             // The next batch of a switch may be waiting for the room that this secondary task frees when it exits.
             self.mark(task.job().clone(), None);
         }
+    }
+
+    pub(super) fn set_failed_requests(&mut self, key: &UpdateKey, examples: Vec<RequestExample>) {
+        self.failed_requests
+            .insert(key.job.clone(), (key.clone(), examples));
+        self.has_new_failed_requests = true;
     }
 
     /// Records that a coordinator has allowed a task to be killed.

@@ -13,6 +13,7 @@ mod ports;
 pub(crate) mod processes;
 mod prune;
 mod start;
+mod summary;
 mod superseded;
 mod takeover;
 mod traffic;

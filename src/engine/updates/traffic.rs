@@ -3,23 +3,32 @@
 //! This is soft state. Each report has all of a host's counts, and is repeated to a new leader.
 
 use super::super::Engine;
+use super::summary;
 use super::view::UpdatedJob;
 use aurora_base::clock::Now;
-use aurora_domain::update::{InjectedBug, JobView, RECONNECT_GRACE, is_clearly_worse};
-use aurora_model::{
-    AgentId, ExposedPort, ScheduleStatus, ScheduledTask, TaskTraffic, Traffic, UpdateFailure,
-    UpdateFailureCause,
+use aurora_domain::update::{
+    Evidence, InjectedBug, JobView, RECONNECT_GRACE, TurnOutcome, Verdict,
 };
+use aurora_model::{
+    AgentId, RequestExample, ScheduleStatus, ScheduledTask, Symptom, TaskReport, TaskTraffic,
+    Traffic, UpdateFailure, UpdateFailureCause, Visit,
+};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::timeouts;
 
-/// The requests of both versions of an update.
+/// Maximum number of requests that a rollback names.
+const EXAMPLES_MAX: usize = 5;
+
+/// What the hosts have reported about an update.
 #[derive(Default)]
-struct Evidence<'a> {
-    new: Traffic,
-    old: Traffic,
-    /// The new task with the most failures in one report, and their number.
+struct Reports<'a> {
+    evidence: Evidence,
+    /// All requests to the new version. The evidence has only the latest.
+    total: Traffic,
+    examples: BTreeSet<&'a RequestExample>,
+    /// The new task with the most suspicious requests in one report, and their number.
     worst: Option<(u64, &'a ScheduledTask)>,
 }
 
@@ -40,11 +49,29 @@ impl Engine {
             updates.traffic.insert(agent, (counts, now.mono));
         }
     }
+
+    /// Keeps the result of a task's probe for as long as the task's record: an update may stop it before it compares.
+    pub(crate) fn record_visit(&mut self, report: &TaskReport) {
+        if let (Some(visit), Some(task)) = (report.visit, self.head.task(&report.task)) {
+            let visits = self.leader.updates.visits.entry(task.job().clone());
+            visits.or_default().insert(task.id.clone(), visit);
+        }
+    }
+
+    /// Returns whether the view has gained failed requests since the last call. A client reads them as soon as it sees
+    /// the rollback.
+    pub fn take_has_failed_requests(&mut self) -> bool {
+        std::mem::take(&mut self.leader.updates.has_new_failed_requests)
+    }
 }
 
 impl UpdatedJob<'_> {
-    fn evidence(&self) -> Evidence<'_> {
-        let (update, mut evidence) = (self.record.update(), Evidence::default());
+    fn reports(&self) -> Reports<'_> {
+        let (update, mut found) = (self.record.update(), Reports::default());
+        let is_old =
+            |task: &ScheduledTask| update.initial.iter().any(|it| it.config == task.config);
+        found.evidence.old_visit = self.latest_visit(is_old);
+        found.evidence.new_visit = self.latest_visit(|it| !is_old(it) && self.is_on_trial(it));
         let reports = self.engine.leader.updates.traffic.values();
         for count in reports.flat_map(|(counts, _)| counts) {
             let Some(task) = self.engine.head.task(&count.task) else {
@@ -53,21 +80,55 @@ impl UpdatedJob<'_> {
             if *task.job() != update.key.job {
                 continue;
             }
-            if update
-                .initial
-                .iter()
-                .any(|group| group.config == task.config)
-            {
-                evidence.old += count.traffic;
+            if is_old(task) {
+                found.evidence.old += count.traffic;
             } else if self.is_on_trial(task) {
-                evidence.new += count.traffic;
-                let failures = count.traffic.failures();
-                if evidence.worst.is_none_or(|(most, _)| failures > most) {
-                    evidence.worst = Some((failures, task));
+                found.evidence.new += count.traffic;
+                // An agent of 0.7.0 reports no total.
+                found.total += if count.total == Traffic::default() {
+                    count.traffic
+                } else {
+                    count.total
+                };
+                found.examples.extend(&count.examples);
+                let suspicious = count.traffic.failures().max(count.traffic.hanging());
+                if found.worst.is_none_or(|(most, _)| suspicious > most) {
+                    found.worst = Some((suspicious, task));
                 }
             }
         }
-        evidence
+        found
+    }
+
+    /// Returns the result of the probe of the newest task that `is_wanted`.
+    fn latest_visit(&self, is_wanted: impl Fn(&ScheduledTask) -> bool) -> Option<Visit> {
+        let visits = self
+            .engine
+            .leader
+            .updates
+            .visits
+            .get(&self.record.key().job)?;
+        let probed = visits
+            .iter()
+            .filter_map(|(id, visit)| Some((self.engine.head.task(id)?, *visit)));
+        let wanted = probed.filter(|(task, _)| is_wanted(task));
+        Some(
+            wanted
+                .max_by_key(|(task, _)| task.events.first().map(|it| it.at))?
+                .1,
+        )
+    }
+
+    fn verdict(&self, evidence: &Evidence) -> Verdict {
+        if !self.record.watches_traffic() || InjectedBug::IgnoreTraffic.is_on() {
+            return Verdict::Passes;
+        }
+        let serving = self
+            .active_tasks()
+            .filter(|it| it.status == ScheduleStatus::Running && self.is_on_trial(it));
+        let since = serving.filter_map(|it| it.last_event_at()).min();
+        let watched = since.map_or(Duration::ZERO, |at| self.age(at));
+        evidence.verdict(watched, self.record.update().settings.min_wait())
     }
 
     /// Whether the requests of a task say something about the new version.
@@ -127,10 +188,18 @@ impl UpdatedJob<'_> {
         self.age(self.record.created()) > self.term_age()
     }
 
-    /// Whether requests that failed on a silent host, without a leader or during a pause may still be reported.
+    /// Whether the verdict needs more requests, or those that failed on a silent host, without a leader or during a
+    /// pause may still be reported.
     pub(super) fn waits_for_counts(&self) -> bool {
         if !self.record.watches_traffic() {
             return false;
+        }
+        let is_open = || {
+            self.verdict(&self.reports().evidence) == Verdict::Undecided
+                || self.judge_traffic().is_some()
+        };
+        if *self.has_open_verdict.get_or_init(is_open) {
+            return true;
         }
         // A host that has only just fallen silent may reconnect with failed requests.
         let mut silent = self.silent_hosts().iter();
@@ -167,16 +236,18 @@ impl UpdatedJob<'_> {
 
     /// Returns the failure of a new version whose requests are clearly worse than those of the old one.
     pub(super) fn judge_traffic(&self) -> Option<UpdateFailure> {
-        if !self.record.watches_traffic() || InjectedBug::IgnoreTraffic.is_on() {
+        if !self.record.watches_traffic() {
             return None;
         }
-        let Evidence { new, old, worst } = self.evidence();
-        if !is_clearly_worse(new, old) {
+        let Reports {
+            evidence, worst, ..
+        } = self.reports();
+        if self.verdict(&evidence) != Verdict::Fails {
             return None;
         }
         // Do not roll back if nothing shows that the old version works.
         let mut tasks = self.engine.head.tasks_of_job(&self.record.key().job);
-        if old.requests() == 0 && !tasks.any(|task| self.is_working_old_task(task)) {
+        if evidence.old_tally().requests == 0 && !tasks.any(|task| self.is_working_old_task(task)) {
             return None;
         }
         debug_assert!(worst.is_some(), "failed requests belong to a new task");
@@ -188,8 +259,26 @@ impl UpdatedJob<'_> {
         })
     }
 
-    /// Returns a notice if a watch that counts requests has seen none, not those of every host, or failed ones.
-    pub(super) fn unchecked_traffic_notice(&self) -> Option<String> {
+    /// Returns a few of the requests that have failed the update, if that is the `outcome`.
+    pub(super) fn failed_requests(&self, outcome: &TurnOutcome) -> Option<Vec<RequestExample>> {
+        if !matches!(outcome, TurnOutcome::Failed(it) if it.cause == UpdateFailureCause::FailedRequests)
+        {
+            return None;
+        }
+        let Reports {
+            evidence, examples, ..
+        } = self.reports();
+        let has_counted = |it: &&RequestExample| match it.symptom {
+            Symptom::Error | Symptom::Unanswered => true,
+            Symptom::Delayed => evidence.hanging() > 0,
+            Symptom::Miss | Symptom::Redirect => evidence.probe_symptom() == Some(it.symptom),
+        };
+        let counted = examples.into_iter().filter(has_counted);
+        Some(counted.take(EXAMPLES_MAX).cloned().collect())
+    }
+
+    /// Returns what the watch of a successful update has seen, and what it has missed.
+    pub(super) fn watch_summary(&self) -> Option<String> {
         let mut notices = Vec::new();
         for (agent, _) in self.silent_hosts() {
             let host = self.engine.head.hosts().find(|host| host.agent == *agent);
@@ -198,42 +287,22 @@ impl UpdatedJob<'_> {
                 "host {name} stopped reporting during the watch, so its later requests were not checked"
             ));
         }
-        let config = &self.record.update().desired.as_ref()?.config;
-        let mut ports = config.runtime.expose.iter();
-        let Evidence { new, old, .. } = self.evidence();
-        // `judge_traffic` keeps a failing version if nothing shows that the old one worked.
-        if self.record.watches_traffic() && is_clearly_worse(new, old) {
-            notices.push(format!(
-                "{}, so there was no rollback",
-                self.describe_traffic()
-            ));
+        let runtime = &self.record.update().desired.as_ref()?.config.runtime;
+        let Reports {
+            evidence, total, ..
+        } = self.reports();
+        if self.record.watches_traffic() && runtime.domain_port().is_some() {
+            notices.push(summary::passed(&Evidence {
+                new: total,
+                ..evidence
+            }));
         }
-        let is_untested = self.record.watches_traffic()
-            && ports.any(ExposedPort::speaks_http)
-            && new.requests() == 0;
-        let notice = "no request was answered during the watch, so it only checked that the tasks keep running";
-        if is_untested {
-            notices.push(notice.to_owned());
-        }
-        if notices.is_empty() {
-            return None;
-        }
-        Some(notices.join("; "))
+        notices.extend(summary::probe_warning(&evidence, runtime));
+        (!notices.is_empty()).then(|| notices.join("; "))
     }
 
     /// Returns the figures behind [`Self::judge_traffic`].
     pub(super) fn describe_traffic(&self) -> String {
-        let Evidence { new, old, .. } = self.evidence();
-        let before = match old.requests() {
-            0 => "the previous version had no recent request".to_owned(),
-            count => format!("the previous version failed {} of {count}", old.failures()),
-        };
-        format!(
-            "the new version failed {} of {} requests ({} with a 5xx status, {} closed unanswered); {before}",
-            new.failures(),
-            new.requests(),
-            new.errors,
-            new.unanswered
-        )
+        summary::failed(&self.reports().evidence)
     }
 }

@@ -83,18 +83,17 @@ impl Engine {
         let turn = rolling.updater.evaluate(instances, &view);
         let explanation = view.explain_outcome(&turn.outcome);
         let absent_standbys = view.absent_standbys();
+        if let Some(examples) = view.failed_requests(&turn.outcome) {
+            self.leader
+                .updates
+                .set_failed_requests(&update.key, examples);
+        }
         let mut step = Step::new(now, &mut self.context, &self.head);
         apply_turn(&mut step, &mut rolling, &record, &turn, &mut effects);
         if turn.outcome == TurnOutcome::Working {
             overlap::kill(&mut step, absent_standbys);
         }
-        apply_outcome(
-            &mut step,
-            &rolling,
-            &record,
-            turn.outcome,
-            explanation.as_deref(),
-        );
+        apply_outcome(&mut step, &rolling, &record, turn.outcome, explanation);
         self.leader.updates.rolling.insert(job.clone(), rolling);
         let coordination = &mut self.leader.coordination;
         coordination.query(&mut step, effects.sla_requests);
@@ -209,8 +208,9 @@ fn apply_outcome(
     rolling: &Rolling,
     record: &UpdateRecord,
     outcome: TurnOutcome,
-    explanation: Option<&str>,
+    explanation: Option<String>,
 ) {
+    let explanation = explanation.as_deref();
     let (to, message, failure) = match outcome {
         TurnOutcome::Working => return,
         TurnOutcome::Pause => (

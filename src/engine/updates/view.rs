@@ -26,6 +26,8 @@ pub(super) struct UpdatedJob<'a> {
     forecast: OnceCell<Forecast>,
     pub(super) is_batch_ready: OnceCell<bool>,
     pub(super) silent_hosts: OnceCell<Vec<(AgentId, Duration)>>,
+    /// Whether the requests keep the instances from completing.
+    pub(super) has_open_verdict: OnceCell<bool>,
     /// Whether one more replacement of a switch fits.
     has_room: OnceCell<bool>,
     vacancies: OnceCell<Vacancies<'a>>,
@@ -42,6 +44,7 @@ impl<'a> UpdatedJob<'a> {
             forecast: OnceCell::new(),
             is_batch_ready: OnceCell::new(),
             silent_hosts: OnceCell::new(),
+            has_open_verdict: OnceCell::new(),
             has_room: OnceCell::new(),
             vacancies: OnceCell::new(),
             placeable: Cell::new(None),
@@ -100,7 +103,7 @@ impl<'a> UpdatedJob<'a> {
     pub(super) fn explain_outcome(&self, outcome: &TurnOutcome) -> Option<String> {
         match outcome {
             TurnOutcome::Failed(failure) => Some(self.explain(failure)),
-            TurnOutcome::Succeeded => self.unchecked_traffic_notice(),
+            TurnOutcome::Succeeded => self.watch_summary(),
             TurnOutcome::Pause | TurnOutcome::Working => None,
         }
     }

@@ -19,8 +19,8 @@ pub use forecast::Forecast;
 use aurora_base::clock::Instant;
 use aurora_domain::placement::{PendingReason, Rejection};
 use aurora_model::{
-    AgentId, AgentProfile, AgentSession, Attribute, JobKey, MaintenanceMode, Ports, Resources,
-    ScheduledTask, TaskConfig, TaskId,
+    AgentId, AgentProfile, AgentSession, Attribute, JobKey, MaintenanceMode, Ports, RequestExample,
+    Resources, ScheduledTask, TaskConfig, TaskId, UpdateKey,
 };
 use aurora_protocol::routes::{BlockedPort, ContactReport};
 use std::collections::BTreeMap;
@@ -161,6 +161,8 @@ pub struct View {
     pub is_outranked: bool,
     /// Running tasks that are unknown to a log without jobs, with their agents.
     pub unknown_tasks: BTreeMap<TaskId, AgentId>,
+    /// Examples of the requests that have failed an update of each job. Only readers of its logs may see them.
+    pub failed_requests: imbl::OrdMap<JobKey, (UpdateKey, Vec<RequestExample>)>,
     /// Counters and gauges, with upstream's names.
     pub counters: BTreeMap<String, i64>,
     /// Number of tasks per job that this scheduler has replaced after they failed, exited or were lost.

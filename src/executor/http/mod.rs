@@ -6,10 +6,11 @@ mod redirect;
 
 pub(crate) use codec::{Response, encode_request};
 pub(crate) use exchange::{Exchange, Progress};
+pub(crate) use redirect::RedirectError;
 
 use super::mask::Mask;
 use aurora_base::clock::Instant;
-use redirect::{HttpTarget, RedirectError};
+use redirect::HttpTarget;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::BorrowedFd;
@@ -22,6 +23,9 @@ const LOOPBACK: &[IpAddr] = &[
     IpAddr::V6(Ipv6Addr::LOCALHOST),
 ];
 const HEADERS: &str = "User-Agent: aurora-executor\r\nAccept: */*\r\nAccept-Encoding: identity\r\nConnection: close\r\n";
+
+/// What the edge adds to the request of a visitor, apart from its host name.
+const EDGE_HEADERS: &str = "X-Forwarded-For: 127.0.0.1\r\nX-Real-IP: 127.0.0.1\r\nX-Forwarded-Proto: https\r\nX-Forwarded-Port: 443\r\n";
 
 /// Ends the text of an error if neither loopback address accepts a connection.
 pub(crate) const UNREACHABLE: &str = "on 127.0.0.1 and on ::1";
@@ -79,9 +83,22 @@ impl Call {
         uses_proxy_protocol: bool,
         deadline: Instant,
     ) -> Result<Self, HttpError> {
+        Self::begin_for(None, method, port, path, uses_proxy_protocol, deadline)
+    }
+
+    /// Like [`Self::begin`], but with a `domain`, the request looks like one that the edge passes on.
+    pub(super) fn begin_for(
+        domain: Option<&str>,
+        method: Method,
+        port: u16,
+        path: &str,
+        uses_proxy_protocol: bool,
+        deadline: Instant,
+    ) -> Result<Self, HttpError> {
         let slash = if path.starts_with('/') { "" } else { "/" };
         let path = format!("{slash}{path}");
-        let target = HttpTarget { port, path };
+        let domain = domain.map(str::to_owned);
+        let target = HttpTarget { port, path, domain };
         Self::start(method, target, uses_proxy_protocol, deadline, 0)
     }
 
@@ -122,6 +139,31 @@ impl Call {
         response: &Response,
         hostname: &str,
     ) -> Option<Result<Self, RedirectError>> {
+        self.follow_with(response, |target, location| {
+            target.follow(location, hostname)
+        })
+    }
+
+    /// Like [`Self::follow`], but only within the site that has these `domains`, or without any, the same port.
+    pub(super) fn follow_in_site(
+        &self,
+        response: &Response,
+        domains: &[String],
+    ) -> Option<Result<Self, RedirectError>> {
+        self.follow_with(response, |target, location| {
+            target.follow_in_site(location, domains)
+        })
+    }
+
+    pub(super) fn was_redirected(&self) -> bool {
+        self.redirects > 0
+    }
+
+    fn follow_with(
+        &self,
+        response: &Response,
+        resolve: impl FnOnce(&HttpTarget, &str) -> Result<HttpTarget, RedirectError>,
+    ) -> Option<Result<Self, RedirectError>> {
         let method = match response.status {
             301..=303 => Method::Get,
             307 | 308 => self.request.method,
@@ -131,7 +173,7 @@ impl Call {
         if self.redirects >= REDIRECTS_MAX {
             return Some(Err(RedirectError::TooMany));
         }
-        let target = self.request.target.follow(location, hostname);
+        let target = resolve(&self.request.target, location);
         Some(target.and_then(|target| {
             // Another port need not expect the header.
             let has_header =
@@ -201,12 +243,18 @@ impl Request {
         mut first_error: Option<io::Error>,
     ) -> Result<Exchange, HttpError> {
         let (method, target) = (self.method, &self.target);
-        let host = format!("localhost:{}", target.port);
+        let (host, headers) = match &target.domain {
+            Some(domain) => (
+                domain.clone(),
+                format!("{HEADERS}{EDGE_HEADERS}X-Forwarded-Host: {domain}\r\n"),
+            ),
+            None => (format!("localhost:{}", target.port), HEADERS.to_owned()),
+        };
         let body = (method == Method::Post).then_some("");
         while let Some(address) = self.fallbacks.split_off_first() {
             let request = match method {
                 Method::Connect => Vec::new(),
-                Method::Get | Method::Post => encode_request(&host, &target.path, HEADERS, body),
+                Method::Get | Method::Post => encode_request(&host, &target.path, &headers, body),
             };
             let server = (*address, target.port).into();
             let started = Exchange::start(server, request, deadline).and_then(|mut exchange| {

@@ -12,6 +12,8 @@ pub(crate) struct HttpTarget {
     pub(crate) port: u16,
     /// Absolute path, including the query.
     pub(crate) path: String,
+    /// The name under which a visitor would request it.
+    pub(crate) domain: Option<String>,
 }
 
 /// The reason a redirect is not followed.
@@ -30,7 +32,38 @@ pub(crate) enum RedirectError {
 impl HttpTarget {
     /// Returns the URL for display.
     pub(crate) fn url(&self) -> String {
-        format!("http://localhost:{}{}", self.port, self.path)
+        let url = format!("http://localhost:{}{}", self.port, self.path);
+        match &self.domain {
+            Some(domain) => format!("{url} (as {domain})"),
+            None => url,
+        }
+    }
+
+    /// Resolves a redirect that brings a visitor back to this port.
+    pub(crate) fn follow_in_site(
+        &self,
+        location: &str,
+        domains: &[String],
+    ) -> Result<Self, RedirectError> {
+        let location = location.split('#').next().unwrap_or_default();
+        let absolute_url = ["https://", "http://", "//"].iter().find(|prefix| {
+            let start = location.get(..prefix.len());
+            start.is_some_and(|it| it.eq_ignore_ascii_case(prefix))
+        });
+        if let (Some(prefix), Some(_)) = (absolute_url, &self.domain) {
+            let url = UrlParts::split(&location[prefix.len() - "//".len()..]);
+            let HostPort { host, .. } = url.host_port().ok_or(RedirectError::Malformed)?;
+            let domain = domains.iter().find(|it| it.eq_ignore_ascii_case(host));
+            return Ok(Self {
+                port: self.port,
+                path: absolute(url.rest),
+                domain: Some(domain.ok_or(RedirectError::OtherHost)?.clone()),
+            });
+        }
+        let next = self.follow(location, "localhost")?;
+        (next.port == self.port)
+            .then_some(next)
+            .ok_or(RedirectError::OtherHost)
     }
 
     /// Resolves a redirect `location` relative to this target. `hostname` is the local host's name.
@@ -51,7 +84,11 @@ impl HttpTarget {
                 return Err(RedirectError::OtherHost);
             }
             let (port, path) = (port.unwrap_or(HTTP_PORT), absolute(url.rest));
-            return Ok(Self { port, path });
+            return Ok(Self {
+                port,
+                path,
+                domain: None,
+            });
         }
         if remainder.is_empty() || scheme.is_some() {
             return Err(RedirectError::Malformed);
@@ -68,6 +105,7 @@ impl HttpTarget {
         Ok(Self {
             port: self.port,
             path: absolute(&path),
+            domain: self.domain.clone(),
         })
     }
 }
@@ -99,10 +137,48 @@ mod tests {
     use super::*;
 
     #[test]
+    fn visit_follows_redirects_to_the_domains_of_the_site() {
+        let domains = ["a.example".to_owned(), "www.a.example".to_owned()];
+        let follow = |domain: Option<&str>, location| {
+            let (path, domain) = ("/a/b".to_owned(), domain.map(str::to_owned));
+            let next = HttpTarget {
+                port: 80,
+                path,
+                domain,
+            }
+            .follow_in_site(location, &domains);
+            next.ok().map(|it| it.url())
+        };
+        for (domain, location, expected) in [
+            (Some("a.example"), "c", Some("/a/c (as a.example)")),
+            (
+                Some("a.example"),
+                "HTTPS://WWW.a.example#x",
+                Some("/ (as www.a.example)"),
+            ),
+            (
+                Some("a.example"),
+                "http://a.example/?q",
+                Some("/?q (as a.example)"),
+            ),
+            (Some("a.example"), "https://login.example/", None),
+            (Some("a.example"), "http://localhost/", None),
+            (None, "/c", Some("/c")),
+            (None, "http://localhost:80/c", Some("/c")),
+            (None, "http://localhost:81/", None),
+            (None, "https://a.example/", None),
+        ] {
+            let expected = expected.map(|it| format!("http://localhost:80{it}"));
+            assert_eq!(follow(domain, location), expected, "{location}");
+        }
+    }
+
+    #[test]
     fn only_local_redirects_are_followed() {
         let requested = HttpTarget {
             port: 31_000,
             path: "/a/health?x=1".to_owned(),
+            domain: None,
         };
         for (location, port, path) in [
             ("/health/", 31_000, "/health/"),

@@ -6,7 +6,7 @@ use std::fmt::{self, Write};
 /// Label names and values.
 pub(super) type Labels<'a> = [(&'a str, &'a str)];
 
-/// A metric family. It is a counter if its name ends in `_total`, and a gauge otherwise.
+/// A metric family. Unless it is a histogram, it is a counter if its name ends in `_total`, and else a gauge.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Metric {
     /// Without the prefix `aurora_`.
@@ -20,17 +20,50 @@ pub(super) struct Exposition(BTreeMap<String, String>);
 
 impl Exposition {
     pub(super) fn add(&mut self, metric: Metric, labels: &Labels<'_>, value: f64) {
+        let kind = if metric.name.ends_with("_total") {
+            "counter"
+        } else {
+            "gauge"
+        };
+        self.add_sample(metric, kind, "", labels, value);
+    }
+
+    /// Adds a histogram from the upper bound and the count of each bucket. The last bound is infinite.
+    pub(super) fn add_histogram(
+        &mut self,
+        metric: Metric,
+        labels: &Labels<'_>,
+        buckets: impl Iterator<Item = (f64, u64)>,
+        sum: f64,
+    ) {
+        let mut total = 0.0;
+        for (bound, count) in buckets {
+            total += count as f64;
+            let bound = if bound.is_finite() {
+                bound.to_string()
+            } else {
+                "+Inf".to_owned()
+            };
+            let labels = [labels, &[("le", &bound)]].concat();
+            self.add_sample(metric, "histogram", "_bucket", &labels, total);
+        }
+        self.add_sample(metric, "histogram", "_sum", labels, sum);
+        self.add_sample(metric, "histogram", "_count", labels, total);
+    }
+
+    fn add_sample(
+        &mut self,
+        metric: Metric,
+        kind: &str,
+        suffix: &str,
+        labels: &Labels<'_>,
+        value: f64,
+    ) {
         let Metric { name, help } = metric;
         let name = format!("aurora_{name}");
-        let text = self.0.entry(name.clone()).or_insert_with(|| {
-            let kind = if name.ends_with("_total") {
-                "counter"
-            } else {
-                "gauge"
-            };
-            format!("# HELP {name} {help}\n# TYPE {name} {kind}\n")
-        });
-        text.push_str(&name);
+        let header = || format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
+        let text = self.0.entry(name.clone()).or_insert_with(header);
+        text.extend([&name, suffix]);
         for (index, (label, value)) in labels.iter().enumerate() {
             let value = value.replace('\\', "\\\\").replace('"', "\\\"");
             let separator = if index == 0 { '{' } else { ',' };

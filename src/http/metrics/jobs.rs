@@ -6,8 +6,8 @@ use aurora_api::health::JobStates;
 use aurora_base::clock::{self, Timestamp};
 use aurora_domain::cron::next_run;
 use aurora_engine::view::View;
-use aurora_model::{CronJob, CronOutcome, JobKey, Problem, Resources};
-use aurora_scheduler::usage::{Amounts, Usage};
+use aurora_model::{CronJob, CronOutcome, Durations, JobKey, Problem, Resources};
+use aurora_scheduler::usage::{Amounts, Requests, Usage};
 use aurora_storage::{JobKind, JobRecord, Tables};
 use std::collections::BTreeSet;
 
@@ -24,6 +24,8 @@ metrics! {
     DISK_USED "job_disk_used_bytes" "Size of the sandboxes of a job.",
     DISK_RESERVED "job_disk_reserved_bytes" "Disk space that the placed tasks of a job reserve.",
     BURST "job_burst" "Whether the tasks of a job may use more of a resource than they reserve.",
+    REQUESTS "job_requests_total" "HTTP requests to an exposed port, by how they ended.",
+    REQUEST_DURATION "job_request_duration_seconds" "Time from the end of an HTTP request to the start of its response.",
     CRON_SUCCESS "cron_last_success_timestamp_seconds" "When a cron job last succeeded; 0 if no retained run succeeded.",
     CRON_NEXT "cron_next_run_timestamp_seconds" "When the next run of a cron job is due.",
 }
@@ -60,6 +62,7 @@ pub(super) fn add(
         let state = [("state", states.of(&record).condition.name())];
         out.add(STATE, &[&labels[..], &state].concat(), 1.0);
         add_tasks(tables, &states, &record, usage, &labels, out);
+        add_requests(&record, usage, &labels, out);
         let burst = record.current().job.task.runtime.burst;
         for (resource, is_set) in [("memory", burst.ram), ("disk", burst.disk)] {
             out.add(
@@ -127,6 +130,46 @@ fn add_tasks(
     add(CPU_USED, cores(used.cpu_milli));
     add(MEMORY_USED, used.memory_bytes as f64);
     add(DISK_USED, used.disk_bytes as f64);
+}
+
+fn add_requests(record: &JobRecord, usage: &Usage, labels: &Labels<'_>, out: &mut Exposition) {
+    let ports = record.current().job.task.runtime.expose.iter();
+    for exposed in ports.filter(|it| it.speaks_http()) {
+        let total = usage.read(|it| {
+            it.requests(record.key())?
+                .totals
+                .get(&exposed.port)
+                .copied()
+        });
+        let (total, port) = (total.unwrap_or_default(), exposed.port.to_string());
+        let labels = [labels, &[("port", &port)]].concat();
+        let requests = Requests::of(&total);
+        let responses = ["2xx", "3xx", "4xx", "5xx"]
+            .into_iter()
+            .zip(requests.by_class);
+        let others = [
+            ("unanswered", requests.unanswered),
+            ("timed_out", requests.timed_out),
+        ];
+        for (outcome, count) in responses.chain(others) {
+            out.add(
+                REQUESTS,
+                &[&labels[..], &[("outcome", outcome)]].concat(),
+                count as f64,
+            );
+        }
+        let bounds = Durations::BOUNDS_MS.map(|ms| ms as f64 / 1e3);
+        let buckets = bounds
+            .into_iter()
+            .chain([f64::INFINITY])
+            .zip(total.durations.buckets);
+        out.add_histogram(
+            REQUEST_DURATION,
+            &labels,
+            buckets,
+            requests.micros as f64 / 1e6,
+        );
+    }
 }
 
 fn last_success(cron: &CronJob) -> Option<Timestamp> {

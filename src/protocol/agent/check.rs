@@ -78,6 +78,10 @@ fn report(report: &TaskReport) -> Checked {
 
 fn usage(report: &UsageReport) -> Checked {
     check(report.tasks.len() <= TASKS_PER_REPORT, "number of tasks")?;
+    check(
+        report.requests.len() <= TASKS_PER_REPORT,
+        "number of request counts",
+    )?;
     check(report.disks.len() <= DISKS_PER_REPORT, "number of disks")
 }
 

@@ -2,11 +2,16 @@
 
 use super::store::Totals;
 use aurora_base::clock::Instant;
+use aurora_model::Traffic;
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use crate::timeouts;
 
-pub use crate::timeouts::HISTORY_SPAN;
+pub use crate::timeouts::{HISTORY_RESOLUTION, HISTORY_SPAN};
+
+/// The number of complete periods that count as recent, beside the current one.
+const RECENT_PERIODS: u64 = 2;
 
 /// Usage at one time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +24,64 @@ pub struct Point {
     /// Memory in use.
     pub memory_bytes: u64,
     pub reserved_memory_bytes: u64,
+    /// The requests to a job in the point's period.
+    pub requests: Requests,
+}
+
+/// A summary of [`Traffic`] that is small enough for a history.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Requests {
+    /// The responses with a status below 300, and those in each later class.
+    pub by_class: [u64; 4],
+    /// Requests that have failed without a response.
+    pub unanswered: u64,
+    /// Requests that have ended without a response after a wait, as long polls may.
+    pub timed_out: u64,
+    /// The sum of the responses' durations.
+    pub micros: u64,
+}
+
+impl Requests {
+    pub fn of(traffic: &Traffic) -> Self {
+        let others = traffic.redirects.saturating_add(traffic.client_errors);
+        let plain = traffic.successes().saturating_sub(others);
+        Self {
+            by_class: [
+                plain,
+                traffic.redirects,
+                traffic.client_errors,
+                traffic.errors,
+            ],
+            unanswered: traffic.unanswered,
+            timed_out: traffic.timed_out(),
+            micros: traffic.durations.sum_micros,
+        }
+    }
+
+    fn add(&mut self, other: &Self) {
+        for (sum, count) in self.by_class.iter_mut().zip(other.by_class) {
+            *sum = sum.saturating_add(count);
+        }
+        self.unanswered = self.unanswered.saturating_add(other.unanswered);
+        self.timed_out = self.timed_out.saturating_add(other.timed_out);
+        self.micros = self.micros.saturating_add(other.micros);
+    }
+
+    pub fn responses(&self) -> u64 {
+        self.by_class.into_iter().fold(0, u64::saturating_add)
+    }
+
+    pub fn without_response(&self) -> u64 {
+        self.unanswered.saturating_add(self.timed_out)
+    }
+
+    pub fn count(&self) -> u64 {
+        self.responses().saturating_add(self.without_response())
+    }
+
+    pub fn failures(&self) -> u64 {
+        self.by_class[3].saturating_add(self.unanswered)
+    }
 }
 
 impl Point {
@@ -30,27 +93,61 @@ impl Point {
             reserved_cpu_milli: totals.reserved.cpu_milli,
             memory_bytes: totals.used.memory_bytes,
             reserved_memory_bytes: totals.reserved.memory_bytes,
+            requests: Requests::default(),
         }
+    }
+
+    /// The start of the period of [`HISTORY_RESOLUTION`] that its requests belong to.
+    pub fn period_start(&self) -> Instant {
+        start_of(period(self.at))
     }
 }
 
-/// At most 121 points, oldest first.
+/// The usage of one job or host.
 #[derive(Clone, Debug, Default)]
-pub struct History(VecDeque<Point>);
+pub struct History {
+    /// At most 121, oldest first.
+    points: VecDeque<Point>,
+    since: Option<Instant>,
+}
 
 impl History {
     /// The points of the hour before `now`.
     pub fn points(&self, now: Instant) -> impl Iterator<Item = &Point> {
         let is_recent = move |it: &&Point| now.since(it.at) <= HISTORY_SPAN;
-        self.0.iter().filter(is_recent)
+        self.points.iter().filter(is_recent)
     }
 
-    pub(super) fn record(&mut self, now: Instant, totals: &Totals) {
-        let period = |at: Instant| {
-            at.since(Instant::ZERO).as_secs() / timeouts::HISTORY_RESOLUTION.as_secs()
-        };
-        self.0
-            .retain(|it| period(it.at) != period(now) && now.since(it.at) <= HISTORY_SPAN);
-        self.0.push_back(Point::new(now, totals));
+    /// Returns the requests of the last minute or so, and the length of that period.
+    pub fn recent_requests(&self, now: Instant) -> (Requests, Duration) {
+        let first = period(now).saturating_sub(RECENT_PERIODS);
+        let mut sum = Requests::default();
+        for point in self.points.iter().filter(|it| period(it.at) >= first) {
+            sum.add(&point.requests);
+        }
+        let start = start_of(first);
+        // Nothing is known about the time before a new job, or a new leader.
+        let known = self.since.map_or(start, |since| since.max(start));
+        (sum, now.since(known).max(timeouts::REQUEST_RATE_PERIOD_MIN))
     }
+
+    pub(super) fn record(&mut self, now: Instant, totals: &Totals, requests: &Traffic) {
+        let mut point = Point::new(now, totals);
+        point.requests = Requests::of(requests);
+        if let Some(replaced) = self.points.back().filter(|it| period(it.at) == period(now)) {
+            point.requests.add(&replaced.requests);
+        }
+        self.points
+            .retain(|it| period(it.at) != period(now) && now.since(it.at) <= HISTORY_SPAN);
+        self.points.push_back(point);
+        self.since.get_or_insert(now);
+    }
+}
+
+fn period(at: Instant) -> u64 {
+    at.since(Instant::ZERO).as_secs() / HISTORY_RESOLUTION.as_secs()
+}
+
+fn start_of(period: u64) -> Instant {
+    Instant::ZERO + Duration::from_secs(period * HISTORY_RESOLUTION.as_secs())
 }

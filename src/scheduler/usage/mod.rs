@@ -1,15 +1,17 @@
 //! The leader's in-memory buffer of measured resource usage: the latest report of each agent, and the last hour of
-//! each job and host.
+//! each job and host. It also has the requests that the hosts have forwarded.
 //!
 //! It is not replicated: after a failover, the latest values return within seconds and the history starts empty.
 //! Agents before release 0.5.0 and Mesos agents do not report.
 
 mod history;
+mod requests;
 mod store;
 #[cfg(test)]
 mod tests;
 
-pub use history::{HISTORY_SPAN, History, Point};
+pub use history::{HISTORY_RESOLUTION, HISTORY_SPAN, History, Point, Requests};
+pub use requests::JobRequests;
 pub use store::{Amounts, HISTORIES_MAX, HostUsage, JobUsage, TaskUsage, Totals, UsageStore};
 
 use crate::{Handle, timeouts};

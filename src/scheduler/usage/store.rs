@@ -1,16 +1,17 @@
 //! The contents of the usage buffer. No I/O.
 
 use super::history::History;
+use super::requests::{self, JobRequests};
 use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::share::Capacity;
-use aurora_model::{AgentId, InstanceId, JobKey, Resources, TaskId};
+use aurora_model::{AgentId, InstanceId, JobKey, Resources, TaskId, Traffic};
 use aurora_protocol::usage::{
     CertificateFault, DiskSpace, ProcessFailure, REPORT_INTERVAL, UsageReport,
 };
 use aurora_storage::Tables;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Number of hosts with a history, and of jobs before shares apply. Each takes about 5 KB.
+/// Number of hosts with a history, and of jobs before shares apply. Each takes about 13 KB.
 pub const HISTORIES_MAX: usize = 1_000;
 
 /// A report expires after this many report intervals.
@@ -145,6 +146,7 @@ pub struct JobUsage {
 pub struct UsageStore {
     hosts: BTreeMap<AgentId, HostUsage>,
     jobs: BTreeMap<JobKey, JobUsage>,
+    requests: BTreeMap<JobKey, JobRequests>,
     host_histories: BTreeMap<String, History>,
     job_histories: BTreeMap<JobKey, History>,
     /// Roles that get no further history until the next pruning. This saves a count for each report.
@@ -173,6 +175,11 @@ impl UsageStore {
 
     pub fn job(&self, job: &JobKey) -> Option<&JobUsage> {
         self.jobs.get(job)
+    }
+
+    /// Returns `None` if this leader has seen no request to the job.
+    pub fn requests(&self, job: &JobKey) -> Option<&JobRequests> {
+        self.requests.get(job)
     }
 
     pub fn host_history(&self, host: &str) -> Option<&History> {
@@ -218,6 +225,7 @@ impl UsageStore {
         self.report_count += 1;
         self.prune(now.mono, tables);
         self.record_checked_roles(host, &report);
+        let requests = requests::record(&mut self.requests, now, tables, &report.requests);
         let previous = self.remove(agent);
         let offset_ms = report.at.0.saturating_sub(now.wall.0);
         let (known_ms, is_confirmation) = previous
@@ -252,16 +260,21 @@ impl UsageStore {
             }
         }
         let tasks = previous.iter().flat_map(|it| &it.tasks).chain(&usage.tasks);
-        for key in tasks.map(|it| &it.job).collect::<BTreeSet<_>>() {
+        let keys = tasks.map(|it| &it.job).chain(requests.keys());
+        for key in keys.collect::<BTreeSet<_>>() {
             let totals = self.jobs.get(key).map(|it| it.totals).unwrap_or_default();
             if self.job_histories.contains_key(key) || self.admits_history(key.role()) {
                 let history = self.job_histories.entry(key.clone()).or_default();
-                history.record(now.mono, &totals);
+                history.record(
+                    now.mono,
+                    &totals,
+                    &requests.get(key).copied().unwrap_or_default(),
+                );
             }
         }
         if self.host_histories.len() < HISTORIES_MAX || self.host_histories.contains_key(host) {
             let history = self.host_histories.entry(host.to_owned()).or_default();
-            history.record(now.mono, &usage.totals);
+            history.record(now.mono, &usage.totals, &Traffic::default());
         }
         self.hosts.insert(agent.clone(), usage);
     }
@@ -303,6 +316,8 @@ impl UsageStore {
         }
         self.jobs
             .retain(|key, it| it.totals.task_count > 0 || tables.job(key).is_some());
+        self.requests
+            .retain(|key, _| tables.job_record(key).is_some());
         let has_points = |history: &History| history.points(now).next().is_some();
         self.host_histories.retain(|_, it| has_points(it));
         self.job_histories.retain(|_, it| has_points(it));

@@ -135,6 +135,16 @@ thrift_struct! {
         2 instructions "instructions": opt JobUpdateInstructions,
     }
 
+    /// The method and the path of a request. `status` is unset if it got no response.
+    FailedRequest {
+        1 request "request": opt String,
+        2 status "status": opt i32,
+    }
+
+    FailedRequests {
+        1 examples "examples": list FailedRequest,
+    }
+
     /// An update and its history.
     JobUpdateDetails {
         1 update "update": opt JobUpdate,
@@ -142,6 +152,8 @@ thrift_struct! {
         3 instance_events "instanceEvents": list JobInstanceUpdateEvent,
         // Set while a switch only has its watch left.
         100 is_serving "isServing": opt bool,
+        // A few of those that have just failed the update, if it is queried by key by a reader of the job's logs.
+        101 failed_requests "failedRequests": opt FailedRequests,
     }
 
     JobUpdateRequest {

@@ -44,6 +44,8 @@ thrift_enum! {
         Restarted "RESTARTED" = 9,
         MixedVersions "MIXED_VERSIONS" = 10,
         NotSpread "NOT_SPREAD" = 11,
+        RequestsFailing "REQUESTS_FAILING" = 12,
+        Domain "DOMAIN" = 13,
     }
 }
 
@@ -104,6 +106,15 @@ thrift_struct! {
         6 is_memory_limited "isMemoryLimited": opt bool,
     }
 
+    /// The HTTP requests to a job that have ended in the last `periodSecs`.
+    JobRequests {
+        1 period_secs "periodSecs": plain f64,
+        2 count "count": plain i64,
+        3 failed "failed": plain i64,
+        // Those that ended without a response after a wait. They may be long polls, and are not among `failed`.
+        4 timed_out "timedOut": plain i64,
+    }
+
     /// The status of a job. `active` includes tasks that are pending or being killed.
     JobStatus {
         1 key "key": opt JobKey,
@@ -129,6 +140,8 @@ thrift_struct! {
         // If one job is requested, the jobs that use its data. They include the job itself while a run does.
         17 data_users "dataUsers": list JobKey,
         20 domains "domains": list String,
+        // Unset for a job without an HTTP port.
+        21 requests "requests": opt JobRequests,
     }
 
     /// The status of jobs, ordered by key.

@@ -411,7 +411,9 @@ fn restarts_inside_a_task_are_reported_with_the_failing_process() {
         "echo no flask >&2; exit 1",
         "max_failures=0, min_duration=1",
     );
-    deploy(&world, &looping, &[], 0);
+    // Without a watch, the exit status depends on whether the crashes begin before the deploy ends.
+    let start = |jobs: &str| command(&world, jobs, &[]).output().unwrap();
+    start(&looping);
     await_status(&world, "crash_loop");
     let output = deploy(&world, &looping, &[], 0);
     assert_has(
@@ -425,7 +427,7 @@ fn restarts_inside_a_task_are_reported_with_the_failing_process() {
         ],
     );
     let silent = web("exit 0", "daemon=True, min_duration=1");
-    deploy(&world, &silent, &[], 0);
+    start(&silent);
     await_status(&world, "was restarted");
     assert_has(
         &deploy(&world, &silent, &[], 0),

@@ -19,14 +19,14 @@ use std::sync::{Arc, Mutex};
 const TOKEN: &str = "xq7token";
 
 /// A webhook receiver.
-struct Hook {
+pub(crate) struct Hook {
     address: SocketAddr,
     bodies: Arc<Mutex<Vec<Value>>>,
 }
 
 impl Hook {
     /// `head` is the status and further header lines of every response.
-    fn start(head: &str) -> Self {
+    pub(crate) fn start(head: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let hook = Self {
             address: listener.local_addr().unwrap(),
@@ -61,17 +61,22 @@ impl Hook {
         hook
     }
 
-    fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         format!("http://{}/{TOKEN}", self.address)
     }
 
-    /// The statuses of the messages about one problem.
-    fn statuses(&self, kind: &str, subject: &str) -> Vec<String> {
+    /// The messages about one problem.
+    pub(crate) fn messages(&self, kind: &str, subject: &str) -> Vec<Value> {
         let bodies = self.bodies.lock().unwrap();
         let matching = bodies
             .iter()
             .filter(|it| it["kind"] == kind && it["subject"] == subject);
-        matching
+        matching.cloned().collect()
+    }
+
+    fn statuses(&self, kind: &str, subject: &str) -> Vec<String> {
+        self.messages(kind, subject)
+            .iter()
             .map(|it| it["status"].as_str().unwrap().to_owned())
             .collect()
     }

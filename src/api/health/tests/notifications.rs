@@ -10,6 +10,7 @@ struct Monitor {
     tables: Tables,
     outcome: Result<(), DeliveryError>,
     requests: Vec<Notification>,
+    is_critical: fn(u32) -> bool,
 }
 
 impl Monitor {
@@ -31,12 +32,14 @@ impl Monitor {
             tables,
             outcome: Ok(()),
             requests: Vec::new(),
+            is_critical: |_| false,
         }
     }
 
     fn run(&mut self, seconds: std::ops::Range<u32>, is_found: impl Fn(u32) -> bool) {
         for secs in seconds {
             let finding = Finding::new(K::CrashLoop, Subject::Job(job()), "loop", String::new());
+            let finding = finding.critical_if((self.is_critical)(secs));
             let findings =
                 Vec::from_iter(is_found(secs).then(|| finding.after(Duration::from_secs(3))));
             let evaluation = Evaluation {
@@ -87,6 +90,57 @@ fn each_receiver_gets_one_alert_and_resolution_across_failovers() {
             assert_eq!(monitor.statuses(&receiver), PAIR, "{failover}");
         }
     }
+}
+
+#[test]
+fn warning_that_becomes_critical_is_sent_again_but_not_while_it_flaps() {
+    for failover in [5, 10, 11, 700] {
+        let mut monitor = Monitor::new();
+        monitor.is_critical = |secs| (10..200).contains(&secs) && secs % 20 >= 10 || secs >= 600;
+        monitor.run(0..failover, |_| true);
+        monitor.fail_over();
+        monitor.run(failover..900, |secs| secs < 800);
+        for receiver in [Receiver::Cluster, Receiver::Job(job())] {
+            let sent = Vec::from_iter(monitor.requests.iter().filter(|it| it.receiver == receiver));
+            let kinds = sent
+                .iter()
+                .map(|it| format!("{} {}", it.status.name(), it.problem.severity.name()));
+            let expected = [
+                "firing warning",
+                "firing critical",
+                "firing critical",
+                "resolved critical",
+            ];
+            assert_eq!(Vec::from_iter(kinds), expected, "{failover}");
+            assert_ne!(sent[0].id(), sent[1].id());
+        }
+    }
+}
+
+#[test]
+fn warning_that_is_on_its_way_does_not_replace_the_critical_message() {
+    let Monitor {
+        mut tracker,
+        tables,
+        ..
+    } = Monitor::new();
+    let evaluate = |tracker: &mut Tracker, secs, is_critical| {
+        let finding =
+            Finding::new(K::LowDisk, Subject::Cluster, "low", "").critical_if(is_critical);
+        let evaluation = Evaluation {
+            findings: vec![finding],
+            ..Evaluation::default()
+        };
+        tracker.handle_evaluation(now(secs), evaluation, &tables);
+        tracker.poll_notifications(now(secs).mono)
+    };
+    let warning = evaluate(&mut tracker, 0, false).remove(0);
+    assert_eq!(evaluate(&mut tracker, 1, true), []);
+    tracker.handle_outcome(now(2).mono, &warning, Ok(()));
+    assert_eq!(
+        evaluate(&mut tracker, 3, true)[0].problem.severity.name(),
+        "critical"
+    );
 }
 
 #[test]

@@ -30,6 +30,8 @@ pub(super) struct Rollout<'a> {
     /// The state of each step that serves or has ended.
     results: Vec<String>,
     watches: Watches,
+    /// Whether a service has failed after its update, so that the scheduler has not rolled it back.
+    is_failure_late: bool,
 }
 
 /// An error, and the step that it belongs to, if any.
@@ -58,6 +60,7 @@ impl<'a> Rollout<'a> {
             started: Vec::new(),
             results: Vec::new(),
             watches: Watches::default(),
+            is_failure_late: false,
         }
     }
 
@@ -99,11 +102,33 @@ impl<'a> Rollout<'a> {
                 .map_err(|error| Failure(Some(at), error))?;
         }
         if !self.args.no_watch {
-            return self.await_watches(session);
+            self.await_watches(session)?;
         }
+        self.check_services(session)?;
         let changed = self.steps.iter().filter(|it| it.action.is_change());
         if !self.watches.is_empty() && changed.count() > 1 {
             session.ctx.warn(self.watch_notice().trim_start());
+        }
+        Ok(())
+    }
+
+    /// Checks that the services that have passed their watch have not failed while the rest was deployed.
+    fn check_services(&mut self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
+        let steps = self.steps.iter().enumerate();
+        let passed =
+            steps.filter(|(_, it)| it.started_update.is_some() && !self.watches.contains(&it.key));
+        for (at, step) in passed.clone() {
+            if let Err(error) = restarts::require_working(session, &step.key, self.timeout) {
+                // A lost connection to the scheduler is no verdict on the service.
+                self.is_failure_late = matches!(error.exit, Exit::CommandFailure | Exit::Timeout);
+                return Err(Failure(self.is_failure_late.then_some(at), error));
+            }
+            restarts::check_domain(session, &step.key)?;
+        }
+        for (_, step) in
+            passed.filter(|(_, it)| it.job.job["update_config"]["watch_traffic"] != false)
+        {
+            restarts::require_answers(session, &step.key)?;
         }
         Ok(())
     }
@@ -198,8 +223,9 @@ impl<'a> Rollout<'a> {
             self.steps[failed].key
         ));
         let steps = &self.steps[..self.started.len()];
-        let (undone, mut text) = undo::undo(session, steps, failed, self.timeout);
-        for &at in &undone {
+        let (undone, mut text) =
+            undo::undo(session, steps, failed, self.is_failure_late, self.timeout);
+        for &at in undone.iter().filter(|at| **at != failed) {
             self.watches.remove(&self.steps[at].key);
             self.set_result(session, at, "rolled back");
         }

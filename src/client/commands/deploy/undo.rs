@@ -27,18 +27,19 @@ pub(super) fn is_together(step: &Step) -> bool {
     config["rollback_together"] == true && config["rollback_on_failure"] == true
 }
 
-/// Rolls back the `steps` that a deploy has applied, apart from the `failed` one. Returns those that went back, and
-/// lines for the error.
+/// Rolls back the `steps` that a deploy has applied, and the `failed` one only if it `has_passed` its update.
+/// Returns those that went back, and lines for the error.
 pub(super) fn undo(
     session: &mut Session<'_, '_>,
     steps: &[Step],
     failed: usize,
+    has_passed: bool,
     timeout: Duration,
 ) -> (Vec<usize>, String) {
     let is_candidate = |at: &usize| {
         let step = &steps[*at];
         let is_changed = step.action.is_change() || step.started_update.is_some();
-        *at != failed && is_together(step) && is_changed && step.kind != Kind::Batch
+        (*at != failed || has_passed) && is_together(step) && is_changed && step.kind != Kind::Batch
     };
     let (with_data, others): (Vec<_>, Vec<_>) = (0..steps.len())
         .filter(is_candidate)
@@ -74,7 +75,14 @@ pub(super) fn undo(
             Err(error) => text += &format!("\n{key} could not be rolled back: {}", error.message),
         }
     }
-    text += &line("Also rolled back", &undone);
+    text += &line(
+        if has_passed {
+            "Rolled back"
+        } else {
+            "Also rolled back"
+        },
+        &undone,
+    );
     (undone, text)
 }
 

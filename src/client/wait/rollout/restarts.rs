@@ -1,14 +1,18 @@
 //! Reports the state in which the scheduler finds a service after its deploy.
 
 use super::failure::output;
+use super::running::await_stable;
 use crate::exit::{CommandError, Outcome};
 use crate::key::ClusterJob;
 use crate::names;
 use crate::session::Session;
 use crate::task::{id_of, label};
+use crate::timeouts;
+use crate::wait::{Pace, Waiter};
 use aurora_base::terminal::escape_line;
 use aurora_model::JobCondition;
-use aurora_thrift::api::JobProblemKind;
+use aurora_thrift::api::{JobProblem, JobProblemKind, JobStatus};
+use std::time::Duration;
 
 /// Warns about the failures of a service whose tasks are running. Returns its state if it is failing.
 ///
@@ -25,31 +29,135 @@ pub(crate) fn check(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<
     for problem in &status.problems {
         let hint = match problem.kind {
             Some(K::Restarted) => "; it may be in a crash loop",
-            Some(K::CrashLoop | K::Unreachable) => "",
+            Some(K::CrashLoop | K::Unreachable | K::RequestsFailing) => "",
             Some(K::Unready | K::Pending) if status.is_failing => "",
             _ => continue,
         };
-        let message = escape_line(problem.message.as_deref().unwrap_or_default());
-        let mut text = format!("{message}{hint}");
-        if let Some(id) = &problem.task_id {
-            let tasks = session.all_tasks(key)?;
-            if let Some(task) = tasks.iter().find(|it| id_of(it) == id) {
-                let output = output(session, key, task, problem.process.as_deref());
-                text = format!("{}: {text}{output}", label(task));
-            }
-        }
+        let text = describe(session, key, problem, hint)?;
         session
             .ctx
             .warn_block(&format!("{}: {text}", key.job.name()));
     }
-    Ok(status.health.filter(|_| status.is_failing))
+    let is_failing = status.is_failing && !lacks_only_domain(&status);
+    Ok(status.health.filter(|_| is_failing))
+}
+
+/// Whether a service is healthy but for its domain. A certificate takes a moment, and no deploy provides it.
+fn lacks_only_domain(status: &JobStatus) -> bool {
+    use JobProblemKind::{Domain, NotSpread, UpdateFailed};
+    let mut kinds = status.problems.iter().map(|it| it.kind);
+    kinds.clone().any(|it| it == Some(Domain))
+        && kinds.all(|it| matches!(it, Some(Domain | NotSpread | UpdateFailed)))
+}
+
+/// Returns the message of a problem, with the output of its task.
+fn describe(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    problem: &JobProblem,
+    hint: &str,
+) -> Outcome<String> {
+    let text = escape_line(problem.message.as_deref().unwrap_or_default()) + hint;
+    let Some(id) = &problem.task_id else {
+        return Ok(text);
+    };
+    let tasks = session.all_tasks(key)?;
+    let Some(task) = tasks.iter().find(|it| id_of(it) == id) else {
+        return Ok(text);
+    };
+    let output = output(session, key, task, problem.process.as_deref());
+    Ok(format!("{}: {text}{output}", label(task)))
+}
+
+/// Fails if a service that has passed its watch no longer works. One that has restarted gets the time to show that it
+/// stays up: it may only have lost its database while that was deployed.
+pub(crate) fn require_working(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    timeout: Duration,
+) -> Outcome<()> {
+    use JobProblemKind::{CrashLoop, Unready};
+    const STATE: &str = "It had passed its own watch, but failed before the deploy ended.";
+    let mut status = names::status(session, key)?;
+    if has(&status, CrashLoop) {
+        await_stable(session, key, timeout, STATE)?;
+        status = names::status(session, key)?;
+    }
+    // Its check may need a database that has just been deployed.
+    let deadline = session.ctx.time().now() + timeouts::READY_AGAIN;
+    let mut waiter = Waiter::new(session, Pace::Fixed(timeouts::WATCH_POLL_INTERVAL), true);
+    while is_in(&status, JobCondition::Down)
+        && has(&status, Unready)
+        && session.ctx.time().now() < deadline
+    {
+        waiter.show(session, &format!("{}: not ready", key.job.name()));
+        waiter.pause(session);
+        status = names::status(session, key)?;
+    }
+    let broken = [
+        JobCondition::CrashLoop,
+        JobCondition::NeverReady,
+        JobCondition::Down,
+    ];
+    if !broken.iter().any(|it| is_in(&status, *it)) {
+        return Ok(());
+    }
+    // A host that is unreachable says nothing about the new version.
+    let Some(problem) = status
+        .problems
+        .iter()
+        .find(|it| matches!(it.kind, Some(CrashLoop | Unready)))
+    else {
+        return Ok(());
+    };
+    let text = describe(session, key, problem, "")?;
+    Err(CommandError::failure(format!("{key}: {text}\n{STATE}")))
+}
+
+/// Fails if a service fails its requests. That is no reason for a rollback after its watch.
+pub(crate) fn require_answers(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> {
+    let problems = names::status(session, key)?.problems;
+    let Some(problem) = problems
+        .iter()
+        .find(|it| it.kind == Some(JobProblemKind::RequestsFailing))
+    else {
+        return Ok(());
+    };
+    Err(CommandError::failure(format!(
+        "{key}: {}\nIt was deployed, and is not rolled back. Read \"aurora logs {key}\", or run \"aurora revert {key}\".",
+        describe(session, key, problem, "")?
+    )))
+}
+
+/// Warns if visitors cannot reach a service under its domain. A new domain's certificate can fail during the watch.
+pub(crate) fn check_domain(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> {
+    let problems = names::status(session, key)?.problems;
+    if let Some(problem) = problems
+        .iter()
+        .find(|it| it.kind == Some(JobProblemKind::Domain))
+    {
+        let text = describe(session, key, problem, "")?;
+        session.ctx.warn(&format!(
+            "{}: {text}. \"aurora doctor\" shows the remedy.",
+            key.job.name()
+        ));
+    }
+    Ok(())
+}
+
+fn is_in(status: &JobStatus, condition: JobCondition) -> bool {
+    status.health.as_deref() == Some(condition.name())
+}
+
+fn has(status: &JobStatus, kind: JobProblemKind) -> bool {
+    status.problems.iter().any(|it| it.kind == Some(kind))
 }
 
 /// Fails unless a service is healthy. Not failing is too little: it may have been stopped, and a process that crashes
 /// on every start takes several runs to count as a crash loop.
 pub(crate) fn require_healthy(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> {
     let status = names::status(session, key)?;
-    if status.health.as_deref() == Some(JobCondition::Healthy.name()) {
+    if is_in(&status, JobCondition::Healthy) || lacks_only_domain(&status) {
         return Ok(());
     }
     Err(CommandError::failure(format!(

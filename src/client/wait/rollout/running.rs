@@ -27,6 +27,16 @@ pub(crate) fn await_running(
     timeout: Duration,
 ) -> Outcome<()> {
     let state = "Nothing was rolled back, and the scheduler keeps trying to run the job.";
+    await_stable(session, key, timeout, state)
+}
+
+/// Like [`await_running`]. `state` ends the message of an error.
+pub(super) fn await_stable(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    timeout: Duration,
+    state: &str,
+) -> Outcome<()> {
     let mut watch = Watch::new(session, key, timeout);
     let tasks = watch.poll(session)?;
     let earlier = ended_ids(&tasks);

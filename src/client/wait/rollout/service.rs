@@ -138,8 +138,10 @@ pub(crate) fn follow(
                 let failure = failure.unwrap_or_else(|| cause(session, key, &details, &tasks));
                 let state = final_state(&details, &tasks, rollback_failure);
                 let state = last_probe(&details, &watch).unwrap_or_default()
+                    + &failed_requests(&details)
                     + &state
-                    + batch_size_hint(&details, &failure);
+                    + batch_size_hint(&details, &failure)
+                    + traffic_hint(&details);
                 return Ok(Err(failure.into_error(key, &state)));
             }
             S::RollForwardPaused | S::RollBackPaused => return Err(paused(key)),
@@ -200,6 +202,31 @@ fn last_probe(details: &JobUpdateDetails, watch: &Watch<'_>) -> Option<String> {
     let probe = watch.last_probe(failure.task_id.as_deref()?)?;
     let is_late = failure.cause == Some(JobUpdateFailureCause::NotReady);
     is_late.then(|| format!("Last probe: {}\n", escape_line(probe)))
+}
+
+/// Returns lines with a few of the requests that have failed the update.
+fn failed_requests(details: &JobUpdateDetails) -> String {
+    let mut text = String::new();
+    for failed in details.failed_requests.iter().flat_map(|it| &it.examples) {
+        let request = escape_line(failed.request.as_deref().unwrap_or_default());
+        let outcome = failed
+            .status
+            .map_or("no response".to_owned(), |it| format!("status {it}"));
+        text += &format!("Failed request: {request} ({outcome})\n");
+    }
+    text
+}
+
+fn traffic_hint(details: &JobUpdateDetails) -> &'static str {
+    let mut failures = details
+        .update_events
+        .iter()
+        .filter_map(|it| it.failure.as_ref());
+    if !failures.any(|it| it.cause == Some(JobUpdateFailureCause::FailedRequests)) {
+        return "";
+    }
+    "\nIf the cause was outside the new version, deploy again. To deploy it whatever its requests do, set \
+     UpdateConfig(watch_traffic=False)."
 }
 
 fn without_pulse(key: &ClusterJob) -> CommandError {

@@ -21,6 +21,10 @@ impl Watches {
         self.0.retain(|(key, _)| key != job);
     }
 
+    pub(crate) fn contains(&self, job: &ClusterJob) -> bool {
+        self.0.iter().any(|(key, _)| key == job)
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -28,7 +28,7 @@ impl Forwarder {
                     *self.counts.entry(backend.task.clone()).or_default() += Traffic {
                         responses: REQUESTS_PER_TICK,
                         errors: REQUESTS_PER_TICK * u64::from(is_error),
-                        unanswered: 0,
+                        ..Traffic::default()
                     };
                 }
             }
@@ -45,6 +45,8 @@ impl Forwarder {
             task: task.clone(),
             port: route.exposed.port,
             traffic: *traffic,
+            total: *traffic,
+            examples: Vec::new(),
         };
         self.counts.iter().map(count).collect()
     }

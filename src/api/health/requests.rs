@@ -1,0 +1,138 @@
+//! Reports a service that fails its HTTP requests. Nothing is restarted or rolled back for that.
+
+use super::state::{CauseKind, JobCause, JobHealth, JobStates};
+use super::{Facts, Finding};
+use crate::timeouts;
+use aurora_base::format;
+use aurora_domain::requests::Failing;
+use aurora_model::{JobCondition, ProblemKind, Subject};
+use aurora_scheduler::usage::{Usage, UsageStore};
+use aurora_storage::{JobRecord, JobState, Tables, VersionOutcome};
+
+fn latest(usage: &Usage, record: &JobRecord) -> Option<Failing> {
+    record.current().job.task.runtime.domain_port()?;
+    usage.read(|it| it.requests(record.key())?.log.failing().copied())
+}
+
+/// Returns the failures of the version that serves. Those of a replaced one say nothing about it.
+fn failing(states: &JobStates<'_>, record: &JobRecord) -> Option<Failing> {
+    let failing = latest(states.usage, record)?;
+    states.tables.active_tasks_of_job(record.key()).next()?;
+    let current = record.current();
+    let is_replacing =
+        current.outcome == VersionOutcome::InProgress && current.replaces == failing.version;
+    (is_replacing || failing.version == current.number).then_some(failing)
+}
+
+/// Whether this leader has inherited the problem, and has seen neither that it lasts nor that it is over.
+fn is_inherited(tables: &Tables, usage: &Usage, record: &JobRecord) -> bool {
+    let key = (
+        ProblemKind::RequestsFailing,
+        Subject::Job(record.key().clone()),
+    );
+    let mut problems = tables.alerts().map(|it| &it.problem);
+    if !problems
+        .any(|it| it.kind == key.0 && it.subject == key.1 && it.since > record.current().created)
+    {
+        return false;
+    }
+    let is_known = |store: &UsageStore| {
+        let log = &store.requests(record.key())?.log;
+        Some(log.failing().is_some() || log.is_working(record.current().number))
+    };
+    let has_port = record.current().job.task.runtime.domain_port().is_some();
+    has_port && *record.state() == JobState::Active && usage.read(is_known) != Some(true)
+}
+
+pub(super) fn cause(states: &JobStates<'_>, record: &JobRecord) -> Option<JobCause> {
+    if states.is_open(ProblemKind::RequestsFailing, record.key())
+        && is_inherited(states.tables, states.usage, record)
+    {
+        let summary = "has failed its requests, and too few have succeeded since";
+        return Some(JobCause::new(CauseKind::RequestsFailing, summary));
+    }
+    let failing = failing(states, record)?;
+    let (tally, traffic) = (failing.tally(), &failing.traffic);
+    let kinds = [
+        (traffic.errors, "with a 5xx status"),
+        (traffic.unanswered, "closed unanswered"),
+        (tally.failures - traffic.failures(), "left waiting"),
+    ];
+    let kinds = kinds
+        .iter()
+        .filter(|it| it.0 > 0)
+        .map(|(count, kind)| format!("{count} {kind}"));
+    let mut summary = format!(
+        "failed {} of {} requests in {} ({})",
+        tally.failures,
+        tally.requests,
+        format::duration(failing.span),
+        Vec::from_iter(kinds).join(", ")
+    );
+    if began_with_deploy(states, record, &failing) {
+        summary += &format!(", beginning with the deploy of version {}", failing.version);
+    }
+    Some(JobCause::new(CauseKind::RequestsFailing, &summary))
+}
+
+fn began_with_deploy(states: &JobStates<'_>, record: &JobRecord, failing: &Failing) -> bool {
+    let current = record.current();
+    let Some((version, had_worked)) = failing.began_with else {
+        return false;
+    };
+    if version != current.number || record.previous_good().is_none() {
+        return false;
+    }
+    // A new leader knows no earlier requests, however old the version is.
+    had_worked
+        || states
+            .usage
+            .read(|it| it.requests(record.key())?.fresh_version)
+            == Some(version)
+}
+
+pub(super) fn finding(
+    facts: &Facts<'_>,
+    states: &JobStates<'_>,
+    record: &JobRecord,
+    health: &JobHealth,
+) -> Option<Finding> {
+    let (cause, job) = (health.cause(CauseKind::RequestsFailing)?, record.key());
+    // A service that crashes or is down has a problem that explains more.
+    if health.condition != JobCondition::Failing
+        && !states.is_open(ProblemKind::RequestsFailing, job)
+    {
+        return None;
+    }
+    let (failing, key) = (
+        failing(states, record)?,
+        format!("{}/{job}", facts.leader.cluster),
+    );
+    let next = if began_with_deploy(states, record, &failing) {
+        format!("Then deploy a fix, or return to the previous version with 'aurora revert {key}'.")
+    } else {
+        format!("Check what it depends on. If it is stuck, run 'aurora restart {key}'.")
+    };
+    let (summary, remedy) = (
+        format!("{job} {}", cause.summary),
+        format!("Read 'aurora logs {key}'. {next}"),
+    );
+    Some(
+        Finding::of_job(ProblemKind::RequestsFailing, job, &summary, remedy)
+            .critical_if(failing.is_severe),
+    )
+}
+
+/// Whether a new leader, or a new version, has yet to get the requests that show whether the problem is over.
+pub(super) fn is_unknown(facts: &Facts<'_>, subject: &Subject) -> bool {
+    let Some(record) = subject.job().and_then(|it| facts.tables.job_record(it)) else {
+        return false;
+    };
+    let updates = facts.tables.updates().of_job(record.key());
+    let is_new = updates
+        .map(|it| it.modified())
+        .max()
+        .is_some_and(|at| facts.now.since(at) < timeouts::REQUESTS_WARM_UP);
+    is_inherited(facts.tables, facts.usage, &record)
+        || is_new && latest(facts.usage, &record).is_some()
+}

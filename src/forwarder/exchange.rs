@@ -1,0 +1,168 @@
+//! Follows the wait of a request for its response, and counts how it ends.
+
+use crate::connection::Context;
+use crate::control::Backend;
+use crate::http::Tracker;
+use aurora_base::clock::Instant;
+use aurora_model::{Symptom, Traffic};
+
+/// The wait on one connection to a backend. Of pipelined requests, only the first can become delayed.
+#[derive(Debug)]
+pub(crate) struct Wait {
+    stage: Stage,
+    /// When the backend was last sent data, unless a request was already waiting.
+    since: Instant,
+    /// Whether the client left before the request was delayed. The task may still answer it.
+    has_left_early: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// No complete request is without its response.
+    None,
+    Begun,
+    /// The request is counted as delayed.
+    Delayed,
+}
+
+impl Wait {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            stage: Stage::None,
+            since: now,
+            has_left_early: false,
+        }
+    }
+
+    pub(crate) fn delayed_at(&self) -> Option<Instant> {
+        (self.stage == Stage::Begun).then(|| self.since + Traffic::DELAY)
+    }
+
+    pub(crate) fn is_active(&self) -> bool {
+        self.stage != Stage::None
+    }
+
+    /// Ends the wait without counting anything.
+    pub(crate) fn cancel(&mut self) {
+        self.stage = Stage::None;
+    }
+
+    /// Handles data that was sent to the backend.
+    pub(crate) fn note_request(&mut self, http: Option<&Tracker>, context: &mut Context<'_>) {
+        if self.stage == Stage::None {
+            self.since = context.now;
+            if http.is_some_and(Tracker::is_waiting) {
+                (self.stage, context.due.sweep) = (Stage::Begun, true);
+            }
+        }
+    }
+
+    /// Counts a request that has become delayed, or whose client has left since. One whose client leaves earlier still
+    /// counts if its task keeps it open, because an impatient monitor may be all that a hung service sees.
+    pub(crate) fn check(
+        &mut self,
+        backend: &Backend,
+        http: Option<&Tracker>,
+        has_client: bool,
+        context: &mut Context<'_>,
+    ) {
+        if self.delayed_at().is_some_and(|at| at <= context.now) {
+            self.stage = Stage::Delayed;
+            let delayed = Traffic {
+                delayed: 1,
+                ..Traffic::default()
+            };
+            context.count(backend, delayed);
+            if let Some(http) = http {
+                context.add_example(backend, Symptom::Delayed, &http.request, 0);
+            }
+        }
+        self.has_left_early |= self.stage == Stage::Begun && !has_client;
+        if self.stage == Stage::Delayed && !has_client && !self.has_left_early {
+            self.stage = Stage::None;
+            let is_impatient = context.now.since(self.since) < Traffic::PATIENCE;
+            let given_up = Traffic {
+                abandoned: is_impatient.into(),
+                expired: (!is_impatient).into(),
+                ..Traffic::default()
+            };
+            context.count(backend, given_up);
+        }
+    }
+
+    /// Counts the responses that the tracker has seen.
+    pub(crate) fn note_response(
+        &mut self,
+        backend: &Backend,
+        http: &mut Tracker,
+        context: &mut Context<'_>,
+    ) {
+        let mut answered = std::mem::take(&mut http.answered);
+        let waited = context.now.since(self.since);
+        answered.durations.record(waited, answered.responses);
+        // The sweep may not have found it yet.
+        answered.delayed = answered.durations.delayed();
+        if self.stage == Stage::Delayed {
+            answered.delayed = answered.delayed.saturating_sub(1);
+        }
+        self.stage = Stage::None;
+        context.count(backend, answered);
+        if let Some(symptom) = Symptom::of_status(http.status) {
+            context.add_example(backend, symptom, &http.request, http.status);
+        }
+    }
+
+    /// Counts a request after which the backend has closed the connection.
+    pub(crate) fn note_close(
+        &mut self,
+        backend: &Backend,
+        http: &Tracker,
+        context: &mut Context<'_>,
+    ) {
+        let is_delayed = std::mem::replace(&mut self.stage, Stage::None) == Stage::Delayed;
+        // A server may close the connection of a client that has stalled in the middle of its request.
+        if !is_delayed && context.now.since(self.since) > Traffic::DELAY {
+            return;
+        }
+        let closed = Traffic {
+            unanswered: (!is_delayed).into(),
+            dropped: is_delayed.into(),
+            ..Traffic::default()
+        };
+        context.count(backend, closed);
+        if !is_delayed {
+            context.add_example(backend, Symptom::Unanswered, &http.request, 0);
+        }
+    }
+}
+
+impl Context<'_> {
+    fn count(&mut self, backend: &Backend, traffic: Traffic) {
+        if let Some(pool) = &mut self.pool {
+            pool.counts.add(backend.task.as_ref(), traffic, self.now);
+            self.due.new_counts = true;
+            self.due.latest_counts |= pool.is_watched;
+        }
+    }
+
+    /// Counts a request for which no backend has become available.
+    pub(crate) fn count_unserved(&mut self) {
+        let unanswered = Traffic {
+            unanswered: 1,
+            ..Traffic::default()
+        };
+        if let Some(pool) = &mut self.pool {
+            pool.counts.add(None, unanswered, self.now);
+            self.due.new_counts = true;
+        }
+    }
+
+    fn add_example(&mut self, backend: &Backend, symptom: Symptom, request: &[u8], status: u16) {
+        if let (Some(pool), Some(task)) = (&mut self.pool, &backend.task)
+            && pool.is_watched
+        {
+            let request = String::from_utf8_lossy(request);
+            pool.counts.add_example(task, symptom, &request, status);
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Graphs of the requests to a job: their rate by outcome, and their duration.
+
+use super::usage::{tile, x, y};
+use aurora_base::clock::Instant;
+use aurora_base::format;
+use aurora_scheduler::usage::{HISTORY_RESOLUTION, History, Point, Requests};
+use maud::{Markup, html};
+use std::time::Duration;
+
+/// The name and the CSS class of each outcome, from the bottom of the graph up. Failures come first, where a small
+/// share is easiest to see.
+const OUTCOMES: [(&str, &str); 5] = [
+    ("5xx", "status-5xx"),
+    ("no answer", "no-answer"),
+    ("4xx", "status-4xx"),
+    ("3xx", "status-3xx"),
+    ("2xx", "status-2xx"),
+];
+
+fn by_outcome(requests: &Requests) -> [u64; OUTCOMES.len()] {
+    let [plain, redirects, client_errors, errors] = requests.by_class;
+    [
+        errors,
+        requests.without_response(),
+        client_errors,
+        redirects,
+        plain,
+    ]
+}
+
+pub(super) fn graphs(history: &History, now: Instant) -> Markup {
+    let points = Vec::from_iter(history.points(now).filter(|it| it.requests.count() > 0));
+    let (recent, period) = history.recent_requests(now);
+    html! { (rates(&points, &recent, period, now)) (durations(&points, &recent, now)) }
+}
+
+/// Returns the path of a bar over the period of a point, between two shares of the graph's height.
+fn bar(point: &Point, now: Instant, from: f64, to: f64) -> String {
+    let age = now.since(point.period_start());
+    let (left, right) = (x(age), x(age.saturating_sub(HISTORY_RESOLUTION)));
+    // The current period has only just begun, but must be visible.
+    let left = left.min(x(HISTORY_RESOLUTION));
+    format!(
+        "M{left:.1} {:.1}V{:.1}H{right:.1}V{:.1}Z",
+        y(from),
+        y(to),
+        y(from)
+    )
+}
+
+fn rates(points: &[&Point], recent: &Requests, period: Duration, now: Instant) -> Markup {
+    let peak = points
+        .iter()
+        .map(|it| it.requests.count())
+        .max()
+        .unwrap_or(0);
+    let (mut paths, mut totals) = (OUTCOMES.map(|_| String::new()), [0.0; OUTCOMES.len()]);
+    for point in points {
+        let mut bottom = 0.0;
+        for (index, count) in by_outcome(&point.requests)
+            .into_iter()
+            .enumerate()
+            .filter(|it| it.1 > 0)
+        {
+            let top = bottom + count as f64 / peak as f64;
+            paths[index] += &bar(point, now, bottom, top);
+            (bottom, totals[index]) = (top, totals[index] + count as f64);
+        }
+    }
+    let headline = html! {
+        @if recent.count() == 0 {
+            small { "none in the last minute" }
+        } @else {
+            (format::rate(recent.count() as f64 / period.as_secs_f64()))
+            small { ", " (format::percent(recent.failures(), recent.count())) " failed" }
+        }
+    };
+    let paths = html! {
+        @for ((_, class), path) in OUTCOMES.iter().zip(paths) { path class={ "series " (class) } d=(path) {} }
+    };
+    let legend = html! {
+        span.legend {
+            @for ((name, class), total) in OUTCOMES.iter().zip(totals).rev() { span class=(class) { (name) ": " (total) } " " }
+        }
+    };
+    let peak = format::rate(peak as f64 / HISTORY_RESOLUTION.as_secs_f64());
+    tile("Requests", &headline, &paths, &peak, Some(legend))
+}
+
+fn durations(points: &[&Point], recent: &Requests, now: Instant) -> Markup {
+    let mean = |requests: &Requests| requests.micros.checked_div(requests.responses());
+    let means = Vec::from_iter(
+        points
+            .iter()
+            .filter_map(|it| Some((*it, mean(&it.requests)?))),
+    );
+    let peak = means.iter().map(|it| it.1).max().unwrap_or(0);
+    let bars = means
+        .iter()
+        .map(|(point, micros)| bar(point, now, 0.0, *micros as f64 / peak.max(1) as f64));
+    let headline = match mean(recent) {
+        Some(micros) => html! { (describe(micros)) small { " on average" } },
+        None => html! { small { "no response in the last minute" } },
+    };
+    let paths = html! { path.series.duration d=(String::from_iter(bars)) {} };
+    tile("Response time", &headline, &paths, &describe(peak), None)
+}
+
+fn describe(micros: u64) -> String {
+    match micros {
+        ..10_000 => format!("{:.1} ms", micros as f64 / 1e3),
+        10_000..1_000_000 => format!("{} ms", micros / 1_000),
+        _ => format!("{:.1} s", micros as f64 / 1e6),
+    }
+}
