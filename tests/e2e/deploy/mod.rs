@@ -11,6 +11,7 @@ pub(crate) mod job_files;
 pub(crate) mod job_versions;
 pub(crate) mod per_host;
 pub(crate) mod plans;
+pub(crate) mod releases;
 pub(crate) mod remedies;
 pub(crate) mod reporting;
 pub(crate) mod reverts;
