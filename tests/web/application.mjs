@@ -30,6 +30,25 @@ async function readingStories() {
     await shows(page, "#facts", "Backup of orders\nnever");
   });
 
+  await story("a service has charts of its requests, and a worker has none", "web", async (page) => {
+    await shows(page, "#graphs", "CPU", "Requests\nnone in the last minute");
+    for (const [path, method] of [["built"], ["built"], ["built"], ["missing"], ["built", "DELETE"]]) {
+      await (await fetch(`http://127.0.0.1:${port}/${path}`, { method })).text();
+    }
+    await shows(page, "#graphs", "20% failed", "2xx: 3", "3xx: 0", "4xx: 1", "no answer: 0", "5xx: 1", "s on average");
+    const bar = (name) => one(page, `svg.graph .${name}`, (it) => {
+      const { width, height } = it.getBoundingClientRect();
+      return { isDrawn: width >= 1 && height >= 1, fill: getComputedStyle(it).fill };
+    });
+    const bars = await Promise.all(["status-2xx", "status-4xx", "status-5xx", "duration", "no-answer"].map(bar));
+    assert.deepEqual(bars.map((it) => it.isDrawn), [true, true, true, true, false]);
+    assert.equal(new Set(bars.slice(0, 3).map((it) => it.fill)).size, 3);
+    await checkPages(page, [jobUrl("web")]);
+    await page.goto(jobUrl("worker"));
+    await shows(page, "#graphs", "CPU");
+    assert.doesNotMatch(await text(page, "#graphs"), /Requests/);
+  });
+
   await story("the logs of all instances are merged by time, and follow new output", "worker", async (page) => {
     await shows(page, "#lines", "0 | release 1 took <b>order</b>", "1 | release 1");
     assert.match(await text(page, "#lines"), /\d\d:\d\d:\d\d [01] \| release/);
