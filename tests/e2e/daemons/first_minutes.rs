@@ -104,6 +104,7 @@ impl Visitor {
         // Progress lines and durations depend on the speed of the host.
         let is_progress = |line: &str| {
             line.starts_with("welcome: ")
+                || line.contains(": serving (")
                 || line.contains(": running (")
                 || line.trim().starts_with("INFO]")
         };

@@ -167,7 +167,8 @@ fn task_that_fills_the_disk_unseen_is_stopped() {
         "exec 3> gone; rm gone; head -c 94M /dev/zero >&3",
         4,
     );
-    assert_has(&output, &["94 MB of deleted files open"]);
+    // The agent may stop the task before it has written everything.
+    assert_has(&output, &["MB of deleted files open"]);
     // Python's own mmap keeps a descriptor.
     let map = "import ctypes, os, time; ctypes.CDLL(None).mmap(0, 4096, 1, 1, 3, 0); os.close(3); time.sleep(600)";
     let output = deploy(
@@ -178,7 +179,7 @@ fn task_that_fills_the_disk_unseen_is_stopped() {
         ),
         4,
     );
-    assert_has(&output, &["94 MB of deleted files open"]);
+    assert_has(&output, &["MB of deleted files open"]);
     let of_full = tasks_with_retries(&world)
         .into_iter()
         .filter(|it| job_of(it) == "full");
