@@ -1,7 +1,7 @@
 //! Inspects running tasks for `aurora doctor` and for plans. It runs only on request, so an idle host pays nothing.
 
-mod databases;
 mod libraries;
+mod unkept;
 
 use super::host::TaskHost;
 use super::shared::Shared;
@@ -54,7 +54,7 @@ fn inspect_task(
     };
     Some(Inspection {
         task: task.to_string(),
-        database: databases::find(directory.path()).filter(|it| it.len() <= PATH_BYTES_MAX),
+        database: unkept::find(directory.path()).filter(|it| it.len() <= PATH_BYTES_MAX),
         replaced_library: replaced_library.filter(|it| it.len() <= PATH_BYTES_MAX),
     })
 }
