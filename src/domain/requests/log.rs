@@ -88,6 +88,14 @@ impl Waits {
         })
     }
 
+    /// The waits that count against a recovery. One answer among many requests that still hang is none.
+    fn in_recovery(self) -> Self {
+        match self {
+            Self::None => Self::Abandoned,
+            Self::Abandoned | Self::All => Self::All,
+        }
+    }
+
     /// Whether the requests of a period show a problem, given those `before` it.
     fn is_problem(self, span: Duration, all: Tally, before: Tally) -> bool {
         let has_no_success =
@@ -207,6 +215,10 @@ impl RequestLog {
                 continue;
             }
             if waits.is_problem(span, all, before) {
+                // The waits that the service had before, such as long polls, will return with its recovery.
+                let strict = waits.in_recovery();
+                let usual_waits =
+                    strict.tally(total).without(strict.tally(&traffic)).rate() - before.rate();
                 found = Some(Failing {
                     version,
                     began_with: self.began_with(index, waits, all),
@@ -215,7 +227,7 @@ impl RequestLog {
                     traffic,
                     is_severe: all.has_mostly_failed(),
                     rate: all.rate(),
-                    recovered_rate: usual + (all.rate() - usual) / 4.0,
+                    recovered_rate: usual + usual_waits.max(0.0) + (all.rate() - usual) / 4.0,
                     waits,
                 });
             }
@@ -242,12 +254,7 @@ impl RequestLog {
         let wanted =
             (RECOVERY_REQUESTS_MIN / failing.rate.powi(2)).min(RECOVERY_REQUESTS_MAX) as u64;
         let tail = self.tail(now, version, wanted);
-        // One answer among many requests that still hang is no recovery.
-        let waits = if failing.waits == Waits::None {
-            Waits::Abandoned
-        } else {
-            Waits::All
-        };
+        let waits = failing.waits.in_recovery();
         let latest = waits.tally(&tail);
         if latest.successes() > 0 && latest.rate() < failing.recovered_rate {
             (self.failing, self.recovered_at) = (None, now);
@@ -263,6 +270,9 @@ impl RequestLog {
             } else {
                 Waits::None
             };
+        } else if let Some(found) = self.detect(now, version) {
+            // The new version hangs, which takes longer to show.
+            failing = found;
         }
         failing.span = now.since(failing.since);
         failing.is_severe = latest.has_mostly_failed();

@@ -265,3 +265,28 @@ fn deploy_ends_the_problem_only_with_a_success() {
     service.version = 2;
     assert_eq!(service.serve("200", 100), Some(10));
 }
+
+#[test]
+fn problem_moves_to_a_new_version_that_hangs() {
+    for reports in ["hangsx3", "waitedx3"] {
+        let mut service = Service::default();
+        service.serve("500x100", 100).unwrap();
+        service.version = 1;
+        assert_eq!(service.serve(reports, 90), None, "{reports}");
+        assert_eq!(service.log.failing().unwrap().version, 1, "{reports}");
+    }
+}
+
+#[test]
+fn usual_waits_do_not_prevent_a_recovery() {
+    for (usual, outage) in [
+        ("200 waitedx20", "abandonedx30"),
+        ("200x6 droppedx3", "500x9"),
+        ("200x9 abandonedx6", "500x15"),
+    ] {
+        let mut service = Service::default();
+        assert_eq!(service.serve(usual, 600), None, "{usual}");
+        assert!(service.serve(outage, 120).is_some(), "{usual}");
+        assert!(service.serve(usual, 120).is_some(), "{usual}");
+    }
+}

@@ -126,7 +126,8 @@ impl UpdatedJob<'_> {
         let serving = self
             .active_tasks()
             .filter(|it| it.status == ScheduleStatus::Running && self.is_on_trial(it));
-        let since = serving.filter_map(|it| it.last_event_at()).min();
+        // Traffic switches only once the last one is ready.
+        let since = serving.filter_map(|it| it.last_event_at()).max();
         let watched = since.map_or(Duration::ZERO, |at| self.age(at));
         evidence.verdict(watched, self.record.update().settings.min_wait())
     }

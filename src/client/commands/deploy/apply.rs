@@ -125,10 +125,12 @@ impl<'a> Rollout<'a> {
             }
             restarts::check_domain(session, &step.key)?;
         }
-        for (_, step) in
-            passed.filter(|(_, it)| it.job.job["update_config"]["watch_traffic"] != false)
-        {
-            restarts::require_answers(session, &step.key)?;
+        for (_, step) in passed {
+            // More instances may be the cure for the failures, which take a moment to end.
+            let is_new = step.action != Action::Scale;
+            if is_new && step.job.job["update_config"]["watch_traffic"] != false {
+                restarts::require_answers(session, &step.key)?;
+            }
         }
         Ok(())
     }

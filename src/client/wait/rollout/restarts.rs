@@ -44,10 +44,10 @@ pub(crate) fn check(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<
 
 /// Whether a service is healthy but for its domain. A certificate takes a moment, and no deploy provides it.
 fn lacks_only_domain(status: &JobStatus) -> bool {
-    use JobProblemKind::{Domain, NotSpread, UpdateFailed};
+    use JobProblemKind::{Domain, NotSpread, Restarted, UpdateFailed};
     let mut kinds = status.problems.iter().map(|it| it.kind);
     kinds.clone().any(|it| it == Some(Domain))
-        && kinds.all(|it| matches!(it, Some(Domain | NotSpread | UpdateFailed)))
+        && kinds.all(|it| matches!(it, Some(Domain | NotSpread | Restarted | UpdateFailed)))
 }
 
 /// Returns the message of a problem, with the output of its task.
@@ -124,7 +124,7 @@ pub(crate) fn require_answers(session: &mut Session<'_, '_>, key: &ClusterJob) -
         return Ok(());
     };
     Err(CommandError::failure(format!(
-        "{key}: {}\nIt was deployed, and is not rolled back. Read \"aurora logs {key}\", or run \"aurora revert {key}\".",
+        "{key}: {}\nIt was deployed, and is not rolled back. \"aurora doctor\" shows the remedy.",
         describe(session, key, problem, "")?
     )))
 }

@@ -83,7 +83,7 @@ fn worker_dies_while_the_web_server_is_watched(site: &Site<'_>) {
     let (status, output) = site.deploy_with(
         "two",
         patient,
-        &jobs("sleep 5; echo cannot load >&2; exit 1"),
+        &jobs("sleep 10; echo cannot load >&2; exit 1"),
     );
     assert_eq!(status, 4, "{output}");
     assert_has(
@@ -191,7 +191,7 @@ fn release_that_the_watch_cannot_judge_is_reported() {
             }),
             ("leaks", |site| {
                 site.deploy(
-                    "leaks-8",
+                    "leaks-15",
                     "ram=64*MB, update_config=UpdateConfig(watch_secs=1)",
                     0,
                 );
