@@ -156,6 +156,11 @@ groups:
         annotations:
           summary: "{{ $labels.subject }} fails its HTTP requests"
           description: *doctor
+      - alert: AuroraDatabaseNotPersistent
+        expr: max without (instance) (aurora_problem{kind="database_not_persistent"})
+        annotations:
+          summary: "{{ $labels.subject }} has a database that the next deploy or restart loses"
+          description: *doctor
       - alert: AuroraNotSpread
         expr: max without (instance) (aurora_problem{kind="not_spread"})
         annotations:

@@ -403,6 +403,11 @@ fi
 %changelog
 * Sun Jan 03 2027 The Aurora developers <aurora@aurora.invalid> - 0.8.0-1
 - Feature level 8
+- Files(gitignore=True) leaves out what Git ignores. Data can be a file or a directory in the project's tree
+- A database outside a data directory is a problem. Plans name other files that a deploy would lose, unless the job
+  declares them disposable
+- aurora init declares databases, uploads and migrations, uses production settings and secrets of the application's own,
+  checks pinned versions, and supports Poetry, Nuxt, SvelteKit and static builds
 - aurora status, the job page and /metrics show HTTP requests. A service that fails them is a problem. A version on
   which nothing succeeds is rolled back even on a quiet site, and a deploy prints what its watch saw
 - Probes of a job with a domain look like visitors. A deploy fails if a service that it changed has failed by its end

@@ -88,6 +88,10 @@ pub(crate) const DISK_SCAN_PAUSE_MAX: Duration = Duration::from_secs(1);
 pub(crate) const CPU_SAMPLE_PERIOD_MIN: Duration = Duration::from_secs(1);
 /// Lifetime of an idle task's sample, unless the scheduler requests a report. Keeps an idle host cheap.
 pub(crate) const IDLE_SAMPLE_AGE_MAX: Duration = Duration::from_secs(170);
+/// A new task is not searched for a database at once, which would slow down the start of many.
+pub(crate) const FIRST_DATABASE_SEARCH: Duration = Duration::from_secs(10);
+/// Minimum time between searches of one task. They happen only when a report is sent anyway.
+pub(crate) const DATABASE_SEARCH_INTERVAL: Duration = Duration::from_secs(100);
 /// Delay from a change to its report. It batches changes, and lets a new task finish starting.
 pub(crate) const USAGE_REPORT_DELAY: Duration = Duration::from_secs(2);
 /// The same after a forwarded request. It bounds how often a busy host reports.

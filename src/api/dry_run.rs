@@ -27,7 +27,7 @@ impl Api {
             return Ok(respond::replied(reply));
         }
         let database_warning = match args.inspect_from.map(u32::try_from) {
-            Some(Ok(first)) => self.database_warning(&tables, &task.job, first).await,
+            Some(Ok(first)) => self.unkept_warning(&tables, &task, first).await,
             _ => None,
         };
         let (misfit, misfit_reason) = self.misfit(&forecast, &task, count).unzip();

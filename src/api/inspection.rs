@@ -3,14 +3,12 @@
 //! Nothing is stored or sent to receivers. A host that is slow, disconnected or too old contributes no results.
 
 use super::Api;
-use crate::timeouts;
+use crate::{timeouts, unkept};
 use aurora_access::Caller;
 use aurora_base::terminal::escape_line;
-use aurora_model::{AgentId, JobKey, ScheduleStatus, ScheduledTask};
+use aurora_model::{AgentId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig};
 use aurora_net::rt;
-use aurora_protocol::inspection::{
-    DATABASE_NOTE, Inspection, InspectionCall, InspectionScope, TASKS_PER_CALL,
-};
+use aurora_protocol::inspection::{Findings, InspectionCall, InspectionScope, TASKS_PER_CALL};
 use aurora_protocol::task_calls::{IDLE_TIMEOUT, TaskCall, TaskResponse};
 use aurora_scheduler::bundles::CallAgent;
 use aurora_storage::Tables;
@@ -20,6 +18,7 @@ use aurora_thrift::service::GetProblems;
 use smol::lock::Semaphore;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
 
 /// Keeps inspections from using up the calls that an agent accepts at a time.
@@ -27,10 +26,10 @@ const CONCURRENT_MAX: usize = 16;
 /// A command waits for the inspection of its job, whose instances all run the same program.
 const SAMPLE_INSTANCES: usize = 8;
 
-type Inspected<'a> = (&'a ScheduledTask, Inspection);
+pub(super) type Inspected<'a> = (&'a ScheduledTask, Findings);
 
 pub(super) struct Inspector {
-    call: CallAgent,
+    call: Arc<CallAgent>,
     permits: Semaphore,
 }
 
@@ -61,9 +60,8 @@ impl Inspector {
         let mut calls = Vec::new();
         for (agent, mut ids) in by_agent {
             ids.truncate(TASKS_PER_CALL);
-            let request = TaskCall::Inspect(InspectionCall { tasks: ids, scope });
+            let call = ask(Arc::clone(&self.call), agent.clone(), ids, scope);
             // Time out here: the call's own timeout would close the connection, which logs and commands share.
-            let call = (self.call)(agent.clone(), request.encode(), IDLE_TIMEOUT);
             calls.push((
                 agent,
                 rt::spawn("inspection", rt::timeout(timeouts::INSPECTION, call)),
@@ -71,11 +69,8 @@ impl Inspector {
         }
         let mut results = BTreeMap::new();
         for (agent, call) in calls {
-            if let Ok(Ok(bytes)) = call.join().await
-                && let Ok(TaskResponse::Inspected(found)) = TaskResponse::decode(&bytes)
-            {
-                results.extend(found.into_iter().map(|it| ((agent, it.task.clone()), it)));
-            }
+            let found = call.join().await.ok().flatten().unwrap_or_default();
+            results.extend(found.into_iter().map(|it| ((agent, it.task.clone()), it)));
         }
         let with_result = |task: &'a ScheduledTask| {
             let found = results.remove(&(task.agent.as_ref()?, task.id.to_string()))?;
@@ -85,11 +80,32 @@ impl Inspector {
     }
 }
 
+async fn ask(
+    call: Arc<CallAgent>,
+    agent: AgentId,
+    tasks: Vec<String>,
+    scope: InspectionScope,
+) -> Option<Vec<Findings>> {
+    for scope in [scope, scope.of_older_agents()] {
+        let tasks = tasks.clone();
+        let request = TaskCall::Inspect(InspectionCall { tasks, scope });
+        let bytes = call(agent.clone(), request.encode(), IDLE_TIMEOUT)
+            .await
+            .ok()?;
+        match TaskResponse::decode(&bytes).ok()? {
+            TaskResponse::Found(found) => return Some(found),
+            TaskResponse::Inspected(old) => return Some(old.into_iter().map(Into::into).collect()),
+            _ => {}
+        }
+    }
+    None
+}
+
 impl Api {
     /// Enables the inspection of running services.
     #[must_use]
     pub fn with_inspection(mut self, call: CallAgent) -> Self {
-        let permits = Semaphore::new(CONCURRENT_MAX);
+        let (call, permits) = (Arc::new(call), Semaphore::new(CONCURRENT_MAX));
         self.inspector = Some(Arc::new(Inspector { call, permits }));
         self
     }
@@ -124,9 +140,9 @@ impl Api {
         let scope = if only.is_some() {
             tasks.sort_by_key(|it| it.instance);
             tasks.truncate(SAMPLE_INSTANCES);
-            InspectionScope::Databases
+            InspectionScope::Files
         } else {
-            InspectionScope::All
+            InspectionScope::FilesAndLibraries
         };
         let mut by_job = BTreeMap::<_, Vec<_>>::new();
         for (task, found) in inspector.inspect(tasks, scope).await {
@@ -134,23 +150,28 @@ impl Api {
         }
         let notes = by_job
             .values()
-            .flat_map(|it| [database_note(it), library_note(it)]);
+            .flat_map(|it| [unkept::note(it), library_note(it)]);
         notes.flatten().collect()
     }
 
-    /// Returns the warning for a plan that stops the tasks of `job` from instance `first` on. Adding `data` does not
-    /// save their files.
-    pub(super) async fn database_warning(
+    /// Returns the warning for a plan that stops a job's tasks from instance `first` on. Adding `data` to the `next`
+    /// configuration does not save their files.
+    pub(super) async fn unkept_warning(
         &self,
         tables: &Tables,
-        job: &JobKey,
+        next: &TaskConfig,
         first: u32,
     ) -> Option<String> {
-        let mut tasks = running_services(tables, job);
+        let mut tasks = running_services(tables, &next.job);
         tasks.retain(|it| it.instance >= first);
         let inspector = self.inspector.as_ref()?;
-        let results = inspector.inspect(tasks, InspectionScope::Databases).await;
-        let note = database_note(&results)?;
+        let mut results = inspector.inspect(tasks, InspectionScope::Files).await;
+        for (_, found) in &mut results {
+            found
+                .unkept
+                .retain(|it| !next.runtime.is_disposable(Path::new(&it.path)));
+        }
+        let note = unkept::note(&results)?;
         Some(format!("{}. {}", note.detail?, note.remedy?))
     }
 }
@@ -161,35 +182,6 @@ fn running_services<'a>(tables: &'a Tables, job: &'a JobKey) -> Vec<&'a Schedule
     tasks
         .filter(|it| it.config.is_service && it.status == ScheduleStatus::Running)
         .collect()
-}
-
-fn database_note(results: &[Inspected<'_>]) -> Option<Problem> {
-    let (task, path) = results
-        .iter()
-        .find_map(|it| Some((it.0, it.1.database.as_ref()?)))?;
-    let (job, instance) = (task.job(), task.instance);
-    let summary = "has a database that the next deploy or restart loses";
-    let mut detail = format!(
-        "instance {instance} has written the SQLite database {} outside a data directory, and loses it and its other \
-         new files when its task is replaced or stopped",
-        escape_line(path)
-    );
-    let affected = results.iter().filter(|it| it.1.database.is_some()).count();
-    if affected > 1 {
-        detail += &format!("; at least {affected} tasks have such a database");
-    }
-    // The task chooses the path, and someone may paste the command into a shell.
-    let is_plain = path
-        .chars()
-        .all(|it| it.is_ascii_alphanumeric() || "/._-".contains(it));
-    let source = if is_plain { path.as_str() } else { "PATH" };
-    // With `--task`, the command still reads this sandbox after the instance has got a new task.
-    let remedy = format!(
-        "Save it with 'aurora task cp --task {} {job}/{instance}:{source} .', and likewise any {source}-wal. It \
-         belongs in {{{{data[db]}}}}, with data=Data('db'); data.md in the manual has the steps.",
-        task.id
-    );
-    Some(note(DATABASE_NOTE, job, summary, detail, remedy))
 }
 
 fn library_note(results: &[Inspected<'_>]) -> Option<Problem> {
@@ -203,7 +195,7 @@ fn library_note(results: &[Inspected<'_>]) -> Option<Problem> {
         "instance {instance} on {host} uses the old {}",
         escape_line(path)
     );
-    let remedy = if results.iter().any(|it| it.1.database.is_some()) {
+    let remedy = if results.iter().any(|it| it.1.database().is_some()) {
         format!("Save its database, which a restart loses. Then run 'aurora restart {job}'.")
     } else {
         format!("Run 'aurora restart {job}'.")
@@ -211,7 +203,13 @@ fn library_note(results: &[Inspected<'_>]) -> Option<Problem> {
     Some(note("library_replaced", job, summary, detail, remedy))
 }
 
-fn note(kind: &str, job: &JobKey, summary: &str, detail: String, remedy: String) -> Problem {
+pub(super) fn note(
+    kind: &str,
+    job: &JobKey,
+    summary: &str,
+    detail: String,
+    remedy: String,
+) -> Problem {
     Problem {
         kind: Some(kind.to_owned()),
         subject_type: Some("job".to_owned()),
@@ -223,28 +221,13 @@ fn note(kind: &str, job: &JobKey, summary: &str, detail: String, remedy: String)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use aurora_testkit::tasks;
-
-    #[test]
-    fn only_a_plain_path_appears_in_the_command() {
-        let task = tasks::task(0, ScheduleStatus::Running, 0, |_| {});
-        for (path, source) in [
-            ("var/a_1.db", "var/a_1.db"),
-            ("a b", "PATH"),
-            ("a;b", "PATH"),
-            ("$(a)", "PATH"),
-        ] {
-            let found = Inspection {
-                task: task.id.to_string(),
-                database: Some(path.to_owned()),
-                replaced_library: None,
-            };
-            let remedy = database_note(&[(&*task, found)]).unwrap().remedy.unwrap();
-            assert!(remedy.contains(&format!("/0:{source} .'")), "{remedy}");
-            assert_eq!(remedy.contains(path), path == source, "{remedy}");
+/// Lets each note that is also a problem replace its detail and remedy, which cannot name tasks or paths.
+pub(super) fn merge(problems: &mut [Problem], notes: &mut Vec<Problem>) {
+    for problem in problems {
+        let is_same = |it: &Problem| (&it.kind, &it.subject) == (&problem.kind, &problem.subject);
+        if let Some(at) = notes.iter().position(is_same) {
+            let note = notes.remove(at);
+            (problem.detail, problem.remedy) = (note.detail, note.remedy);
         }
     }
 }

@@ -38,6 +38,7 @@ mod settings;
 mod status;
 mod summary;
 mod temporary;
+mod unkept;
 mod update_changes;
 mod update_reads;
 mod upstream_backup;

@@ -92,9 +92,13 @@ impl Api {
             let quorum = self.members.as_ref().map_or(1, |it| it.quorum() as usize);
             [health::no_leader(&self.log_members(), quorum, &self.scheduler.view()).problem].into()
         };
-        let problems = self
+        let mut problems = self
             .visible_problems(caller, problems.iter().collect())
             .await?;
+        // A command that asks about one job reads only the notes.
+        if args.job.is_none() {
+            crate::inspection::merge(&mut problems, &mut inspected);
+        }
         let notes = notes.iter().map(|it| &it.problem).collect();
         let mut notes = self.visible_problems(caller, notes).await?;
         notes.extend(inspected);

@@ -147,6 +147,7 @@ pub fn move_config(job: &JobKey, key: &JobKey, incoming: Incoming) -> TaskConfig
         name: name.clone(),
         path: None,
         of: Some(of.clone()),
+        link: None,
     };
     config.runtime.data = incoming.filled.iter().map(directory).collect();
     config.runtime.temporary = Some(Temporary {

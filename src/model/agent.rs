@@ -56,6 +56,8 @@ pub enum Capability {
     Edge = 29,
     /// Finishes a [probe](crate::RuntimeConfig::is_probe) without starting it.
     Probes = 30,
+    /// Implements [`DataLink`](crate::DataLink).
+    DataLinks = 31,
 }
 
 impl Capability {
@@ -109,6 +111,7 @@ impl Capability {
                  if it has no such package, like Ubuntu 22.04, see https://caddyserver.com/docs/install"
             }
             Self::Probes => "Agent cannot check whether a job could start: upgrade it",
+            Self::DataLinks => "Agent does not support Data with a relative path: upgrade it",
             Self::Init => "Agent does not support init: upgrade it",
             Self::ImageLayers => "Agent cannot mount images: see its log",
             Self::ImageUsers => "Agent cannot run an image without processes: see its log",
@@ -137,6 +140,7 @@ impl Capabilities {
     }
 
     /// Returns the first capability that the task requires and this set lacks.
+    #[expect(clippy::too_many_lines, reason = "one entry per capability")]
     pub fn lacking(self, config: &TaskConfig) -> Option<Capability> {
         let container = &config.container;
         let process = config.runtime.image_process.as_ref();
@@ -154,6 +158,10 @@ impl Capabilities {
             (
                 Capability::DataIdentity,
                 config.runtime.shared_data().next().is_some(),
+            ),
+            (
+                Capability::DataLinks,
+                config.runtime.data_links().next().is_some(),
             ),
             (Capability::SourceDeploy, config.runtime.is_source_deploy()),
             (

@@ -10,6 +10,7 @@ mod constraint;
 mod container;
 mod cron;
 mod data;
+mod data_directory;
 pub mod edge;
 mod event;
 pub mod failure_text;
@@ -41,6 +42,7 @@ pub use constraint::{Constraint, ConstraintKind};
 pub use container::{Container, DockerParameter, Image, Volume, VolumeMode};
 pub use cron::{CronJob, CronOutcome, CronRun, CronTrigger, MISSED_COUNT_MAX};
 pub use data::DataClaim;
+pub use data_directory::{DataDirectory, DataLink};
 pub use event::{Cause, Exit, TaskEvent};
 pub use host::{
     AgentId, AgentSession, Attribute, HostAttributes, MaintenanceMode, MaintenanceRequest,
@@ -58,8 +60,8 @@ pub use quota::Quota;
 pub use read_policy::ReadPolicy;
 pub use resources::{MilliCpus, NamedPorts, PortRange, Ports, Resources};
 pub use runtime::{
-    BlockedTraffic, Bundle, Burst, DataDirectory, ExposedPort, Isolation, Network, RuntimeConfig,
-    SecretFile, SecretRef, SecretValue, StopMode, Temporary,
+    BlockedTraffic, Bundle, Burst, ExposedPort, Isolation, Network, RuntimeConfig, SecretFile,
+    SecretRef, SecretValue, StopMode, Temporary,
 };
 pub use status::ScheduleStatus;
 pub use task::{

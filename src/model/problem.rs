@@ -117,6 +117,8 @@ pub enum ProblemKind {
     DataCopies,
     /// The backup of a data directory has failed or is overdue.
     DataBackup,
+    /// A service has written a database outside its data directories.
+    DatabaseNotPersistent,
     /// Tasks of a job, or processes within them, keep failing.
     CrashLoop,
     /// A job runs fewer instances than it should.
@@ -165,7 +167,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// All kinds, in order.
-    pub const ALL: [Self; 43] = [
+    pub const ALL: [Self; 44] = [
         Self::NoLeader,
         Self::QuorumAtRisk,
         Self::MemberDown,
@@ -187,6 +189,7 @@ impl ProblemKind {
         Self::DataUnusable,
         Self::DataCopies,
         Self::DataBackup,
+        Self::DatabaseNotPersistent,
         Self::CrashLoop,
         Self::InstancesMissing,
         Self::RequestsFailing,
@@ -235,6 +238,7 @@ impl ProblemKind {
             Self::DataUnusable => "data_unusable",
             Self::DataCopies => "data_copies",
             Self::DataBackup => "data_backup",
+            Self::DatabaseNotPersistent => "database_not_persistent",
             Self::CrashLoop => "crash_loop",
             Self::InstancesMissing => "instances_missing",
             Self::RequestsFailing => "requests_failing",
@@ -375,7 +379,7 @@ tagged_enum! {
         60 FormerScheduler since 7,
         64 ClusterBackup since 7,
         65 CannotStart since 7,
-        66 NotSpread since 8, 67 RequestsFailing since 8,
+        66 NotSpread since 8, 67 RequestsFailing since 8, 68 DatabaseNotPersistent since 8,
     }
     Severity { 0 Critical, 1 Warning }
     Subject { 0 Cluster, 1 Member(address), 2 Host(name), 3 Job(job) }

@@ -1,6 +1,7 @@
 //! The runtime settings of a task: environment, secrets, files, data directories and exposed ports.
 
 use super::backup::{Backup, Incoming};
+use super::data_directory::{DataDirectory, DataLink};
 use super::image_process::ImageProcess;
 use super::job_build::Build;
 use aurora_base::{format, tagged_enum, tagged_newtype, tagged_struct};
@@ -59,6 +60,8 @@ pub struct RuntimeConfig {
     pub expendable_data: Vec<String>,
     /// The names under which the [edge](crate::edge) serves [`Self::domain_port`].
     pub domains: BTreeSet<String>,
+    /// Paths in the sandbox or the image whose loss needs no warning.
+    pub disposable: Vec<String>,
 }
 
 /// The exceptions of an isolated task.
@@ -365,6 +368,18 @@ impl RuntimeConfig {
             .filter_map(|it| Some((it.of.as_ref()?, &it.name)))
     }
 
+    /// The symlinks into data directories, each with the name of its directory.
+    pub fn data_links(&self) -> impl Iterator<Item = (&String, &DataLink)> {
+        self.data
+            .iter()
+            .filter_map(|it| Some((&it.name, it.link.as_ref()?)))
+    }
+
+    /// Whether the job says that a path may be lost with its task.
+    pub fn is_disposable(&self, path: &Path) -> bool {
+        self.disposable.iter().any(|it| path.starts_with(it))
+    }
+
     /// The directory that the job backs up, as the owner's name and the directory's name.
     pub fn backed_up(&self) -> Option<(&String, &String)> {
         self.backup.as_ref().and(self.shared_data().next())
@@ -489,12 +504,11 @@ impl RuntimeConfig {
         {
             add("limit", name, "none".to_owned());
         }
-        for DataDirectory { name, path, of } in &self.data {
-            let kind = of
-                .as_ref()
-                .map_or("persistent".to_owned(), |job| format!("shared from {job}"));
-            let mount = path.as_ref().map(|path| format!(" at {path}"));
-            add("data", name, format!("{kind}{}", mount.unwrap_or_default()));
+        for it in &self.data {
+            add("data", &it.name, it.describe());
+        }
+        for path in &self.disposable {
+            add("disposable", path, "true".to_owned());
         }
         for it in &self.expose {
             let mut parts = vec![format!("port {}", it.port)];
@@ -618,17 +632,6 @@ impl Bundle {
     }
 }
 
-/// A directory that outlives the tasks of an instance.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct DataDirectory {
-    /// Unique in the job; `{{data[NAME]}}` is its path.
-    pub name: String,
-    /// The mount point in a container.
-    pub path: Option<String>,
-    /// The job of the same role and environment that owns the directory, if it is not this one.
-    pub of: Option<String>,
-}
-
 /// A fixed TCP port that every host forwards to a named port of the job's ready instances.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ExposedPort {
@@ -688,6 +691,7 @@ tagged_struct! {
         12 has_no_new_privileges since 6, 13 build since 6, 14 named_secrets since 6, 15 secret_files since 6,
         16 temporary since 6, 17 build_steps since 7, 18 rebuild_id since 7, 19 isolation since 7,
         20 blocked since 7, 21 backup since 7, 22 expendable_data since 7, 23 domains since 7,
+        24 disposable since 8,
     }
     Isolation optional { 0 paths }
     BlockedTraffic optional { 0 host, 1 link_local }
@@ -696,7 +700,6 @@ tagged_struct! {
     Temporary { 0 of, 1 is_build, 2 targets since 7, 3 incoming since 7 }
     SecretRef { 0 name, 1 version }
     Bundle { 0 path, 1 digest, 2 size, 3 to since 6, 4 is_rendered since 6, 5 modified_secs since 6 }
-    DataDirectory { 0 name, 1 path, 2 of since 6 }
     ExposedPort {
         0 name, 1 port, 2 is_public, 3 check, 4 uses_proxy_protocol, 5 drain_secs, 6 target since 5,
         7 is_http since 7,

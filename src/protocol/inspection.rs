@@ -7,8 +7,17 @@ pub use crate::timeouts::DATABASE_SEARCH as SEARCH_TIMEOUT;
 /// Maximum number of tasks in one call. Their paths must fit into one response.
 pub const TASKS_PER_CALL: usize = 400;
 
+/// Maximum number of paths that are reported for one task.
+pub const PATHS_PER_TASK: usize = 8;
+
+/// The start of every SQLite database.
+pub const SQLITE_HEADER: &[u8; 16] = b"SQLite format 3\0";
+
 /// The kind of the note on a database outside a data directory.
 pub const DATABASE_NOTE: &str = "database_not_persistent";
+
+/// The kind of the note on other such files, if there is no database among them.
+pub const FILES_NOTE: &str = "files_not_persistent";
 
 /// What to look for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,6 +26,25 @@ pub enum InspectionScope {
     All,
     /// For tasks that are about to stop, whose libraries no longer matter.
     Databases,
+    /// Since release 0.8.0, these replace the two above. The results are [`Findings`].
+    FilesAndLibraries,
+    Files,
+}
+
+impl InspectionScope {
+    pub fn has_libraries(self) -> bool {
+        matches!(self, Self::All | Self::FilesAndLibraries)
+    }
+
+    /// The nearest scope that every agent knows.
+    #[must_use]
+    pub fn of_older_agents(self) -> Self {
+        if self.has_libraries() {
+            Self::All
+        } else {
+            Self::Databases
+        }
+    }
 }
 
 /// A request to inspect tasks.
@@ -28,7 +56,42 @@ pub struct InspectionCall {
     pub scope: InspectionScope,
 }
 
-/// The result for one task. Each path is the first one found.
+/// The result for one task.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Findings {
+    /// The task ID.
+    pub task: String,
+    /// What the task has written, and its successor will not have. Databases come first.
+    pub unkept: Vec<Unkept>,
+    /// A library or program of the host that was replaced after the task loaded it.
+    pub replaced_library: Option<String>,
+}
+
+impl Findings {
+    pub fn database(&self) -> Option<&String> {
+        let first = self.unkept.first();
+        Some(&first.filter(|it| it.kind == UnkeptKind::Database)?.path)
+    }
+}
+
+/// A place outside the data directories to which a task has written.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Unkept {
+    pub kind: UnkeptKind,
+    /// Relative to the sandbox, or absolute in an image.
+    pub path: String,
+}
+
+/// What a task has written, in the order of importance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum UnkeptKind {
+    /// A SQLite database.
+    Database,
+    Directory,
+    File,
+}
+
+/// The form of [`Findings`] before release 0.8.0.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inspection {
     /// The task ID.
@@ -37,4 +100,25 @@ pub struct Inspection {
     pub database: Option<String>,
     /// A library or program of the host that was replaced after the task loaded it.
     pub replaced_library: Option<String>,
+}
+
+impl From<Findings> for Inspection {
+    fn from(found: Findings) -> Self {
+        Self {
+            database: found.database().cloned(),
+            task: found.task,
+            replaced_library: found.replaced_library,
+        }
+    }
+}
+
+impl From<Inspection> for Findings {
+    fn from(found: Inspection) -> Self {
+        let kind = UnkeptKind::Database;
+        Self {
+            task: found.task,
+            unkept: Vec::from_iter(found.database.map(|path| Unkept { kind, path })),
+            replaced_library: found.replaced_library,
+        }
+    }
 }

@@ -82,6 +82,7 @@ pub enum TaskResponse {
     Unreachable(String),
     Observed(ObserverReply),
     Inspected(Vec<crate::inspection::Inspection>),
+    Found(Vec<crate::inspection::Findings>),
 }
 
 /// An output stream of a process.

@@ -170,6 +170,8 @@ pub struct TaskSample {
     /// Why the last probe failed, while the task is starting or not ready. It may quote the task.
     pub last_probe: Option<String>,
     pub build: Option<BuildIdentity>,
+    /// A SQLite database that it has written outside its data directories.
+    pub database: Option<String>,
 }
 
 /// A failed run of a process.
@@ -229,7 +231,7 @@ tagged_struct! {
     TaskFiles { 0 task, 1 bytes, 2 count }
     TaskSample {
         0 task, 1 cpu_milli, 2 memory_bytes, 3 disk_bytes, 4 process_restarts, 5 failure, 6 is_shared_memory_at_risk,
-        7 last_probe, 8 build,
+        7 last_probe, 8 build, 9 database,
     }
     ProcessFailure { 0 process, 1 streak, 2 at, 3 exit, 4 restarted_at, 5 ran_secs }
 }

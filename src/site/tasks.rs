@@ -268,9 +268,10 @@ async fn fetch_logs(app: &App, agent: AgentId, query: LogQuery, caller: &Caller)
             return logs;
         }
         TaskResponse::Unreachable(reason) | TaskResponse::Rejected(reason) => reason,
-        TaskResponse::Command(_) | TaskResponse::Inspected(_) | TaskResponse::Observed(_) => {
-            "its agent sent an unexpected response".to_owned()
-        }
+        TaskResponse::Command(_)
+        | TaskResponse::Found(_)
+        | TaskResponse::Inspected(_)
+        | TaskResponse::Observed(_) => "its agent sent an unexpected response".to_owned(),
     };
     let away = |task: &String| TaskLog::without_parts(task, LogState::Unreachable(reason.clone()));
     tasks.iter().map(away).collect()

@@ -170,7 +170,10 @@ async fn read(app: Shared, agent: AgentId, task: Arc<ScheduledTask>, caller: Cal
         TaskResponse::Unreachable(reason) | TaskResponse::Rejected(reason) => {
             (Vec::new(), LogState::Unreachable(reason))
         }
-        TaskResponse::Command(_) | TaskResponse::Inspected(_) | TaskResponse::Observed(_) => {
+        TaskResponse::Command(_)
+        | TaskResponse::Found(_)
+        | TaskResponse::Inspected(_)
+        | TaskResponse::Observed(_) => {
             return;
         }
     };

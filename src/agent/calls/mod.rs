@@ -73,7 +73,7 @@ impl CallHandler {
                 (response, self.response_permits.acquire_arc().await)
             }
             Ok(TaskCall::Inspect(call)) => {
-                let response = TaskResponse::Inspected(self.host.inspect(call).await);
+                let response = self.host.inspect(call).await;
                 (response, self.response_permits.acquire_arc().await)
             }
             Ok(TaskCall::Build(call)) => {

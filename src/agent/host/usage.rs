@@ -38,6 +38,10 @@ struct TrackedTask {
     failure: Option<ProcessFailure>,
     last_probe: Option<String>,
     reading: Option<Reading>,
+    /// The result of the last search for a database outside the data directories.
+    database: Option<String>,
+    /// When the next search is due, and the task's CPU time at the last one.
+    next_search: Option<(Instant, Duration)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -66,6 +70,33 @@ impl UsageTracker {
 
     pub(super) fn remove(&self, task: &TaskId) {
         if self.tasks.lock().remove(task).is_some() {
+            self.signal_change();
+        }
+    }
+
+    /// A task that has not run since the last search has written nothing, so an idle host searches nothing.
+    pub(super) fn is_search_due(&self, task: &TaskId) -> bool {
+        let mut tasks = self.tasks.lock();
+        let Some(tracked) = tasks.get_mut(task) else {
+            return false;
+        };
+        let first = (
+            clock::now() + timeouts::FIRST_DATABASE_SEARCH,
+            Duration::ZERO,
+        );
+        let (at, cpu_time) = *tracked.next_search.get_or_insert(first);
+        clock::now() >= at && tracked.reading.is_some_and(|it| it.cpu_time > cpu_time)
+    }
+
+    pub(super) fn record_search(&self, task: &TaskId, database: Option<&String>) {
+        let mut tasks = self.tasks.lock();
+        let Some(tracked) = tasks.get_mut(task) else {
+            return;
+        };
+        let cpu_time = tracked.reading.map_or(Duration::ZERO, |it| it.cpu_time);
+        tracked.next_search = Some((clock::now() + timeouts::DATABASE_SEARCH_INTERVAL, cpu_time));
+        if tracked.database.as_ref() != database {
+            tracked.database = database.cloned();
             self.signal_change();
         }
     }
@@ -99,6 +130,7 @@ impl UsageTracker {
             failure: tracked.failure.clone(),
             last_probe: tracked.last_probe.clone(),
             build: None,
+            database: tracked.database.clone(),
         })
     }
 }

@@ -346,6 +346,7 @@ fn capabilities(offering: &OfferState) -> Capabilities {
         Capability::HttpPorts,
         Capability::BuildSteps,
         Capability::Probes,
+        Capability::DataLinks,
         Capability::HostView,
         Capability::Isolation,
         Capability::BlockedTraffic,

@@ -71,6 +71,8 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         found.extend(clock_skew(facts, subject, report.clock_offset_ms));
         let at_risk = report.shared_memory_at_risk.iter();
         found.extend(at_risk.map(|job| shared_memory(job, &report.host)));
+        let databases = report.databases.iter();
+        found.extend(databases.map(|(job, path)| super::data::unkept_database(job, path)));
     }
     found
 }

@@ -1,7 +1,7 @@
 //! Finds data directories that a task could not use, or that exist on several hosts.
 
 use super::{Facts, Finding};
-use aurora_model::ProblemKind;
+use aurora_model::{JobKey, ProblemKind};
 use aurora_storage::DataPin;
 
 fn blocked_cron_jobs(facts: &Facts<'_>) -> Vec<Finding> {
@@ -109,4 +109,14 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// The remedy names no path, because the read policy does not apply to it. `aurora doctor` replaces it with one that does.
+pub(super) fn unkept_database(job: &JobKey, path: &str) -> Finding {
+    let summary = format!("{job} {}", crate::unkept::DATABASE_SUMMARY);
+    let remedy = "Declare its path in the job's data, as in Data('db', 'db.sqlite3'), and copy its contents there. \
+                  'aurora doctor' prints the commands.";
+    let detail = format!("it has written the SQLite database {path} outside a data directory");
+    Finding::of_job(ProblemKind::DatabaseNotPersistent, job, &summary, remedy)
+        .with_detail(Some(&detail))
 }

@@ -141,6 +141,8 @@ pub struct HostReport {
     pub certificate_expiry: Option<Timestamp>,
     /// Jobs with a task whose shared memory logind may have deleted, or may delete.
     pub shared_memory_at_risk: BTreeSet<JobKey>,
+    /// For each service that has one, a database outside its data directories.
+    pub databases: BTreeMap<JobKey, String>,
 }
 
 /// A condition that becomes a problem once it has lasted for `grace`.
@@ -251,7 +253,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey, last_batch: Durat
         K::DuplicateHost | K::FlagsDiffer | K::FormerScheduler => is_new_leader,
         // A new leader restarts the grace period of each omitted finding, so it takes longer to count them again.
         K::ProblemsOmitted => facts.leader.leading_for < 4 * timeouts::LEADER_WARM_UP,
-        K::AddressUnreachable | K::NotSpread => is_new_leader,
+        K::AddressUnreachable | K::NotSpread | K::DatabaseNotPersistent => is_new_leader,
         K::RequestsFailing => requests::is_unknown(facts, subject),
         K::CannotStart => facts.leader.leading_for < last_batch + timeouts::LEADER_WARM_UP,
         K::KeysNotRevoked | K::KeyNotSaved | K::KeysFromImage => false,

@@ -564,7 +564,10 @@ fn fetch_logs(
         TaskResponse::Unreachable(reason) | TaskResponse::Rejected(reason) => {
             Err(CommandError::api(reason))
         }
-        TaskResponse::Command(_) | TaskResponse::Inspected(_) | TaskResponse::Observed(_) => {
+        TaskResponse::Command(_)
+        | TaskResponse::Found(_)
+        | TaskResponse::Inspected(_)
+        | TaskResponse::Observed(_) => {
             let message = "The scheduler sent an unexpected response";
             Err(CommandError::unknown(message))
         }

@@ -8,7 +8,7 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
 use crate::plan::current::{current_settings, is_equivalent, versions};
-use crate::plan::notes::warn_about_database;
+use crate::plan::notes::warn_about_files;
 use crate::render::name_instances;
 use crate::session::{Session, instance_of, show_instances, task_query, wire_instances};
 use crate::task::{config_of, expected, id_of, instances_of, is_exclusive};
@@ -56,7 +56,7 @@ pub(crate) fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome 
         session.ctx.info(
             "A restart applies no changes to the job file, its files or its secrets. For those, run 'aurora deploy'.",
         );
-        warn_about_database(session, key, wire_instances(&wanted))?;
+        warn_about_files(session, key, wire_instances(&wanted))?;
     }
     let values = json!({
         "shards": wanted,

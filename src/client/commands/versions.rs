@@ -6,7 +6,7 @@ use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::names::{JobName, no_such_job, status};
-use crate::plan::notes::warn_about_database;
+use crate::plan::notes::warn_about_files;
 use crate::render::history::time;
 use crate::render::name_instances;
 use crate::render::to_json;
@@ -96,7 +96,7 @@ pub(crate) fn scale(session: &mut Session<'_, '_>, args: &JobScale) -> Outcome {
     if is_growing {
         await_free_instances(session, &key)?;
     } else {
-        warn_about_database(session, &key, (args.count.max(0)..before.desired).collect())?;
+        warn_about_files(session, &key, (args.count.max(0)..before.desired).collect())?;
     }
     let request = Request::ScaleJob(Box::new(ScaleJob {
         job: Some(convert::job_key(&key.job)),
@@ -113,7 +113,7 @@ pub(crate) fn scale(session: &mut Session<'_, '_>, args: &JobScale) -> Outcome {
 
 pub(crate) fn stop(session: &mut Session<'_, '_>, args: &JobStop) -> Outcome {
     let key = resolve(session, &args.job)?;
-    warn_about_database(session, &key, Vec::new())?;
+    warn_about_files(session, &key, Vec::new())?;
     let response = send(session, &key, &Request::StopJob(arguments(&key)))?;
     await_stop(session, &key)?;
     // The response reports the job as stopped, so it is printed only after all tasks have exited.

@@ -97,5 +97,5 @@ pub(crate) fn check_open_ports(session: &mut Session<'_, '_>, step: &Step) {
     }
     // A scheduler before 0.5.0 lacks the call. The job is deployed in any case.
     let kind = ProblemKind::PortOpen.name();
-    super::notes::warn(session, &step.key, kind, GetProblems::default()).unwrap_or_default();
+    super::notes::warn(session, &step.key, &[kind], GetProblems::default()).unwrap_or_default();
 }

@@ -225,7 +225,7 @@ impl Step {
         if self.action.is_change() && self.rollback.is_none() {
             self.dry_run(session, is_shown)?;
         } else if self.action == Action::Update && is_shown {
-            super::notes::warn_about_database(session, &self.key, Vec::new())?;
+            super::notes::warn_about_files(session, &self.key, Vec::new())?;
         }
         super::overlap::annotate(session, self, wanted)
     }

@@ -5,7 +5,7 @@ use crate::jobfile::LoadedJob;
 use crate::session::Session;
 use crate::task::job_runtime;
 use crate::transport::scheduler::Retry;
-use aurora_thrift::api::{JobConfiguration, Resource, ResponseResult, RuntimeConfig};
+use aurora_thrift::api::{Disposable, JobConfiguration, Resource, ResponseResult, RuntimeConfig};
 use aurora_thrift::service::{PopulateJobConfig, Request};
 use serde_json::Value;
 
@@ -28,6 +28,15 @@ fn level_5_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
         .as_ref()
         .map(|_| "no processes")
         .or(target)
+}
+
+fn level_8_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
+    if runtime.disposable.is_some() {
+        return Some("disposable");
+    }
+    let mut paths = runtime.data.iter().flat_map(|it| &it.path);
+    let has_link = paths.any(|it| !it.starts_with('/'));
+    has_link.then_some("Data with a relative path")
 }
 
 fn level_7_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
@@ -131,6 +140,9 @@ fn probe(job: &LoadedJob, runtime: Option<&RuntimeConfig>) -> JobConfiguration {
             .cloned()
             .collect(),
         domains,
+        disposable: runtime.and_then(level_8_feature).map(|_| Disposable {
+            paths: vec!["PROBE".to_owned()],
+        }),
         ..RuntimeConfig::default()
     });
     probe
@@ -173,7 +185,8 @@ pub(crate) fn check(session: &mut Session<'_, '_>, job: &LoadedJob) -> Outcome<(
     let level_7 = dropped(level_7_feature)
         .or(needs_cpu.then_some("cpu=0, the default of edition 2"))
         .zip(Some("0.7.0"));
-    if let Some((feature, release)) = level_7.or(level_6).or(level_5) {
+    let level_8 = dropped(level_8_feature).zip(Some("0.8.0"));
+    if let Some((feature, release)) = level_8.or(level_7).or(level_6).or(level_5) {
         let message = format!(
             "The scheduler of cluster {} is too old for {}, which has {feature}. Upgrade it to {release} or later.",
             job.key.cluster, job.key

@@ -14,7 +14,7 @@ use aurora_net::tls::ServerTls;
 use aurora_protocol::housekeeping::Housekeeping;
 use aurora_replog::LogHandle;
 use aurora_scheduler::bundles::Bundles;
-use aurora_scheduler::usage::HostUsage;
+use aurora_scheduler::usage::{HostUsage, TaskUsage};
 use aurora_scheduler::{Backups, Handle};
 use aurora_storage::Tables;
 use aurora_storage::secrets::SecretCipher;
@@ -159,7 +159,9 @@ fn sandbox_retention(options: &EngineOptions) -> Duration {
 
 fn report(host: &HostUsage) -> HostReport {
     let at_risk = host.tasks.iter().filter(|it| it.is_shared_memory_at_risk);
+    let database = |it: &TaskUsage| Some((it.job.clone(), it.database.as_deref()?.to_owned()));
     HostReport {
+        databases: host.tasks.iter().filter_map(database).collect(),
         host: host.host.clone(),
         clock_offset_ms: host.clock_offset_ms,
         disks: host.disks.clone(),

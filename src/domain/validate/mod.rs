@@ -8,6 +8,7 @@ mod environment;
 mod image_process;
 mod isolation;
 mod job_build;
+mod kept_paths;
 mod runnable;
 mod runtime;
 mod sla;

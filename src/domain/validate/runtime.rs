@@ -19,7 +19,7 @@ const ENV_BYTES_MAX: usize = 256 << 10;
 pub(super) const ITEMS_MAX: usize = 64;
 const DOMAINS_MAX: usize = 100;
 const DATA_NAME_MAX: usize = 64;
-const PATH_BYTES_MAX: usize = 1_024;
+pub(super) const PATH_BYTES_MAX: usize = 1_024;
 /// The whole stop sequence must fit into the default `-transient_task_state_timeout`.
 const DRAIN_SECS_MAX: u32 = 120;
 
@@ -85,6 +85,7 @@ impl Rules {
         super::job_build::check(&config.runtime, data)?;
         super::isolation::check(config)?;
         check_data(config)?;
+        super::kept_paths::check(&config.runtime)?;
         check_backup(config)?;
         check_domains(&config.runtime)?;
         check_expose(config)
@@ -381,7 +382,8 @@ fn check_data(config: &TaskConfig) -> Result<(), Invalid> {
         };
         if matches!(config.container, Container::Mesos { image: None, .. }) {
             return reject(format!(
-                "Data '{name}' has a path, which requires a container image. Without one, use {{{{data[{name}]}}}}."
+                "Data '{name}' has a path, which requires a container image if it is absolute. Without one, use a \
+                 relative path or {{{{data[{name}]}}}}."
             ));
         }
         // Docker separates the parts of a mount with colons.
@@ -507,6 +509,7 @@ mod tests {
                 name: "pg".into(),
                 path: Some("/var/pg".into()),
                 of: None,
+                link: None,
             }],
             expose: vec![ExposedPort {
                 name: "http".into(),

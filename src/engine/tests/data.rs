@@ -24,6 +24,7 @@ fn db(cpus: i64) -> TaskConfig {
             name,
             path,
             of: None,
+            link: None,
         }];
     })
 }

@@ -21,6 +21,7 @@ fn with_data(name: &str, percent: i64) -> TaskConfig {
         name: "d".into(),
         path: None,
         of: None,
+        link: None,
     }];
     config
 }

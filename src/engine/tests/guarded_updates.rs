@@ -29,6 +29,7 @@ pub(super) fn with_data(number: i64) -> TaskConfig {
         name,
         path,
         of: None,
+        link: None,
     }];
     config
 }

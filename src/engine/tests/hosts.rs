@@ -89,6 +89,7 @@ fn pinned_data_is_listed_and_dropped_only_on_request() {
             name,
             path,
             of: None,
+            link: None,
         }]
     });
     world.agent_down("a");

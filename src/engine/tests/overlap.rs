@@ -521,6 +521,7 @@ fn task_with_data_stops_first() {
         name,
         path,
         of: None,
+        link: None,
     }];
     let rollout = Rollout::of(web(OLD, 500), new, |_| {});
     assert!(matches!(rollout.tasks()[..], [(NEW, _)]));

@@ -319,6 +319,7 @@ fn instance_with_data_returns_to_its_host() {
         name,
         path,
         of: None,
+        link: None,
     }];
     let mut world = deployed(config.clone());
     let first = world.member(0).host.clone().unwrap();
@@ -341,6 +342,7 @@ fn data_of_a_dead_host_moves_only_to_a_host_without_any() {
         name,
         path,
         of: None,
+        link: None,
     }];
     let mut world = deployed(config.clone());
     let [dead, other] = [0, 1].map(|it| world.member(it).host.as_deref().unwrap().to_owned());

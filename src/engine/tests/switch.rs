@@ -601,6 +601,7 @@ fn job_that_cannot_overlap_stops_one_instance_at_a_time() {
         name: "d".to_owned(),
         path: None,
         of: None,
+        link: None,
     }];
     service.world.started(&start(config, 3, switch(3)));
     service.world.run_until_idle();

@@ -36,7 +36,12 @@ fn db() -> TaskConfig {
         c.resources.cpus.0 = total().cpus.0 * 3 / 4;
         c.runtime.build = Some(Build::default());
         let (name, path, of) = ("pg".to_owned(), None, None);
-        c.runtime.data = vec![DataDirectory { name, path, of }];
+        c.runtime.data = vec![DataDirectory {
+            name,
+            path,
+            of,
+            link: None,
+        }];
     })
 }
 

@@ -1,5 +1,5 @@
-//! Completes a task's files before its processes start: renders templates, creates secret files, and copies `Files`
-//! into the image.
+//! Completes a task's files before its processes start: renders templates, creates secret files, copies `Files` into
+//! the image, and links data into the sandbox.
 //!
 //! A file that contains a secret is created in memory, and its path becomes an absolute symlink, which the sandbox
 //! browser does not follow. The sandbox is accessed only as the task's user.
@@ -41,6 +41,32 @@ pub(crate) fn install(
     directory: &Path,
     users: ImageUsers,
 ) -> io::Result<()> {
+    install_contents(order, secrets, directory, users)?;
+    // ORDER: last, because a link replaces the uploads at its path.
+    for (name, link) in order.runtime.data_links() {
+        let data = order.data_paths.iter().find(|it| it.0 == *name);
+        let (_, data) = data.ok_or_else(|| io::Error::other("a data directory is missing"))?;
+        let (path, target) = (Path::new(&link.path), link.target(Path::new(data)));
+        let linked = as_user(&order.identity, || {
+            let entry = open_sandbox(directory)?.entry_with_parents(path)?;
+            entry.remove()?;
+            entry.create_symlink(&target)
+        });
+        linked.map_err(named(path))?;
+    }
+    Ok(())
+}
+
+fn open_sandbox(directory: &Path) -> io::Result<Root> {
+    Ok(Root::beneath(&directory.join(paths::SANDBOX))?.one_file_system())
+}
+
+fn install_contents(
+    order: &Order,
+    secrets: &Secrets,
+    directory: &Path,
+    users: ImageUsers,
+) -> io::Result<()> {
     let (runtime, user) = (&order.runtime, &order.identity);
     let is_plain = runtime
         .files
@@ -49,8 +75,7 @@ pub(crate) fn install(
     if is_plain && runtime.secret_files.is_empty() {
         return Ok(());
     }
-    let sandbox =
-        as_user(user, || Root::beneath(&directory.join(paths::SANDBOX)))?.one_file_system();
+    let sandbox = as_user(user, || open_sandbox(directory))?;
     let mut installer = Installer {
         index: as_user(user, || create_index(&sandbox))?,
         memory: MemoryDirectory::create(order, directory)?,

@@ -100,6 +100,8 @@ pub struct TaskUsage {
     /// Why the last probe failed, while the task was starting or not ready. The read policy applies.
     pub last_probe: Option<Box<str>>,
     pub build: Option<Box<aurora_model::BuildIdentity>>,
+    /// A SQLite database that a service has written outside its data directories. The read policy applies.
+    pub database: Option<Box<str>>,
 }
 
 /// The latest report of an agent.
@@ -339,6 +341,11 @@ fn resolve_tasks(
             restarted_at: it.restarted_at.map(local),
             ..it.clone()
         });
+        // Other tasks end by themselves, and are not expected to keep their files.
+        let database = sample
+            .database
+            .as_deref()
+            .filter(|_| task.config.is_service);
         Some(TaskUsage {
             task: task.id.clone(),
             job: task.job().clone(),
@@ -354,6 +361,7 @@ fn resolve_tasks(
             is_shared_memory_at_risk: sample.is_shared_memory_at_risk,
             last_probe: sample.last_probe.as_deref().map(Into::into),
             build: sample.build.clone().map(Box::new),
+            database: database.map(Into::into),
         })
     });
     let mut tasks: Vec<TaskUsage> = resolved.collect();

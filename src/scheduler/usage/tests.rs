@@ -48,6 +48,7 @@ impl Fixture {
             last_probe: None,
             build: None,
             is_shared_memory_at_risk: false,
+            database: None,
         };
         let report = UsageReport {
             at: at(secs).wall,

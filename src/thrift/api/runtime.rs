@@ -28,6 +28,12 @@ thrift_struct! {
         20 blocked "blocked": opt BlockedTraffic,
         21 backup "backup": opt Backup,
         22 domains "domains": opt Domains,
+        23 disposable "disposable": opt Disposable,
+    }
+
+    /// The paths whose loss with a task needs no warning.
+    Disposable {
+        1 paths "paths": list String,
     }
 
     /// The names under which a job is served over HTTPS.

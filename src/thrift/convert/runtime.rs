@@ -24,11 +24,12 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
     let api::BlockedTraffic { host, link_local } = wire.blocked.clone().unwrap_or_default();
     let api::Burst { cpu, ram, disk } = wire.burst.clone().unwrap_or_default();
     let data = wire.data.iter().map(|it| {
-        Ok(model::DataDirectory {
-            name: set(it.name.clone(), "Data name")?,
-            of: it.of.clone(),
-            path: it.path.clone(),
-        })
+        let name = set(it.name.clone(), "Data name")?;
+        Ok(model::DataDirectory::new(
+            name,
+            it.path.clone(),
+            it.of.clone(),
+        ))
     });
     let expose = wire.expose.iter().map(exposed_port);
     let expendable = wire.data.iter().filter(|it| it.is_expendable == Some(true));
@@ -67,6 +68,7 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
             .iter()
             .flat_map(|it| it.names.clone())
             .collect(),
+        disposable: wire.disposable.clone().unwrap_or_default().paths,
         expendable_data: expendable.filter_map(|it| it.name.clone()).collect(),
     })
 }
@@ -177,7 +179,7 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
         is_expendable: config.expendable_data.contains(&it.name).then_some(true),
         of: it.of.clone(),
         name: Some(it.name.clone()),
-        path: it.path.clone(),
+        path: it.given_path(),
     });
     let expose = config.expose.iter().map(|it| api::ExposedPort {
         name: Some(it.name.clone()),
@@ -223,6 +225,7 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
         rebuild_id: Some(config.rebuild_id.cast_signed()).filter(|it| *it != 0),
         backup: config.backup.as_deref().map(backup_to_wire),
         domains: domains_to_wire(config),
+        disposable: disposable_to_wire(config),
         named_secrets: named_secrets_to_wire(config),
         temporary: config.temporary.as_ref().map(|it| api::Temporary {
             of: Some(it.of.clone()),
@@ -234,6 +237,11 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
 fn domains_to_wire(config: &model::RuntimeConfig) -> Option<api::Domains> {
     let names = Vec::from_iter(config.domains.iter().cloned());
     (!names.is_empty()).then_some(api::Domains { names })
+}
+
+fn disposable_to_wire(config: &model::RuntimeConfig) -> Option<api::Disposable> {
+    let paths = config.disposable.clone();
+    (!paths.is_empty()).then_some(api::Disposable { paths })
 }
 
 fn backup_to_wire(backup: &model::Backup) -> api::Backup {

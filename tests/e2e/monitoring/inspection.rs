@@ -41,11 +41,14 @@ fn database_in_the_sandbox_is_reported_before_it_is_lost() {
     let world = started("sandbox-database");
     let command = r"printf 'SQLite format 3\0' > shop.db; exec sleep 600";
     deploy(&world, command, 1, "--yes");
-    let note = await_note(&world, "database_not_persistent");
-    assert!(
-        note.contains("database shop.db") && note.contains("{{data[db]}}"),
-        "{note}"
-    );
+    let mut report = Value::Null;
+    wait("the problem", || {
+        report = serde_json::from_slice(&world.client(&["doctor", "--json"]).stdout).unwrap();
+        report["problems"]
+            .to_string()
+            .contains("Data('shop', 'shop.db')")
+    });
+    assert!(!report["notes"].to_string().contains("shop.db"), "{report}");
     wait("the plan's warning", || {
         deploy(&world, "exec sleep 600", 1, "--dry-run").contains("database shop.db")
     });
@@ -84,6 +87,36 @@ fn database_in_the_sandbox_is_reported_before_it_is_lost() {
     copy.push(saved.to_str().unwrap());
     let copied = text(&world.client(&copy));
     assert_eq!(fs::read(&saved).expect(&copied), b"SQLite format 3\0");
+}
+
+#[test]
+fn database_becomes_a_problem_without_an_inspection_on_request() {
+    let world = started("unasked-database");
+    deploy(
+        &world,
+        "mkdir media; echo a > media/a; exec sleep 600",
+        1,
+        "--yes",
+    );
+    assert!(await_note(&world, "files_not_persistent").contains("files in media"));
+    let path = world.path("shop.aurora");
+    let source = fs::read_to_string(&path)
+        .unwrap()
+        .replace("'shop'", "'blog'");
+    let create = r"printf 'SQLite format 3\\0' > blog.db";
+    fs::write(
+        &path,
+        source.replace("mkdir media", &format!("{create}; mkdir media")),
+    )
+    .unwrap();
+    let job = format!("local/{}/devel/blog", role());
+    let output = world.client(&["job", "create", &job, path.to_str().unwrap()]);
+    assert!(output.status.success(), "{}", text(&output));
+    wait("the problem", || {
+        let (_, metrics) = world.get("/metrics").unwrap();
+        let mut lines = metrics.lines();
+        lines.any(|it| it.contains("kind=\"database_not_persistent\"") && it.contains("/blog"))
+    });
 }
 
 #[test]

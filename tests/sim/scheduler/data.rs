@@ -28,6 +28,7 @@ pub fn config(name: &str) -> TaskConfig {
         name: "d".to_owned(),
         path: None,
         of: None,
+        link: None,
     }];
     config.constraints = [Constraint {
         name: "dedicated".to_owned(),

@@ -70,6 +70,7 @@ fn order(task: &str) -> Order {
         name: "pg".to_owned(),
         path: Some("/var/lib/pg".to_owned()),
         of: None,
+        link: None,
     }];
     order
 }

@@ -1,6 +1,7 @@
-//! Inspects running tasks for `aurora doctor` and for plans. It runs only on request, so an idle host pays nothing.
+//! Inspects running tasks for `aurora doctor`, for plans, and for usage reports.
 
 mod libraries;
+mod recreated;
 mod unkept;
 
 use super::host::TaskHost;
@@ -9,7 +10,8 @@ use crate::limits::TaskMeter;
 use aurora_base::clock;
 use aurora_model::TaskId;
 use aurora_net::rt;
-use aurora_protocol::inspection::{Inspection, InspectionCall, InspectionScope, SEARCH_TIMEOUT};
+use aurora_protocol::inspection::{Findings, InspectionCall, InspectionScope, SEARCH_TIMEOUT};
+use aurora_protocol::task_calls::TaskResponse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -18,7 +20,7 @@ const PATH_BYTES_MAX: usize = 1_024;
 
 impl TaskHost {
     /// Inspects tasks until [`SEARCH_TIMEOUT`].
-    pub(crate) async fn inspect(&self, call: InspectionCall) -> Vec<Inspection> {
+    pub(crate) async fn inspect(&self, call: InspectionCall) -> TaskResponse {
         let deadline = clock::now() + SEARCH_TIMEOUT;
         let shared = Arc::clone(&self.shared);
         let guard = shared.inspecting.lock_arc().await;
@@ -33,9 +35,23 @@ impl TaskHost {
                     found.extend(inspect_task(&shared, &task, meter, call.scope));
                 }
             }
-            found
+            if call.scope == call.scope.of_older_agents() {
+                return TaskResponse::Inspected(found.into_iter().map(Into::into).collect());
+            }
+            TaskResponse::Found(found)
         })
         .await
+    }
+}
+
+/// Searches the tasks that are due for a database, until [`SEARCH_TIMEOUT`]. Blocks.
+pub(super) fn search_due(shared: &Shared) {
+    let deadline = clock::now() + SEARCH_TIMEOUT;
+    let meters = shared.limiter.meters();
+    for (task, meter) in meters.iter().take_while(|_| clock::now() < deadline) {
+        if shared.usage.is_search_due(task) {
+            inspect_task(shared, task, meter, InspectionScope::Files);
+        }
     }
 }
 
@@ -44,17 +60,22 @@ fn inspect_task(
     task: &TaskId,
     meter: &TaskMeter,
     scope: InspectionScope,
-) -> Option<Inspection> {
+) -> Option<Findings> {
     let directory = shared.with(task, |it| it.directory.clone())?;
-    let replaced_library = match scope {
-        InspectionScope::Databases => None,
-        // An update of the host does not change the libraries of an image.
-        InspectionScope::All if directory.read_order().ok()??.container.has_image() => None,
-        InspectionScope::All => libraries::find(&meter.processes()?, &shared.config.work_dir),
+    let order = directory.read_order().ok()??;
+    // An update of the host does not change the libraries of an image.
+    let replaced_library = if scope.has_libraries() && !order.container.has_image() {
+        libraries::find(&meter.processes()?, &shared.config.work_dir)
+    } else {
+        None
     };
-    Some(Inspection {
+    let mut unkept = unkept::find(directory.path(), &order.runtime);
+    unkept.retain(|it| it.path.len() <= PATH_BYTES_MAX);
+    let found = Findings {
         task: task.to_string(),
-        database: unkept::find(directory.path()).filter(|it| it.len() <= PATH_BYTES_MAX),
+        unkept,
         replaced_library: replaced_library.filter(|it| it.len() <= PATH_BYTES_MAX),
-    })
+    };
+    shared.usage.record_search(task, found.database());
+    Some(found)
 }

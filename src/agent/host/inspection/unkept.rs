@@ -1,86 +1,190 @@
-//! Finds a SQLite database among the files that end with a task.
+//! Finds the databases and other files that a task has written, and that end with it.
 //!
 //! Data directories and volumes need no exception: they are mounted only in the task's own namespace.
 
+use super::recreated;
 use aurora_executor::confined::{Root, as_owner};
 use aurora_executor::paths;
+use aurora_executor::root::RootSpec;
+use aurora_model::RuntimeConfig;
+use aurora_protocol::inspection::{PATHS_PER_TASK, SQLITE_HEADER, Unkept, UnkeptKind};
 use rustix::fs::{AtFlags, Dir, FileType, OFlags, Stat, lstat, statat};
-use std::collections::VecDeque;
-use std::ffi::OsStr;
+use std::collections::{BTreeSet, VecDeque};
+use std::ffi::{OsStr, OsString};
 use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-const HEADER: &[u8; 16] = b"SQLite format 3\0";
 /// The search is breadth-first, because a database is rarely deep in a tree.
 const ENTRIES_MAX: usize = 5_000;
-/// These hold only what a program can recreate. A headless browser keeps databases in `.config` and `.pki`.
-const DISPOSABLE: [&str; 10] = [
-    ".cache",
-    ".config",
-    ".git",
-    ".logs",
-    ".pki",
-    "__pycache__",
-    "cache",
-    "node_modules",
-    "site-packages",
-    "tmp",
-];
+/// From this many new files on, a directory is named instead of them, although it also has files of the deploy.
+const FILES_OF_DIRECTORY: usize = 3;
+const JOURNALS: [&str; 3] = ["-wal", "-shm", "-journal"];
 
-/// Searches the sandbox in the directory `task`, and then the task's changes to its image.
-pub(super) fn find(task: &Path) -> Option<String> {
+/// Searches the sandbox in the directory `task`, and the task's changes to its image. Databases come first.
+pub(super) fn find(task: &Path, runtime: &RuntimeConfig) -> Vec<Unkept> {
     // The lock file dates the task's start: it is created after the sandbox has been filled, and is never written.
-    let start = lstat(task.join(paths::LOCK)).ok()?;
+    let Ok(start) = lstat(task.join(paths::LOCK)) else {
+        return Vec::new();
+    };
+    let spec = RootSpec::read_in(task).ok().flatten().unwrap_or_default();
+    let search = |root: Root, top: &str, lower| {
+        let search = Search {
+            root,
+            top: Path::new(top),
+            lower,
+            start: &start,
+            runtime,
+            entries_left: ENTRIES_MAX,
+            found: BTreeSet::new(),
+        };
+        search.run()
+    };
+    let layers = spec.sandbox.unwrap_or_default();
+    let lower = open_layers(&layers.store, &layers.layers);
     let in_sandbox = as_owner(&task.join(paths::SANDBOX), |root| {
-        Ok(search(&root, Path::new(""), &start))
+        Ok(search(root, "", lower))
     });
-    if let Ok(Some(path)) = in_sandbox {
-        return Some(path.display().to_string());
-    }
+    let mut found = in_sandbox.unwrap_or_default();
     // No `as_owner` here: the image's files belong to several users, and cannot be links to files of the host.
-    let upper = Path::new(paths::LAYER).join("upper");
-    let path = search(&Root::beneath(task).ok()?, &upper, &start)?;
-    Some(format!("/{}", path.strip_prefix(upper).ok()?.display()))
+    if let Ok(upper) = Root::beneath(&task.join(paths::LAYER).join("upper")) {
+        let image = spec.image.unwrap_or_default();
+        found.extend(search(upper, "/", open_layers(&image.store, &image.layers)));
+    }
+    found.into_iter().take(PATHS_PER_TASK).collect()
 }
 
-fn search(root: &Root, top: &Path, start: &Stat) -> Option<PathBuf> {
-    let mut pending = VecDeque::from([top.to_owned()]);
-    let mut entries_left = ENTRIES_MAX;
-    while let Some(parent) = pending.pop_front() {
-        let Ok(directory) = root.open(&parent, OFlags::DIRECTORY | OFlags::NOFOLLOW) else {
-            continue;
-        };
-        for entry in Dir::read_from(&directory)
-            .into_iter()
-            .flatten()
-            .map_while(Result::ok)
-        {
-            entries_left = entries_left.checked_sub(1)?;
-            let name = OsStr::from_bytes(entry.file_name().to_bytes());
-            if name == "." || name == ".." || DISPOSABLE.iter().any(|it| name == *it) {
-                continue;
+fn open_layers(store: &Path, names: &[String]) -> Vec<Root> {
+    names
+        .iter()
+        .flat_map(|it| Root::beneath(&store.join(it)))
+        .collect()
+}
+
+struct Search<'a> {
+    root: Root,
+    /// The path of `root` for the task.
+    top: &'a Path,
+    /// The read-only layers that `root` covers.
+    lower: Vec<Root>,
+    start: &'a Stat,
+    runtime: &'a RuntimeConfig,
+    entries_left: usize,
+    found: BTreeSet<Unkept>,
+}
+
+/// The entries of one directory.
+#[derive(Default)]
+struct Listing {
+    directories: Vec<PathBuf>,
+    written: Vec<PathBuf>,
+    /// Whether it had contents before the task started.
+    is_deployed: bool,
+}
+
+impl Search<'_> {
+    fn run(mut self) -> BTreeSet<Unkept> {
+        // Each directory comes with its outermost parent that has nothing from the deploy. `Data` could replace that.
+        let mut pending = VecDeque::from([(PathBuf::new(), None)]);
+        while let Some((directory, fresh)) = pending.pop_front() {
+            let listing = self.list(&directory);
+            let is_top = directory.as_os_str().is_empty();
+            let is_fresh = || !is_top && !listing.is_deployed && !self.is_in_lower(&directory);
+            let fresh = fresh.or_else(|| is_fresh().then(|| directory.clone()));
+            let files = self.take_databases(listing.written);
+            match &fresh {
+                _ if files.is_empty() => {}
+                Some(fresh) => self.add(UnkeptKind::Directory, fresh),
+                None if !is_top && files.len() >= FILES_OF_DIRECTORY => {
+                    self.add(UnkeptKind::Directory, &directory);
+                }
+                None => files.iter().for_each(|it| self.add(UnkeptKind::File, it)),
             }
-            let Ok(stat) = statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW) else {
+            pending.extend(
+                listing
+                    .directories
+                    .into_iter()
+                    .map(|it| (it, fresh.clone())),
+            );
+        }
+        self.found
+    }
+
+    fn list(&mut self, parent: &Path) -> Listing {
+        let mut listing = Listing::default();
+        let Ok(directory) = self.root.open(parent, OFlags::DIRECTORY | OFlags::NOFOLLOW) else {
+            return listing;
+        };
+        for name in names(Dir::read_from(&directory)).take(self.entries_left) {
+            self.entries_left -= 1;
+            let Ok(stat) = statat(&directory, &name, AtFlags::SYMLINK_NOFOLLOW) else {
                 continue;
             };
+            let is_written = is_written_since(&stat, self.start);
+            listing.is_deployed |= !is_written && !is_hidden(&name);
+            let path = parent.join(name);
+            let shown = self.top.join(&path);
+            if recreated::is_transient(&shown) || self.runtime.is_disposable(&shown) {
+                continue;
+            }
             let kind = FileType::from_raw_mode(stat.st_mode);
             if kind.is_dir() {
-                pending.push_back(parent.join(name));
-            } else if kind.is_file() && stat.st_size > 0 && is_written_since(&stat, start) {
-                // Until a checkpoint, changes are only in the database's write-ahead log.
-                let database = name
-                    .as_bytes()
-                    .strip_suffix(b"-wal")
-                    .map_or(name, OsStr::from_bytes);
-                let path = parent.join(database);
-                if has_header(root, &path) {
-                    return Some(path);
-                }
+                listing.directories.push(path);
+            } else if kind.is_file() && stat.st_size > 0 && is_written {
+                listing.written.push(path);
             }
         }
+        listing
     }
-    None
+
+    /// Records the databases among files, and returns the others that a program would not create again.
+    fn take_databases(&mut self, written: Vec<PathBuf>) -> Vec<PathBuf> {
+        let mut others = Vec::new();
+        for path in written {
+            // Until a checkpoint, changes are only in the database's write-ahead log.
+            let bytes = path.as_os_str().as_bytes();
+            let stem = JOURNALS
+                .iter()
+                .find_map(|it| bytes.strip_suffix(it.as_bytes()));
+            let database = stem.map_or(&*path, |it| Path::new(OsStr::from_bytes(it)));
+            // A reader writes to the shared memory file too.
+            if !bytes.ends_with(b"-shm") && has_header(&self.root, database) {
+                self.add(UnkeptKind::Database, database);
+            } else if stem.is_none() && !recreated::is_output(&self.top.join(&path)) {
+                others.push(path);
+            }
+        }
+        others
+    }
+
+    fn is_in_lower(&self, directory: &Path) -> bool {
+        let opened = self
+            .lower
+            .iter()
+            .flat_map(|it| it.open(directory, OFlags::DIRECTORY));
+        opened
+            .flat_map(|it| names(Dir::new(it)))
+            .any(|it| !is_hidden(&it))
+    }
+
+    fn add(&mut self, kind: UnkeptKind, path: &Path) {
+        let path = self.top.join(path);
+        if !self.runtime.is_disposable(&path) {
+            let path = path.display().to_string();
+            self.found.insert(Unkept { kind, path });
+        }
+    }
+}
+
+fn names(directory: rustix::io::Result<Dir>) -> impl Iterator<Item = OsString> {
+    let entries = directory.into_iter().flatten().map_while(Result::ok);
+    let names = entries.map(|it| OsStr::from_bytes(it.file_name().to_bytes()).to_owned());
+    names.filter(|it| it != "." && it != "..")
+}
+
+/// Git needs a file such as `.gitkeep` to keep a directory that is meant to be empty.
+fn is_hidden(name: &OsStr) -> bool {
+    name.as_bytes().starts_with(b".")
 }
 
 /// Needs both times: an archive can date a file in the future, and `chmod` sets the change time.
@@ -90,11 +194,11 @@ fn is_written_since(file: &Stat, start: &Stat) -> bool {
 }
 
 fn has_header(root: &Root, path: &Path) -> bool {
-    let mut header = [0; HEADER.len()];
+    let mut header = [0; SQLITE_HEADER.len()];
     let read = root
         .open_file(path)
         .and_then(|mut file| file.read_exact(&mut header));
-    read.is_ok() && header == *HEADER
+    read.is_ok() && header == *SQLITE_HEADER
 }
 
 #[cfg(test)]
@@ -113,9 +217,69 @@ mod tests {
         for name in databases {
             let path = task.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, HEADER).unwrap();
+            fs::write(path, SQLITE_HEADER).unwrap();
         }
         task
+    }
+
+    fn database(task: &Path) -> Option<String> {
+        let first = find(task, &RuntimeConfig::default()).into_iter().next();
+        first
+            .filter(|it| it.kind == UnkeptKind::Database)
+            .map(|it| it.path)
+    }
+
+    /// Returns the paths that are named in a task with these files from the deploy, and these that it has written.
+    fn named(deployed: &str, written: &str, is_layered: bool) -> String {
+        let task = task_with(&[]);
+        let top = if is_layered { "store/one" } else { "sandbox" };
+        let create = |top: &str, name: &str| {
+            let path = task.path().join(top).join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(&path, "text").unwrap();
+            path
+        };
+        for name in deployed.split_whitespace() {
+            for path in create(top, name).ancestors().take(name.split('/').count()) {
+                File::open(path).unwrap().set_modified(UNIX_EPOCH).unwrap();
+            }
+        }
+        for name in written.split_whitespace() {
+            create("sandbox", name);
+        }
+        let layers = serde_json::json!({"store": task.path().join("store"), "layers": ["one"]});
+        fs::write(task.path().join(paths::SANDBOX_LAYERS), layers.to_string()).unwrap();
+        let runtime = RuntimeConfig {
+            disposable: vec!["var/thumbnails".to_owned()],
+            ..RuntimeConfig::default()
+        };
+        Vec::from_iter(find(task.path(), &runtime).into_iter().map(|it| it.path)).join(" ")
+    }
+
+    #[test]
+    fn outermost_directory_without_deployed_files_is_named() {
+        for (deployed, written, expected) in [
+            ("app.py", "media/2027/01/a.jpg", "media"),
+            ("media/.gitkeep", "media/a/b.jpg", "media"),
+            ("static/css/a.css", "static/uploads/a.jpg", "static/uploads"),
+            ("img/logo.png", "img/a.png img/b.png img/c.png", "img"),
+            (
+                "app/main.js",
+                "app/db.json state.json",
+                "app/db.json state.json",
+            ),
+            ("dist/a.js", "dist/b.js dist/uploads/a.jpg", "dist/uploads"),
+            ("", "var/thumbnails/a.jpg", ""),
+            (
+                "",
+                "dist/a.js .next/a tmp/a log/a a.log a.pid __pycache__/a .pytest_cache/a",
+                "",
+            ),
+        ] {
+            for is_layered in [false, true] {
+                assert_eq!(named(deployed, written, is_layered), expected, "{written}");
+            }
+        }
     }
 
     #[test]
@@ -124,11 +288,12 @@ mod tests {
             ("sandbox/instance/orders", Some("instance/orders")),
             ("layer/upper/app/shop.db", Some("/app/shop.db")),
             ("sandbox/.n8n/main.db", Some(".n8n/main.db")),
+            ("sandbox/dist/shop.db", Some("dist/shop.db")),
             ("sandbox/.cache/index.db", None),
             ("layer/upper/var/cache/index.db", None),
         ] {
             assert_eq!(
-                find(task_with(&[path]).path()).as_deref(),
+                database(task_with(&[path]).path()).as_deref(),
                 expected,
                 "{path}"
             );
@@ -145,9 +310,9 @@ mod tests {
             .unwrap();
         // A reader creates an empty log.
         fs::write(task.join("sandbox/shop.db-wal"), "").unwrap();
-        assert_eq!(find(task), None);
+        assert_eq!(database(task), None);
         fs::write(task.join("sandbox/shop.db-wal"), "frame").unwrap();
-        assert_eq!(find(task).as_deref(), Some("shop.db"));
+        assert_eq!(database(task).as_deref(), Some("shop.db"));
     }
 
     #[test]
@@ -161,7 +326,7 @@ mod tests {
         for name in ["shop.db-wal", "fifo-wal", "other.db"] {
             fs::write(sandbox.join(name), "longer than the header").unwrap();
         }
-        assert_eq!(find(task.path()), None);
+        assert_eq!(database(task.path()), None);
     }
 
     #[test]
@@ -175,6 +340,6 @@ mod tests {
             )
             .unwrap();
         }
-        assert_eq!(find(task), None);
+        assert_eq!(database(task), None);
     }
 }

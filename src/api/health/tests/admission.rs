@@ -255,6 +255,7 @@ fn running_job_must_fit_on_the_host_of_its_data() {
             name: "db".to_owned(),
             path: None,
             of: None,
+            link: None,
         }];
     });
     let record = cluster.tables.stored_records().next().unwrap();

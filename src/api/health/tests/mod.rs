@@ -191,6 +191,7 @@ impl Cluster {
             process_restarts: 0,
             failure: None,
             is_shared_memory_at_risk: false,
+            database: None,
             last_probe: None,
             build: None,
         };

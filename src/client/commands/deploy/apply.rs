@@ -6,7 +6,7 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::plan::application::Leftover;
 use crate::plan::step::{Action, Kind, Step};
-use crate::plan::{network, render};
+use crate::plan::{network, notes, render};
 use crate::session::Session;
 use crate::tty::InterruptNotice;
 use crate::wait::ports;
@@ -106,6 +106,9 @@ impl<'a> Rollout<'a> {
         }
         self.check_services(session)?;
         let changed = self.steps.iter().filter(|it| it.action.is_change());
+        for step in changed.clone().filter(|it| it.kind == Kind::Service) {
+            notes::warn_about_database(session, &step.key)?;
+        }
         if !self.watches.is_empty() && changed.count() > 1 {
             session.ctx.warn(self.watch_notice().trim_start());
         }

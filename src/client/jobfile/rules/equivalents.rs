@@ -63,6 +63,9 @@ pub(super) fn check_notation(job: &Value) -> Result<(), ValidationError> {
 
 /// Returns what to write instead of a volume in Compose's notation, `[SOURCE:]PATH[:MODE]`.
 fn volume_remedy(job: &Value, given: &str) -> String {
+    if !has_image(job) && !given.contains(':') && !given.starts_with(['/', '~']) {
+        return format!("write Data('db', path='{given}') to keep that path");
+    }
     if !has_image(job) {
         return "write data='db', and pass its path to the program as {{data[db]}}".to_owned();
     }

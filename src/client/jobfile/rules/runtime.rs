@@ -15,7 +15,8 @@ use std::path::Path;
 pub(super) const SHORT_WATCH_SECS: u32 = 2;
 
 /// Fields in which the executor resolves no references.
-const STATIC_FIELDS: [&str; 12] = [
+const STATIC_FIELDS: [&str; 13] = [
+    ".disposable[",
     ".domain[",
     ".paths[",
     ".network",
@@ -118,12 +119,10 @@ pub(super) fn config(
     };
     convert_build(job, &mut config)?;
     secrets::convert(job, open, &mut config)?;
-    let data = items(&job["data"]).map(|it| DataDirectory {
-        name: name(it),
-        path: text(&it["path"]),
-        of: text(&it["of"]),
-    });
+    let directory = |it: &Value| DataDirectory::new(name(it), text(&it["path"]), text(&it["of"]));
+    let data = items(&job["data"]).map(directory);
     config.data = data.collect();
+    config.disposable = paths(&job["disposable"]);
     for (at, given) in items(&job["expose"]).enumerate() {
         let port = exposed_port(given, aliases);
         config
@@ -190,17 +189,23 @@ fn convert_build(job: &Value, config: &mut RuntimeConfig) -> Result<(), Validati
 
 /// Converts a `Build`, except for its `env` and its `inputs`.
 fn build(given: &Value) -> Build {
+    Build {
+        command: text(&given["command"]).unwrap_or_default(),
+        outputs: paths(&given["output"]),
+        ..Build::default()
+    }
+}
+
+fn paths(list: &Value) -> Vec<String> {
     let normalize = |path: &str| {
         path.trim_start_matches("./")
             .trim_end_matches('/')
             .to_owned()
     };
-    let outputs = items(&given["output"]).filter_map(Value::as_str);
-    Build {
-        command: text(&given["command"]).unwrap_or_default(),
-        outputs: outputs.map(normalize).collect(),
-        ..Build::default()
-    }
+    items(list)
+        .filter_map(Value::as_str)
+        .map(normalize)
+        .collect()
 }
 
 /// Warns about exposed ports that are not `passed` to the task. If the job has templates, which have yet to be read,
@@ -230,7 +235,8 @@ pub(super) fn overwrite_warnings(job: &Value) -> impl Iterator<Item = String> {
         .flat_map(|it| it.values());
     items(&job["files"]).chain(variables).filter_map(|item| {
         let path = item["to"].as_str().or(item["file"].as_str())?;
-        let contains = |top: &str| Path::new(path).starts_with(top);
+        // Data at a relative path hides uploads instead, which the plan reports.
+        let contains = |top: &str| top.starts_with('/') && Path::new(path).starts_with(top);
         let data = items(&job["data"]).find(|it| it["path"].as_str().is_some_and(contains))?;
         Some(format!(
             "{path} is in Data('{}'), so every start overwrites the stored files of the same name. To keep them, \

@@ -297,7 +297,10 @@ pub(super) fn read_tails(
                 return Err(reason);
             }
             Ok(
-                TaskResponse::Command(_) | TaskResponse::Inspected(_) | TaskResponse::Observed(_),
+                TaskResponse::Command(_)
+                | TaskResponse::Found(_)
+                | TaskResponse::Inspected(_)
+                | TaskResponse::Observed(_),
             ) => None,
             Err(error) => return Err(error.message),
         };

@@ -23,6 +23,7 @@ fn runtime() -> RuntimeConfig {
             name: "db".into(),
             path: Some("/var/lib/db".into()),
             of: None,
+            link: None,
         }],
         expose: vec![ExposedPort {
             name: "http".into(),

@@ -127,7 +127,7 @@ fn application_ops() -> Vec<Op> {
     Vec::from([Some(application), None].map(set).map(Op::Version))
 }
 
-fn add_task(change: fn(&mut RuntimeConfig)) -> Op {
+pub(super) fn add_task(change: fn(&mut RuntimeConfig)) -> Op {
     let mut config = TaskConfig::empty(JobKey::new("role", "prod", "job").unwrap());
     change(&mut config.runtime);
     Op::AddTasks {
@@ -218,7 +218,12 @@ fn data_ops() -> Vec<Op> {
     };
     let share = |it: &mut RuntimeConfig| {
         let (name, path, of) = ("a".into(), None, Some("db".into()));
-        it.data = vec![aurora_model::DataDirectory { name, path, of }];
+        it.data = vec![aurora_model::DataDirectory {
+            name,
+            path,
+            of,
+            link: None,
+        }];
     };
     vec![Op::SetDataPin(Arc::new(pin)), add_task(share)]
 }

@@ -10,3 +10,18 @@ fn problem_of_a_service_on_one_host_is_frozen() {
     assert_eq!(required_level(&ops), 8);
     assert!(hex::encode(encode(&batch(ops), 8)).ends_with("3103034200"));
 }
+
+#[test]
+fn data_links_and_disposable_paths_need_the_level() {
+    let with_link = super::level_6::add_task(|it| {
+        it.data = vec![aurora_model::DataDirectory::new(
+            "db".into(),
+            Some("a.db".into()),
+            None,
+        )];
+    });
+    let with_path = super::level_6::add_task(|it| it.disposable = vec!["a".into()]);
+    for op in [with_link, with_path] {
+        assert_eq!(required_level(&[op]), 8);
+    }
+}

@@ -1,0 +1,53 @@
+//! Recognizes by their paths the files that a program can create again, so that their loss needs no warning.
+
+use std::path::Path;
+
+/// Not even a database in these matters. A headless browser keeps some in `.config` and `.pki`.
+const TRANSIENT: [&str; 8] = [
+    ".config",
+    ".git",
+    ".logs",
+    ".pki",
+    "__pycache__",
+    "node_modules",
+    "site-packages",
+    "tmp",
+];
+/// Hold logs, build output, or the state of tools.
+const OUTPUT_DIRECTORIES: &str = ".bundle .files .gunicorn .m2 .next .npm .nuxt .output .pm2 .svelte-kit .venv .yarn \
+                                  _build build dist log logs out staticfiles target temp vendor venv";
+/// The same, by their whole path. Laravel has compiled views and sessions in `storage/framework`.
+const OUTPUT_PATHS: &str =
+    "/etc /run /var/lock /var/run /var/spool public/assets public/packs storage/framework";
+const OUTPUT_EXTENSIONS: &str = "lock log out pid pyc tmp tsbuildinfo";
+
+/// Whether an entry is a cache or temporary, along with everything in it.
+pub(super) fn is_transient(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let is_cache = name.rsplit(['.', '-', '_']).next() == Some("cache");
+    is_cache || name.starts_with("celerybeat-schedule") || TRANSIENT.contains(&&*name)
+}
+
+/// Whether a file is a log, build output or the state of a tool.
+pub(super) fn is_output(path: &Path) -> bool {
+    let is_listed = |list: &str, name: &str| list.split(' ').any(|it| it == name);
+    let text = path.to_string_lossy();
+    let (directory, name) = text.rsplit_once('/').unwrap_or(("", &text));
+    // A rotated log has a further extension.
+    if name.starts_with('.')
+        || name
+            .split('.')
+            .skip(1)
+            .any(|it| is_listed(OUTPUT_EXTENSIONS, it))
+    {
+        return true;
+    }
+    // A compiled program may store uploads beside itself.
+    if directory.split('/').any(|it| it == "uploads") {
+        return false;
+    }
+    directory
+        .split('/')
+        .any(|it| is_listed(OUTPUT_DIRECTORIES, it))
+        || OUTPUT_PATHS.split(' ').any(|it| path.starts_with(it))
+}

@@ -1,0 +1,170 @@
+//! Describes the files that a service has written outside its data directories, and how to keep them.
+
+use crate::inspection::{self, Inspected};
+use aurora_base::terminal::escape_line;
+use aurora_model::{DataLink, ScheduledTask};
+use aurora_protocol::inspection::{DATABASE_NOTE, FILES_NOTE, Unkept, UnkeptKind};
+use aurora_thrift::api::Problem;
+use std::path::Path;
+
+pub(crate) const DATABASE_SUMMARY: &str = "has a database that the next deploy or restart loses";
+const FILES_SUMMARY: &str = "has written files that the next deploy or restart loses";
+
+/// Returns the note on the first task with a database, or else on the first with other files.
+pub(super) fn note(results: &[Inspected<'_>]) -> Option<Problem> {
+    let affected = results.iter().filter(|it| !it.1.unkept.is_empty());
+    let (task, found) = affected
+        .clone()
+        .min_by_key(|it| it.1.database().is_none())?;
+    let mut detail = format!(
+        "instance {} has written {} outside a data directory, and loses that when its task is replaced or stopped",
+        task.instance,
+        Vec::from_iter(found.unkept.iter().map(describe)).join(", ")
+    );
+    let count = affected.count();
+    if count > 1 {
+        detail += &format!("; at least {count} tasks have such files");
+    }
+    let (kind, summary) = match found.database() {
+        Some(_) => (DATABASE_NOTE, DATABASE_SUMMARY),
+        None => (FILES_NOTE, FILES_SUMMARY),
+    };
+    let remedy = remedy(task, &found.unkept);
+    Some(inspection::note(kind, task.job(), summary, detail, remedy))
+}
+
+fn describe(unkept: &Unkept) -> String {
+    let what = match unkept.kind {
+        UnkeptKind::Database => "the SQLite database",
+        UnkeptKind::Directory => "files in",
+        UnkeptKind::File => "the file",
+    };
+    format!("{what} {}", escape_line(&unkept.path))
+}
+
+fn remedy(task: &ScheduledTask, all: &[Unkept]) -> String {
+    let is_within = |inner: &Unkept, outer: &Unkept| {
+        inner != outer && Path::new(&inner.path).starts_with(&outer.path)
+    };
+    let outermost = all
+        .iter()
+        .filter(|it| !all.iter().any(|outer| is_within(it, outer)));
+    let outermost = Vec::from_iter(outermost);
+    let (first, source) = (outermost[0], plain(&outermost[0].path));
+    // With `--task`, the command still reads this sandbox after the instance has got a new task.
+    let mut remedy = format!(
+        "Save it with 'aurora task cp --task {} {}/{}:{source} .'",
+        task.id,
+        task.job(),
+        task.instance
+    );
+    if first.kind == UnkeptKind::Database {
+        remedy += &format!(", and likewise any {source}-wal");
+    }
+    if let Some(earlier) = &task.ancestor {
+        remedy += &format!(". What it wrote before its last restart is in task {earlier}");
+    }
+    let fields = outermost.iter().map(|it| data_for(task, it));
+    remedy += &match fields.collect::<Option<Vec<_>>>() {
+        Some(fields) => format!(". To keep it, add {} to the job's data", fields.join(", ")),
+        None => ". To keep it, make the program write to a directory of its own, such as {{data[db]}} with \
+                 data=Data('db')"
+            .to_owned(),
+    };
+    let paths = Vec::from_iter(outermost.iter().map(|it| plain(&it.path))).join("', '");
+    remedy
+        + &format!(
+            "; data.md in the manual has the steps. If it may be lost, set disposable=['{paths}']."
+        )
+}
+
+/// Returns the `Data` that would keep a path, if there is one.
+fn data_for(task: &ScheduledTask, unkept: &Unkept) -> Option<String> {
+    let link = DataLink {
+        path: plain(&unkept.path).to_owned(),
+        is_file: unkept.kind != UnkeptKind::Directory,
+    };
+    let path = link.given_path();
+    // A program that renames a new file over its link would do so again.
+    let is_replaced = task
+        .config
+        .runtime
+        .data_links()
+        .any(|it| it.1.path == link.path);
+    let is_file_of_image = link.is_file && path.starts_with('/');
+    if is_replaced || is_file_of_image || DataLink::parse(&path) != link {
+        return None;
+    }
+    let name = Path::new(&path).file_stem()?.to_str()?;
+    Some(format!(
+        "Data('{}', '{path}')",
+        name.trim_start_matches(['.', '-'])
+    ))
+}
+
+/// The task chooses the path, and someone may paste it into a shell or a job file.
+fn plain(path: &str) -> &str {
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "/._-".contains(it);
+    if path.chars().all(is_plain) {
+        path
+    } else {
+        "PATH"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use UnkeptKind::{Database, Directory, File};
+    use aurora_model::{DataDirectory, ScheduleStatus};
+    use aurora_testkit::tasks;
+
+    fn remedy_for(found: &[(UnkeptKind, &str)]) -> String {
+        let mut task = (*tasks::task(0, ScheduleStatus::Running, 0, |_| {})).clone();
+        let data = DataDirectory::new("d".into(), Some("linked.json".into()), None);
+        std::sync::Arc::make_mut(&mut task.config).runtime.data = vec![data];
+        let unkept = |it: &(UnkeptKind, &str)| Unkept {
+            kind: it.0,
+            path: it.1.to_owned(),
+        };
+        remedy(&task, &Vec::from_iter(found.iter().map(unkept)))
+    }
+
+    #[test]
+    fn only_a_plain_path_appears_in_the_command() {
+        for (path, source) in [
+            ("var/a_1.db", "var/a_1.db"),
+            ("a b", "PATH"),
+            ("a;b", "PATH"),
+            ("$(a)", "PATH"),
+        ] {
+            let remedy = remedy_for(&[(Database, path)]);
+            assert!(remedy.contains(&format!("/0:{source} .'")), "{remedy}");
+            assert_eq!(remedy.contains(path), path == source, "{remedy}");
+        }
+    }
+
+    #[test]
+    fn suggested_data_is_valid() {
+        const OWN_DIRECTORY: &str = "a directory of its own";
+        for (found, expected) in [
+            (
+                &[(Database, "var/shop.db"), (Directory, "media")][..],
+                "add Data('shop', 'var/shop.db'), Data('media', 'media') to",
+            ),
+            (
+                &[(Database, "storage/a.db"), (Directory, "storage")],
+                "add Data('storage', 'storage') to",
+            ),
+            (&[(Directory, "index.ms")], "Data('index', 'index.ms/')"),
+            (&[(Directory, ".data")], "Data('data', '.data')"),
+            (&[(Directory, "/app/files")], "Data('files', '/app/files')"),
+            (&[(Database, "/app/shop.db")], OWN_DIRECTORY),
+            (&[(Database, "orders")], OWN_DIRECTORY),
+            (&[(File, "linked.json")], OWN_DIRECTORY),
+        ] {
+            let remedy = remedy_for(found);
+            assert!(remedy.contains(expected), "{remedy}");
+        }
+    }
+}
