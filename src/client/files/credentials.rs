@@ -26,18 +26,20 @@ pub(super) fn is_private(path: &Path, head: &str) -> bool {
         LazyLock::new(|| [NAME, KEY].map(|it| Regex::new(it).expect("the pattern is valid")));
     let [names, keys] = &*PATTERNS;
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let is_public = head.is_empty()
-        || EXAMPLES.iter().any(|it| name.ends_with(it))
-        || path
-            .iter()
-            .any(|part| DEPENDENCIES.iter().any(|it| part == *it));
+    let is_public =
+        head.is_empty() || EXAMPLES.iter().any(|it| name.ends_with(it)) || is_dependency(path);
     // The substring search is much faster than the pattern.
     let has_key = || head.contains("PRIVATE KEY") && keys.is_match(head);
     !is_public && (names.is_match(&name) || has_key()) && is_ignored(path).unwrap_or(true)
 }
 
+pub(super) fn is_dependency(path: &Path) -> bool {
+    path.iter()
+        .any(|part| DEPENDENCIES.iter().any(|it| part == *it))
+}
+
 /// Returns `None` without Git, or outside a repository that it trusts.
-fn is_ignored(path: &Path) -> Option<bool> {
+pub(super) fn is_ignored(path: &Path) -> Option<bool> {
     let path = path.canonicalize().ok()?;
     // Only Git knows the tracked files and the user's global rules.
     let mut git = Command::new("git");

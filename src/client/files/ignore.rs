@@ -1,4 +1,4 @@
-//! `.auroraignore` files, which have the syntax of `.gitignore`.
+//! One ignore file: `.auroraignore` or `.gitignore`, which have the same syntax.
 
 use aurora_base::config_file;
 use regex_lite::Regex;
@@ -18,6 +18,10 @@ pub(super) struct IgnoreFile {
 
 struct Pattern {
     regex: Regex,
+    /// A text that every match contains. Searching for it is much faster than the regular expression.
+    required: String,
+    /// The part before the first wildcard, if the pattern matches whole paths instead of names.
+    anchor: Option<String>,
     is_negated: bool,
     is_directory_only: bool,
 }
@@ -32,9 +36,24 @@ impl IgnoreFile {
         Self::parse("node_modules\n.venv", Path::new("")).expect("the patterns are valid")
     }
 
-    /// Reads the ignore file in `directory`. A missing file has no patterns.
+    /// Reads the `.auroraignore` in `directory`. A missing file has no patterns.
     pub(super) fn load(directory: &Path, base: &Path) -> Result<Self, String> {
         let path = &directory.join(FILE_NAME);
+        let text = Self::read(path)?;
+        Self::parse(&text, base).map_err(|error| format!("{}, {error}", path.display()))
+    }
+
+    /// Reads the `.gitignore` in `directory`. As in Git, an invalid pattern matches nothing.
+    pub(super) fn load_git(directory: &Path, base: &Path) -> Result<Self, String> {
+        let text = Self::read(&directory.join(".gitignore"))?;
+        let lines = text.split('\n').flat_map(|it| Self::parse(it, base));
+        Ok(Self {
+            base: base.to_owned(),
+            patterns: lines.flat_map(|it| it.patterns).collect(),
+        })
+    }
+
+    fn read(path: &Path) -> Result<String, String> {
         let text = match config_file::read(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
             Err(error) if error.kind() == ErrorKind::InvalidData => {
@@ -42,8 +61,7 @@ impl IgnoreFile {
             }
             text => text,
         };
-        let text = text.map_err(|error| format!("{}: {error}", path.display()))?;
-        Self::parse(&text, base).map_err(|error| format!("{}, {error}", path.display()))
+        text.map_err(|error| format!("{}: {error}", path.display()))
     }
 
     fn parse(text: &str, base: &Path) -> Result<Self, String> {
@@ -68,18 +86,38 @@ impl IgnoreFile {
 
     /// Returns whether the last pattern that matches `path` excludes it, or `None` if no pattern matches.
     fn excludes(&self, path: &Path, is_directory: bool) -> Option<bool> {
-        let path = decode(path.strip_prefix(&self.base).ok()?.as_os_str().as_bytes());
+        if self.patterns.is_empty() {
+            return None;
+        }
+        let path = self.relative(path)?;
         let mut patterns = self.patterns.iter().rev();
         let found =
-            patterns.find(|it| (is_directory || !it.is_directory_only) && it.regex.is_match(&path));
+            patterns.find(|it| (is_directory || !it.is_directory_only) && it.matches(&path));
         found.map(|it| !it.is_negated)
+    }
+
+    /// Whether a negated pattern names a path in `directory`.
+    pub(super) fn restores_below(&self, directory: &Path) -> bool {
+        let Some(prefix) = self.relative(directory).map(|it| it + "/") else {
+            return false;
+        };
+        let negated = self.patterns.iter().filter(|it| it.is_negated);
+        negated
+            .flat_map(|it| &it.anchor)
+            .any(|it| it.starts_with(&prefix))
+    }
+
+    fn relative(&self, path: &Path) -> Option<String> {
+        Some(decode(
+            path.strip_prefix(&self.base).ok()?.as_os_str().as_bytes(),
+        ))
     }
 }
 
-/// Whether the innermost of `files` that matches `path` excludes it.
-pub(super) fn is_excluded(files: &[IgnoreFile], path: &Path, is_directory: bool) -> bool {
+/// Whether the innermost of `files` that matches `path` excludes it, or `None` if none matches.
+pub(super) fn excludes(files: &[IgnoreFile], path: &Path, is_directory: bool) -> Option<bool> {
     let mut innermost_first = files.iter().rev();
-    innermost_first.find_map(|it| it.excludes(path, is_directory)) == Some(true)
+    innermost_first.find_map(|it| it.excludes(path, is_directory))
 }
 
 /// Decodes UTF-8, falling back to Latin-1.
@@ -101,13 +139,27 @@ impl Pattern {
         let glob = negated.unwrap_or(line);
         let directory = glob.strip_suffix('/');
         let glob = directory.unwrap_or(glob);
-        let prefix = if glob.contains('/') { "" } else { "(?:.*/)?" };
-        let regex = translate(glob.strip_prefix('/').unwrap_or(glob))?;
+        let is_anchored = glob.contains('/');
+        let glob = glob.strip_prefix('/').unwrap_or(glob);
+        let before_classes = glob.split(['[', '\\']).next()?;
+        let mut literals = before_classes.split(['*', '?']);
+        // `**/` also matches no directory, so a slash is not required.
+        let names = literals.clone().flat_map(|it| it.split('/'));
         Some(Self {
-            regex: Regex::new(&format!("(?s)^{prefix}{regex}$")).ok()?,
+            regex: Regex::new(&format!("(?s)^{}$", translate(glob)?)).ok()?,
+            required: names.max_by_key(|it| it.len())?.to_owned(),
+            anchor: literals.next().filter(|_| is_anchored).map(str::to_owned),
             is_negated: negated.is_some(),
             is_directory_only: directory.is_some(),
         })
+    }
+
+    fn matches(&self, path: &str) -> bool {
+        let text = match path.rsplit_once('/') {
+            Some((_, name)) if self.anchor.is_none() => name,
+            _ => path,
+        };
+        text.contains(&self.required) && self.regex.is_match(text)
     }
 }
 
@@ -185,7 +237,7 @@ mod tests {
             ("._kept", false),
         ] {
             assert_eq!(
-                is_excluded(&files, Path::new(path), false),
+                excludes(&files, Path::new(path), false) == Some(true),
                 expected,
                 "{path}"
             );

@@ -5,6 +5,7 @@ mod bytecode;
 mod credentials;
 mod ignore;
 mod review;
+mod selection;
 mod tree;
 
 #[cfg(test)]
@@ -55,21 +56,23 @@ pub(crate) fn pack(
     let (base, outputs) = (base.unwrap_or(Path::new(".")), build_outputs(job));
     let key = job.key.clone();
     let has_steps = job_runtime(&job.config).is_some_and(|it| it.build_steps.is_some());
-    let mut packed = |given: &str, to: Option<&str>| {
+    let items = job.job["files"].as_array().cloned().unwrap_or_default();
+    let mut packed = |given: &str, to: Option<&str>, uses_gitignore: bool| {
         let mut tree = Tree::new(base, given)?;
+        tree.uses_gitignore = uses_gitignore;
         tree.omits_dependencies = has_steps;
         if let Some(to) = to {
             tree = tree.moved(to)?;
         }
         cached_or_packed(session, &key, tree.without(&outputs)?)
     };
-    for item in job.job["files"].as_array().cloned().unwrap_or_default() {
+    for item in &items {
         // The other items are secrets.
         let Some(given) = item["path"].as_str() else {
             continue;
         };
         let failed = |reason: String| invalid(&key, &format!("Files('{given}'): {reason}"));
-        let archive = packed(given, item["to"].as_str())
+        let archive = packed(given, item["to"].as_str(), item["gitignore"] == true)
             .map_err(|it| failed(it + &missing_path_hint(base, given)))?;
         let is_rendered = item["render"] == true;
         if is_rendered {
@@ -81,10 +84,12 @@ pub(crate) fn pack(
         });
         job.archives.push(archive);
     }
+    // The inputs of a step are in the sandbox too, so they must not bring back what the upload omits.
+    let uses_gitignore = items.iter().any(|it| it["gitignore"] == true);
     for (at, step) in build_steps(&job.job).to_vec().iter().enumerate() {
         for given in strings(&step["inputs"]) {
             let failed = |reason| invalid(&key, &format!("Build input '{given}': {reason}"));
-            let archive = packed(given, None).map_err(failed)?;
+            let archive = packed(given, None, uses_gitignore).map_err(failed)?;
             if let Some(build) = runtime_mut(job).builds_mut().nth(at) {
                 build.inputs.push(archive.bundle());
             }

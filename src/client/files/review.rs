@@ -1,12 +1,16 @@
 //! Finds what would go wrong with the uploads of a job, before they leave this machine.
 
 use super::archive::BLOCK;
+use super::selection::is_in_gitignore;
 use super::tree::{Tree, parents};
 use super::{Archive, build_outputs, credentials};
 use crate::jobfile::LoadedJob;
 use aurora_archive::is_alias;
 use aurora_base::format;
+use aurora_model::DataLink;
+use aurora_protocol::inspection::SQLITE_HEADER;
 use aurora_thrift::api::Resource;
+use aurora_thrift::convert::runtime_config;
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
@@ -17,10 +21,12 @@ const DISK_BLOCK: u64 = 4096;
 /// How much of each file is examined.
 const HEAD_BYTES: u64 = 8192;
 const EXAMPLES_MAX: usize = 5;
+const PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Hazard {
     Credential,
+    Database,
     Link,
     Shebang,
     Crlf,
@@ -36,6 +42,11 @@ impl Hazard {
                 "files that are not in Git and look like credentials",
                 "Uploads are stored unencrypted, also in backups. Exclude the files in .auroraignore, and use \
                  \"aurora secret import\" or Secret() instead",
+            ),
+            Self::Database => (
+                "SQLite databases that Git ignores",
+                "Every task would start with these local contents. Exclude them with Files(..., gitignore=True) or in \
+                 .auroraignore, and declare the database with Data",
             ),
             Self::Link => (
                 "symlinks that leave the upload",
@@ -117,6 +128,7 @@ impl Contents {
         let source = tree.source_of(path);
         let checks = [
             (Hazard::Credential, credentials::is_private(&source, head)),
+            (Hazard::Database, is_local_database(tree, &source, head)),
             (Hazard::Shebang, has_local_interpreter(tree, head)),
             (Hazard::Crlf, is_crlf_script(path, head, is_executable)),
         ];
@@ -131,6 +143,13 @@ impl Contents {
             .or_default()
             .push(tree.shown(source));
     }
+}
+
+/// A committed database is taken for reference data.
+fn is_local_database(tree: &Tree, source: &Path, head: &str) -> bool {
+    head.as_bytes().starts_with(SQLITE_HEADER)
+        && !credentials::is_dependency(source)
+        && credentials::is_ignored(source).unwrap_or_else(|| is_in_gitignore(&tree.base, source))
 }
 
 /// Whether a file name has a combining accent, a separate Hangul vowel, or a separate voicing mark of kana.
@@ -200,9 +219,8 @@ impl<'a> Layout<'a> {
             }
             for (hazard, mut names) in hazards {
                 // Never shorten the list of credentials, because the user must decide on each one.
-                if hazard != Hazard::Credential && names.len() > EXAMPLES_MAX {
-                    let more = names.split_off(EXAMPLES_MAX).len();
-                    names.push(format!("and {more} more"));
+                if hazard != Hazard::Credential {
+                    shorten(&mut names);
                 }
                 let (found, advice) = hazard.text();
                 warnings.push(format!(
@@ -212,6 +230,23 @@ impl<'a> Layout<'a> {
             }
         }
         warnings
+    }
+
+    /// Returns the warning about the uploaded files that the link to the data directory `name` replaces.
+    fn hidden_by(&self, name: &str, link: &DataLink) -> Option<String> {
+        // Git needs such a file to keep a directory.
+        let is_placeholder = |path: &Path| PLACEHOLDERS.iter().any(|it| path.ends_with(it));
+        let hidden = self.files().map(|it| it.0);
+        let hidden = hidden.filter(|it| it.starts_with(&link.path) && !is_placeholder(it));
+        let mut names = Vec::from_iter(hidden.map(|it| it.display().to_string()));
+        names.first()?;
+        shorten(&mut names);
+        Some(format!(
+            "data '{name}' hides these uploaded files, so that tasks do not see them: {}. Move them, or exclude them \
+             in .auroraignore. To start with their contents, copy them into the data; data.md in the manual has the \
+             steps.",
+            names.join(", ")
+        ))
     }
 
     /// Whether the symlink at `path` points to something that is not uploaded.
@@ -263,6 +298,13 @@ impl<'a> Layout<'a> {
     }
 }
 
+fn shorten(names: &mut Vec<String>) {
+    if names.len() > EXAMPLES_MAX {
+        let more = names.split_off(EXAMPLES_MAX).len();
+        names.push(format!("and {more} more"));
+    }
+}
+
 impl Node {
     fn size(&self) -> Option<u64> {
         match self {
@@ -309,11 +351,12 @@ pub(super) fn check(job: &LoadedJob) -> Result<Vec<String>, String> {
             ));
         }
     }
-    Ok([
-        sandbox.warnings(&outputs),
-        Layout::of(inputs)?.warnings(&outputs),
-    ]
-    .concat())
+    let mut warnings = sandbox.warnings(&outputs);
+    warnings.extend(Layout::of(inputs)?.warnings(&outputs));
+    let model = runtime_config(Some(runtime)).unwrap_or_default();
+    let links = model.data_links();
+    warnings.extend(links.filter_map(|(name, link)| sandbox.hidden_by(name, link)));
+    Ok(warnings)
 }
 
 #[cfg(test)]

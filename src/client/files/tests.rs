@@ -349,3 +349,94 @@ fn scripts_that_would_not_run_are_reported() {
         ["direct, quoted", "run.sh, tool.py"]
     );
 }
+
+/// Packs `given` with `gitignore=True`, after writing the ignore files.
+fn without_ignored(root: &Path, base: &str, given: &str, ignores: &[(&str, &str)]) -> Archive {
+    for (name, text) in ignores {
+        fs::write(root.join(name), text).unwrap();
+    }
+    let mut tree = Tree::new(&root.join(base), given).unwrap();
+    tree.uses_gitignore = true;
+    Archive::pack(&tree, Usage::measure(&tree).unwrap()).unwrap()
+}
+
+#[test]
+fn checkout_and_export_upload_the_same_with_gitignore() {
+    let tracked = [
+        "app/main.py",
+        "app/keep.log",
+        "logs/.keep",
+        ".env.production",
+    ];
+    let local = [
+        ".git/HEAD",
+        "db.sqlite3",
+        "dist/a",
+        "app/a.log",
+        "app/old/a.pyc",
+        "logs/a",
+    ];
+    let ignores = [
+        (
+            ".gitignore",
+            "\u{feff}/dist\r\n[broken\r\n*.log\r\n*.py[cod]\r\ndb.*\r\n**/logs/*\r\n!.keep",
+        ),
+        ("app/.gitignore", "!keep.log"),
+    ];
+    let (checkout, export) = (
+        directory(&[&tracked[..], &local].concat()),
+        directory(&tracked),
+    );
+    let archive = without_ignored(checkout.path(), "", ".", &ignores);
+    assert_eq!(
+        names(&archive).join(" "),
+        ".env.production .gitignore app app/.gitignore app/keep.log app/main.py logs logs/.keep"
+    );
+    assert_eq!(
+        archive.digest,
+        without_ignored(export.path(), "", ".", &ignores).digest
+    );
+    assert!(names(&packed(checkout.path(), ".").unwrap()).contains(&"dist/a".to_owned()));
+}
+
+#[test]
+fn auroraignore_applies_on_top_of_gitignore() {
+    let root = directory(&[
+        "a.txt",
+        "b.txt",
+        "dist/x/kept",
+        "dist/x/old",
+        "lib/a.so",
+        "out/a",
+    ]);
+    let ignores = [
+        (".gitignore", "dist/\nout\n.gitignore"),
+        ("lib/.gitignore", "*"),
+        (".auroraignore", "b.txt\n!dist/x/kept\n!*.so\n!/out"),
+    ];
+    assert_eq!(
+        names(&without_ignored(root.path(), "", ".", &ignores)).join(" "),
+        "a.txt dist dist/x dist/x/kept lib lib/a.so out out/a"
+    );
+}
+
+#[test]
+fn gitignore_of_the_repository_applies_unless_it_ignores_the_upload() {
+    let root = directory(&[
+        ".git/HEAD",
+        "apps/web/a",
+        "apps/web/dist/b",
+        "lib/c",
+        "lib/d",
+    ]);
+    for (ignored, given, expected) in [
+        ("dist", ".", "a"),
+        ("/apps/web/dist", ".", "a"),
+        ("*", ".", "a dist dist/b"),
+        ("dist", "dist", "dist dist/b"),
+        ("/lib/c", "../../lib", "lib lib/d"),
+    ] {
+        let archive = without_ignored(root.path(), "apps/web", given, &[(".gitignore", ignored)]);
+        assert_eq!(names(&archive).join(" "), expected, "{ignored}, {given}");
+    }
+}

@@ -2,6 +2,7 @@
 
 use super::bytecode;
 use super::ignore::{self, IgnoreFile};
+use super::selection::{Choice, Selection};
 use std::ffi::OsString;
 use std::fs::{self, Metadata};
 use std::io;
@@ -28,6 +29,8 @@ pub(super) struct Tree {
     excluded: Vec<PathBuf>,
     /// Whether locally installed dependencies are left out, because they would mix with those of the build.
     pub omits_dependencies: bool,
+    /// Whether what Git ignores is left out.
+    pub uses_gitignore: bool,
 }
 
 /// A file, directory, symbolic link or special file in a [`Tree`].
@@ -66,6 +69,7 @@ impl Tree {
             mount: None,
             excluded: Vec::new(),
             omits_dependencies: false,
+            uses_gitignore: false,
         })
     }
 
@@ -125,21 +129,7 @@ impl Tree {
                 self.source.display()
             ));
         }
-        // Exclude Finder files only on macOS. On Linux, that would change the digests of existing uploads.
-        let mut ignores = Vec::from_iter(cfg!(target_os = "macos").then(IgnoreFile::finder));
-        // If the job explicitly names `node_modules`, `.venv` or a path in them, do not omit dependencies.
-        if self.omits_dependencies
-            && !self
-                .name
-                .iter()
-                .any(|it| it == "node_modules" || it == ".venv")
-        {
-            ignores.push(IgnoreFile::dependencies());
-        }
-        ignores.push(IgnoreFile::load(&self.base, Path::new(""))?);
-        for name in parents(&self.name) {
-            ignores.push(IgnoreFile::load(&self.base.join(name), name)?);
-        }
+        let mut selection = self.selection()?;
         for target in parents(&self.target) {
             // With `to`, these parents may not exist locally. `base` stands in, as all directories are packed alike.
             let source = &self.base;
@@ -156,21 +146,74 @@ impl Tree {
             target: &self.target,
             metadata: &metadata,
         };
-        self.descend(&root, &self.name, &mut ignores, visit)
+        if !self.uses_gitignore {
+            return self.descend(&root, &self.name, Choice::Included, &mut selection, visit);
+        }
+        // Git has no empty directories, so a directory waits for its first file. A checkout then uploads the same.
+        let mut waiting: Vec<(PathBuf, PathBuf, Metadata)> = Vec::new();
+        let mut visit_filled = |entry: &Entry<'_>| {
+            waiting.retain(|it| entry.target.starts_with(&it.1));
+            if entry.metadata.is_dir() && entry.target != self.target {
+                let (source, target) = (entry.source.to_owned(), entry.target.to_owned());
+                waiting.push((source, target, entry.metadata.clone()));
+                return Ok(());
+            }
+            for (source, target, metadata) in &std::mem::take(&mut waiting) {
+                visit(&Entry {
+                    source,
+                    target,
+                    metadata,
+                })?;
+            }
+            visit(entry)
+        };
+        self.descend(
+            &root,
+            &self.name,
+            Choice::Included,
+            &mut selection,
+            &mut visit_filled,
+        )
+    }
+
+    /// Returns the ignore files that apply from outside the tree.
+    fn selection(&self) -> Result<Selection, String> {
+        let mut selection = Selection::default();
+        // Exclude Finder files only on macOS. On Linux, that would change the digests of existing uploads.
+        if cfg!(target_os = "macos") {
+            selection.add_default(IgnoreFile::finder());
+        }
+        // If the job explicitly names `node_modules`, `.venv` or a path in them, do not omit dependencies.
+        let names_dependencies = self
+            .name
+            .iter()
+            .any(|it| it == "node_modules" || it == ".venv");
+        if self.omits_dependencies && !names_dependencies {
+            selection.add_default(IgnoreFile::dependencies());
+        }
+        selection.enter(&self.base, Path::new(""))?;
+        for name in parents(&self.name) {
+            selection.enter(&self.base.join(name), name)?;
+        }
+        if self.uses_gitignore {
+            selection.use_git(&self.base, &self.source)?;
+        }
+        Ok(selection)
     }
 
     fn descend(
         &self,
         entry: &Entry<'_>,
         name: &Path,
-        ignores: &mut Vec<IgnoreFile>,
+        choice: Choice,
+        selection: &mut Selection,
         visit: &mut Visitor<'_>,
     ) -> Result<(), String> {
         if !entry.metadata.is_dir() {
             return visit(entry).map_err(at(entry.source));
         }
         let names = sorted_names(entry.source).map_err(at(entry.source))?;
-        ignores.push(IgnoreFile::load(entry.source, name)?);
+        selection.enter(entry.source, name)?;
         let (mut children, mut has_stale) = (Vec::new(), false);
         for child in names
             .iter()
@@ -183,15 +226,14 @@ impl Tree {
                 metadata => metadata.map_err(at(&source))?,
             };
             let name = name.join(child);
-            if self.excluded.contains(&target)
-                || ignore::is_excluded(ignores, &name, metadata.is_dir())
-            {
+            let choice = selection.choose(&source, &name, metadata.is_dir(), choice);
+            if self.excluded.contains(&target) || choice == Choice::Excluded {
                 continue;
             }
             if metadata.is_file() && bytecode::is_stale(&source) {
                 has_stale = true;
             } else {
-                children.push((name, source, target, metadata));
+                children.push((name, choice, source, target, metadata));
             }
         }
         // Omit a `__pycache__` with only stale bytecode, so that running the program locally keeps the digest.
@@ -199,7 +241,7 @@ impl Tree {
         if !is_only_cache && !entry.target.as_os_str().is_empty() {
             visit(entry).map_err(at(entry.source))?;
         }
-        for (name, source, target, metadata) in &children {
+        for (name, choice, source, target, metadata) in &children {
             // It may have been deleted while its siblings were packed.
             if metadata.is_symlink() || source.try_exists().map_err(at(source))? {
                 self.descend(
@@ -209,12 +251,13 @@ impl Tree {
                         metadata,
                     },
                     name,
-                    ignores,
+                    *choice,
+                    selection,
                     visit,
                 )?;
             }
         }
-        ignores.pop();
+        selection.leave();
         Ok(())
     }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod bundles;
 pub(crate) mod data;
 pub(crate) mod data_backups;
+pub(crate) mod data_links;
 pub(crate) mod data_move;
 pub(crate) mod restic_repository;
 pub(crate) mod task_files;

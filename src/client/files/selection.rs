@@ -1,0 +1,115 @@
+//! Combines the ignore files above an entry into the decision whether it is uploaded.
+
+use super::ignore::{self, IgnoreFile};
+use std::path::{Path, PathBuf};
+
+/// What the ignore files say about an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Choice {
+    Included,
+    Excluded,
+    /// A directory that Git ignores, from which `.auroraignore` brings something back.
+    Searched,
+}
+
+/// The ignore files of a directory and its parents, outermost first.
+#[derive(Default)]
+pub(super) struct Selection {
+    /// `.auroraignore` files and defaults, which take precedence over Git's.
+    own: Vec<IgnoreFile>,
+    /// `None` unless `.gitignore` files apply. They match local paths, because a source can be anywhere.
+    git: Option<Vec<IgnoreFile>>,
+    /// The source of the upload, as given and without symlinks.
+    source: PathBuf,
+    real_source: PathBuf,
+}
+
+impl Selection {
+    /// Makes `.gitignore` files apply to the upload of `source`, for a job file in the directory `base`.
+    pub(super) fn use_git(&mut self, base: &Path, source: &Path) -> Result<(), String> {
+        self.source = source.to_owned();
+        self.real_source = source.canonicalize().unwrap_or_default();
+        self.git = Some(git_files_above(base, &self.real_source)?.0);
+        Ok(())
+    }
+
+    /// Returns a path in the upload as Git sees it.
+    fn real(&self, source: &Path) -> PathBuf {
+        let below = source.strip_prefix(&self.source).into_iter().flatten();
+        self.real_source.iter().chain(below).collect()
+    }
+
+    pub(super) fn add_default(&mut self, file: IgnoreFile) {
+        self.own.push(file);
+    }
+
+    /// Adds the files of `directory`, which patterns know as `name`.
+    pub(super) fn enter(&mut self, directory: &Path, name: &Path) -> Result<(), String> {
+        self.own.push(IgnoreFile::load(directory, name)?);
+        let real = self.real(directory);
+        if let Some(files) = &mut self.git {
+            files.push(IgnoreFile::load_git(directory, &real)?);
+        }
+        Ok(())
+    }
+
+    pub(super) fn leave(&mut self) {
+        self.own.pop();
+        if let Some(files) = &mut self.git {
+            files.pop();
+        }
+    }
+
+    /// Decides on an entry of a directory, on which the decision was `parent`.
+    pub(super) fn choose(
+        &self,
+        source: &Path,
+        name: &Path,
+        is_directory: bool,
+        parent: Choice,
+    ) -> Choice {
+        match ignore::excludes(&self.own, name, is_directory) {
+            Some(true) => return Choice::Excluded,
+            Some(false) => return Choice::Included,
+            None => {}
+        }
+        let Some(files) = &self.git else {
+            return Choice::Included;
+        };
+        let is_ignored = parent == Choice::Searched
+            || ignore::excludes(files, &self.real(source), is_directory) == Some(true);
+        if !is_ignored {
+            Choice::Included
+        } else if is_directory && self.own.iter().any(|it| it.restores_below(name)) {
+            Choice::Searched
+        } else {
+            Choice::Excluded
+        }
+    }
+}
+
+/// Whether `.gitignore` files exclude a file, for a job file in the directory `base`.
+pub(super) fn is_in_gitignore(base: &Path, source: &Path) -> bool {
+    let real = source.canonicalize().unwrap_or_default();
+    git_files_above(base, &real).is_ok_and(|(_, is_ignored)| is_ignored)
+}
+
+/// Returns the `.gitignore` files above a path without symlinks, and whether they ignore it.
+fn git_files_above(base: &Path, path: &Path) -> Result<(Vec<IgnoreFile>, bool), String> {
+    let repository = path.ancestors().find(|it| it.join(".git").exists());
+    // An export has no `.git`.
+    let base = base.canonicalize().unwrap_or_default();
+    let top = repository.unwrap_or(&base);
+    let (mut files, mut is_ignored) = (Vec::new(), false);
+    let below_top = Vec::from_iter(path.ancestors().take_while(|it| it.starts_with(top)));
+    for pair in below_top.windows(2).rev() {
+        let (child, directory) = (pair[0], pair[1]);
+        files.push(IgnoreFile::load_git(directory, directory)?);
+        if ignore::excludes(&files, child, child.is_dir()) == Some(true) {
+            // These files say nothing about its contents, as those of a repository for the home directory do not.
+            files.clear();
+            is_ignored = true;
+        }
+    }
+    Ok((files, is_ignored))
+}

@@ -1,0 +1,174 @@
+//! Data at a path in the project's tree, and the warnings about files that are not kept.
+
+use crate::deploy::plans::{assert_has, run, started};
+use crate::images::image_jobs::write_jobs;
+use aurora_harness::world::{World, client_program, role, text, wait};
+use aurora_testkit::require_root;
+use std::fs;
+use std::process::Command;
+
+/// Adds a row at each start, and leaves it in the write-ahead log.
+const SERVER: &str = "import sqlite3, time
+db = sqlite3.connect('var/db.sqlite3', isolation_level=None)
+db.executescript('pragma journal_mode=wal; create table if not exists starts(at); insert into starts values(1)')
+print('starts:', db.execute('select count(*) from starts').fetchone()[0], flush=True)
+time.sleep(600)
+";
+const DATA: &str = "data=[Data('db', 'var/db.sqlite3'), Data('media', 'media')]";
+
+fn project(name: &str) -> World {
+    let world = started(name);
+    for (name, content) in [
+        ("server.py", SERVER),
+        ("var/.keep", ""),
+        ("media/.keep", ""),
+    ] {
+        let path = world.path("app").join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+    world
+}
+
+#[track_caller]
+fn deploy(world: &World, fields: &str, flag: &str) -> String {
+    let source = format!(
+        "edition = 2
+jobs = [Service(role='{}', name='web', files=Files('app', to='.'), command='exec /usr/bin/python3 server.py', {fields})]",
+        role()
+    );
+    run(
+        world,
+        &format!("deploy {flag} {}", write_jobs(world, &source)),
+        0,
+    )
+}
+
+/// Runs a script in the world's directory, with the client as `aurora`.
+#[track_caller]
+fn shell(world: &World, script: &str) -> String {
+    let script = format!(
+        "aurora() {{ '{}' \"$@\"; }}\n{script}",
+        client_program().display()
+    );
+    let mut command = Command::new("sh");
+    command.args(["-ec", &script]).current_dir(&world.dir);
+    let output = command
+        .env("AURORA_CONFIG_ROOT", &world.dir)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{script}: {}", text(&output));
+    text(&output)
+}
+
+fn await_starts(world: &World, count: u32) {
+    wait("the start", || {
+        text(&world.client(&["logs", "web"])).contains(&format!("starts: {count}"))
+    });
+}
+
+#[test]
+fn rows_and_uploads_in_the_tree_survive_a_kill_and_a_deploy() {
+    if !require_root() {
+        return;
+    }
+    let world = project("data-links");
+    fs::write(world.path("app/media/logo.png"), "local").unwrap();
+    let output = deploy(&world, DATA, "--yes");
+    assert_has(&output, &["data 'media' hides", ": media/logo.png."]);
+    assert!(!output.contains("outside a data directory"), "{output}");
+    await_starts(&world, 1);
+    let listing = shell(
+        &world,
+        "aurora exec web -- sh -c 'echo photo > media/a.jpg; ls media var'",
+    );
+    assert_eq!(listing, "media:\na.jpg\n\nvar:\ndb.sqlite3\n");
+    world.client(&["exec", "web", "--", "pkill", "-KILL", "python3"]);
+    await_starts(&world, 2);
+    // With a build, the uploads are a read-only layer below the sandbox.
+    let output = deploy(&world, &format!("{DATA}, build='touch built'"), "--yes");
+    assert!(!output.contains("outside a data directory"), "{output}");
+    await_starts(&world, 3);
+    assert_eq!(
+        shell(&world, "aurora run web -- cat media/a.jpg 2>/dev/null"),
+        "photo\n"
+    );
+    assert_eq!(shell(&world, "aurora exec web -- ls media"), "a.jpg\n");
+}
+
+#[test]
+fn files_in_the_tree_are_reported_and_the_manual_saves_them() {
+    if !require_root() {
+        return;
+    }
+    let world = project("unkept-files");
+    let output = deploy(&world, "build='touch built'", "--yes");
+    await_starts(&world, 1);
+    assert_has(
+        &output,
+        &["Warning: ", "the SQLite database var/db.sqlite3"],
+    );
+    let create =
+        "for it in media/2027 thumbnails cache logs; do mkdir -p $it; echo photo > $it/a.jpg; done";
+    shell(&world, &format!("aurora exec web -- sh -c '{create}'"));
+    let fields = format!("{DATA}, disposable='thumbnails'");
+    let mut plan = String::new();
+    wait("the plan's warning", || {
+        plan = deploy(&world, &fields, "--dry-run");
+        plan.contains("var/db.sqlite3, files in media outside")
+    });
+    assert_has(
+        &plan,
+        &["Data('db', 'var/db.sqlite3'), Data('media', 'media')"],
+    );
+    deploy(&world, &fields, "--yes");
+
+    let task = plan
+        .split("--task ")
+        .nth(1)
+        .unwrap()
+        .split(' ')
+        .next()
+        .unwrap();
+    let manual = include_str!("../../../packaging/manual/data.md");
+    let steps = manual.split("data_links.rs -->\n```sh\n").nth(1).unwrap();
+    let steps = steps.split("```").next().unwrap().replace("TASK", task);
+    let copy = steps.lines().find(|it| it.contains("task cp")).unwrap();
+    let both = ["var/db.sqlite3", "var/db.sqlite3-wal"].map(|it| copy.replace("db.sqlite3", it));
+    shell(&world, &steps.replace(copy, &both.join("\n")));
+    await_starts(&world, 2);
+    let of_media = steps
+        .replace("db.sqlite3", "media/.")
+        .replace("[db]", "[media]");
+    shell(&world, &of_media.replace("saved", "photos"));
+    assert_eq!(
+        shell(&world, "aurora exec web -- cat media/2027/a.jpg"),
+        "photo\n"
+    );
+}
+
+#[test]
+fn ignored_database_is_named_unless_gitignore_omits_it() {
+    let world = project("ignored-database");
+    fs::write(world.path("app/.gitignore"), "local.db").unwrap();
+    for name in ["app/local.db", "app/reference.db"] {
+        fs::write(world.path(name), "SQLite format 3\0").unwrap();
+    }
+    let plan = |files: &str| {
+        let job = format!(
+            "Service(role='{}', name='web', files={files}, command='true')",
+            role()
+        );
+        let file = write_jobs(&world, &format!("jobs = [{job}]"));
+        run(&world, &format!("deploy --dry-run --list-files {file}"), 0)
+    };
+    assert_has(
+        &plan("'app'"),
+        &["databases that Git ignores: app/local.db. "],
+    );
+    let output = plan("Files('app', gitignore=True)");
+    assert!(
+        !output.contains("local.db") && output.contains("reference.db"),
+        "{output}"
+    );
+}
