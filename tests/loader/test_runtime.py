@@ -143,7 +143,7 @@ class Syntax(LoaderTest):
             ("Job.notify.url", "must start with https://", "notify=Notify('chat.example')"),
             ("Job.files[0]", "one of Files, Secret", "files=[Data('app')]"),
             ("Job.env[A]", "one of String, Secret", "env={'A': None}"),
-            ("Files", "4 positional arguments", "files=[Files('a', 'b', True, 'c')]"),
+            ("Files", "5 positional arguments", "files=[Files('a', 'b', True, True, 'c')]"),
             ("Data.name", "by position and by name", "data=[Data('a', name='b')]"),
         ]:
             self.refused("type", field, words, job=fields)

@@ -13,14 +13,14 @@ fn problem_of_a_service_on_one_host_is_frozen() {
 
 #[test]
 fn data_links_and_disposable_paths_need_the_level() {
-    let with_link = super::level_6::add_task(|it| {
+    let with_link = level_6::add_task(|it| {
         it.data = vec![aurora_model::DataDirectory::new(
             "db".into(),
             Some("a.db".into()),
             None,
         )];
     });
-    let with_path = super::level_6::add_task(|it| it.disposable = vec!["a".into()]);
+    let with_path = level_6::add_task(|it| it.disposable = vec!["a".into()]);
     for op in [with_link, with_path] {
         assert_eq!(required_level(&[op]), 8);
     }
