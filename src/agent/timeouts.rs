@@ -88,6 +88,8 @@ pub(crate) const DISK_SCAN_PAUSE_MAX: Duration = Duration::from_secs(1);
 pub(crate) const CPU_SAMPLE_PERIOD_MIN: Duration = Duration::from_secs(1);
 /// Lifetime of an idle task's sample, unless the scheduler requests a report. Keeps an idle host cheap.
 pub(crate) const IDLE_SAMPLE_AGE_MAX: Duration = Duration::from_secs(170);
+/// For this long, the cached copy of an upload is not verified again.
+pub(crate) const FRESH_DOWNLOAD: Duration = Duration::from_secs(60);
 /// A new task is not searched for a database at once, which would slow down the start of many.
 pub(crate) const FIRST_DATABASE_SEARCH: Duration = Duration::from_secs(10);
 /// Minimum time between searches of one task. They happen only when a report is sent anyway.

@@ -11,6 +11,7 @@
 use super::error::Cause;
 use super::extract::Guard;
 use crate::timeouts;
+use aurora_base::clock::{self, Instant};
 use aurora_base::missing::MissingOk;
 use aurora_base::sync::Mutex;
 use aurora_executor::confined::remove_tree;
@@ -22,6 +23,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Condvar, PoisonError};
+use std::time::SystemTime;
 
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 const STICKY: u32 = 0o1000;
@@ -51,6 +53,8 @@ struct Entry {
     /// The file size, or the space reserved while it is being fetched.
     bytes: u64,
     is_complete: bool,
+    /// When it became complete, and its modification time then.
+    completed: Option<(Instant, SystemTime)>,
     readers: u32,
     /// Logical time of the last use.
     used_at: u64,
@@ -171,6 +175,7 @@ impl Cache {
                         path: path.clone(),
                         bytes: 0,
                         is_complete: false,
+                        completed: None,
                         readers: 0,
                         used_at: now,
                         jobs: BTreeSet::new(),
@@ -313,6 +318,7 @@ impl<'a> PendingEntry<'a> {
         let entry = state.entries.get_mut(&self.key);
         let entry = entry.ok_or_else(|| io::Error::other("the cache entry is missing"))?;
         let file = File::open(&entry.path)?;
+        entry.completed = Some((clock::now(), file.metadata()?.modified()?));
         entry.is_complete = true;
         entry.readers = 1;
         self.is_finished = true;
@@ -344,6 +350,16 @@ pub(super) struct Lease<'a> {
 }
 
 impl Lease<'_> {
+    /// Whether the file has just been fetched, and not been changed since.
+    pub(super) fn is_fresh(&self) -> bool {
+        let modified = self.file.metadata().and_then(|it| it.modified()).ok();
+        let state = self.cache.state.lock();
+        let completed = state.entries.get(&self.key).and_then(|it| it.completed);
+        completed.is_some_and(|(at, then)| {
+            clock::now().since(at) < timeouts::FRESH_DOWNLOAD && modified == Some(then)
+        })
+    }
+
     /// Removes a corrupt file, unless it has other readers, in which case the last one does.
     pub(super) fn discard(self) {
         let (cache, key) = (self.cache, self.key.clone());

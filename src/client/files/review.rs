@@ -110,6 +110,9 @@ impl Contents {
             let node = if entry.header().entry_type().is_file() {
                 head.clear();
                 entry.take(HEAD_BYTES).read_to_end(&mut head)?;
+                // Decoding a binary file is slow. The header of a database ends with its first NUL.
+                let nul = head.iter().position(|it| *it == 0);
+                head.truncate(nul.map_or(head.len(), |at| at + 1));
                 let is_executable = entry.header().mode()? & 0o100 != 0;
                 contents.examine(tree, &path, &String::from_utf8_lossy(&head), is_executable);
                 Node::File { size: entry.size() }
