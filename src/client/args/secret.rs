@@ -46,13 +46,16 @@ pub(crate) struct SecretSet {
 #[argh(
     subcommand,
     name = "import",
-    example = "aurora secret import .env",
+    example = "aurora secret import --prefix shop- .env.production",
     example = "aurora secret import shop-staging/staging staging.env"
 )]
 pub(crate) struct SecretImport {
     /// the scope, as [CLUSTER/]ROLE/ENV (default: your role), and the file (default: stdin)
     #[argh(positional, arg_name = "scope file")]
     pub words: Vec<String>,
+    /// start each name with this text, to keep it apart from those of other applications
+    #[argh(option, arg_name = "text")]
+    pub prefix: Option<String>,
     /// also change the secrets that jobs use
     #[argh(switch)]
     pub replace: bool,

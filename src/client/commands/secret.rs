@@ -174,10 +174,7 @@ fn import(session: &mut Session<'_, '_>, args: &SecretImport) -> Outcome {
             "Cannot import {place}: {reason}\nNothing was changed."
         ))
     };
-    let file = secret_input::read_env_file(path).map_err(|reason| invalid(&reason))?;
-    if file.variables.is_empty() {
-        return Err(invalid("it has no line of the form NAME=VALUE"));
-    }
+    let file = read_variables(path, args.prefix.as_deref()).map_err(|reason| invalid(&reason))?;
     let (cluster, scope) = parse_scope(session, scope, args.environment.as_deref())?;
     warn_if_unencrypted(session, &cluster)?;
     if !args.replace {
@@ -186,7 +183,7 @@ fn import(session: &mut Session<'_, '_>, args: &SecretImport) -> Outcome {
         if !taken.is_empty() {
             return Err(invalid(&format!(
                 "jobs already use {}; \"aurora secret list\" shows them. Pass --replace to change their values, or \
-                 use other names for another project.",
+                 --prefix NAME- for another project.",
                 taken.join(", ")
             )));
         }
@@ -205,6 +202,24 @@ fn import(session: &mut Session<'_, '_>, args: &SecretImport) -> Outcome {
         session.ctx.report("secrets", stored.clone());
     }
     Ok(Exit::Ok)
+}
+
+/// Reads a `.env` file, and gives each variable the name of its secret.
+fn read_variables(path: &str, prefix: Option<&str>) -> Result<aurora_env_file::EnvFile, String> {
+    let mut file = secret_input::read_env_file(path)?;
+    if file.variables.is_empty() {
+        return Err("it has no line of the form NAME=VALUE".to_owned());
+    }
+    for variable in &mut file.variables {
+        variable.name.insert_str(0, prefix.unwrap_or_default());
+        if !is_identifier(&variable.name) {
+            return Err(
+                "with --prefix, each name must be at most 255 letters, digits, '_', '-' and '.'"
+                    .to_owned(),
+            );
+        }
+    }
+    Ok(file)
 }
 
 /// Returns the names of the variables that would change a secret that a job uses.

@@ -15,6 +15,7 @@ pub(crate) mod pin;
 pub(crate) mod render;
 pub(crate) mod request;
 pub(crate) mod saved;
+pub(crate) mod secrets;
 pub(crate) mod settings;
 pub(crate) mod step;
 pub(crate) mod support;

@@ -15,7 +15,7 @@ use crate::key::ClusterJob;
 use crate::plan::application::Leftover;
 use crate::plan::cron_job;
 use crate::plan::step::{Action, Kind, Step};
-use crate::plan::{application, data, fit, image_users, load, render, settings, uploads};
+use crate::plan::{application, data, fit, image_users, load, render, secrets, settings, uploads};
 use crate::render::layout::Color;
 use crate::session::Session;
 use crate::timeouts;
@@ -258,6 +258,7 @@ fn plan_all(
     }
     data::plan(session, &file.application, leftovers.as_deref(), &mut steps);
     image_users::plan(session, &mut steps);
+    secrets::plan(session, &file.application, &mut steps);
     Ok((steps, leftovers.unwrap_or_default()))
 }
 
