@@ -120,8 +120,8 @@ def repeated_deploy_changes_nothing(cluster):
 def deploy_fails_no_request(cluster):
     edit(cluster, SHORTEN_WATCH)
     database = set(cluster.tasks("db", "RUNNING"))
-    # The default workers close every connection. With threads, the following steps have real keep-alive.
-    edit(cluster, "sed -i 's/gunicorn --chdir/gunicorn --threads 4 --keep-alive 60 --chdir/' shop.aurora")
+    # By default, an idle connection is closed after 2 seconds. The following steps need real keep-alive.
+    edit(cluster, "sed -i 's/--threads 8/& --keep-alive 60/' shop.aurora")
     with load(cluster):
         shop(cluster, "aurora deploy shop.aurora web")
     edit(cluster, documented(PAGE, "sed -i").splitlines()[0])
