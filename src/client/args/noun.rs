@@ -71,7 +71,7 @@ pub(crate) enum Noun {
     subcommand,
     name = "init",
     example = "aurora init",
-    note = "Also adds .env, .venv and node_modules to .auroraignore."
+    note = "Also adds env files and local databases to .auroraignore."
 )]
 pub(crate) struct Init {}
 

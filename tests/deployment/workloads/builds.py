@@ -68,7 +68,8 @@ def uv_runs_a_packaged_project(cluster):
 
 def django_serves_its_collected_files(cluster):
     project = Project(cluster, "django")
-    project.run("echo SECRET_KEY=$(openssl rand -hex 32) > .env; aurora secret import .env")
+    project.run("echo SECRET_KEY=$(openssl rand -hex 32) > .env.production")
+    project.run("aurora secret import --prefix django- .env.production")
     project.deploy()
     [url] = project.replies()
     project.expect("hello", url)

@@ -1,6 +1,6 @@
-//! Short names, the default job file, `aurora init` and `aurora secret import`.
+//! Short names, the default job file and `aurora secret import`.
 
-use super::plans::{assert_has, deploy, key, read};
+use super::plans::{assert_has, deploy, key};
 use aurora_harness::world::{AURORA, World, role, text};
 use std::fs;
 use std::process::Command;
@@ -21,7 +21,7 @@ class Veto(CommandHook):
 hooks = [Veto]
 ";
 
-fn scheduler(name: &str) -> World {
+pub(super) fn scheduler(name: &str) -> World {
     let mut world = World::new(name);
     world.start_scheduler();
     world.wait_for_leader();
@@ -30,7 +30,7 @@ fn scheduler(name: &str) -> World {
 
 /// Runs `aurora LINE` in a shell in the world's directory, checks the exit status, and returns both outputs.
 #[track_caller]
-fn run(world: &World, line: &str, status: i32) -> String {
+pub(super) fn run(world: &World, line: &str, status: i32) -> String {
     let mut command = Command::new("sh");
     command
         .args(["-c", &format!("\"$0\" {line}"), AURORA])
@@ -233,135 +233,6 @@ fn secrets_are_imported_into_the_default_scope() {
 }
 
 #[test]
-fn init_writes_a_valid_file_and_overwrites_nothing() {
-    let world = World::new("init");
-    for (name, text) in [
-        (
-            "Procfile",
-            "\u{feff}web: gunicorn 'app:make()'\r\n# note\r\nrelease: python migrate.py\r\n",
-        ),
-        ("requirements.txt", "-r base.txt\n"),
-        ("base.txt", "gunicorn\n"),
-        ("package.json", r#"{"dependencies": {"a": "1"}}"#),
-        (".env", "TOKEN=hush\nPORT=3000\n"),
-        (".auroraignore", "own"),
-    ] {
-        fs::write(world.path(name), text).unwrap();
-    }
-    let file = run(&world, "init && cat *.aurora", 0);
-    assert_has(
-        &file,
-        &[
-            "inputs=['requirements.txt', 'base.txt']),\n    Build('npm install'),",
-            "Cannot check whether the job names and ports are free",
-            "Secret('TOKEN')",
-            "[\n  app(name='release', command",
-        ],
-    );
-    assert!(!file.contains("hush") && !file.contains("'PORT'"), "{file}");
-    assert_has(
-        &read(&world, ".auroraignore"),
-        &[".aurora\nown", ".env\n", "\n.venv\n", "\nnode_modules\n"],
-    );
-    assert_has(&run(&world, "init", 4), &["already exists"]);
-    assert_has(
-        &run(&world, "job inspect shop/test/web *.aurora", 0),
-        &["app:make()"],
-    );
-}
-
-/// Runs `aurora init` in a new directory with these files. Returns its output and the job file.
-fn init(world: &World, directory: &str, files: &[(&str, &str)]) -> String {
-    let directory = world.path(directory);
-    for (name, text) in files {
-        fs::create_dir_all(directory.join(name).parent().unwrap()).unwrap();
-        fs::write(directory.join(name), text).unwrap();
-    }
-    let mut command = Command::new("sh");
-    command.args(["-c", "\"$0\" init && cat *.aurora", AURORA]);
-    command
-        .env("AURORA_CONFIG_ROOT", &world.dir)
-        .env("HOME", &world.dir)
-        .env("LOGNAME", role());
-    text(&command.current_dir(directory).output().unwrap())
-}
-
-#[test]
-fn init_infers_the_build() {
-    let world = World::new("init-builds");
-    let package = ("package.json", r#"{"scripts": {"build": "tsc"}}"#);
-    let lock = ("package-lock.json", r#"{"packages": {"": {}, "a": {}}}"#);
-    let member = |text| ("a/package.json", text);
-    let cases: &[(&[(&str, &str)], &str)] = &[
-        (
-            &[package, lock, member("{}"), (".npmrc", "")],
-            "'package.json', 'a/package.json', '.npmrc']",
-        ),
-        (
-            &[package, lock, member(r#"{"scripts": {"prepare": "tsc"}}"#)],
-            "Build('npm ci'),",
-        ),
-        (
-            &[
-                package,
-                lock,
-                member(r#"{"dependencies": {"b": "file:b.tgz"}}"#),
-            ],
-            "Build('npm ci'),",
-        ),
-        (
-            &[package, ("pnpm-lock.yaml", "")],
-            "Build('pnpm run build')",
-        ),
-        (
-            &[package, ("yarn.lock", "")],
-            "yarn install --frozen-lockfile",
-        ),
-        (
-            &[package, ("yarn.lock", "__metadata:")],
-            "yarn install --immutable",
-        ),
-        (&[("requirements.txt", "-e .")], "-r requirements.txt'),"),
-        (
-            &[("uv.lock", ""), ("requirements.txt", "")],
-            "uv sync --locked",
-        ),
-        (&[("uv.lock", ""), ("manage.py", "")], "No STATIC_ROOT"),
-        (
-            &[("Gemfile", "gem 'puma'"), ("config.ru", "")],
-            "bundle exec puma",
-        ),
-        (&[("composer.json", "{}"), package], "composer install"),
-        (
-            &[
-                ("go.mod", "module a.test/shop/v2"),
-                ("main.go", "\nfunc main()"),
-            ],
-            "command='bin/shop'",
-        ),
-        (&[("pom.xml", "")], "does not use pom.xml"),
-    ];
-    for (index, (files, expected)) in cases.iter().enumerate() {
-        assert_has(&init(&world, &format!("case{index}"), files), &[expected]);
-    }
-}
-
-#[test]
-fn init_avoids_deployed_names() {
-    let world = scheduler("init-names");
-    let file =
-        "application = 'shop'\njobs = [Job(name='web', cron_schedule='0 3 1 1 *', command='true')]";
-    fs::write(world.path("first.aurora"), file).unwrap();
-    run(&world, "deploy", 0);
-    let files = [("Procfile", "web: true")];
-    assert_has(&init(&world, "blog", &files), &["name='blog-web'"]);
-    assert_has(
-        &init(&world, "shop", &files),
-        &["application = 'shop-2'", "name='shop-2-web'"],
-    );
-}
-
-#[test]
 fn second_project_does_not_replace_the_first() {
     let world = scheduler("two-projects");
     for project in ["shop", "blog"] {
@@ -396,4 +267,39 @@ fn second_project_does_not_replace_the_first() {
     run(&world, "secret import --replace < blog/.env", 0);
     run(&world, "deploy --adopt blog/app.aurora", 0);
     run(&world, "remove --yes blog/app.aurora", 0);
+}
+
+#[test]
+fn plan_warns_about_a_secret_of_another_application() {
+    let world = scheduler("foreign-secret");
+    let plan = |application: &str, job: &str, value: &str| {
+        let file = format!(
+            "application = '{application}'
+jobs = [Job(name='{job}', cron_schedule='0 3 1 1 *', command='true', env={{'URL': {value}}})]"
+        );
+        fs::write(world.path("app.aurora"), file).unwrap();
+        run(&world, "deploy", 0)
+    };
+    fs::write(world.path("values"), "URL=1").unwrap();
+    run(&world, "secret import values", 0);
+    let imported = run(&world, "secret import --prefix blog- values", 0);
+    assert_has(&imported, &["/blog-URL is now at version 1"]);
+    assert_has(
+        &run(&world, "secret import --prefix a/ values", 6),
+        &["--prefix"],
+    );
+
+    let warning = "only the application 'shop' has used so far: URL.";
+    // The first use, another job of the same application, and a secret of its own.
+    for (application, job, value) in [
+        ("shop", "report", "Secret('URL')"),
+        ("shop", "renamed", "Secret('URL')"),
+        ("blog", "feed", "Secret('blog-URL')"),
+    ] {
+        let output = plan(application, job, value);
+        assert!(!output.contains("only the application"), "{output}");
+    }
+    assert_has(&plan("blog", "feed", "'a{{secret[URL]}}'"), &[warning]);
+    let repeated = plan("blog", "feed", "Secret('URL')");
+    assert!(!repeated.contains(warning), "{repeated}");
 }

@@ -7,6 +7,7 @@ pub(crate) mod builds;
 pub(crate) mod command_line;
 pub(crate) mod cron;
 pub(crate) mod examples;
+pub(crate) mod init;
 pub(crate) mod job_files;
 pub(crate) mod job_versions;
 pub(crate) mod per_host;

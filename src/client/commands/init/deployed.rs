@@ -15,7 +15,7 @@ const FIRST_PORT: i32 = 8000;
 /// A job of the starter file.
 pub(super) struct Job {
     pub name: String,
-    pub command: String,
+    pub command: Option<String>,
     pub is_service: bool,
     pub port: Option<i32>,
 }
@@ -80,7 +80,10 @@ impl Deployed {
     }
 
     pub(super) fn free_jobs(mut self, application: &str, project: &mut Project) -> Vec<Job> {
-        let has_conflict = project.processes.iter().any(|it| self.jobs.contains(&it.0));
+        let has_conflict = project
+            .processes
+            .iter()
+            .any(|it| self.jobs.contains(&it.name));
         let mut prefix = String::new();
         if has_conflict {
             prefix = format!("{application}-");
@@ -90,12 +93,12 @@ impl Deployed {
         }
         let mut ports = (FIRST_PORT..).filter(|it| !self.ports.contains(it));
         let mut jobs = Vec::new();
-        for (process, command) in project.processes.clone() {
-            let name = free_name(&format!("{prefix}{process}"), &self.jobs);
-            let is_service = process != "release";
+        for process in project.processes.clone() {
+            let name = free_name(&format!("{prefix}{}", process.name), &self.jobs);
+            let command = process.command.as_deref().unwrap_or_default();
             let listens =
-                process == "web" || command.contains("$PORT") || command.contains("${PORT");
-            let port = if is_service && listens {
+                process.name == "web" || command.contains("$PORT") || command.contains("${PORT");
+            let port = if process.is_service && listens {
                 ports.next()
             } else {
                 None
@@ -103,8 +106,8 @@ impl Deployed {
             self.jobs.push(name.clone());
             jobs.push(Job {
                 name,
-                command,
-                is_service,
+                command: process.command,
+                is_service: process.is_service,
                 port,
             });
         }

@@ -1,6 +1,9 @@
-//! Node.js projects: npm, pnpm and Yarn.
+//! Node.js projects: npm, pnpm and Yarn, with Prisma and the common frameworks.
 
-use super::project::{Project, Stage, mentions, read};
+use super::npm;
+use super::project::{Project, Stage};
+use super::tree::{capture, mentions, read, regex, text};
+use super::version::{Pin, Runtime};
 use crate::args::default_file::is_file;
 use serde_json::Value;
 use std::path::Path;
@@ -12,110 +15,212 @@ const LOCK_FILES: [(&str, &str); 4] = [
     ("yarn", "yarn.lock"),
     ("pnpm", "pnpm-lock.yaml"),
 ];
-/// The scripts that `npm ci` runs.
-const LIFECYCLE: &str =
-    "preinstall install postinstall prepublish preprepare prepare postprepare dependencies";
 /// Puts the pinned package manager in `PATH`, for scripts and tasks.
 const ENABLE: &str =
     "mkdir -p node_modules/.bin && corepack enable --install-directory node_modules/.bin";
+const NODE: Runtime<'_> = Runtime {
+    name: "Node.js",
+    program: "node",
+    prefix: "v",
+};
+/// The `start` scripts that run a development server.
+const DEVELOPMENT_SERVER: &str = r"^(astro dev|react-scripts start|vite( dev| serve| --.*)?$)";
+/// Where the server of a static site is installed, apart from the project's packages.
+const STATIC_SERVER: &str = ".static-server";
 
-/// Adds the build, and returns the likely command of the server.
-pub(super) fn add(project: &mut Project) -> Result<Option<String>, String> {
+const PRISMA_SCHEMA: &str = "prisma/schema.prisma";
+
+/// The project's `package.json`.
+pub(super) struct Package {
+    json: Value,
+    manager: &'static str,
+}
+
+/// Adds the build, and returns the package.
+pub(super) fn add_build(project: &mut Project) -> Result<Option<Package>, String> {
     let Some(text) = read("package.json")? else {
         return Ok(None);
     };
-    let package: Value =
+    let json: Value =
         serde_json::from_str(&text).map_err(|error| format!("package.json: {error}"))?;
-    let manager = add_install(
-        project,
-        package["packageManager"].as_str().unwrap_or_default(),
-    );
-    if package["scripts"]["build"].is_string() {
+    project.has_node = true;
+    add_version_check(project, &json);
+    let manager = add_install(project, &json);
+    let package = Package { json, manager };
+    // Since version 7, no install script generates the client.
+    if package.has_prisma() {
+        project.step(Stage::Script, &package.program("prisma generate"));
+    }
+    if package.script("build").is_some() {
         project.step(Stage::Script, &format!("{manager} run build"));
-    } else if !package["workspaces"].is_null() || is_file("pnpm-workspace.yaml") {
+    } else if !package.json["workspaces"].is_null() || is_file("pnpm-workspace.yaml") {
         project.note(
             "package.json has no build script: add a step for each workspace that needs one.",
         );
     }
-    if package["dependencies"]["next"].is_string() {
-        project.ignored.push("/.next");
-    }
     if is_file(".npmrc") {
-        project.note(
-            "The build reads .npmrc, which is uploaded: pass tokens as a Secret in the step's env.",
-        );
+        project.note("The build reads .npmrc, so keep tokens out of it: pass them as a Secret in the step's env.");
     }
-    if package["scripts"]["start"].is_string() {
-        return Ok(Some(format!("{manager} start")));
-    }
-    // With Plug'n'Play, only Yarn can locate the dependencies.
-    let node = if manager == "yarn" {
-        "yarn node"
-    } else {
-        "node"
-    };
-    let main = ["server.js", "index.js", "app.js"]
-        .into_iter()
-        .find(|it| is_file(it));
-    Ok(main.map(|it| format!("{node} {it}")))
+    Ok(Some(package))
 }
 
-/// Adds the step that installs the dependencies, and returns the package manager.
-fn add_install(project: &mut Project, declared: &str) -> &'static str {
+fn add_version_check(project: &mut Project, json: &Value) {
+    let engine = json["engines"]["node"].as_str().unwrap_or_default();
+    match Pin::first(&[
+        (".nvmrc", &text(".nvmrc")),
+        (".node-version", &text(".node-version")),
+        ("package.json", engine),
+    ]) {
+        Some(pin) => pin.require(&NODE, project),
+        None if is_file(".nvmrc") => {
+            project.note(".nvmrc has no version number, so check the hosts' Node.js yourself.");
+        }
+        None => {}
+    }
+}
+
+/// Adds the steps that install the dependencies, and returns the package manager.
+fn add_install(project: &mut Project, json: &Value) -> &'static str {
+    let declared = json["packageManager"].as_str().unwrap_or_default();
     let pinned = LOCK_FILES.into_iter().find(|it| declared.starts_with(it.0));
     let mut locks = LOCK_FILES.into_iter().filter(|it| is_file(it.1));
     let lock = locks.find(|it| pinned.is_none_or(|pinned| pinned.0 == it.0));
     let manager = pinned.or(lock).map_or("npm", |it| it.0);
-    let (arguments, inputs) = match lock {
-        None => ("install", None),
-        Some(("npm", file)) => ("ci", npm_inputs(file)),
-        Some(("yarn", file)) if mentions(file, "__metadata:") => ("install --immutable", None),
-        Some(_) => ("install --frozen-lockfile", None),
+    let arguments = match lock {
+        None => "install",
+        Some(("yarn", file)) if mentions(file, "__metadata:") => "install --immutable",
+        Some(_) => "install --frozen-lockfile",
     };
-    let stage = inputs.map_or(Stage::Install, Stage::InstallFrom);
-    if pinned.is_some() && manager != "npm" {
-        project.tools.push("corepack");
-        project.step(
-            stage,
-            &format!("corepack {manager} {arguments} && {ENABLE} {manager}"),
-        );
+    if manager == "npm" {
+        project.tool(manager);
+        npm::add(project, json, lock.map(|it| it.1));
+    } else if pinned.is_some() {
+        project.tool("corepack");
+        let install = format!("corepack {manager} {arguments} && {ENABLE} {manager}");
+        project.step(Stage::Install, &install);
     } else {
-        project.tools.push(manager);
-        project.step(stage, &format!("{manager} {arguments}"));
+        project.tool(manager);
+        project.step(Stage::Install, &format!("{manager} {arguments}"));
     }
     manager
 }
 
-/// Returns the files that `npm ci` reads, or `None` if it may read others.
-fn npm_inputs(lock_file: &str) -> Option<Vec<String>> {
-    let parse = |file: &str| serde_json::from_slice::<Value>(&std::fs::read(file).ok()?).ok();
-    let mut inputs = vec![lock_file.to_owned()];
-    for (directory, locked) in parse(lock_file)?["packages"].as_object()? {
-        // A dependency's script may read the project, as Prisma's does. Optional ones are native add-ons.
-        if locked["hasInstallScript"] == true && locked["optional"] != true {
-            return None;
+impl Package {
+    /// Adds the migration and the server, unless the project has them.
+    pub(super) fn add_processes(&self, project: &mut Project) {
+        let migration = ["db:migrate", "migrate"]
+            .into_iter()
+            .find(|it| self.script(it).is_some());
+        if self.has_prisma() {
+            self.add_prisma(project);
+        } else if let Some(script) = migration {
+            project.migrate(&format!("{} run {script}", self.manager));
         }
-        if directory.contains("node_modules/") {
-            continue;
+        if !project.needs_server() {
+            return;
         }
-        let file = Path::new(directory)
-            .join("package.json")
-            .to_str()?
-            .to_owned();
-        let package = parse(&file)?;
-        let has_script = LIFECYCLE
-            .split(' ')
-            .any(|it| package["scripts"][it].is_string());
-        // npm links a workspace's programs only if they exist.
-        let has_programs = !directory.is_empty() && !locked["bin"].is_null();
-        let is_add_on = Path::new(directory).join("binding.gyp").exists();
-        if has_script || has_programs || is_add_on || directory.starts_with("..") {
-            return None;
+        if let Some(command) = self.server() {
+            project.serve(&command);
+        } else if let Some(site) = self.static_site() {
+            let install = format!("npm install --prefix {STATIC_SERVER} sirv-cli@3");
+            project.step(Stage::InstallFrom(Vec::new()), &install);
+            // Browsers must revalidate a page, because the next build removes the scripts that it names.
+            project.serve(&format!(
+                "{STATIC_SERVER}/node_modules/.bin/sirv {site} --host 0.0.0.0 --port $PORT --etag --maxage 0"
+            ));
+        } else if self.has("@sveltejs/kit") {
+            project.note("SvelteKit needs @sveltejs/adapter-node, whose command is 'node build'.");
         }
-        inputs.push(file);
     }
-    inputs.extend(is_file(".npmrc").then(|| ".npmrc".to_owned()));
-    // Settings such as `cafile` name further files.
-    let has_paths = mentions(".npmrc", "file") || inputs.iter().any(|it| mentions(it, "\"file:"));
-    (!has_paths && !Path::new("patches").exists()).then_some(inputs)
+
+    fn add_prisma(&self, project: &mut Project) {
+        let schema = text(PRISMA_SCHEMA);
+        // Up to version 6, the schema has the URL, and a path in it is relative to the schema.
+        if regex(r"(?m)^\s*url\s*=").is_match(&schema) {
+            project.sqlite_url_base = "prisma";
+        }
+        let is_sqlite = regex(r#"provider\s*=\s*"sqlite""#).is_match(&schema);
+        if is_sqlite && !schema.contains("\"file:") && !project.env.contains_key("DATABASE_URL") {
+            project.set("DATABASE_URL", "file:./production.db");
+            project.has_database_server = false;
+        }
+        if Path::new("prisma/migrations").is_dir() {
+            project.migrate(&self.program("prisma migrate deploy"));
+        } else if is_sqlite {
+            project.migrate(&self.program("prisma db push"));
+        }
+    }
+
+    fn server(&self) -> Option<String> {
+        let manager = self.manager;
+        // Nest's `start` compiles the project again.
+        if self.script("start:prod").is_some() {
+            return Some(format!("{manager} run start:prod"));
+        }
+        let start = self.script("start");
+        if start.is_some_and(|it| !regex(DEVELOPMENT_SERVER).is_match(it)) {
+            return Some(format!("{manager} start"));
+        }
+        let main = if self.has("nuxt") && !self.builds_with("generate") {
+            ".output/server/index.mjs"
+        } else if self.has("@sveltejs/adapter-node") {
+            "build"
+        } else if self.has("@astrojs/node") {
+            let node = self.program("node dist/server/entry.mjs");
+            return Some(format!("HOST=0.0.0.0 {node}"));
+        } else {
+            let files = ["server.js", "index.js", "app.js"];
+            // A bundler's entry point may have one of these names too.
+            let is_server = |it: &&str| is_file(it) && !mentions("index.html", it);
+            files.into_iter().find(is_server)?
+        };
+        Some(self.program(&format!("node {main}")))
+    }
+
+    /// Returns the output directory of a static site, with the option that sends all routes to its one page.
+    fn static_site(&self) -> Option<String> {
+        if self.has("nuxt") {
+            Some(".output/public".to_owned())
+        } else if self.has("@sveltejs/adapter-static") {
+            Some("build".to_owned())
+        } else if self.builds_with("astro build") {
+            Some("dist".to_owned())
+        } else if self.builds_with("react-scripts build") {
+            Some("build --single".to_owned())
+        } else if self.builds_with("vite build") && is_file("index.html") {
+            let config = ["js", "mjs", "mts", "ts"].map(|it| text(&format!("vite.config.{it}")));
+            let output = capture(r#"outDir:\s*["']((\./)?\w[\w./-]*)["']"#, &config.concat());
+            Some(format!("{} --single", output.as_deref().unwrap_or("dist")))
+        } else {
+            None
+        }
+    }
+
+    /// With Plug'n'Play, only Yarn can locate the dependencies.
+    fn program(&self, command: &str) -> String {
+        if self.manager == "yarn" {
+            format!("yarn {command}")
+        } else {
+            command.to_owned()
+        }
+    }
+
+    fn script(&self, name: &str) -> Option<&str> {
+        self.json["scripts"][name].as_str()
+    }
+
+    fn builds_with(&self, command: &str) -> bool {
+        self.script("build").is_some_and(|it| it.contains(command))
+    }
+
+    fn has(&self, dependency: &str) -> bool {
+        let sections = ["dependencies", "devDependencies"];
+        sections
+            .iter()
+            .any(|it| self.json[it][dependency].is_string())
+    }
+
+    fn has_prisma(&self) -> bool {
+        self.has("prisma") && is_file(PRISMA_SCHEMA)
+    }
 }

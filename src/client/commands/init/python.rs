@@ -1,77 +1,225 @@
-//! Python projects: pip, uv and Django.
+//! Python projects: pip, uv and Poetry, with Django, Flask and FastAPI.
 
-use super::project::{Project, Stage, capture, entries, mentions, read};
+use super::project::{Project, Stage};
+use super::tree::{capture, entries, mentions, read, regex, text};
+use super::version::{Pin, Runtime};
 use crate::args::default_file::is_file;
 use std::path::Path;
 
 const REQUIREMENTS: &str = "requirements.txt";
-const PIP_INSTALL: &str = "python3 -m venv .venv && .venv/bin/pip install";
 /// A line with a URL or a package name. Such a name can also be that of a local archive.
 const REMOTE: &str = r"^(\w[\w.-]*|[^/]*https?://.*)(\[.*\])?\s*([<>=!~;\\].*)?$";
+/// Distributions have a Poetry that is too old for current lock files. It must not be among the project's packages.
+const POETRY: &str = "$AURORA_BUILD_CACHE/poetry";
+/// By default, Gunicorn serves one request at a time, so one slow client blocks all others.
+const THREADS: &str = "--threads 8";
 
-/// Adds the build, and returns the likely command of the server.
-pub(super) fn add(project: &mut Project) -> Result<Option<String>, String> {
+/// The step that installs the dependencies.
+struct Install {
+    stage: Stage,
+    command: String,
+    /// The command that installs a further package.
+    pip: &'static str,
+    /// The files that name the packages.
+    files: Vec<String>,
+}
+
+pub(super) fn add(project: &mut Project) -> Result<(), String> {
     let manifest = read("pyproject.toml")?.unwrap_or_default();
-    let mut files = vec!["pyproject.toml".to_owned(), "setup.py".to_owned()];
-    let is_unlocked_uv = manifest.contains("[tool.uv") && !is_file(REQUIREMENTS);
-    if is_file("uv.lock") || is_unlocked_uv {
-        project.tools.push("uv");
-        let locked = if is_file("uv.lock") { " --locked" } else { "" };
-        project.step(Stage::Install, &format!("uv sync{locked} --no-dev"));
-    } else if is_file(REQUIREMENTS) {
-        project.tools.push("python3 with venv");
-        files.clear();
-        let is_complete = collect_requirements(Path::new(REQUIREMENTS), &mut files)?;
-        let stage = if is_complete {
-            Stage::InstallFrom(files.clone())
-        } else {
-            Stage::Install
-        };
-        project.step(stage, &format!("{PIP_INSTALL} -r {REQUIREMENTS}"));
-    } else if manifest.contains("[project]")
-        || manifest.contains("[build-system]")
-        || is_file("setup.py")
-    {
-        project.tools.push("python3 with venv");
-        project.step(Stage::Install, &format!("{PIP_INSTALL} ."));
-    } else {
-        return Ok(None);
+    let install = find_install(project, &manifest)?;
+    if install.is_some() || project.runs("python") || project.runs("gunicorn") {
+        project.set("PYTHONUNBUFFERED", "1");
     }
+    let files = install.iter().flat_map(|it| &it.files);
+    let packages = String::from_iter(files.map(|it| text(it)));
+    let packages = packages.to_lowercase().replace('_', "-");
+    let has_gunicorn = packages.contains("gunicorn");
+    if has_gunicorn && !project.needs_server() || project.runs("gunicorn") {
+        add_gunicorn_threads(project);
+    }
+    let Some(mut install) = install else {
+        return Ok(());
+    };
     let site = entries(".")
         .into_iter()
         .find(|it| is_file(&format!("{it}/wsgi.py")));
     if is_file("manage.py") {
-        if site.as_deref().is_some_and(has_static_root) {
-            project.step(Stage::Script, "python manage.py collectstatic --noinput");
-            // `collectstatic --clear` is no remedy: it could delete live files from a storage outside the sandbox.
-            project.note("List a local STATIC_ROOT in .auroraignore, or collectstatic keeps its outdated files.");
-        } else {
-            project.note("No STATIC_ROOT was found in the settings, so the build does not run collectstatic.");
-        }
+        add_django(project, site.as_deref());
+    } else if packages.contains("flask-migrate") && is_file("migrations/env.py") {
+        project.migrate("flask db upgrade");
+    } else if is_file("alembic.ini") {
+        project.migrate("alembic upgrade head");
     }
-    let has = |package| files.iter().any(|it| mentions(it, package));
-    let module = ["app", "main", "server"]
-        .into_iter()
-        .find(|it| is_file(&format!("{it}.py")));
-    Ok(match (site, module) {
-        (Some(site), _) if has("gunicorn") => Some(format!("gunicorn {site}.wsgi")),
-        (_, Some(it)) if has("uvicorn") || has("fastapi[standard") => {
-            Some(format!("uvicorn {it}:app --host 0.0.0.0 --port $PORT"))
-        }
-        (_, Some(it)) if has("gunicorn") => Some(format!("gunicorn {it}:app")),
-        (_, Some(it)) => Some(format!("python {it}.py")),
-        (_, None) => capture(r"\[project\.scripts\]\s+([\w-]+)", &manifest),
-    })
+    // Since version 3.
+    if packages.contains("flask-sqlalchemy") && !packages.contains("flask-sqlalchemy==2") {
+        project.sqlite_url_base = "instance";
+    }
+    if let Some(command) = server(site, &packages, &manifest) {
+        project.serve(&command);
+    }
+    if project.runs("gunicorn ") && !has_gunicorn {
+        install.command += &format!(" && {} gunicorn", install.pip);
+        project.note("The build also installs Gunicorn, which the project does not list.");
+    }
+    project.step(install.stage, &install.command);
+    Ok(())
 }
 
-fn has_static_root(site: &str) -> bool {
-    [site.to_owned(), format!("{site}/settings")]
+fn find_install(project: &mut Project, manifest: &str) -> Result<Option<Install>, String> {
+    let mut files = vec!["pyproject.toml".to_owned(), "setup.py".to_owned()];
+    let uses = |tool: &str| {
+        let is_unlocked = manifest.contains(&format!("[tool.{tool}")) && !is_file(REQUIREMENTS);
+        is_file(&format!("{tool}.lock")) || is_unlocked
+    };
+    if uses("uv") {
+        // uv reads the version of Python itself, and downloads one that the host lacks.
+        project.tool("uv");
+        let locked = if is_file("uv.lock") { " --locked" } else { "" };
+        return Ok(Some(Install {
+            stage: Stage::Install,
+            command: format!("uv sync{locked} --no-dev"),
+            pip: "uv pip install",
+            files,
+        }));
+    }
+    let pip = ".venv/bin/pip install";
+    let is_package = manifest.contains("[project]") || manifest.contains("[build-system]");
+    let (stage, command) = if uses("poetry") {
+        poetry(project, manifest)
+    } else if is_file(REQUIREMENTS) {
+        files.clear();
+        let stage = if collect_requirements(Path::new(REQUIREMENTS), &mut files)? {
+            Stage::InstallFrom(files.clone())
+        } else {
+            Stage::Install
+        };
+        (stage, format!("{pip} -r {REQUIREMENTS}"))
+    } else if is_package || is_file("setup.py") {
+        (Stage::Install, format!("{pip} ."))
+    } else {
+        return Ok(None);
+    };
+    let command = format!(
+        "{} -m venv .venv && {command}",
+        interpreter(project, manifest)
+    );
+    Ok(Some(Install {
+        stage,
+        command,
+        pip,
+        files,
+    }))
+}
+
+/// Returns the command for Python, and adds the check of its version.
+fn interpreter(project: &mut Project, manifest: &str) -> String {
+    project.tool("python3 with venv");
+    let range = capture(r#"(?m)^(?:requires-)?python\s*=\s*["'](.*?)["']"#, manifest);
+    let Some(pin) = Pin::first(&[
+        (".python-version", &text(".python-version")),
+        ("runtime.txt", &text("runtime.txt")),
+        ("pyproject.toml", &range.unwrap_or_default()),
+    ]) else {
+        return "python3".to_owned();
+    };
+    // A host may have the version beside its default one.
+    let program = format!("$(command -v python{} || echo python3)", pin.version);
+    let runtime = Runtime {
+        name: "Python",
+        program: &program,
+        prefix: "Python ",
+    };
+    pin.require(&runtime, project);
+    program
+}
+
+fn poetry(project: &mut Project, manifest: &str) -> (Stage, String) {
+    // Poetry is not in the sandbox, and `.venv/bin` is in PATH.
+    for command in project.commands() {
+        *command = command.replace("poetry run ", "");
+    }
+    let install = format!(
+        ".venv/bin/python -m venv --clear {POETRY} && {POETRY}/bin/pip install --quiet poetry && \
+         VIRTUAL_ENV=$PWD/.venv {POETRY}/bin/poetry install --only main --no-interaction"
+    );
+    // Without these, Python finds the project's modules in the working directory.
+    let needs_root = Path::new("src").is_dir() || manifest.contains(".scripts]");
+    if needs_root {
+        return (Stage::Install, install);
+    }
+    let inputs = ["pyproject.toml", "poetry.lock", "poetry.toml"].into_iter();
+    let stage = if regex(r"\bpath\s*=|file:|dynamic").is_match(manifest) {
+        Stage::Install
+    } else {
+        Stage::InstallFrom(inputs.filter(|it| is_file(it)).map(str::to_owned).collect())
+    };
+    (stage, install + " --no-root")
+}
+
+/// Gives threads to a Gunicorn that the Procfile starts.
+fn add_gunicorn_threads(project: &mut Project) {
+    let named = capture(r"gunicorn.* (?:-c|--config)[ =](\S+)", &text("Procfile"));
+    let config = text(named.as_deref().unwrap_or("gunicorn.conf.py"));
+    // The variable would override the configuration file, but not the command line.
+    if !config.contains("threads") && !project.secrets.contains("GUNICORN_CMD_ARGS") {
+        project.set("GUNICORN_CMD_ARGS", THREADS);
+    }
+}
+
+fn add_django(project: &mut Project, site: Option<&str>) {
+    let mut settings = String::new();
+    for directory in site
         .iter()
-        .any(|directory| {
-            entries(directory)
-                .iter()
-                .any(|it| mentions(&format!("{directory}/{it}"), "STATIC_ROOT"))
-        })
+        .flat_map(|it| [(*it).to_owned(), format!("{it}/settings")])
+    {
+        let files = entries(&directory)
+            .into_iter()
+            .filter(|it| it.ends_with(".py"));
+        settings.extend(files.map(|it| text(&format!("{directory}/{it}"))));
+    }
+    if settings.contains("STATIC_ROOT") {
+        project.step(Stage::Script, "python manage.py collectstatic --noinput");
+    } else {
+        project.note(
+            "No STATIC_ROOT was found in the settings, so the build does not run collectstatic.",
+        );
+    }
+    if settings.contains("DATABASES") {
+        project.migrate("python manage.py migrate --noinput");
+    } else if !project.has_migration() {
+        project.note("No DATABASES was found in the settings, so no job runs the migrations.");
+    }
+    if regex(r#"(?m)^DEBUG\s*=\s*(True|.*(, *|default=)["']?True)"#).is_match(&settings) {
+        project.note("The settings turn DEBUG on, which shows them to visitors: turn it off, and set ALLOWED_HOSTS.");
+    }
+}
+
+/// Returns the likely command of the server.
+fn server(site: Option<String>, packages: &str, manifest: &str) -> Option<String> {
+    let gunicorn = |application: String| Some(format!("gunicorn {THREADS} {application}"));
+    if let Some(site) = site.filter(|_| packages.contains("gunicorn") || is_file("manage.py")) {
+        return gunicorn(format!("{site}.wsgi"));
+    }
+    let module = ["app", "main", "server", "wsgi"]
+        .into_iter()
+        .find(|it| is_file(&format!("{it}.py")));
+    let Some(module) = module else {
+        return capture(
+            r"\[(?:project|tool\.poetry)\.scripts\]\s+([\w-]+)",
+            manifest,
+        );
+    };
+    let file = format!("{module}.py");
+    let has_app = regex(r"(?m)^app\b").is_match(&text(&file));
+    if packages.contains("uvicorn") || packages.contains("fastapi[standard") {
+        Some(format!("uvicorn {module}:app --host 0.0.0.0 --port $PORT"))
+    } else if !has_app && mentions(&file, "def create_app(") && packages.contains("flask") {
+        gunicorn(format!("\"{module}:create_app()\""))
+    } else if packages.contains("gunicorn") || has_app && packages.contains("flask") {
+        gunicorn(format!("{module}:app"))
+    } else {
+        Some(format!("python {file}"))
+    }
 }
 
 /// Collects a requirements file and those that it includes. Returns whether pip reads nothing else in the project.

@@ -1,0 +1,71 @@
+//! Derives a job's variables and secrets from the project's env files.
+
+use super::project::Project;
+use super::tree::{Tree, regex};
+use crate::args::default_file::is_file;
+use crate::secret_input::read_env_file;
+
+/// The job sets these, or they describe the developer's machine.
+const RESERVED: [&str; 4] = ["HOME", "NODE_ENV", "PATH", "PORT"];
+/// The variables that select a database server, unless they name a file.
+const SERVER_VARIABLES: [&str; 3] = ["DATABASE_URL", "DB_HOST", "SQLALCHEMY_DATABASE_URI"];
+/// A SQLite database in the project. Its path is no secret, and the job must agree with its `Data`.
+const SQLITE_URL: &str = r"^(sqlite(\+\w+)?:///|file:)[\w.][\w./-]*(\?[\w=&]*)?$";
+
+/// Returns the file for the values of the secrets, which must not be in Git.
+pub(super) fn production_file(tree: &Tree) -> &'static str {
+    if tree.committed.contains(".env.production") {
+        ".env.production.local"
+    } else {
+        ".env.production"
+    }
+}
+
+/// Adds the variables of the file for production, or else those for development.
+pub(super) fn add(project: &mut Project, tree: &Tree) {
+    let production = production_file(tree);
+    let is_production = is_file(production);
+    let files: &[&str] = if is_production {
+        &[production]
+    } else {
+        &[".env", ".env.local"]
+    };
+    let mut omitted = Vec::new();
+    let sqlite_url = regex(SQLITE_URL);
+    for file in files.iter().filter(|it| is_file(it)) {
+        let parsed = read_env_file(file).inspect_err(|reason| {
+            project.warnings.push(format!(
+                "The job file omits the variables of {file}: {reason}"
+            ));
+        });
+        for variable in parsed.unwrap_or_default().variables {
+            let (name, value) = (variable.name, variable.value.0);
+            if sqlite_url.is_match(&value) {
+                project.set(&name, &value);
+                continue;
+            }
+            project.has_database_server |= SERVER_VARIABLES.contains(&name.as_str());
+            // A committed file is uploaded, so the application reads it as it does on the developer's machine.
+            if tree.committed.contains(*file) || RESERVED.contains(&name.as_str()) {
+                continue;
+            }
+            if !is_production && is_for_development(&name, &value) {
+                omitted.push(name);
+            } else {
+                project.env.remove(&name);
+                project.secrets.insert(name);
+            }
+        }
+    }
+    if !omitted.is_empty() {
+        project.note(&format!(
+            "These development settings are not taken over: {}.",
+            omitted.join(", ")
+        ));
+    }
+}
+
+fn is_for_development(name: &str, value: &str) -> bool {
+    let modes = ["debug", "dev", "development", "local"];
+    name.split('_').any(|it| it == "DEBUG") || modes.contains(&value.to_lowercase().as_str())
+}

@@ -1,0 +1,133 @@
+//! Extends `.auroraignore`, which applies on top of the project's `.gitignore` files.
+
+use super::project::Project;
+use super::tree::{Tree, file_name, git, parent, regex};
+use aurora_base::config_file;
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::process::Command;
+
+pub(super) const FILE: &str = ".auroraignore";
+/// Credentials, and dependencies that were installed for this machine. Not every project has a `.gitignore`.
+const ALWAYS: [&str; 6] = [".env", ".env.*", "*.env", ".venv", "/venv", "node_modules"];
+const COMMITTED_BUT_IGNORED: [&str; 5] = [
+    "ls-files",
+    "-z",
+    "--cached",
+    "--ignored",
+    "--exclude-per-directory=.gitignore",
+];
+
+/// Adds the missing patterns to the file. Returns what the user needs to know about the upload.
+pub(super) fn write(job_file: &str, project: &Project, tree: &Tree) -> io::Result<Vec<String>> {
+    // If the job file were uploaded, an edit of one job would restart all of them.
+    let mut excluded = Vec::from(ALWAYS.map(str::to_owned));
+    excluded.push(pattern(job_file));
+    let data = project.data.values().map(|it| it.trim_end_matches('/'));
+    let data = BTreeSet::from_iter(data);
+    let databases = BTreeSet::from_iter(tree.databases().map(String::as_str));
+    // A committed file stays in the upload, so that the plan reports it if a data path hides it.
+    for path in data.union(&databases).filter(|it| !tree.has_committed(it)) {
+        excluded.push(pattern(path));
+        if path.contains('.') {
+            excluded.extend(["-journal", "-shm", "-wal"].map(|it| pattern(path) + it));
+        }
+    }
+    let mut restored = git(&COMMITTED_BUT_IGNORED);
+    restored.retain(|it| !Path::new(it).iter().any(|name| name == "node_modules"));
+    let restored_count = restored.len();
+    restored.extend(tree.committed.iter().filter(|it| is_env_file(it)).cloned());
+    let added = prepend([excluded, exceptions(&restored)].concat())?;
+
+    let mut messages = Vec::new();
+    let mut name = |heading: &str, paths: Vec<&str>| {
+        if !paths.is_empty() {
+            messages.push(format!("{heading}: {}", paths.join(" ")));
+        }
+    };
+    let added = added.iter().map(String::as_str);
+    let added = added.take_while(|it| !it.starts_with('!'));
+    name(&format!("Added to {FILE}"), added.collect());
+    let env_files = tree.files.iter().map(String::as_str);
+    let env_files = env_files.filter(|it| is_env_file(it) && !is_example(it));
+    let private = env_files.chain(databases.iter().copied());
+    let (uploaded, local) = private.partition(|it| tree.committed.contains(*it));
+    name("Not uploaded", local);
+    name(
+        "Uploaded as part of the repository, unless you have excluded them. Check that they are meant for production",
+        uploaded,
+    );
+    if restored_count > 0 {
+        messages.push(format!(
+            "Git tracks files that .gitignore matches, so {FILE} has a '!' line for each. Add one for any new file."
+        ));
+    }
+    Ok(messages)
+}
+
+fn is_env_file(path: &str) -> bool {
+    path.ends_with(".env") || file_name(path).starts_with(".env.")
+}
+
+fn is_example(path: &str) -> bool {
+    regex(r"\b(dist|example|sample|template)\b").is_match(file_name(path))
+}
+
+/// Returns the patterns that bring back these files, and nothing else in their directories.
+fn exceptions(files: &BTreeSet<String>) -> Vec<String> {
+    let mut patterns = Vec::new();
+    let mut directories = BTreeSet::new();
+    for file in files {
+        let ancestors = std::iter::successors(Some(parent(file)), |it| Some(parent(it)));
+        directories.extend(ancestors.take_while(|it| !it.is_empty()));
+    }
+    // No pattern applies inside an excluded directory. The order puts parents first.
+    for directory in directories.into_iter().filter(|it| is_git_ignored(it)) {
+        let directory = pattern(directory);
+        patterns.extend([format!("!{directory}/"), format!("{directory}/*")]);
+    }
+    patterns.extend(files.iter().map(|it| format!("!{}", pattern(it))));
+    patterns
+}
+
+fn is_git_ignored(path: &str) -> bool {
+    // The user's global patterns do not apply to an upload.
+    let options = [
+        "-c",
+        "core.excludesFile=/dev/null",
+        "check-ignore",
+        "--no-index",
+        "-q",
+    ];
+    let mut git = Command::new("git");
+    let output = git.args(options).arg(format!("./{path}")).output();
+    output.is_ok_and(|it| it.status.success())
+}
+
+/// Returns the pattern that matches only this path.
+fn pattern(path: &str) -> String {
+    let mut pattern = "/".to_owned();
+    for character in path.chars() {
+        if "\\*?[ ".contains(character) {
+            pattern.push('\\');
+        }
+        pattern.push(character);
+    }
+    pattern
+}
+
+/// Adds the patterns that the file lacks, and returns them.
+fn prepend(mut patterns: Vec<String>) -> io::Result<Vec<String>> {
+    let text = match config_file::read(Path::new(FILE)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+        text => text?,
+    };
+    let existing = BTreeSet::from_iter(text.lines());
+    patterns.retain(|it| !existing.contains(it.as_str()));
+    // The last matching pattern wins, so the user's own must follow.
+    let added: String = patterns.iter().flat_map(|it| [it, "\n"]).collect();
+    fs::write(FILE, added + &text)?;
+    Ok(patterns)
+}

@@ -1,0 +1,97 @@
+//! Splits an install with npm, so that an edit of the project repeats as little of it as possible.
+
+use super::project::{Project, Stage};
+use super::tree::mentions;
+use crate::args::default_file::is_file;
+use serde_json::Value;
+use std::path::Path;
+
+/// The scripts of a package that `npm rebuild` runs.
+const REBUILD_SCRIPTS: [&str; 3] = ["preinstall", "install", "postinstall"];
+/// The other scripts that an install runs.
+const PREPARE_SCRIPTS: [&str; 3] = ["prepublish", "prepare", "dependencies"];
+/// Packages whose install scripts only provide their own binaries or print a message. `@prisma/client` is not one:
+/// its script reads the project's schema.
+const SELF_CONTAINED: &str = "@nestjs/core @parcel/watcher @prisma/engines @scarf/scarf @sentry/cli \
+     @swc/core @tailwindcss/oxide argon2 bcrypt better-sqlite3 bufferutil canvas core-js core-js-pure es5-ext \
+     esbuild prisma protobufjs sharp sqlite3 unrs-resolver utf-8-validate workerd";
+
+/// Adds the steps of an install.
+pub(super) fn add(project: &mut Project, package: &Value, lock_file: Option<&str>) {
+    let install = if lock_file.is_some() {
+        "npm ci"
+    } else {
+        "npm install"
+    };
+    let lock = lock_file.and_then(parse).unwrap_or_default();
+    let Some(inputs) = inputs(package, lock_file, &lock) else {
+        project.step(Stage::Install, install);
+        return;
+    };
+    let has_script = |name: &&str| package["scripts"][*name].is_string();
+    let prepare = Vec::from_iter(PREPARE_SCRIPTS.into_iter().filter(has_script));
+    let has_own_scripts = REBUILD_SCRIPTS.iter().any(has_script) || is_file("binding.gyp");
+    if !has_own_scripts && prepare.is_empty() && is_self_contained(&lock) {
+        project.step(Stage::InstallFrom(inputs), install);
+        return;
+    }
+    // The scripts may read the project, so they run after every edit. The packages are not downloaded again.
+    let download = format!("{install} --ignore-scripts");
+    project.step(Stage::InstallFrom(inputs), &download);
+    let mut scripts = "npm rebuild".to_owned();
+    scripts.extend(prepare.iter().map(|it| format!(" && npm run {it}")));
+    project.step(Stage::Install, &scripts);
+}
+
+fn parse(file: &str) -> Option<Value> {
+    let bytes = std::fs::read(file).ok()?;
+    serde_json::from_slice(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes)).ok()
+}
+
+/// Whether the lock file shows that no dependency has a script that reads the project. Its first format cannot.
+fn is_self_contained(lock: &Value) -> bool {
+    let is_harmless = |(directory, locked): (&String, &Value)| {
+        let name = directory.rsplit("node_modules/").next().unwrap_or_default();
+        // Optional dependencies are native add-ons.
+        locked["hasInstallScript"] != true
+            || locked["optional"] == true
+            || SELF_CONTAINED.split(' ').any(|it| it == name)
+    };
+    let packages = lock["packages"].as_object();
+    packages.is_some_and(|it| it.iter().all(is_harmless))
+}
+
+/// Returns the files that an install without scripts reads, or `None` if it may read others.
+fn inputs(package: &Value, lock_file: Option<&str>, lock: &Value) -> Option<Vec<String>> {
+    let mut inputs = Vec::from_iter(lock_file.map(str::to_owned));
+    inputs.push("package.json".to_owned());
+    let packages = lock["packages"].as_object();
+    if packages.is_none() && !package["workspaces"].is_null() {
+        return None;
+    }
+    for (directory, locked) in packages.into_iter().flatten() {
+        if directory.is_empty() || directory.contains("node_modules/") {
+            continue;
+        }
+        let file = format!("{directory}/package.json");
+        let workspace = parse(&file)?;
+        let mut scripts = REBUILD_SCRIPTS.iter().chain(&PREPARE_SCRIPTS);
+        let has_script = scripts.any(|it| workspace["scripts"][it].is_string());
+        // npm links a workspace's programs only if they exist.
+        let has_programs = !locked["bin"].is_null();
+        let is_add_on = Path::new(directory).join("binding.gyp").exists();
+        if has_script || has_programs || is_add_on || directory.starts_with("..") {
+            return None;
+        }
+        inputs.push(file);
+    }
+    inputs.extend(is_file(".npmrc").then(|| ".npmrc".to_owned()));
+    // Settings such as `cafile` name further files.
+    let has_paths = mentions(".npmrc", "file") || inputs.iter().any(|it| mentions(it, "\"file:"));
+    // Without a lock file, a path needs no `file:`.
+    let sections = ["dependencies", "devDependencies"].into_iter();
+    let mut ranges = sections.flat_map(|it| package[it].as_object()).flatten();
+    let has_paths =
+        has_paths || ranges.any(|it| it.1.as_str().is_some_and(|it| it.starts_with('.')));
+    (!has_paths && !Path::new("patches").exists()).then_some(inputs)
+}

@@ -1,0 +1,61 @@
+//! PHP projects: Composer, with Laravel and Symfony.
+
+use super::data;
+use super::project::{Project, Stage};
+use super::tree::mentions;
+use crate::args::default_file::is_file;
+
+const INSTALL: &str = "composer install --no-dev --no-interaction --optimize-autoloader";
+
+pub(super) fn add(project: &mut Project) {
+    if !is_file("composer.json") {
+        return;
+    }
+    project.tool("composer");
+    if is_file("symfony.lock") {
+        // The committed `.env` selects `dev`, whose packages are not installed. The install runs the application.
+        project.set("APP_ENV", "prod");
+        project.step(Stage::Install, &format!("APP_ENV=prod {INSTALL}"));
+    } else {
+        project.step(Stage::Install, INSTALL);
+    }
+    if is_file("config/packages/doctrine_migrations.yaml") {
+        project.migrate("php bin/console doctrine:migrations:migrate -n --allow-no-migration");
+    }
+    if is_file("artisan") {
+        add_laravel(project);
+    }
+    if project.runs("heroku-php-") {
+        project.note(
+            "The Procfile's heroku-php command is specific to Heroku: replace it with your server.",
+        );
+    }
+    let root = ["public", "web"]
+        .into_iter()
+        .find(|it| is_file(&format!("{it}/index.php")));
+    let target = match root {
+        Some(root) => format!("-t {root}"),
+        // Use index.php as the router script. Serving the project's directory would make all its files public.
+        None if is_file("index.php") => "index.php".to_owned(),
+        None => return,
+    };
+    if project.needs_server() {
+        project.note("php -S is a development server: use PHP-FPM for a public site.");
+    }
+    project.serve(&format!("php -S 0.0.0.0:$PORT {target}"));
+}
+
+fn add_laravel(project: &mut Project) {
+    project.set("APP_ENV", "production");
+    project.set("LOG_CHANNEL", "stderr");
+    project.secrets.insert("APP_KEY".to_owned());
+    project.step(Stage::Script, "php artisan storage:link");
+    project.migrate("php artisan migrate --force");
+    data::declare(project, "storage/app/");
+    project.knows_databases = true;
+    let is_sqlite = mentions("config/database.php", "'DB_CONNECTION', 'sqlite'")
+        || mentions(".env", "DB_CONNECTION=sqlite");
+    if is_sqlite && !project.has_database_server {
+        data::declare(project, "database/database.sqlite");
+    }
+}

@@ -1,0 +1,94 @@
+//! Formats the starter job file.
+
+use super::deployed::Job;
+use super::project::{Project, Stage};
+
+pub(super) fn job_file(application: &str, project: &Project, jobs: &[Job]) -> String {
+    let mut text = format!("edition = 2\napplication = '{application}'\n\n");
+    let env = variables(application, project);
+    if !env.is_empty() {
+        text += &format!("env = {{\n{env}}}\n\n");
+    }
+    text += "app = Job(\n  files=Files('.', gitignore=True),\n";
+    // Not for the build: a package manager that sees NODE_ENV omits the development dependencies.
+    text += match (env.is_empty(), project.has_node) {
+        (true, false) => "",
+        (true, true) => "  env={'NODE_ENV': 'production'},\n",
+        (false, false) => "  env=env,\n",
+        (false, true) => "  env=dict(env, NODE_ENV='production'),\n",
+    };
+    if !project.steps.is_empty() {
+        text += "  build=[\n";
+        for (stage, command) in &project.steps {
+            let fields = match stage {
+                Stage::Check => ", inputs=[]".to_owned(),
+                Stage::InstallFrom(inputs) => format!(", inputs={}", list(inputs)),
+                Stage::Script if !env.is_empty() => ", env=env".to_owned(),
+                Stage::Install | Stage::Script | Stage::Compile => String::new(),
+            };
+            text += &format!("    Build({}{fields}),\n", literal(command));
+        }
+        text += "  ],\n";
+    }
+    text += ")\n\n";
+    text += &data(project, jobs);
+    text.extend(project.notes.iter().map(|note| format!("# {note}\n")));
+    text += "jobs = [\n";
+    for (index, job) in jobs.iter().enumerate() {
+        let mut fields = vec![format!("name='{}'", job.name)];
+        fields.extend(job.is_service.then(|| "service=True".to_owned()));
+        fields.extend(job.port.map(|port| format!("expose={port}")));
+        if !project.data.is_empty() {
+            let data = if index == 0 { "data" } else { "shared" };
+            fields.push(format!("data={data}"));
+        }
+        // A job without a command is rejected before its build.
+        let command = job.command.as_deref().map(literal);
+        fields.extend(command.map(|it| format!("command={it}")));
+        text += &format!("  app({}),\n", fields.join(", "));
+    }
+    text + "]\n"
+}
+
+/// Returns the start of the names of an application's secrets.
+pub(super) fn secret_prefix(application: &str) -> String {
+    format!("{application}-")
+}
+
+fn variables(application: &str, project: &Project) -> String {
+    let mut text = String::new();
+    for (name, value) in &project.env {
+        text += &format!("  '{name}': {},\n", literal(value));
+    }
+    let prefix = secret_prefix(application);
+    for name in &project.secrets {
+        text += &format!("  '{name}': Secret('{prefix}{name}'),\n");
+    }
+    text
+}
+
+/// The first job owns the data, because a job that shares a directory waits until its owner has created it.
+fn data(project: &Project, jobs: &[Job]) -> String {
+    if project.data.is_empty() {
+        return String::new();
+    }
+    let mut text = "data = [\n".to_owned();
+    for (name, path) in &project.data {
+        text += &format!("  Data('{name}', {}),\n", literal(path));
+    }
+    text += "]\n";
+    if let [owner, _, ..] = jobs {
+        text += &format!("shared = [it(of='{}') for it in data]\n", owner.name);
+    }
+    text + "\n"
+}
+
+/// Formats one line of text as a Python string.
+fn literal(text: &str) -> String {
+    format!("'{}'", text.replace('\\', "\\\\").replace('\'', "\\'"))
+}
+
+fn list(items: &[String]) -> String {
+    let items = Vec::from_iter(items.iter().map(|it| literal(it)));
+    format!("[{}]", items.join(", "))
+}

@@ -1,0 +1,137 @@
+//! Lists and reads the files of the project in the working directory.
+
+use crate::args::default_file::visible_entries;
+use aurora_base::config_file;
+use aurora_model::is_identifier;
+use regex_lite::Regex;
+use std::collections::{BTreeSet, VecDeque};
+use std::fs::{self, File};
+use std::io::{ErrorKind, Read};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+/// Directories of dependencies, build output and caches.
+const GENERATED: &str = "__pycache__ build cache dist node_modules site-packages target tmp vendor";
+const ENTRIES_MAX: usize = 20_000;
+
+/// The files of the project.
+#[derive(Default)]
+pub(super) struct Tree {
+    /// The regular files nearest to the top, except those in hidden and generated directories.
+    pub files: Vec<String>,
+    pub directories: Vec<String>,
+    /// The files that Git tracks. Empty without Git or a repository.
+    pub committed: BTreeSet<String>,
+}
+
+impl Tree {
+    pub(super) fn list() -> Self {
+        let mut tree = Self {
+            committed: git(&["ls-files", "-z"]),
+            ..Self::default()
+        };
+        let mut queue = VecDeque::from([String::new()]);
+        while let Some(directory) = queue.pop_front()
+            && tree.files.len() + tree.directories.len() < ENTRIES_MAX
+        {
+            let entries = fs::read_dir(format!("./{directory}")).into_iter().flatten();
+            for entry in entries.flatten() {
+                let (Ok(name), Ok(kind)) = (entry.file_name().into_string(), entry.file_type())
+                else {
+                    continue;
+                };
+                let path = format!("{directory}{name}");
+                if kind.is_file() && is_one_line(&name) {
+                    tree.files.push(path);
+                } else if kind.is_dir() && is_one_line(&name) && !is_generated(&name, &path) {
+                    queue.push_back(format!("{path}/"));
+                    tree.directories.push(path);
+                }
+            }
+        }
+        tree.files.sort();
+        tree.directories.sort();
+        tree
+    }
+
+    /// Returns the SQLite databases.
+    pub(super) fn databases(&self) -> impl Iterator<Item = &String> {
+        let suffixes = [".db", ".db3", ".sqlite", ".sqlite3"];
+        let files = self.files.iter();
+        files.filter(move |path| suffixes.iter().any(|it| path.ends_with(it)) && is_sqlite(path))
+    }
+
+    /// Whether Git tracks this file, or a file in this directory other than a hidden one such as `.gitkeep`.
+    pub(super) fn has_committed(&self, path: &str) -> bool {
+        let mut files = self.committed.iter();
+        files.any(|it| Path::new(it).starts_with(path) && !file_name(it).starts_with('.'))
+    }
+}
+
+fn is_generated(name: &str, path: &str) -> bool {
+    let is_virtualenv = Path::new(path).join("pyvenv.cfg").exists();
+    name.starts_with('.') || GENERATED.split(' ').any(|it| it == name) || is_virtualenv
+}
+
+/// Neither a pattern nor a comment can hold a line break.
+fn is_one_line(name: &str) -> bool {
+    !name.contains(char::is_control)
+}
+
+/// An empty file is a valid database.
+fn is_sqlite(path: &str) -> bool {
+    let mut head = Vec::new();
+    let result = File::open(path).and_then(|it| it.take(16).read_to_end(&mut head));
+    result.is_ok() && (head.is_empty() || head == b"SQLite format 3\0")
+}
+
+/// Returns the paths that a Git command prints with `-z`, or none if it fails.
+pub(super) fn git(arguments: &[&str]) -> BTreeSet<String> {
+    let mut git = Command::new("git");
+    let output = git.args(arguments).stdin(Stdio::null()).output();
+    let output = output.map(|it| it.stdout).unwrap_or_default();
+    let paths = output.split(|it| *it == 0).flat_map(str::from_utf8);
+    let paths = paths.filter(|it| !it.is_empty() && is_one_line(it));
+    paths.map(str::to_owned).collect()
+}
+
+pub(super) fn file_name(path: &str) -> &str {
+    path.rsplit_once('/').map_or(path, |it| it.1)
+}
+
+/// Returns the directory of a path, which is empty at the top level.
+pub(super) fn parent(path: &str) -> &str {
+    path.rsplit_once('/').map_or("", |it| it.0)
+}
+
+/// Returns the sorted names in a directory that are visible and need no quotes in a command.
+pub(super) fn entries(directory: &str) -> Vec<String> {
+    let names = visible_entries(directory).into_iter();
+    names.filter(|it| is_identifier(it)).collect()
+}
+
+pub(super) fn regex(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("the pattern is valid")
+}
+
+/// Returns the first group of the first match.
+pub(super) fn capture(pattern: &str, text: &str) -> Option<String> {
+    Some(regex(pattern).captures(text)?[1].to_owned())
+}
+
+/// Returns the text of a file that only gives hints, so that neither its absence nor its encoding is an error.
+pub(super) fn text(file: &str) -> String {
+    let lossy = |_| String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned();
+    config_file::read(Path::new(file)).unwrap_or_else(lossy)
+}
+
+pub(super) fn mentions(file: &str, wanted: &str) -> bool {
+    text(file).contains(wanted)
+}
+
+pub(super) fn read(name: &str) -> Result<Option<String>, String> {
+    match config_file::read(Path::new(name)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        text => text.map(Some).map_err(|error| format!("{name}: {error}")),
+    }
+}

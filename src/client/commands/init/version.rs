@@ -1,0 +1,74 @@
+//! The versions of Node.js and Python that a project asks for.
+
+use super::project::{Project, Stage};
+use super::tree::{capture, regex};
+
+/// The oldest version that a project accepts, and the file that names it.
+pub(super) struct Pin {
+    pub file: &'static str,
+    /// One or two numbers, as in `24` or `3.12`. Distributions choose the patch level.
+    pub version: String,
+}
+
+/// A program whose version a build step checks.
+pub(super) struct Runtime<'a> {
+    pub name: &'static str,
+    pub program: &'a str,
+    /// What `--version` prints before the number.
+    pub prefix: &'static str,
+}
+
+impl Pin {
+    /// Returns the first of these versions or ranges that has a lower bound. Each follows the name of its file.
+    pub(super) fn first(sources: &[(&'static str, &str)]) -> Option<Self> {
+        sources.iter().find_map(|(file, range)| {
+            let version = lower_bound(range)?;
+            Some(Self { file, version })
+        })
+    }
+
+    /// Adds the step that fails on a host with an older version. Only the host knows which version it has.
+    pub(super) fn require(&self, runtime: &Runtime<'_>, project: &mut Project) {
+        let Self { file, version } = self;
+        let Runtime {
+            name,
+            program,
+            prefix,
+        } = runtime;
+        let tool = format!("{name} {version} or later ({file})");
+        project.tools.push(tool);
+        let check = format!(
+            "found=$({program} --version); echo \"{file} asks for {name} {version}, and this host has $found\" >&2; \
+             printf \"%s\\n\" \"{prefix}{version}\" \"$found\" | sort -CV"
+        );
+        project.step(Stage::Check, &check);
+    }
+}
+
+fn lower_bound(range: &str) -> Option<String> {
+    let rest = regex(r"(<=?|!=)\s*v?[\d.]+|#.*").replace_all(range, "");
+    let alternatives = rest.split("||");
+    let versions = alternatives.filter_map(|it| capture(r"(\d+(\.\d+)?)", it));
+    versions.min_by_key(|it| Vec::from_iter(it.split('.').flat_map(str::parse::<u32>)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn range_yields_its_oldest_version() {
+        for (range, expected) in [
+            ("v24.1.0\n", Some("24.1")),
+            ("# since 2024\n22", Some("22")),
+            ("python-3.10.2", Some("3.10")),
+            (">=22.12.0 || ^8.19.0", Some("8.19")),
+            ("<4.0, !=3.11.1, >=3.9", Some("3.9")),
+            ("20.x", Some("20")),
+            ("< 21", None),
+            ("lts/*", None),
+        ] {
+            assert_eq!(lower_bound(range).as_deref(), expected, "{range}");
+        }
+    }
+}

@@ -1,0 +1,482 @@
+//! `aurora init`: the files that it writes, and deploys of them.
+
+use super::command_line::{run, scheduler};
+use super::plans::{assert_has, read, started};
+use aurora_harness::world::{AURORA, World, role, text};
+use aurora_testkit::require_program;
+use std::fs;
+use std::process::Command;
+
+type Files<'a> = &'a [(&'a str, &'a str)];
+
+const SQLITE: &str = "SQLite format 3\0";
+
+fn write(world: &World, directory: &str, files: Files<'_>) {
+    for (name, text) in files {
+        let path = world.path(directory).join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+}
+
+/// Runs a script in a project, with the program as `$0`. Checks its success, and returns both outputs.
+#[track_caller]
+fn shell(world: &World, directory: &str, script: &str) -> String {
+    let mut command = Command::new("sh");
+    command.args(["-ec", script, AURORA]);
+    command
+        .env("AURORA_CONFIG_ROOT", &world.dir)
+        .env("GIT_CEILING_DIRECTORIES", &world.dir)
+        .env("HOME", &world.dir)
+        .env("LOGNAME", role());
+    let output = command.current_dir(world.path(directory)).output().unwrap();
+    assert!(output.status.success(), "{script}: {}", text(&output));
+    text(&output)
+}
+
+/// Runs `aurora init` in a new directory with these files. Returns its output and the job file.
+#[track_caller]
+fn init(world: &World, directory: &str, files: Files<'_>) -> String {
+    write(world, directory, files);
+    shell(world, directory, "\"$0\" init; cat *.aurora")
+}
+
+/// Checks the result for each project. It must not have a text that starts with `!`.
+#[track_caller]
+fn check(name: &str, cases: &[(Files<'_>, &[&str])]) {
+    let world = World::new(name);
+    for (index, (files, expected)) in cases.iter().enumerate() {
+        let output = init(&world, &format!("case{index}"), files);
+        for text in *expected {
+            match text.strip_prefix('!') {
+                Some(absent) => assert!(!output.contains(absent), "{absent} in {output}"),
+                None => assert_has(&output, &[text]),
+            }
+        }
+    }
+}
+
+#[test]
+fn init_writes_a_valid_file_and_overwrites_nothing() {
+    let world = World::new("init");
+    for (name, text) in [
+        (
+            "Procfile",
+            "\u{feff}web: gunicorn 'app:make()'\r\n# note\r\nrelease: python migrate.py\r\n",
+        ),
+        ("requirements.txt", "-r base.txt\n"),
+        ("base.txt", "gunicorn\n"),
+        ("package.json", r#"{"dependencies": {"a": "1"}}"#),
+        (".env", "TOKEN=hush\nPORT=3000\n"),
+        (".auroraignore", "own"),
+    ] {
+        fs::write(world.path(name), text).unwrap();
+    }
+    let file = run(&world, "init && cat *.aurora", 0);
+    assert_has(
+        &file,
+        &[
+            "inputs=['requirements.txt', 'base.txt']),\n    Build('npm rebuild'),",
+            "Cannot check whether the job names and ports are free",
+            "-TOKEN'),",
+            "'GUNICORN_CMD_ARGS': '--threads 8'",
+            "'PYTHONUNBUFFERED': '1'",
+            "env=dict(env, NODE_ENV='production')",
+            "[\n  app(name='release', command",
+        ],
+    );
+    assert!(!file.contains("hush") && !file.contains("'PORT'"), "{file}");
+    assert_has(
+        &read(&world, ".auroraignore"),
+        &[".aurora\nown", ".env\n", "\n.venv\n", "\nnode_modules\n"],
+    );
+    assert_has(&run(&world, "init", 4), &["already exists"]);
+    assert_has(
+        &run(&world, "job inspect shop/test/web *.aurora", 0),
+        &["app:make()"],
+    );
+}
+
+#[test]
+fn init_infers_the_build() {
+    let world = World::new("init-builds");
+    let package = ("package.json", r#"{"scripts": {"build": "tsc"}}"#);
+    let lock = ("package-lock.json", r#"{"packages": {"": {}, "a": {}}}"#);
+    let member = |text| ("a/package.json", text);
+    let cases: &[(Files<'_>, &str)] = &[
+        (
+            &[package, lock, member("{}"), (".npmrc", "")],
+            "'package.json', 'a/package.json', '.npmrc']",
+        ),
+        (
+            &[package, lock, member(r#"{"scripts": {"prepare": "tsc"}}"#)],
+            "Build('npm ci'),",
+        ),
+        (
+            &[
+                package,
+                lock,
+                member(r#"{"dependencies": {"b": "file:b.tgz"}}"#),
+            ],
+            "Build('npm ci'),",
+        ),
+        (
+            &[package, ("pnpm-lock.yaml", "")],
+            "Build('pnpm run build')",
+        ),
+        (
+            &[package, ("yarn.lock", "")],
+            "yarn install --frozen-lockfile",
+        ),
+        (
+            &[package, ("yarn.lock", "__metadata:")],
+            "yarn install --immutable",
+        ),
+        (&[("requirements.txt", "-e .")], "-r requirements.txt'),"),
+        (
+            &[("uv.lock", ""), ("requirements.txt", "")],
+            "uv sync --locked",
+        ),
+        (&[("uv.lock", ""), ("manage.py", "")], "No STATIC_ROOT"),
+        (
+            &[("Gemfile", "gem 'puma'"), ("config.ru", "")],
+            "bundle exec puma",
+        ),
+        (&[("composer.json", "{}"), package], "composer install"),
+        (
+            &[
+                ("go.mod", "module a.test/shop/v2"),
+                ("main.go", "\nfunc main()"),
+            ],
+            "command='bin/shop'",
+        ),
+        (&[("pom.xml", "")], "does not use pom.xml"),
+    ];
+    for (index, (files, expected)) in cases.iter().enumerate() {
+        assert_has(&init(&world, &format!("case{index}"), files), &[expected]);
+    }
+}
+
+#[test]
+fn init_avoids_deployed_names() {
+    let world = scheduler("init-names");
+    let file =
+        "application = 'shop'\njobs = [Job(name='web', cron_schedule='0 3 1 1 *', command='true')]";
+    fs::write(world.path("first.aurora"), file).unwrap();
+    run(&world, "deploy", 0);
+    let files = [("Procfile", "web: true")];
+    assert_has(&init(&world, "blog", &files), &["name='blog-web'"]);
+    assert_has(
+        &init(&world, "shop", &files),
+        &["application = 'shop-2'", "name='shop-2-web'"],
+    );
+}
+
+#[test]
+fn init_knows_the_servers_of_node() {
+    let package = |json| ("package.json", json);
+    let vite = package(r#"{"scripts": {"build": "vite build", "start": "vite"}}"#);
+    let nuxt = package(r#"{"dependencies": {"nuxt": "4"}}"#);
+    let svelte = package(r#"{"devDependencies": {"@sveltejs/adapter-node": "5"}}"#);
+    let nest = package(r#"{"scripts": {"start": "nest start", "start:prod": "node dist"}}"#);
+    check(
+        "init-node",
+        &[
+            (
+                &[vite, ("index.html", "")],
+                &["sirv dist --single", "!npm start"],
+            ),
+            (&[nuxt], &["command='node .output/server/index.mjs'"]),
+            (
+                &[svelte],
+                &["command='node build'", "env={'NODE_ENV': 'production'}"],
+            ),
+            (&[nest], &["command='npm run start:prod'"]),
+        ],
+    );
+}
+
+#[test]
+fn init_repeats_only_install_scripts_that_may_read_the_project() {
+    let package = ("package.json", "{}");
+    let lock = |name: &str| {
+        format!(r#"{{"packages": {{"node_modules/{name}": {{"hasInstallScript": true}}}}}}"#)
+    };
+    let own = ("package.json", r#"{"scripts": {"prepare": "sync"}}"#);
+    check(
+        "init-scripts",
+        &[
+            (
+                &[package, ("package-lock.json", &lock("esbuild"))],
+                &["Build('npm ci', inputs=", "!npm rebuild"],
+            ),
+            (
+                &[package, ("package-lock.json", &lock("other"))],
+                &[
+                    "'npm ci --ignore-scripts', inputs=",
+                    "Build('npm rebuild'),",
+                ],
+            ),
+            (&[own], &["Build('npm rebuild && npm run prepare'),"]),
+        ],
+    );
+}
+
+#[test]
+fn init_writes_production_settings_for_python() {
+    let flask = ("app.py", "app = Flask(__name__)");
+    let poetry = (
+        "pyproject.toml",
+        "[tool.poetry.dependencies]\r\npython = \"^3.10\"\r\nflask = \"3\"",
+    );
+    let procfile = ("Procfile", "web: gunicorn app:app");
+    check(
+        "init-python",
+        &[
+            (
+                &[poetry, ("poetry.lock", ""), flask],
+                &[
+                    "--no-root && .venv/bin/pip install gunicorn', inputs=['pyproject.toml', 'poetry.lock']",
+                    "command='gunicorn --threads 8 app:app'",
+                    "Python 3.10 or later (pyproject.toml)",
+                ],
+            ),
+            (
+                &[
+                    ("requirements.txt", "Gunicorn"),
+                    (".python-version", "\u{feff}3.12.4\r\n"),
+                    procfile,
+                ],
+                &[
+                    "$(command -v python3.12 || echo python3) -m venv",
+                    "!pip install gunicorn",
+                ],
+            ),
+            (
+                &[procfile, ("gunicorn.conf.py", "threads = 2")],
+                &["!GUNICORN_CMD_ARGS"],
+            ),
+        ],
+    );
+}
+
+#[test]
+fn init_declares_databases_and_uploads() {
+    let settings = "DEBUG = True\nMEDIA_ROOT = BASE_DIR / 'media'\nDATABASES = {\n'NAME': BASE_DIR / 'db.sqlite3'}";
+    let django = [
+        ("requirements.txt", "django"),
+        ("manage.py", ""),
+        ("shop/wsgi.py", ""),
+        ("shop/settings.py", settings),
+    ];
+    let with_server = [&django[..], &[(".env", "DATABASE_URL=postgres://db/shop")]].concat();
+    let rails =
+        "development:\n  database: db/dev.sqlite3\nproduction:\n  database: db/live.sqlite3\n";
+    let prisma = ("package.json", r#"{"devDependencies": {"prisma": "6"}}"#);
+    let schema = (
+        "prisma/schema.prisma",
+        "provider = \"sqlite\"\nurl = env(\"DATABASE_URL\")",
+    );
+    check(
+        "init-data",
+        &[
+            (
+                &django,
+                &[
+                    "Data('db-sqlite3', 'db.sqlite3')",
+                    "Data('media', 'media/')",
+                    "[\n  app(name='migrate', data=data, command='python manage.py migrate",
+                    "data=shared, command='gunicorn --threads 8 shop.wsgi'",
+                    "turn DEBUG on",
+                ],
+            ),
+            (
+                &with_server,
+                &["manage.py migrate", "'media/'", "!db.sqlite3"],
+            ),
+            (
+                &[
+                    ("Gemfile", ""),
+                    ("bin/rails", ""),
+                    ("config/database.yml", rails),
+                    ("db/dev.sqlite3", SQLITE),
+                ],
+                &[
+                    "'db/live.sqlite3')",
+                    "!'db/dev.sqlite3')",
+                    "db:prepare",
+                    "-SECRET_KEY_BASE",
+                ],
+            ),
+            (
+                &[
+                    ("composer.json", "{}"),
+                    ("artisan", ""),
+                    (".env", "DB_CONNECTION=sqlite"),
+                ],
+                &[
+                    "'database/database.sqlite')",
+                    "'storage/app/')",
+                    "artisan migrate --force",
+                ],
+            ),
+            (
+                &[prisma, schema, (".env", "DATABASE_URL=\"file:./dev.db\"")],
+                &[
+                    "'DATABASE_URL': 'file:./dev.db'",
+                    "'prisma/dev.db')",
+                    "prisma db push",
+                    "Build('prisma generate'",
+                ],
+            ),
+            (
+                &[
+                    ("db.js", "new sqlite3.Database('./var/db/a.db')"),
+                    ("test/a.js", "sqlite('b.db')"),
+                    (".gitignore", "/public/uploads/*\r\n"),
+                ],
+                &["'var/db/')", "'public/uploads/')", "!b.db"],
+            ),
+            (
+                &[
+                    ("it's.db", SQLITE),
+                    ("Thumbs.db", "other"),
+                    ("src/uploads/route.js", ""),
+                ],
+                &[r"'it\'s.db')", "!Thumbs", "!uploads/"],
+            ),
+        ],
+    );
+}
+
+#[test]
+fn init_gives_secrets_the_name_of_the_application() {
+    let development = (".env", "TOKEN=a\nAPP_DEBUG=true\nMODE=development\n");
+    check(
+        "init-secrets",
+        &[
+            (
+                &[development],
+                &[
+                    "'TOKEN': Secret('case0-TOKEN')",
+                    "aurora secret import --prefix case0- .env.production\n",
+                    "not taken over: APP_DEBUG, MODE.",
+                ],
+            ),
+            (
+                &[development, (".env.production", "KEY=b")],
+                &["Secret('case1-KEY')", "!TOKEN"],
+            ),
+        ],
+    );
+}
+
+#[test]
+fn upload_has_committed_files_and_no_local_ones() {
+    if require_program("git").is_none() {
+        return;
+    }
+    let world = scheduler("init-upload");
+    let committed = [".env.production", "index.db", "out/lib/kept[1].js", "page"];
+    let local = [
+        ".env",
+        "a.db",
+        "a.db-wal",
+        "out/lib/stale.js",
+        "out/stale.js",
+    ];
+    for name in committed.iter().chain(&local) {
+        let text = if name.contains(".db") { SQLITE } else { "A=1" };
+        write(&world, "my.app", &[(name, text)]);
+    }
+    write(
+        &world,
+        "my.app",
+        &[
+            (".gitignore", "out"),
+            ("Procfile", "release: true\nweb: true"),
+        ],
+    );
+    write(
+        &world,
+        "my.app",
+        &[(
+            "db.py",
+            "sqlite3.connect('a.db')\nsqlite3.connect('index.db')",
+        )],
+    );
+    let add = format!(
+        "git init -q; git --literal-pathspecs add -f '{}'",
+        committed.join("' '")
+    );
+    let output = shell(&world, "my.app", &format!("{add}; \"$0\" init"));
+    assert_has(
+        &output,
+        &[
+            "Not uploaded: .env a.db\n",
+            "outlives deploys: a.db.",
+            "meant for production: .env.production index.db\n",
+            "--prefix my.app- .env.production.local\n",
+        ],
+    );
+    let script = "\"$0\" secret import --prefix my.app- .env; \"$0\" deploy --dry-run --list-files";
+    let plan = shell(&world, "my.app", script);
+    let is_listed = |name: &str| {
+        plan.lines()
+            .any(|it| it.split_whitespace().nth(1) == Some(name))
+    };
+    assert!(committed.into_iter().all(is_listed), "{plan}");
+    assert!(!local.into_iter().any(is_listed), "{plan}");
+}
+
+#[test]
+fn plan_rejects_a_job_whose_command_is_unknown() {
+    let world = scheduler("init-placeholder");
+    init(&world, "app", &[("requirements.txt", "")]);
+    let plan = shell(&world, "app", "! \"$0\" deploy --dry-run");
+    assert_has(&plan, &["a job needs a `command`"]);
+}
+
+/// Stands in for Node.js and npm. Like that of Prisma, the script of the only dependency reads the schema.
+const TOOLS: &str = r#"mkdir -p node_modules/.bin; cd node_modules/.bin
+echo 'echo v20.1.0' > node
+echo 'case $* in ci*) echo Downloading packages;; esac; case $* in ci|rebuild) cp schema client || true;; esac' > npm
+sed -i '1i #!/bin/sh' node npm; chmod +x node npm"#;
+
+#[test]
+fn generated_file_checks_the_host_shares_data_and_follows_a_schema() {
+    let world = started("init-deploy");
+    let lock = r#"{"packages": {"node_modules/@prisma/client": {"hasInstallScript": true}}}"#;
+    let procfile = "release: echo $(cat client) $NODE_ENV >> app.db\nworker: exec sleep 600";
+    init(
+        &world,
+        "app",
+        &[
+            ("package.json", "{}"),
+            ("package-lock.json", lock),
+            (".nvmrc", "100"),
+            ("Procfile", procfile),
+            ("app.db", SQLITE),
+            ("schema", "first"),
+            ("tools", TOOLS),
+        ],
+    );
+    let tools = "sed -i \"s/build=./&Build('sh tools', inputs='tools'),/\" app.aurora";
+    let output = shell(&world, "app", &format!("{tools}; ! \"$0\" deploy"));
+    assert_has(
+        &output,
+        &["asks for Node.js 100, and this host has v20.1.0"],
+    );
+    assert!(!output.contains("Downloading packages"), "{output}");
+
+    let output = shell(
+        &world,
+        "app",
+        "sed -i 's/v100/v9/' app.aurora; \"$0\" deploy",
+    );
+    assert_has(&output, &["Downloading packages"]);
+    let output = shell(&world, "app", "echo second > schema; \"$0\" deploy");
+    assert!(!output.contains("Downloading packages"), "{output}");
+    let rows = shell(&world, "app", "\"$0\" exec worker -- cat app.db");
+    assert_eq!(rows, "first production\nsecond production\n");
+}
