@@ -261,7 +261,7 @@ fn init_writes_production_settings_for_python() {
 }
 
 #[test]
-fn init_declares_databases_and_uploads() {
+fn init_declares_the_data_of_frameworks() {
     let settings = "DEBUG = True\nMEDIA_ROOT = BASE_DIR / 'media'\nDATABASES = {\n'NAME': BASE_DIR / 'db.sqlite3'}";
     let django = [
         ("requirements.txt", "django"),
@@ -272,11 +272,6 @@ fn init_declares_databases_and_uploads() {
     let with_server = [&django[..], &[(".env", "DATABASE_URL=postgres://db/shop")]].concat();
     let rails =
         "development:\n  database: db/dev.sqlite3\nproduction:\n  database: db/live.sqlite3\n";
-    let prisma = ("package.json", r#"{"devDependencies": {"prisma": "6"}}"#);
-    let schema = (
-        "prisma/schema.prisma",
-        "provider = \"sqlite\"\nurl = env(\"DATABASE_URL\")",
-    );
     check(
         "init-data",
         &[
@@ -320,6 +315,20 @@ fn init_declares_databases_and_uploads() {
                     "artisan migrate --force",
                 ],
             ),
+        ],
+    );
+}
+
+#[test]
+fn init_declares_the_data_of_other_projects() {
+    let prisma = ("package.json", r#"{"devDependencies": {"prisma": "6"}}"#);
+    let schema = (
+        "prisma/schema.prisma",
+        "provider = \"sqlite\"\nurl = env(\"DATABASE_URL\")",
+    );
+    check(
+        "init-other-data",
+        &[
             (
                 &[prisma, schema, (".env", "DATABASE_URL=\"file:./dev.db\"")],
                 &[
@@ -393,7 +402,8 @@ fn upload_has_committed_files_and_no_local_ones() {
         &world,
         "my.app",
         &[
-            (".gitignore", "out"),
+            (".gitignore", "out\nyarn.lock"),
+            ("yarn.lock", ""),
             ("Procfile", "release: true\nweb: true"),
         ],
     );
@@ -426,6 +436,7 @@ fn upload_has_committed_files_and_no_local_ones() {
             .any(|it| it.split_whitespace().nth(1) == Some(name))
     };
     assert!(committed.into_iter().all(is_listed), "{plan}");
+    assert!(is_listed("yarn.lock"), "{plan}");
     assert!(!local.into_iter().any(is_listed), "{plan}");
 }
 

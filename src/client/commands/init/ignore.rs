@@ -1,7 +1,8 @@
 //! Extends `.auroraignore`, which applies on top of the project's `.gitignore` files.
 
 use super::project::Project;
-use super::tree::{Tree, file_name, git, parent, regex};
+use super::tree::{Tree, file_name, git, mentions, parent, regex};
+use crate::args::default_file::is_file;
 use aurora_base::config_file;
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,6 +13,8 @@ use std::process::Command;
 pub(super) const FILE: &str = ".auroraignore";
 /// Credentials, and dependencies that were installed for this machine. Not every project has a `.gitignore`.
 const ALWAYS: [&str; 6] = [".env", ".env.*", "*.env", ".venv", "/venv", "node_modules"];
+const LOCK_FILES: &str =
+    "Gemfile.lock composer.lock package-lock.json pnpm-lock.yaml poetry.lock uv.lock yarn.lock";
 const COMMITTED_BUT_IGNORED: [&str; 5] = [
     "ls-files",
     "-z",
@@ -39,6 +42,10 @@ pub(super) fn write(job_file: &str, project: &Project, tree: &Tree) -> io::Resul
     restored.retain(|it| !Path::new(it).iter().any(|name| name == "node_modules"));
     let restored_count = restored.len();
     restored.extend(tree.committed.iter().filter(|it| is_env_file(it)).cloned());
+    // The build was written for the lock files that exist here, even for one that is not committed.
+    let locks = LOCK_FILES.split(' ');
+    let locks = locks.filter(|it| is_file(it) && mentions(".gitignore", it));
+    restored.extend(locks.map(str::to_owned));
     let added = prepend([excluded, exceptions(&restored)].concat())?;
 
     let mut messages = Vec::new();

@@ -121,8 +121,7 @@ pub(super) fn capture(pattern: &str, text: &str) -> Option<String> {
 
 /// Returns the text of a file that only gives hints, so that neither its absence nor its encoding is an error.
 pub(super) fn text(file: &str) -> String {
-    let lossy = |_| String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned();
-    config_file::read(Path::new(file)).unwrap_or_else(lossy)
+    config_file::read_lossy(Path::new(file)).unwrap_or_default()
 }
 
 pub(super) fn mentions(file: &str, wanted: &str) -> bool {
