@@ -1,14 +1,13 @@
 //! Extends `.auroraignore`, which applies on top of the project's `.gitignore` files.
 
 use super::project::Project;
-use super::tree::{Tree, file_name, git, mentions, parent, regex};
+use super::tree::{Tree, file_name, git, mentions, regex};
 use crate::args::default_file::is_file;
 use aurora_base::config_file;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::process::Command;
 
 pub(super) const FILE: &str = ".auroraignore";
 /// Credentials, and dependencies that were installed for this machine. Not every project has a `.gitignore`.
@@ -46,7 +45,8 @@ pub(super) fn write(job_file: &str, project: &Project, tree: &Tree) -> io::Resul
     let locks = LOCK_FILES.split(' ');
     let locks = locks.filter(|it| is_file(it) && mentions(".gitignore", it));
     restored.extend(locks.map(str::to_owned));
-    let added = prepend([excluded, exceptions(&restored)].concat())?;
+    let exceptions = restored.iter().map(|it| format!("!{}", pattern(it)));
+    let added = prepend(excluded.into_iter().chain(exceptions).collect())?;
 
     let mut messages = Vec::new();
     let mut name = |heading: &str, paths: Vec<&str>| {
@@ -82,47 +82,20 @@ fn is_example(path: &str) -> bool {
     regex(r"\b(dist|example|sample|template)\b").is_match(file_name(path))
 }
 
-/// Returns the patterns that bring back these files, and nothing else in their directories.
-fn exceptions(files: &BTreeSet<String>) -> Vec<String> {
-    let mut patterns = Vec::new();
-    let mut directories = BTreeSet::new();
-    for file in files {
-        let ancestors = std::iter::successors(Some(parent(file)), |it| Some(parent(it)));
-        directories.extend(ancestors.take_while(|it| !it.is_empty()));
-    }
-    // No pattern applies inside an excluded directory. The order puts parents first.
-    for directory in directories.into_iter().filter(|it| is_git_ignored(it)) {
-        let directory = pattern(directory);
-        patterns.extend([format!("!{directory}/"), format!("{directory}/*")]);
-    }
-    patterns.extend(files.iter().map(|it| format!("!{}", pattern(it))));
-    patterns
-}
-
-fn is_git_ignored(path: &str) -> bool {
-    // The user's global patterns do not apply to an upload.
-    let options = [
-        "-c",
-        "core.excludesFile=/dev/null",
-        "check-ignore",
-        "--no-index",
-        "-q",
-    ];
-    let mut git = Command::new("git");
-    let output = git.args(options).arg(format!("./{path}")).output();
-    output.is_ok_and(|it| it.status.success())
-}
-
 /// Returns the pattern that matches only this path.
 fn pattern(path: &str) -> String {
     let mut pattern = "/".to_owned();
     for character in path.chars() {
-        if "\\*?[ ".contains(character) {
+        if "\\*?[".contains(character) {
             pattern.push('\\');
         }
         pattern.push(character);
     }
-    pattern
+    // A trailing space would be dropped.
+    match pattern.strip_suffix(' ') {
+        Some(rest) => format!("{rest}\\ "),
+        None => pattern,
+    }
 }
 
 /// Adds the patterns that the file lacks, and returns them.
