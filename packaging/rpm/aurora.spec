@@ -408,6 +408,7 @@ fi
   declares them disposable
 - aurora init declares databases, uploads and migrations, uses production settings and secrets of the application's own,
   checks pinned versions, and supports Poetry, Nuxt, SvelteKit and static builds
+- aurora secret import has --prefix. The plan warns when an application starts to use a secret of another one
 - aurora status, the job page and /metrics show HTTP requests. A service that fails them is a problem. A version on
   which nothing succeeds is rolled back even on a quiet site, and a deploy prints what its watch saw
 - Probes of a job with a domain look like visitors. A deploy fails if a service that it changed has failed by its end

@@ -111,7 +111,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     findings
 }
 
-/// The remedy names no path, because the read policy does not apply to it. `aurora doctor` replaces it with one that does.
+/// The remedy names no path, because the read policy does not apply to it. `aurora doctor` gets a specific one.
 pub(super) fn unkept_database(job: &JobKey, path: &str) -> Finding {
     let summary = format!("{job} {}", crate::unkept::DATABASE_SUMMARY);
     let remedy = "Declare its path in the job's data, as in Data('db', 'db.sqlite3'), and copy its contents there. \

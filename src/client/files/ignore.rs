@@ -141,14 +141,13 @@ impl Pattern {
         let glob = directory.unwrap_or(glob);
         let is_anchored = glob.contains('/');
         let glob = glob.strip_prefix('/').unwrap_or(glob);
-        let before_classes = glob.split(['[', '\\']).next()?;
-        let mut literals = before_classes.split(['*', '?']);
+        let literals = literals(glob);
         // `**/` also matches no directory, so a slash is not required.
-        let names = literals.clone().flat_map(|it| it.split('/'));
+        let names = literals.iter().flat_map(|it| it.split('/'));
         Some(Self {
             regex: Regex::new(&format!("(?s)^{}$", translate(glob)?)).ok()?,
             required: names.max_by_key(|it| it.len())?.to_owned(),
-            anchor: literals.next().filter(|_| is_anchored).map(str::to_owned),
+            anchor: literals.first().filter(|_| is_anchored).cloned(),
             is_negated: negated.is_some(),
             is_directory_only: directory.is_some(),
         })
@@ -161,6 +160,21 @@ impl Pattern {
         };
         text.contains(&self.required) && self.regex.is_match(text)
     }
+}
+
+/// Returns the texts between the wildcards of a glob, up to its first character class.
+fn literals(glob: &str) -> Vec<String> {
+    let (mut all, mut current, mut characters) = (Vec::new(), String::new(), glob.chars());
+    while let Some(character) = characters.next() {
+        match character {
+            '[' => break,
+            '*' | '?' => all.push(std::mem::take(&mut current)),
+            '\\' => current.extend(characters.next()),
+            other => current.push(other),
+        }
+    }
+    all.push(current);
+    all
 }
 
 /// Translates a glob to a regular expression.

@@ -404,19 +404,19 @@ fn auroraignore_applies_on_top_of_gitignore() {
     let root = directory(&[
         "a.txt",
         "b.txt",
-        "dist/x/kept",
-        "dist/x/old",
+        "dist/[x]/kept",
+        "dist/[x]/old",
         "lib/a.so",
         "out/a",
     ]);
     let ignores = [
         (".gitignore", "dist/\nout\n.gitignore"),
         ("lib/.gitignore", "*"),
-        (".auroraignore", "b.txt\n!dist/x/kept\n!*.so\n!/out"),
+        (".auroraignore", "b.txt\n!dist/\\[x]/kept\n!*.so\n!/out"),
     ];
     assert_eq!(
         names(&without_ignored(root.path(), "", ".", &ignores)).join(" "),
-        "a.txt dist dist/x dist/x/kept lib lib/a.so out out/a"
+        "a.txt dist dist/[x] dist/[x]/kept lib lib/a.so out out/a"
     );
 }
 
