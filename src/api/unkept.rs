@@ -64,7 +64,19 @@ fn remedy(task: &ScheduledTask, all: &[Unkept]) -> String {
     if let Some(earlier) = &task.ancestor {
         remedy += &format!(". What it wrote before its last restart is in task {earlier}");
     }
-    let fields = outermost.iter().map(|it| data_for(task, it));
+    // A program that has written several files beside its own will choose further names.
+    let has_siblings = |one: &Unkept| {
+        let parent = Path::new(&one.path).parent();
+        let files = all.iter().filter(|it| it.kind == UnkeptKind::File);
+        one.kind == UnkeptKind::File
+            && files
+                .filter(|it| Path::new(&it.path).parent() == parent)
+                .count()
+                > 2
+    };
+    let fields = outermost
+        .iter()
+        .map(|it| data_for(task, it).filter(|_| !has_siblings(it)));
     remedy += &match fields.collect::<Option<Vec<_>>>() {
         Some(fields) => format!(". To keep it, add {} to the job's data", fields.join(", ")),
         None => ". To keep it, make the program write to a directory of its own, such as {{data[db]}} with \
@@ -74,7 +86,7 @@ fn remedy(task: &ScheduledTask, all: &[Unkept]) -> String {
     let paths = Vec::from_iter(outermost.iter().map(|it| plain(&it.path))).join("', '");
     remedy
         + &format!(
-            "; data.md in the manual has the steps. If it may be lost, set disposable=['{paths}']."
+            ", and share that with any migration or worker; data.md in the manual has the steps. If it may be lost, set disposable=['{paths}']."
         )
 }
 
@@ -162,6 +174,11 @@ mod tests {
             (&[(Database, "/app/shop.db")], OWN_DIRECTORY),
             (&[(Database, "orders")], OWN_DIRECTORY),
             (&[(File, "linked.json")], OWN_DIRECTORY),
+            (&[(File, "db.json")], "Data('db', 'db.json')"),
+            (
+                &[(File, "a/1.png"), (File, "a/2.png"), (File, "a/3.png")],
+                OWN_DIRECTORY,
+            ),
         ] {
             let remedy = remedy_for(found);
             assert!(remedy.contains(expected), "{remedy}");

@@ -12,6 +12,7 @@ mod tree;
 mod tests;
 
 pub(crate) use archive::Archive;
+pub(crate) use selection::is_in_gitignore;
 
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::jobfile::{LoadedJob, LoadedKey, build_steps, templates};
@@ -84,7 +85,7 @@ pub(crate) fn pack(
         });
         job.archives.push(archive);
     }
-    // The inputs of a step are in the sandbox too, so they must not bring back what the upload omits.
+    // A directory among the inputs of a step must not bring back what the upload omits.
     let uses_gitignore = items.iter().any(|it| it["gitignore"] == true);
     for (at, step) in build_steps(&job.job).to_vec().iter().enumerate() {
         for given in strings(&step["inputs"]) {

@@ -359,6 +359,45 @@ fn init_declares_the_data_of_other_projects() {
 }
 
 #[test]
+fn init_guesses_no_data_that_would_do_harm() {
+    let start = ("package.json", r#"{"scripts": {"start": "node ."}}"#);
+    let flask = ("requirements.txt", "flask\nflask-migrate");
+    check(
+        "init-harmless",
+        &[
+            (
+                &[start, (".env", "DATABASE_URL=local.db")],
+                &["Data('local-db', 'local.db')", "To use a server"],
+            ),
+            (
+                &[start, (".env", "DATABASE_URL=sqlite:a.db")],
+                &["Data('a-db', 'a.db')"],
+            ),
+            (
+                &[start, (".env", "DATABASE_URL=sqlite:///%dir%/a.db")],
+                &["path is not known"],
+            ),
+            (
+                &[
+                    flask,
+                    ("app.py", "UPLOAD_FOLDER = 'static'"),
+                    ("static/a.css", ""),
+                ],
+                &["Uploads in static are lost", "!Data('static'", "!/static"],
+            ),
+            (
+                &[flask, ("main.py", "app = 1"), ("migrations/env.py", "")],
+                &["flask --app main db upgrade"],
+            ),
+            (
+                &[start, (".npmrc", "token"), (".gitignore", ".npmrc")],
+                &["!'.npmrc'"],
+            ),
+        ],
+    );
+}
+
+#[test]
 fn init_gives_secrets_the_name_of_the_application() {
     let development = (".env", "TOKEN=a\nAPP_DEBUG=true\nMODE=development\n");
     check(

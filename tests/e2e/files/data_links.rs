@@ -2,16 +2,17 @@
 
 use crate::deploy::plans::{assert_has, run, started};
 use crate::images::image_jobs::write_jobs;
-use aurora_harness::world::{World, client_program, role, text, wait};
+use aurora_harness::world::{World, client_program, free_port, role, text, wait};
 use aurora_testkit::require_root;
 use std::fs;
 use std::process::Command;
 
 /// Adds a row at each start, and leaves it in the write-ahead log.
-const SERVER: &str = "import sqlite3, time
+const SERVER: &str = "import os, socket, sqlite3, time
 db = sqlite3.connect('var/db.sqlite3', isolation_level=None)
 db.executescript('pragma journal_mode=wal; create table if not exists starts(at); insert into starts values(1)')
 print('starts:', db.execute('select count(*) from starts').fetchone()[0], flush=True)
+listener = socket.create_server(('127.0.0.1', int(os.environ['PORT'])))
 time.sleep(600)
 ";
 const DATA: &str = "data=[Data('db', 'var/db.sqlite3'), Data('media', 'media')]";
@@ -34,8 +35,10 @@ fn project(name: &str) -> World {
 fn deploy(world: &World, fields: &str, flag: &str) -> String {
     let source = format!(
         "edition = 2
-jobs = [Service(role='{}', name='web', files=Files('app', to='.'), command='exec /usr/bin/python3 server.py', {fields})]",
-        role()
+jobs = [Service(role='{}', name='web', files=Files('app', to='.'), command='exec /usr/bin/python3 server.py',
+                expose=Expose('tcp', {}, http=False), env={{'PORT': '{{{{thermos.ports[tcp]}}}}'}}, {fields})]",
+        role(),
+        free_port()
     );
     run(
         world,
@@ -133,14 +136,11 @@ fn files_in_the_tree_are_reported_and_the_manual_saves_them() {
     let manual = include_str!("../../../packaging/manual/data.md");
     let steps = manual.split("data_links.rs -->\n```sh\n").nth(1).unwrap();
     let steps = steps.split("```").next().unwrap().replace("TASK", task);
-    let copy = steps.lines().find(|it| it.contains("task cp")).unwrap();
-    let both = ["var/db.sqlite3", "var/db.sqlite3-wal"].map(|it| copy.replace("db.sqlite3", it));
-    shell(&world, &steps.replace(copy, &both.join("\n")));
+    shell(&world, &steps.replace("db.sqlite3", "var/db.sqlite3"));
     await_starts(&world, 2);
-    let of_media = steps
-        .replace("db.sqlite3", "media/.")
-        .replace("[db]", "[media]");
-    shell(&world, &of_media.replace("saved", "photos"));
+    let of_media = steps.replace("db.sqlite3 ", "media/. ");
+    shell(&world, &of_media.replace("[db]", "[media]"));
+    assert_eq!(shell(&world, "aurora exec web -- ls media"), "2027\n");
     assert_eq!(
         shell(&world, "aurora exec web -- cat media/2027/a.jpg"),
         "photo\n"

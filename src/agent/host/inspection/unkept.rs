@@ -17,8 +17,7 @@ use std::path::{Path, PathBuf};
 
 /// The search is breadth-first, because a database is rarely deep in a tree.
 const ENTRIES_MAX: usize = 5_000;
-/// From this many new files on, a directory is named instead of them, although it also has files of the deploy.
-const FILES_OF_DIRECTORY: usize = 3;
+const FILES_PER_DIRECTORY: usize = 3;
 const JOURNALS: [&str; 3] = ["-wal", "-shm", "-journal"];
 
 /// Searches the sandbox in the directory `task`, and the task's changes to its image. Databases come first.
@@ -95,10 +94,12 @@ impl Search<'_> {
             match &fresh {
                 _ if files.is_empty() => {}
                 Some(fresh) => self.add(UnkeptKind::Directory, fresh),
-                None if !is_top && files.len() >= FILES_OF_DIRECTORY => {
-                    self.add(UnkeptKind::Directory, &directory);
+                // The directory may hold the program, so it must not be named as a whole.
+                None => {
+                    for file in files.iter().take(FILES_PER_DIRECTORY) {
+                        self.add(UnkeptKind::File, file);
+                    }
                 }
-                None => files.iter().for_each(|it| self.add(UnkeptKind::File, it)),
             }
             pending.extend(
                 listing
@@ -154,6 +155,7 @@ impl Search<'_> {
                 others.push(path);
             }
         }
+        others.sort();
         others
     }
 
@@ -262,7 +264,11 @@ mod tests {
             ("app.py", "media/2027/01/a.jpg", "media"),
             ("media/.gitkeep", "media/a/b.jpg", "media"),
             ("static/css/a.css", "static/uploads/a.jpg", "static/uploads"),
-            ("img/logo.png", "img/a.png img/b.png img/c.png", "img"),
+            (
+                "img/logo.png",
+                "img/a img/b img/c img/d",
+                "img/a img/b img/c",
+            ),
             (
                 "app/main.js",
                 "app/db.json state.json",

@@ -14,7 +14,7 @@ const SOURCE: &str = r"\.([cm]?[jt]s|go|php|prisma|py|rb)$";
 const AUXILIARY: &str =
     r"(^|[/._-])(conftest|docs?|e2e|examples?|fixtures|specs?|tests?|testing)[/._-]";
 /// A string that may be a path, or a SQLite URL with one.
-const STRING: &str = r#"['"`](sqlite(?:\+\w+)?:///|file:)?([\w./-]+)(?:\?[\w=&]*)?['"`]"#;
+const STRING: &str = r#"['"`](sqlite(?:\+\w+)?:/{0,3}|file:)?([\w./-]+)(?:\?[\w=&]*)?['"`]"#;
 const DATABASE: &str = r"\w\.(db3?|sqlite3?)$";
 /// The settings of Django, Flask and Multer, and variables that are named like them.
 const UPLOAD_SETTING: &str =
@@ -65,7 +65,14 @@ pub(super) fn add(project: &mut Project, tree: &Tree) {
     let uploads = uploads.filter(|it| !auxiliary.is_match(it));
     found.uploads.extend(uploads.map(str::to_owned));
     for directory in found.uploads {
-        declare(project, &format!("{directory}/"));
+        if is_for_data(&directory) && !may_be_assets(tree, &directory) {
+            declare(project, &format!("{directory}/"));
+        } else {
+            project.note(&format!(
+                "Uploads in {directory} are lost at a deploy. It also has the project's files, which Data would hide: \
+                 give uploads a directory of their own, and declare that."
+            ));
+        }
     }
     for database in databases {
         // A directory of its own also keeps the files that the application creates beside the database.
@@ -82,6 +89,18 @@ pub(super) fn add(project: &mut Project, tree: &Tree) {
             declare(project, &database);
         }
     }
+}
+
+/// Without Git, only its name shows whether the files in a directory are from local visitors.
+fn may_be_assets(tree: &Tree, directory: &str) -> bool {
+    let mut files = tree
+        .files
+        .iter()
+        .filter(|it| !file_name(it).starts_with('.'));
+    let is_for_uploads = directory.contains("upload") || file_name(directory) == "media";
+    tree.committed.is_empty()
+        && !is_for_uploads
+        && files.any(|it| Path::new(it).starts_with(directory))
 }
 
 /// Declares a file, or a directory with a trailing slash, unless it overlaps with an earlier path.

@@ -10,7 +10,8 @@ const RESERVED: [&str; 4] = ["HOME", "NODE_ENV", "PATH", "PORT"];
 /// The variables that select a database server, unless they name a file.
 const SERVER_VARIABLES: [&str; 3] = ["DATABASE_URL", "DB_HOST", "SQLALCHEMY_DATABASE_URI"];
 /// A SQLite database in the project. Its path is no secret, and the job must agree with its `Data`.
-const SQLITE_URL: &str = r"^(sqlite(\+\w+)?:///|file:)[\w.][\w./-]*(\?[\w=&]*)?$";
+const SQLITE_URL: &str = r"(?x) ^( (sqlite(\+\w+)?:/{0,3}|file:) [\w.][\w./-]* | [\w.][\w./-]*\.(db3?|sqlite3?) )
+                            (\?[\w=&]*)? $";
 
 /// Returns the file for the values of the secrets, which must not be in Git.
 pub(super) fn production_file(tree: &Tree) -> &'static str {
@@ -40,11 +41,26 @@ pub(super) fn add(project: &mut Project, tree: &Tree) {
         });
         for variable in parsed.unwrap_or_default().variables {
             let (name, value) = (variable.name, variable.value.0);
-            if sqlite_url.is_match(&value) {
+            // A host name can end in `.db` too.
+            if sqlite_url.is_match(&value) && !name.contains("HOST") {
                 project.set(&name, &value);
+                if !is_production {
+                    project.note(&format!(
+                        "{name} is the SQLite database of {file}. To use a server, change it in the job file."
+                    ));
+                }
                 continue;
             }
-            project.has_database_server |= SERVER_VARIABLES.contains(&name.as_str());
+            let is_sqlite = value.starts_with("sqlite") || value.starts_with("file:");
+            if SERVER_VARIABLES.contains(&name.as_str()) {
+                project.has_database_server = true;
+                if is_sqlite {
+                    project.note(&format!(
+                        "{name} names a SQLite database whose path is not known: declare it with Data, and share \
+                         that among the jobs, or each has a database of its own and loses it."
+                    ));
+                }
+            }
             // A committed file is uploaded, so the application reads it as it does on the developer's machine.
             if tree.committed.contains(*file) || RESERVED.contains(&name.as_str()) {
                 continue;
@@ -59,7 +75,7 @@ pub(super) fn add(project: &mut Project, tree: &Tree) {
     }
     if !omitted.is_empty() {
         project.note(&format!(
-            "These development settings are not taken over: {}.",
+            "These development settings are not taken over: {}. If production needs one, add it to the job file.",
             omitted.join(", ")
         ));
     }

@@ -140,7 +140,9 @@ impl Package {
             project.sqlite_url_base = "prisma";
         }
         let is_sqlite = regex(r#"provider\s*=\s*"sqlite""#).is_match(&schema);
-        if is_sqlite && !schema.contains("\"file:") && !project.env.contains_key("DATABASE_URL") {
+        let has_url =
+            project.env.contains_key("DATABASE_URL") || project.secrets.contains("DATABASE_URL");
+        if is_sqlite && !schema.contains("\"file:") && !has_url {
             project.set("DATABASE_URL", "file:./production.db");
             project.has_database_server = false;
         }

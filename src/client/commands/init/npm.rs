@@ -3,6 +3,7 @@
 use super::project::{Project, Stage};
 use super::tree::mentions;
 use crate::args::default_file::is_file;
+use crate::files::is_in_gitignore;
 use serde_json::Value;
 use std::path::Path;
 
@@ -85,7 +86,9 @@ fn inputs(package: &Value, lock_file: Option<&str>, lock: &Value) -> Option<Vec<
         }
         inputs.push(file);
     }
-    inputs.extend(is_file(".npmrc").then(|| ".npmrc".to_owned()));
+    // An input is uploaded even if Git ignores it, and such a file often has a token.
+    let has_settings = is_file(".npmrc") && !is_in_gitignore(Path::new("."), Path::new(".npmrc"));
+    inputs.extend(has_settings.then(|| ".npmrc".to_owned()));
     // Settings such as `cafile` name further files.
     let has_paths = mentions(".npmrc", "file") || inputs.iter().any(|it| mentions(it, "\"file:"));
     // Without a lock file, a path needs no `file:`.

@@ -46,7 +46,11 @@ pub(super) fn add(project: &mut Project) -> Result<(), String> {
     if is_file("manage.py") {
         add_django(project, site.as_deref());
     } else if packages.contains("flask-migrate") && is_file("migrations/env.py") {
-        project.migrate("flask db upgrade");
+        // Flask finds these two by itself.
+        let module =
+            main_module().filter(|it| !["app", "wsgi"].contains(it) && !is_file(".flaskenv"));
+        let option = module.map(|it| format!(" --app {it}")).unwrap_or_default();
+        project.migrate(&format!("flask{option} db upgrade"));
     } else if is_file("alembic.ini") {
         project.migrate("alembic upgrade head");
     }
@@ -194,16 +198,18 @@ fn add_django(project: &mut Project, site: Option<&str>) {
     }
 }
 
+fn main_module() -> Option<&'static str> {
+    let modules = ["app", "main", "server", "wsgi"];
+    modules.into_iter().find(|it| is_file(&format!("{it}.py")))
+}
+
 /// Returns the likely command of the server.
 fn server(site: Option<String>, packages: &str, manifest: &str) -> Option<String> {
     let gunicorn = |application: String| Some(format!("gunicorn {THREADS} {application}"));
     if let Some(site) = site.filter(|_| packages.contains("gunicorn") || is_file("manage.py")) {
         return gunicorn(format!("{site}.wsgi"));
     }
-    let module = ["app", "main", "server", "wsgi"]
-        .into_iter()
-        .find(|it| is_file(&format!("{it}.py")));
-    let Some(module) = module else {
+    let Some(module) = main_module() else {
         return capture(
             r"\[(?:project|tool\.poetry)\.scripts\]\s+([\w-]+)",
             manifest,
