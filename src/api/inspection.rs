@@ -150,7 +150,7 @@ impl Api {
         }
         let notes = by_job
             .values()
-            .flat_map(|it| [unkept::note(it), library_note(it)]);
+            .flat_map(|it| [unkept::note(it, None), library_note(it)]);
         notes.flatten().collect()
     }
 
@@ -171,7 +171,7 @@ impl Api {
                 .unkept
                 .retain(|it| !next.runtime.is_disposable(Path::new(&it.path)));
         }
-        let note = unkept::note(&results)?;
+        let note = unkept::note(&results, Some(&next.runtime))?;
         Some(format!("{}. {}", note.detail?, note.remedy?))
     }
 }

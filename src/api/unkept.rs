@@ -2,7 +2,7 @@
 
 use crate::inspection::{self, Inspected};
 use aurora_base::terminal::escape_line;
-use aurora_model::{DataLink, ScheduledTask};
+use aurora_model::{DataLink, RuntimeConfig, ScheduledTask};
 use aurora_protocol::inspection::{DATABASE_NOTE, FILES_NOTE, Unkept, UnkeptKind};
 use aurora_thrift::api::Problem;
 use std::path::Path;
@@ -10,8 +10,9 @@ use std::path::Path;
 pub(crate) const DATABASE_SUMMARY: &str = "has a database that the next deploy or restart loses";
 const FILES_SUMMARY: &str = "has written files that the next deploy or restart loses";
 
-/// Returns the note on the first task with a database, or else on the first with other files.
-pub(super) fn note(results: &[Inspected<'_>]) -> Option<Problem> {
+/// Returns the note on the first task with a database, or else on the first with other files. A plan passes the
+/// job's `next` configuration.
+pub(super) fn note(results: &[Inspected<'_>], next: Option<&RuntimeConfig>) -> Option<Problem> {
     let affected = results.iter().filter(|it| !it.1.unkept.is_empty());
     let (task, found) = affected
         .clone()
@@ -29,7 +30,7 @@ pub(super) fn note(results: &[Inspected<'_>]) -> Option<Problem> {
         Some(_) => (DATABASE_NOTE, DATABASE_SUMMARY),
         None => (FILES_NOTE, FILES_SUMMARY),
     };
-    let remedy = remedy(task, &found.unkept);
+    let remedy = remedy(task, &found.unkept, next.unwrap_or(&task.config.runtime));
     Some(inspection::note(kind, task.job(), summary, detail, remedy))
 }
 
@@ -42,7 +43,7 @@ fn describe(unkept: &Unkept) -> String {
     format!("{what} {}", escape_line(&unkept.path))
 }
 
-fn remedy(task: &ScheduledTask, all: &[Unkept]) -> String {
+fn remedy(task: &ScheduledTask, all: &[Unkept], next: &RuntimeConfig) -> String {
     let is_within = |inner: &Unkept, outer: &Unkept| {
         inner != outer && Path::new(&inner.path).starts_with(&outer.path)
     };
@@ -64,19 +65,15 @@ fn remedy(task: &ScheduledTask, all: &[Unkept]) -> String {
     if let Some(earlier) = &task.ancestor {
         remedy += &format!(". What it wrote before its last restart is in task {earlier}");
     }
-    // A program that has written several files beside its own will choose further names.
-    let has_siblings = |one: &Unkept| {
-        let parent = Path::new(&one.path).parent();
-        let files = all.iter().filter(|it| it.kind == UnkeptKind::File);
-        one.kind == UnkeptKind::File
-            && files
-                .filter(|it| Path::new(&it.path).parent() == parent)
-                .count()
-                > 2
+    let is_linked = |it: &&Unkept| {
+        next.data_links()
+            .any(|(_, link)| Path::new(&it.path).starts_with(&link.path))
     };
-    let fields = outermost
-        .iter()
-        .map(|it| data_for(task, it).filter(|_| !has_siblings(it)));
+    if next.data != task.config.runtime.data && outermost.iter().all(is_linked) {
+        return remedy
+            + ". The new data starts empty: copy it there as data.md in the manual describes.";
+    }
+    let fields = outermost.iter().map(|it| data_for(task, it));
     remedy += &match fields.collect::<Option<Vec<_>>>() {
         Some(fields) => format!(". To keep it, add {} to the job's data", fields.join(", ")),
         None => ". To keep it, make the program write to a directory of its own, such as {{data[db]}} with \
@@ -97,14 +94,18 @@ fn data_for(task: &ScheduledTask, unkept: &Unkept) -> Option<String> {
         is_file: unkept.kind != UnkeptKind::Directory,
     };
     let path = link.given_path();
-    // A program that renames a new file over its link would do so again.
+    // Programs other than SQLite often save a file by renaming a new one, which replaces its link.
     let is_replaced = task
         .config
         .runtime
         .data_links()
         .any(|it| it.1.path == link.path);
     let is_file_of_image = link.is_file && path.starts_with('/');
-    if is_replaced || is_file_of_image || DataLink::parse(&path) != link {
+    if unkept.kind == UnkeptKind::File
+        || is_replaced
+        || is_file_of_image
+        || DataLink::parse(&path) != link
+    {
         return None;
     }
     let name = Path::new(&path).file_stem()?.to_str()?;
@@ -139,7 +140,11 @@ mod tests {
             kind: it.0,
             path: it.1.to_owned(),
         };
-        remedy(&task, &Vec::from_iter(found.iter().map(unkept)))
+        remedy(
+            &task,
+            &Vec::from_iter(found.iter().map(unkept)),
+            &task.config.runtime,
+        )
     }
 
     #[test]
@@ -173,12 +178,8 @@ mod tests {
             (&[(Directory, "/app/files")], "Data('files', '/app/files')"),
             (&[(Database, "/app/shop.db")], OWN_DIRECTORY),
             (&[(Database, "orders")], OWN_DIRECTORY),
-            (&[(File, "linked.json")], OWN_DIRECTORY),
-            (&[(File, "db.json")], "Data('db', 'db.json')"),
-            (
-                &[(File, "a/1.png"), (File, "a/2.png"), (File, "a/3.png")],
-                OWN_DIRECTORY,
-            ),
+            (&[(File, "db.json")], OWN_DIRECTORY),
+            (&[(Database, "linked.json")], OWN_DIRECTORY),
         ] {
             let remedy = remedy_for(found);
             assert!(remedy.contains(expected), "{remedy}");

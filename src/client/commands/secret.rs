@@ -106,7 +106,7 @@ fn set(session: &mut Session<'_, '_>, args: &SecretSet) -> Outcome {
     warn_if_unencrypted(session, &cluster)?;
     // Another project may use the same name, such as `db`, and a replaced value cannot be read back.
     if io::stdin().is_terminal() {
-        let used = used_names(session, &cluster, &key).unwrap_or_default();
+        let used = stored_names(session, &cluster, &key, false).unwrap_or_default();
         if key.name.iter().any(|it| used.contains(it)) {
             session.ctx.warn(
                 "Jobs already use this secret, and get the new value with their next deploy. For another project, \
@@ -178,11 +178,21 @@ fn import(session: &mut Session<'_, '_>, args: &SecretImport) -> Outcome {
     let (cluster, scope) = parse_scope(session, scope, args.environment.as_deref())?;
     warn_if_unencrypted(session, &cluster)?;
     if !args.replace {
-        let taken = conflicts(session, &cluster, &scope, &file.variables)?;
+        let taken = conflicts(
+            session,
+            &cluster,
+            &scope,
+            &file.variables,
+            args.prefix.is_some(),
+        )?;
         // Another project may use the same name, such as DATABASE_URL, and a replaced value cannot be read back.
         if !taken.is_empty() {
+            let finding = match args.prefix {
+                Some(_) => "there are already other values for",
+                None => "jobs already use",
+            };
             return Err(invalid(&format!(
-                "jobs already use {}; \"aurora secret list\" shows them. Pass --replace to change their values, or \
+                "{finding} {}; \"aurora secret list\" shows them. Pass --replace to change their values, or \
                  --prefix NAME- for another project.",
                 taken.join(", ")
             )));
@@ -222,14 +232,16 @@ fn read_variables(path: &str, prefix: Option<&str>) -> Result<aurora_env_file::E
     Ok(file)
 }
 
-/// Returns the names of the variables that would change a secret that a job uses.
+/// Returns the names of the variables that would change a secret that a job uses. A prefix claims unused ones too: two
+/// projects of one name may both import before either is deployed.
 fn conflicts(
     session: &mut Session<'_, '_>,
     cluster: &str,
     scope: &SecretKey,
     variables: &[aurora_env_file::Variable],
+    has_prefix: bool,
 ) -> Outcome<Vec<String>> {
-    let used = used_names(session, cluster, scope)?;
+    let used = stored_names(session, cluster, scope, has_prefix)?;
     let mut names = Vec::new();
     for variable in variables.iter().filter(|it| used.contains(&it.name)) {
         let request = Request::SetSecret(Box::new(SetSecret {
@@ -250,17 +262,20 @@ fn conflicts(
     Ok(names)
 }
 
-/// Returns the secrets of a role and environment that a job uses.
-fn used_names(
+/// Returns the secrets of a role and environment that a job uses, or all of them.
+fn stored_names(
     session: &mut Session<'_, '_>,
     cluster: &str,
     scope: &SecretKey,
+    has_unused: bool,
 ) -> Outcome<Vec<String>> {
     let (role, environment) = (scope.role.clone(), scope.environment.clone());
     let request = Request::ListSecrets(Box::new(ListSecrets { role, environment }));
     let ListSecretsResult { secrets } = session.query(cluster, &request)?.unwrap_or_default();
-    let used = secrets.into_iter().filter(|it| !it.jobs.is_empty());
-    Ok(used.filter_map(|it| it.key?.name).collect())
+    let wanted = secrets
+        .into_iter()
+        .filter(|it| has_unused || !it.jobs.is_empty());
+    Ok(wanted.filter_map(|it| it.key?.name).collect())
 }
 
 fn warn_if_unencrypted(session: &mut Session<'_, '_>, cluster: &str) -> Outcome<()> {

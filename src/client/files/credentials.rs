@@ -1,6 +1,7 @@
 //! Recognizes credentials that their owner keeps out of version control.
 
 use regex_lite::Regex;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
@@ -42,15 +43,43 @@ pub(super) fn is_dependency(path: &Path) -> bool {
 pub(super) fn is_ignored(path: &Path) -> Option<bool> {
     let path = path.canonicalize().ok()?;
     // Only Git knows the tracked files and the user's global rules.
+    let mut git = git(path.parent()?);
+    let status = git.args(["check-ignore", "--quiet"]).arg(&path).status();
+    let code = status.ok()?.code().filter(|it| *it <= 1)?;
+    Some(code == 0)
+}
+
+/// Returns the paths in a directory that only the user's global rules or `.git/info/exclude` make Git ignore.
+pub(crate) fn only_locally_ignored(directory: &Path) -> BTreeSet<String> {
+    let list = |rules: &str| {
+        let arguments = [
+            "ls-files",
+            "-z",
+            "--others",
+            "--ignored",
+            "--directory",
+            rules,
+        ];
+        let output = git(directory).args(arguments).output();
+        let output = output.map(|it| it.stdout).unwrap_or_default();
+        let paths = output.split(|it| *it == 0).flat_map(str::from_utf8);
+        BTreeSet::from_iter(paths.map(str::to_owned))
+    };
+    let shared = list("--exclude-per-directory=.gitignore");
+    let mut paths = &list("--exclude-standard") - &shared;
+    // Git prints `./` if the directory itself is ignored.
+    paths.retain(|it| it != "./" && !it.is_empty() && !it.contains(char::is_control));
+    paths
+}
+
+fn git(directory: &Path) -> Command {
     let mut git = Command::new("git");
-    git.args(["check-ignore", "--quiet"])
-        .arg(&path)
-        .current_dir(path.parent()?);
+    git.current_dir(directory)
+        .stdin(Stdio::null())
+        .stderr(Stdio::null());
     // In a Git hook, these are relative to another directory.
     git.env_remove("GIT_DIR")
         .env_remove("GIT_WORK_TREE")
         .env_remove("GIT_INDEX_FILE");
-    let status = git.stdin(Stdio::null()).stderr(Stdio::null()).status();
-    let code = status.ok()?.code().filter(|it| *it <= 1)?;
-    Some(code == 0)
+    git
 }

@@ -12,6 +12,7 @@ mod tree;
 mod tests;
 
 pub(crate) use archive::Archive;
+pub(crate) use credentials::only_locally_ignored;
 pub(crate) use selection::is_in_gitignore;
 
 use crate::exit::{CommandError, Exit, Outcome};

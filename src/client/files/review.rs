@@ -11,7 +11,7 @@ use aurora_model::DataLink;
 use aurora_protocol::inspection::SQLITE_HEADER;
 use aurora_thrift::api::Resource;
 use aurora_thrift::convert::runtime_config;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
@@ -27,6 +27,7 @@ const PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
 enum Hazard {
     Credential,
     Database,
+    LocallyIgnored,
     Link,
     Shebang,
     Crlf,
@@ -47,6 +48,11 @@ impl Hazard {
                 "SQLite databases that Git ignores",
                 "Every task would start with these local contents. Exclude them with Files(..., gitignore=True) or in \
                  .auroraignore, and declare the database with Data",
+            ),
+            Self::LocallyIgnored => (
+                "files that only your own Git settings ignore",
+                "An upload applies only .gitignore files, so that it is the same everywhere. List them there, or in \
+                 .auroraignore",
             ),
             Self::Link => (
                 "symlinks that leave the upload",
@@ -124,7 +130,19 @@ impl Contents {
             contents.nodes.push((path, node));
             Ok(())
         })?;
+        if tree.uses_gitignore {
+            contents.report_locally_ignored(tree);
+        }
         Ok(archive.contents.get_or_init(|| contents))
+    }
+
+    fn report_locally_ignored(&mut self, tree: &Tree) {
+        let ignored = credentials::only_locally_ignored(&tree.source);
+        let ignored = BTreeSet::from_iter(ignored.iter().map(|it| tree.target.join(it)));
+        let uploaded = self.nodes.iter().filter(|it| ignored.contains(&it.0));
+        for source in Vec::from_iter(uploaded.map(|it| tree.source_of(&it.0))) {
+            self.report(Hazard::LocallyIgnored, tree, &source);
+        }
     }
 
     fn examine(&mut self, tree: &Tree, path: &Path, head: &str, is_executable: bool) {

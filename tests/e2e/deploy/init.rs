@@ -170,6 +170,15 @@ fn init_avoids_deployed_names() {
         &init(&world, "shop", &files),
         &["application = 'shop-2'", "name='shop-2-web'"],
     );
+    for (name, value) in [("first", "KEY=1"), ("second", "KEY=2")] {
+        fs::write(world.path(name), value).unwrap();
+    }
+    run(&world, "secret import --prefix wiki- first", 0);
+    assert_has(&init(&world, "wiki", &files), &["application = 'wiki-2'"]);
+    assert_has(
+        &run(&world, "secret import --prefix wiki- second", 6),
+        &["other values for wiki-KEY"],
+    );
 }
 
 #[test]
@@ -359,6 +368,55 @@ fn init_declares_the_data_of_other_projects() {
 }
 
 #[test]
+fn init_finds_settings_factories_and_tool_versions() {
+    let flask = ("requirements.txt", "flask");
+    let django: Files<'_> = &[
+        ("requirements.txt", "django"),
+        ("manage.py", ""),
+        ("site/wsgi.py", ""),
+        ("site/settings/dev.py", "DEBUG = True"),
+        ("site/settings/production.py", "STATIC_ROOT = 'static'"),
+    ];
+    check(
+        "init-settings",
+        &[
+            (
+                &[("frontend/package.json", "{}"), ("docs/a", "")],
+                &["in each instead: frontend."],
+            ),
+            (
+                &[
+                    ("package.json", r#"{"scripts": {"build": "vite build"}}"#),
+                    (
+                        "vite.config.ts",
+                        "root: './src', build: {outDir: '../site'}",
+                    ),
+                    ("src/index.html", ""),
+                    (
+                        "node_modules/.package-lock.json",
+                        r#"{"packages": {"node_modules/sqlite3": {"hasInstallScript": true}}}"#,
+                    ),
+                ],
+                &["sirv site --single", "!npm rebuild"],
+            ),
+            (django, &["'site.settings.production'", "add WhiteNoise"]),
+            (
+                &[flask, ("blog/__init__.py", "def create_app():")],
+                &["\"blog:create_app()\""],
+            ),
+            (
+                &[
+                    flask,
+                    ("package.json", "{}"),
+                    (".tool-versions", "nodejs 22.1.0\npython 3.13.2"),
+                ],
+                &["Node.js 22.1 or later", "Python 3.13 or later"],
+            ),
+        ],
+    );
+}
+
+#[test]
 fn init_guesses_no_data_that_would_do_harm() {
     let start = ("package.json", r#"{"scripts": {"start": "node ."}}"#);
     let flask = ("requirements.txt", "flask\nflask-migrate");
@@ -477,6 +535,17 @@ fn upload_has_committed_files_and_no_local_ones() {
     assert!(committed.into_iter().all(is_listed), "{plan}");
     assert!(is_listed("yarn.lock"), "{plan}");
     assert!(!local.into_iter().any(is_listed), "{plan}");
+    assert_has(&output, &["index.db is committed"]);
+
+    let dump = "mkdir -p .git/info; echo dump.sql > .git/info/exclude; touch dump.sql";
+    let plan = shell(
+        &world,
+        "my.app",
+        &format!("{dump}; \"$0\" deploy --dry-run"),
+    );
+    assert_has(&plan, &["only your own Git settings ignore: dump.sql."]);
+    let output = shell(&world, "my.app", "rm *.aurora; \"$0\" init");
+    assert_has(&output, &[" /dump.sql\n"]);
 }
 
 #[test]

@@ -120,10 +120,13 @@ fn files_in_the_tree_are_reported_and_the_manual_saves_them() {
         plan = deploy(&world, &fields, "--dry-run");
         plan.contains("var/db.sqlite3, files in media outside")
     });
-    assert_has(
-        &plan,
-        &["Data('db', 'var/db.sqlite3'), Data('media', 'media')"],
-    );
+    assert_has(&plan, &["The new data starts empty"]);
+    wait("the remedy", || {
+        let output = deploy(&world, "disposable='thumbnails'", "--dry-run");
+        output.contains("Data('db', 'var/db.sqlite3'), Data('media', 'media')")
+    });
+    let single = deploy(&world, "data=Data('db', 'db.json')", "--dry-run");
+    assert_has(&single, &["is the single file db.json"]);
     deploy(&world, &fields, "--yes");
 
     let task = plan

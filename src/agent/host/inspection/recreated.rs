@@ -19,7 +19,7 @@ const OUTPUT_DIRECTORIES: &str = ".bundle .files .gunicorn .m2 .next .npm .nuxt 
 /// The same, by their whole path. Laravel has compiled views and sessions in `storage/framework`.
 const OUTPUT_PATHS: &str =
     "/etc /run /var/lock /var/run /var/spool public/assets public/packs storage/framework";
-const OUTPUT_EXTENSIONS: &str = "lock log out pid pyc tmp tsbuildinfo";
+const OUTPUT_EXTENSIONS: &str = "lock log mo out pid pyc tmp tsbuildinfo";
 
 /// Whether an entry is a cache or temporary, along with everything in it.
 pub(super) fn is_transient(path: &Path) -> bool {

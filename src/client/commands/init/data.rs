@@ -3,7 +3,7 @@
 //! These are guesses. What they miss, a deploy reports once a task has written it.
 
 use super::project::Project;
-use super::tree::{Tree, capture, file_name, parent, regex, text};
+use super::tree::{Tree, capture, file_name, join, parent, regex, text};
 use aurora_model::is_identifier;
 use regex_lite::Regex;
 use std::collections::BTreeSet;
@@ -47,6 +47,12 @@ pub(super) fn add(project: &mut Project, tree: &Tree) {
     }
     // A data path would hide a committed database, which may be only for reading, unless migrations write to it.
     if databases.len() > 1 || !project.has_migration() {
+        for path in databases.intersection(&tree.committed) {
+            project.note(&format!(
+                "{path} is committed, so every task starts with that copy and loses its changes. If the program \
+                 writes to it, declare it with Data."
+            ));
+        }
         databases.retain(|it| !tree.committed.contains(it));
     }
     if project.has_database_server || project.knows_databases {
@@ -208,19 +214,6 @@ impl Scanner {
         };
         join(&base, &path)
     }
-}
-
-/// Returns the normalized path, or `None` unless it is below the project's directory.
-fn join(base: &str, path: &str) -> Option<String> {
-    let mut names = Vec::new();
-    for name in base.split('/').chain(path.split('/')) {
-        match name {
-            "" | "." => {}
-            ".." => _ = names.pop()?,
-            name => names.push(name),
-        }
-    }
-    (!names.is_empty()).then(|| names.join("/"))
 }
 
 #[cfg(test)]

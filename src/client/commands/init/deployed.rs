@@ -7,7 +7,9 @@ use crate::names::default_cluster;
 use crate::session::Session;
 use crate::timeouts;
 use crate::transport::scheduler::details;
-use aurora_thrift::api::{GetApplication, GetApplicationResult, GetJobStatusesResult};
+use aurora_thrift::api::{
+    GetApplication, GetApplicationResult, GetJobStatusesResult, ListSecrets, ListSecretsResult,
+};
 use aurora_thrift::service::Request;
 
 const FIRST_PORT: i32 = 8000;
@@ -23,7 +25,7 @@ pub(super) struct Job {
 /// The names and ports that are in use.
 #[derive(Default)]
 pub(super) struct Deployed {
-    /// Only the candidates for the new application's name.
+    /// The owners of secrets, and the deployed ones among the candidates for the new application's name.
     applications: Vec<String>,
     /// Includes those of other roles, which would make a short name ambiguous.
     jobs: Vec<String>,
@@ -53,6 +55,17 @@ impl Deployed {
         let Ok(role) = session.default_role(&cluster) else {
             return Ok(deployed);
         };
+        let request = Request::ListSecrets(Box::new(ListSecrets {
+            role: Some(role.clone()),
+            environment: Some(DEFAULT_ENVIRONMENT.to_owned()),
+        }));
+        // A user who may deploy may still lack the permission to list secrets.
+        let listed = session.query::<ListSecretsResult>(&cluster, &request);
+        let secrets = listed.ok().flatten().unwrap_or_default().secrets;
+        // An application that has been removed, or is not deployed yet, still has its secrets.
+        let owner = |name: String| Some(name.rsplit_once('-')?.0.to_owned());
+        let owners = secrets.into_iter().filter_map(|it| owner(it.key?.name?));
+        deployed.applications.extend(owners);
         loop {
             let name = free_name(application, &deployed.applications);
             let request = Request::GetApplication(Box::new(GetApplication {
@@ -73,7 +86,7 @@ impl Deployed {
         let free = free_name(name, &self.applications);
         if free != name {
             project.note(&format!(
-                "The application '{name}' exists, so this is '{free}'. To update it instead, use its names and ports."
+                "The application '{name}' exists or has secrets, so this is '{free}'. To update it instead, use its names and ports."
             ));
         }
         free

@@ -3,6 +3,7 @@
 use super::project::Project;
 use super::tree::{Tree, file_name, git, mentions, regex};
 use crate::args::default_file::is_file;
+use crate::files::only_locally_ignored;
 use aurora_base::config_file;
 use std::collections::BTreeSet;
 use std::fs;
@@ -37,6 +38,8 @@ pub(super) fn write(job_file: &str, project: &Project, tree: &Tree) -> io::Resul
             excluded.extend(["-journal", "-shm", "-wal"].map(|it| pattern(path) + it));
         }
     }
+    let private = only_locally_ignored(Path::new("."));
+    excluded.extend(private.iter().map(|it| pattern(it)));
     let mut restored = git(&COMMITTED_BUT_IGNORED);
     restored.retain(|it| !Path::new(it).iter().any(|name| name == "node_modules"));
     let restored_count = restored.len();

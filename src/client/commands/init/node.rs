@@ -2,8 +2,8 @@
 
 use super::npm;
 use super::project::{Project, Stage};
-use super::tree::{capture, mentions, read, regex, text};
-use super::version::{Pin, Runtime};
+use super::tree::{capture, join, mentions, read, regex, text};
+use super::version::{Pin, Runtime, TOOL_VERSIONS, tool_version};
 use crate::args::default_file::is_file;
 use serde_json::Value;
 use std::path::Path;
@@ -69,6 +69,7 @@ fn add_version_check(project: &mut Project, json: &Value) {
     match Pin::first(&[
         (".nvmrc", &text(".nvmrc")),
         (".node-version", &text(".node-version")),
+        (TOOL_VERSIONS, &tool_version("node(?:js)?")),
         ("package.json", engine),
     ]) {
         Some(pin) => pin.require(&NODE, project),
@@ -189,10 +190,17 @@ impl Package {
             Some("dist".to_owned())
         } else if self.builds_with("react-scripts build") {
             Some("build --single".to_owned())
-        } else if self.builds_with("vite build") && is_file("index.html") {
+        } else if self.builds_with("vite build") {
             let config = ["js", "mjs", "mts", "ts"].map(|it| text(&format!("vite.config.{it}")));
-            let output = capture(r#"outDir:\s*["']((\./)?\w[\w./-]*)["']"#, &config.concat());
-            Some(format!("{} --single", output.as_deref().unwrap_or("dist")))
+            let path_of = |name| {
+                capture(
+                    &format!(r#"\b{name}:\s*["']([\w.][\w./-]*)["']"#),
+                    &config.concat(),
+                )
+            };
+            let root = path_of("root").unwrap_or_default();
+            let output = join(&root, path_of("outDir").as_deref().unwrap_or("dist"))?;
+            is_file(&join(&root, "index.html")?).then(|| format!("{output} --single"))
         } else {
             None
         }

@@ -32,7 +32,10 @@ pub(super) fn add(project: &mut Project, package: &Value, lock_file: Option<&str
     let has_script = |name: &&str| package["scripts"][*name].is_string();
     let prepare = Vec::from_iter(PREPARE_SCRIPTS.into_iter().filter(has_script));
     let has_own_scripts = REBUILD_SCRIPTS.iter().any(has_script) || is_file("binding.gyp");
-    if !has_own_scripts && prepare.is_empty() && is_self_contained(&lock) {
+    // Without a lock file, npm's record of the local install names the packages.
+    let installed =
+        parse(lock_file.unwrap_or("node_modules/.package-lock.json")).unwrap_or_default();
+    if !has_own_scripts && prepare.is_empty() && is_self_contained(&installed) {
         project.step(Stage::InstallFrom(inputs), install);
         return;
     }

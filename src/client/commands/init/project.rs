@@ -1,6 +1,6 @@
 //! Derives the build, the processes and the data of the project in the working directory.
 
-use super::tree::{Tree, read};
+use super::tree::{Tree, entries, read};
 use super::{data, env, go, node, php, python, ruby};
 use crate::args::default_file::is_file;
 use aurora_model::is_identifier;
@@ -115,6 +115,22 @@ impl Project {
         }
         if self.steps.is_empty() {
             self.note("No build was inferred: set build='COMMAND' if the project needs one.");
+            let manifests = [
+                "Gemfile",
+                "composer.json",
+                "go.mod",
+                "package.json",
+                "pyproject.toml",
+                "requirements.txt",
+            ];
+            let mut parts = entries(".");
+            parts.retain(|part| manifests.iter().any(|it| is_file(&format!("{part}/{it}"))));
+            if !parts.is_empty() {
+                self.note(&format!(
+                    "These directories have projects of their own, so run \"aurora init\" in each instead: {}.",
+                    parts.join(", ")
+                ));
+            }
         }
         let mut stages = self.steps.iter().map(|it| &it.0);
         if stages.any(|it| matches!(it, Stage::InstallFrom(_))) {

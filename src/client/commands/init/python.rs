@@ -2,7 +2,7 @@
 
 use super::project::{Project, Stage};
 use super::tree::{capture, entries, mentions, read, regex, text};
-use super::version::{Pin, Runtime};
+use super::version::{Pin, Runtime, TOOL_VERSIONS, tool_version};
 use crate::args::default_file::is_file;
 use std::path::Path;
 
@@ -11,6 +11,7 @@ const REQUIREMENTS: &str = "requirements.txt";
 const REMOTE: &str = r"^(\w[\w.-]*|[^/]*https?://.*)(\[.*\])?\s*([<>=!~;\\].*)?$";
 /// Distributions have a Poetry that is too old for current lock files. It must not be among the project's packages.
 const POETRY: &str = "$AURORA_BUILD_CACHE/poetry";
+const SETTINGS_MODULE: &str = "DJANGO_SETTINGS_MODULE";
 /// By default, Gunicorn serves one request at a time, so one slow client blocks all others.
 const THREADS: &str = "--threads 8";
 
@@ -121,6 +122,7 @@ fn interpreter(project: &mut Project, manifest: &str) -> String {
     let range = capture(r#"(?m)^(?:requires-)?python\s*=\s*["'](.*?)["']"#, manifest);
     let Some(pin) = Pin::first(&[
         (".python-version", &text(".python-version")),
+        (TOOL_VERSIONS, &tool_version("python")),
         ("runtime.txt", &text("runtime.txt")),
         ("pyproject.toml", &range.unwrap_or_default()),
     ]) else {
@@ -183,6 +185,11 @@ fn add_django(project: &mut Project, site: Option<&str>) {
     }
     if settings.contains("STATIC_ROOT") {
         project.step(Stage::Script, "python manage.py collectstatic --noinput");
+        if !settings.to_lowercase().contains("whitenoise") {
+            project.note(
+                "Without DEBUG, Django serves neither static files nor uploads: add WhiteNoise, and a view for uploads.",
+            );
+        }
     } else {
         project.note(
             "No STATIC_ROOT was found in the settings, so the build does not run collectstatic.",
@@ -193,7 +200,14 @@ fn add_django(project: &mut Project, site: Option<&str>) {
     } else if !project.has_migration() {
         project.note("No DATABASES was found in the settings, so no job runs the migrations.");
     }
-    if regex(r#"(?m)^DEBUG\s*=\s*(True|.*(, *|default=)["']?True)"#).is_match(&settings) {
+    let production = site.filter(|it| is_file(&format!("{it}/settings/production.py")));
+    if let Some(site) = production.filter(|_| !project.secrets.contains(SETTINGS_MODULE)) {
+        // The default in `wsgi.py` may be the module for development.
+        project.set(SETTINGS_MODULE, &format!("{site}.settings.production"));
+        project.note(&format!(
+            "The jobs use {site}/settings/production.py, which must set SECRET_KEY and ALLOWED_HOSTS."
+        ));
+    } else if regex(r#"(?m)^DEBUG\s*=\s*(True|.*(, *|default=)["']?True)"#).is_match(&settings) {
         project.note("The settings turn DEBUG on, which shows them to visitors: turn it off, and set ALLOWED_HOSTS.");
     }
 }
@@ -210,6 +224,11 @@ fn server(site: Option<String>, packages: &str, manifest: &str) -> Option<String
         return gunicorn(format!("{site}.wsgi"));
     }
     let Some(module) = main_module() else {
+        let has_factory = |it: &String| mentions(&format!("{it}/__init__.py"), "def create_app(");
+        let package = entries(".").into_iter().find(has_factory);
+        if let Some(package) = package.filter(|_| packages.contains("flask")) {
+            return gunicorn(format!("\"{package}:create_app()\""));
+        }
         return capture(
             r"\[(?:project|tool\.poetry)\.scripts\]\s+([\w-]+)",
             manifest,

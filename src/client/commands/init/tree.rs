@@ -104,6 +104,19 @@ pub(super) fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |it| it.0)
 }
 
+/// Returns the normalized path, or `None` unless it is below the project's directory.
+pub(super) fn join(base: &str, path: &str) -> Option<String> {
+    let mut names = Vec::new();
+    for name in base.split('/').chain(path.split('/')) {
+        match name {
+            "" | "." => {}
+            ".." => _ = names.pop()?,
+            name => names.push(name),
+        }
+    }
+    (!names.is_empty()).then(|| names.join("/"))
+}
+
 /// Returns the sorted names in a directory that are visible and need no quotes in a command.
 pub(super) fn entries(directory: &str) -> Vec<String> {
     let names = visible_entries(directory).into_iter();

@@ -1,7 +1,10 @@
 //! The versions of Node.js and Python that a project asks for.
 
 use super::project::{Project, Stage};
-use super::tree::{capture, regex};
+use super::tree::{capture, regex, text};
+
+/// The file of asdf and mise.
+pub(super) const TOOL_VERSIONS: &str = ".tool-versions";
 
 /// The oldest version that a project accepts, and the file that names it.
 pub(super) struct Pin {
@@ -43,6 +46,11 @@ impl Pin {
         );
         project.step(Stage::Check, &check);
     }
+}
+
+/// Returns the version in [`TOOL_VERSIONS`] of the tool that a pattern matches, or an empty text.
+pub(super) fn tool_version(tool: &str) -> String {
+    capture(&format!(r"(?m)^{tool}\s+(\S+)"), &text(TOOL_VERSIONS)).unwrap_or_default()
 }
 
 fn lower_bound(range: &str) -> Option<String> {

@@ -122,6 +122,7 @@ pub(super) fn check_rules(job: &Value, warnings: &mut Vec<String>) -> Result<(),
     let mut found = super::isolation::warnings(job);
     found.extend(super::backup::warnings(job));
     found.extend(super::runtime::overwrite_warnings(job));
+    found.extend(super::runtime::single_file_warnings(job));
     found.extend(unused_field_warnings(job).into_iter().map(str::to_owned));
     warnings.extend(found.iter().map(|text| format!("{key}: {text}")));
     Ok(())

@@ -246,6 +246,24 @@ pub(super) fn overwrite_warnings(job: &Value) -> impl Iterator<Item = String> {
     })
 }
 
+/// Returns a warning for each `Data` that is a single file, unless its name is that of a SQLite database.
+pub(super) fn single_file_warnings(job: &Value) -> impl Iterator<Item = String> {
+    items(&job["data"]).filter_map(|data| {
+        let link = DataDirectory::new(name(data), text(&data["path"]), None).link?;
+        let extension = link.path.rsplit('.').next()?;
+        let is_database = ["db", "db3", "s3db", "sqlite", "sqlite3"].contains(&extension);
+        (link.is_file && !is_database).then(|| {
+            format!(
+                "Data('{}') is the single file {}. A program that saves it by renaming a new file, as many do, \
+                 replaces the link and then loses its changes. Keep the file in a directory, and declare that. If it \
+                 is a directory, add a slash.",
+                name(data),
+                link.path
+            )
+        })
+    })
+}
+
 /// Returns the warning for an `Expose` whose port is never passed to the task, which therefore cannot become ready.
 fn unused_port_warning(ExposedPort { name, port, .. }: &ExposedPort) -> String {
     format!(
