@@ -41,7 +41,7 @@ struct TrackedTask {
     /// The result of the last search for a database outside the data directories.
     database: Option<String>,
     /// When the next search is due, and the task's CPU time at the last one.
-    next_search: Option<(Instant, Duration)>,
+    next_search: Option<(Instant, Option<Duration>)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -80,12 +80,9 @@ impl UsageTracker {
         let Some(tracked) = tasks.get_mut(task) else {
             return false;
         };
-        let first = (
-            clock::now() + timeouts::FIRST_DATABASE_SEARCH,
-            Duration::ZERO,
-        );
+        let first = (clock::now() + timeouts::FIRST_DATABASE_SEARCH, None);
         let (at, cpu_time) = *tracked.next_search.get_or_insert(first);
-        clock::now() >= at && tracked.reading.is_some_and(|it| it.cpu_time > cpu_time)
+        clock::now() >= at && tracked.reading.map(|it| it.cpu_time) != cpu_time
     }
 
     pub(super) fn record_search(&self, task: &TaskId, database: Option<&String>) {
@@ -93,7 +90,7 @@ impl UsageTracker {
         let Some(tracked) = tasks.get_mut(task) else {
             return;
         };
-        let cpu_time = tracked.reading.map_or(Duration::ZERO, |it| it.cpu_time);
+        let cpu_time = tracked.reading.map(|it| it.cpu_time);
         tracked.next_search = Some((clock::now() + timeouts::DATABASE_SEARCH_INTERVAL, cpu_time));
         if tracked.database.as_ref() != database {
             tracked.database = database.cloned();
