@@ -37,7 +37,7 @@ pub(super) fn note(results: &[Inspected<'_>], next: Option<&RuntimeConfig>) -> O
 fn describe(unkept: &Unkept) -> String {
     let what = match unkept.kind {
         UnkeptKind::Database => "the SQLite database",
-        UnkeptKind::Directory => "files in",
+        UnkeptKind::Directory | UnkeptKind::MixedDirectory => "files in",
         UnkeptKind::File => "the file",
     };
     format!("{what} {}", escape_line(&unkept.path))
@@ -45,7 +45,9 @@ fn describe(unkept: &Unkept) -> String {
 
 fn remedy(task: &ScheduledTask, all: &[Unkept], next: &RuntimeConfig) -> String {
     let is_within = |inner: &Unkept, outer: &Unkept| {
-        inner != outer && Path::new(&inner.path).starts_with(&outer.path)
+        outer.kind == UnkeptKind::Directory
+            && inner != outer
+            && Path::new(&inner.path).starts_with(&outer.path)
     };
     let outermost = all
         .iter()
@@ -73,18 +75,23 @@ fn remedy(task: &ScheduledTask, all: &[Unkept], next: &RuntimeConfig) -> String 
         return remedy
             + ". The new data starts empty: copy it there as data.md in the manual describes.";
     }
-    let fields = outermost.iter().map(|it| data_for(task, it));
-    remedy += &match fields.collect::<Option<Vec<_>>>() {
-        Some(fields) => format!(". To keep it, add {} to the job's data", fields.join(", ")),
-        None => ". To keep it, make the program write to a directory of its own, such as {{data[db]}} with \
-                 data=Data('db')"
-            .to_owned(),
-    };
+    let fields = Vec::from_iter(outermost.iter().filter_map(|it| data_for(task, it)));
+    let mut steps = Vec::new();
+    if !fields.is_empty() {
+        steps.push(format!("add {} to the job's data", fields.join(", ")));
+    }
+    if fields.len() < outermost.len() {
+        let what = if fields.is_empty() { "it" } else { "the rest" };
+        steps.push(format!(
+            "make the program write {what} to a directory of its own, such as {{{{data[files]}}}} with Data('files')"
+        ));
+    }
     let paths = Vec::from_iter(outermost.iter().map(|it| plain(&it.path))).join("', '");
-    remedy
-        + &format!(
-            ", and share that with any migration or worker; data.md in the manual has the steps. If it may be lost, set disposable=['{paths}']."
-        )
+    format!(
+        "{remedy}. To keep it, {}, and share that with any migration or worker; data.md in the manual has the steps. \
+         If it may be lost, set disposable=['{paths}'].",
+        steps.join(", ")
+    )
 }
 
 /// Returns the `Data` that would keep a path, if there is one.
@@ -101,7 +108,7 @@ fn data_for(task: &ScheduledTask, unkept: &Unkept) -> Option<String> {
         .data_links()
         .any(|it| it.1.path == link.path);
     let is_file_of_image = link.is_file && path.starts_with('/');
-    if unkept.kind == UnkeptKind::File
+    if matches!(unkept.kind, UnkeptKind::File | UnkeptKind::MixedDirectory)
         || is_replaced
         || is_file_of_image
         || DataLink::parse(&path) != link
@@ -128,7 +135,7 @@ fn plain(path: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use UnkeptKind::{Database, Directory, File};
+    use UnkeptKind::{Database, Directory, File, MixedDirectory};
     use aurora_model::{DataDirectory, ScheduleStatus};
     use aurora_testkit::tasks;
 
@@ -178,6 +185,11 @@ mod tests {
             (&[(Directory, "/app/files")], "Data('files', '/app/files')"),
             (&[(Database, "/app/shop.db")], OWN_DIRECTORY),
             (&[(Database, "orders")], OWN_DIRECTORY),
+            (&[(MixedDirectory, "/app")], OWN_DIRECTORY),
+            (
+                &[(Database, "src/a.db"), (MixedDirectory, "src")],
+                "add Data('a', 'src/a.db') to the job's data, make",
+            ),
             (&[(File, "db.json")], OWN_DIRECTORY),
             (&[(Database, "linked.json")], OWN_DIRECTORY),
         ] {

@@ -87,7 +87,10 @@ pub struct Unkept {
 pub enum UnkeptKind {
     /// A SQLite database.
     Database,
+    /// A directory that has nothing from the deploy.
     Directory,
+    /// Many files beside those of the deploy.
+    MixedDirectory,
     File,
 }
 

@@ -1,5 +1,6 @@
 //! Recognizes credentials that their owner keeps out of version control.
 
+use super::selection::is_in_gitignore;
 use regex_lite::Regex;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -39,8 +40,13 @@ pub(super) fn is_dependency(path: &Path) -> bool {
         .any(|part| DEPENDENCIES.iter().any(|it| part == *it))
 }
 
+/// Asks Git, or without it the `.gitignore` files of the project in the directory `base`.
+pub(crate) fn is_git_ignored(base: &Path, path: &Path) -> bool {
+    is_ignored(path).unwrap_or_else(|| is_in_gitignore(base, path))
+}
+
 /// Returns `None` without Git, or outside a repository that it trusts.
-pub(super) fn is_ignored(path: &Path) -> Option<bool> {
+fn is_ignored(path: &Path) -> Option<bool> {
     let path = path.canonicalize().ok()?;
     // Only Git knows the tracked files and the user's global rules.
     let mut git = git(path.parent()?);
@@ -66,7 +72,11 @@ pub(crate) fn only_locally_ignored(directory: &Path) -> BTreeSet<String> {
         BTreeSet::from_iter(paths.map(str::to_owned))
     };
     let shared = list("--exclude-per-directory=.gitignore");
-    let mut paths = &list("--exclude-standard") - &shared;
+    let all = list("--exclude-standard");
+    let mut paths = &all - &shared;
+    // Git also lists a directory that is not ignored itself, if all its present contents are. Those follow it.
+    let next_of = |path: &String| all.range::<String, _>(path..).nth(1);
+    paths.retain(|it| !it.ends_with('/') || !next_of(it).is_some_and(|next| next.starts_with(it)));
     // Git prints `./` if the directory itself is ignored.
     paths.retain(|it| it != "./" && !it.is_empty() && !it.contains(char::is_control));
     paths

@@ -1,7 +1,6 @@
 //! Finds what would go wrong with the uploads of a job, before they leave this machine.
 
 use super::archive::BLOCK;
-use super::selection::is_in_gitignore;
 use super::tree::{Tree, parents};
 use super::{Archive, build_outputs, credentials};
 use crate::jobfile::LoadedJob;
@@ -170,7 +169,7 @@ impl Contents {
 fn is_local_database(tree: &Tree, source: &Path, head: &str) -> bool {
     head.as_bytes().starts_with(SQLITE_HEADER)
         && !credentials::is_dependency(source)
-        && credentials::is_ignored(source).unwrap_or_else(|| is_in_gitignore(&tree.base, source))
+        && credentials::is_git_ignored(&tree.base, source)
 }
 
 /// Whether a file name has a combining accent, a separate Hangul vowel, or a separate voicing mark of kana.

@@ -89,7 +89,7 @@ impl Selection {
 }
 
 /// Whether `.gitignore` files exclude a file, for a job file in the directory `base`.
-pub(crate) fn is_in_gitignore(base: &Path, source: &Path) -> bool {
+pub(super) fn is_in_gitignore(base: &Path, source: &Path) -> bool {
     let real = source.canonicalize().unwrap_or_default();
     git_files_above(base, &real).is_ok_and(|(_, is_ignored)| is_ignored)
 }

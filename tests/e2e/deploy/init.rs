@@ -368,17 +368,9 @@ fn init_declares_the_data_of_other_projects() {
 }
 
 #[test]
-fn init_finds_settings_factories_and_tool_versions() {
-    let flask = ("requirements.txt", "flask");
-    let django: Files<'_> = &[
-        ("requirements.txt", "django"),
-        ("manage.py", ""),
-        ("site/wsgi.py", ""),
-        ("site/settings/dev.py", "DEBUG = True"),
-        ("site/settings/production.py", "STATIC_ROOT = 'static'"),
-    ];
+fn init_finds_the_parts_of_a_repository() {
     check(
-        "init-settings",
+        "init-parts",
         &[
             (
                 &[("frontend/package.json", "{}"), ("docs/a", "")],
@@ -399,7 +391,54 @@ fn init_finds_settings_factories_and_tool_versions() {
                 ],
                 &["sirv site --single", "!npm rebuild"],
             ),
-            (django, &["'site.settings.production'", "add WhiteNoise"]),
+        ],
+    );
+}
+
+#[test]
+fn init_finds_settings_factories_and_tool_versions() {
+    let flask = ("requirements.txt", "flask");
+    let django: Files<'_> = &[
+        ("requirements.txt", "django"),
+        ("manage.py", ""),
+        ("site/wsgi.py", ""),
+        ("site/settings/dev.py", "DEBUG = True"),
+        ("site/settings/production.py", "STATIC_ROOT = 'static'"),
+    ];
+    check(
+        "init-settings",
+        &[
+            (
+                &[
+                    ("requirements.txt", "flask-migrate"),
+                    ("migrations/env.py", ""),
+                    ("blog/__init__.py", "def create_app(a=None):"),
+                ],
+                &["flask --app blog db upgrade"],
+            ),
+            (
+                &[flask, ("blog/__init__.py", "def create_app(name):")],
+                &["Add command="],
+            ),
+            (
+                &[
+                    flask,
+                    (".env", "SESSIONS=s.db"),
+                    (
+                        "app.py",
+                        "sqlite3.connect('a.db')\nopen('sqlite:/srv/b.db')",
+                    ),
+                ],
+                &["outlives deploys: a.db, s.db."],
+            ),
+            (
+                django,
+                &[
+                    "'site.settings.production'",
+                    "add WhiteNoise",
+                    "turn DEBUG on",
+                ],
+            ),
             (
                 &[flask, ("blog/__init__.py", "def create_app():")],
                 &["\"blog:create_app()\""],
@@ -537,15 +576,18 @@ fn upload_has_committed_files_and_no_local_ones() {
     assert!(!local.into_iter().any(is_listed), "{plan}");
     assert_has(&output, &["index.db is committed"]);
 
-    let dump = "mkdir -p .git/info; echo dump.sql > .git/info/exclude; touch dump.sql";
+    let dump = "mkdir -p .git/info; mkdir new; printf 'dump.sql\\n*.swp' > .git/info/exclude; touch dump.sql new/a.swp";
     let plan = shell(
         &world,
         "my.app",
         &format!("{dump}; \"$0\" deploy --dry-run"),
     );
-    assert_has(&plan, &["only your own Git settings ignore: dump.sql."]);
+    assert_has(
+        &plan,
+        &["only your own Git settings ignore: dump.sql, new/a.swp."],
+    );
     let output = shell(&world, "my.app", "rm *.aurora; \"$0\" init");
-    assert_has(&output, &[" /dump.sql\n"]);
+    assert_has(&output, &[" /dump.sql /new/a.swp\n"]);
 }
 
 #[test]

@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 
 /// The search is breadth-first, because a database is rarely deep in a tree.
 const ENTRIES_MAX: usize = 5_000;
+/// With more new files than this, their directory is named instead.
 const FILES_PER_DIRECTORY: usize = 3;
 const JOURNALS: [&str; 3] = ["-wal", "-shm", "-journal"];
 
@@ -94,12 +95,10 @@ impl Search<'_> {
             match &fresh {
                 _ if files.is_empty() => {}
                 Some(fresh) => self.add(UnkeptKind::Directory, fresh),
-                // The directory may hold the program, so it must not be named as a whole.
-                None => {
-                    for file in files.iter().take(FILES_PER_DIRECTORY) {
-                        self.add(UnkeptKind::File, file);
-                    }
+                None if !is_top && files.len() > FILES_PER_DIRECTORY => {
+                    self.add(UnkeptKind::MixedDirectory, &directory);
                 }
+                None => files.iter().for_each(|it| self.add(UnkeptKind::File, it)),
             }
             pending.extend(
                 listing
@@ -155,7 +154,6 @@ impl Search<'_> {
                 others.push(path);
             }
         }
-        others.sort();
         others
     }
 
@@ -264,11 +262,7 @@ mod tests {
             ("app.py", "media/2027/01/a.jpg", "media"),
             ("media/.gitkeep", "media/a/b.jpg", "media"),
             ("static/css/a.css", "static/uploads/a.jpg", "static/uploads"),
-            (
-                "img/logo.png",
-                "img/a img/b img/c img/d",
-                "img/a img/b img/c",
-            ),
+            ("img/logo.png", "img/a img/b img/c img/d", "img"),
             (
                 "app/main.js",
                 "app/db.json state.json",

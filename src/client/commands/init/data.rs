@@ -2,6 +2,7 @@
 //!
 //! These are guesses. What they miss, a deploy reports once a task has written it.
 
+use super::env::SERVER_VARIABLES;
 use super::project::Project;
 use super::tree::{Tree, capture, file_name, join, parent, regex, text};
 use aurora_model::is_identifier;
@@ -14,7 +15,7 @@ const SOURCE: &str = r"\.([cm]?[jt]s|go|php|prisma|py|rb)$";
 const AUXILIARY: &str =
     r"(^|[/._-])(conftest|docs?|e2e|examples?|fixtures|specs?|tests?|testing)[/._-]";
 /// A string that may be a path, or a SQLite URL with one.
-const STRING: &str = r#"['"`](sqlite(?:\+\w+)?:/{0,3}|file:)?([\w./-]+)(?:\?[\w=&]*)?['"`]"#;
+const STRING: &str = r#"['"`](sqlite(?:\+\w+)?:(?:///?)?|file:)?([\w./-]+)(?:\?[\w=&]*)?['"`]"#;
 const DATABASE: &str = r"\w\.(db3?|sqlite3?)$";
 /// The settings of Django, Flask and Multer, and variables that are named like them.
 const UPLOAD_SETTING: &str =
@@ -32,15 +33,16 @@ pub(super) fn add(project: &mut Project, tree: &Tree) {
     for file in sources.filter(|it| !auxiliary.is_match(it)) {
         scanner.scan(file, &text(file), &mut found);
     }
-    // A variable overrides the default in the sources.
     let urls = project.env.values();
     let urls = urls.filter_map(|it| scanner.path("", &format!("'{it}'"), true));
-    let urls = BTreeSet::from_iter(urls);
-    let mut databases = if urls.is_empty() {
-        found.databases
-    } else {
-        urls
-    };
+    let mut databases = BTreeSet::from_iter(urls);
+    // Only the variable for the main database overrides the default in the sources.
+    if !SERVER_VARIABLES
+        .iter()
+        .any(|it| project.env.contains_key(*it))
+    {
+        databases.extend(found.databases);
+    }
     if databases.is_empty() {
         let local = tree.databases().filter(|it| !tree.committed.contains(*it));
         databases.extend(local.filter(|it| !auxiliary.is_match(it)).cloned());

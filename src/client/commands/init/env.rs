@@ -8,9 +8,10 @@ use crate::secret_input::read_env_file;
 /// The job sets these, or they describe the developer's machine.
 const RESERVED: [&str; 4] = ["HOME", "NODE_ENV", "PATH", "PORT"];
 /// The variables that select a database server, unless they name a file.
-const SERVER_VARIABLES: [&str; 3] = ["DATABASE_URL", "DB_HOST", "SQLALCHEMY_DATABASE_URI"];
+pub(super) const SERVER_VARIABLES: [&str; 3] =
+    ["DATABASE_URL", "DB_HOST", "SQLALCHEMY_DATABASE_URI"];
 /// A SQLite database in the project. Its path is no secret, and the job must agree with its `Data`.
-const SQLITE_URL: &str = r"(?x) ^( (sqlite(\+\w+)?:/{0,3}|file:) [\w.][\w./-]* | [\w.][\w./-]*\.(db3?|sqlite3?) )
+const SQLITE_URL: &str = r"(?x) ^( (sqlite(\+\w+)?:(///?)?|file:) [\w.][\w./-]* | [\w.][\w./-]*\.(db3?|sqlite3?) )
                             (\?[\w=&]*)? $";
 
 /// Returns the file for the values of the secrets, which must not be in Git.

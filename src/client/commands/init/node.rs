@@ -58,8 +58,12 @@ pub(super) fn add_build(project: &mut Project) -> Result<Option<Package>, String
             "package.json has no build script: add a step for each workspace that needs one.",
         );
     }
-    if is_file(".npmrc") {
+    if npm::has_settings() {
         project.note("The build reads .npmrc, so keep tokens out of it: pass them as a Secret in the step's env.");
+    } else if is_file(".npmrc") {
+        project.note(
+            "Git ignores .npmrc, so the build lacks it: pass its settings in the step's env.",
+        );
     }
     Ok(Some(package))
 }

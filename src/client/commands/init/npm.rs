@@ -3,7 +3,7 @@
 use super::project::{Project, Stage};
 use super::tree::mentions;
 use crate::args::default_file::is_file;
-use crate::files::is_in_gitignore;
+use crate::files::is_git_ignored;
 use serde_json::Value;
 use std::path::Path;
 
@@ -45,6 +45,11 @@ pub(super) fn add(project: &mut Project, package: &Value, lock_file: Option<&str
     let mut scripts = "npm rebuild".to_owned();
     scripts.extend(prepare.iter().map(|it| format!(" && npm run {it}")));
     project.step(Stage::Install, &scripts);
+}
+
+/// Whether the build gets `.npmrc`. An input is uploaded even if Git ignores it, and then it often has a token.
+pub(super) fn has_settings() -> bool {
+    is_file(".npmrc") && !is_git_ignored(Path::new("."), Path::new(".npmrc"))
 }
 
 fn parse(file: &str) -> Option<Value> {
@@ -89,9 +94,7 @@ fn inputs(package: &Value, lock_file: Option<&str>, lock: &Value) -> Option<Vec<
         }
         inputs.push(file);
     }
-    // An input is uploaded even if Git ignores it, and such a file often has a token.
-    let has_settings = is_file(".npmrc") && !is_in_gitignore(Path::new("."), Path::new(".npmrc"));
-    inputs.extend(has_settings.then(|| ".npmrc".to_owned()));
+    inputs.extend(has_settings().then(|| ".npmrc".to_owned()));
     // Settings such as `cafile` name further files.
     let has_paths = mentions(".npmrc", "file") || inputs.iter().any(|it| mentions(it, "\"file:"));
     // Without a lock file, a path needs no `file:`.

@@ -48,8 +48,9 @@ pub(super) fn add(project: &mut Project) -> Result<(), String> {
         add_django(project, site.as_deref());
     } else if packages.contains("flask-migrate") && is_file("migrations/env.py") {
         // Flask finds these two by itself.
-        let module =
-            main_module().filter(|it| !["app", "wsgi"].contains(it) && !is_file(".flaskenv"));
+        let is_found = |it: &String| ["app", "wsgi"].contains(&it.as_str()) || is_file(".flaskenv");
+        let module = main_module().map(str::to_owned).or_else(factory_package);
+        let module = module.filter(|it| !is_found(it));
         let option = module.map(|it| format!(" --app {it}")).unwrap_or_default();
         project.migrate(&format!("flask{option} db upgrade"));
     } else if is_file("alembic.ini") {
@@ -207,7 +208,12 @@ fn add_django(project: &mut Project, site: Option<&str>) {
         project.note(&format!(
             "The jobs use {site}/settings/production.py, which must set SECRET_KEY and ALLOWED_HOSTS."
         ));
-    } else if regex(r#"(?m)^DEBUG\s*=\s*(True|.*(, *|default=)["']?True)"#).is_match(&settings) {
+        let own = text(&format!("{site}/settings/production.py"));
+        if regex(r"(?m)^DEBUG\b").is_match(&own) {
+            settings = own;
+        }
+    }
+    if regex(r#"(?m)^DEBUG\s*=\s*(True|.*(, *|default=)["']?True)"#).is_match(&settings) {
         project.note("The settings turn DEBUG on, which shows them to visitors: turn it off, and set ALLOWED_HOSTS.");
     }
 }
@@ -217,6 +223,13 @@ fn main_module() -> Option<&'static str> {
     modules.into_iter().find(|it| is_file(&format!("{it}.py")))
 }
 
+/// Returns the package with a `create_app` that needs no arguments.
+fn factory_package() -> Option<String> {
+    let factory = regex(r"(?m)^def create_app\(\s*(\)|\w+\s*[:=][^,)]*=|\w+\s*=)");
+    let has_factory = |it: &String| factory.is_match(&text(&format!("{it}/__init__.py")));
+    entries(".").into_iter().find(has_factory)
+}
+
 /// Returns the likely command of the server.
 fn server(site: Option<String>, packages: &str, manifest: &str) -> Option<String> {
     let gunicorn = |application: String| Some(format!("gunicorn {THREADS} {application}"));
@@ -224,9 +237,7 @@ fn server(site: Option<String>, packages: &str, manifest: &str) -> Option<String
         return gunicorn(format!("{site}.wsgi"));
     }
     let Some(module) = main_module() else {
-        let has_factory = |it: &String| mentions(&format!("{it}/__init__.py"), "def create_app(");
-        let package = entries(".").into_iter().find(has_factory);
-        if let Some(package) = package.filter(|_| packages.contains("flask")) {
+        if let Some(package) = factory_package().filter(|_| packages.contains("flask")) {
             return gunicorn(format!("\"{package}:create_app()\""));
         }
         return capture(
