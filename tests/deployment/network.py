@@ -46,8 +46,9 @@ def install_three_hosts(cluster):
     cluster.client("echo secret | aurora secret set local/shop/prod/db", "shop")
     deploy(cluster, 0)
     report = wait_for("no problems", lambda: cluster.client("aurora doctor", "shop"))
-    # The hosts have a memory controller only if the test machine uses cgroup v2.
-    assert "no problems" in report and report.count("NOTE") == report.count("[cgroups_unavailable]"), report
+    # The hosts have a memory controller only if the test machine uses cgroup v2, and these jobs keep no files.
+    expected = report.count("[cgroups_unavailable]") + report.count("[files_not_persistent]")
+    assert "no problems" in report and report.count("NOTE") == expected, report
 
 
 def responding_ports(host):

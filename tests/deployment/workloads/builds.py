@@ -30,9 +30,9 @@ class Project:
     def run(self, script):
         return user.run(self.cluster, f"cd {self.name}; {script}")
 
-    def deploy(self):
+    def deploy(self, after_init=":"):
         """Returns the output of the deploy, once every job runs on both hosts."""
-        self.run("aurora init")
+        self.run(f"aurora init; {after_init}")
         self.jobs = re.findall(r"app\(name='(.+?)'", self.run("cat *.aurora"))
         output = self.run("aurora deploy 2>&1")
         for job in self.jobs:
@@ -69,8 +69,7 @@ def uv_runs_a_packaged_project(cluster):
 def django_serves_its_collected_files(cluster):
     project = Project(cluster, "django")
     project.run("echo SECRET_KEY=$(openssl rand -hex 32) > .env.production")
-    project.run("aurora secret import --prefix django- .env.production")
-    project.deploy()
+    project.deploy(after_init="aurora secret import --prefix django- .env.production")
     [url] = project.replies()
     project.expect("hello", url)
 
