@@ -382,8 +382,8 @@ fn check_data(config: &TaskConfig) -> Result<(), Invalid> {
         };
         if matches!(config.container, Container::Mesos { image: None, .. }) {
             return reject(format!(
-                "Data '{name}' has a path, which requires a container image if it is absolute. Without one, use a \
-                 relative path or {{{{data[{name}]}}}}."
+                "Data '{name}' has a path, which requires a container image if it is absolute. Without one, use \
+                 {{{{data[{name}]}}}} or a relative path."
             ));
         }
         // Docker separates the parts of a mount with colons.

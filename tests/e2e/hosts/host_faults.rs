@@ -128,6 +128,19 @@ fn host_with_full_disk_gets_no_tasks_until_space_is_freed() {
     );
 }
 
+/// A host offers nothing from the moment its disk is full until it has noticed the free space again.
+fn deploy_once_it_fits(world: &World, source: &str, status: i32) -> String {
+    let file = write_jobs(world, source);
+    let (mut code, mut printed) = (None, String::new());
+    wait("room on the host", || {
+        let output = world.client(&["deploy", "--yes", &file]);
+        (code, printed) = (output.status.code(), text(&output));
+        !printed.contains("does not fit on any host")
+    });
+    assert_eq!(code, Some(status), "{printed}");
+    printed
+}
+
 #[test]
 fn task_that_fills_the_disk_unseen_is_stopped() {
     if !require_root() {
@@ -147,11 +160,7 @@ fn task_that_fills_the_disk_unseen_is_stopped() {
         let source = format!(
             "edition = 2\njobs = [{kind}({fields}, command='{command}; exec sleep 600', {settings})]"
         );
-        run(
-            &world,
-            &format!("deploy --yes {}", write_jobs(&world, &source)),
-            status,
-        )
+        deploy_once_it_fits(&world, &source, status)
     };
     deploy(
         "full",
