@@ -1,6 +1,6 @@
 //! Agent behavior when its host or its leader has a fault.
 
-use crate::deploy::plans::{assert_has, await_agent, run};
+use crate::deploy::plans::{assert_has, await_agent};
 use crate::ensemble::chaos::call_with_retries;
 use crate::ensemble::failover::Ensemble;
 use crate::images::image_jobs::write_jobs;
