@@ -52,7 +52,6 @@ struct Entry {
     path: PathBuf,
     /// The file size, or the space reserved while it is being fetched.
     bytes: u64,
-    is_complete: bool,
     /// When it became complete, and its modification time then.
     completed: Option<(Instant, SystemTime)>,
     readers: u32,
@@ -60,6 +59,12 @@ struct Entry {
     used_at: u64,
     /// The jobs whose latest task has this file among its `Files`.
     jobs: BTreeSet<String>,
+}
+
+impl Entry {
+    fn is_complete(&self) -> bool {
+        self.completed.is_some()
+    }
 }
 
 #[derive(Debug, Default)]
@@ -135,7 +140,7 @@ impl Cache {
             state.count += 1;
             let now = state.count;
             match state.entries.get_mut(key) {
-                Some(entry) if entry.is_complete => match open_complete(entry) {
+                Some(entry) if entry.is_complete() => match open_complete(entry) {
                     Ok(file) => {
                         entry.readers += 1;
                         entry.used_at = now;
@@ -174,7 +179,6 @@ impl Cache {
                     let entry = Entry {
                         path: path.clone(),
                         bytes: 0,
-                        is_complete: false,
                         completed: None,
                         readers: 0,
                         used_at: now,
@@ -201,7 +205,7 @@ impl Cache {
             if keys.contains(key) {
                 entry.jobs.insert(job.to_owned());
             } else if entry.readers == 0 && entry.jobs.remove(job) && entry.jobs.is_empty() {
-                obsolete.extend(entry.is_complete.then(|| key.clone()));
+                obsolete.extend(entry.is_complete().then(|| key.clone()));
             }
         }
         obsolete.iter().for_each(|key| state.remove(key));
@@ -239,7 +243,7 @@ impl State {
 
     /// Removes the least recently used file. Returns false if all are in use.
     fn remove_oldest(&mut self) -> bool {
-        let unused = |it: &(&Key, &Entry)| it.1.is_complete && it.1.readers == 0;
+        let unused = |it: &(&Key, &Entry)| it.1.is_complete() && it.1.readers == 0;
         let unused = self.entries.iter().filter(unused);
         let Some((key, _)) = unused.min_by_key(|(_, entry)| entry.used_at) else {
             return false;
@@ -319,7 +323,6 @@ impl<'a> PendingEntry<'a> {
         let entry = entry.ok_or_else(|| io::Error::other("the cache entry is missing"))?;
         let file = File::open(&entry.path)?;
         entry.completed = Some((clock::now(), file.metadata()?.modified()?));
-        entry.is_complete = true;
         entry.readers = 1;
         self.is_finished = true;
         drop(state);
@@ -366,7 +369,7 @@ impl Lease<'_> {
         drop(self);
         let mut state = cache.state.lock();
         let entry = state.entries.get(&key);
-        if entry.is_some_and(|it| it.is_complete && it.readers == 0) {
+        if entry.is_some_and(|it| it.is_complete() && it.readers == 0) {
             state.remove(&key);
         }
     }

@@ -369,3 +369,17 @@ fn world_writable_directory_is_rejected() {
     assert!(Path::new(&outside).exists());
     assert!(!scratch.0.path().join(AGENT).is_symlink());
 }
+
+#[test]
+fn file_is_fresh_until_it_is_modified() {
+    let (scratch, cache) = setup(100);
+    let key = Key::new(&scratch.job(Vec::new()).identity, "a");
+    let Ok(Lookup::Missing(mut entry)) = cache.find(&key, &mut NoLimits) else {
+        panic!("the cache is not empty");
+    };
+    entry.write(b"good").unwrap();
+    let lease = entry.finish().unwrap();
+    assert!(lease.is_fresh());
+    lease.file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert!(!lease.is_fresh());
+}
