@@ -18,6 +18,9 @@ use std::io::{self, BufReader, Read, Seek};
 use std::path::Path;
 use tar::EntryType;
 
+/// Holds many small members, which would each take several reads.
+const BUFFER_BYTES: usize = 256 << 10;
+
 /// The format of a file, derived from its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -63,7 +66,9 @@ fn reader(file: &File, kind: Kind, identity: &Identity) -> io::Result<Box<dyn Re
         Kind::Gz | Kind::TarGz => Box::new(MultiGzDecoder::new(BufReader::new(file))),
         Kind::TarBz2 => Box::new(Unpacker::start("bzip2", file, identity)?),
         Kind::TarXz => Box::new(Unpacker::start("xz", file, identity)?),
-        Kind::Plain | Kind::Tar | Kind::Zip => Box::new(BufReader::new(file)),
+        Kind::Plain | Kind::Tar | Kind::Zip => {
+            Box::new(BufReader::with_capacity(BUFFER_BYTES, file))
+        }
     })
 }
 
