@@ -66,10 +66,7 @@ pub(crate) fn only_locally_ignored(directory: &Path) -> BTreeSet<String> {
             "--directory",
             rules,
         ];
-        let output = git(directory).args(arguments).output();
-        let output = output.map(|it| it.stdout).unwrap_or_default();
-        let paths = output.split(|it| *it == 0).flat_map(str::from_utf8);
-        BTreeSet::from_iter(paths.map(str::to_owned))
+        git_paths(directory, &arguments)
     };
     let shared = list("--exclude-per-directory=.gitignore");
     let all = list("--exclude-standard");
@@ -78,8 +75,17 @@ pub(crate) fn only_locally_ignored(directory: &Path) -> BTreeSet<String> {
     let next_of = |path: &String| all.range::<String, _>(path..).nth(1);
     paths.retain(|it| !it.ends_with('/') || !next_of(it).is_some_and(|next| next.starts_with(it)));
     // Git prints `./` if the directory itself is ignored.
-    paths.retain(|it| it != "./" && !it.is_empty() && !it.contains(char::is_control));
+    paths.remove("./");
     paths
+}
+
+/// Returns the printable paths that a Git command prints with `-z`, or none if it fails.
+pub(crate) fn git_paths(directory: &Path, arguments: &[&str]) -> BTreeSet<String> {
+    let output = git(directory).args(arguments).output();
+    let output = output.map(|it| it.stdout).unwrap_or_default();
+    let paths = output.split(|it| *it == 0).flat_map(str::from_utf8);
+    let paths = paths.filter(|it| !it.is_empty() && !it.contains(char::is_control));
+    paths.map(str::to_owned).collect()
 }
 
 fn git(directory: &Path) -> Command {

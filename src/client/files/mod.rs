@@ -12,7 +12,7 @@ mod tree;
 mod tests;
 
 pub(crate) use archive::Archive;
-pub(crate) use credentials::{is_git_ignored, only_locally_ignored};
+pub(crate) use credentials::{git_paths, is_git_ignored, only_locally_ignored};
 
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::jobfile::{LoadedJob, LoadedKey, build_steps, templates};

@@ -8,7 +8,6 @@ use std::collections::{BTreeSet, VecDeque};
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
 use std::path::Path;
-use std::process::{Command, Stdio};
 
 /// Directories of dependencies, build output and caches.
 const GENERATED: &str = "__pycache__ build cache dist node_modules site-packages target tmp vendor";
@@ -87,12 +86,7 @@ fn is_sqlite(path: &str) -> bool {
 
 /// Returns the paths that a Git command prints with `-z`, or none if it fails.
 pub(super) fn git(arguments: &[&str]) -> BTreeSet<String> {
-    let mut git = Command::new("git");
-    let output = git.args(arguments).stdin(Stdio::null()).output();
-    let output = output.map(|it| it.stdout).unwrap_or_default();
-    let paths = output.split(|it| *it == 0).flat_map(str::from_utf8);
-    let paths = paths.filter(|it| !it.is_empty() && is_one_line(it));
-    paths.map(str::to_owned).collect()
+    crate::files::git_paths(Path::new("."), arguments)
 }
 
 pub(super) fn file_name(path: &str) -> &str {
