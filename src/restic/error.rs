@@ -51,6 +51,9 @@ const PHRASES: [(BackupFault, &[&str]); 5] = [
             "connection reset",
             "connection lost",
             "timed out",
+            "service unavailable",
+            "bad gateway",
+            "gateway timeout",
             "x509:",
             "unable to start the sftp session",
             "ssh command exited",
@@ -58,7 +61,26 @@ const PHRASES: [(BackupFault, &[&str]); 5] = [
     ),
 ];
 
+/// How the backends say that a repository's `config` file is absent. Restic asks "Is there a repository at the
+/// following location?" after any other error too.
+const ABSENCE: [&str; 8] = [
+    "no such file or directory",
+    "does not exist",
+    "doesn't exist",
+    "object not found",
+    "nosuchbucket",
+    ": 404",
+    "error 404",
+    "statuscode=404",
+];
+
 impl Error {
+    /// Whether an error of no other known kind says that a file is absent.
+    pub(crate) fn reports_absence(&self) -> bool {
+        let text = self.detail.to_lowercase();
+        self.fault == BackupFault::Other && ABSENCE.iter().any(|it| text.contains(it))
+    }
+
     pub fn new(fault: BackupFault, detail: impl Into<String>) -> Self {
         Self {
             fault,
@@ -78,5 +100,28 @@ impl Error {
 impl From<io::Error> for Error {
     fn from(error: io::Error) -> Self {
         Self::new(BackupFault::Other, error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_absent_file_means_that_there_is_no_repository() {
+        for (cause, is_absent) in [
+            ("stat /a/config: no such file or directory", true),
+            ("Stat: The specified key does not exist.", true),
+            ("Lstat: file does not exist", true),
+            ("Stat: 503 Service Unavailable", false),
+            ("Stat: We encountered an internal error.", false),
+            ("stat /a/config: input/output error", false),
+        ] {
+            let text = format!(
+                "Fatal: unable to open config file: {cause}\nIs there a repository at the following location?"
+            );
+            let error = Error::from_output(text, BackupFault::Other);
+            assert_eq!(error.reports_absence(), is_absent, "{cause}");
+        }
     }
 }

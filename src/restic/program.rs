@@ -168,14 +168,14 @@ impl Restic {
     }
 
     /// Runs a command that should end within seconds.
-    fn contact(&self, arguments: &[&str], default: BackupFault) -> Result<(), Error> {
+    fn contact(&self, arguments: &[&str]) -> Result<(), Error> {
         let running = self.start(arguments, Stdio::null(), Stdio::null())?;
         let (pid, (done, waiting)) = (running.pid(), mpsc::sync_channel::<()>(0));
         let timer = thread::Builder::new().spawn(move || {
             waiting.recv_timeout(CONTACT_TIMEOUT) == Err(RecvTimeoutError::Timeout)
                 && kill(pid, Signal::SIGKILL).is_ok()
         })?;
-        let finished = running.finish(default);
+        let finished = running.finish(BackupFault::Other);
         drop(done);
         let has_timed_out = timer.join().unwrap_or_default();
         match finished {
@@ -188,16 +188,20 @@ impl Restic {
 
     /// Checks that the repository exists and that the password opens it. Writes nothing.
     pub fn open(&self) -> Result<(), Error> {
-        let opened = self.contact(&["cat", "config", "--no-lock"], BackupFault::Missing);
+        let Err(mut error) = self.contact(&["cat", "config", "--no-lock"]) else {
+            return Ok(());
+        };
         // An old restic cannot read a current repository, and must not create one. Those that it can open keep working.
-        if let Err(error) = &opened
-            && error.fault == BackupFault::Missing
+        if error.fault == BackupFault::Other
             && let Some(found) = outdated()
         {
             let detail = format!("{}\n{found}", error.detail);
             return Err(Error::new(BackupFault::NotInstalled, detail));
         }
-        opened
+        if error.reports_absence() {
+            error.fault = BackupFault::Missing;
+        }
+        Err(error)
     }
 
     /// Tells repositories apart without revealing their addresses.
@@ -205,13 +209,13 @@ impl Restic {
         aurora_base::frame::checksum(self.repository.address().as_bytes())
     }
 
-    /// Creates the repository unless it exists.
-    pub fn open_or_create(&self) -> Result<(), Error> {
+    /// Creates the repository unless it exists. Returns whether it is new.
+    pub fn open_or_create(&self) -> Result<bool, Error> {
         match self.open() {
             Err(error) if error.fault == BackupFault::Missing => {
-                self.contact(&["init"], BackupFault::Other)
+                self.contact(&["init"]).map(|()| true)
             }
-            other => other,
+            other => other.map(|()| false),
         }
     }
 

@@ -48,8 +48,8 @@ impl<'a> Run<'a> {
         // as when its disk is not mounted, fail instead of creating an empty one.
         if subject.claim.backup.repository == restic.address_checksum() {
             restic.open()?;
-        } else {
-            restic.open_or_create()?;
+        } else if restic.open_or_create()? {
+            say("Created a new repository, because none was at that address.");
         }
         let mut run = Self {
             subject,
