@@ -108,7 +108,11 @@ impl Api {
             repository: repository.map(|it| hide(it.address()).into_owned()),
             saved_ms: state.record.saved_at.map(Timestamp::as_ms),
             checked_ms: state.record.checked_at.map(Timestamp::as_ms),
-            failure: state.failure.clone(),
+            failure: state.record.fault.and(state.failure.clone()),
+            maintenance_failure: state
+                .failure
+                .clone()
+                .filter(|_| state.record.fault.is_none()),
             omitted: state.omitted.clone(),
             is_requested: state.requested.is_some(),
             rejection: state.rejection.clone(),

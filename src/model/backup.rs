@@ -21,6 +21,8 @@ pub struct Backup {
 impl Backup {
     /// The feature level that introduced it.
     pub const LEVEL: u32 = 7;
+    /// The feature level that introduced the lineage of backups, and the result of their maintenance.
+    pub const LINEAGE_LEVEL: u32 = 8;
     /// The path of the executor in a backup's task.
     pub const PROGRAM: &str = "/.aurora/executor";
     /// The executor's subcommand.
@@ -77,15 +79,26 @@ impl Retention {
 pub struct BackupRecord {
     /// When the last good copy began.
     pub saved_at: Option<Timestamp>,
-    /// When the repository was last pruned and checked.
+    /// When the repository last passed a check.
     pub checked_at: Option<Timestamp>,
-    /// What went wrong in the last run, before or after its copy.
+    /// Why the last run has left no good copy.
     pub fault: Option<BackupFault>,
+    /// Why the last run could not expire old copies, or check or prune the repository.
+    pub maintenance_fault: Option<BackupFault>,
     /// A checksum of the address that has the last copy of a directory, or zero.
     pub repository: u32,
 }
 
 impl BackupRecord {
+    /// Returns what a log of this feature level can store.
+    #[must_use]
+    pub fn for_level(mut self, level: u32) -> Self {
+        if level < Backup::LINEAGE_LEVEL {
+            self.fault = self.fault.or(self.maintenance_fault.take());
+        }
+        self
+    }
+
     pub fn is_check_due(&self, now: Timestamp) -> bool {
         self.checked_at
             .is_none_or(|at| now.since(at) >= Backup::CHECK_INTERVAL)
@@ -169,9 +182,7 @@ impl BackupFault {
             }
             Self::NotRunning => "Start its job, or see its logs.",
             Self::Command => "Its output has the reason.",
-            Self::Changed => {
-                "Use dump= for a database, or set allow_changes=True. Until then, no copy expires."
-            }
+            Self::Changed => "Use dump= for a database, or set allow_changes=True.",
         }
     }
 }
@@ -229,7 +240,7 @@ pub enum IncomingStep {
 tagged_struct! {
     Backup optional { 0 dump, 1 restore, 2 is_offline, 3 allows_changes, 4 keep }
     Retention optional { 0 daily, 1 weekly, 2 monthly }
-    BackupRecord optional { 0 saved_at, 1 checked_at, 2 fault, 3 repository }
+    BackupRecord optional { 0 saved_at, 1 checked_at, 2 fault, 3 repository, 4 maintenance_fault since 8 }
     Incoming { 0 id, 1 step, 2 filled }
 }
 tagged_enum! {

@@ -1,11 +1,13 @@
 //! Runs restic 0.14 or later, for the backups of data and of the cluster. Every function blocks.
 
 mod error;
+mod maintenance;
 mod program;
 mod repository;
 mod snapshot;
 
 pub use error::Error;
+pub use maintenance::Standing;
 pub use program::{Restic, outdated};
 pub use repository::Repository;
 pub use snapshot::{CLUSTER_TAG, DATA_TAG, SavedCopy, Snapshot};

@@ -1,7 +1,7 @@
 //! Runs the commands of restic.
 
 use crate::{Error, Repository, Snapshot};
-use aurora_model::{BackupFault, Retention};
+use aurora_model::BackupFault;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::VecDeque;
@@ -22,8 +22,8 @@ const LOCK_RETRY_DELAY: Duration = Duration::from_secs(5);
 const STDERR_LINES_MAX: usize = 12;
 /// The exit status of a backup that lacks some files.
 const INCOMPLETE: i32 = 3;
-/// Restic 0.18 stores a snapshot with this tree if its input fails.
-const EMPTY_TREE: &str = "ac08ce34ba4f8123618661bef2425f7028ffb9ac740578a3ee88684d2523fee8";
+/// Keeps a command line short, even if nothing could be deleted for years.
+const IDS_PER_COMMAND: usize = 1_000;
 
 /// Describes the installed restic if it is older than 0.14, which introduced the current repository format.
 pub fn outdated() -> Option<String> {
@@ -221,17 +221,14 @@ impl Restic {
 
     /// Lists all snapshots, oldest first. Writes nothing.
     pub fn snapshots(&self) -> Result<Vec<Snapshot>, Error> {
-        let mut all = self.list(&[])?;
-        all.retain(|it| it.tree != EMPTY_TREE);
+        let mut all = self.list()?;
+        all.retain(|it| !it.is_empty());
         Ok(all)
     }
 
-    fn list(&self, filter: &[&str]) -> Result<Vec<Snapshot>, Error> {
+    pub(crate) fn list(&self) -> Result<Vec<Snapshot>, Error> {
         let mut output = Vec::new();
-        self.read(
-            &[&["snapshots", "--json", "--no-lock"], filter].concat(),
-            &mut output,
-        )?;
+        self.read(&["snapshots", "--json", "--no-lock"], &mut output)?;
         let all: Option<Vec<Snapshot>> =
             serde_json::from_slice(&output).map_err(io::Error::from)?;
         let mut all = all.unwrap_or_default();
@@ -271,44 +268,20 @@ impl Restic {
         })
     }
 
-    pub fn forget<'a>(&self, snapshots: impl Iterator<Item = &'a Snapshot>) -> Result<(), Error> {
-        let ids = Vec::from_iter(snapshots.map(|it| it.id.as_str()));
-        if ids.is_empty() {
-            return Ok(());
+    pub(crate) fn forget(&self, ids: &[&str]) -> Result<(), Error> {
+        for ids in ids.chunks(IDS_PER_COMMAND) {
+            self.run(&[&["forget"], ids].concat(), &mut io::sink())?;
         }
-        self.run(&[&["forget"], &ids[..]].concat(), &mut io::sink())
-    }
-
-    /// Forgets the snapshots with all of the comma-separated `tags` that are no longer to be kept.
-    pub fn expire(&self, tags: &str, keep: Retention) -> Result<(), Error> {
-        // Forget the empty snapshots of failed backups first, or the policy would keep them in place of good ones.
-        self.forget(
-            self.list(&["--tag", tags])?
-                .iter()
-                .filter(|it| it.tree == EMPTY_TREE),
-        )?;
-        let [daily, weekly, monthly] =
-            [keep.daily, keep.weekly, keep.monthly].map(|it| it.to_string());
-        // Keep all of the last 24 hours, so that a backup right after a mistake does not replace that day's good one.
-        let selection = ["forget", "--group-by=", "--tag", tags, "--keep-within=24h"];
-        let policy = [
-            "--keep-daily",
-            &daily,
-            "--keep-weekly",
-            &weekly,
-            "--keep-monthly",
-            &monthly,
-        ];
-        self.run(&[&selection[..], &policy].concat(), &mut io::sink())
+        Ok(())
     }
 
     /// Deletes the data that no snapshot uses.
-    pub fn prune(&self) -> Result<(), Error> {
+    pub(crate) fn prune(&self) -> Result<(), Error> {
         self.run(&["prune"], &mut io::sink())
     }
 
     /// Checks the repository's structure, and a random part of its data.
-    pub fn check(&self) -> Result<(), Error> {
+    pub(crate) fn check(&self) -> Result<(), Error> {
         self.with_lock_retries(|| {
             self.start(
                 &["check", "--read-data-subset=5%"],

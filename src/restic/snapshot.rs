@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 pub const CLUSTER_TAG: &str = "aurora-cluster";
 /// The tag of the backups of data directories.
 pub const DATA_TAG: &str = "aurora-data";
+/// Restic 0.18 stores a snapshot with this tree if its input fails.
+const EMPTY_TREE: &str = "ac08ce34ba4f8123618661bef2425f7028ffb9ac740578a3ee88684d2523fee8";
 
 /// One copy in a repository.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -18,13 +20,23 @@ pub struct Snapshot {
     pub tags: Vec<String>,
     #[serde(default)]
     pub hostname: String,
-    time: String,
+    pub(crate) time: String,
 }
 
 impl Snapshot {
     /// When the copy began.
     pub fn time(&self) -> Timestamp {
         Timestamp(self.time.parse().map_or(0, jiff::Timestamp::as_millisecond))
+    }
+
+    /// The day on which it began, in the time zone of its host.
+    pub(crate) fn date(&self) -> jiff::civil::Date {
+        let date = self.time.split('T').next().unwrap_or_default();
+        date.parse().unwrap_or_default()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.tree == EMPTY_TREE
     }
 
     pub fn has_tag(&self, tag: &str) -> bool {

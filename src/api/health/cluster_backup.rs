@@ -6,6 +6,8 @@ use aurora_base::format;
 use aurora_model::ProblemKind;
 use aurora_storage::ClusterBackup;
 
+const CORRECT_CAUSE: &str = "Correct the cause, which 'sudo aurora backup status' explains.";
+
 pub(super) fn finding(facts: &Facts<'_>) -> Option<Finding> {
     let state = facts.tables.cluster_backup();
     if state.settings.is_none() || facts.tables.is_rehearsal() {
@@ -17,10 +19,7 @@ pub(super) fn finding(facts: &Facts<'_>) -> Option<Finding> {
     };
     if let Some(fault) = state.record.fault {
         let summary = format!("the cluster's backup failed: {}", fault.cause());
-        return Some(finding(
-            &summary,
-            "Correct the cause, which 'sudo aurora backup status' explains.",
-        ));
+        return Some(finding(&summary, CORRECT_CAUSE));
     }
     let age = facts.now.since(state.record.saved_at?);
     if age > 2 * ClusterBackup::INTERVAL {
@@ -32,6 +31,13 @@ pub(super) fn finding(facts: &Facts<'_>) -> Option<Finding> {
             )
             .after(timeouts::CLUSTER_BACKUP_GRACE),
         );
+    }
+    if let Some(fault) = super::data_backups::maintenance_problem(&state.record) {
+        let summary = format!(
+            "the cluster's backup is saved, but its repository is not maintained: {}",
+            fault.cause()
+        );
+        return Some(finding(&summary, CORRECT_CAUSE));
     }
     let remedy = "Let the group aurora read those files, or move unused ones out of /etc/aurora.";
     let incomplete = finding(

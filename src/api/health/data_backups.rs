@@ -4,8 +4,8 @@ use super::{Facts, Finding};
 use crate::timeouts;
 use aurora_base::clock::Timestamp;
 use aurora_domain::cron::{Schedule, Zone};
-use aurora_model::{BackupRecord, CronJob, CronOutcome, JobKey, ProblemKind};
-use aurora_storage::{DataPin, JobState, Tables};
+use aurora_model::{BackupFault, BackupRecord, CronJob, CronOutcome, JobKey, ProblemKind};
+use aurora_storage::{ClusterBackup, DataPin, JobState, Tables};
 use std::collections::BTreeMap;
 
 /// The backup jobs, including stopped ones, by the owner and the name of their directory.
@@ -36,6 +36,17 @@ impl<'t> BackupJobs<'t> {
 
 pub fn record_of(pin: &DataPin, name: &str) -> BackupRecord {
     pin.claims.get(name).map(|it| it.backup).unwrap_or_default()
+}
+
+/// A repository that denies deletions may be append-only on purpose, which gets a note instead.
+pub(super) fn maintenance_problem(record: &BackupRecord) -> Option<BackupFault> {
+    record
+        .maintenance_fault
+        .filter(|_| !denies_deletions(record))
+}
+
+fn denies_deletions(record: &BackupRecord) -> bool {
+    record.maintenance_fault == Some(BackupFault::Denied)
 }
 
 /// Whether a job that exists declares the directory, and not with `backup=False`.
@@ -89,15 +100,18 @@ fn finding(facts: &Facts<'_>, cron: &CronJob, pin: &DataPin, name: &str) -> Opti
         "the backup of '{name}' of {}/{} on {}",
         pin.job, pin.instance, pin.host
     );
+    let fault = record.fault.or(maintenance_problem(&record));
     summary.push_str(if is_overdue {
         " is overdue"
-    } else {
+    } else if record.fault.is_some() {
         " has a problem"
+    } else {
+        " is saved, but its repository is not maintained"
     });
-    if let Some(fault) = record.fault {
+    if let Some(fault) = fault {
         summary = format!("{summary}: {}", fault.cause());
     }
-    let remedy = match record.fault {
+    let remedy = match fault {
         None if !is_overdue => return None,
         _ if facts.tables.cron_job(key).is_none() => stopped_remedy(key),
         None => format!("See 'aurora status {key}', or run it now with 'aurora cron start {key}'."),
@@ -140,6 +154,12 @@ pub(crate) fn notes(tables: &Tables) -> Vec<Finding> {
                     what = "is not being backed up";
                     (key, stopped_remedy(key))
                 }
+                Some(key) if denies_deletions(&record_of(pin, name)) => {
+                    what = "keeps all its backups, because the repository denies their deletion";
+                    let remedy = "If it is append-only, set keep_daily, keep_weekly and keep_monthly to 0, and expire \
+                                  them on its server. Otherwise, correct its permissions.";
+                    (key, remedy.to_owned())
+                }
                 Some(_) if record_of(pin, name).saved_at.is_some() => continue,
                 Some(key) => (
                     key,
@@ -158,17 +178,27 @@ pub(crate) fn notes(tables: &Tables) -> Vec<Finding> {
             );
         }
     }
-    let mut notes = Vec::from_iter(notes.into_values());
-    if !jobs.0.is_empty() && tables.cluster_backup().settings.is_none() {
-        let summary = "data has backups, but the cluster with their passwords has no repository";
-        let remedy = "Run 'sudo aurora backup setup REPOSITORY'.".to_owned();
-        notes.push(Finding::of_cluster(
-            ProblemKind::ClusterBackup,
-            summary,
-            remedy,
-        ));
-    }
-    notes
+    let of_cluster = cluster_note(tables.cluster_backup(), !jobs.0.is_empty());
+    notes.into_values().chain(of_cluster).collect()
+}
+
+fn cluster_note(state: &ClusterBackup, has_data_backups: bool) -> Option<Finding> {
+    let (summary, remedy) = match state.settings {
+        None if has_data_backups => (
+            "data has backups, but the cluster with their passwords has no repository",
+            "Run 'sudo aurora backup setup REPOSITORY'.",
+        ),
+        Some(_) if denies_deletions(&state.record) => (
+            "the cluster keeps all its backups, because the repository denies their deletion",
+            "If it is append-only, expire them on its server. Otherwise, correct its permissions.",
+        ),
+        _ => return None,
+    };
+    Some(Finding::of_cluster(
+        ProblemKind::ClusterBackup,
+        summary,
+        remedy,
+    ))
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use aurora_model::{BackupFault, Retention};
 use aurora_net::keys::SecretKey;
 use aurora_net::rt;
 use aurora_replog::LogHandle;
-use aurora_restic::{CLUSTER_TAG, DATA_TAG, Error, Repository, Restic};
+use aurora_restic::{CLUSTER_TAG, DATA_TAG, Error, Repository, Restic, Snapshot, Standing};
 use aurora_scheduler::{Backups, Handle};
 use aurora_storage::secrets::{SecretCipher, StoredSecret};
 use aurora_storage::{ClusterBackup, Op, ReplyCode, Tables};
@@ -201,10 +201,7 @@ impl Sender {
         let result = self.back_up(tables, keys, &mut state);
         let requested = state.requested.take();
         if let Err(error) = result {
-            let message = match error.fault {
-                BackupFault::Other | BackupFault::Settings => hide(&error.detail).into_owned(),
-                _ => hide(error.to_string().trim()).into_owned(),
-            };
+            let message = explain(&error);
             log::warn!("the cluster's backup failed: {message}");
             if requested.is_none()
                 || self.open(requested.as_ref()) == self.open(state.settings.as_ref())
@@ -250,6 +247,7 @@ impl Sender {
                 .map(|it| format!("{}: {it}", self.host)),
         );
         (saved.record.saved_at, saved.record.fault, saved.failure) = (Some(now), None, None);
+        saved.record.maintenance_fault = None;
         // `saved` is not in the log yet. Include it, so that a restored cluster continues with these settings.
         let mut tables = tables.clone();
         tables
@@ -260,13 +258,14 @@ impl Sender {
             |output: &mut dyn Write| Ok(rt::block_on(self.write(&manifest, &tables, output))?);
         restic.store_stream(FILE, &["--tag", &tags, "--host", &self.host], write)?;
         *state = saved;
-        restic.expire(&tags, Retention::USUAL)?;
-        if state.record.is_check_due(now) {
-            // ORDER: pruning a damaged repository could make it worse.
-            restic.check()?;
-            restic.prune()?;
-            state.record.checked_at = Some(now);
-        }
+        let standing = |it: &Snapshot| {
+            if it.has_tag(&series) {
+                Standing::Good
+            } else {
+                Standing::Foreign
+            }
+        };
+        maintain(&restic, standing, state, tables.level());
         Ok(())
     }
 
@@ -287,6 +286,28 @@ impl Sender {
             return Err(io::Error::other("this scheduler is no longer the leader"));
         }
         Ok(())
+    }
+}
+
+/// The backup is saved, so a failure here does not reject new settings.
+fn maintain(
+    restic: &Restic,
+    standing: impl Fn(&Snapshot) -> Standing,
+    state: &mut ClusterBackup,
+    level: u32,
+) {
+    if let Err(error) = restic.maintain(Retention::USUAL, standing, &mut state.record) {
+        let message = explain(&error);
+        log::warn!("the maintenance of the cluster's repository failed: {message}");
+        state.record = state.record.for_level(level);
+        state.failure = Some(message);
+    }
+}
+
+fn explain(error: &Error) -> String {
+    match error.fault {
+        BackupFault::Other | BackupFault::Settings => hide(&error.detail).into_owned(),
+        _ => hide(error.to_string().trim()).into_owned(),
     }
 }
 

@@ -18,6 +18,10 @@ impl Subject {
         format!("{IDENTITY}={:016x}", self.claim.id)
     }
 
+    pub(super) fn is_own(&self, snapshot: &Snapshot) -> bool {
+        snapshot.hostname == self.key && snapshot.has_tag(&self.identity_tag())
+    }
+
     pub(super) fn describe(&self, snapshot: &Snapshot) -> Option<SavedCopy> {
         if snapshot.hostname != self.key || !snapshot.has_tag(DATA_TAG) {
             return None;

@@ -4,8 +4,8 @@ use super::copies::{DUMP_TAG, PREVIOUS_TREE};
 use super::{DUMP, EXCHANGE, RESULT, Subject, command, say};
 use aurora_base::clock;
 use aurora_base::tagged::Encoder;
-use aurora_model::{BackupFault, BackupRecord, Retention};
-use aurora_restic::{CLUSTER_TAG, DATA_TAG, Error, Restic, Snapshot};
+use aurora_model::{BackupFault, BackupRecord};
+use aurora_restic::{CLUSTER_TAG, DATA_TAG, Error, Restic, Snapshot, Standing};
 use std::path::Path;
 use std::{fs, io};
 
@@ -15,6 +15,7 @@ const RETRIES: u32 = 4;
 pub(super) fn run(subject: &Subject) -> Result<(), Error> {
     let mut record = BackupRecord {
         repository: subject.claim.backup.repository,
+        checked_at: subject.claim.backup.checked_at,
         ..BackupRecord::default()
     };
     let outcome = Run::open(subject).and_then(|it| it.complete(&mut record));
@@ -67,21 +68,14 @@ impl<'a> Run<'a> {
         if all.iter().any(|it| it.has_tag(CLUSTER_TAG)) {
             return Err(Error::new(BackupFault::Shared, ""));
         }
-        all.retain(|it| {
-            it.hostname == self.subject.key && it.has_tag(&self.subject.identity_tag())
-        });
+        all.retain(|it| self.subject.is_own(it));
         let new = all.iter().rfind(|it| !self.own.contains(it)).cloned();
         self.own = all;
         Ok(new)
     }
 
     fn complete(mut self, record: &mut BackupRecord) -> Result<(), Error> {
-        let (
-            Subject {
-                backup, claim, key, ..
-            },
-            began,
-        ) = (self.subject, clock::wall());
+        let (Subject { backup, key, .. }, began) = (self.subject, clock::wall());
         let tags = format!("{DATA_TAG},{}", self.subject.identity_tag());
         let options = ["--host", key, "--tag", &tags];
         if backup.dump.is_some() {
@@ -107,22 +101,19 @@ impl<'a> Run<'a> {
         }
         // Report now, so that the backup is recorded even if the task is killed during the cleanup below.
         report(record)?;
-        let may_delete = backup.keep != Retention::default();
-        // Delete no snapshots while the directory has no identity, as between `--accept` and the job's next start.
-        if may_delete && claim.id != 0 {
-            self.forget_passes()?;
-            // Inconsistent copies must not displace the last good one.
-            if record.fault.is_none() {
-                self.restic.expire(&tags, backup.keep)?;
-            }
+        let checked_at = record.checked_at;
+        match self
+            .restic
+            .maintain(backup.keep, |it| self.standing(it), record)
+        {
+            Err(error) if record.maintenance_fault.is_none() => return Err(error),
+            Err(Error { fault, detail }) => say(&format!(
+                "{detail}\nThe backup is saved, but the repository's maintenance failed: {}.",
+                fault.cause()
+            )),
+            Ok(()) => {}
         }
-        if claim.backup.is_check_due(began) {
-            // ORDER: pruning a damaged repository could make it worse.
-            self.restic.check()?;
-            if may_delete {
-                self.restic.prune()?;
-            }
-            record.checked_at = Some(began);
+        if record.checked_at != checked_at {
             say("Checked the repository.");
         }
         Ok(())
@@ -157,11 +148,19 @@ impl<'a> Run<'a> {
             .ok_or_else(|| Error::new(BackupFault::Other, "the new snapshot is not listed"))
     }
 
-    /// Includes the first passes of interrupted runs, which would otherwise be kept in place of good copies.
-    fn forget_passes(&self) -> Result<(), Error> {
-        let is_unneeded = |it: &&Snapshot| {
-            self.superseded.contains(&it.id) || self.subject.describe(it).is_none()
-        };
-        self.restic.forget(self.own.iter().filter(is_unneeded))
+    fn standing(&self, snapshot: &Snapshot) -> Standing {
+        // Delete no snapshots while the directory has no identity, as between `--accept` and the job's next start.
+        if self.subject.claim.id == 0 || !self.subject.is_own(snapshot) {
+            return Standing::Foreign;
+        }
+        match self.subject.describe(snapshot) {
+            // The first pass of any run, even of an interrupted one.
+            None => Standing::Unneeded,
+            Some(copy) if self.superseded.contains(&copy.id) => Standing::Unneeded,
+            Some(copy) if copy.is_consistent || self.subject.backup.allows_changes => {
+                Standing::Good
+            }
+            Some(_) => Standing::Inconsistent,
+        }
     }
 }

@@ -19,5 +19,7 @@ thrift_struct! {
         // Whether a requested backup has yet to end, and why the last one failed.
         6 is_requested "isRequested": plain bool,
         7 rejection "rejection": opt String,
+        // What went wrong after the last backup was saved.
+        8 maintenance_failure "maintenanceFailure": opt String,
     }
 }

@@ -125,6 +125,12 @@ fn describe(ctx: &mut Context<'_>, state: GetClusterBackupResult) -> Outcome<()>
         .iter()
         .for_each(|it| ctx.print(&format!("Not saved:   {it}")));
     ctx.report("omitted", state.omitted);
+    if let Some(failure) = &state.maintenance_failure {
+        ctx.warn_block(&format!(
+            "The backup is saved, but the repository's maintenance failed: {failure}"
+        ));
+    }
+    ctx.report("maintenance_failure", state.maintenance_failure);
     state.failure.map_or(Ok(()), |it| {
         Err(CommandError::failure(format!("The last run failed: {it}")))
     })

@@ -22,6 +22,7 @@ fn ops() -> Vec<Op> {
         is_setup: true,
         rejection: Some("rejection".into()),
         record: BackupRecord {
+            maintenance_fault: None,
             repository: 0,
             saved_at: Some(Timestamp(6)),
             checked_at: Some(Timestamp(7)),

@@ -143,6 +143,7 @@ fn data_backups() -> Vec<Op> {
         keep: Retention::USUAL,
     };
     let record = BackupRecord {
+        maintenance_fault: None,
         repository: 3,
         saved_at: Some(Timestamp(1)),
         checked_at: Some(Timestamp(2)),

@@ -1,0 +1,175 @@
+//! What follows each backup: old copies expire, and now and then the repository is checked and pruned.
+//!
+//! Restic's own `forget --keep-daily` cannot tell good copies from others, so the policy is applied here.
+
+use crate::{Error, Restic, Snapshot};
+use aurora_base::clock::{self, Timestamp};
+use aurora_model::{BackupFault, BackupRecord, Retention};
+use jiff::civil::Date;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// All copies of this period are kept, so that a backup right after a mistake does not replace that day's good one.
+const RECENT: Duration = Duration::from_secs(24 * 3_600);
+
+/// What a snapshot is to the backup that maintains the repository.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// It is never deleted.
+    Foreign,
+    Good,
+    /// It may be better than nothing, but never takes the place of a good one.
+    Inconsistent,
+    /// A by-product of a backup.
+    Unneeded,
+}
+
+impl Restic {
+    /// Notes the result in `record`. Only a damaged repository is a fault of the backup, whose copy is already saved.
+    ///
+    /// # Errors
+    ///
+    /// Returns the failure that it has noted.
+    pub fn maintain(
+        &self,
+        keep: Retention,
+        standing: impl Fn(&Snapshot) -> Standing,
+        record: &mut BackupRecord,
+    ) -> Result<(), Error> {
+        let (now, may_delete) = (clock::wall(), keep != Retention::default());
+        let mut result = Ok(());
+        if may_delete {
+            result = self
+                .list()
+                .and_then(|all| self.forget(&expired(&all, standing, keep, now)));
+        }
+        // A repository that forbids deletions is checked too.
+        if record.is_check_due(now) {
+            // ORDER: pruning a damaged repository could make it worse.
+            let mut checked = self.check();
+            if checked.is_ok() && may_delete && result.is_ok() {
+                checked = self.prune();
+            }
+            match checked {
+                Ok(()) => record.checked_at = Some(now),
+                Err(error) => result = Err(error),
+            }
+        }
+        record.maintenance_fault = None;
+        match result.as_ref().map_err(|it| it.fault) {
+            Err(BackupFault::Damaged) => record.fault = Some(BackupFault::Damaged),
+            other => record.maintenance_fault = other.err(),
+        }
+        result
+    }
+}
+
+/// Returns the IDs to forget among `all`, which are ordered by time.
+fn expired(
+    all: &[Snapshot],
+    standing: impl Fn(&Snapshot) -> Standing,
+    keep: Retention,
+    now: Timestamp,
+) -> Vec<&str> {
+    let (mut own, mut usable, mut good) = (Vec::new(), Vec::new(), Vec::new());
+    for snapshot in all.iter().rev() {
+        let standing = standing(snapshot);
+        if standing == Standing::Foreign {
+            continue;
+        }
+        own.push(snapshot.id.as_str());
+        if standing == Standing::Unneeded || snapshot.is_empty() {
+            continue;
+        }
+        usable.push(snapshot);
+        if standing == Standing::Good {
+            good.push(snapshot);
+        }
+    }
+    let kept = &kept(&good, keep, now) | &kept(&usable, keep, now);
+    own.retain(|it| !kept.contains(it));
+    own
+}
+
+/// Returns the recent copies, and the last one of each of the last days, weeks and months that have any.
+fn kept<'a>(newest_first: &[&'a Snapshot], keep: Retention, now: Timestamp) -> BTreeSet<&'a str> {
+    let mut times = newest_first.iter().map(|it| it.time());
+    let latest = times.find(|it| *it <= now).unwrap_or(now);
+    let mut kept = newest_first.to_vec();
+    kept.retain(|it| latest.since(it.time()) < RECENT);
+    let mut keep_last_of = |count: u32, period: fn(Date) -> (i16, i16)| {
+        let mut last_of_each = newest_first.to_vec();
+        last_of_each.dedup_by_key(|it| period(it.date()));
+        kept.extend(last_of_each.into_iter().take(count as usize));
+    };
+    keep_last_of(keep.daily, |it| (it.year(), it.day_of_year()));
+    keep_last_of(keep.weekly, |it| {
+        let date = it.iso_week_date();
+        (date.year(), date.week().into())
+    });
+    keep_last_of(keep.monthly, |it| (it.year(), it.month().into()));
+    kept.into_iter().map(|it| it.id.as_str()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Standing::{Foreign, Good, Inconsistent, Unneeded};
+
+    /// Each copy is named by its month, day and hour in 2030.
+    fn survivors(copies: &[(&str, Standing)], [daily, weekly, monthly]: [u32; 3]) -> String {
+        let all = Vec::from_iter(copies.iter().map(|(name, _)| Snapshot {
+            id: (*name).to_owned(),
+            time: format!("2030-{name}:00:00.5+09:00"),
+            ..Snapshot::default()
+        }));
+        let standing = |it: &Snapshot| copies.iter().find(|copy| copy.0 == it.id).unwrap().1;
+        let keep = Retention {
+            daily,
+            weekly,
+            monthly,
+        };
+        let now = "2030-06-01T00:00Z".parse::<jiff::Timestamp>().unwrap();
+        let gone = expired(&all, standing, keep, Timestamp(now.as_millisecond()));
+        let left = copies.iter().map(|it| it.0).filter(|it| !gone.contains(it));
+        Vec::from_iter(left).join(" ")
+    }
+
+    #[test]
+    fn last_copy_of_each_period_is_kept() {
+        // March 3 and 10 are Sundays.
+        let names = "01-31T03 02-01T03 02-28T03 03-03T03 03-04T03 03-10T03 03-11T01 03-11T15 03-12T01 03-12T03";
+        let copies = Vec::from_iter(names.split(' ').map(|it| (it, Good)));
+        let recent = "03-11T15 03-12T01 03-12T03";
+        for (keep, older) in [
+            ([4, 0, 0], "03-04T03 03-10T03"),
+            ([0, 3, 0], "03-03T03 03-10T03"),
+            ([0, 0, 3], "01-31T03 02-28T03"),
+        ] {
+            assert_eq!(survivors(&copies, keep), format!("{older} {recent}"));
+        }
+    }
+
+    #[test]
+    fn inconsistent_copies_displace_no_good_one() {
+        let copies = [
+            ("01-01T03", Foreign),
+            ("03-01T03", Good),
+            ("03-02T03", Good),
+            ("03-02T15", Inconsistent),
+            ("03-04T03", Inconsistent),
+            ("03-06T02", Unneeded),
+            ("03-06T03", Good),
+        ];
+        assert_eq!(
+            survivors(&copies, [2, 0, 0]),
+            "01-01T03 03-02T03 03-04T03 03-06T03"
+        );
+    }
+
+    #[test]
+    fn copy_from_a_wrong_clock_does_not_end_the_last_day() {
+        let copies = [("03-01T03", Good), ("03-01T04", Good), ("12-01T03", Good)];
+        assert_eq!(survivors(&copies, [1, 0, 0]), "03-01T03 03-01T04 12-01T03");
+    }
+}
