@@ -67,6 +67,9 @@ impl Flapping {
         find: impl Fn(&TaskId) -> Option<Arc<ScheduledTask>>,
         age: Age<'_>,
     ) -> Duration {
+        if let Some(delay) = backup_retry_delay(ended) {
+            return delay;
+        }
         let mut penalty = Duration::ZERO;
         if self.termination(ended, age) != Termination::Flapped {
             return penalty;
@@ -93,12 +96,25 @@ impl Flapping {
     }
 
     /// Returns the event message for a penalty.
-    pub fn message(&self, penalty: Duration) -> String {
+    pub fn message(&self, ended: &ScheduledTask, penalty: Duration) -> String {
         let (penalty, threshold) = (format_duration(penalty), format_duration(self.threshold));
+        if backup_retry_delay(ended).is_some() {
+            return format!("Rescheduled: the backup is tried again in {penalty}");
+        }
         format!(
             "Rescheduled, penalized for {penalty} for flapping: it keeps exiting within {threshold} of its start"
         )
     }
+}
+
+/// However long a failed backup has run, its cause needs time to pass.
+fn backup_retry_delay(ended: &ScheduledTask) -> Option<Duration> {
+    if !ended.config.runtime.makes_backup() || ended.status != ScheduleStatus::Failed {
+        return None;
+    }
+    let delays = crate::timeouts::BACKUP_RETRY_DELAYS;
+    let earlier = usize::try_from(ended.failure_count - 1).unwrap_or(0);
+    Some(delays[earlier.min(delays.len() - 1)])
 }
 
 /// Formats a duration for display.

@@ -10,6 +10,14 @@ pub const JUMP_TOLERANCE: Duration = Duration::from_secs(10);
 pub const ON_TIME: Duration = Duration::from_secs(10);
 /// A backward clock step of at least this size always reruns the repeated instants.
 pub(crate) const CRON_RERUN_THRESHOLD: Duration = Duration::from_secs(600);
+/// The delay before each further attempt of a backup. Together they outlast an outage of an hour.
+pub(crate) const BACKUP_RETRY_DELAYS: [Duration; 5] = [
+    Duration::from_secs(15),
+    Duration::from_secs(60),
+    Duration::from_secs(240),
+    Duration::from_secs(900),
+    Duration::from_secs(3_600),
+];
 
 // Drains
 

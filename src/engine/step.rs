@@ -409,7 +409,7 @@ impl<'a> Step<'a> {
         let (status, message) = if penalty.is_zero() {
             (ScheduleStatus::Pending, "Rescheduled".to_owned())
         } else {
-            (ScheduleStatus::Throttled, flapping.message(penalty))
+            (ScheduleStatus::Throttled, flapping.message(&ended, penalty))
         };
         let task = TaskId::fresh(ended.job(), ended.instance, &mut self.context.rng);
         let event = self.event(

@@ -29,6 +29,8 @@ impl Backup {
     pub const MODE: &str = "backup";
     /// The variable with the repository's settings.
     pub const VARIABLE: &str = "AURORA_REPOSITORY";
+    /// A run tries at least this often, because a deploy or a reboot can fail a dump.
+    pub const ATTEMPTS: i32 = 6;
     /// How often a repository is pruned and checked. A nightly run does it on every seventh night.
     pub const CHECK_INTERVAL: Duration = Duration::from_secs(156 * 3_600);
 

@@ -385,6 +385,11 @@ impl RuntimeConfig {
         self.backup.as_ref().and(self.shared_data().next())
     }
 
+    /// Whether the task makes a backup. A restore has the same settings.
+    pub fn makes_backup(&self) -> bool {
+        self.backup.is_some() && self.temporary.is_none()
+    }
+
     /// The name of the secret with the repository of a backup job.
     pub fn repository_secret(&self) -> Option<&String> {
         self.backup.as_ref()?;

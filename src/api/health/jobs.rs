@@ -73,6 +73,10 @@ impl Job<'_> {
     }
 
     fn crash_loop(&self) -> Option<Finding> {
+        // The attempts of a backup are limited, and its own problem has their cause.
+        if self.record.current().job.task.runtime.makes_backup() {
+            return None;
+        }
         let mut loops = self.health.causes.iter().filter(|it| it.is_loop);
         let failing: BTreeSet<_> = loops.clone().flat_map(|it| &it.instances).collect();
         let (cause, failing, active) = (loops.next()?, failing.len(), self.health.active);

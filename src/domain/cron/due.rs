@@ -109,6 +109,8 @@ pub fn catch_up_window(config: &TaskConfig, default: Duration) -> Result<Duratio
     let mut metadata = config.metadata.iter();
     match metadata.find(|metadata| metadata.key == CATCH_UP_KEY) {
         Some(metadata) => parse_duration(&metadata.value),
+        // A late backup is better than none.
+        None if config.runtime.makes_backup() => Ok(Duration::MAX),
         None => Ok(default),
     }
 }

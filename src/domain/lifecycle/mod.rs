@@ -61,7 +61,10 @@ pub struct TransitionContext {
 impl TransitionContext {
     /// Returns the context of a task before the transition.
     pub fn of(task: &ScheduledTask) -> Self {
-        let limit = task.config.max_task_failures;
+        let mut limit = task.config.max_task_failures;
+        if task.config.runtime.makes_backup() && limit != -1 {
+            limit = limit.max(aurora_model::Backup::ATTEMPTS);
+        }
         Self {
             is_service: task.config.is_service,
             may_fail_again: limit == -1 || task.failure_count < limit.saturating_sub(1),
