@@ -315,7 +315,7 @@ impl Shared {
     }
 
     /// Records a report in the table and sends it to the session.
-    pub(super) async fn publish(&self, mut report: TaskReport) {
+    pub(super) async fn publish(self: &Arc<Self>, mut report: TaskReport) {
         if report.state == TaskState::Killed
             && let Some(Some(reason)) = self.with(&report.task, |entry| entry.kill_reason)
         {
@@ -327,6 +327,9 @@ impl Shared {
             && self.with(&report.task, |entry| entry.has_port_conflict) == Some(true);
         let is_build = self.with(&report.task, |entry| self.builds.contains(&entry.directory));
         if self.record_report(&report) && is_build == Some(false) {
+            if report.has_data && report.state.is_terminal() {
+                super::backups::discard_failed_restore(self, &report);
+            }
             // Without a receiver the agent is shutting down; the next agent recovers the report from disk.
             drop(self.reports.send(report).await);
         }

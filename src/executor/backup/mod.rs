@@ -4,9 +4,11 @@
 
 mod command;
 mod copies;
+mod restore;
 mod save;
 
 pub use command::words;
+pub use restore::has_room;
 
 use aurora_base::sha256::Sha256;
 use aurora_model::{Backup, BackupFault, DataClaim};
@@ -20,6 +22,7 @@ use std::{env, fs};
 /// The directory that the task shares with its agent, and the files in it.
 pub const EXCHANGE: &str = "/.aurora/agent";
 pub const ORDER: &str = "order";
+/// The record of a backup. In a task of a restore, it stays empty unless the command has succeeded.
 pub const RESULT: &str = "result";
 /// A connection starts the dump or restore command. The agent sends its three streams, and then its exit status.
 pub const SOCKET: &str = "command";
@@ -92,17 +95,6 @@ impl Subject {
         let own = Vec::from_iter(all.iter().filter_map(|it| self.describe(it)));
         Ok(writeln!(io::stdout(), "{}", serde_json::json!(own))?)
     }
-
-    /// Takes no lock, so that it works with read-only credentials, and after a backup was cut off.
-    fn restore_files(&self, id: &str) -> Result<(), Error> {
-        self.restic()?
-            .read(&["restore", id, "--no-lock", "--target=/"], &mut io::sink())
-    }
-
-    fn restore_dump(&self, id: &str) -> Result<(), Error> {
-        let restic = self.restic()?;
-        command::feed(|input| restic.read(&["dump", "--no-lock", id, DUMP], input))
-    }
 }
 
 fn say(text: &str) {
@@ -124,6 +116,10 @@ pub(super) fn main(arguments: &[String]) -> ExitCode {
             "expected list, files ID or dump ID",
         )),
     };
+    let outcome = outcome.and_then(|()| match arguments {
+        [] => Ok(()),
+        _ => Ok(fs::write(Path::new(EXCHANGE).join(RESULT), "done")?),
+    });
     let Err(Error { fault, detail }) = outcome else {
         return ExitCode::SUCCESS;
     };

@@ -290,19 +290,33 @@ impl DataStore {
         replace().map_err(failed(instance))
     }
 
+    /// The directory in which an order's task gets new directories.
+    fn staging_of(&self, order: &Order) -> Option<PathBuf> {
+        let mut directories = order.runtime.data.iter();
+        let directory = directories.find(|it| order.runtime.is_incoming(it))?;
+        let instance = parent_of(&self.root, order, directory);
+        Some(instance.join(directory_name(order.runtime.incoming()?)))
+    }
+
     /// Deletes what earlier attempts have left, so that it does not fill the disk for an order's new directories.
     pub(in crate::host) fn make_room(&self, order: &Order, is_alive: IsAlive<'_>) {
-        let directory = order
-            .runtime
-            .data
-            .iter()
-            .find(|it| order.runtime.is_incoming(it));
-        if let Some((incoming, directory)) = order.runtime.incoming().zip(directory) {
-            let instance = parent_of(&self.root, order, directory);
-            self.discard_incoming(&instance, is_alive, |it| {
-                !it.ends_with(directory_name(incoming))
-            });
+        if let Some(own) = self.staging_of(order)
+            && let Some(instance) = own.parent()
+        {
+            self.discard_incoming(instance, is_alive, |it| it != own);
         }
+    }
+
+    /// Deletes the new directories of an order. Returns whether a task still prevents that.
+    pub(in crate::host) fn discard_own(&self, order: &Order, is_alive: IsAlive<'_>) -> bool {
+        let Some(own) = self.staging_of(order) else {
+            return false;
+        };
+        let is_in_use = self.readers.is_in_use(&own, is_alive);
+        if let Some(instance) = own.parent() {
+            self.discard_incoming(instance, is_alive, |it| it == own);
+        }
+        is_in_use
     }
 
     pub(in crate::host) fn discard_abandoned(&self, is_alive: IsAlive<'_>) {

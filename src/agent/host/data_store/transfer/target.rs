@@ -12,7 +12,7 @@ use aurora_protocol::builds::{CHUNK_BYTES_MAX, FileRange};
 use aurora_protocol::data_transfer::{
     Attributes, Bytes, DataQuery, Item, Kind, Page, Part, Position,
 };
-use rustix::fs::{FileType, Mode, OFlags, fchmod, mknodat, statvfs};
+use rustix::fs::{FileType, Mode, OFlags, fchmod, mknodat};
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
@@ -22,8 +22,6 @@ use std::path::{Path, PathBuf};
 const LINKS: &str = ".links";
 /// This many zeros become a hole.
 const HOLE_BYTES: usize = 4_096;
-/// A copy leaves this much space to other jobs, or 5% of a smaller disk.
-const RESERVE_BYTES: u64 = 1 << 30;
 
 /// A directory of the source.
 pub(super) struct Remote<'a> {
@@ -138,8 +136,7 @@ impl Remote<'_> {
     }
 
     fn fetch(&self, copy: &Path, root: &Root, ranges: &[FileRange]) -> io::Result<()> {
-        let disk = statvfs(copy)?;
-        if disk.f_bavail * disk.f_frsize < RESERVE_BYTES.min(disk.f_blocks * disk.f_frsize / 20) {
+        if !aurora_executor::backup::has_room(copy)? {
             return Err(io::Error::other(
                 "The disk of the new host is too full. Free some space, and repeat the command.",
             ));
