@@ -8,6 +8,6 @@ mod snapshot;
 
 pub use error::Error;
 pub use maintenance::Standing;
-pub use program::{Restic, outdated};
+pub use program::{Restic, Restored, outdated};
 pub use repository::Repository;
 pub use snapshot::{CLUSTER_TAG, DATA_TAG, SavedCopy, Snapshot};

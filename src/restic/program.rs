@@ -10,7 +10,7 @@ use std::net::Shutdown;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -25,18 +25,27 @@ const INCOMPLETE: i32 = 3;
 /// Keeps a command line short, even if nothing could be deleted for years.
 const IDS_PER_COMMAND: usize = 1_000;
 
-/// Describes the installed restic if it is older than 0.14, which introduced the current repository format.
-pub fn outdated() -> Option<String> {
+/// Returns the installed version if it is older than `0.MINOR`.
+fn version_before(minor: u32) -> Option<String> {
     let output = Command::new("restic").arg("version").output().ok()?;
     let text = String::from_utf8_lossy(&output.stdout);
     let version = text.split_whitespace().nth(1)?;
-    let minor: u32 = version
-        .strip_prefix("0.")?
-        .split('.')
-        .next()?
-        .parse()
-        .ok()?;
-    (minor < 14).then(|| format!("found restic {version}, but 0.14 or later is needed"))
+    let found = version.strip_prefix("0.")?.split('.').next()?;
+    (found.parse::<u32>().ok()? < minor).then(|| version.to_owned())
+}
+
+/// Describes the installed restic if it is older than 0.14, which introduced the current repository format.
+pub fn outdated() -> Option<String> {
+    version_before(14).map(|it| format!("found restic {it}, but 0.14 or later is needed"))
+}
+
+/// What a restore of files has left undone.
+#[derive(Debug)]
+pub struct Restored {
+    /// Whether runs of zeros take no space.
+    pub is_sparse: bool,
+    /// Restic's words, if it could not set some extended attributes, such as ACLs.
+    pub lost_attributes: Option<String>,
 }
 
 /// Runs restic on one repository.
@@ -58,6 +67,8 @@ struct Stderr {
     last_lines: VecDeque<String>,
     /// Whether a file was skipped for another reason than its deletion.
     has_unreadable_file: bool,
+    /// The number of restored files with an extended attribute that could not be set.
+    attribute_errors: usize,
 }
 
 impl Stderr {
@@ -67,6 +78,9 @@ impl Stderr {
             let line = String::from_utf8_lossy(&line).into_owned();
             found.has_unreadable_file |=
                 line.starts_with("error:") && !line.contains("no such file or directory");
+            if line.starts_with("ignoring error for ") && line.contains(": xattr.") {
+                found.attribute_errors += 1;
+            }
             // The frames of a stack trace would displace the error.
             if line.starts_with('\t') || !line.contains(' ') {
                 continue;
@@ -85,9 +99,12 @@ impl Running {
         Pid::from_raw(self.child.id().cast_signed())
     }
 
-    fn finish(mut self, default: BackupFault) -> Result<(), Error> {
-        let status = self.child.wait()?;
-        let stderr = self.stderr.join().unwrap_or_default();
+    fn wait(mut self) -> io::Result<(ExitStatus, Stderr)> {
+        Ok((self.child.wait()?, self.stderr.join().unwrap_or_default()))
+    }
+
+    fn finish(self, default: BackupFault) -> Result<(), Error> {
+        let (status, stderr) = self.wait()?;
         let text = Vec::from(stderr.last_lines).join("\n");
         match status.code() {
             Some(0) => Ok(()),
@@ -265,6 +282,28 @@ impl Restic {
                 finished?;
             }
             Err(error)
+        })
+    }
+
+    /// Writes the files of a snapshot to their paths. Takes no lock, so that it works with read-only credentials, and
+    /// after a backup was cut off.
+    pub fn restore(&self, id: &str) -> Result<Restored, Error> {
+        let is_sparse = version_before(15).is_none();
+        let mut arguments = vec!["restore", id, "--no-lock", "--target=/"];
+        arguments.extend(is_sparse.then_some("--sparse"));
+        let (status, stderr) = self
+            .start(&arguments, Stdio::null(), Stdio::null())?
+            .wait()?;
+        let mut lines = Vec::from(stderr.last_lines);
+        // Since 0.17.1, restic fails if it cannot set an attribute, but only after it has restored everything else.
+        let total = format!("Fatal: There were {} errors", stderr.attribute_errors);
+        let has_only_those = lines.pop_if(|it| it.trim() == total).is_some();
+        if !status.success() && !has_only_those {
+            return Err(Error::from_output(lines.join("\n"), BackupFault::Other));
+        }
+        Ok(Restored {
+            is_sparse,
+            lost_attributes: has_only_those.then(|| lines.join("\n")),
         })
     }
 

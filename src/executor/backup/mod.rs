@@ -4,6 +4,7 @@
 
 mod command;
 mod copies;
+mod repair;
 mod restore;
 mod save;
 

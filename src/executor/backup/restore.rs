@@ -1,6 +1,6 @@
 //! Fills the new directory of a restore.
 
-use super::{DUMP, Subject, command, say};
+use super::{DUMP, Subject, command, repair, say};
 use aurora_restic::Error;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::getpgrp;
@@ -41,11 +41,23 @@ fn guard_disk(path: PathBuf) -> io::Result<()> {
 }
 
 impl Subject {
-    /// Takes no lock, so that it works with read-only credentials, and after a backup was cut off.
     pub(super) fn restore_files(&self, id: &str) -> Result<(), Error> {
         guard_disk(self.path.clone().into())?;
-        self.restic()?
-            .read(&["restore", id, "--no-lock", "--target=/"], &mut io::sink())
+        let restored = self.restic()?.restore(id)?;
+        if let Some(detail) = restored.lost_attributes {
+            say(&format!(
+                "Warning: some ACLs or extended attributes are not restored. If they name other users of the host, \
+                 set them again.\n{detail}"
+            ));
+        }
+        let adopted = repair::run(Path::new(&self.path), !restored.is_sparse)?;
+        if let Some((count, example)) = adopted {
+            say(&format!(
+                "Warning: {count} file(s) of other users or groups of the host now belong to the role, such as {}.",
+                example.display()
+            ));
+        }
+        Ok(())
     }
 
     pub(super) fn restore_dump(&self, id: &str) -> Result<(), Error> {

@@ -1,0 +1,55 @@
+//! Corrects the owners and the holes of the files that restic has restored.
+
+use rustix::fs::{FallocateFlags, fallocate};
+use std::fs::{self, File, FileTimes, Metadata};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt, lchown};
+use std::path::{Path, PathBuf};
+
+/// The role's user and group in the namespace of a backup.
+const ROLE: u32 = 0;
+/// What that namespace shows for any user or group of the host that is unrelated to the role.
+const UNRELATED: u32 = 65_534;
+/// Smaller files are not searched for holes.
+const SPARSE_BYTES_MIN: u64 = 1 << 20;
+const HOLE_BYTES: usize = 64 << 10;
+
+/// Gives the role the files of unrelated users. Returns their number and one of them, if there are any.
+pub(super) fn run(root: &Path, makes_holes: bool) -> io::Result<Option<(u64, PathBuf)>> {
+    // In the directory of an image's user, the same ID is the image's own `nobody`.
+    let adopts = root.metadata()?.uid() == ROLE;
+    let (mut pending, mut adopted) = (vec![root.to_owned()], None);
+    while let Some(path) = pending.pop() {
+        let found = path.symlink_metadata()?;
+        let [uid, gid] = [found.uid(), found.gid()].map(|it| (it == UNRELATED).then_some(ROLE));
+        if adopts && uid.or(gid).is_some() {
+            lchown(&path, uid, gid)?;
+            let name = || Path::new(".").join(path.strip_prefix(root).unwrap_or(&path));
+            adopted.get_or_insert_with(|| (0, name())).0 += 1;
+        }
+        if makes_holes && found.is_file() && found.len() >= SPARSE_BYTES_MIN {
+            // The content is right even if the file system has no holes.
+            make_holes(&path, &found).unwrap_or_default();
+        }
+        // Without a namespace, the role may be unable to read its own directory, which then needs no other owner.
+        if found.is_dir()
+            && let Ok(entries) = fs::read_dir(&path)
+        {
+            pending.extend(entries.flatten().map(|it| it.path()));
+        }
+    }
+    Ok(adopted)
+}
+
+fn make_holes(path: &Path, found: &Metadata) -> io::Result<()> {
+    let file = File::options().read(true).write(true).open(path)?;
+    let (zeros, mut block) = (vec![0; HOLE_BYTES], vec![0; HOLE_BYTES]);
+    for offset in (0..found.len()).step_by(HOLE_BYTES) {
+        if file.read_at(&mut block, offset)? == HOLE_BYTES && block == zeros {
+            let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+            fallocate(&file, flags, offset, HOLE_BYTES as u64)?;
+        }
+    }
+    let times = FileTimes::new().set_accessed(found.accessed()?);
+    file.set_times(times.set_modified(found.modified()?))
+}
