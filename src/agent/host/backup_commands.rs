@@ -3,6 +3,7 @@
 use super::backups::{exchange, give};
 use super::directory::TaskDirectory;
 use super::host::TaskHost;
+use super::sandboxes::is_service;
 use super::shared::Shared;
 use crate::calls::{CommandProcess, Streams};
 use crate::containers::send_streams;
@@ -36,18 +37,33 @@ fn is_owner(backup: &Order, other: &Order) -> bool {
             == (&other.role, &other.environment, other.instance)
 }
 
-/// Blocks.
+/// Whether `other` shares the directory of the task `backup`, whose dump needs no server of the owner.
+fn is_sharer(backup: &Order, other: &Order) -> bool {
+    backup.runtime.makes_backup()
+        && backup.runtime.backup.iter().any(|it| it.is_offline)
+        && other.runtime.temporary.is_none()
+        && (&backup.role, &backup.environment, backup.instance)
+            == (&other.role, &other.environment, other.instance)
+        && (other.runtime.shared_data()).any(|it| Some(it) == backup.runtime.backed_up())
+}
+
+/// Returns the task for the command. A service that shares the directory stands in for a migration. Blocks.
 fn find_owner(shared: &Shared, backup: &Order) -> Option<Order> {
-    let running = shared
-        .all_reports()
+    let mut candidates = Vec::new();
+    for report in shared.all_reports() {
+        let directory = TaskDirectory::of(&shared.tasks_dir, &report.task);
+        if report.has_data
+            && report.state == TaskState::Running
+            && let Ok(Some(order)) = directory.read_order()
+            && (is_owner(backup, &order) || is_sharer(backup, &order))
+            && (order.runtime.incoming().is_some() || is_service(&directory))
+        {
+            candidates.push(order);
+        }
+    }
+    candidates
         .into_iter()
-        .filter(|it| it.has_data && it.state == TaskState::Running);
-    let mut orders = running.filter_map(|it| {
-        TaskDirectory::of(&shared.tasks_dir, &it.task)
-            .read_order()
-            .ok()?
-    });
-    orders.find(|it| is_owner(backup, it))
+        .min_by_key(|it| (!is_owner(backup, it), it.job.clone()))
 }
 
 impl TaskHost {

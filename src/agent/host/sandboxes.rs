@@ -44,7 +44,7 @@ fn instance_of(directory: &Path) -> (&str, &str) {
         .unwrap_or_default()
 }
 
-fn is_service(directory: &TaskDirectory) -> bool {
+pub(super) fn is_service(directory: &TaskDirectory) -> bool {
     let Ok(Some(order)) = directory.read_order() else {
         return false;
     };

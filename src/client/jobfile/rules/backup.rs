@@ -135,8 +135,11 @@ fn conflict(job: &Value, config: &RuntimeConfig, backup: &Backup) -> Option<&'st
     if backup.dump.is_some() && backup.restore.is_none() {
         return Some("has `dump`, so it needs `restore`: a command that reads the dump from stdin");
     }
-    if backup.dump.is_some() && job["service"] != true {
-        return Some("has `dump`, which runs in a live instance, so the job must be a Service");
+    if backup.dump.is_some() && job["service"] != true && !backup.is_offline {
+        return Some(
+            "has `dump`, which runs in a live instance, so the job must be a Service. For a file such as an SQLite \
+             database, set offline=True: the dump then runs in a service that shares the directory",
+        );
     }
     let is_on_host = !super::image::runs_as_built(job) || job["network"] == "host";
     let is_direct = is_on_host && config.expose.iter().any(|it| it.target == Some(it.port));
