@@ -126,6 +126,7 @@ fn deploy(
         name: it.name.unwrap_or_default(),
         is_explicit: it.is_explicit,
         replaced_data: BTreeSet::new(),
+        succeeded_at: None,
         confirmations: 0,
         confirmed_at: None,
         last_change: None,

@@ -6,8 +6,8 @@ use super::{Api, health};
 use aurora_access::Caller;
 use aurora_base::sync::Mutex;
 use aurora_base::terminal;
-use aurora_model::{Capability, Problem};
-use aurora_storage::Tables;
+use aurora_model::{Backup, Capability, JobKey, Problem};
+use aurora_storage::{JobRecord, Tables};
 use aurora_thrift::api::{self, GetProblemsResult};
 use aurora_thrift::service::GetProblems;
 use std::sync::Arc;
@@ -62,6 +62,29 @@ fn rehearsal_note() -> api::Problem {
     }
 }
 
+/// Describes the batch jobs whose effect on data is gone, in the order in which they last ran.
+fn due_notes(tables: &Tables) -> Vec<api::Problem> {
+    let mut records = Vec::from_iter(tables.stored_records());
+    records.retain(|it| !tables.data_awaiting(it).is_empty());
+    records.sort_by_key(|it| it.last_success());
+    let note = |record: &Arc<JobRecord>| {
+        let owners = tables.data_awaiting(record).into_iter();
+        let (job, owners) = (
+            record.key(),
+            health::cluster::list(owners.map(JobKey::name)),
+        );
+        let summary =
+            format!("is due, because the data of {owners} lacks the effect of its last run");
+        let detail =
+            "that data was restored or replaced since, so it may have an older schema".to_owned();
+        let remedy = format!(
+            "Run it again with 'aurora start {job}', or deploy the version that fits the data."
+        );
+        crate::inspection::note(Backup::DUE_NOTE, job, &summary, detail, remedy)
+    };
+    records.into_iter().map(note).collect()
+}
+
 impl Api {
     /// Sets the source of problems.
     #[must_use]
@@ -103,6 +126,7 @@ impl Api {
         let mut notes = self.visible_problems(caller, notes).await?;
         notes.extend(inspected);
         notes.extend(drained);
+        notes.extend(due_notes(&self.scheduler.tables()));
         notes.extend(self.host_notes(caller));
         notes.extend(self.scheduler.tables().is_rehearsal().then(rehearsal_note));
         Ok(respond::found(GetProblemsResult { problems, notes }))

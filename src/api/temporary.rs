@@ -2,17 +2,19 @@
 
 use super::respond::{self, Handled};
 use super::{Api, Origin};
+use aurora_base::clock::Timestamp;
 use aurora_base::frame;
 use aurora_base::rng::Rng;
 use aurora_domain::temporary::name_prefix;
 use aurora_domain::validate::check_key_length;
 use aurora_engine::command::{Command, IncomingTask, TemporaryCommand, TemporaryKind};
-use aurora_model::{Incoming, IncomingStep, JobKey, TaskConfig};
+use aurora_model::{Backup, DataOrigin, Incoming, IncomingStep, JobKey, TaskConfig};
 use aurora_storage::{JobRecord, JobState};
 use aurora_thrift::api::{
     self, RestoreStep, StartBuild, StartRestore, StartRun, TemporaryJobResult,
 };
 use aurora_thrift::convert;
+use std::collections::BTreeMap;
 
 impl Api {
     pub(super) async fn start_build(&self, origin: Origin<'_>, args: StartBuild) -> Handled {
@@ -115,6 +117,13 @@ impl Api {
         if step != IncomingStep::Install {
             self.require_files(&job.task).await?;
         }
+        let origin_of = |it: api::DataOrigin| {
+            let (id, time) = (it.identity.cast_unsigned(), Timestamp(it.time_ms));
+            Some((it.name?, DataOrigin { id, time }))
+        };
+        let mut origins = BTreeMap::from_iter(args.origins.into_iter().filter_map(origin_of));
+        let has_lineage = self.scheduler.tables().level() >= Backup::LINEAGE_LEVEL;
+        origins.retain(|name, _| has_lineage && args.filled.contains(name));
         let task = IncomingTask {
             config: job.task,
             instance: super::data::instance_id(args.instance)?,
@@ -124,6 +133,7 @@ impl Api {
                 id: args.id.cast_unsigned(),
                 step,
                 filled: args.filled.into_iter().collect(),
+                origins,
             },
         };
         if task.incoming.installs() {

@@ -2,6 +2,7 @@
 
 use aurora_base::clock::Timestamp;
 use aurora_base::{tagged_enum, tagged_struct};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Makes a cron job back up the one directory that it shares.
@@ -31,6 +32,8 @@ impl Backup {
     pub const VARIABLE: &str = "AURORA_REPOSITORY";
     /// A run tries at least this often, because a deploy or a reboot can fail a dump.
     pub const ATTEMPTS: i32 = 6;
+    /// The kind of the note about a batch job that last ran on data that has been replaced since.
+    pub const DUE_NOTE: &str = "batch_job_due";
     /// How often a repository is pruned and checked. A nightly run does it on every seventh night.
     pub const CHECK_INTERVAL: Duration = Duration::from_secs(156 * 3_600);
 
@@ -189,6 +192,14 @@ impl BackupFault {
     }
 }
 
+/// The state that a restore has given a directory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct DataOrigin {
+    /// The identity of the directory that was backed up, or zero.
+    pub id: u64,
+    pub time: Timestamp,
+}
+
 /// Makes a temporary task work on new directories beside those of an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Incoming {
@@ -197,6 +208,8 @@ pub struct Incoming {
     pub step: IncomingStep,
     /// The directories that earlier tasks have completed. Any other starts empty.
     pub filled: Vec<String>,
+    /// Where the content of each of those comes from, if the client has said so.
+    pub origins: BTreeMap<String, DataOrigin>,
 }
 
 impl Incoming {
@@ -243,7 +256,8 @@ tagged_struct! {
     Backup optional { 0 dump, 1 restore, 2 is_offline, 3 allows_changes, 4 keep }
     Retention optional { 0 daily, 1 weekly, 2 monthly }
     BackupRecord optional { 0 saved_at, 1 checked_at, 2 fault, 3 repository, 4 maintenance_fault since 8 }
-    Incoming { 0 id, 1 step, 2 filled }
+    Incoming { 0 id, 1 step, 2 filled, 3 origins since 8 }
+    DataOrigin { 0 id, 1 time }
 }
 tagged_enum! {
     IncomingStep { 0 Run, 1 Serve, 2 Install, 3 Move(source) }

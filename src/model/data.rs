@@ -16,6 +16,7 @@ pub struct DataClaim {
     /// Whether an operator has accepted the copy on the pinned host, regardless of its age.
     pub is_accepted: bool,
     pub backup: crate::BackupRecord,
+    pub origin: Option<crate::DataOrigin>,
 }
 
 impl DataClaim {
@@ -43,4 +44,4 @@ impl DataClaim {
     }
 }
 
-tagged_struct!(DataClaim { 0 id, 1 confirmed, 2 issued, 3 is_accepted, 4 backup since 7 });
+tagged_struct!(DataClaim { 0 id, 1 confirmed, 2 issued, 3 is_accepted, 4 backup since 7, 5 origin since 8 });

@@ -37,7 +37,9 @@ mod update;
 pub mod v1;
 
 pub use agent::{AgentProfile, AgentState, Capabilities, Capability, CloneOrigin, ObserverPort};
-pub use backup::{Backup, BackupFault, BackupRecord, Incoming, IncomingStep, Retention};
+pub use backup::{
+    Backup, BackupFault, BackupRecord, DataOrigin, Incoming, IncomingStep, Retention,
+};
 pub use constraint::{Constraint, ConstraintKind};
 pub use container::{Container, DockerParameter, Image, Volume, VolumeMode};
 pub use cron::{CronJob, CronOutcome, CronRun, CronTrigger, MISSED_COUNT_MAX};

@@ -184,7 +184,11 @@ pub(crate) fn follow_finished(step: &mut Step<'_>, task: &ScheduledTask) {
             issued: Incoming::GENERATION,
             is_accepted: false,
             backup: claim.backup,
+            origin: incoming.origins.get(name).copied(),
         };
+    }
+    if let Some(oldest) = incoming.origins.values().map(|it| it.time).min() {
+        crate::versions::mark_data_replaced(step, &pin.job, Some(oldest));
     }
     store(step, pin);
 }

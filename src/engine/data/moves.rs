@@ -60,6 +60,7 @@ pub(crate) fn start(
             .fold(0, |id, it| id ^ it.id.wrapping_add(it.issued)),
         step: IncomingStep::Move(source.agent.clone()),
         filled: names_to_copy(tables, &pin),
+        origins: Default::default(),
     };
     let config = Arc::new(move_config(job, key, incoming));
     let record = tables.job_record(job);

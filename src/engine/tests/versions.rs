@@ -385,6 +385,7 @@ fn planned(world: &World, change: Option<Command>) -> Command {
             name: "shop".to_owned(),
             is_explicit: true,
             replaced_data: Default::default(),
+            succeeded_at: None,
             confirmations: 0,
             confirmed_at: None,
             last_change: None,

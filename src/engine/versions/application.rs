@@ -4,7 +4,8 @@ use super::{adopt, apply};
 use crate::command::DeployCommand;
 use crate::commands;
 use crate::step::Step;
-use aurora_model::JobKey;
+use aurora_base::clock::Timestamp;
+use aurora_model::{Backup, JobKey};
 use aurora_storage::{
     Application, DataPin, DeployedChange, JobKind, JobRecord, JobVersion, Reply, VersionOp,
 };
@@ -20,7 +21,7 @@ pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
         ));
     }
     if command.replaces_data {
-        mark_data_replaced(step, job);
+        mark_data_replaced(step, job, None);
     }
     let change = command.change.as_ref();
     let newest = step.tables.job_record(job).map(|it| it.newest().number);
@@ -35,6 +36,7 @@ pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
             application.confirmations = old.confirmations.wrapping_add(change.is_none().into());
             application.last_change.clone_from(&old.last_change);
             application.confirmed_at = old.confirmed_at;
+            application.succeeded_at = old.succeeded_at;
         }
         if change.is_none() && step.context.level >= DeployedChange::LEVEL {
             application.confirmed_at = Some(step.now.wall);
@@ -76,16 +78,17 @@ pub(crate) fn follow_data_removal(step: &mut Step<'_>, pin: &DataPin, name: &str
         pin.instance < count && job.task.runtime.own_data().any(|it| it == name)
     });
     if is_needed {
-        mark_data_replaced(step, &pin.job);
+        mark_data_replaced(step, &pin.job, None);
     }
 }
 
 /// Marks the deployed batch jobs beside `job`. The job may have no record, so the plan decides whether it is part of
-/// their application.
-fn mark_data_replaced(step: &mut Step<'_>, job: &JobKey) {
+/// their application. Data that was restored to its state at `time` has the effects of the runs before that.
+pub(crate) fn mark_data_replaced(step: &mut Step<'_>, job: &JobKey, time: Option<Timestamp>) {
     let records = step.tables.stored_records().filter(|it| {
         (it.key().role(), it.key().environment()) == (job.role(), job.environment())
             && it.current().kind() == JobKind::Batch
+            && (time.is_none() || it.last_success() > time)
     });
     for record in records.cloned().collect::<Vec<_>>() {
         if let Some(mut application) = record.application().cloned() {
@@ -101,6 +104,17 @@ pub(super) fn follow_run(step: &mut Step<'_>, job: &JobKey) {
         && let Some(mut application) = record.application().cloned()
     {
         application.replaced_data.clear();
+        set(step, &record, Some(application));
+    }
+}
+
+/// Records when a batch job has succeeded, because its tasks are pruned long before its data's backups expire.
+pub(super) fn follow_success(step: &mut Step<'_>, job: &JobKey) {
+    if step.context.level >= Backup::LINEAGE_LEVEL
+        && let Some(record) = step.tables.stored_record(job).cloned()
+        && let Some(mut application) = record.application().cloned()
+    {
+        application.succeeded_at = Some(step.now.wall);
         set(step, &record, Some(application));
     }
 }

@@ -584,6 +584,8 @@ fn start(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, R
     if !is_idle(step, key) || step.tables.updates().active_of(key).is_some() {
         return ok(format!("Job {key} is already started."));
     }
+    let is_done = current.outcome == VersionOutcome::Succeeded
+        && step.tables.data_awaiting(record).is_empty();
     let mut instances = match record.state() {
         JobState::ScaledToZero if current.job.task.runtime.is_per_host => BTreeSet::new(),
         JobState::ScaledToZero => {
@@ -595,7 +597,7 @@ fn start(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, R
             let instances = instances.iter().flat_map(|range| range.instances());
             instances.collect()
         }
-        JobState::Active | JobState::Killed if current.outcome == VersionOutcome::Succeeded => {
+        JobState::Active | JobState::Killed if is_done => {
             return ok(format!("Job {key} has already succeeded."));
         }
         JobState::Active | JobState::Killed => {

@@ -8,7 +8,7 @@ mod control;
 mod failures;
 mod prune;
 
-pub(super) use application::{deploy, follow_data_removal};
+pub(super) use application::{deploy, follow_data_removal, mark_data_replaced};
 pub use control::unfinished_rollback;
 pub(super) use control::{run, stop_all};
 
@@ -332,6 +332,7 @@ pub(super) fn follow_batch_tasks(step: &mut Step<'_>) {
     for version in finished {
         if let Some(version) = running_batch(step, &version.job.key) {
             set_outcome(step, &version, VersionOutcome::Succeeded);
+            application::follow_success(step, &version.job.key);
         }
     }
 }

@@ -69,6 +69,21 @@ impl Tables {
         )
     }
 
+    /// Returns the jobs of a batch job's application whose data lacks the effect of its last run.
+    pub fn data_awaiting<'t>(&self, record: &'t JobRecord) -> Vec<&'t JobKey> {
+        let Some(own) = record
+            .application()
+            .filter(|_| *record.state() != JobState::Killed)
+        else {
+            return Vec::new();
+        };
+        let is_in_application = |job: &&JobKey| {
+            let application = self.stored_record(job).and_then(|it| it.application());
+            application.is_some_and(|it| it.name == own.name)
+        };
+        own.replaced_data.iter().filter(is_in_application).collect()
+    }
+
     /// Returns the instances with an active task that is not being killed.
     pub fn active_instances(&self, job: &JobKey) -> BTreeSet<InstanceId> {
         let tasks = self.active_tasks_of_job(job);

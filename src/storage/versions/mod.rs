@@ -173,6 +173,8 @@ pub struct Application {
     pub confirmed_at: Option<Timestamp>,
     /// The last deploy that has changed the job, once one of them had an ID.
     pub last_change: Option<DeployedChange>,
+    /// For a batch job, the end of its last successful run.
+    pub succeeded_at: Option<Timestamp>,
 }
 
 /// What a deploy did to one of its jobs.
@@ -268,6 +270,16 @@ impl JobRecord {
     /// Returns the application that last deployed the job.
     pub fn application(&self) -> Option<&Application> {
         self.application.as_ref()
+    }
+
+    /// Returns when a batch job has last succeeded. Below feature level 8, that is only known to be no earlier.
+    pub fn last_success(&self) -> Option<Timestamp> {
+        let application = self.application()?;
+        let good = self.versions.iter().filter(|it| it.is_good);
+        let has_succeeded = self.current().outcome == VersionOutcome::Succeeded;
+        let last_change = application.last_change.iter().filter(|_| has_succeeded);
+        let starts = good.map(|it| it.created).chain(last_change.map(|it| it.at));
+        starts.chain(application.succeeded_at).max()
     }
 
     /// Returns the operations that recreate this record.
@@ -369,6 +381,7 @@ tagged_struct! {
     }
     Application {
         0 name, 1 is_explicit, 2 replaced_data, 3 confirmations, 4 last_change since 7, 5 confirmed_at since 7,
+        6 succeeded_at since 8,
     }
     DeployedChange { 0 deploy, 1 at, 2 version }
 }

@@ -39,6 +39,15 @@ thrift_struct! {
         // All directories of the restore, and those that are complete.
         7 names "names": set String,
         8 filled "filled": set String,
+        9 origins "origins": list DataOrigin,
+    }
+
+    /// The backup that has filled a directory.
+    DataOrigin {
+        1 name "name": opt String,
+        // The identity of the directory that it was made of, or 0.
+        2 identity "identity": plain i64,
+        3 time_ms "timeMs": plain i64,
     }
 
     /// The generated job key under which the tasks run.

@@ -11,8 +11,10 @@ use crate::plan::current::{current_version, data_directories, job_of, versions};
 use crate::session::{JobSource, Session};
 use crate::timeouts;
 use crate::wait::rollout::service;
-use aurora_model::RuntimeConfig;
-use aurora_thrift::api::{GetJobStatuses, JobConfiguration, JobState, ListData};
+use aurora_model::{Backup, RuntimeConfig};
+use aurora_thrift::api::{
+    GetJobStatuses, GetProblemsResult, JobConfiguration, JobKind, JobState, ListData,
+};
 use aurora_thrift::convert::runtime_config;
 use aurora_thrift::service::{Request, StartCronJob};
 use std::collections::BTreeSet;
@@ -77,10 +79,11 @@ pub(super) fn deployed(
             result => result?,
         };
         if let Some(config) = found.as_ref().and_then(current_version) {
-            // There is nothing to stop in a service that is scaled to zero.
+            // There is nothing to stop in a service that is scaled to zero, or in a batch job that has ended.
+            let may_start = status.desired > 0 && status.kind != Some(JobKind::Batch);
             let state = status
                 .state
-                .filter(|it| *it != JobState::Active || status.desired > 0 || status.active > 0);
+                .filter(|it| *it != JobState::Active || may_start || status.active > 0);
             jobs.push(Job::new(key, config, state));
         }
     }
@@ -164,7 +167,11 @@ pub(super) fn stop(session: &mut Session<'_, '_>, jobs: &[&Job]) -> Outcome<()> 
 }
 
 /// Starts all jobs before it waits for one, since they may need each other. Returns the failures.
-pub(super) fn start(session: &mut Session<'_, '_>, jobs: &[&Job], waits: bool) -> Vec<String> {
+pub(super) fn start(
+    session: &mut Session<'_, '_>,
+    jobs: &[&Job],
+    is_awaited: impl Fn(&Job) -> bool,
+) -> Vec<String> {
     let mut failures = Vec::new();
     for Job { key, .. } in jobs {
         session.ctx.print(&format!("Starting {key}."));
@@ -175,8 +182,8 @@ pub(super) fn start(session: &mut Session<'_, '_>, jobs: &[&Job], waits: bool) -
                 .map(|it| format!("{key} is still stopped: {}", it.message)),
         );
     }
-    if waits && failures.is_empty() {
-        for job in jobs.iter().filter(|it| it.is_service) {
+    if failures.is_empty() {
+        for job in jobs.iter().filter(|it| it.is_service && is_awaited(it)) {
             failures.extend(
                 service::await_running(session, &job.key, timeouts::ROLLOUT)
                     .err()
@@ -206,4 +213,49 @@ pub(super) fn back_up(session: &mut Session<'_, '_>, job: &Job, can_run: bool) {
             "The latest backup is not the restored one. Once the jobs run: aurora cron start {key}"
         ));
     }
+}
+
+/// Returns the batch jobs that have to run again beside `owners`.
+pub(super) fn due(session: &mut Session<'_, '_>, owners: &[&Job]) -> Outcome<Vec<String>> {
+    let Some(ClusterJob { cluster, .. }) = owners.first().map(|it| &it.key) else {
+        return Ok(Vec::new());
+    };
+    let found: GetProblemsResult = session
+        .query(cluster, &Request::GetProblems(Box::default()))?
+        .unwrap_or_default();
+    let mut due = Vec::new();
+    for note in found
+        .notes
+        .iter()
+        .filter(|it| it.kind.as_deref() == Some(Backup::DUE_NOTE))
+    {
+        let key: ClusterJob =
+            format!("{cluster}/{}", note.subject.as_deref().unwrap_or_default()).parse()?;
+        if owners
+            .iter()
+            .any(|it| it.key.job.sibling(key.job.name()).as_ref() == Some(&key.job))
+        {
+            due.push(key.to_string());
+        }
+    }
+    Ok(due)
+}
+
+/// The restore does not run them, because the user may be undoing one.
+pub(super) fn report_due(session: &mut Session<'_, '_>, due: Vec<String>) {
+    if !due.is_empty() {
+        let sudo = if std::env::var_os("SUDO_USER").is_some() {
+            "sudo "
+        } else {
+            ""
+        };
+        session.ctx.print(
+            "The restored data lacks the effect of these batch jobs, such as a migration's schema. Unless you are going \
+             back to the code before them, run:",
+        );
+        session
+            .ctx
+            .print_lines(due.iter().map(|it| format!("  {sudo}aurora start {it}")));
+    }
+    session.ctx.report("due", due);
 }

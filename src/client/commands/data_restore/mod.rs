@@ -292,7 +292,8 @@ fn apply(
         ));
     }
     let mut failures = Vec::from_iter(jobs::stop(session, &active).err().map(|it| it.message));
-    let (is_stopped, mut rolled_back) = (failures.is_empty(), BTreeMap::new());
+    let (is_stopped, mut rolled_back, mut restored) =
+        (failures.is_empty(), BTreeMap::new(), Vec::new());
     for (mut restore, mut parts) in planned.into_iter().filter(|_| is_stopped) {
         let (owner, instance) = (restore.owner, restore.request.instance);
         let existed = scope
@@ -304,6 +305,7 @@ fn apply(
             active.retain(|it| existed.is_some() || it.key != owner.key);
             continue;
         }
+        restored.push(owner);
         rolled_back.extend(
             parts
                 .iter()
@@ -319,11 +321,24 @@ fn apply(
             kept.unwrap_or_default()
         ));
     }
-    failures.extend(jobs::start(session, &active, failures.is_empty()));
+    let due = jobs::due(session, &restored).unwrap_or_else(|error| {
+        failures.push(error.message);
+        Vec::new()
+    });
+    // A service on an older schema may not become ready before its migration.
+    let waits = failures.is_empty();
+    failures.extend(jobs::start(session, &active, |job| {
+        waits && (due.is_empty() || restored.iter().any(|it| it.key == job.key))
+    }));
     for (owner, job) in rolled_back.into_values() {
         let is_active = |job: &Job| active.iter().any(|it| it.key == job.key);
-        jobs::back_up(session, job, is_active(job) && is_active(owner));
+        jobs::back_up(
+            session,
+            job,
+            is_active(job) && (is_active(owner) || !owner.is_service),
+        );
     }
+    jobs::report_due(session, due);
     failures
 }
 

@@ -11,7 +11,7 @@ use crate::{convert, exec, files, temporary};
 use aurora_domain::temporary::FLUSH_TIMEOUT_SECS;
 use aurora_model::Backup;
 use aurora_restic::SavedCopy;
-use aurora_thrift::api::{ListData, RestoreStep, ScheduleStatus, StartRestore};
+use aurora_thrift::api::{DataOrigin, ListData, RestoreStep, ScheduleStatus, StartRestore};
 use aurora_thrift::service::Request;
 
 /// A directory, and the backup that was chosen for it.
@@ -112,6 +112,12 @@ impl Restore<'_> {
                 self.run(session, part.job, &["files", &part.copy.id])?;
             }
             self.request.filled.push(part.name.clone());
+            let series = part.copy.series.as_deref().unwrap_or_default();
+            self.request.origins.push(DataOrigin {
+                name: Some(part.name.clone()),
+                identity: u64::from_str_radix(series, 16).unwrap_or(0).cast_signed(),
+                time_ms: part.copy.time_ms,
+            });
         }
         if self.is_obsolete(session)? {
             return Err(CommandError::failure(

@@ -116,6 +116,7 @@ fn application_ops() -> Vec<Op> {
         name: "shop".into(),
         is_explicit: true,
         replaced_data: [update_key().job].into(),
+        succeeded_at: None,
         confirmations: 3,
         confirmed_at: None,
         last_change: None,

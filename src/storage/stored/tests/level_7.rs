@@ -39,6 +39,7 @@ fn last_change() -> Op {
         name: "shop".to_owned(),
         is_explicit: true,
         replaced_data: BTreeSet::new(),
+        succeeded_at: None,
         confirmations: 0,
         confirmed_at: None,
         last_change: Some(DeployedChange {
@@ -176,6 +177,7 @@ fn data_backups() -> Vec<Op> {
     ];
     for step in [S::Run, S::Serve, S::Install, S::Move(AgentId::new("agent"))] {
         let incoming = Some(Box::new(Incoming {
+            origins: Default::default(),
             id: 3,
             step,
             filled: vec!["a".into()],
