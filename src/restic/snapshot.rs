@@ -60,6 +60,6 @@ pub struct SavedCopy {
     pub time_ms: i64,
     pub is_dump: bool,
     pub is_consistent: bool,
-    /// Whether it was made of the pinned directory, and not of an earlier one or in another cluster.
+    /// Whether it was made of the pinned directory or of the state that it was restored from, and not in another cluster.
     pub is_of_pinned: bool,
 }

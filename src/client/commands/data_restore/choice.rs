@@ -1,33 +1,70 @@
 //! Chooses among the backups of a directory.
 
+use crate::exit::{CommandError, Outcome};
 use crate::render::history::time;
 use crate::session::Session;
 use aurora_base::clock::Timestamp;
 use aurora_base::format;
 use aurora_restic::SavedCopy;
+use std::collections::BTreeMap;
 
 /// Times are shown in whole seconds.
-pub(super) fn is_made_by(copy: &SavedCopy, at: Option<i64>) -> bool {
+fn is_made_by(copy: &SavedCopy, at: Option<i64>) -> bool {
     at.is_none_or(|at| copy.time_ms / 1_000 <= at / 1_000)
+}
+
+fn is_named(copy: &SavedCopy, at: Option<i64>) -> bool {
+    at.is_some_and(|at| copy.time_ms / 1_000 == at / 1_000)
 }
 
 /// Returns the last copy up to `at`. Those of the pinned directory come first, since another cluster may have a job of
 /// the same name, and then the good ones. The exact time of a copy always selects it.
-pub(super) fn choose(
-    copies: &[SavedCopy],
-    at: Option<i64>,
-    allows_changes: bool,
-) -> Option<&SavedCopy> {
+fn choose(copies: &[SavedCopy], at: Option<i64>, allows_changes: bool) -> Option<&SavedCopy> {
     let candidates = copies.iter().filter(|it| is_made_by(it, at));
     candidates.max_by_key(|it| {
-        let is_named = at.is_some_and(|at| it.time_ms / 1_000 == at / 1_000);
         (
-            is_named,
+            is_named(it, at),
             it.is_of_pinned,
             it.is_consistent || allows_changes,
             it.time_ms,
         )
     })
+}
+
+/// Returns the copy to restore, unless nothing tells which of several directories is meant.
+pub(super) fn select<'c>(
+    session: &Session<'_, '_>,
+    name: &str,
+    copies: &'c [SavedCopy],
+    at: Option<i64>,
+    allows_changes: bool,
+) -> Outcome<&'c SavedCopy> {
+    let Some(chosen) = choose(copies, at, allows_changes) else {
+        let oldest = copies
+            .first()
+            .map(|it| format!(" from then. The oldest is of {}", describe(session, it)));
+        return Err(CommandError::failure(format!(
+            "The repository has no backup of '{name}'{}.",
+            oldest.unwrap_or_default()
+        )));
+    };
+    let candidates = &copies[..copies.partition_point(|it| is_made_by(it, at))];
+    let last_of_each = BTreeMap::from_iter(candidates.iter().map(|it| (&it.series, it)));
+    if chosen.is_of_pinned || is_named(chosen, at) || last_of_each.len() == 1 {
+        return Ok(chosen);
+    }
+    let mut lines = Vec::from_iter(
+        last_of_each
+            .values()
+            .map(|it| format!("\n  --at={}", describe(session, it))),
+    );
+    lines.sort();
+    Err(CommandError::failure(format!(
+        "None of the backups of '{name}' is known to be of this directory, and they are of {} different ones: earlier \
+         ones, or those of another cluster. Choose the last backup of one by its time, or see all with --list:{}",
+        lines.len(),
+        lines.concat()
+    )))
 }
 
 pub(super) fn describe(session: &Session<'_, '_>, copy: &SavedCopy) -> String {
@@ -42,11 +79,7 @@ pub(super) fn describe(session: &Session<'_, '_>, copy: &SavedCopy) -> String {
 }
 
 /// The chosen backup may be of a directory that started empty after a loss.
-pub(super) fn mention_alternatives(
-    session: &mut Session<'_, '_>,
-    copies: &[SavedCopy],
-    chosen: &SavedCopy,
-) {
+fn mention_alternatives(session: &mut Session<'_, '_>, copies: &[SavedCopy], chosen: &SavedCopy) {
     if copies.last() != Some(chosen) {
         session.ctx.warn(
             "A later copy may be inconsistent, or is of another directory. See --list and --at.",

@@ -12,7 +12,7 @@ use crate::tty::InterruptNotice;
 use aurora_base::rng::Rng;
 use aurora_restic::SavedCopy;
 use aurora_thrift::api::{JobState, StartRestore};
-use choice::{choose, describe, is_made_by, mention_alternatives};
+use choice::{describe, mention_alternatives, select};
 use jobs::Job;
 use scope::{Scope, Wanted, is_lost};
 use serde_json::{Value, json};
@@ -72,33 +72,23 @@ fn plan<'a>(
     );
     for (name, job) in wanted.backups.clone() {
         let copies = restore.list(session, job)?;
+        if args.list && !copies.is_empty() {
+            shown.extend(copies.iter().map(|it| show(session, &restore, name, it)));
+            continue;
+        }
         let allows_changes = job.runtime.backup.iter().any(|it| it.allows_changes);
-        let Some(chosen) = choose(&copies, at, allows_changes) else {
-            let oldest = copies
-                .first()
-                .map(|it| format!(" from then. The oldest is of {}", describe(session, it)));
-            return Err(CommandError::failure(format!(
-                "The repository has no backup of '{name}'{}.",
-                oldest.unwrap_or_default()
-            )));
-        };
-        if chosen.is_dump && !args.list && job.runtime.backup.iter().all(|it| it.restore.is_none())
-        {
+        let chosen = select(session, name, &copies, at, allows_changes)?;
+        if chosen.is_dump && job.runtime.backup.iter().all(|it| it.restore.is_none()) {
             return Err(CommandError::failure(format!(
                 "The backup of '{name}' is a dump, so its Backup needs `restore`."
             )));
         }
-        for copy in copies.iter().filter(|it| args.list || *it == chosen) {
-            shown.push(show(session, &restore, name, copy));
-        }
-        if !args.list {
-            let end = copies.partition_point(|it| is_made_by(it, at));
-            mention_alternatives(session, &copies[..end], chosen);
-        }
+        shown.push(show(session, &restore, name, chosen));
+        mention_alternatives(session, &copies, at, chosen);
         let later = scope
             .hosts_with_later(wanted, name, chosen.time_ms)
             .join(", ");
-        if !args.list && !later.is_empty() {
+        if !later.is_empty() {
             session.ctx.print(&format!(
                 "  The copy on {later} has later changes. It is kept; see 'aurora data list'."
             ));
