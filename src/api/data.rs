@@ -104,6 +104,7 @@ impl Api {
                     backup_job: backups.get(pin, name).map(|it| it.name().to_owned()),
                     backup_timestamp_ms: record.saved_at.map(|it| it.as_ms()),
                     backup_fault: record.fault.map(|it| it.cause().to_owned()),
+                    identity: pin.claims.get(name).map(|it| format!("{:016x}", it.id)),
                     has_current_copy: Some(copies.has_current()),
                     fault: copies.fault.clone(),
                     copy: copies.pinned.map(|it| to_wire((&pin.host, it), false)),

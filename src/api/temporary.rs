@@ -134,6 +134,7 @@ impl Api {
                 step,
                 filled: args.filled.into_iter().collect(),
                 origins,
+                returning: args.returning,
             },
         };
         if task.incoming.installs() {

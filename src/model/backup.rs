@@ -210,6 +210,8 @@ pub struct Incoming {
     pub filled: Vec<String>,
     /// Where the content of each of those comes from, if the client has said so.
     pub origins: BTreeMap<String, DataOrigin>,
+    /// A directory that was set aside, and is installed as the one that is `filled`.
+    pub returning: Option<String>,
 }
 
 impl Incoming {
@@ -217,6 +219,8 @@ impl Incoming {
     pub const GENERATION: u64 = 1;
     /// Separates the name of a replaced directory from the time at which it was set aside.
     pub const REPLACED_INFIX: &str = ".before-";
+    /// The format of that time, which is in UTC.
+    pub const REPLACED_TIME: &str = "%Y%m%d-%H%M%S";
 
     /// The agent that a move copies from.
     pub fn source(&self) -> Option<&crate::AgentId> {
@@ -256,7 +260,7 @@ tagged_struct! {
     Backup optional { 0 dump, 1 restore, 2 is_offline, 3 allows_changes, 4 keep }
     Retention optional { 0 daily, 1 weekly, 2 monthly }
     BackupRecord optional { 0 saved_at, 1 checked_at, 2 fault, 3 repository, 4 maintenance_fault since 8 }
-    Incoming { 0 id, 1 step, 2 filled, 3 origins since 8 }
+    Incoming { 0 id, 1 step, 2 filled, 3 origins since 8, 4 returning since 8 }
     DataOrigin { 0 id, 1 time }
 }
 tagged_enum! {

@@ -253,6 +253,14 @@ impl Restic {
         Ok(all)
     }
 
+    /// Returns the size of a snapshot's files. Writes nothing.
+    pub fn size(&self, id: &str) -> Result<Option<u64>, Error> {
+        let mut output = Vec::new();
+        self.read(&["stats", "--json", "--no-lock", id], &mut output)?;
+        let stats: serde_json::Value = serde_json::from_slice(&output).map_err(io::Error::from)?;
+        Ok(stats["total_size"].as_u64())
+    }
+
     /// Stores what `produce` writes as the file `name`. If that fails, no snapshot is listed.
     pub fn store_stream(
         &self,

@@ -21,6 +21,14 @@ pub struct Snapshot {
     #[serde(default)]
     pub hostname: String,
     pub(crate) time: String,
+    /// Since restic 0.17.
+    #[serde(default)]
+    pub(crate) summary: Summary,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+pub(crate) struct Summary {
+    total_bytes_processed: Option<u64>,
 }
 
 impl Snapshot {
@@ -33,6 +41,11 @@ impl Snapshot {
     pub(crate) fn date(&self) -> jiff::civil::Date {
         let date = self.time.split('T').next().unwrap_or_default();
         date.parse().unwrap_or_default()
+    }
+
+    /// Without it, [`Restic::size`](crate::Restic::size) has to read the snapshot's directories.
+    pub fn recorded_size(&self) -> Option<u64> {
+        self.summary.total_bytes_processed
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -62,4 +75,7 @@ pub struct SavedCopy {
     pub is_consistent: bool,
     /// Whether it was made of the pinned directory or of the state that it was restored from, and not in another cluster.
     pub is_of_pinned: bool,
+    /// The size of its files or its dump, if the snapshot records it.
+    #[serde(default)]
+    pub size: Option<u64>,
 }

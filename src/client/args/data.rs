@@ -91,10 +91,14 @@ pub(crate) struct DataRestore {
     /// use the last backup up to this time, such as 2d or 2030-01-31T12:00
     #[argh(option, arg_name = "time")]
     pub at: Option<super::Since>,
+    /// instead of the job's own backups, use those of this job of the role, as [ENV/]NAME[/INSTANCE], or a directory
+    /// that a restore has replaced, as NAME.before-TIME
+    #[argh(option, arg_name = "source")]
+    pub from: Option<String>,
     /// restore on this host, and give up the data on the pinned one
     #[argh(option, arg_name = "host")]
     pub host: Option<String>,
-    /// only list the backups
+    /// only list the backups, with their sizes
     #[argh(switch)]
     pub list: bool,
     /// read the job from this file; the default for a job that is not deployed is the only one in this directory

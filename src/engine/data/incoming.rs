@@ -14,6 +14,7 @@ use aurora_model::{
     DataClaim, Incoming, IncomingStep, InstanceId, JobKey, ScheduledTask, TaskConfig,
 };
 use aurora_storage::{DataPin, DataState, Reply, Tables};
+use std::sync::Arc;
 
 fn owner_of(config: &TaskConfig) -> Option<JobKey> {
     config.job.sibling(config.runtime.incoming_owner()?)
@@ -50,6 +51,18 @@ pub(crate) fn place<'c>(
     hosts.sort_by_key(|it| (pins_on(tables, &owner, it), &it.host));
     let host = first_for_data(hosts, &task.config, config).map_err(failed)?;
     check_one_per_host(tables, &owner, instance, &host.agent, &host.host)?;
+    if let Some(name) = &task.incoming.returning {
+        let is_here = pinned.is_some_and(|it| it.agent == host.agent);
+        let is_kept = |pin: &Arc<DataPin>| {
+            pin.has_state(name, &DataState::Exists) && super::moves::is_set_aside(tables, pin, name)
+        };
+        if !is_here || task.incoming.filled.len() != 1 || !pin.is_some_and(is_kept) {
+            return Err(failed(format!(
+                "{} has no replaced directory {name:?}",
+                host.host
+            )));
+        }
+    }
     if let Some(pin) = pin {
         let leaves_live_host = pinned.is_some_and(|it| it.agent != host.agent);
         check_pin(step, pin, task, leaves_live_host)?;
@@ -175,6 +188,8 @@ pub(crate) fn follow_finished(step: &mut Step<'_>, task: &ScheduledTask) {
                 .retain(|name, _| is_declared(&step.tables, old, name));
         }
     }
+    pin.directories
+        .retain(|name, _| incoming.returning.as_ref() != Some(name));
     for (name, id) in incoming.identities() {
         pin.directories.insert(name.clone(), DataState::Exists);
         let claim = pin.claims.entry(name.clone()).or_default();

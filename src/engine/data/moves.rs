@@ -61,6 +61,7 @@ pub(crate) fn start(
         step: IncomingStep::Move(source.agent.clone()),
         filled: names_to_copy(tables, &pin),
         origins: Default::default(),
+        returning: None,
     };
     let config = Arc::new(move_config(job, key, incoming));
     let record = tables.job_record(job);
@@ -91,7 +92,7 @@ fn check_no_incomplete_copy(
 }
 
 /// Whether `name` holds the earlier content of another directory, which a restore or a move has set aside.
-fn is_set_aside(tables: &Tables, pin: &DataPin, name: &str) -> bool {
+pub(super) fn is_set_aside(tables: &Tables, pin: &DataPin, name: &str) -> bool {
     let Some((current, _)) = name.rsplit_once(Incoming::REPLACED_INFIX) else {
         return false;
     };

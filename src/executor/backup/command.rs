@@ -1,6 +1,6 @@
 //! The dump and restore commands, which the agent runs in a task of the directory's owner.
 
-use super::{EXCHANGE, SOCKET};
+use super::{EXCHANGE, SOCKET, say};
 use crate::definition::{is_run, reference_values};
 use crate::os::receive_files;
 use aurora_model::BackupFault;
@@ -74,6 +74,10 @@ pub(super) fn drain(to: &mut dyn Write) -> Result<(), Error> {
             "The dump is empty. The command must write it to stdout.",
         ));
     }
+    say(&format!(
+        "The dump has {}.",
+        aurora_base::format::bytes(bytes)
+    ));
     Ok(())
 }
 

@@ -45,6 +45,7 @@ impl Subject {
             is_dump,
             is_consistent: is_dump || snapshot.value(PREVIOUS_TREE)? == snapshot.tree,
             is_of_pinned: self.is_own(snapshot) || self.is_ancestor(snapshot),
+            size: snapshot.recorded_size(),
         })
     }
 }

@@ -1,6 +1,7 @@
 //! The program of a backup job, which runs restic as the job's role.
 //!
-//! Without arguments it makes a backup. `list` prints the copies; `files ID` and `dump ID` restore one.
+//! Without arguments it makes a backup. `list` prints the copies, and `list KEY` those of another directory.
+//! `sizes ID...` measures copies; `files ID` and `dump ID` restore one.
 
 mod command;
 mod copies;
@@ -96,6 +97,12 @@ impl Subject {
         let own = Vec::from_iter(all.iter().filter_map(|it| self.describe(it)));
         Ok(writeln!(io::stdout(), "{}", serde_json::json!(own))?)
     }
+
+    fn measure(&self, ids: &[&str]) -> Result<(), Error> {
+        let restic = self.restic()?;
+        let sizes: Result<Vec<_>, _> = ids.iter().map(|it| restic.size(it)).collect();
+        Ok(writeln!(io::stdout(), "{}", serde_json::json!(sizes?))?)
+    }
 }
 
 fn say(text: &str) {
@@ -110,11 +117,17 @@ pub(super) fn main(arguments: &[String]) -> ExitCode {
     let outcome = match Vec::from_iter(arguments.iter().map(String::as_str))[..] {
         [] => save::run(&subject),
         ["list"] => subject.list(),
+        ["list", key] => Subject {
+            key: key.to_owned(),
+            ..subject
+        }
+        .list(),
+        ["sizes", ref ids @ ..] => subject.measure(ids),
         ["files", id] => subject.restore_files(id),
         ["dump", id] => subject.restore_dump(id),
         _ => Err(Error::new(
             BackupFault::Other,
-            "expected list, files ID or dump ID",
+            "expected list [KEY], sizes ID..., files ID or dump ID",
         )),
     };
     let outcome = outcome.and_then(|()| match arguments {

@@ -33,6 +33,8 @@ thrift_struct! {
         // When the last good backup began, and what went wrong in the last run.
         15 backup_timestamp_ms "backupTimestampMs": opt i64,
         16 backup_fault "backupFault": opt String,
+        // What its backups are tagged with.
+        17 identity "identity": opt String,
     }
 
     /// A copy of a data directory on a connected host.

@@ -40,6 +40,8 @@ thrift_struct! {
         7 names "names": set String,
         8 filled "filled": set String,
         9 origins "origins": list DataOrigin,
+        // A directory that a restore or a move has replaced, to be installed as the one that is filled.
+        10 returning "returning": opt String,
     }
 
     /// The backup that has filled a directory.

@@ -60,7 +60,7 @@ fn set_aside(path: &Path, name: &str, user: &mut LastUser) -> io::Result<()> {
     let name = format!(
         "{name}{}{}",
         Incoming::REPLACED_INFIX,
-        now.strftime("%Y%m%d-%H%M%S")
+        now.strftime(Incoming::REPLACED_TIME)
     );
     let kept = path.with_file_name(super::store::escape(&name));
     fs::rename(path, &kept)?;
@@ -236,21 +236,21 @@ impl DataStore {
         arrivals: &[Arrival<'_>],
         is_alive: IsAlive<'_>,
     ) -> Result<(), OpenError> {
-        let staging = instance.join(directory_name(
-            order.runtime.incoming().expect("the task installs"),
-        ));
+        let incoming = order.runtime.incoming().expect("the task installs");
+        let staging = instance.join(directory_name(incoming));
         let mut paths = Vec::new();
         for arrival in arrivals {
-            let (new, path) = (
-                directory_path(&staging, arrival.name)?,
-                directory_path(instance, arrival.name)?,
-            );
+            let path = directory_path(instance, arrival.name)?;
+            let new = match &incoming.returning {
+                Some(name) => directory_path(instance, name)?,
+                None => directory_path(&staging, arrival.name)?,
+            };
             if arrival.is_staged {
                 metadata(&new)?.ok_or_else(|| unusable(instance, INTERRUPTED))?;
                 check_replaceable(&path)?;
             }
             // DURABILITY: before any rename. It may take long, so the lock is not held yet.
-            sync(if arrival.is_staged { &staging } else { &path })?;
+            sync(new.parent().filter(|_| arrival.is_staged).unwrap_or(&path))?;
             paths.push([new, path]);
         }
         let _guard = self.pause();
@@ -261,6 +261,8 @@ impl DataStore {
         if let Some(last) = last {
             (user.names, user.records) = (last.names, last.records);
         }
+        user.records
+            .retain(|name, _| incoming.returning.as_ref() != Some(name));
         let mut replace = || {
             for (arrival, [new, path]) in arrivals.iter().zip(&paths) {
                 let name = arrival.name;

@@ -56,12 +56,12 @@ pub(super) fn select<'c>(
     let mut lines = Vec::from_iter(
         last_of_each
             .values()
-            .map(|it| format!("\n  --at={}", describe(session, it))),
+            .map(|it| format!("\n  {}", describe(session, it))),
     );
     lines.sort();
     Err(CommandError::failure(format!(
         "None of the backups of '{name}' is known to be of this directory, and they are of {} different ones: earlier \
-         ones, or those of another cluster. Choose the last backup of one by its time, or see all with --list:{}",
+         ones, or those of another cluster. Pass the time of one to --at. --list shows all, and these are the last of each:{}",
         lines.len(),
         lines.concat()
     )))
@@ -75,7 +75,11 @@ pub(super) fn describe(session: &Session<'_, '_>, copy: &SavedCopy) -> String {
     } else {
         "; files changed while it was made"
     };
-    format!("{at}, {age} old (snapshot {:.8}{caveat})", copy.id)
+    let size = copy
+        .size
+        .map(|it| format!(", {}", format::bytes(it)))
+        .unwrap_or_default();
+    format!("{at}{size}, {age} old (snapshot {:.8}{caveat})", copy.id)
 }
 
 /// The chosen backup may be of a directory that started empty after a loss.
@@ -107,6 +111,7 @@ mod tests {
                 is_dump: false,
                 is_consistent: time_ms != 3_500,
                 is_of_pinned,
+                size: None,
             },
         );
         let chosen = [None, Some(2_000), Some(1_000), Some(0)]

@@ -3,19 +3,20 @@
 mod choice;
 mod jobs;
 mod scope;
+mod source;
 mod tasks;
 
 use crate::args::DataRestore;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::session::Session;
 use crate::tty::InterruptNotice;
-use aurora_base::rng::Rng;
 use aurora_restic::SavedCopy;
-use aurora_thrift::api::{JobState, StartRestore};
+use aurora_thrift::api::JobState;
 use choice::{describe, mention_alternatives, select};
 use jobs::Job;
 use scope::{Scope, Wanted, is_lost};
 use serde_json::{Value, json};
+use source::Replaced;
 use std::collections::{BTreeMap, BTreeSet};
 use tasks::{Part, Restore};
 
@@ -39,6 +40,7 @@ fn show(
     json!({
         "job": key.to_string(), "instance": instance, "name": name, "host": host,
         "snapshot": copy.id, "time_ms": copy.time_ms, "consistent": copy.is_consistent,
+        "size_bytes": copy.size,
     })
 }
 
@@ -55,24 +57,12 @@ fn plan<'a>(
         .at
         .map(|it| super::logs::instant_of(it, session.ctx))
         .transpose()?;
-    let request = StartRestore {
-        instance,
-        host: args.host.clone(),
-        id: Rng::from_os().next_u64().cast_signed(),
-        names: wanted.backups.keys().map(|it| (*it).clone()).collect(),
-        ..StartRestore::default()
-    };
-    let (mut restore, mut parts) = (
-        Restore {
-            owner,
-            request,
-            is_only_if_lost: args.all,
-        },
-        Vec::new(),
-    );
+    let names = wanted.backups.keys().map(|it| (*it).clone()).collect();
+    let (mut restore, mut parts) = (Restore::new(owner, instance, names, args), Vec::new());
     for (name, job) in wanted.backups.clone() {
-        let copies = restore.list(session, job)?;
+        let mut copies = source::copies(session, scope, &mut restore, (name, job), args)?;
         if args.list && !copies.is_empty() {
+            restore.measure(session, job, &mut copies);
             shown.extend(copies.iter().map(|it| show(session, &restore, name, it)));
             continue;
         }
@@ -93,22 +83,26 @@ fn plan<'a>(
                 "  The copy on {later} has later changes. It is kept; see 'aurora data list'."
             ));
         }
-        parts.push(Part {
-            name,
-            job,
-            copy: chosen.clone(),
-            is_latest: copies.last() == Some(chosen),
-        });
+        if args.from.is_some() {
+            session.ctx.print(
+                "  If that job's schema is older than this one's, deploy with --rerun afterwards.",
+            );
+        }
+        if args.from.is_some() || copies.last() != Some(chosen) {
+            restore.outdated.push(job);
+        }
+        let copy = chosen.clone();
+        parts.push(Part { name, job, copy });
     }
     Ok((restore, parts))
 }
 
-pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outcome {
-    if args.all == args.target.is_some() {
-        return Err(CommandError::usage("Specify either a job or --all"));
-    }
-    let scope = Scope::read(session, args)?;
-    let notice = InterruptNotice::install();
+/// Plans the restores from backups. Returns them, and the failures.
+fn plan_all<'a>(
+    session: &mut Session<'_, '_>,
+    scope: &'a Scope,
+    args: &DataRestore,
+) -> Outcome<(Vec<Plan<'a>>, Vec<String>)> {
     let (mut failures, mut planned, mut shown) = (Vec::new(), Vec::new(), Vec::new());
     let wanted = scope.select(args);
     for line in scope.unrecoverable(&wanted) {
@@ -119,12 +113,32 @@ pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outc
         .iter()
         .try_for_each(|key| scope.check(key, &wanted, args))?;
     for wanted in &wanted {
-        match plan(session, &scope, wanted, args, &mut shown) {
+        match plan(session, scope, wanted, args, &mut shown) {
             Ok(restore) => planned.push(restore),
             Err(error) => failures.push(not_restored(wanted.owner, wanted.instance, &error)),
         }
     }
     session.ctx.report("backups", shown);
+    Ok((planned, failures))
+}
+
+pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outcome {
+    if args.all == args.target.is_some() {
+        return Err(CommandError::usage("Specify either a job or --all"));
+    }
+    if args.all && args.from.is_some() {
+        return Err(CommandError::usage("--from needs a job instead of --all"));
+    }
+    let scope = Scope::read(session, args)?;
+    let notice = InterruptNotice::install();
+    let (planned, mut failures) = match Replaced::of(args) {
+        Some(replaced) => {
+            let planned = replaced.plan(session, &scope, args)?.into_iter();
+            (planned.map(|it| (it, Vec::new())).collect(), Vec::new())
+        }
+        None => plan_all(session, &scope, args)?,
+    };
+    let is_idle = planned.is_empty();
     // With `--all`, as after a disaster, a directory that cannot be restored must not hold up the others.
     if !args.list && !planned.is_empty() && (args.all || failures.is_empty()) {
         let planned = confirm(session, &scope, planned, args.yes)?;
@@ -140,7 +154,7 @@ pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outc
     if !failures.is_empty() {
         return Err(CommandError::failure(failures.join("\n")));
     }
-    if wanted.is_empty() {
+    if is_idle {
         session
             .ctx
             .print("None of your directories with a backup is missing.");
@@ -250,10 +264,10 @@ fn apply(
         }
         restored.push(owner);
         rolled_back.extend(
-            parts
+            restore
+                .outdated
                 .iter()
-                .filter(|it| !it.is_latest)
-                .map(|it| (&it.job.key.job, (owner, it.job))),
+                .map(|it| (&it.key.job, (owner, *it))),
         );
         let kept = existed
             .filter(|it| !is_lost(it))

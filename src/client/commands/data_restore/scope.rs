@@ -1,6 +1,7 @@
 //! Selects the directories to restore.
 
 use super::jobs::{self, Job};
+use super::source::Replaced;
 use crate::args::DataRestore;
 use crate::exit::{CommandError, Outcome};
 use crate::key::ClusterJob;
@@ -17,7 +18,7 @@ pub(super) struct Scope {
     pub(super) deployed: Vec<Job>,
     /// Replaces the deployed versions of the target and its backup jobs.
     from_file: Option<Vec<Job>>,
-    directories: Vec<DataStatus>,
+    pub(super) directories: Vec<DataStatus>,
 }
 
 /// The directories to restore for one instance, each with its backup job.
@@ -32,6 +33,8 @@ impl Scope {
         let (mut target, mut from_file) = (None, None);
         if let Some(name) = args.target.as_ref().map(|it| &it.job) {
             let key = match name.resolve(session) {
+                // A directory that was set aside needs no backup.
+                resolved if Replaced::of(args).is_some() => resolved?,
                 Ok(key) if args.file.is_none() && has_backup(session, &key)? => key,
                 _ => {
                     let (key, jobs) = jobs::from_file(session, name, args)?;

@@ -1,6 +1,7 @@
 //! The temporary tasks that restore one instance. Only the last one changes anything that a job uses.
 
 use super::jobs::Job;
+use crate::args::DataRestore;
 use crate::commands::run::wait_until_running;
 use crate::exit::{CommandError, Outcome};
 use crate::key::ClusterJob;
@@ -8,6 +9,7 @@ use crate::plan::current::data_directories;
 use crate::session::Session;
 use crate::task::{host_of, id_of};
 use crate::{convert, exec, files, temporary};
+use aurora_base::rng::Rng;
 use aurora_domain::temporary::FLUSH_TIMEOUT_SECS;
 use aurora_model::Backup;
 use aurora_restic::SavedCopy;
@@ -19,8 +21,6 @@ pub(super) struct Part<'a> {
     pub(super) name: &'a String,
     pub(super) job: &'a Job,
     pub(super) copy: SavedCopy,
-    /// Whether the repository has no later copy.
-    pub(super) is_latest: bool,
 }
 
 pub(super) struct Restore<'a> {
@@ -28,6 +28,30 @@ pub(super) struct Restore<'a> {
     /// What all its requests have in common. The first task decides the host if the user has not.
     pub(super) request: StartRestore,
     pub(super) is_only_if_lost: bool,
+    /// The backup jobs whose latest copy is not the one that is restored.
+    pub(super) outdated: Vec<&'a Job>,
+}
+
+impl<'a> Restore<'a> {
+    pub(super) fn new(
+        owner: &'a Job,
+        instance: i32,
+        names: Vec<String>,
+        args: &DataRestore,
+    ) -> Self {
+        Self {
+            owner,
+            request: StartRestore {
+                instance,
+                host: args.host.clone(),
+                id: Rng::from_os().next_u64().cast_signed(),
+                names,
+                ..StartRestore::default()
+            },
+            is_only_if_lost: args.all,
+            outdated: Vec::new(),
+        }
+    }
 }
 
 impl Restore<'_> {
@@ -82,16 +106,40 @@ impl Restore<'_> {
         Ok(output)
     }
 
-    /// Returns the copies of a backup job's directory, oldest first.
+    /// Returns the copies of a backup job's directory, or of the one with the key `other`, oldest first.
     pub(super) fn list(
         &mut self,
         session: &mut Session<'_, '_>,
         job: &Job,
+        other: Option<&str>,
     ) -> Outcome<Vec<SavedCopy>> {
-        let output = self.run(session, job, &["list"])?;
+        let output = self.run(session, job, &[&["list"], other.as_slice()].concat())?;
         serde_json::from_slice(&output).map_err(|error| {
             CommandError::failure(format!("Cannot read the list of backups: {error}"))
         })
+    }
+
+    /// Adds the sizes that older versions of restic do not record. The list is useful without them too.
+    pub(super) fn measure(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        job: &Job,
+        copies: &mut [SavedCopy],
+    ) {
+        let unknown = Vec::from_iter(copies.iter_mut().filter(|it| it.size.is_none()));
+        if unknown.is_empty() {
+            return;
+        }
+        let words = Vec::from_iter(
+            ["sizes"]
+                .into_iter()
+                .chain(unknown.iter().map(|it| it.id.as_str())),
+        );
+        let output = self.run(session, job, &words).unwrap_or_default();
+        let sizes: Vec<Option<u64>> = serde_json::from_slice(&output).unwrap_or_default();
+        for (copy, size) in unknown.into_iter().zip(sizes) {
+            copy.size = size;
+        }
     }
 
     pub(super) fn complete(

@@ -178,6 +178,7 @@ fn data_backups() -> Vec<Op> {
     for step in [S::Run, S::Serve, S::Install, S::Move(AgentId::new("agent"))] {
         let incoming = Some(Box::new(Incoming {
             origins: Default::default(),
+            returning: None,
             id: 3,
             step,
             filled: vec!["a".into()],
