@@ -25,6 +25,8 @@ pub struct ClusterBackup {
     pub failure: Option<String>,
     /// The configuration that the last backup lacks, each with the cause.
     pub omitted: Vec<String>,
+    /// The host of another cluster that has recently written to the repository.
+    pub other_writer: Option<String>,
 }
 
 impl ClusterBackup {
@@ -40,5 +42,6 @@ impl ClusterBackup {
 tagged_struct! {
     ClusterBackup optional {
         0 series, 1 settings, 2 requested, 3 rejection, 4 record, 5 failure, 6 omitted, 7 is_setup,
+        8 other_writer since 8,
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! A snapshot has one file, so that it is complete or absent: a line with the [`Manifest`], and then a backup file.
 
+pub(super) mod lineage;
 pub(super) mod manifest;
 
 use super::flags::{SchedulerPlan, Values};
@@ -10,7 +11,7 @@ use crate::daemon::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::secret::hide;
 use aurora_engine::command::{AdminCommand, Command, KeyCommand};
-use aurora_model::{BackupFault, Retention};
+use aurora_model::{Backup, BackupFault, Retention};
 use aurora_net::keys::SecretKey;
 use aurora_net::rt;
 use aurora_replog::LogHandle;
@@ -19,6 +20,7 @@ use aurora_scheduler::{Backups, Handle};
 use aurora_storage::secrets::{SecretCipher, StoredSecret};
 use aurora_storage::{ClusterBackup, Op, ReplyCode, Tables};
 use futures_lite::{FutureExt, StreamExt};
+use lineage::Lineage;
 use manifest::Manifest;
 use std::fs::{self, Permissions};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -33,6 +35,7 @@ const COST_FACTOR: u32 = 10;
 
 struct Sender {
     scheduler: Handle,
+    log: LogHandle,
     backups: Backups,
     cipher: Arc<SecretCipher>,
     /// The replica key and the agent key. Both follow rotations.
@@ -52,15 +55,16 @@ pub(super) fn start(plan: &SchedulerPlan, services: &Services) {
     };
     let sender = Arc::new(Sender {
         scheduler: services.scheduler.clone(),
+        log: services.log.clone(),
         backups: services.backups.clone(),
         cipher,
         keys: [replica_key, plan.agents_key.0.clone()],
         flags: plan.flags.clone(),
         host: plan.hostname.clone(),
     });
-    let (log, shutdown) = (services.log.clone(), services.shutdown.clone());
+    let shutdown = services.shutdown.clone();
     rt::spawn("cluster backup", async move {
-        sender.run(&log).or(shutdown.wait()).await
+        sender.run().or(shutdown.wait()).await
     })
     .detach();
 }
@@ -122,7 +126,7 @@ impl Sender {
         self.keys.each_ref().map(SecretKey::bytes)
     }
 
-    async fn run(self: Arc<Self>, log: &LogHandle) {
+    async fn run(self: Arc<Self>) {
         // Delay the first backup: if the cluster was restored elsewhere while this scheduler was down, it must find out
         // and stop before it uploads its outdated state.
         let mut schedule = Schedule {
@@ -131,7 +135,7 @@ impl Sender {
             revision: None,
         };
         loop {
-            let activity = log.on_activity();
+            let activity = self.log.on_activity();
             rt::sleep(timeouts::BACKUP_POLL_INTERVAL).await;
             let state = Arc::clone(self.scheduler.tables().cluster_backup());
             let is_off = state.settings.is_none() && state.requested.is_none();
@@ -238,7 +242,20 @@ impl Sender {
             restic.open()?;
         }
         let series = format!("series={:016x}", state.series);
-        check_owner(&restic, &series)?;
+        let snapshots = restic.snapshots()?;
+        check_owner(&snapshots, &series)?;
+        // Until the upgrade is complete, an older leader may write between this one's snapshots.
+        let mut lineage = Lineage::default();
+        if tables.level() >= Backup::LINEAGE_LEVEL {
+            lineage = Lineage::own(self.log.cluster_id().unwrap_or_default(), &snapshots, now);
+            let other = snapshots
+                .iter()
+                .rfind(|it| it.has_tag(CLUSTER_TAG) && !lineage.includes(it));
+            let other = other.filter(|it| {
+                now.since(it.time()) < ClusterBackup::INTERVAL + timeouts::BACKUP_PAUSE_MAX
+            });
+            saved.other_writer = other.map(|it| it.hostname.clone());
+        }
         let manifest = Manifest::collect(&self.flags, keys);
         saved.omitted = Vec::from_iter(
             manifest
@@ -253,13 +270,16 @@ impl Sender {
         tables
             .apply(&Op::SetClusterBackup(Arc::new(saved.clone())))
             .map_err(io::Error::other)?;
-        let (tables, tags) = (Arc::new(tables), format!("{CLUSTER_TAG},{series}"));
+        let (tables, tags) = (
+            Arc::new(tables),
+            format!("{CLUSTER_TAG},{series}{}", lineage.tags()),
+        );
         let write =
             |output: &mut dyn Write| Ok(rt::block_on(self.write(&manifest, &tables, output))?);
         restic.store_stream(FILE, &["--tag", &tags, "--host", &self.host], write)?;
         *state = saved;
         let standing = |it: &Snapshot| {
-            if it.has_tag(&series) {
+            if it.has_tag(&series) && lineage.includes(it) {
                 Standing::Good
             } else {
                 Standing::Foreign
@@ -327,8 +347,7 @@ fn check_directory(repository: &Repository) -> Result<(), Error> {
 }
 
 /// Rejects the repository of a job, and that of another cluster, whose backups would no longer be the newest.
-fn check_owner(restic: &Restic, series: &str) -> Result<(), Error> {
-    let snapshots = restic.snapshots()?;
+fn check_owner(snapshots: &[Snapshot], series: &str) -> Result<(), Error> {
     if snapshots.iter().any(|it| it.has_tag(DATA_TAG)) {
         return Err(Error::new(BackupFault::Shared, ""));
     }

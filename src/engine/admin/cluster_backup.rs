@@ -26,6 +26,7 @@ pub(super) fn replace(
         next.record = current.record;
         next.failure.clone_from(&current.failure);
         next.omitted.clone_from(&current.omitted);
+        next.other_writer.clone_from(&current.other_writer);
     }
     keys::store_cluster_backup(step, next);
     Ok(())

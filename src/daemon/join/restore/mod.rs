@@ -9,7 +9,7 @@ mod files;
 use super::contact::Keys;
 use super::installation::{DIRECTORY, Installation, State};
 use super::{SCHEDULER, checks, install, io_error, services};
-use crate::daemon::cluster_backup::{FILE, manifest::Manifest};
+use crate::daemon::cluster_backup::{FILE, lineage, manifest::Manifest};
 use crate::daemon::flags::certificate_name_warning;
 use crate::daemon::{configuration, log_tool};
 use aurora_base::{clock, durable, format};
@@ -17,7 +17,7 @@ use aurora_client::context::Context;
 use aurora_client::{PreparedHost, RestoreOptions};
 use aurora_net::keyring::{Keyring, from_hex};
 use aurora_net::keys::{self, KeyKind, SecretKey};
-use aurora_restic::{CLUSTER_TAG, Restic};
+use aurora_restic::{CLUSTER_TAG, Restic, Snapshot};
 use serde_json::json;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufRead, BufReader, Seek};
@@ -128,6 +128,18 @@ fn download(
         restic.snapshots()?,
         options.snapshot.as_deref().unwrap_or_default(),
     );
+    let rivals = lineage::rivals(&snapshots);
+    if id.is_empty() && rivals.len() > 1 {
+        let line =
+            |it: &&Snapshot| format!("\n  --snapshot {:.8}   {}", it.id, lineage::describe(it));
+        return Err(format!(
+            "{} clusters have written to this repository at the same time, as when a scheduler returns after it was \
+             replaced. The one that began last is the restored one. Repeat the command with the last backup of one:{}",
+            rivals.len(),
+            String::from_iter(rivals.iter().map(line))
+        )
+        .into());
+    }
     let snapshot = snapshots
         .iter()
         .rfind(|it| it.has_tag(CLUSTER_TAG) && it.id.starts_with(id));

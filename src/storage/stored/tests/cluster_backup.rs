@@ -16,6 +16,7 @@ fn ops() -> Vec<Op> {
         }))
     };
     let state = ClusterBackup {
+        other_writer: None,
         series: 3,
         settings: settings(4),
         requested: settings(5),
