@@ -1,7 +1,7 @@
-//! Releases the data on a host that `aurora host list` reports as dead.
+//! Releases the tasks and the data of dead hosts, without waiting for their timeout.
 
 use super::{host_summary, merge};
-use crate::respond::Rejection;
+use crate::respond::{self, Handled, Rejection};
 use crate::timeouts;
 use crate::{Api, Origin};
 use aurora_engine::command::AdminCommand;
@@ -9,6 +9,16 @@ use aurora_model::{InstanceId, JobKey, ScheduleStatus};
 use aurora_net::rt;
 
 impl Api {
+    pub(super) async fn forget_lost_hosts(&self, origin: Origin<'_>) -> Handled {
+        // An agent of Mesos counts as connected only while it has an offer.
+        if self.config.get().rules.is_mesos {
+            return Err(respond::invalid(
+                "On Mesos, the master decides which hosts are lost.",
+            ));
+        }
+        self.admin(origin, AdminCommand::ForgetLostHosts).await
+    }
+
     /// Returns whether the data of an instance is on a dead host. If so, marks the stopping tasks that use it as lost
     /// without waiting for their timeout. The host kills them if it returns.
     pub(crate) async fn release_if_dead(

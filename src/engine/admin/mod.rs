@@ -37,6 +37,7 @@ pub(super) fn run(step: &mut Step<'_>, command: &AdminCommand) -> Result<Reply, 
             let reason = format!("Transition forced by {user}");
             step.transition(task, *status, Reason::new(Cause::Forced, reason).by(user));
         }
+        AdminCommand::ForgetLostHosts => crate::hosts::lost::forget_disconnected(step),
         AdminCommand::Invite(invitation) => invitations::create(step, invitation)?,
         AdminCommand::Keys(command) => crate::hosts::keys::run(step, command)?,
         AdminCommand::PruneTasks { query } => prune(step, query)?,
@@ -105,6 +106,7 @@ impl Engine {
             AdminCommand::DrainHosts { .. }
             | AdminCommand::EndMaintenance { .. }
             | AdminCommand::ForceTaskState { .. }
+            | AdminCommand::ForgetLostHosts
             | AdminCommand::PruneTasks { .. }
             | AdminCommand::RemoveHost(_)
             | AdminCommand::Restore(_)

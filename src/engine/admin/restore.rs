@@ -100,13 +100,15 @@ impl Engine {
             if is_open {
                 return;
             }
-            let mut tables = restored(restoring, &self.head, &self.context.options.cron_zone);
+            let tables = restored(restoring, &self.head, &self.context.options.cron_zone);
+            // Only the tables of this step are used. Its orders would go to the original cluster's hosts.
+            let mut step = Step::new(restoring.at, &mut self.context, &tables);
             if tables.is_rehearsal() {
-                // Only the tables of this step are used. Its orders would go to the original cluster's hosts.
-                let mut step = Step::new(restoring.at, &mut self.context, &tables);
                 detach_rehearsal(&mut step, &self.head);
-                tables = step.tables;
+            } else {
+                crate::hosts::lost::forget_removed(&mut step);
             }
+            let tables = step.tables;
             restoring.position = self.position;
             restoring.tables = Arc::new(tables);
             let attempt = self.context.rng.next_u64();

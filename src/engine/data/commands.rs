@@ -172,6 +172,22 @@ pub(super) fn moved(old: &DataPin, agent: &AgentId, host: &str) -> DataPin {
     pin
 }
 
+/// Forgets the directories of a lost agent that nobody will restore: those with `backup=False`, and replaced ones.
+pub(crate) fn forget_expendable(step: &mut Step<'_>, agent: &AgentId) {
+    for old in Vec::from_iter(step.tables.data().on_agent(agent).cloned()) {
+        let record = step.tables.job_record(&old.job);
+        let is_expendable = |name: &String| {
+            record
+                .iter()
+                .any(|it| it.current().job.task.runtime.expendable_data.contains(name))
+                || super::moves::is_set_aside(&step.tables, &old, name)
+        };
+        let mut pin = DataPin::clone(&old);
+        pin.directories.retain(|name, _| !is_expendable(name));
+        store(step, pin);
+    }
+}
+
 /// Moves all pins of an agent to the host that replaces it.
 pub(crate) fn move_pins(step: &mut Step<'_>, from: &AgentId, to: &AgentHost) {
     for old in Vec::from_iter(step.tables.data().on_agent(from).cloned()) {

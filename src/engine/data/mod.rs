@@ -18,7 +18,7 @@ mod placement;
 mod reports;
 pub(crate) mod survey;
 
-pub(crate) use commands::{check_one_per_host, move_pins, run};
+pub(crate) use commands::{check_one_per_host, forget_expendable, move_pins, run};
 pub use placement::{awaits_shared, check_shared};
 pub(crate) use placement::{
     claims, existing, issue, matches_pin, needs_creation, pin, pinned_among, pinned_host,

@@ -5,6 +5,7 @@ pub(crate) mod failing;
 pub(crate) mod framework;
 pub(crate) mod invitations;
 pub(crate) mod keys;
+pub(crate) mod lost;
 pub(crate) mod maintenance;
 pub(crate) mod removal;
 pub(crate) mod rename;

@@ -106,6 +106,8 @@ thrift_struct! {
     RemoveHost {
         1 host "host": opt String,
         2 forget_data "forgetData": plain bool,
+        // Instead of one host, gives up all that are not connected, and keeps the pins of their data.
+        3 all_lost "allLost": opt bool,
     }
 
     /// The arguments of `verifyKey`: the fingerprint of a copy of the replica key.

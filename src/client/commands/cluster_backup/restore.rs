@@ -8,11 +8,13 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::plan::current::data_directories;
 use crate::session::Session;
 use crate::timeouts;
+use crate::transport::scheduler::Retry;
 use crate::transport::zookeeper;
 use aurora_base::rng::Rng;
 use aurora_restic::Repository;
-use aurora_thrift::api::{AgentConnection, ListData};
-use nix::unistd::{User, geteuid};
+use aurora_thrift::api::{AgentConnection, HostSummary, ListData, RemoveHost};
+use aurora_thrift::service::Request;
+use nix::unistd::geteuid;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -26,6 +28,8 @@ pub struct RestoreOptions {
     /// A prefix of the snapshot's ID; `None` for the newest.
     pub snapshot: Option<String>,
     pub is_rehearsal: bool,
+    /// Whether to continue without a prompt, even if the host lacks something.
+    pub is_confirmed: bool,
 }
 
 /// A host whose daemons have been started with the keys and the configuration of a backup.
@@ -35,8 +39,6 @@ pub struct PreparedHost {
     pub file: Option<PathBuf>,
     /// Names only this host's scheduler. The user's own files may lead to the original cluster.
     pub clusters_file: PathBuf,
-    /// The roles that have jobs.
-    pub roles: BTreeSet<String>,
     pub has_data: bool,
     /// While this file exists, the restore can be continued.
     pub marker: PathBuf,
@@ -72,19 +74,20 @@ pub(crate) fn run(ctx: &mut Context<'_>, args: &BackupRestore) -> Outcome {
         repository: credentials::read(ctx, address, args.env_file.as_deref(), false)?,
         snapshot: args.snapshot.clone(),
         is_rehearsal: args.rehearse,
+        is_confirmed: args.yes,
     };
     let prepared = prepare(&options, ctx)
         .map_err(|error| CommandError::failure(format!("Cannot restore: {error}")))?;
     ctx.settings.cluster_files = vec![prepared.clusters_file.clone()];
     let session = &mut Session::start(ctx, &zookeeper::transport, Rng::from_os())?;
     let cluster = host::cluster(session, None)?;
-    wait_for_agent(session, &cluster)?;
+    let survivors = wait_for_agents(session, &cluster, &BTreeSet::new())?;
     if let Some(file) = &prepared.file {
         restore_state(session, file, prepared.start_scheduler, args).map_err(|error| {
             let note = "This host keeps the backup's keys and configuration. To continue, run this command again.";
             CommandError::new(error.exit, format!("{}\n{note}", error.message))
         })?;
-        wait_for_agent(session, &cluster)?;
+        wait_for_agents(session, &cluster, &survivors)?;
     } else if super::fetch(session, &cluster)?.repository.is_some() {
         session.ctx.print("The state is already restored.");
     } else {
@@ -93,14 +96,9 @@ pub(crate) fn run(ctx: &mut Context<'_>, args: &BackupRestore) -> Outcome {
             "Cannot restore: this host has a cluster in use.",
         ));
     }
-    if report_missing_users(session.ctx, &prepared.roles)
-        && prepared.has_data
-        && !args.yes
-        && session.ctx.settings.interactive
-    {
-        session
-            .ctx
-            .prompt("Create them in another terminal, and press Enter to continue with the data.");
+    // Without this host's agent, the cluster has nowhere to move their tasks, or runs on Mesos.
+    if !args.rehearse && !survivors.is_empty() {
+        give_up_lost_hosts(session, &cluster, args.yes)?;
     }
     let mut exit = Exit::Ok;
     if prepared.has_data && args.rehearse {
@@ -149,27 +147,69 @@ fn restore_state(
     })
 }
 
-fn wait_for_agent(session: &mut Session<'_, '_>, cluster: &str) -> Outcome<()> {
+fn is_connected(host: &HostSummary) -> bool {
+    host.agent
+        .iter()
+        .any(|it| it.connection == Some(AgentConnection::Connected))
+}
+
+/// Waits for this host's agent, and for those of the `expected` hosts. Returns the connected hosts.
+fn wait_for_agents(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+    expected: &BTreeSet<String>,
+) -> Outcome<BTreeSet<String>> {
     let time = session.ctx.time();
     let deadline = time.now() + timeouts::RESTORE_AGENT;
     while time.now() < deadline {
         time.sleep(timeouts::BACKUP_POLL_INTERVAL);
-        let found = host::fetch(session, cluster, None)?;
-        let mut agents = found
-            .hosts
-            .iter()
-            .filter(|it| it.member.is_some())
-            .flat_map(|it| &it.agent);
-        if found.has_leader
-            && agents.any(|it| it.connection == Some(AgentConnection::Connected))
-            && is_data_reported(session, cluster)?
-        {
-            return Ok(());
+        let mut found = host::fetch(session, cluster, None)?;
+        found.hosts.retain(is_connected);
+        let has_own = found.has_leader && found.hosts.iter().any(|it| it.member.is_some());
+        let connected = BTreeSet::from_iter(found.hosts.into_iter().filter_map(|it| it.name));
+        if has_own && connected.is_superset(expected) && is_data_reported(session, cluster)? {
+            return Ok(connected);
         }
     }
     session
         .ctx
-        .warn("This host's agent has not reported; see 'aurora doctor'.");
+        .warn("An agent has not reported; see 'aurora doctor'.");
+    Ok(BTreeSet::new())
+}
+
+/// Otherwise each task would wait for its host's timeout, and each host would stay a problem until it is removed.
+fn give_up_lost_hosts(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+    is_confirmed: bool,
+) -> Outcome<()> {
+    let hosts = host::fetch(session, cluster, None)?.hosts;
+    let lost = hosts
+        .iter()
+        .filter(|it| it.agent.is_some() && !is_connected(it));
+    let lost = Vec::from_iter(lost.filter_map(|it| it.name.clone()));
+    if !lost.is_empty() {
+        session.ctx.print_error(&format!(
+            "Not connected: {}. Giving them up moves their tasks, and their data with backup=False starts empty. One \
+             that still runs can be joined later.",
+            lost.join(", ")
+        ));
+        if !is_confirmed && session.ctx.confirm("Give up these hosts?") != Some(true) {
+            return Ok(());
+        }
+    }
+    // Without any, this host may still have taken the name of a lost one.
+    let request = Request::RemoveHost(Box::new(RemoveHost {
+        all_lost: Some(true),
+        ..RemoveHost::default()
+    }));
+    session.call_ok(
+        cluster,
+        &request,
+        Retry::ById,
+        "Cannot give up the lost hosts:",
+    )?;
+    session.ctx.report("lost_hosts", lost);
     Ok(())
 }
 
@@ -177,24 +217,4 @@ fn wait_for_agent(session: &mut Session<'_, '_>, cluster: &str) -> Outcome<()> {
 fn is_data_reported(session: &mut Session<'_, '_>, cluster: &str) -> Outcome<bool> {
     let mut directories = data_directories(session, cluster, ListData::default())?.into_iter();
     Ok(directories.all(|it| !it.is_host_connected || it.fault.is_some() || it.copy.is_some()))
-}
-
-/// Returns whether there are any.
-fn report_missing_users(ctx: &mut Context<'_>, roles: &BTreeSet<String>) -> bool {
-    let missing = Vec::from_iter(
-        roles
-            .iter()
-            .filter(|it| !matches!(User::from_name(it), Ok(Some(_))))
-            .cloned(),
-    );
-    if !missing.is_empty() {
-        ctx.print("Some roles have no user on this host. Their jobs and data wait until you run:");
-        ctx.print_lines(
-            missing
-                .iter()
-                .map(|it| format!("  sudo useradd --create-home {it}")),
-        );
-    }
-    ctx.report("missing_users", missing.clone());
-    !missing.is_empty()
 }
