@@ -208,7 +208,7 @@ impl<'a> Context<'a> {
     }
 
     /// Prompts for yes or no on stderr, which is visible if stdout is redirected. Returns `None` at EOF.
-    pub(crate) fn confirm(&mut self, question: &str) -> Option<bool> {
+    pub fn confirm(&mut self, question: &str) -> Option<bool> {
         self.write_error(format!("{} [y/N] ", terminal::escape(question)).as_bytes());
         let answer = self.read_line()?.to_lowercase();
         Some(answer == "y" || answer == "yes")
@@ -239,7 +239,7 @@ impl<'a> Context<'a> {
     }
 
     /// Like [`Self::print`] for several lines, which are one message in the JSON report.
-    pub(crate) fn print_lines(&mut self, lines: impl IntoIterator<Item = impl AsRef<str>>) {
+    pub fn print_lines(&mut self, lines: impl IntoIterator<Item = impl AsRef<str>>) {
         let convert = if self.collects {
             str::to_owned
         } else {

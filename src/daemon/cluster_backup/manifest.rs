@@ -4,7 +4,7 @@ use crate::daemon::configuration::Startup;
 use crate::daemon::flags::{AGENT_FLAGS, Values};
 use crate::daemon::join::{AGENT, SCHEDULER};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -42,6 +42,9 @@ pub(crate) struct Manifest {
     pub files: BTreeMap<PathBuf, SavedFile>,
     /// What could not be read, each with the cause.
     pub omitted: Vec<String>,
+    /// The Debian packages that were installed on purpose.
+    #[serde(default)]
+    pub packages: BTreeSet<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -63,6 +66,7 @@ impl Manifest {
         let mut manifest = Self {
             replica_key,
             agent_key,
+            packages: super::packages::chosen(),
             ..Self::default()
         };
         manifest.add_flags(SCHEDULER, flags);

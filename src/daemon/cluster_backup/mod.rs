@@ -4,6 +4,7 @@
 
 pub(super) mod lineage;
 pub(super) mod manifest;
+pub(super) mod packages;
 
 use super::flags::{SchedulerPlan, Values};
 use super::services::Services;

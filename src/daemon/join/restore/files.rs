@@ -222,7 +222,7 @@ fn install_flags(
         text.push_str(&format!("-{name}={quote}{value}{quote}\n"));
     }
     if !skipped.is_empty() {
-        ctx.warn(&format!(
+        ctx.info(&format!(
             "These flags of the former {daemon} are not restored: {}",
             skipped.join(" ")
         ));

@@ -5,6 +5,7 @@
 //! that, a marker lets a repeat continue with the data.
 
 mod files;
+mod needs;
 
 use super::contact::Keys;
 use super::installation::{DIRECTORY, Installation, State};
@@ -60,6 +61,7 @@ pub(crate) fn prepare(options: &RestoreOptions, ctx: &mut Context<'_>) -> Result
         agent: key(KeyKind::Agent, &manifest.agent_key)?,
         replica: Some(key(KeyKind::Replica, &manifest.replica_key)?),
     };
+    needs::review(&backup.tables, &manifest, options, ctx)?;
     if !has_state {
         files::install(&manifest, options.is_rehearsal, ctx)?;
         files::add_cluster(&backup.header.cluster, ctx)?;
@@ -71,15 +73,9 @@ pub(crate) fn prepare(options: &RestoreOptions, ctx: &mut Context<'_>) -> Result
     let clusters = json!([{"name": backup.header.cluster, "scheduler_uri": start(ctx)?}]);
     let clusters_file = scratch.path().join("clusters.json");
     fs::write(&clusters_file, clusters.to_string())?;
-    let roles = backup
-        .tables
-        .live_configs()
-        .map(|it| it.job.role().to_owned())
-        .collect();
     Ok(PreparedHost {
         file: (!has_state).then_some(file),
         clusters_file,
-        roles,
         has_data: !backup.tables.data().is_empty(),
         marker: work.join(MARKER),
         start_scheduler: || drop(services::start(&[SCHEDULER])),

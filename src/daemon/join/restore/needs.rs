@@ -1,0 +1,104 @@
+//! Lists what the jobs of a backup need from outside it, before the host is changed.
+
+use super::{RestoreOptions, Result};
+use crate::daemon::cluster_backup::{manifest::Manifest, packages};
+use aurora_base::secret::hide;
+use aurora_client::context::Context;
+use aurora_model::{Container, Image, TaskConfig};
+use aurora_storage::Tables;
+use nix::unistd::User;
+use std::collections::BTreeSet;
+
+/// Each set has the lines of one section.
+#[derive(Default)]
+struct Needs {
+    users: BTreeSet<String>,
+    on_host: BTreeSet<String>,
+    builds: BTreeSet<String>,
+    downloads: BTreeSet<String>,
+}
+
+impl Needs {
+    fn add(&mut self, config: &TaskConfig) {
+        let (job, runtime) = (&config.job, &config.runtime);
+        if !matches!(User::from_name(job.role()), Ok(Some(_))) {
+            self.users.insert(job.role().to_owned());
+        }
+        match &config.container {
+            Container::Docker { image, .. } => self
+                .downloads
+                .insert(format!("{image}, and a Docker engine")),
+            Container::Mesos {
+                image: Some(Image::Docker { name, tag }),
+                ..
+            } => {
+                let separator = if tag.starts_with("sha256:") { '@' } else { ':' };
+                self.downloads.insert(format!("{name}{separator}{tag}"))
+            }
+            Container::Mesos { .. } => {
+                runtime.backup.is_none() && self.on_host.insert(job.to_string())
+            }
+        };
+        let uris = config.fetcher_uris.iter();
+        self.downloads
+            .extend(uris.map(|it| hide(&it.value).into_owned()));
+        for build in runtime
+            .build
+            .iter()
+            .map(AsRef::as_ref)
+            .chain(&runtime.build_steps)
+        {
+            let first_line = build.command.trim().lines().next().unwrap_or_default();
+            self.builds.insert(first_line.to_owned());
+        }
+    }
+}
+
+fn print_section(ctx: &mut Context<'_>, heading: &str, lines: impl IntoIterator<Item = String>) {
+    let lines = Vec::from_iter(lines.into_iter().map(|it| format!("  {it}")));
+    if !lines.is_empty() {
+        ctx.print_lines([heading.to_owned()].iter().chain(&lines));
+    }
+}
+
+fn join(names: &BTreeSet<String>, separator: &str) -> Option<String> {
+    names.iter().cloned().reduce(|a, b| a + separator + &b)
+}
+
+/// If this host lacks users or packages, the operator gets the chance to add them first.
+pub(super) fn review(
+    tables: &Tables,
+    manifest: &Manifest,
+    options: &RestoreOptions,
+    ctx: &mut Context<'_>,
+) -> Result<()> {
+    let mut needs = Needs::default();
+    tables.live_configs().for_each(|it| needs.add(it));
+    let users = needs
+        .users
+        .iter()
+        .map(|it| format!("sudo useradd --create-home {it}"));
+    print_section(
+        ctx,
+        "Some roles have no user on this host. Their jobs and data wait until you run:",
+        users,
+    );
+    ctx.report("missing_users", Vec::from_iter(needs.users.iter().cloned()));
+    let missing = &manifest.packages - &packages::installed();
+    let heading = "These jobs run programs of the host, which are not in the backup:";
+    print_section(ctx, heading, join(&needs.on_host, ", "));
+    let heading = "The former host had these packages, and this one does not. Install those that the jobs need:";
+    print_section(ctx, heading, join(&missing, " "));
+    ctx.report("missing_packages", Vec::from_iter(missing.iter().cloned()));
+    let heading = "These builds run again, so their package indexes must be reachable:";
+    print_section(ctx, heading, needs.builds);
+    let heading = "These images and files are downloaded again, so their registries and servers must be reachable:";
+    print_section(ctx, heading, needs.downloads);
+    if options.is_confirmed || needs.users.is_empty() && missing.is_empty() {
+        return Ok(());
+    }
+    if ctx.confirm("Add what is missing in another terminal. Continue?") != Some(true) {
+        return Err("nothing was changed. Add what is missing, and run this command again".into());
+    }
+    Ok(())
+}
