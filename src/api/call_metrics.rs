@@ -57,8 +57,8 @@ fn subject(request: &Request) -> Option<String> {
         }
         Request::InviteHost(args) if args.is_scheduler => Some("scheduler".to_owned()),
         Request::InviteHost(_) => Some("worker".to_owned()),
-        Request::RemoveHost(args) if args.all_lost == Some(true) => {
-            Some("all lost hosts".to_owned())
+        Request::RemoveHost(args) if args.is_after_restore == Some(true) => {
+            Some(format!("{} lost host(s)", args.lost_hosts.len()))
         }
         Request::RemoveHost(args) => {
             let forget = if args.forget_data {

@@ -157,6 +157,8 @@ pub struct Context<'a> {
     pub json: bool,
     /// Whether printed output is collected for the final JSON report.
     pub collects: bool,
+    /// Whether the command restarts the scheduler, so that a short outage is no reason to warn.
+    pub expects_restart: bool,
     messages: Vec<Value>,
     report: Map<String, Value>,
     /// Hooks to skip: comma-separated names, or `all`.
@@ -186,6 +188,7 @@ impl<'a> Context<'a> {
             quiet: false,
             json: false,
             collects: false,
+            expects_restart: false,
             messages: Vec::new(),
             report: Map::new(),
             skip_hooks: None,
@@ -199,12 +202,6 @@ impl<'a> Context<'a> {
     #[cfg(test)]
     pub(crate) fn set_input(&mut self, input: &'a mut dyn BufRead) {
         self.input = Some(input);
-    }
-
-    /// Prompts the user. Returns the trimmed input, or `None` at EOF.
-    pub fn prompt(&mut self, request: &str) -> Option<String> {
-        self.print(request);
-        self.read_line()
     }
 
     /// Prompts for yes or no on stderr, which is visible if stdout is redirected. Returns `None` at EOF.

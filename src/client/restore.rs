@@ -63,6 +63,7 @@ impl Restore<'_> {
         session
             .ctx
             .print("The backup is committed. The leader is restarting; waiting for the next one.");
+        session.ctx.expects_restart = true;
         session.ctx.time().sleep(timeouts::LEADER_EXIT_DELAY);
         let probe = Request::GetRoleSummary(Box::new(NoArguments));
         if let Err(error) = session.call(self.cluster, &probe, Retry::Always) {

@@ -7,16 +7,24 @@ use crate::{Api, Origin};
 use aurora_engine::command::AdminCommand;
 use aurora_model::{InstanceId, JobKey, ScheduleStatus};
 use aurora_net::rt;
+use aurora_thrift::api::ResponseCode;
 
 impl Api {
-    pub(super) async fn forget_lost_hosts(&self, origin: Origin<'_>) -> Handled {
+    pub(super) async fn forget_lost_hosts(
+        &self,
+        origin: Origin<'_>,
+        hosts: Vec<String>,
+    ) -> Handled {
         // An agent of Mesos counts as connected only while it has an offer.
         if self.config.get().rules.is_mesos {
-            return Err(respond::invalid(
-                "On Mesos, the master decides which hosts are lost.",
-            ));
+            let message = "On Mesos, the master decides which hosts are lost.".to_owned();
+            return Ok(respond::with(ResponseCode::Ok, [message]).into());
         }
-        self.admin(origin, AdminCommand::ForgetLostHosts).await
+        self.admin(
+            origin,
+            AdminCommand::ForgetLostHosts(hosts.into_iter().collect()),
+        )
+        .await
     }
 
     /// Returns whether the data of an instance is on a dead host. If so, marks the stopping tasks that use it as lost

@@ -289,8 +289,8 @@ impl Api {
     /// idempotent, so a retry completes an interrupted removal. A `WARNING` response requests a retry after the leader
     /// has removed itself.
     pub(super) async fn remove_host(&self, origin: Origin<'_>, args: RemoveHost) -> Handled {
-        if args.all_lost == Some(true) {
-            return self.forget_lost_hosts(origin).await;
+        if args.is_after_restore == Some(true) {
+            return self.forget_lost_hosts(origin, args.lost_hosts).await;
         }
         let name = respond::required(args.host, "host")?;
         let tables = self.scheduler.read().await?;

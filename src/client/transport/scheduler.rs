@@ -434,11 +434,12 @@ impl Scheduler {
                 return Err(CommandError::new(Exit::Timeout, description));
             }
             let minutes = limit.as_secs() / 60;
-            if ctx.time().now().since(start) >= limit {
+            let waited = ctx.time().now().since(start);
+            if waited >= limit {
                 let message = format!("{description}; timed out after {minutes} minutes");
                 return Err(CommandError::new(Exit::Timeout, message));
             }
-            if description == last {
+            if description == last || ctx.expects_restart && waited < timeouts::EXPECTED_RESTART {
                 ctx.debug(&description);
             } else {
                 ctx.warn(&format!(

@@ -37,7 +37,9 @@ pub(super) fn run(step: &mut Step<'_>, command: &AdminCommand) -> Result<Reply, 
             let reason = format!("Transition forced by {user}");
             step.transition(task, *status, Reason::new(Cause::Forced, reason).by(user));
         }
-        AdminCommand::ForgetLostHosts => crate::hosts::lost::forget_disconnected(step),
+        AdminCommand::ForgetLostHosts(hosts) => {
+            crate::hosts::lost::forget_disconnected(step, hosts)
+        }
         AdminCommand::Invite(invitation) => invitations::create(step, invitation)?,
         AdminCommand::Keys(command) => crate::hosts::keys::run(step, command)?,
         AdminCommand::PruneTasks { query } => prune(step, query)?,
@@ -106,7 +108,7 @@ impl Engine {
             AdminCommand::DrainHosts { .. }
             | AdminCommand::EndMaintenance { .. }
             | AdminCommand::ForceTaskState { .. }
-            | AdminCommand::ForgetLostHosts
+            | AdminCommand::ForgetLostHosts(_)
             | AdminCommand::PruneTasks { .. }
             | AdminCommand::RemoveHost(_)
             | AdminCommand::Restore(_)

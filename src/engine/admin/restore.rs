@@ -106,7 +106,7 @@ impl Engine {
             if tables.is_rehearsal() {
                 detach_rehearsal(&mut step, &self.head);
             } else {
-                crate::hosts::lost::forget_removed(&mut step);
+                crate::hosts::lost::forget_removed(&mut step, &self.head);
             }
             let tables = step.tables;
             restoring.position = self.position;

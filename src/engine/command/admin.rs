@@ -56,8 +56,8 @@ pub enum AdminCommand {
     },
     /// Requests the status of all tasks that agents have.
     ReconcileImplicitly,
-    /// Gives up the hosts that are not connected, after a restore.
-    ForgetLostHosts,
+    /// Gives up these hosts after a restore, unless they are connected.
+    ForgetLostHosts(BTreeSet<String>),
     /// Removes a host, reschedules its tasks and retires its agents.
     RemoveHost(HostRemoval),
     /// Replaces all stored data with the tables of a backup. The reply is sent once the log has learned all of it; the

@@ -6,21 +6,22 @@
 use crate::data;
 use crate::step::{Reason, Step};
 use aurora_model::{AgentId, Cause, ScheduleStatus};
-use aurora_storage::Op;
+use aurora_storage::{Op, Tables};
 use std::collections::BTreeSet;
 
-/// Forgets the hosts whose agents are not connected.
-pub(crate) fn forget_disconnected(step: &mut Step<'_>) {
+/// Forgets the agents that are not connected, if they are of these hosts or another has taken their host's name.
+pub(crate) fn forget_disconnected(step: &mut Step<'_>, hosts: &BTreeSet<String>) {
+    let others = step.tables.hosts().filter(|it| !hosts.contains(&it.host));
+    let kept = BTreeSet::from_iter(others.map(|it| it.agent.clone()));
     let connections = step.context.connections.clone();
     forget(step, |agent| {
-        connections.get(agent).is_none_or(|it| !it.connected)
+        !kept.contains(agent) && connections.get(agent).is_none_or(|it| !it.connected)
     });
 }
 
-/// Forgets the hosts that were removed since the backup.
-pub(crate) fn forget_removed(step: &mut Step<'_>) {
-    let tables = step.tables.clone();
-    forget(step, |agent| tables.removed_hosts().is_retired(agent));
+/// Forgets the hosts of a backup that `head` has removed since.
+pub(crate) fn forget_removed(step: &mut Step<'_>, head: &Tables) {
+    forget(step, |agent| head.removed_hosts().is_retired(agent));
 }
 
 fn forget(step: &mut Step<'_>, is_lost: impl Fn(&AgentId) -> bool) {

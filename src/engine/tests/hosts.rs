@@ -112,3 +112,50 @@ fn only_a_dead_host_can_be_removed_below_level_4() {
     assert_eq!(world.submit(&remove("b", |_| {})).code, ReplyCode::Ok);
     assert!(world.tables().host("b").is_none());
 }
+
+fn with_data(config: &mut TaskConfig) {
+    let directory = |name: &str| DataDirectory::new(name.into(), None, None);
+    config.runtime.data = vec![directory("cache"), directory("rows")];
+    config.runtime.expendable_data = vec!["cache".into()];
+}
+
+#[test]
+fn lost_host_is_not_awaited_but_its_data_is() {
+    let mut world = world(with_data);
+    let forget = Command::Admin(AdminCommand::ForgetLostHosts(["a".to_owned()].into()));
+    world.submit(&forget);
+    assert_eq!(world.statuses(&key("j")), [S::Running]);
+    world.crash(0);
+    world.agent_up("b");
+    world.submit(&Command::Admin(AdminCommand::ForgetLostHosts([].into())));
+    assert_eq!(world.statuses(&key("j")), [S::Running]);
+    world.submit(&forget);
+    let tables = world.tables();
+    assert_eq!(
+        Vec::from_iter(tables.hosts().map(|it| it.host.as_str())),
+        ["b"]
+    );
+    assert_eq!(
+        tables.active_instance(&key("j"), 0).unwrap().status,
+        S::Pending
+    );
+    let pin = tables.data().get(&key("j"), 0).unwrap();
+    assert_eq!(Vec::from_iter(pin.directories.keys()), ["rows"]);
+}
+
+#[test]
+fn removed_host_does_not_return_with_an_older_backup() {
+    let mut world = world(|_| {});
+    let backup = world.tables();
+    world.agent_down("a");
+    world.submit(&remove("a", |_| {}));
+    world.submit(&Command::Admin(AdminCommand::Restore(
+        crate::command::Restored(backup),
+    )));
+    let tables = world.tables();
+    assert!(tables.host("a").is_none());
+    assert_eq!(
+        tables.active_instance(&key("j"), 0).unwrap().status,
+        S::Pending
+    );
+}

@@ -106,8 +106,9 @@ thrift_struct! {
     RemoveHost {
         1 host "host": opt String,
         2 forget_data "forgetData": plain bool,
-        // Instead of one host, gives up all that are not connected, and keeps the pins of their data.
-        3 all_lost "allLost": opt bool,
+        // Instead of one host, gives up those that a restore has left behind, and keeps the pins of their data.
+        3 is_after_restore "isAfterRestore": opt bool,
+        4 lost_hosts "lostHosts": set String,
     }
 
     /// The arguments of `verifyKey`: the fingerprint of a copy of the replica key.

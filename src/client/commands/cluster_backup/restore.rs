@@ -78,6 +78,7 @@ pub(crate) fn run(ctx: &mut Context<'_>, args: &BackupRestore) -> Outcome {
     };
     let prepared = prepare(&options, ctx)
         .map_err(|error| CommandError::failure(format!("Cannot restore: {error}")))?;
+    ctx.expects_restart = true;
     ctx.settings.cluster_files = vec![prepared.clusters_file.clone()];
     let session = &mut Session::start(ctx, &zookeeper::transport, Rng::from_os())?;
     let cluster = host::cluster(session, None)?;
@@ -200,7 +201,8 @@ fn give_up_lost_hosts(
     }
     // Without any, this host may still have taken the name of a lost one.
     let request = Request::RemoveHost(Box::new(RemoveHost {
-        all_lost: Some(true),
+        is_after_restore: Some(true),
+        lost_hosts: lost.clone(),
         ..RemoveHost::default()
     }));
     session.call_ok(

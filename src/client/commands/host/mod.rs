@@ -173,7 +173,7 @@ fn remove(session: &mut Session<'_, '_>, args: &HostRemove) -> Outcome {
     let request = Request::RemoveHost(Box::new(RemoveHost {
         host: Some(args.host.clone()),
         forget_data: args.forget_data,
-        all_lost: None,
+        ..RemoveHost::default()
     }));
     // Fail early if there is no leader. Without a quorum, the removal itself would be retried for minutes.
     fetch_from_leader(session, &cluster, None)?;

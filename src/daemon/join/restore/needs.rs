@@ -42,12 +42,7 @@ impl Needs {
         let uris = config.fetcher_uris.iter();
         self.downloads
             .extend(uris.map(|it| hide(&it.value).into_owned()));
-        for build in runtime
-            .build
-            .iter()
-            .map(AsRef::as_ref)
-            .chain(&runtime.build_steps)
-        {
+        for build in runtime.build.iter().chain(&runtime.build_steps) {
             let first_line = build.command.trim().lines().next().unwrap_or_default();
             self.builds.insert(first_line.to_owned());
         }
