@@ -107,6 +107,10 @@ impl Running {
         let (status, stderr) = self.wait()?;
         let text = Vec::from(stderr.last_lines).join("\n");
         match status.code() {
+            // Restic 0.17 and 0.18 report success although they could not forget a snapshot.
+            Some(0) if text.contains("unable to remove snapshot") => {
+                Err(Error::from_output(text, BackupFault::Denied))
+            }
             Some(0) => Ok(()),
             Some(INCOMPLETE) if stderr.has_unreadable_file => {
                 Err(Error::new(BackupFault::Unreadable, text))
@@ -329,13 +333,15 @@ impl Restic {
 
     /// Checks the repository's structure, and a random part of its data.
     pub(crate) fn check(&self) -> Result<(), Error> {
-        self.with_lock_retries(|| {
-            self.start(
-                &["check", "--read-data-subset=5%"],
-                Stdio::null(),
-                Stdio::null(),
-            )?
-            .finish(BackupFault::Damaged)
+        let arguments = ["check", "--read-data-subset=5%"];
+        let checked = self.with_lock_retries(|| {
+            self.start(&arguments, Stdio::null(), Stdio::null())?
+                .finish(BackupFault::Damaged)
+        });
+        // Unlike a denied deletion, this would fail a restore too.
+        checked.map_err(|error| match error.fault {
+            BackupFault::Denied => Error::new(BackupFault::Unreadable, error.detail),
+            _ => error,
         })
     }
 }

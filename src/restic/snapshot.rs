@@ -73,7 +73,7 @@ pub struct SavedCopy {
     pub time_ms: i64,
     pub is_dump: bool,
     pub is_consistent: bool,
-    /// Whether it was made of the pinned directory or of the state that it was restored from, and not in another cluster.
+    /// Whether it was made of the pinned directory or of its origin, and not of another one or in another cluster.
     pub is_of_pinned: bool,
     /// The size of its files or its dump, if the snapshot records it.
     #[serde(default)]
