@@ -127,6 +127,7 @@ fn deploy(
         is_explicit: it.is_explicit,
         replaced_data: BTreeSet::new(),
         succeeded_at: None,
+        replaced_at: None,
         confirmations: 0,
         confirmed_at: None,
         last_change: None,

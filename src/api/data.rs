@@ -4,7 +4,7 @@ use super::health::data_backups::{BackupJobs, needs_backup, record_of};
 use super::respond::{self, Handled, ReadResult, Rejection};
 use super::{Api, Origin};
 use aurora_engine::command::{Command, DataCommand};
-use aurora_model::{InstanceId, JobKey, TaskConfig};
+use aurora_model::{Backup, InstanceId, JobKey, TaskConfig};
 use aurora_storage::{DataPin, DataState, Tables};
 use aurora_thrift::api::{DataCopy, DataStatus, DataUsage, ListData, ListDataResult, RemoveData};
 use aurora_thrift::convert;
@@ -105,6 +105,7 @@ impl Api {
                     backup_timestamp_ms: record.saved_at.map(|it| it.as_ms()),
                     backup_fault: record.fault.map(|it| it.cause().to_owned()),
                     identity: pin.claims.get(name).map(|it| format!("{:016x}", it.id)),
+                    has_lineage: Some(tables.level() >= Backup::LINEAGE_LEVEL),
                     has_current_copy: Some(copies.has_current()),
                     fault: copies.fault.clone(),
                     copy: copies.pinned.map(|it| to_wire((&pin.host, it), false)),

@@ -58,6 +58,8 @@ pub enum Capability {
     Probes = 30,
     /// Implements [`DataLink`](crate::DataLink).
     DataLinks = 31,
+    /// Installs a directory that was set aside, and runs a dump in a service that shares the data.
+    DataSources = 32,
 }
 
 impl Capability {
@@ -112,6 +114,9 @@ impl Capability {
             }
             Self::Probes => "Agent cannot check whether a job could start: upgrade it",
             Self::DataLinks => "Agent does not support Data with a relative path: upgrade it",
+            Self::DataSources => {
+                "Agent cannot undo a restore, or dump a batch job's data: upgrade it"
+            }
             Self::Init => "Agent does not support init: upgrade it",
             Self::ImageLayers => "Agent cannot mount images: see its log",
             Self::ImageUsers => "Agent cannot run an image without processes: see its log",
@@ -186,6 +191,14 @@ impl Capabilities {
                 config.runtime.backup.is_some()
                     || config.runtime.incoming().is_some()
                     || config.runtime.creates_data_of_parent(),
+            ),
+            (
+                Capability::DataSources,
+                config.runtime.backup.iter().any(|it| it.runs_in_sharer)
+                    || config
+                        .runtime
+                        .incoming()
+                        .is_some_and(|it| it.returning.is_some()),
             ),
             (Capability::Edge, super::edge::is_edge(&config.job)),
             (Capability::Probes, config.runtime.is_probe()),

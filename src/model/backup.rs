@@ -17,6 +17,8 @@ pub struct Backup {
     /// Whether a copy counts even if files changed meanwhile.
     pub allows_changes: bool,
     pub keep: Retention,
+    /// Whether the dump runs in a service that shares the directory, because its owner is not one.
+    pub runs_in_sharer: bool,
 }
 
 impl Backup {
@@ -257,7 +259,7 @@ pub enum IncomingStep {
 }
 
 tagged_struct! {
-    Backup optional { 0 dump, 1 restore, 2 is_offline, 3 allows_changes, 4 keep }
+    Backup optional { 0 dump, 1 restore, 2 is_offline, 3 allows_changes, 4 keep, 5 runs_in_sharer since 8 }
     Retention optional { 0 daily, 1 weekly, 2 monthly }
     BackupRecord optional { 0 saved_at, 1 checked_at, 2 fault, 3 repository, 4 maintenance_fault since 8 }
     Incoming { 0 id, 1 step, 2 filled, 3 origins since 8, 4 returning since 8 }

@@ -21,6 +21,17 @@ class Backups(LoaderTest):
         for dump, count in ("a && b; c", 1), ("a; b && c", 0):
             self.assertEqual(count, len(self.answer(f"backup=nightly(dump='{dump}', restore='a')")["warnings"]))
 
+    def test_dump_without_its_users_gets_a_warning(self) -> None:
+        for dump, count in ("pg_dump -p 1", 1), ("/bin/pg_dump|gzip", 1), ("pg_dump -x -O", 0), ("pg_dumpall", 0):
+            self.assertEqual(count, len(self.answer(f"backup=nightly(dump='{dump}', restore='a')")["warnings"]), dump)
+
+    def test_only_the_dump_of_a_batch_job_runs_in_another_job(self) -> None:
+        for fields, expected in ("", None), ("service=False", True):
+            answer = self.answer("backup=nightly(dump='a', restore='b', offline=True)", fields)
+            backup = answer["jobs"][1]["config"]["taskConfig"]["runtime"]["backup"]
+            self.assertEqual(expected, backup.get("runsInSharer"))
+            self.assertEqual(bool(expected), "this file has none" in str(answer["warnings"]))
+
     def test_false_adds_no_job(self) -> None:
         [job] = self.answer("backup=False")["jobs"]
         self.assertTrue(job["config"]["taskConfig"]["runtime"]["data"][0]["isExpendable"])

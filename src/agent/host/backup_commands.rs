@@ -23,7 +23,7 @@ use std::os::unix::net::UnixStream;
 /// Checks for an owner that is starting, as during a deploy or after a reboot.
 const OWNER_CHECKS: u32 = 30;
 
-/// Whether the command of the task `backup` runs in the task `other`.
+/// Whether `other` is a task of the directory's owner that is meant for the command of the task `backup`.
 fn is_owner(backup: &Order, other: &Order) -> bool {
     let job = match (backup.runtime.incoming(), other.runtime.incoming()) {
         (None, None) if other.runtime.temporary.is_none() => Some(&other.job),
@@ -33,37 +33,36 @@ fn is_owner(backup: &Order, other: &Order) -> bool {
         _ => return false,
     };
     job == backup.runtime.backed_up().map(|(owner, _)| owner)
-        && (&backup.role, &backup.environment, backup.instance)
-            == (&other.role, &other.environment, other.instance)
 }
 
-/// Whether `other` shares the directory of the task `backup`, whose dump needs no server of the owner.
+/// Whether `other` is of a job that shares the directory of the task `backup`.
 fn is_sharer(backup: &Order, other: &Order) -> bool {
-    backup.runtime.makes_backup()
-        && backup.runtime.backup.iter().any(|it| it.is_offline)
-        && other.runtime.temporary.is_none()
-        && (&backup.role, &backup.environment, backup.instance)
-            == (&other.role, &other.environment, other.instance)
-        && (other.runtime.shared_data()).any(|it| Some(it) == backup.runtime.backed_up())
+    let mut shared = other.runtime.shared_data();
+    other.runtime.temporary.is_none() && shared.any(|it| Some(it) == backup.runtime.backed_up())
 }
 
-/// Returns the task for the command. A service that shares the directory stands in for a migration. Blocks.
+/// Returns the task for the command: of several, that of the first job by name. Blocks.
 fn find_owner(shared: &Shared, backup: &Order) -> Option<Order> {
+    let runtime = &backup.runtime;
+    let wants_sharer = runtime.makes_backup() && runtime.backup.iter().any(|it| it.runs_in_sharer);
     let mut candidates = Vec::new();
     for report in shared.all_reports() {
         let directory = TaskDirectory::of(&shared.tasks_dir, &report.task);
         if report.has_data
             && report.state == TaskState::Running
-            && let Ok(Some(order)) = directory.read_order()
-            && (is_owner(backup, &order) || is_sharer(backup, &order))
-            && (order.runtime.incoming().is_some() || is_service(&directory))
+            && let Ok(Some(other)) = directory.read_order()
+            && (&backup.role, &backup.environment, backup.instance)
+                == (&other.role, &other.environment, other.instance)
         {
-            candidates.push(order);
+            let fits = if wants_sharer {
+                is_sharer(backup, &other) && is_service(&directory)
+            } else {
+                is_owner(backup, &other)
+            };
+            candidates.extend(fits.then_some(other));
         }
     }
-    candidates
-        .into_iter()
-        .min_by_key(|it| (!is_owner(backup, it), it.job.clone()))
+    candidates.into_iter().min_by(|a, b| a.job.cmp(&b.job))
 }
 
 impl TaskHost {

@@ -3,20 +3,16 @@
 use super::config::HostConfig;
 use super::data_store::{self, id_ranges};
 use super::directory::TaskDirectory;
-use super::shared::Shared;
-use crate::timeouts;
 use aurora_base::tagged::Decoder;
 use aurora_executor::backup::{EXCHANGE, ORDER, RESULT};
 use aurora_executor::root::BackupAccess;
-use aurora_model::{Backup, BackupRecord, TaskReport, TaskState, Volume, VolumeMode};
-use aurora_net::rt;
+use aurora_model::{Backup, BackupRecord, TaskState, Volume, VolumeMode};
 use aurora_protocol::order::{Identity, Order};
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
 use std::os::unix::fs::{PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 const RESULT_BYTES_MAX: u64 = 1 << 10;
 
@@ -89,36 +85,20 @@ pub(super) fn results(task: &TaskDirectory) -> BTreeMap<u64, BackupRecord> {
     read().into_iter().collect()
 }
 
-/// Whether a terminated task of a restore has failed, so that no other will continue with its directories. Blocks.
-fn has_failed(task: &TaskDirectory, order: &Order, state: TaskState) -> bool {
-    if order.runtime.backup.is_none() {
-        return state == TaskState::Failed;
-    }
-    let result = exchange(task).join(RESULT).metadata();
-    !result.is_ok_and(|it| it.len() > 0)
-}
-
-/// Frees the space that a failed restore has taken. `report` is the last one of a task that has opened data.
-pub(super) fn discard_failed_restore(shared: &Arc<Shared>, report: &TaskReport) {
-    let task = TaskDirectory::of(&shared.tasks_dir, &report.task);
-    let Ok(Some(order)) = task.read_order() else {
-        return;
+/// Returns the order of a terminated task if it has failed a restore, so that no other continues with its directories.
+pub(super) fn failed_restore(task: &TaskDirectory, state: TaskState) -> Option<Order> {
+    let order = task.read_order().ok()??;
+    // A move keeps what it can continue with.
+    order
+        .runtime
+        .incoming()
+        .filter(|it| it.source().is_none())?;
+    let has_failed = match order.runtime.backup {
+        Some(_) => !exchange(task)
+            .join(RESULT)
+            .metadata()
+            .is_ok_and(|it| it.len() > 0),
+        None => state == TaskState::Failed,
     };
-    if order.runtime.incoming().is_none() || !has_failed(&task, &order, report.state) {
-        return;
-    }
-    let (order, shared) = (Arc::new(order), shared.clone());
-    let discard = async move {
-        loop {
-            let (order, shared) = (Arc::clone(&order), shared.clone());
-            if !rt::unblock(move || shared.data.discard_own(&order, &|it| shared.is_alive(it)))
-                .await
-            {
-                return;
-            }
-            // The server that was loading a dump is still stopping.
-            rt::sleep(timeouts::BACKUP_POLL_INTERVAL).await;
-        }
-    };
-    rt::spawn("failed restore", discard).detach();
+    has_failed.then_some(order)
 }

@@ -30,6 +30,7 @@ use aurora_base::durable;
 use aurora_base::share::Permit;
 use aurora_base::sync::{Live, Mutex};
 use aurora_model::{AgentId, TaskId, TaskReport, TaskState};
+use aurora_net::rt;
 use aurora_protocol::housekeeping::Housekeeping;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
@@ -314,6 +315,23 @@ impl Shared {
         }
     }
 
+    /// Frees the space of a restore that has failed with this last report.
+    fn discard_failed_restore(self: &Arc<Self>, report: &TaskReport) {
+        let task = TaskDirectory::of(&self.tasks_dir, &report.task);
+        let Some(order) = super::backups::failed_restore(&task, report.state) else {
+            return;
+        };
+        let shared = Arc::clone(self);
+        let discard = move || shared.data.discard_own(&order, &|it| shared.is_alive(it));
+        let retry = async move {
+            // A server that was loading a dump may still be stopping.
+            while rt::unblock(discard.clone()).await {
+                rt::sleep(timeouts::BACKUP_POLL_INTERVAL).await;
+            }
+        };
+        rt::spawn("failed restore", retry).detach();
+    }
+
     /// Records a report in the table and sends it to the session.
     pub(super) async fn publish(self: &Arc<Self>, mut report: TaskReport) {
         if report.state == TaskState::Killed
@@ -327,8 +345,8 @@ impl Shared {
             && self.with(&report.task, |entry| entry.has_port_conflict) == Some(true);
         let is_build = self.with(&report.task, |entry| self.builds.contains(&entry.directory));
         if self.record_report(&report) && is_build == Some(false) {
-            if report.has_data && report.state.is_terminal() {
-                super::backups::discard_failed_restore(self, &report);
+            if report.has_data && report.state.is_terminal() || report.state == TaskState::Failed {
+                self.discard_failed_restore(&report);
             }
             // Without a receiver the agent is shutting down; the next agent recovers the report from disk.
             drop(self.reports.send(report).await);

@@ -347,6 +347,7 @@ fn capabilities(offering: &OfferState) -> Capabilities {
         Capability::BuildSteps,
         Capability::Probes,
         Capability::DataLinks,
+        Capability::DataSources,
         Capability::HostView,
         Capability::Isolation,
         Capability::BlockedTraffic,

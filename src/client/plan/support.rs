@@ -34,6 +34,9 @@ fn level_8_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
     if runtime.disposable.is_some() {
         return Some("disposable");
     }
+    if runtime.backup.iter().any(|it| it.runs_in_sharer.is_some()) {
+        return Some("a dump of a batch job's data");
+    }
     let mut paths = runtime.data.iter().flat_map(|it| &it.path);
     let has_link = paths.any(|it| !it.starts_with('/'));
     has_link.then_some("Data with a relative path")

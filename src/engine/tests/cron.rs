@@ -4,8 +4,8 @@ use super::world::{World, config, create, key, kill};
 use crate::command::Command;
 use aurora_base::clock::Timestamp;
 use aurora_model::{
-    CronCollisionPolicy as Policy, CronJob, CronOutcome, JobConfiguration, Metadata,
-    ScheduleStatus as S, TaskConfig, TaskState,
+    Capability, CronCollisionPolicy as Policy, CronJob, CronOutcome, DataDirectory,
+    JobConfiguration, Metadata, ScheduleStatus as S, TaskConfig, TaskState,
 };
 use aurora_storage::{Reply, ReplyCode};
 use std::sync::Arc;
@@ -398,4 +398,54 @@ fn job_time_zone_applies_until_removed() {
     );
     ok(&mut world, &nightly(None));
     assert_eq!(cron(&world).zone, world.options.cron_zone);
+}
+
+#[test]
+fn backup_is_caught_up_and_retried() {
+    let mut world = World::new(1);
+    let agent = world
+        .agents
+        .entry(aurora_model::AgentId::new("a"))
+        .or_default();
+    agent.profile.capabilities = [
+        Capability::Runtime,
+        Capability::Recovery,
+        Capability::DataIdentity,
+    ]
+    .into_iter()
+    .collect();
+    world.agent_up("a");
+    let directory =
+        |of: Option<&str>| vec![DataDirectory::new("d".into(), None, of.map(Into::into))];
+    submit(
+        &mut world,
+        &create(config("db", |it| it.runtime.data = directory(None)), 1),
+    );
+    super::maintenance::run_all(&mut world);
+    let backup = cron_config("j", |it| {
+        (it.runtime.data, it.runtime.backup) = (directory(Some("db")), Some(Box::default()))
+    });
+    ok(
+        &mut world,
+        &schedule(backup, "0 0 * * *", Policy::CancelNew, 1),
+    );
+    world.pass(Duration::from_secs(9 * 3_600));
+    world.crash(0);
+    world.agent_up("a");
+    world.run_until_idle();
+    let mut failures = Vec::new();
+    for minute in 0..120 {
+        let task = world.tables().active_instance(&key("j"), 0).cloned();
+        if let Some((task, Some(agent))) = task.as_ref().map(|it| (it, &it.agent)) {
+            world.report(agent, &task.id, TaskState::Failed);
+            world.run_until_idle();
+            failures.push(minute);
+        }
+        minutes(&mut world, 1);
+    }
+    assert!(
+        matches!(failures[..], [0, 1, 2, 6, 21, 75..85]),
+        "{failures:?}"
+    );
+    assert_eq!(outcomes(&world), ["FAILED"]);
 }

@@ -386,6 +386,7 @@ fn planned(world: &World, change: Option<Command>) -> Command {
             is_explicit: true,
             replaced_data: Default::default(),
             succeeded_at: None,
+            replaced_at: None,
             confirmations: 0,
             confirmed_at: None,
             last_change: None,

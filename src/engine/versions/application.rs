@@ -37,6 +37,7 @@ pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
             application.last_change.clone_from(&old.last_change);
             application.confirmed_at = old.confirmed_at;
             application.succeeded_at = old.succeeded_at;
+            application.replaced_at = old.replaced_at;
         }
         if change.is_none() && step.context.level >= DeployedChange::LEVEL {
             application.confirmed_at = Some(step.now.wall);
@@ -88,13 +89,21 @@ pub(crate) fn mark_data_replaced(step: &mut Step<'_>, job: &JobKey, time: Option
     let records = step.tables.stored_records().filter(|it| {
         (it.key().role(), it.key().environment()) == (job.role(), job.environment())
             && it.current().kind() == JobKind::Batch
-            && (time.is_none() || it.last_success() > time)
     });
     for record in records.cloned().collect::<Vec<_>>() {
-        if let Some(mut application) = record.application().cloned() {
+        let Some(mut application) = record.application().cloned() else {
+            continue;
+        };
+        if time.is_none() || record.last_success() > time {
+            if application.replaced_data.is_empty() && step.context.level >= Backup::LINEAGE_LEVEL {
+                application.replaced_at = Some(step.now.wall);
+            }
             application.replaced_data.insert(job.clone());
-            set(step, &record, Some(application));
+        } else if time <= application.replaced_at {
+            // An earlier replacement is undone. A later state would lack the run's effect too.
+            application.replaced_data.remove(job);
         }
+        set(step, &record, Some(application));
     }
 }
 

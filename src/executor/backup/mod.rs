@@ -1,7 +1,7 @@
 //! The program of a backup job, which runs restic as the job's role.
 //!
 //! Without arguments it makes a backup. `list` prints the copies, and `list KEY` those of another directory.
-//! `sizes ID...` measures copies; `files ID` and `dump ID` restore one.
+//! `sizes ID...` measures copies; `files ID` and `dump ID` restore one, and `discard` gives up.
 
 mod command;
 mod copies;
@@ -123,11 +123,13 @@ pub(super) fn main(arguments: &[String]) -> ExitCode {
         }
         .list(),
         ["sizes", ref ids @ ..] => subject.measure(ids),
+        // Without a result, the agent deletes the new directories.
+        ["discard"] => return ExitCode::SUCCESS,
         ["files", id] => subject.restore_files(id),
         ["dump", id] => subject.restore_dump(id),
         _ => Err(Error::new(
             BackupFault::Other,
-            "expected list [KEY], sizes ID..., files ID or dump ID",
+            "expected list [KEY], sizes ID..., files ID, dump ID or discard",
         )),
     };
     let outcome = outcome.and_then(|()| match arguments {

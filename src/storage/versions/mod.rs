@@ -175,6 +175,8 @@ pub struct Application {
     pub last_change: Option<DeployedChange>,
     /// For a batch job, the end of its last successful run.
     pub succeeded_at: Option<Timestamp>,
+    /// When the first of the jobs in `replaced_data` lost the effect of that run.
+    pub replaced_at: Option<Timestamp>,
 }
 
 /// What a deploy did to one of its jobs.
@@ -381,7 +383,7 @@ tagged_struct! {
     }
     Application {
         0 name, 1 is_explicit, 2 replaced_data, 3 confirmations, 4 last_change since 7, 5 confirmed_at since 7,
-        6 succeeded_at since 8,
+        6 succeeded_at since 8, 7 replaced_at since 8,
     }
     DeployedChange { 0 deploy, 1 at, 2 version }
 }

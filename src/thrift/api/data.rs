@@ -35,6 +35,8 @@ thrift_struct! {
         16 backup_fault "backupFault": opt String,
         // What its backups are tagged with.
         17 identity "identity": opt String,
+        // Whether the feature level lets a restore mark batch jobs as due, and be undone.
+        18 has_lineage "hasLineage": opt bool,
     }
 
     /// A copy of a data directory on a connected host.

@@ -50,6 +50,7 @@ thrift_struct! {
         5 keep_daily "keepDaily": plain i32,
         6 keep_weekly "keepWeekly": plain i32,
         7 keep_monthly "keepMonthly": plain i32,
+        8 runs_in_sharer "runsInSharer": opt bool,
     }
 
     /// Makes a task without an image see only the system, its own files and `paths`.

@@ -95,6 +95,7 @@ fn backup(wire: &api::Backup) -> Converted<Box<model::Backup>> {
         restore: wire.restore.clone(),
         is_offline: wire.is_offline,
         allows_changes: wire.allows_changes,
+        runs_in_sharer: wire.runs_in_sharer == Some(true),
         keep: model::Retention {
             daily: number(wire.keep_daily, "keep_daily")?,
             weekly: number(wire.keep_weekly, "keep_weekly")?,
@@ -250,6 +251,7 @@ fn backup_to_wire(backup: &model::Backup) -> api::Backup {
         restore: backup.restore.clone(),
         is_offline: backup.is_offline,
         allows_changes: backup.allows_changes,
+        runs_in_sharer: backup.runs_in_sharer.then_some(true),
         keep_daily: backup.keep.daily.cast_signed(),
         keep_weekly: backup.keep.weekly.cast_signed(),
         keep_monthly: backup.keep.monthly.cast_signed(),

@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 const PREFIX: &str = ".incoming-";
 const INTERRUPTED: &str =
@@ -56,13 +57,21 @@ fn set_aside(path: &Path, name: &str, user: &mut LastUser) -> io::Result<()> {
     if stamp::is_empty(path) {
         return remove_tree(path);
     }
-    let now = jiff::Timestamp::from_millisecond(clock::wall().as_ms()).unwrap_or_default();
-    let name = format!(
-        "{name}{}{}",
-        Incoming::REPLACED_INFIX,
-        now.strftime(Incoming::REPLACED_TIME)
-    );
-    let kept = path.with_file_name(super::store::escape(&name));
+    let mut now = clock::wall();
+    let (name, kept) = loop {
+        let time = jiff::Timestamp::from_millisecond(now.as_ms()).unwrap_or_default();
+        let name = format!(
+            "{name}{}{}",
+            Incoming::REPLACED_INFIX,
+            time.strftime(Incoming::REPLACED_TIME)
+        );
+        let kept = path.with_file_name(super::store::escape(&name));
+        if !kept.exists() {
+            break (name, kept);
+        }
+        // A script can undo a restore within the same second.
+        now = now + Duration::from_secs(1);
+    };
     fs::rename(path, &kept)?;
     let mut record = stamp::write(&kept, Rng::from_os().next_u64() | 1, Incoming::GENERATION)?;
     record.is_replaced = true;

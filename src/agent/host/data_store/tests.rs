@@ -240,6 +240,7 @@ fn only_the_role_reaches_data_of_any_mode() {
 fn claiming(confirmed: u64) -> Order {
     let mut order = order(&format!("task-{confirmed}"));
     let claim = aurora_model::DataClaim {
+        origin: None,
         backup: Default::default(),
         id: 7,
         confirmed,

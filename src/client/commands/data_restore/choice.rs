@@ -83,7 +83,18 @@ pub(super) fn describe(session: &Session<'_, '_>, copy: &SavedCopy) -> String {
 }
 
 /// The chosen backup may be of a directory that started empty after a loss.
-fn mention_alternatives(session: &mut Session<'_, '_>, copies: &[SavedCopy], chosen: &SavedCopy) {
+pub(super) fn mention_alternatives(
+    session: &mut Session<'_, '_>,
+    copies: &[SavedCopy],
+    at: Option<i64>,
+    chosen: &SavedCopy,
+) {
+    let copies = &copies[..copies.partition_point(|it| is_made_by(it, at))];
+    if !chosen.is_of_pinned {
+        session.ctx.print(
+            "  It is not of the present directory, but of an earlier one or of another cluster.",
+        );
+    }
     if copies.last() != Some(chosen) {
         session.ctx.warn(
             "A later copy may be inconsistent, or is of another directory. See --list and --at.",

@@ -130,6 +130,11 @@ pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outc
         return Err(CommandError::usage("--from needs a job instead of --all"));
     }
     let scope = Scope::read(session, args)?;
+    if args.from.is_some() && scope.lacks_lineage() {
+        return Err(CommandError::failure(
+            "--from needs feature level 8. Finish the upgrade with 'sudo aurora-log raise-level'.",
+        ));
+    }
     let notice = InterruptNotice::install();
     let (planned, mut failures) = match Replaced::of(args) {
         Some(replaced) => {
@@ -258,6 +263,7 @@ fn apply(
             .find(|it| it.instance == instance);
         if let Err(error) = restore.complete(session, &mut parts) {
             failures.push(not_restored(owner, instance, &error));
+            restore.discard(session, &parts);
             // If the instance has no earlier data to fall back on, leave its job stopped, or it would start empty.
             active.retain(|it| existed.is_some() || it.key != owner.key);
             continue;
@@ -296,5 +302,11 @@ fn apply(
         );
     }
     jobs::report_due(session, due);
+    if scope.lacks_lineage() && !restored.is_empty() {
+        session.ctx.warn(
+            "Below feature level 8, the cluster does not know whether a migration has run since this backup. If one \
+             has, deploy with --rerun.",
+        );
+    }
     failures
 }

@@ -62,6 +62,13 @@ impl Scope {
             .filter(|it| job_of(it).as_ref() == Some(&owner.key.job))
     }
 
+    /// Whether the cluster has yet to finish its upgrade to feature level 8.
+    pub(super) fn lacks_lineage(&self) -> bool {
+        self.directories
+            .iter()
+            .any(|it| it.has_lineage != Some(true))
+    }
+
     pub(super) fn select(&self, args: &DataRestore) -> Vec<Wanted<'_>> {
         let (jobs, mut all) = (
             self.from_file.as_ref().unwrap_or(&self.deployed),

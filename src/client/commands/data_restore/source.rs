@@ -27,7 +27,7 @@ impl<'a> Replaced<'a> {
         let (name, time) = kept.rsplit_once(Incoming::REPLACED_INFIX)?;
         let time =
             Offset::UTC.to_timestamp(DateTime::strptime(Incoming::REPLACED_TIME, time).ok()?);
-        let time_ms = time.ok()?.as_millisecond() + 999;
+        let time_ms = time.ok()?.as_millisecond();
         Some(Self {
             kept,
             name,

@@ -176,6 +176,14 @@ impl Restore<'_> {
         await_end(session, &key, ScheduleStatus::Finished)
     }
 
+    /// Frees the space of a failed attempt. The agent does that by itself if one of its tasks has failed.
+    pub(super) fn discard(&mut self, session: &mut Session<'_, '_>, parts: &[Part<'_>]) {
+        self.request.filled.clear();
+        if let Some(part) = parts.first() {
+            drop(self.run(session, part.job, &["discard"]));
+        }
+    }
+
     fn load_dump(&mut self, session: &mut Session<'_, '_>, part: &Part<'_>) -> Outcome<()> {
         if let Some(loaded) = &self.owner.loaded {
             files::upload(session, loaded)?;

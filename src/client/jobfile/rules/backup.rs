@@ -131,6 +131,30 @@ pub(super) fn convert(job: &Value, config: &mut RuntimeConfig) -> Result<(), Val
     Ok(())
 }
 
+/// Lets the dump of a backup job run in another job if the owner is no service. `siblings` are the file's rendered
+/// jobs of the same role and environment. Returns a warning if none of them is fit for that.
+pub(super) fn place_dump(
+    job: &mut LoadedJob,
+    siblings: impl Iterator<Item = Value>,
+) -> Option<String> {
+    let runtime = job.config.task_config.as_mut()?.runtime.as_mut()?;
+    let backup = runtime.backup.as_mut().filter(|it| it.dump.is_some())?;
+    let services = Vec::from_iter(siblings.filter(|it| it["service"] == true));
+    let own = &job.job["data"][0];
+    if services.iter().any(|it| it["name"] == own["of"]) {
+        return None;
+    }
+    backup.runs_in_sharer = Some(true);
+    let mut shared = services.iter().flat_map(|it| items(&it["data"]));
+    let is_shared = shared.any(|it| it["of"] == own["of"] && it["name"] == own["name"]);
+    (!is_shared).then(|| {
+        format!(
+            "{}: its dump runs in a service that shares the directory, and this file has none. Add one, or omit `dump`",
+            job.key
+        )
+    })
+}
+
 fn conflict(job: &Value, config: &RuntimeConfig, backup: &Backup) -> Option<&'static str> {
     if backup.dump.is_some() && backup.restore.is_none() {
         return Some("has `dump`, so it needs `restore`: a command that reads the dump from stdin");
@@ -163,6 +187,7 @@ fn settings(given: &Value) -> Result<Backup, ValidationError> {
         restore: text(&given["restore"]),
         is_offline: given["offline"] == true,
         allows_changes: given["allow_changes"] == true,
+        runs_in_sharer: false,
         keep: Retention {
             daily: keep("keep_daily", Retention::USUAL.daily)?,
             weekly: keep("keep_weekly", Retention::USUAL.weekly)?,
@@ -171,15 +196,40 @@ fn settings(given: &Value) -> Result<Backup, ValidationError> {
     })
 }
 
-/// Warns about commands such as `a && b; c`, in which even `set -e` ignores a failure of `a`.
-pub(super) fn warnings(job: &Value) -> impl Iterator<Item = String> {
-    let backups = items(&job["data"])
-        .filter(|it| has_job(it))
-        .map(|it| &it["backup"]);
-    let commands =
-        backups.flat_map(|it| ["dump", "restore"].map(|field| (field, text(&it[field]))));
-    commands.filter_map(|(field, command)| {
-        let is_hidden = command?.trim().split_once("&&")?.1.trim().contains([';', '\n']);
-        is_hidden.then(|| format!("in `{field}`, a failure before && goes unnoticed if another command follows. Use ; instead"))
-    })
+/// Whether a command dumps one PostgreSQL database with its grants, which need users that it omits.
+fn omits_users(dump: &str) -> bool {
+    let words = Vec::from_iter(dump.split(|it: char| it.is_whitespace() || "/;|&(".contains(it)));
+    let has = |word| words.contains(&word);
+    has("pg_dump")
+        && !["pg_dumpall", "--no-acl", "--no-privileges", "-x"]
+            .into_iter()
+            .any(has)
+}
+
+/// Even `set -e` ignores a failure of `a` in `a && b; c`.
+fn hides_failure(command: &str) -> bool {
+    let rest = command.trim().split_once("&&");
+    rest.is_some_and(|it| it.1.trim().contains([';', '\n']))
+}
+
+/// Warns about commands whose backup could count as good, and yet not be restorable.
+pub(super) fn warnings(job: &Value) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for data in items(&job["data"]).filter(|it| has_job(it)) {
+        let command = |field| data["backup"][field].as_str().unwrap_or_default();
+        for field in ["dump", "restore"]
+            .into_iter()
+            .filter(|it| hides_failure(command(*it)))
+        {
+            warnings.push(format!(
+                "in `{field}`, a failure before && goes unnoticed if another command follows. Use ; instead"
+            ));
+        }
+        if omits_users(command("dump")) {
+            let warning = "pg_dump omits other databases and all users, and one GRANT makes its restore fail. Use the \
+                           commands of examples/backups/postgres.aurora, which restore the existing backups too";
+            warnings.push(warning.to_owned());
+        }
+    }
+    warnings
 }

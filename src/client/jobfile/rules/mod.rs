@@ -209,7 +209,10 @@ impl JobFile {
             warnings: self.warnings.clone(),
         };
         for job in self.chosen(select)? {
-            let loaded = self.convert(job, user, &mut response.warnings)?;
+            let mut loaded = self.convert(job, user, &mut response.warnings)?;
+            response
+                .warnings
+                .extend(backup::place_dump(&mut loaded, self.siblings(job)));
             response.jobs.push(loaded);
         }
         Ok(response)
@@ -249,6 +252,20 @@ impl JobFile {
         let binding = Binding::new(&format!("docker.image[{name}][{tag}]"), value);
         // The name came from a reference in the file, so it is valid.
         self.bindings.extend(binding);
+    }
+
+    /// Renders the jobs of the same cluster, role and environment, as far as they are needed.
+    fn siblings<'a>(&'a self, job: &'a Job) -> impl Iterator<Item = Value> {
+        let scope = |job: &Job| {
+            let key = self.key_of(job);
+            (key.cluster, key.role, key.environment)
+        };
+        let siblings = self.jobs.iter().filter(move |it| scope(it) == scope(job));
+        siblings.filter_map(|it| {
+            Renderer::new(&self.bindings)
+                .render(&it.node, &Vec::new(), "")
+                .ok()
+        })
     }
 
     fn key_of(&self, job: &Job) -> LoadedKey {

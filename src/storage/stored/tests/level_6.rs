@@ -117,6 +117,7 @@ fn application_ops() -> Vec<Op> {
         is_explicit: true,
         replaced_data: [update_key().job].into(),
         succeeded_at: None,
+        replaced_at: None,
         confirmations: 3,
         confirmed_at: None,
         last_change: None,
@@ -202,6 +203,7 @@ fn key_ops() -> Vec<Op> {
 
 fn data_ops() -> Vec<Op> {
     let claim = aurora_model::DataClaim {
+        origin: None,
         backup: Default::default(),
         id: 7,
         confirmed: 1,

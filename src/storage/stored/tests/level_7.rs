@@ -40,6 +40,7 @@ fn last_change() -> Op {
         is_explicit: true,
         replaced_data: BTreeSet::new(),
         succeeded_at: None,
+        replaced_at: None,
         confirmations: 0,
         confirmed_at: None,
         last_change: Some(DeployedChange {
@@ -137,6 +138,7 @@ fn data_backups() -> Vec<Op> {
         Backup, BackupFault, BackupRecord, DataClaim, Incoming, IncomingStep as S, Retention,
     };
     let backup = Backup {
+        runs_in_sharer: false,
         dump: Some("a".into()),
         restore: Some("b".into()),
         is_offline: true,
