@@ -22,26 +22,33 @@ def repository_is_set(cluster):
     user.run(cluster, "aurora secret set backups < backups.env; echo secret | aurora secret set db")
 
 
-def check_example(cluster, job, directory, client):
+def check_example(cluster, job, directory, client, more=None):
     def sql(statement):
         return user.run(cluster, f"echo '{statement};' | aurora exec {job} -- sh -c '{client}'")
 
     sql("CREATE TABLE orders AS SELECT 42 AS id")
+    if more:
+        sql(more[0])
     back_up(cluster, f"{job}-backup-{directory}")
     sql("UPDATE orders SET id = 0")
     user.run(cluster, f"aurora data restore {job} --yes")
     assert sql("SELECT id FROM orders") == "42"
+    assert not more or sql(more[1]) == "1"
 
 
 def postgres_is_restored(cluster):
     user.deploy(cluster, "postgres.aurora")
-    check_example(cluster, "postgres", "pg", "psql -U postgres -At")
+    others = "CREATE USER reports; GRANT SELECT ON orders TO reports; CREATE DATABASE blog; CREATE EXTENSION citext"
+    found = "SELECT count(*) FROM pg_database, pg_user WHERE datname = $$blog$$::citext AND usename = $$reports$$"
+    check_example(cluster, "postgres", "pg", "psql -U postgres -At", (others, found))
 
 
 def mariadb_is_restored(cluster):
     user.deploy(cluster, "mariadb.aurora")
     user.run(cluster, "aurora exec mariadb -- mariadb -S /tmp/socket -e 'CREATE DATABASE shop'")
-    check_example(cluster, "mariadb", "db", "mariadb -S /tmp/socket -N shop")
+    others = "CREATE USER reports; CREATE DATABASE blog; CREATE TABLE blog.a (a int); GRANT ALL ON blog.a TO reports"
+    found = 'SELECT count(*) FROM mysql.tables_priv LEFT JOIN blog.a ON true WHERE user = "reports"'
+    check_example(cluster, "mariadb", "db", "mariadb -S /tmp/socket -N shop", (others, found))
 
 
 def sqlite_is_restored(cluster):
