@@ -97,6 +97,7 @@ SCENARIOS = {
         tutorial.application_is_deployed,
         recovery.s3_server_starts,
         recovery.shop_and_cluster_are_backed_up_to_s3_under_writes,
+        recovery.migration_is_deployed_after_the_backup,
         recovery.every_host_is_lost_and_a_new_one_takes_over,
     ],
     "upgrade3": [

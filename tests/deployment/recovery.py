@@ -9,7 +9,7 @@ from pathlib import Path
 import tutorial
 from cluster import request
 from hosts import PROJECT, documented, shell, wait_for
-from load import load
+from load import PORT, load
 
 PAGE = "packaging/manual/data-backups.md"
 CONDA = PROJECT / "target/tests/recovery/bin"
@@ -210,6 +210,17 @@ def shop_and_cluster_are_backed_up_to_s3_under_writes(cluster):
     cluster.orders = saved
 
 
+def migration_is_deployed_after_the_backup(cluster):
+    change = """execute("ALTER TABLE orders ADD COLUMN IF NOT EXISTS note text")"""
+    for host in cluster.hosts:
+        path = host.path("/home/shop/shop/app/migrate.py")
+        path.write_text(f"{path.read_text()}{change}\n")
+    tutorial.edit(cluster, "sed -i \"s/(item) VALUES (%s)/(item, note) VALUES (%s, '')/\" app/app.py")
+    tutorial.edit(cluster, tutorial.SHORTEN_WATCH)
+    tutorial.shop(cluster, "aurora deploy shop.aurora")
+    cluster.follower().run("aurora backup now")
+
+
 def cluster_command(cluster, text):
     command = documented("packaging/manual/backup.md", text).strip().removeprefix("sudo ")
     return command.replace("s3:s3.example.com/cluster", s3(cluster, "cluster"))
@@ -227,12 +238,25 @@ def every_host_is_lost_and_a_new_one_takes_over(cluster):
     # A newer restic, and other user IDs.
     shutil.copy(CONDA / "restic", host.path("/usr/bin"))
     host.boot()
-    host.run("apt install /srv/packages/current/*.deb; useradd -m -u 2001 shop; useradd -m -u 2002 dba")
-    restore = cluster_command(cluster, "--from") + " --yes"
+    host.run("apt install /srv/packages/current/*.deb; useradd -m -u 2001 other")
+    restore = cluster_command(cluster, "--from")
     assert "password does not open" in host.attempt(with_password(restore, "wrong")).stderr
-    result = host.attempt(with_password(restore))
+
+    def follow(output, program):
+        commands = [it.strip().removeprefix("sudo ") for it in output.splitlines() if it.startswith("  ")]
+        commands = [it for it in commands if it.startswith(program)]
+        host.run("; ".join(commands))
+        return len(commands)
+
+    assert follow(host.attempt(with_password(restore) + " < /dev/null").stdout, "useradd") == 2
+    result = host.attempt(with_password(restore) + " --yes")
     # One host has room for one of three instances.
     assert result.stderr.count("Cannot restore") == 2 and "one instance per host" in result.stderr, result
+    assert result.stderr.count("WARN") == 1 and "is not valid for four" in result.stderr, result
+    # That makes five commands.
+    assert follow(result.stdout, "aurora start") == 1
+    assert wait_for("an order", lambda: host.run(f"curl -fsS -d hat localhost:{PORT}/orders")) == "ordered"
+    assert "is down" not in host.attempt("aurora doctor").stdout
     hosts = wait_for("the instance", lambda: host.run(f"grep -B9 four {DATA}/dba/prod/each/*/own/hosts"))
     assert not hosts.startswith("four"), "it has started empty"
     wait_for("the problem", lambda: "new hosts get no instance" in host.attempt("aurora doctor").stdout)

@@ -17,13 +17,13 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
 const NOBODY: u32 = 65_534;
-const PLAIN: &str = "command='exec sleep 600', env={'DATA': '{{data[d]}}'}";
+pub(super) const PLAIN: &str = "command='exec sleep 600', env={'DATA': '{{data[d]}}'}";
 
-fn is_possible() -> bool {
+pub(super) fn is_possible() -> bool {
     require_root() && require_program("restic").is_some()
 }
 
-fn set_repository(world: &World, password: &str) {
+pub(super) fn set_repository(world: &World, password: &str) {
     let path = world.path("store/repository");
     set_secret(
         world,
@@ -35,27 +35,27 @@ fn set_repository(world: &World, password: &str) {
     );
 }
 
-fn use_restic_in_store(world: &World) {
+pub(super) fn use_restic_in_store(world: &World) {
     set_repository(
         world,
         &format!("open-sesame\nPATH={}", world.path("store").display()),
     );
 }
 
-fn with_repository(world: World) -> World {
+pub(super) fn with_repository(world: World) -> World {
     restic_repository::create(&world.path("store/repository"));
     with_empty_store(world)
 }
 
 /// The first backup has to create the repository.
-fn with_empty_store(world: World) -> World {
+pub(super) fn with_empty_store(world: World) -> World {
     create_shared_dir(&world.path("store"));
     set_repository(&world, "open-sesame");
     world
 }
 
 /// Returns the path of the job file.
-fn deploy(world: &World, job: &str, backup: &str) -> String {
+pub(super) fn deploy(world: &World, job: &str, backup: &str) -> String {
     let (file, store) = (
         world.path("app.aurora").display().to_string(),
         world.path("store"),
@@ -71,7 +71,7 @@ fn deploy(world: &World, job: &str, backup: &str) -> String {
     file
 }
 
-fn inside(world: &World, instance: u32, script: &str) -> String {
+pub(super) fn inside(world: &World, instance: u32, script: &str) -> String {
     let output = world.client(&[
         "exec",
         &format!("app/{instance}"),
@@ -84,14 +84,15 @@ fn inside(world: &World, instance: u32, script: &str) -> String {
     text(&output).trim().to_owned()
 }
 
-fn await_run(world: &World) -> String {
+/// Does not wait for the retry of a failure.
+pub(super) fn await_run(world: &World) -> String {
     wait("the backup", || {
         let tasks = tasks_with_retries(world);
         let mut own = tasks.iter().filter(|it| job_of(it) == "app-backup-d");
         own.all(|it| {
             matches!(
                 status_of(it),
-                ScheduleStatus::Finished | ScheduleStatus::Failed
+                ScheduleStatus::Finished | ScheduleStatus::Failed | ScheduleStatus::Throttled
             )
         })
     });
@@ -100,12 +101,12 @@ fn await_run(world: &World) -> String {
 }
 
 /// Returns the output of the run.
-fn back_up(world: &World) -> String {
+pub(super) fn back_up(world: &World) -> String {
     run(world, "cron start app-backup-d", 0);
     await_run(world)
 }
 
-fn restic(world: &World, arguments: &str) -> Command {
+pub(super) fn restic(world: &World, arguments: &str) -> Command {
     let mut command = Command::new("restic");
     command
         .arg("--no-cache")
@@ -118,7 +119,7 @@ fn restic(world: &World, arguments: &str) -> Command {
     command
 }
 
-fn snapshots(world: &World) -> Vec<Value> {
+pub(super) fn snapshots(world: &World) -> Vec<Value> {
     serde_json::from_slice(
         &restic(world, "snapshots --json --no-lock")
             .output()
@@ -128,7 +129,7 @@ fn snapshots(world: &World) -> Vec<Value> {
     .unwrap()
 }
 
-fn await_doctor(world: &World, expected: &str) {
+pub(super) fn await_doctor(world: &World, expected: &str) {
     wait(expected, || {
         text(&world.client(&["doctor"])).contains(expected)
     });
@@ -293,19 +294,23 @@ fn only_a_complete_dump_counts_and_only_a_complete_restore_switches() {
 
 #[test]
 fn current_restic_treats_dumps_alike() {
+    if let Some(world) = with_current_restic("backup-current") {
+        check_dumps(world);
+    }
+}
+
+pub(super) fn with_current_restic(name: &str) -> Option<World> {
     let program = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/target/tests/recovery/bin/restic"
     );
-    if !is_possible() {
-        return;
-    }
-    let world = with_empty_store(started("backup-current"));
+    let world = with_empty_store(is_possible().then(|| started(name))?);
     if fs::copy(program, world.path("store/restic")).is_err() {
-        return aurora_testkit::skip("no restic from conda-forge");
+        aurora_testkit::skip("no restic from conda-forge");
+        return None;
     }
     use_restic_in_store(&world);
-    check_dumps(world);
+    Some(world)
 }
 
 fn check_dumps(world: World) {
@@ -359,6 +364,7 @@ fn check_dumps(world: World) {
     assert_has(&back_up(&world), &["Saved"]);
     assert_eq!(snapshots(&world).len(), 1);
     assert_has(&run(&world, "data restore app --yes", 4), &["status 1"]);
+    super::data_restores::await_cleanup(&world);
     let reaches_only_itself = format!("curl -fs localhost:$PORT; ! curl -sm 1 localhost:{port}");
     deploy(&world, &job, &commands(&reaches_only_itself));
     assert_eq!(inside(&world, 0, "cat row"), "current");
@@ -392,6 +398,7 @@ fn faults_of_the_repository_are_named() {
     holder.kill().unwrap();
     holder.wait().unwrap();
     expect("", "is locked");
+    await_doctor(&world, "is saved, but");
     assert_has(&run(&world, "data list", 0), &[" ago"]);
     restic(&world, "backup /etc/passwd --tag=aurora-cluster")
         .output()

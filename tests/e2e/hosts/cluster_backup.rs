@@ -95,9 +95,15 @@ fn lost_cluster_is_restored_from_the_backup_of_a_joined_leader() {
     let four = storage.host(&network, "four", 4, "rpm");
     four.ok("echo new > /etc/aurora/notes; userdel games");
     four.rejects(&RESTORE.replace("sesame", "up"), "password does not open");
+    four.rejects(RESTORE, "nothing was changed");
+    four.prints("cat /etc/aurora/notes", "new");
     four.prints(
         &format!("umask 077; {RESTORE} --yes"),
         "sudo useradd --create-home games",
+    );
+    assert_eq!(
+        four.ok("aurora host list | tail -n +2 | grep -o '^[a-z]* '"),
+        "four \n"
     );
     assert_eq!(four.ok(KEYS), keys);
     four.prints("aurora job list prod", "games/prod/two");
@@ -145,6 +151,22 @@ fn empty_cluster_cannot_take_over_the_repository_and_an_interrupted_restore_cont
     new.prints("aurora job list local", "games/prod/one");
     new.ok("test -e /var/lib/aurora/scheduler/db/set-aside/1/replica");
     new.prints("aurora backup status", "/run/shared/cluster");
+
+    // The first cluster returns, and backs up its outdated state.
+    new.ok(&format!(
+        "aurora backup now; first=$({RESTIC} snapshots --json | grep -o 'tags\":[^]]*' | head -1 | tr -d '\"' | cut -c7-)
+         echo stale | {RESTIC} backup --stdin --tag $first; aurora backup now"
+    ));
+    await_problem(&new, "a second cluster writes");
+    drop(new);
+    let third = storage.host(&network, "three", 3, "deb");
+    let refusal = text(&third.run(&format!("{RESTORE} --yes")));
+    let choices = Vec::from_iter(refusal.split("--snapshot ").skip(1).map(|it| &it[..8]));
+    assert_eq!(choices.len(), 2, "{refusal}");
+    third.prints(
+        &format!("{RESTORE} --yes --snapshot {}", choices[1]),
+        "Restored cluster local",
+    );
 }
 
 #[test]
@@ -194,6 +216,17 @@ fn old_backups_expire() {
         left.contains("2020-01-01 03") && !left.contains("2020-01-01 02"),
         "{left}"
     );
+    // As on an append-only server.
+    one.ok(&format!(
+        r#"tags=aurora-cluster,$({RESTIC} snapshots | grep -o 'series=[0-9a-f]*' | head -1)
+        echo old | {RESTIC} backup --stdin --tag $tags --time '2020-01-01 01:00:00'; rm /usr/sbin/restic
+        printf '%s\n' '#!/bin/sh' '[ "$1" = forget ] || exec /run/shared/restic "$@"' \
+            'echo unable to remove snapshot/1f from the repository >&2' > /usr/sbin/restic
+        chmod 755 /usr/sbin/restic"#
+    ));
+    assert!(text(&one.run("aurora backup now")).contains("The backup is saved"));
+    one.ok("aurora backup status");
+    await_problem(&one, "denies their deletion");
 }
 
 #[test]

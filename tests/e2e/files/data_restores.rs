@@ -1,0 +1,383 @@
+//! Whether a backup that counts as good can be restored, and the application works afterwards.
+
+use super::data_backups::{
+    PLAIN, await_doctor, await_run, back_up, deploy, inside, is_possible, restic, snapshots,
+    with_current_restic, with_repository,
+};
+use crate::deploy::plans::{assert_has, await_agent, run, started};
+use crate::images::image_jobs::set_secret;
+use aurora_harness::world::{World, free_port, text, wait};
+use aurora_testkit::require_program;
+use serde_json::Value;
+use std::fs;
+use std::os::unix::fs::{MetadataExt, chown};
+use std::path::PathBuf;
+use std::process::Command;
+
+fn directories(world: &World) -> Vec<Value> {
+    serde_json::from_str(&run(world, "data list --json", 0)).unwrap()
+}
+
+/// The host's path of the first directory.
+fn data_path(world: &World) -> PathBuf {
+    wait("the survey", || directories(world)[0]["copy"].is_object());
+    directories(world)[0]["copy"]["path"]
+        .as_str()
+        .unwrap()
+        .into()
+}
+
+pub(super) fn await_cleanup(world: &World) {
+    let instance = data_path(world).parent().unwrap().to_owned();
+    wait("the deletion of the new directory", || {
+        let mut entries = fs::read_dir(&instance).unwrap().flatten();
+        entries.all(|it| !it.path().is_dir() || it.file_name() == "d")
+    });
+}
+
+fn deploy_source(world: &World, source: &str) -> String {
+    let (file, store) = (world.path("shop.aurora"), world.path("store"));
+    let header = format!(
+        "edition = 2\napplication = 'shop'\nbase = Job(role='nobody', environment='devel')\n\
+         service = base(service=True, update_config=UpdateConfig(watch_secs=1))\n\
+         backup = Backup(to=Secret('backups'), paths={store:?}, schedule='0 3 29 2 *')\n"
+    );
+    fs::write(&file, header + source).unwrap();
+    run(world, &format!("deploy {}", file.display()), 0)
+}
+
+fn shell(world: &World, job: &str, script: &str) -> String {
+    let output = world.client(&["exec", job, "--", "sh", "-ec", script]);
+    assert!(output.status.success(), "{}", text(&output));
+    text(&output).trim().to_owned()
+}
+
+/// The manual's layout: a migration owns the database, and a service shares it.
+const SQLITE: &str = r#"
+base, service = base(env={'DB': '{{data[d]}}/db'}), service(env={'DB': '{{data[d]}}/db'})
+dump = backup(dump='sqlite3 $DB .dump', restore='sqlite3 $DB', offline=True)
+jobs = [base(name='app', command='sqlite3 $DB "CREATE TABLE IF NOT EXISTS TABLE_NAME (id)"', data=Data('d', backup=dump)),
+        base(name='seed', command='sqlite3 $DB "INSERT INTO users VALUES (1)"', data=Data('d', of='app')),
+        service(name='web', command='exec sleep 600', data=Data('d', of='app'))]
+"#;
+
+#[test]
+fn only_batch_jobs_that_ran_after_the_backup_are_due() {
+    if !is_possible() || require_program("sqlite3").is_none() {
+        return;
+    }
+    let world = with_repository(started("restore-migration"));
+    deploy_source(&world, &SQLITE.replace("TABLE_NAME", "users"));
+    assert_has(&back_up(&world), &["Saved"]);
+    let current = SQLITE.replace("TABLE_NAME", "orders");
+    deploy_source(&world, &current);
+    let tables = || {
+        shell(
+            &world,
+            "web",
+            "sqlite3 $DB .tables 'SELECT count(*) FROM users' | xargs",
+        )
+    };
+    let output = run(&world, "data restore app --yes", 0);
+    let last = output
+        .lines()
+        .rfind(|it| it.starts_with("  aurora"))
+        .unwrap();
+    assert!(
+        last.ends_with("/nobody/devel/app") && !output.contains("/seed"),
+        "{output}"
+    );
+    assert_eq!(tables(), "users 1");
+    await_doctor(&world, "nobody/devel/app is due");
+    run(&world, last.split_once("aurora ").unwrap().1, 0);
+    assert_eq!(tables(), "orders users 1");
+    assert!(!text(&world.client(&["doctor"])).contains("is due"));
+
+    assert_has(
+        &run(&world, "data restore app --yes", 0),
+        &["aurora start local/"],
+    );
+    wait("the replaced directories", || {
+        directories(&world).len() == 3
+    });
+    let migrated = directories(&world).remove(2)["name"].take();
+    let undo = format!(
+        "data restore app --from={} --yes",
+        migrated.as_str().unwrap()
+    );
+    assert!(!run(&world, &undo, 0).contains("aurora start local/"));
+    await_run(&world);
+
+    let first = snapshots(&world).remove(0)["time"].take();
+    run(
+        &world,
+        &format!("data restore app --at={} --yes", first.as_str().unwrap()),
+        0,
+    );
+    assert_has(&deploy_source(&world, &current), &["runs again"]);
+    assert_eq!(tables(), "orders users 1");
+}
+
+#[test]
+fn restore_is_undone_and_a_spare_job_proves_a_backup() {
+    if !is_possible() {
+        return;
+    }
+    let world = with_repository(started("restore-sources"));
+    let jobs = format!(
+        "jobs = [service(name=it, {PLAIN}, data=Data('d', backup=backup)) for it in ['app', 'spare']]"
+    );
+    deploy_source(&world, &jobs);
+    inside(
+        &world,
+        0,
+        "echo saved > row; head -c 3M /dev/urandom > large",
+    );
+    back_up(&world);
+    inside(&world, 0, "echo later > row");
+    assert_has(
+        &run(&world, "data restore spare --from=app --list", 0),
+        &[", 3.0 MB, "],
+    );
+    assert_has(
+        &run(&world, "data restore spare --from=prod/app --yes", 4),
+        &["no backup of nobody/prod/app/0/d"],
+    );
+    run(&world, "data restore spare --from=app --yes", 0);
+    assert_eq!(shell(&world, "spare", "cat $DATA/row"), "saved");
+
+    run(&world, "data restore app --yes", 0);
+    let names = || {
+        Vec::from_iter(
+            directories(&world)
+                .iter()
+                .map(|it| it["name"].as_str().unwrap().to_owned()),
+        )
+    };
+    wait("the replaced directory", || names().len() == 3);
+    let kept = names().remove(1);
+    let missing = run(
+        &world,
+        "data restore app --from=d.before-20200101-000000 --yes",
+        6,
+    );
+    assert_has(&missing, &["has no directory"]);
+    let output = run(&world, &format!("data restore app --from={kept} --yes"), 0);
+    assert_has(&output, &["becomes the latest backup"]);
+    assert_eq!(inside(&world, 0, "cat row"), "later");
+    wait("the other one in its place", || {
+        names().len() == 3 && !names().contains(&kept)
+    });
+}
+
+#[test]
+fn backup_of_another_cluster_is_restored_only_on_request() {
+    if !is_possible() {
+        return;
+    }
+    let world = with_repository(started("restore-clusters"));
+    let file = deploy(&world, PLAIN, "");
+    inside(&world, 0, "echo own > row");
+    back_up(&world);
+    run(&world, "data restore app --yes", 0);
+    let other = "backup /etc/passwd --host=nobody/devel/app/0/d --tag=aurora-data,identity=0f,dump";
+    assert!(restic(&world, other).output().unwrap().status.success());
+    run(&world, "data restore app --yes", 0);
+    assert_eq!(inside(&world, 0, "cat row"), "own");
+
+    let fresh = started("restore-clusters-fresh");
+    let settings = format!(
+        "RESTIC_REPOSITORY={:?}\nRESTIC_PASSWORD=open-sesame",
+        world.path("store/repository")
+    );
+    set_secret(&fresh, "backups", &settings);
+    let restore = format!("data restore app --yes --file={file}");
+    assert_has(&run(&fresh, &restore, 4), &["different ones", "--at"]);
+    let time = snapshots(&world).remove(0)["time"].take();
+    run(
+        &fresh,
+        &format!("{restore} --at={}", time.as_str().unwrap()),
+        0,
+    );
+}
+
+/// The value of `setfacl -m u:33:r`.
+const SET_ACL: &str = "import os, struct, sys
+entry = lambda tag, mode, who=0xffffffff: struct.pack('<HHI', tag, mode, who)
+acl = entry(1, 6) + entry(2, 4, 33) + entry(4, 4) + entry(16, 4) + entry(32, 0)
+os.setxattr(sys.argv[1], 'system.posix_acl_access', struct.pack('<I', 2) + acl)";
+
+/// Returns the output of the restore.
+fn check_unusual_files(world: &World) -> String {
+    deploy(world, PLAIN, "");
+    inside(
+        world,
+        0,
+        "echo a > acl; echo b > foreign; truncate -s 64M sparse; echo end >> sparse",
+    );
+    let path = data_path(world);
+    chown(path.join("foreign"), Some(33), Some(33)).unwrap();
+    let mut python = Command::new("python3");
+    assert!(
+        python
+            .args(["-c", SET_ACL])
+            .arg(path.join("acl"))
+            .status()
+            .unwrap()
+            .success()
+    );
+    let of = |name| path.join(name).metadata().unwrap();
+    let modified = of("sparse").modified().unwrap();
+    assert_has(&back_up(world), &["Saved"]);
+    let output = run(world, "data restore app --yes", 0);
+    assert_has(&output, &["1 file(s) of other users", "./foreign"]);
+    assert_eq!(
+        inside(world, 0, "cat acl foreign; tail -c 4 sparse"),
+        "a\nb\nend"
+    );
+    assert_eq!(
+        (of("foreign").uid(), of("foreign").gid()),
+        (of("acl").uid(), of("acl").gid())
+    );
+    assert!(of("sparse").blocks() * 512 < 9 << 20);
+    assert_eq!(of("sparse").modified().unwrap(), modified);
+    output
+}
+
+#[test]
+fn unusual_files_are_restored() {
+    if is_possible() {
+        check_unusual_files(&with_repository(started("restore-unusual")));
+    }
+}
+
+#[test]
+fn current_restic_only_warns_about_an_acl() {
+    if let Some(world) = with_current_restic("restore-acl") {
+        assert_has(&check_unusual_files(&world), &["Warning: some ACLs"]);
+    }
+}
+
+/// A small file system, which is unmounted on drop.
+struct Disk(PathBuf);
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        drop(Command::new("umount").arg("-l").arg(&self.0).status());
+    }
+}
+
+#[test]
+fn restore_that_does_not_fit_leaves_the_disk_as_it_was() {
+    if !is_possible() {
+        return;
+    }
+    let mut world = World::new("restore-full");
+    let disk = Disk(world.path("disk"));
+    fs::create_dir(&disk.0).unwrap();
+    let mut mount = Command::new("mount");
+    mount.args(["-t", "tmpfs", "-o", "size=64m,mode=755", "none"]);
+    if !mount.arg(&disk.0).status().unwrap().success() {
+        return aurora_testkit::skip("cannot mount a tmpfs");
+    }
+    let mut arguments = world.agent_args();
+    arguments.push(format!("-data_dir={}", disk.0.display()));
+    world.start_scheduler();
+    world.start_agent_as(arguments);
+    await_agent(&world);
+    let world = with_repository(world);
+    // Like a database, it keeps writing after the end of its input, and does not notice that space is short.
+    let load = "cat > $DATA/row; while :; do head -c 200k /dev/zero >> $DATA/index || true; sleep 0.02; done";
+    deploy(
+        &world,
+        PLAIN,
+        &format!("dump='echo saved', restore='{load}', offline=True"),
+    );
+    inside(&world, 0, "echo current > row; head -c 50M /dev/zero > old");
+    back_up(&world);
+    assert_has(&run(&world, "data restore app --yes", 4), &["does not fit"]);
+    await_cleanup(&world);
+    wait("the job", || {
+        world
+            .client(&["exec", "app", "--", "true"])
+            .status
+            .success()
+    });
+    assert_eq!(
+        inside(&world, 0, "head -c 10M /dev/zero > new; cat row"),
+        "current"
+    );
+}
+
+#[test]
+fn dump_that_a_deploy_interrupts_is_made_again() {
+    if !is_possible() {
+        return;
+    }
+    let world = with_repository(started("restore-retry"));
+    let commands = "dump='touch /tmp/begun; sleep $PAUSE; echo rows', restore='cat', offline=True";
+    let job =
+        |pause| format!("command='exec sleep 600', env={{'DATA': '/tmp', 'PAUSE': '{pause}'}}");
+    deploy(&world, &job(600), commands);
+    run(&world, "cron start app-backup-d", 0);
+    inside(
+        &world,
+        0,
+        "timeout 60 sh -c 'until [ -e begun ]; do sleep 0.1; done'",
+    );
+    deploy(&world, &job(0), commands);
+    wait("the backup", || {
+        run(&world, "data list", 0).contains(" ago")
+    });
+    await_doctor(&world, "no problems");
+}
+
+#[test]
+fn postgres_recipe_restores_all_databases_and_the_dumps_of_pg_dump() {
+    if !is_possible() || require_program("pg_dumpall").is_none() {
+        return;
+    }
+    let shop = include_str!("../../../packaging/examples/shop/shop.aurora");
+    let recipe = &shop[shop.find("\ndump = ").unwrap()..shop.find("offsite = ").unwrap()];
+    assert!(include_str!("../../../packaging/examples/backups/postgres.aurora").contains(recipe));
+    let world = with_repository(started("restore-postgres"));
+    let server = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/examples/shop/db.sh");
+    fs::copy(server, world.path("db.sh")).unwrap();
+    let port = free_port();
+    let deploy_with = |dump: &str, password: &str| {
+        let job = format!(
+            "service(name='app', files='db.sh', command='./db.sh {{{{data[d]}}}} $PORT', stop_signal='INT', \
+             expose=Expose('pg', {port}), env={{'PGHOST': 'localhost', 'PGPASSWORD': '{password}'}}, \
+             data=Data('d', backup=backup(dump={dump}, restore=restore)))"
+        );
+        deploy_source(&world, &format!("{recipe}jobs = [{job}]"))
+    };
+    let sql = |statements: &str| {
+        let script = format!("psql -p $PORT -qAt -v ON_ERROR_STOP=1 <<'END'\n{statements}\nEND");
+        shell(&world, "app", &script)
+    };
+    assert_has(
+        &deploy_with("'pg_dump -p $PORT'", "first"),
+        &["pg_dump omits"],
+    );
+    sql("CREATE TABLE orders AS SELECT 'CREATE ROLE nobody;' AS item;");
+    back_up(&world);
+    deploy_with("dump", "first");
+    sql("DELETE FROM orders;");
+    run(&world, "data restore app --yes", 0);
+    sql(
+        "CREATE USER reports PASSWORD 'r'; GRANT SELECT ON orders TO reports; CREATE DATABASE blog OWNER reports;\n\
+         \\c blog\nCREATE EXTENSION citext; CREATE TABLE posts AS SELECT 'Title'::citext AS title;",
+    );
+    assert_has(&back_up(&world), &["Saved"]);
+    // The dump has the earlier password.
+    deploy_with("dump", "second");
+    sql("DROP DATABASE blog;");
+    run(&world, "data restore app --yes", 0);
+    assert_eq!(
+        sql("\\c blog\nSELECT title FROM posts WHERE title = 'title';"),
+        "Title"
+    );
+    let as_reports = "PGPASSWORD=r psql -p $PORT -U reports -Atc 'SELECT item FROM orders' nobody";
+    assert_eq!(shell(&world, "app", as_reports), "CREATE ROLE nobody;");
+}
