@@ -403,6 +403,15 @@ fi
 %changelog
 * Sun Jan 03 2027 The Aurora developers <aurora@aurora.invalid> - 0.8.0-1
 - Feature level 8
+- A restore names the migrations that must run again, leaves room on the disk,
+  and cleans up if it fails. ACLs, other owners and sparse files are restored.
+- aurora data restore --from undoes a restore, or takes another job's backups.
+- The PostgreSQL recipe covers all databases and users; see upgrade.md. A
+  migration's SQLite database can have a dump.
+- Backups are retried and caught up. Inconsistent copies displace no good one,
+  and an append-only repository fails no backup.
+- A restore never chooses between two clusters' backups. aurora backup restore
+  lists what the jobs need, and gives up the lost hosts.
 - Files(gitignore=True) leaves out what Git ignores. Data can be a file or a directory in the project's tree
 - A database outside a data directory is a problem. Plans name other files that a deploy would lose, unless the job
   declares them disposable
