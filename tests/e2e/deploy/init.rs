@@ -495,8 +495,36 @@ fn init_guesses_no_data_that_would_do_harm() {
 }
 
 #[test]
+fn init_prepares_the_assets_of_production() {
+    let settings = "STATIC_ROOT = 'static'\nCOMPRESS_OFFLINE = True\n";
+    let rails = "config.public_file_server.enabled = ENV['RAILS_SERVE_STATIC_FILES'].present?";
+    check(
+        "init-assets",
+        &[
+            (
+                &[
+                    ("manage.py", ""),
+                    ("requirements.txt", "django"),
+                    ("shop/wsgi.py", ""),
+                    ("shop/settings.py", settings),
+                ],
+                &["python manage.py compress --force"],
+            ),
+            (
+                &[
+                    ("Gemfile", ""),
+                    ("bin/rails", ""),
+                    ("config/environments/production.rb", rails),
+                ],
+                &["'RAILS_SERVE_STATIC_FILES': '1'", "!RAILS_LOG_TO_STDOUT"],
+            ),
+        ],
+    );
+}
+
+#[test]
 fn init_gives_secrets_the_name_of_the_application() {
-    let development = (".env", "TOKEN=a\nAPP_DEBUG=true\nMODE=development\n");
+    let development = (".env", "TOKEN=dev\nAPP_DEBUG=true\nMODE=development\n");
     check(
         "init-secrets",
         &[

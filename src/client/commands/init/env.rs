@@ -84,5 +84,8 @@ pub(super) fn add(project: &mut Project, tree: &Tree) {
 
 fn is_for_development(name: &str, value: &str) -> bool {
     let modes = ["debug", "dev", "development", "local"];
-    name.split('_').any(|it| it == "DEBUG") || modes.contains(&value.to_lowercase().as_str())
+    let has = |words: &[&str]| name.split('_').any(|it| words.contains(&it));
+    // Without a key that has a placeholder, the application may fall back to one from its repository.
+    let is_credential = has(&["KEY", "PASS", "PASSWORD", "SECRET", "TOKEN"]);
+    has(&["DEBUG"]) || modes.contains(&value.to_lowercase().as_str()) && !is_credential
 }

@@ -186,6 +186,10 @@ fn add_django(project: &mut Project, site: Option<&str>) {
     }
     if settings.contains("STATIC_ROOT") {
         project.step(Stage::Script, "python manage.py collectstatic --noinput");
+        // Without its output, django-compressor fails every page as soon as DEBUG is off.
+        if regex(r"(?m)^COMPRESS_OFFLINE *= *[^F ]").is_match(&settings) {
+            project.step(Stage::Script, "python manage.py compress --force");
+        }
         if !settings.to_lowercase().contains("whitenoise") {
             project.note(
                 "Without DEBUG, Django serves neither static files nor uploads: add WhiteNoise, and a view for uploads.",

@@ -43,6 +43,12 @@ pub(super) fn add(project: &mut Project) {
 
 fn add_rails(project: &mut Project) {
     project.set("RAILS_ENV", "production");
+    // Before Rails 7.1, the generated settings leave assets to another server, and log to a file.
+    for name in ["RAILS_LOG_TO_STDOUT", "RAILS_SERVE_STATIC_FILES"] {
+        if mentions("config/environments/production.rb", name) {
+            project.set(name, "1");
+        }
+    }
     // Git ignores the key of the credentials, so it is not uploaded.
     let has_key = is_file("config/master.key") || is_file("config/credentials/production.key");
     let secret = if has_key {
