@@ -172,6 +172,11 @@ const RULES: &[Rule] = &[
                  localhost:PORT.",
     },
     Rule {
+        applies: |it| it.mentions(&["no such table", "undefinedtable"]),
+        remedy: "The database has no schema yet. Run the command that creates it in a Job that precedes the service \
+                 and shares its data, or once with 'aurora run JOB -- COMMAND'.",
+    },
+    Rule {
         applies: |it| it.mentions(&["sudo: "]),
         remedy: "Remove sudo from the command, and install packages on the host.",
     },
@@ -414,6 +419,12 @@ mod tests {
                 None,
                 "permission denied",
                 "check=",
+            ),
+            (
+                "Port 'http' is not ready: 500",
+                None,
+                "no such table: a",
+                "no schema",
             ),
             ("", Some(126), "permission denied", "chmod +x"),
             ("", Some(127), "sh: 1: serve: not found", "./serve"),
