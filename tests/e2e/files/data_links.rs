@@ -57,6 +57,7 @@ fn shell(world: &World, script: &str) -> String {
     let mut command = Command::new("sh");
     command.args(["-ec", &script]).current_dir(&world.dir);
     let output = command
+        .env("HOME", &world.dir)
         .env("AURORA_CONFIG_ROOT", &world.dir)
         .output()
         .unwrap();
