@@ -181,7 +181,9 @@ impl BackupFault {
                 "A stale lock expires after 30 minutes. If nothing else uses the repository, run \
                  'restic unlock --remove-all'."
             }
-            Self::Damaged => "Run 'restic check', and back up to another one meanwhile.",
+            Self::Damaged => {
+                "Run 'restic check --read-data', follow its advice, and back up to another repository meanwhile."
+            }
             Self::Unreadable => "The output names them; correct their owners.",
             Self::Shared => "Any password opens all of it, so give each its own.",
             Self::NotVisible => {

@@ -74,7 +74,25 @@ const ABSENCE: [&str; 8] = [
     "statuscode=404",
 ];
 
+/// What restic says about data that is present, but cannot be used.
+const CORRUPTION: [&str; 4] = [
+    "ciphertext verification failed",
+    "invalid data returned",
+    "not found in index",
+    "not found in repository",
+];
+
 impl Error {
+    /// Refines the failure to read a snapshot that the repository lists.
+    pub(crate) fn or_damage(mut self) -> Self {
+        let is_corrupt = self.fault == BackupFault::Other
+            && CORRUPTION.iter().any(|it| self.detail.contains(it));
+        if is_corrupt || self.reports_absence() {
+            self.fault = BackupFault::Damaged;
+        }
+        self
+    }
+
     /// Whether an error of no other known kind says that a file is absent.
     pub(crate) fn reports_absence(&self) -> bool {
         let text = self.detail.to_lowercase();

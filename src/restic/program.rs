@@ -153,7 +153,7 @@ impl Restic {
     }
 
     /// Runs a command once, and copies its output to `output`.
-    pub fn read(&self, arguments: &[&str], output: &mut dyn Write) -> Result<(), Error> {
+    fn read(&self, arguments: &[&str], output: &mut dyn Write) -> Result<(), Error> {
         let mut running = self.start(arguments, Stdio::null(), Stdio::piped())?;
         let copied = io::copy(
             &mut running.child.stdout.take().expect("stdout is a pipe"),
@@ -311,12 +311,18 @@ impl Restic {
         let total = format!("Fatal: There were {} errors", stderr.attribute_errors);
         let has_only_those = lines.pop_if(|it| it.trim() == total).is_some();
         if !status.success() && !has_only_those {
-            return Err(Error::from_output(lines.join("\n"), BackupFault::Other));
+            return Err(Error::from_output(lines.join("\n"), BackupFault::Other).or_damage());
         }
         Ok(Restored {
             is_sparse,
             lost_attributes: has_only_those.then(|| lines.join("\n")),
         })
+    }
+
+    /// Copies one file of a snapshot to `output`. Takes no lock either.
+    pub fn dump(&self, id: &str, path: &str, output: &mut dyn Write) -> Result<(), Error> {
+        self.read(&["dump", "--no-lock", id, path], output)
+            .map_err(Error::or_damage)
     }
 
     pub(crate) fn forget(&self, ids: &[&str]) -> Result<(), Error> {

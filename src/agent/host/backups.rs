@@ -4,7 +4,7 @@ use super::config::HostConfig;
 use super::data_store::{self, id_ranges};
 use super::directory::TaskDirectory;
 use aurora_base::tagged::Decoder;
-use aurora_executor::backup::{EXCHANGE, ORDER, RESULT};
+use aurora_executor::backup::{EXCHANGE, ORDER, RESTORED, RESULT};
 use aurora_executor::root::BackupAccess;
 use aurora_model::{Backup, BackupRecord, TaskState, Volume, VolumeMode};
 use aurora_protocol::order::{Identity, Order};
@@ -68,19 +68,21 @@ pub(super) fn access(data_dir: &Path, order: &Order) -> Option<BackupAccess> {
     })
 }
 
+fn read_result(task: &TaskDirectory) -> Option<Vec<u8>> {
+    let (file, mut bytes) = (File::open(exchange(task).join(RESULT)).ok()?, Vec::new());
+    file.take(RESULT_BYTES_MAX).read_to_end(&mut bytes).ok()?;
+    Some(bytes)
+}
+
 /// Returns the result of a terminated task, if it was a backup.
 pub(super) fn results(task: &TaskDirectory) -> BTreeMap<u64, BackupRecord> {
     let read = || {
-        let mut bytes = Vec::new();
-        File::open(exchange(task).join(RESULT))
-            .ok()?
-            .take(RESULT_BYTES_MAX)
-            .read_to_end(&mut bytes)
-            .ok()?;
-        let order = task.read_order().ok()??;
-        let claim = order.data_claims.values().next();
-        let claim = claim.filter(|_| order.runtime.makes_backup())?;
-        Some((claim.id, Decoder::message(&bytes).finish().ok()?))
+        let bytes = read_result(task).filter(|it| it != RESTORED)?;
+        let record = Decoder::message(&bytes).finish().ok()?;
+        Some((
+            task.read_order().ok()??.data_claims.values().next()?.id,
+            record,
+        ))
     };
     read().into_iter().collect()
 }
@@ -94,10 +96,7 @@ pub(super) fn failed_restore(task: &TaskDirectory, state: TaskState) -> Option<O
         .incoming()
         .filter(|it| it.source().is_none())?;
     let has_failed = match order.runtime.backup {
-        Some(_) => !exchange(task)
-            .join(RESULT)
-            .metadata()
-            .is_ok_and(|it| it.len() > 0),
+        Some(_) => read_result(task).is_none_or(|it| it != RESTORED),
         None => state == TaskState::Failed,
     };
     has_failed.then_some(order)

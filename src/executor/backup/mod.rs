@@ -12,8 +12,9 @@ mod save;
 pub use command::words;
 pub use restore::has_room;
 
+use aurora_base::clock::Timestamp;
 use aurora_base::sha256::Sha256;
-use aurora_model::{Backup, BackupFault, DataClaim};
+use aurora_model::{Backup, BackupFault, BackupRecord, DataClaim};
 use aurora_protocol::order::Order;
 use aurora_restic::{Error, Repository, Restic};
 use std::io::{self, Write};
@@ -24,8 +25,10 @@ use std::{env, fs};
 /// The directory that the task shares with its agent, and the files in it.
 pub const EXCHANGE: &str = "/.aurora/agent";
 pub const ORDER: &str = "order";
-/// The record of a backup. In a task of a restore, it stays empty unless the command has succeeded.
+/// The record of a backup, or of a restore that has found damage.
 pub const RESULT: &str = "result";
+/// The content of [`RESULT`] after a command of a restore has succeeded.
+pub const RESTORED: &[u8] = b"done";
 /// A connection starts the dump or restore command. The agent sends its three streams, and then its exit status.
 pub const SOCKET: &str = "command";
 
@@ -114,6 +117,7 @@ pub(super) fn main(arguments: &[String]) -> ExitCode {
         say("This is not the task of a backup. Deploy its job file with a current client.");
         return ExitCode::FAILURE;
     };
+    let earlier = subject.claim.backup;
     let outcome = match Vec::from_iter(arguments.iter().map(String::as_str))[..] {
         [] => save::run(&subject),
         ["list"] => subject.list(),
@@ -132,10 +136,20 @@ pub(super) fn main(arguments: &[String]) -> ExitCode {
             "expected list [KEY], sizes ID..., files ID, dump ID or discard",
         )),
     };
-    let outcome = outcome.and_then(|()| match arguments {
-        [] => Ok(()),
-        _ => Ok(fs::write(Path::new(EXCHANGE).join(RESULT), "done")?),
-    });
+    let outcome = match outcome {
+        _ if arguments.is_empty() => outcome,
+        Ok(()) => fs::write(Path::new(EXCHANGE).join(RESULT), RESTORED).map_err(Error::from),
+        // Later backups reuse the damaged data. Until a check passes, they must not count as good.
+        Err(error) if error.fault == BackupFault::Damaged => {
+            let record = BackupRecord {
+                fault: Some(error.fault),
+                checked_at: Some(Timestamp(0)),
+                ..earlier
+            };
+            save::report(&record).and(Err(error))
+        }
+        Err(error) => Err(error),
+    };
     let Err(Error { fault, detail }) = outcome else {
         return ExitCode::SUCCESS;
     };

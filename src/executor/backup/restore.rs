@@ -63,6 +63,6 @@ impl Subject {
     pub(super) fn restore_dump(&self, id: &str) -> Result<(), Error> {
         guard_disk(self.path.clone().into())?;
         let restic = self.restic()?;
-        command::feed(|input| restic.read(&["dump", "--no-lock", id, DUMP], input))
+        command::feed(|input| restic.dump(id, DUMP, input))
     }
 }

@@ -26,7 +26,7 @@ pub(super) fn run(subject: &Subject) -> Result<(), Error> {
     outcome.and(reported)
 }
 
-fn report(record: &BackupRecord) -> Result<(), Error> {
+pub(super) fn report(record: &BackupRecord) -> Result<(), Error> {
     Ok(fs::write(
         Path::new(EXCHANGE).join(RESULT),
         Encoder::message(Vec::new()).finish(record),

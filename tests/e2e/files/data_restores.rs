@@ -201,6 +201,30 @@ fn backup_of_another_cluster_is_restored_only_on_request() {
     );
 }
 
+#[test]
+fn damage_that_a_restore_finds_is_a_problem_until_a_check_passes() {
+    let plain = is_possible().then(|| with_repository(started("restore-damage")));
+    for world in plain
+        .into_iter()
+        .chain(with_current_restic("restore-damage-current"))
+    {
+        deploy(&world, PLAIN, "");
+        inside(&world, 0, "head -c 1M /dev/urandom > row");
+        back_up(&world);
+        let mut find = Command::new("find");
+        find.arg(world.path("store/repository/data"));
+        assert!(
+            find.args(["-type", "f", "-size", "+500k", "-delete"])
+                .status()
+                .unwrap()
+                .success()
+        );
+        assert_has(&run(&world, "data restore app --yes", 4), &["is damaged"]);
+        await_doctor(&world, "is damaged");
+        assert_has(&back_up(&world), &["is damaged"]);
+    }
+}
+
 /// The value of `setfacl -m u:33:r`.
 const SET_ACL: &str = "import os, struct, sys
 entry = lambda tag, mode, who=0xffffffff: struct.pack('<HHI', tag, mode, who)

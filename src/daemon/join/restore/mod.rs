@@ -149,10 +149,7 @@ fn download(
         snapshot.id, snapshot.hostname
     ));
     let mut whole = tempfile::tempfile_in(scratch)?;
-    restic.read(
-        &["dump", "--no-lock", &snapshot.id, &format!("/{FILE}")],
-        &mut whole,
-    )?;
+    restic.dump(&snapshot.id, &format!("/{FILE}"), &mut whole)?;
     whole.rewind()?;
     let (mut reader, mut line) = (BufReader::new(whole), String::new());
     reader.read_line(&mut line)?;
