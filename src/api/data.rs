@@ -1,6 +1,6 @@
 //! Methods that list and remove data directories.
 
-use super::health::data_backups::{BackupJobs, needs_backup, record_of};
+use super::health::data_backups::{BackupJobs, is_changed_since, needs_backup, record_of};
 use super::respond::{self, Handled, ReadResult, Rejection};
 use super::{Api, Origin};
 use aurora_engine::command::{Command, DataCommand};
@@ -106,6 +106,9 @@ impl Api {
                     backup_fault: record.fault.map(|it| it.cause().to_owned()),
                     identity: pin.claims.get(name).map(|it| format!("{:016x}", it.id)),
                     has_lineage: Some(tables.level() >= Backup::LINEAGE_LEVEL),
+                    is_backup_changed: backups
+                        .get(pin, name)
+                        .map(|it| is_changed_since(&tables, it, &record)),
                     has_current_copy: Some(copies.has_current()),
                     fault: copies.fault.clone(),
                     copy: copies.pinned.map(|it| to_wire((&pin.host, it), false)),

@@ -38,6 +38,12 @@ pub fn record_of(pin: &DataPin, name: &str) -> BackupRecord {
     pin.claims.get(name).map(|it| it.backup).unwrap_or_default()
 }
 
+/// Whether a backup job was changed after its last good backup, which may thus be in another repository.
+pub(crate) fn is_changed_since(tables: &Tables, job: &JobKey, record: &BackupRecord) -> bool {
+    let deployed = tables.stored_record(job).map(|it| it.current().created);
+    record.saved_at.is_some() && record.saved_at < deployed
+}
+
 /// A repository that denies deletions may be append-only on purpose, which gets a note instead.
 pub(super) fn maintenance_problem(record: &BackupRecord) -> Option<BackupFault> {
     record
@@ -153,6 +159,10 @@ pub(crate) fn notes(tables: &Tables) -> Vec<Finding> {
                 Some(key) if tables.cron_job(key).is_none() => {
                     what = "is not being backed up";
                     (key, stopped_remedy(key))
+                }
+                Some(key) if is_changed_since(tables, key, &record_of(pin, name)) => {
+                    what = "has no backup with its present repository and settings";
+                    (key, format!("Make one now with 'aurora cron start {key}'."))
                 }
                 Some(key) if denies_deletions(&record_of(pin, name)) => {
                     what = "keeps all its backups, because the repository denies their deletion";

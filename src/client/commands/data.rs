@@ -52,6 +52,8 @@ fn backup_cell(directory: &DataStatus) -> String {
     let has_problem = directory.backup_job.is_some() && directory.backup_fault.is_some();
     if has_problem {
         format!("{last}, see doctor")
+    } else if directory.is_backup_changed == Some(true) {
+        format!("{last}, with earlier settings")
     } else {
         last
     }

@@ -50,7 +50,8 @@ pub(crate) fn plan(session: &mut Session<'_, '_>, application: &Application, ste
 }
 
 fn secret_names(step: &Step) -> BTreeSet<String> {
-    let Some(runtime) = job_runtime(&step.job.config) else {
+    // The applications of a role are meant to share a repository.
+    let Some(runtime) = job_runtime(&step.job.config).filter(|it| it.backup.is_none()) else {
         return BTreeSet::new();
     };
     let named = runtime.named_secrets.iter().flat_map(|it| &it.secrets);

@@ -37,6 +37,8 @@ thrift_struct! {
         17 identity "identity": opt String,
         // Whether the feature level lets a restore mark batch jobs as due, and be undone.
         18 has_lineage "hasLineage": opt bool,
+        // Whether the backup job was changed after the last good backup.
+        19 is_backup_changed "isBackupChanged": opt bool,
     }
 
     /// A copy of a data directory on a connected host.

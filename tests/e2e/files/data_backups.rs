@@ -280,6 +280,7 @@ while True: pages[:] = os.urandom(8); time.sleep(0.05)" """"#;
     );
     assert!(!back_up(&world).contains("Checked"));
     await_doctor(&world, "no problems");
+    assert!(!run(&world, "data list", 0).contains("earlier settings"));
     let left = Vec::from_iter(snapshots(&world).iter().map(|it| it["tags"][1].clone()));
     assert_eq!(left, ["identity=other", &own, &own]);
 }
@@ -367,6 +368,8 @@ fn check_dumps(world: World) {
     super::data_restores::await_cleanup(&world);
     let reaches_only_itself = format!("curl -fs localhost:$PORT; ! curl -sm 1 localhost:{port}");
     deploy(&world, &job, &commands(&reaches_only_itself));
+    assert_has(&run(&world, "data list", 0), &["with earlier settings"]);
+    await_doctor(&world, "no backup with its present repository");
     assert_eq!(inside(&world, 0, "cat row"), "current");
     run(&world, "data restore app --yes", 0);
     assert_eq!(inside(&world, 0, "cat row"), "saved");
