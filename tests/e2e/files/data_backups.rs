@@ -226,7 +226,7 @@ fn rejected_backup_is_not_restored_again() {
     await_run(&world);
     let output = run(&world, "data restore app --yes", 0);
     assert_eq!(inside(&world, 0, "cat row"), "good");
-    assert_has(&output, &["started empty instead"]);
+    assert!(!output.contains("started empty"), "{output}");
 }
 
 /// Starts each pass only after the file has changed, however long its writer stalls.

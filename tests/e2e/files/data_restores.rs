@@ -5,7 +5,7 @@ use super::data_backups::{
     with_current_restic, with_repository,
 };
 use crate::deploy::plans::{assert_has, await_agent, run, started};
-use crate::images::image_jobs::set_secret;
+use crate::images::image_jobs::{set_secret, set_secret_in};
 use aurora_harness::world::{World, free_port, text, wait};
 use aurora_testkit::require_program;
 use serde_json::Value;
@@ -168,6 +168,48 @@ fn restore_is_undone_and_a_spare_job_proves_a_backup() {
     wait("the other one in its place", || {
         names().len() == 3 && !names().contains(&kept)
     });
+}
+
+#[test]
+fn staging_gets_the_data_of_production_and_the_command_for_its_migration() {
+    if !is_possible() || require_program("sqlite3").is_none() {
+        return;
+    }
+    let world = with_repository(started("restore-staging"));
+    let settings = format!(
+        "RESTIC_REPOSITORY={:?}\nRESTIC_PASSWORD=open-sesame",
+        world.path("store/repository")
+    );
+    set_secret_in(&world, "nobody/test/backups", &settings);
+    let staging =
+        "base, service = base(environment='test'), service(environment='test')".to_owned() + SQLITE;
+    let staging = staging.replace(
+        "TABLE_NAME (id)",
+        "users (id); CREATE TABLE IF NOT EXISTS orders (id)",
+    );
+    deploy_source(&world, &SQLITE.replace("TABLE_NAME", "users"));
+    deploy_source(&world, &staging);
+    run(&world, "cron start nobody/devel/app-backup-d", 0);
+    wait("the backup", || {
+        run(&world, "data list", 0).contains(" ago")
+    });
+    let output = run(
+        &world,
+        "data restore nobody/test/app --from=devel/app --yes",
+        0,
+    );
+    assert_has(&output, &["aurora deploy --rerun app", " B, "]);
+    run(
+        &world,
+        &format!("deploy {} --rerun app", world.path("shop.aurora").display()),
+        0,
+    );
+    let tables = run(
+        &world,
+        "run nobody/test/web -- sqlite3 {{data[d]}}/db .tables",
+        0,
+    );
+    assert_has(&tables, &["orders", "users"]);
 }
 
 #[test]

@@ -69,8 +69,12 @@ pub(crate) fn write_jobs(world: &World, source: &str) -> String {
 }
 
 pub(crate) fn set_secret(world: &World, name: &str, value: &str) {
+    set_secret_in(world, &key(name), value);
+}
+
+pub(crate) fn set_secret_in(world: &World, key: &str, value: &str) {
     let mut command = Command::new(client_program());
-    command.args(["secret", "set", &key(name)]);
+    command.args(["secret", "set", key]);
     command
         .env("AURORA_CONFIG_ROOT", &world.dir)
         .env("HOME", &world.dir);

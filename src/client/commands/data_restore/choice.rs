@@ -60,8 +60,8 @@ pub(super) fn select<'c>(
     );
     lines.sort();
     Err(CommandError::failure(format!(
-        "None of the backups of '{name}' is known to be of this directory, and they are of {} different ones: earlier \
-         ones, or those of another cluster. Pass the time of one to --at. --list shows all, and these are the last of each:{}",
+        "None of the backups of '{name}' is known to be of this directory, and they are of {} different ones. Pass the \
+         time of one to --at. --list shows all, and these are the last of each:{}",
         lines.len(),
         lines.concat()
     )))
@@ -79,7 +79,14 @@ pub(super) fn describe(session: &Session<'_, '_>, copy: &SavedCopy) -> String {
         .size
         .map(|it| format!(", {}", format::bytes(it)))
         .unwrap_or_default();
-    format!("{at}{size}, {age} old (snapshot {:.8}{caveat})", copy.id)
+    let origin = match copy.series.as_ref().filter(|_| !copy.is_of_pinned) {
+        Some(series) => format!("; of another directory or cluster, {series:.6}"),
+        None => String::new(),
+    };
+    format!(
+        "{at}{size}, {age} old (snapshot {:.8}{caveat}{origin})",
+        copy.id
+    )
 }
 
 /// The chosen backup may be of a directory that started empty after a loss.
@@ -90,20 +97,19 @@ pub(super) fn mention_alternatives(
     chosen: &SavedCopy,
 ) {
     let copies = &copies[..copies.partition_point(|it| is_made_by(it, at))];
-    if !chosen.is_of_pinned {
-        session.ctx.print(
-            "  It is not of the present directory, but of an earlier one or of another cluster.",
-        );
-    }
+    let is_restored = copies
+        .iter()
+        .any(|it| it.is_of_pinned && it.series != chosen.series);
     if copies.last() != Some(chosen) {
         session.ctx.warn(
             "A later copy may be inconsistent, or is of another directory. See --list and --at.",
         );
-    } else if let Some(earlier) = copies.iter().rfind(|it| it.series != chosen.series) {
+    } else if !is_restored
+        && let Some(earlier) = copies.iter().rfind(|it| it.series != chosen.series)
+    {
         let earlier = describe(session, earlier);
         session.ctx.print(&format!(
-            "  The directory was replaced after the backup of {earlier}. That is expected after a restore; if it \
-             started empty instead, choose that backup with --at."
+            "  There is also a backup of {earlier}. If this directory started empty after a loss, see --list and --at."
         ));
     }
 }

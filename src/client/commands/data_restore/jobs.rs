@@ -25,6 +25,7 @@ pub(super) struct Job {
     pub(super) runtime: RuntimeConfig,
     pub(super) instance_count: i32,
     pub(super) is_service: bool,
+    is_cron: bool,
     /// Set if it is the deployed version.
     pub(super) state: Option<JobState>,
     /// Set if it is from a file.
@@ -39,9 +40,14 @@ impl Job {
             runtime: runtime_config(task.and_then(|it| it.runtime.as_ref())).unwrap_or_default(),
             instance_count: config.instance_count,
             is_service: task.is_some_and(|it| it.is_service),
+            is_cron: config.cron_schedule.is_some(),
             state,
             loaded: None,
         }
+    }
+
+    fn is_beside(&self, other: &ClusterJob) -> bool {
+        self.key.job.sibling(other.job.name()).as_ref() == Some(&other.job)
     }
 
     pub(super) fn uses_data_of(&self, owner: &ClusterJob) -> bool {
@@ -231,10 +237,7 @@ pub(super) fn due(session: &mut Session<'_, '_>, owners: &[&Job]) -> Outcome<Vec
     {
         let key: ClusterJob =
             format!("{cluster}/{}", note.subject.as_deref().unwrap_or_default()).parse()?;
-        if owners
-            .iter()
-            .any(|it| it.key.job.sibling(key.job.name()).as_ref() == Some(&key.job))
-        {
+        if owners.iter().any(|it| it.is_beside(&key)) {
             due.push(key.to_string());
         }
     }
@@ -258,4 +261,27 @@ pub(super) fn report_due(session: &mut Session<'_, '_>, due: Vec<String>) {
             .print_lines(due.iter().map(|it| format!("  {sudo}aurora start {it}")));
     }
     session.ctx.report("due", due);
+}
+
+/// Names the other batch jobs beside `owners`. Their times say nothing about the data of another environment, and are
+/// not recorded below feature level 8.
+pub(super) fn report_unknown(
+    session: &mut Session<'_, '_>,
+    deployed: &[Job],
+    owners: &[&Job],
+    due: &[String],
+) {
+    let mut commands = Vec::new();
+    for Job { key, .. } in deployed.iter().filter(|it| !it.is_service && !it.is_cron) {
+        if owners.iter().any(|it| it.is_beside(key)) && !due.contains(&key.to_string()) {
+            commands.push(format!("  aurora deploy --rerun {}", key.job.name()));
+        }
+    }
+    if !commands.is_empty() {
+        session.ctx.print(
+            "It is not known whether the restored data has the effect of these batch jobs. If its schema is older than \
+             the code, run the migration among them, with the job file:",
+        );
+        session.ctx.print_lines(commands);
+    }
 }

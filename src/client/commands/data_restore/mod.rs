@@ -73,7 +73,13 @@ fn plan<'a>(
                 "The backup of '{name}' is a dump, so its Backup needs `restore`."
             )));
         }
-        shown.push(show(session, &restore, name, chosen));
+        let mut copy = [chosen.clone()];
+        // The size of a dump is quick to read, and reveals one that holds only an error message.
+        if chosen.is_dump {
+            restore.measure(session, job, &mut copy);
+        }
+        let [copy] = copy;
+        shown.push(show(session, &restore, name, &copy));
         mention_alternatives(session, &copies, at, chosen);
         let later = scope
             .hosts_with_later(wanted, name, chosen.time_ms)
@@ -83,15 +89,9 @@ fn plan<'a>(
                 "  The copy on {later} has later changes. It is kept; see 'aurora data list'."
             ));
         }
-        if args.from.is_some() {
-            session.ctx.print(
-                "  If that job's schema is older than this one's, deploy with --rerun afterwards.",
-            );
-        }
         if args.from.is_some() || copies.last() != Some(chosen) {
             restore.outdated.push(job);
         }
-        let copy = chosen.clone();
         parts.push(Part { name, job, copy });
     }
     Ok((restore, parts))
@@ -247,6 +247,8 @@ fn apply(
     notice: &InterruptNotice,
 ) -> Vec<String> {
     let mut active = active_users(scope, &planned);
+    let is_history_unknown =
+        scope.lacks_lineage() || planned.iter().any(|it| it.0.is_from_other_environment);
     if !active.is_empty() {
         notice.set(&format!(
             "Interrupted. Nothing was deleted. To start the jobs, run: {}",
@@ -301,12 +303,9 @@ fn apply(
             is_active(job) && (is_active(owner) || !owner.is_service),
         );
     }
-    jobs::report_due(session, due);
-    if scope.lacks_lineage() && !restored.is_empty() {
-        session.ctx.warn(
-            "Below feature level 8, the cluster does not know whether a migration has run since this backup. If one \
-             has, deploy with --rerun.",
-        );
+    if is_history_unknown && !restored.is_empty() {
+        jobs::report_unknown(session, &scope.deployed, &restored, &due);
     }
+    jobs::report_due(session, due);
     failures
 }

@@ -132,6 +132,7 @@ pub(super) fn copies(
         return restore.list(session, job, None);
     };
     let (source, instance) = parse_job(from, &restore.owner.key.job, restore.request.instance)?;
+    restore.is_from_other_environment = source.environment() != restore.owner.key.job.environment();
     let key = format!("{source}/{instance}/{name}");
     let mut copies = restore.list(session, job, Some(&key))?;
     if copies.is_empty() {

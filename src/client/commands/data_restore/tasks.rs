@@ -30,6 +30,7 @@ pub(super) struct Restore<'a> {
     pub(super) is_only_if_lost: bool,
     /// The backup jobs whose latest copy is not the one that is restored.
     pub(super) outdated: Vec<&'a Job>,
+    pub(super) is_from_other_environment: bool,
 }
 
 impl<'a> Restore<'a> {
@@ -50,6 +51,7 @@ impl<'a> Restore<'a> {
             },
             is_only_if_lost: args.all,
             outdated: Vec::new(),
+            is_from_other_environment: false,
         }
     }
 }
