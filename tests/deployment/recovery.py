@@ -218,6 +218,9 @@ def migration_is_deployed_after_the_backup(cluster):
     tutorial.edit(cluster, "sed -i \"s/(item) VALUES (%s)/(item, note) VALUES (%s, '')/\" app/app.py")
     tutorial.edit(cluster, tutorial.SHORTEN_WATCH)
     tutorial.shop(cluster, "aurora deploy shop.aurora")
+    control = "Package: shop-fonts\nVersion: 1\nArchitecture: all\nMaintainer: none\nDescription: none\n"
+    for host in cluster.hosts:
+        host.run(f"mkdir -p p/DEBIAN; printf '{control}' > p/DEBIAN/control; dpkg-deb -b p p.deb; dpkg -i p.deb")
     cluster.follower().run("aurora backup now")
 
 
@@ -248,7 +251,8 @@ def every_host_is_lost_and_a_new_one_takes_over(cluster):
         host.run("; ".join(commands))
         return len(commands)
 
-    assert follow(host.attempt(with_password(restore) + " < /dev/null").stdout, "useradd") == 2
+    needs = host.attempt(with_password(restore) + " < /dev/null").stdout
+    assert "\n  shop-fonts" in needs and follow(needs, "useradd") == 2, needs
     result = host.attempt(with_password(restore) + " --yes")
     # One host has room for one of three instances.
     assert result.stderr.count("Cannot restore") == 2 and "one instance per host" in result.stderr, result

@@ -2,52 +2,55 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::process::Command;
 
-const STATUS: &str = "/var/lib/dpkg/status";
+const FORMAT: &str = "--showformat=${db:Status-Status} ${Package} ${Priority} ${Section}\n";
+/// `apt-mark` has the same facts, but first builds apt's cache, which takes seconds without root.
 const EXTENDED_STATES: &str = "/var/lib/apt/extended_states";
-/// These come with a machine, or with its release.
-const OF_SYSTEM: [&str; 5] = [
-    "Priority: required",
-    "Priority: important",
-    "Priority: standard",
-    "Section: kernel",
-    "Section: libs",
-];
+/// The priorities and sections of what comes with a machine, or with its release.
+const OF_SYSTEM: [&str; 5] = ["required", "important", "standard", "kernel", "libs"];
 
-/// Returns the names in those paragraphs of a control file that have one of `lines`.
-fn having(text: &str, lines: &[&str]) -> BTreeSet<String> {
-    let paragraphs = text
-        .split("\n\n")
-        .filter(|it| it.lines().any(|line| lines.contains(&line)));
-    let names =
-        paragraphs.filter_map(|it| it.lines().find_map(|line| line.strip_prefix("Package: ")));
-    names.map(str::to_owned).collect()
+/// The output is empty on a host without dpkg.
+fn query() -> String {
+    let output = Command::new("dpkg-query").args(["--show", FORMAT]).output();
+    String::from_utf8_lossy(&output.map(|it| it.stdout).unwrap_or_default()).into_owned()
 }
 
-fn read(path: &str) -> String {
-    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
+/// Returns the installed packages, except those with a priority or a section in `omitted`.
+fn installed_in(listing: &str, omitted: &[&str]) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for line in listing.lines() {
+        if let ["installed", name, ref kinds @ ..] = Vec::from_iter(line.split(' '))[..]
+            && !kinds.iter().any(|it| omitted.contains(it))
+        {
+            names.insert(name.to_owned());
+        }
+    }
+    names
 }
 
-fn installed_in(status: &str) -> BTreeSet<String> {
-    having(
-        status,
-        &["Status: install ok installed", "Status: hold ok installed"],
-    )
+fn chosen_in(listing: &str, extended_states: &str) -> BTreeSet<String> {
+    let mut names = installed_in(listing, &OF_SYSTEM);
+    for paragraph in extended_states.split("\n\n") {
+        let field = |name| paragraph.lines().find_map(|it| it.strip_prefix(name));
+        if let (Some(name), Some("1")) = (field("Package: "), field("Auto-Installed: ")) {
+            names.remove(name);
+        }
+    }
+    names
 }
 
-fn chosen_in(status: &str, extended_states: &str) -> BTreeSet<String> {
-    let others = &having(status, &OF_SYSTEM) | &having(extended_states, &["Auto-Installed: 1"]);
-    &installed_in(status) - &others
-}
-
-/// It is empty on a host without dpkg. Blocks.
+/// Blocks.
 pub(crate) fn installed() -> BTreeSet<String> {
-    installed_in(&read(STATUS))
+    installed_in(&query(), &[])
 }
 
 /// Returns those that somebody has asked for. Blocks.
 pub(super) fn chosen() -> BTreeSet<String> {
-    chosen_in(&read(STATUS), &read(EXTENDED_STATES))
+    chosen_in(
+        &query(),
+        &fs::read_to_string(EXTENDED_STATES).unwrap_or_default(),
+    )
 }
 
 #[cfg(test)]
@@ -56,14 +59,12 @@ mod tests {
 
     #[test]
     fn dependencies_and_the_base_system_are_not_chosen() {
-        let status = "Package: bash\nStatus: install ok installed\nPriority: required\n\n\
-                      Package: gunicorn\nStatus: install ok installed\nPriority: optional\n\n\
-                      Package: nginx\nStatus: deinstall ok config-files\n\n\
-                      Package: python3\nStatus: install ok installed\n\n\
-                      Package: sqlite3\nStatus: hold ok installed\n";
+        let listing = "installed bash required shells\ninstalled gunicorn optional httpd\n\
+                       config-files nginx optional httpd\ninstalled python3 optional python\n\
+                       installed sqlite3  \n";
         let states = "Package: python3\nAuto-Installed: 1\n\nPackage: sqlite3\nAuto-Installed: 0\n";
         assert_eq!(
-            Vec::from_iter(chosen_in(status, states)),
+            Vec::from_iter(chosen_in(listing, states)),
             ["gunicorn", "sqlite3"]
         );
     }
