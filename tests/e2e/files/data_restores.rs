@@ -46,7 +46,11 @@ fn deploy_source(world: &World, source: &str) -> String {
     run(world, &format!("deploy {}", file.display()), 0)
 }
 
+/// A restore does not wait for a service whose migration is due, or that it has failed to restore.
 fn shell(world: &World, job: &str, script: &str) -> String {
+    wait("the job", || {
+        world.client(&["exec", job, "--", "true"]).status.success()
+    });
     let output = world.client(&["exec", job, "--", "sh", "-ec", script]);
     assert!(output.status.success(), "{}", text(&output));
     text(&output).trim().to_owned()
@@ -92,6 +96,8 @@ fn only_batch_jobs_that_ran_after_the_backup_are_due() {
     run(&world, last.split_once("aurora ").unwrap().1, 0);
     assert_eq!(tables(), "orders users 1");
     assert!(!text(&world.client(&["doctor"])).contains("is due"));
+    // The name of a replaced directory has its time in whole seconds.
+    std::thread::sleep(std::time::Duration::from_secs(1));
 
     assert_has(
         &run(&world, "data restore app --yes", 0),
