@@ -100,6 +100,8 @@ def check_configuration_as_the_daemon(host):
         result = host.attempt("sudo aurora host config")
         host.write(file, original)
         assert result.returncode == status and expected in result.stdout and "TOKEN" not in result.stdout, result
+    # The cluster's backup warns about it whenever this host leads.
+    host.run("rm /etc/aurora/private")
 
 
 def enable_tls_and_authentication(cluster):
