@@ -353,8 +353,43 @@ pub(super) fn for_unused_secret(
     })
 }
 
-/// Returns a remedy for a failed build.
-pub(super) fn for_build(job: &JobConfiguration) -> Option<&'static str> {
+/// Phrases in the output of package managers and compilers, in lowercase, and what the host then lacks.
+const BUILD_RULES: &[(&[&str], &str)] = &[
+    (
+        &["a different python", "current python version"],
+        "A dependency may need another version of Python, which the output above names. Install that on the hosts \
+         and use it in the build, or use an image that has it, as in image='python:3.13'.",
+    ),
+    (
+        &[
+            "unsupported engine",
+            "engine \"node\" is incompatible",
+            "requires node.js",
+        ],
+        "A dependency may need another version of Node.js, which the output above names. Install that on the hosts, \
+         or use an image that has it, as in image='node:24'.",
+    ),
+    (
+        &[
+            ".h: no such file",
+            "pg_config executable",
+            "run curl-config",
+            "pkg-config: not found",
+            "gcc' failed: no such",
+        ],
+        "A dependency is compiled during the build. Install a compiler and the development package of the library \
+         above on the hosts, or use an image that has them.",
+    ),
+];
+
+/// Returns a remedy for a failed build, given the tail of its `output`.
+pub(super) fn for_build(job: &JobConfiguration, output: &str) -> Option<&'static str> {
+    let output = output.to_lowercase();
+    for (phrases, remedy) in BUILD_RULES {
+        if phrases.iter().any(|it| output.contains(it)) {
+            return Some(remedy);
+        }
+    }
     let runtime = job_runtime(job)?;
     let commands = runtime.builds().filter_map(|it| it.command.as_deref());
     let words = Vec::from_iter(commands.flat_map(str::split_whitespace));
@@ -386,6 +421,28 @@ mod tests {
         assert!(advise("DB_PASSWORD is not set", &[]).contains("Secret('db-password')"));
         assert_eq!(advise("API_KEY is wrong", &["API_KEY"]), "");
         assert_eq!(advise("an error in OTHER_API_KEY", &[]), "");
+    }
+
+    #[test]
+    fn failed_build_names_what_the_host_lacks() {
+        for (output, remedy) in [
+            (
+                "versions that require a different python version: 6.0",
+                "of Python",
+            ),
+            ("npm error engine Unsupported engine", "of Node.js"),
+            (
+                "fatal error: Python.h: No such file or directory",
+                "development package",
+            ),
+        ] {
+            let advice = for_build(&JobConfiguration::default(), output).unwrap();
+            assert!(advice.contains(remedy), "{advice}");
+        }
+        assert_eq!(
+            for_build(&JobConfiguration::default(), "syntax error"),
+            None
+        );
     }
 
     #[test]

@@ -35,10 +35,10 @@ fn remedy(
     config: &JobConfiguration,
     task: &ScheduledTask,
 ) -> Option<String> {
-    let general = super::advice::for_build(config)?;
+    let output = failure::output(session, key, task, None);
+    let general = super::advice::for_build(config, &output)?;
     let variables = job_runtime(config)?.builds().flat_map(|it| it.env.keys());
     let given = Vec::from_iter(variables.map(String::as_str));
-    let output = failure::output(session, key, task, None);
     Some(failure::prefer_secret(
         session, key, general, &output, &given,
     ))
