@@ -523,6 +523,42 @@ fn init_prepares_the_assets_of_production() {
 }
 
 #[test]
+fn init_names_the_servers_workers_and_variables_that_it_lacks() {
+    let queue = ("requirements.txt", "flask\r\nRQ==1.15  # not pymongo\r\n");
+    let looping = "def handle():\n    while True:\n        time.sleep(2)\n";
+    let package = r#"{"dependencies": {"mongoose": "8", "pg-format": "1"}, "devDependencies": {"redis": "4"}}"#;
+    check(
+        "init-companions",
+        &[
+            (&[queue], &["a client for Redis,", "uses rq, and no job"]),
+            (
+                &[queue, ("Procfile", "web: flask run\nworker: rq worker")],
+                &["a client for Redis,", "!uses rq"],
+            ),
+            (
+                &[("package.json", package), (".env.example", "KEY=")],
+                &["a client for MongoDB,", ".env.example lists"],
+            ),
+            (
+                &[
+                    ("Gemfile", "# gem 'redis'\ngem 'solid_queue'"),
+                    (".env.example", ""),
+                    (".env", ""),
+                ],
+                &["!a client for", "uses solid-queue", "!.env.example lists"],
+            ),
+            (
+                &[
+                    ("shop/management/commands/alerts.py", looping),
+                    ("shop/management/commands/prune.py", "pass"),
+                ],
+                &["no job starts them: alerts."],
+            ),
+        ],
+    );
+}
+
+#[test]
 fn init_gives_secrets_the_name_of_the_application() {
     let development = (".env", "TOKEN=dev\nAPP_DEBUG=true\nMODE=development\n");
     check(

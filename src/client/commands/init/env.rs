@@ -82,6 +82,20 @@ pub(super) fn add(project: &mut Project, tree: &Tree) {
     }
 }
 
+/// Points out a template of variables, if no env file was made from it.
+pub(super) fn note_example(project: &mut Project) {
+    let own = [".env", ".env.local", ".env.production"];
+    let examples = [".env.example", ".env.sample", ".env.template", ".env.dist"];
+    if let Some(example) = examples.into_iter().find(|it| is_file(it))
+        && !own.into_iter().any(is_file)
+    {
+        project.note(&format!(
+            "{example} lists the project's variables: add those that production needs to env, with Secret('NAME') \
+             for a password or a key."
+        ));
+    }
+}
+
 fn is_for_development(name: &str, value: &str) -> bool {
     let modes = ["debug", "dev", "development", "local"];
     let has = |words: &[&str]| name.split('_').any(|it| words.contains(&it));

@@ -32,7 +32,8 @@ pub(super) fn add(project: &mut Project) -> Result<(), String> {
         project.set("PYTHONUNBUFFERED", "1");
     }
     let files = install.iter().flat_map(|it| &it.files);
-    let packages = String::from_iter(files.map(|it| text(it)));
+    let packages = String::from_iter(files.map(|it| text(it) + "\n"));
+    project.depend_on(&packages);
     let packages = packages.to_lowercase().replace('_', "-");
     let has_gunicorn = packages.contains("gunicorn");
     if has_gunicorn && !project.needs_server() || project.runs("gunicorn") {
