@@ -107,7 +107,11 @@ impl Api {
         let result = GetClusterBackupResult {
             repository: repository.map(|it| hide(it.address()).into_owned()),
             saved_ms: state.record.saved_at.map(Timestamp::as_ms),
-            checked_ms: state.record.checked_at.map(Timestamp::as_ms),
+            checked_ms: state
+                .record
+                .checked_at
+                .filter(|_| !state.record.is_damaged())
+                .map(Timestamp::as_ms),
             failure: state.record.fault.and(state.failure.clone()),
             maintenance_failure: state
                 .failure

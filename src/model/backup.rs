@@ -86,7 +86,7 @@ impl Retention {
 pub struct BackupRecord {
     /// When the last good copy began.
     pub saved_at: Option<Timestamp>,
-    /// When the repository last passed a check.
+    /// When the repository last passed a check. Zero once damage has been found.
     pub checked_at: Option<Timestamp>,
     /// Why the last run has left no good copy.
     pub fault: Option<BackupFault>,
@@ -104,6 +104,16 @@ impl BackupRecord {
             self.fault = self.fault.or(self.maintenance_fault.take());
         }
         self
+    }
+
+    /// Later backups reuse damaged data, and a sample would probably miss it. Only a complete check clears this.
+    pub fn mark_damaged(&mut self) {
+        self.fault = Some(BackupFault::Damaged);
+        self.checked_at = Some(Timestamp(0));
+    }
+
+    pub fn is_damaged(&self) -> bool {
+        self.checked_at == Some(Timestamp(0))
     }
 
     pub fn is_check_due(&self, now: Timestamp) -> bool {

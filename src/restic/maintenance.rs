@@ -46,7 +46,10 @@ impl Restic {
         // A repository that forbids deletions is checked too.
         if record.is_check_due(now) {
             // ORDER: pruning a damaged repository could make it worse.
-            let mut checked = self.check();
+            let mut checked = self.check(record.is_damaged());
+            if checked.is_ok() && record.is_damaged() {
+                record.checked_at = Some(now);
+            }
             if checked.is_ok() && may_delete && result.is_ok() {
                 checked = self.prune();
             }
@@ -57,7 +60,8 @@ impl Restic {
         }
         record.maintenance_fault = None;
         match result.as_ref().map_err(|it| it.fault) {
-            Err(BackupFault::Damaged) => record.fault = Some(BackupFault::Damaged),
+            Err(BackupFault::Damaged) => record.mark_damaged(),
+            Err(_) if record.is_damaged() => record.mark_damaged(),
             other => record.maintenance_fault = other.err(),
         }
         result

@@ -337,9 +337,14 @@ impl Restic {
         self.run(&["prune"], &mut io::sink())
     }
 
-    /// Checks the repository's structure, and a random part of its data.
-    pub(crate) fn check(&self) -> Result<(), Error> {
-        let arguments = ["check", "--read-data-subset=5%"];
+    /// Checks the repository's structure, and all or a random part of its data.
+    pub(crate) fn check(&self, reads_all: bool) -> Result<(), Error> {
+        let extent = if reads_all {
+            "--read-data"
+        } else {
+            "--read-data-subset=5%"
+        };
+        let arguments = ["check", extent];
         let checked = self.with_lock_retries(|| {
             self.start(&arguments, Stdio::null(), Stdio::null())?
                 .finish(BackupFault::Damaged)

@@ -237,7 +237,10 @@ impl Sender {
         let restic = Restic::new(repository, scratch.path(), scratch.path())?;
         // Only a setup may create the repository. If it disappears later, fail instead of starting an empty one.
         if state.requested.is_some() && state.is_setup {
-            saved.record.checked_at = None;
+            saved.record.checked_at = state
+                .record
+                .checked_at
+                .filter(|_| state.record.is_damaged());
             restic.open_or_create()?;
         } else {
             restic.open()?;

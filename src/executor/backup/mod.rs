@@ -12,9 +12,8 @@ mod save;
 pub use command::words;
 pub use restore::has_room;
 
-use aurora_base::clock::Timestamp;
 use aurora_base::sha256::Sha256;
-use aurora_model::{Backup, BackupFault, BackupRecord, DataClaim};
+use aurora_model::{Backup, BackupFault, DataClaim};
 use aurora_protocol::order::Order;
 use aurora_restic::{Error, Repository, Restic};
 use std::io::{self, Write};
@@ -117,7 +116,7 @@ pub(super) fn main(arguments: &[String]) -> ExitCode {
         say("This is not the task of a backup. Deploy its job file with a current client.");
         return ExitCode::FAILURE;
     };
-    let earlier = subject.claim.backup;
+    let mut record = subject.claim.backup;
     let outcome = match Vec::from_iter(arguments.iter().map(String::as_str))[..] {
         [] => save::run(&subject),
         ["list"] => subject.list(),
@@ -139,13 +138,8 @@ pub(super) fn main(arguments: &[String]) -> ExitCode {
     let outcome = match outcome {
         _ if arguments.is_empty() => outcome,
         Ok(()) => fs::write(Path::new(EXCHANGE).join(RESULT), RESTORED).map_err(Error::from),
-        // Later backups reuse the damaged data. Until a check passes, they must not count as good.
         Err(error) if error.fault == BackupFault::Damaged => {
-            let record = BackupRecord {
-                fault: Some(error.fault),
-                checked_at: Some(Timestamp(0)),
-                ..earlier
-            };
+            record.mark_damaged();
             save::report(&record).and(Err(error))
         }
         Err(error) => Err(error),

@@ -106,14 +106,15 @@ impl<'a> Run<'a> {
             .restic
             .maintain(backup.keep, |it| self.standing(it), record)
         {
-            Err(error) if record.maintenance_fault.is_none() => return Err(error),
+            // A failed task would be retried, and each attempt would download the whole repository.
+            Err(error) if record.is_damaged() => say(&format!("Failed: {error}")),
             Err(Error { fault, detail }) => say(&format!(
                 "{detail}\nThe backup is saved, but the repository's maintenance failed: {}.",
                 fault.cause()
             )),
             Ok(()) => {}
         }
-        if record.checked_at != checked_at {
+        if record.checked_at != checked_at && !record.is_damaged() {
             say("Checked the repository.");
         }
         Ok(())

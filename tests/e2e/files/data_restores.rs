@@ -261,15 +261,26 @@ fn damage_that_a_restore_finds_is_a_problem_until_a_check_passes() {
         back_up(&world);
         let mut find = Command::new("find");
         find.arg(world.path("store/repository/data"));
-        assert!(
-            find.args(["-type", "f", "-size", "+500k", "-delete"])
-                .status()
-                .unwrap()
-                .success()
+        let pack = text(
+            &find
+                .args(["-type", "f", "-size", "+500k"])
+                .output()
+                .unwrap(),
         );
+        let (pack, intact) = (pack.trim(), fs::read(pack.trim()).unwrap());
+        let mut corrupt = intact.clone();
+        corrupt[1_000] ^= 1;
+        fs::write(pack, corrupt).unwrap();
         assert_has(&run(&world, "data restore app --yes", 4), &["is damaged"]);
-        await_doctor(&world, "is damaged");
-        assert_has(&back_up(&world), &["is damaged"]);
+        for _ in 0..2 {
+            assert_has(&back_up(&world), &["is damaged"]);
+            await_doctor(&world, "is damaged");
+        }
+        fs::write(pack, intact).unwrap();
+        assert_has(&back_up(&world), &["Checked the repository"]);
+        await_doctor(&world, "no problems");
+        fs::remove_file(pack).unwrap();
+        assert_has(&run(&world, "data restore app --yes", 4), &["is damaged"]);
     }
 }
 
