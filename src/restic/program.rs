@@ -85,6 +85,13 @@ impl Stderr {
             if line.starts_with('\t') || !line.contains(' ') {
                 continue;
             }
+            // After any failure to restore a file, restic also reports that it cannot set its times or its owner.
+            let is_metadata = ["UtimesNano", "Lchown", "lchown "]
+                .iter()
+                .any(|it| line.contains(it));
+            if is_metadata && line.contains("no such file or directory") {
+                continue;
+            }
             if found.last_lines.len() == STDERR_LINES_MAX {
                 found.last_lines.pop_front();
             }
@@ -354,5 +361,19 @@ impl Restic {
             BackupFault::Denied => Error::new(BackupFault::Unreadable, error.detail),
             _ => error,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outage_during_a_restore_is_no_damage() {
+        let output = "ignoring error for /a: unexpected HTTP response (500)\n\
+                      ignoring error for /a: UtimesNano: no such file or directory\n";
+        let lines = Vec::from(Stderr::read(output.as_bytes()).last_lines);
+        let error = Error::from_output(lines.join("\n"), BackupFault::Other).or_damage();
+        assert_eq!(error.fault, BackupFault::Other, "{error}");
     }
 }
