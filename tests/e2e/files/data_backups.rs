@@ -227,6 +227,22 @@ fn rejected_backup_is_not_restored_again() {
     let output = run(&world, "data restore app --yes", 0);
     assert_eq!(inside(&world, 0, "cat row"), "good");
     assert!(!output.contains("started empty"), "{output}");
+
+    // A user who has gone back too far must not get the same copy again.
+    run(&world, &format!("{restore} --yes"), 0);
+    await_run(&world);
+    let rejected: jiff::Timestamp = snapshots(&world)[1]["time"]
+        .as_str()
+        .unwrap()
+        .parse()
+        .unwrap();
+    let soon_after = rejected + std::time::Duration::from_secs(1);
+    let output = run(
+        &world,
+        &format!("data restore app --at={soon_after} --yes"),
+        4,
+    );
+    assert_has(&output, &["more than one history"]);
 }
 
 /// Starts each pass only after the file has changed, however long its writer stalls.

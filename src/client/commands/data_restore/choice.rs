@@ -50,20 +50,25 @@ pub(super) fn select<'c>(
     };
     let candidates = &copies[..copies.partition_point(|it| is_made_by(it, at))];
     let last_of_each = BTreeMap::from_iter(candidates.iter().map(|it| (&it.series, it)));
-    if chosen.is_of_pinned || is_named(chosen, at) || last_of_each.len() == 1 {
+    let is_clear = if chosen.is_of_pinned {
+        // The user may mean a state that an earlier restore has replaced.
+        at.is_none() || candidates.last().is_some_and(|it| it.is_of_pinned)
+    } else {
+        last_of_each.len() == 1
+    };
+    if is_clear || is_named(chosen, at) {
         return Ok(chosen);
     }
-    let mut lines = Vec::from_iter(
-        last_of_each
+    let listed = last_of_each.into_values().chain([chosen]);
+    let listed = BTreeMap::from_iter(listed.map(|it| ((it.time_ms, &it.id), it)));
+    let lines = String::from_iter(
+        listed
             .values()
             .map(|it| format!("\n  {}", describe(session, it))),
     );
-    lines.sort();
     Err(CommandError::failure(format!(
-        "None of the backups of '{name}' is known to be of this directory, and they are of {} different ones. Pass the \
-         time of one to --at. --list shows all, and these are the last of each:{}",
-        lines.len(),
-        lines.concat()
+        "The backups of '{name}' have more than one history, after a restore or from another cluster. Pass the time of \
+         one to --at. --list shows all, and these are the last of the different ones:{lines}"
     )))
 }
 
