@@ -184,6 +184,13 @@ pub(crate) fn forget_expendable(step: &mut Step<'_>, agent: &AgentId) {
         };
         let mut pin = DataPin::clone(&old);
         pin.directories.retain(|name, _| !is_expendable(name));
+        for name in old
+            .directories
+            .keys()
+            .filter(|it| !pin.directories.contains_key(*it))
+        {
+            crate::versions::mark_data_users(step, &old.job, name);
+        }
         store(step, pin);
     }
 }

@@ -202,8 +202,9 @@ pub(crate) fn follow_finished(step: &mut Step<'_>, task: &ScheduledTask) {
             origin: incoming.origins.get(name).copied(),
         };
     }
-    if let Some(oldest) = incoming.origins.values().map(|it| it.time).min() {
-        crate::versions::mark_data_replaced(step, &pin.job, Some(oldest));
-    }
+    let job = pin.job.clone();
     store(step, pin);
+    if let Some(oldest) = incoming.origins.values().map(|it| it.time).min() {
+        crate::versions::mark_data_replaced(step, &job, Some(oldest));
+    }
 }

@@ -83,9 +83,39 @@ pub(crate) fn follow_data_removal(step: &mut Step<'_>, pin: &DataPin, name: &str
     }
 }
 
+/// Marks the batch jobs that fill a directory which starts empty. The others must not run again over kept data.
+pub(crate) fn mark_data_users(step: &mut Step<'_>, owner: &JobKey, name: &String) {
+    for record in Vec::from_iter(step.tables.stored_records().cloned()) {
+        let (job, current) = (record.key(), record.current());
+        let mut directories = current
+            .job
+            .task
+            .runtime
+            .data
+            .iter()
+            .filter(|it| it.name == *name);
+        let is_user = directories
+            .any(|it| job.sibling(it.of.as_deref().unwrap_or(job.name())).as_ref() == Some(owner));
+        if is_user
+            && current.kind() == JobKind::Batch
+            && let Some(mut application) = record.application().cloned()
+        {
+            application.replaced_data.insert(owner.clone());
+            application.replaced_at = None;
+            set(step, &record, Some(application));
+        }
+    }
+}
+
 /// Marks the deployed batch jobs beside `job`. The job may have no record, so the plan decides whether it is part of
 /// their application. Data that was restored to its state at `time` has the effects of the runs before that.
 pub(crate) fn mark_data_replaced(step: &mut Step<'_>, job: &JobKey, time: Option<Timestamp>) {
+    let claims = step
+        .tables
+        .data()
+        .of_job(job)
+        .flat_map(|it| it.claims.values());
+    let oldest = claims.filter_map(|it| Some(it.origin?.time)).min();
     let records = step.tables.stored_records().filter(|it| {
         (it.key().role(), it.key().environment()) == (job.role(), job.environment())
             && it.current().kind() == JobKind::Batch
@@ -99,8 +129,8 @@ pub(crate) fn mark_data_replaced(step: &mut Step<'_>, job: &JobKey, time: Option
                 application.replaced_at = Some(step.now.wall);
             }
             application.replaced_data.insert(job.clone());
-        } else if time <= application.replaced_at {
-            // An earlier replacement is undone. A later state would lack the run's effect too.
+        } else if time <= application.replaced_at && record.last_success() <= oldest {
+            // An earlier replacement is undone, in all directories. A later state would lack the run's effect too.
             application.replaced_data.remove(job);
         }
         set(step, &record, Some(application));

@@ -8,7 +8,7 @@ mod control;
 mod failures;
 mod prune;
 
-pub(super) use application::{deploy, follow_data_removal, mark_data_replaced};
+pub(super) use application::{deploy, follow_data_removal, mark_data_replaced, mark_data_users};
 pub use control::unfinished_rollback;
 pub(super) use control::{run, stop_all};
 

@@ -125,6 +125,35 @@ fn only_batch_jobs_that_ran_after_the_backup_are_due() {
 }
 
 #[test]
+fn migration_stays_due_after_the_restore_of_another_directory() {
+    if !is_possible() {
+        return;
+    }
+    let world = with_repository(started("restore-two-directories"));
+    let app =
+        format!("service(name='app', {PLAIN}, data=[Data(it, backup=backup) for it in 'de'])");
+    deploy_source(&world, &format!("jobs = [{app}]"));
+    inside(&world, 0, "echo old > row");
+    back_up(&world);
+    deploy_source(
+        &world,
+        &format!("jobs = [{app}, base(name='migrate', command='true')]"),
+    );
+    run(&world, "cron start app-backup-e", 0);
+    wait("the second backup", || {
+        run(&world, "data list", 0)
+            .lines()
+            .filter(|it| it.contains(" ago"))
+            .count()
+            == 2
+    });
+    for name in ["d", "e"] {
+        let output = run(&world, &format!("data restore app --name={name} --yes"), 0);
+        assert_has(&output, &["aurora start local/nobody/devel/migrate"]);
+    }
+}
+
+#[test]
 fn restore_is_undone_and_a_spare_job_proves_a_backup() {
     if !is_possible() {
         return;

@@ -272,7 +272,10 @@ pub(super) fn report_unknown(
     due: &[String],
 ) {
     let mut commands = Vec::new();
-    for Job { key, .. } in deployed.iter().filter(|it| !it.is_service && !it.is_cron) {
+    let kept = deployed
+        .iter()
+        .filter(|it| it.state != Some(JobState::Killed));
+    for Job { key, .. } in kept.filter(|it| !it.is_service && !it.is_cron) {
         if owners.iter().any(|it| it.is_beside(key)) && !due.contains(&key.to_string()) {
             commands.push(format!("  aurora deploy --rerun {}", key.job.name()));
         }

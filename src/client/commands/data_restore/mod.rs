@@ -247,8 +247,10 @@ fn apply(
     notice: &InterruptNotice,
 ) -> Vec<String> {
     let mut active = active_users(scope, &planned);
-    let is_history_unknown =
-        scope.lacks_lineage() || planned.iter().any(|it| it.0.is_from_other_environment);
+    // A directory that was set aside may itself have come from an older backup.
+    let is_untimed =
+        |it: &Restore<'_>| it.is_from_other_environment || it.request.returning.is_some();
+    let is_history_unknown = scope.lacks_lineage() || planned.iter().any(|it| is_untimed(&it.0));
     if !active.is_empty() {
         notice.set(&format!(
             "Interrupted. Nothing was deleted. To start the jobs, run: {}",
@@ -258,6 +260,7 @@ fn apply(
     let mut failures = Vec::from_iter(jobs::stop(session, &active).err().map(|it| it.message));
     let (is_stopped, mut rolled_back, mut restored) =
         (failures.is_empty(), BTreeMap::new(), Vec::new());
+    let mut failed = Vec::new();
     for (mut restore, mut parts) in planned.into_iter().filter(|_| is_stopped) {
         let (owner, instance) = (restore.owner, restore.request.instance);
         let existed = scope
@@ -265,6 +268,7 @@ fn apply(
             .find(|it| it.instance == instance);
         if let Err(error) = restore.complete(session, &mut parts) {
             failures.push(not_restored(owner, instance, &error));
+            failed.push(&owner.key);
             restore.discard(session, &parts);
             // If the instance has no earlier data to fall back on, leave its job stopped, or it would start empty.
             active.retain(|it| existed.is_some() || it.key != owner.key);
@@ -290,10 +294,13 @@ fn apply(
         failures.push(error.message);
         Vec::new()
     });
-    // A service on an older schema may not become ready before its migration.
-    let waits = failures.is_empty();
     failures.extend(jobs::start(session, &active, |job| {
-        waits && (due.is_empty() || restored.iter().any(|it| it.key == job.key))
+        // A migration needs its database, whereas a site on an older schema may not become ready before it.
+        let is_database =
+            restored.iter().any(|it| it.key == job.key) && job.runtime.domain_port().is_none();
+        is_stopped
+            && (due.is_empty() || is_database)
+            && !failed.iter().any(|it| job.uses_data_of(it))
     }));
     for (owner, job) in rolled_back.into_values() {
         let is_active = |job: &Job| active.iter().any(|it| it.key == job.key);
