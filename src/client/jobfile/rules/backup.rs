@@ -227,7 +227,8 @@ pub(super) fn warnings(job: &Value) -> Vec<String> {
         }
         if omits_users(command("dump")) {
             let warning = "pg_dump omits other databases and all users, and one GRANT makes its restore fail. Use the \
-                           commands of examples/backups/postgres.aurora, which restore the existing backups too";
+                           commands of examples/backups/postgres.aurora, and start a backup. They load an earlier one \
+                           only if it is a plain dump of the default database, so keep your old `restore` for others";
             warnings.push(warning.to_owned());
         }
     }
