@@ -347,7 +347,7 @@ fn check_dumps(world: World) {
     inside(
         &world,
         0,
-        "echo 'seq 500000; touch /tmp/begun; sleep 600' > /tmp/dump",
+        "echo '[ ! -e /tmp/begun ] || exit 3; seq 500000; touch /tmp/begun; sleep 600' > /tmp/dump",
     );
     run(&world, "cron start app-backup-d", 0);
     inside(

@@ -60,8 +60,8 @@ fn shell(world: &World, job: &str, script: &str) -> String {
 const SQLITE: &str = r#"
 base, service = base(env={'DB': '{{data[d]}}/db'}), service(env={'DB': '{{data[d]}}/db'})
 dump = backup(dump='sqlite3 $DB .dump', restore='sqlite3 $DB', offline=True)
-jobs = [base(name='app', command='sqlite3 $DB "CREATE TABLE IF NOT EXISTS TABLE_NAME (id)"', data=Data('d', backup=dump)),
-        base(name='seed', command='sqlite3 $DB "INSERT INTO users VALUES (1)"', data=Data('d', of='app')),
+jobs = [base(name='app', command='sqlite3 -cmd ".timeout 60000" $DB "CREATE TABLE IF NOT EXISTS TABLE_NAME (id)"', data=Data('d', backup=dump)),
+        base(name='seed', command='sqlite3 -cmd ".timeout 60000" $DB "INSERT INTO users VALUES (1)"', data=Data('d', of='app')),
         service(name='web', command='exec sleep 600', data=Data('d', of='app'))]
 "#;
 
