@@ -1,5 +1,6 @@
 //! State that follows individual tasks: readiness, routes and history.
 
+mod domains;
 pub(crate) mod history;
 pub(crate) mod readiness;
 pub(crate) mod resume_tasks;

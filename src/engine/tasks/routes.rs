@@ -91,6 +91,7 @@ impl Engine {
         );
         let from_tasks = by_port.len();
         add_update_routes(&mut by_port, &self.committed);
+        super::domains::assign(&mut by_port, &self.committed);
         self.add_links(&mut by_port);
         let closes_task_ports = self.context.options.closes_task_ports;
         let mut hosts = Vec::new();
