@@ -42,6 +42,8 @@ pub(crate) struct Difference {
 /// Returns the differences between the current and desired configurations, sorted by field.
 pub(crate) fn differences(old: &TaskConfig, new: &TaskConfig) -> Vec<Difference> {
     let (mut old_api, mut new_api) = (api_fields(old), api_fields(new));
+    rename_build(&mut old_api, &mut new_api);
+    rename_build(&mut new_api, &mut old_api);
     let (old_job, new_job) = (job_data(&old_api), job_data(&new_api));
     if let (Some(old_job), Some(new_job)) = (old_job, new_job) {
         let found = compare(&old_job, &new_job);
@@ -55,6 +57,22 @@ pub(crate) fn differences(old: &TaskConfig, new: &TaskConfig) -> Vec<Difference>
         }
     }
     compare(&old_api, &new_api)
+}
+
+/// Names a plain build like the first of the other side's steps, so that `build_once` is a single difference.
+fn rename_build(plain: &mut Value, other: &mut Value) {
+    if let Value::Object(fields) = plain
+        && fields.contains_key("build.command")
+        && other.get("build[0].command").is_some()
+    {
+        for (name, value) in std::mem::take(fields) {
+            let renamed = name
+                .strip_prefix("build.")
+                .map(|it| format!("build[0].{it}"));
+            fields.insert(renamed.unwrap_or(name), value);
+        }
+        other["build_once"] = "true".into();
+    }
 }
 
 /// Returns a configuration as JSON, with a one-line string for each runtime setting.
