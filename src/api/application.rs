@@ -11,7 +11,9 @@ use aurora_thrift::api::{
     ApplicationJob, DeployedJob, Deployment, GetApplication, GetApplicationResult,
 };
 use aurora_thrift::convert;
-use std::collections::BTreeSet;
+
+/// Maximum number of jobs that one call of a deploy may name.
+const JOBS_MAX: usize = 10_000;
 
 impl Api {
     /// Submits a change to `job`, under the conditions of a deploy if there is one.
@@ -116,7 +118,22 @@ impl Api {
     }
 }
 
-fn deploy(
+pub(super) fn check_job_count(count: usize) -> Result<(), respond::Rejection> {
+    if count > JOBS_MAX {
+        return Err(respond::invalid(format!(
+            "A deploy may have at most {JOBS_MAX} jobs. Select some of them, or split the file."
+        )));
+    }
+    Ok(())
+}
+
+fn siblings(job: &JobKey, names: &[String]) -> Result<Vec<JobKey>, respond::Rejection> {
+    check_job_count(names.len())?;
+    let keys: Option<_> = names.iter().map(|it| job.sibling(it)).collect();
+    keys.ok_or_else(|| respond::invalid("The deployment has an invalid job name."))
+}
+
+pub(super) fn deploy(
     job: JobKey,
     change: Option<Command>,
     deployment: Deployment,
@@ -125,12 +142,7 @@ fn deploy(
     let application = deployment.application.map(|it| Application {
         name: it.name.unwrap_or_default(),
         is_explicit: it.is_explicit,
-        replaced_data: BTreeSet::new(),
-        succeeded_at: None,
-        replaced_at: None,
-        confirmations: 0,
-        confirmed_at: None,
-        last_change: None,
+        ..Application::default()
     });
     if application.iter().any(|it| !is_identifier(&it.name)) {
         return Err(respond::invalid(
@@ -143,6 +155,9 @@ fn deploy(
         ));
     }
     Ok(Command::Deploy(Box::new(DeployCommand {
+        siblings: siblings(&job, &deployment.siblings)?,
+        remaining: siblings(&job, &deployment.remaining)?,
+        message: super::update_changes::message(deployment.message)?,
         job,
         revision: deployment.revision,
         application,

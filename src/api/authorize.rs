@@ -54,6 +54,8 @@ impl Api {
                             .map_err(|it| rejected(&it))?;
                         (temporary::deploy_method(&args.description), job)
                     }
+                    // Its handler checks the other jobs.
+                    Request::UndoDeploy(_) => ("revertJob", job),
                     Request::KillTasks(_) => {
                         (method, self.scheduler.tables().owning_job(&job).clone())
                     }
@@ -93,6 +95,7 @@ impl Api {
         let key = match request {
             Request::GetConfigSummary(args) => args.job.as_ref(),
             Request::GetJobVersions(args) => args.job.as_ref(),
+            Request::PlanRevert(args) => args.job.as_ref(),
             Request::PopulateJobConfig(args) => described(&args.description),
             Request::GetJobUpdateDiff(args) => updated(&args.request),
             // Clients that authenticate only when challenged would mistake a redacted configuration for the real one.
@@ -175,6 +178,7 @@ pub(super) fn job_key(request: &Request) -> Option<&JobKey> {
         Request::StartRestore(args) => args.job.as_ref(),
         Request::StartRun(args) => args.job.as_ref(),
         Request::RevertJob(args) => args.job.as_ref(),
+        Request::UndoDeploy(args) => args.jobs.first(),
         Request::ScaleJob(args) => args.job.as_ref(),
         Request::StopJob(args) | Request::StartJob(args) => args.job.as_ref(),
         Request::RemoveJob(args) | Request::SetJobApplication(args) => args.job.as_ref(),
@@ -219,6 +223,7 @@ mod tests {
                 format!(r#"{{"job":{key}}}"#)
             }
             "setSecret" | "removeSecret" => format!(r#"{{"key":{key}}}"#),
+            "undoDeploy" => format!(r#"{{"jobs":[{key}]}}"#),
             "listSecrets" => r#"{"role":"www","environment":"prod"}"#.to_owned(),
             "removeData" | "moveData" | "removeJob" | "setJobApplication" => {
                 format!(r#"{{"job":{key}}}"#)
@@ -269,6 +274,7 @@ mod tests {
                     continue;
                 }
                 Scope::Job if method.contains("Secret") => format!("{method}:www:prod:*."),
+                Scope::Job if method == "undoDeploy" => "revertJob:www:prod:web.".to_owned(),
                 Scope::Job if method == "startBuild" => "createJob:www:prod:web.".to_owned(),
                 Scope::Job => format!(
                     "Subject steve is not permitted to \

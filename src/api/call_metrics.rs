@@ -35,6 +35,10 @@ fn subject(request: &Request) -> Option<String> {
             Some(format!("{} +{}", job(key), args.count))
         }
         Request::RevertJob(args) => Some(to(args.job.as_ref()?, args.version)),
+        Request::UndoDeploy(args) => {
+            let kind = if args.dry_run { "(dry run) " } else { "" };
+            Some(kind.to_owned() + &Vec::from_iter(args.jobs.iter().map(job)).join(", "))
+        }
         Request::ScaleJob(args) => Some(to(args.job.as_ref()?, args.instance_count)),
         Request::PauseJobUpdate(args) => args.key.as_ref().map(update),
         Request::ResumeJobUpdate(args) => args.key.as_ref().map(update),

@@ -99,7 +99,11 @@ impl Api {
                 .map(|it| (it, view.data_copies(pin, it.0)));
             directories.extend(found.map(|((name, state), copies)| {
                 let record = record_of(pin, name);
+                let application = tables
+                    .stored_record(&pin.job)
+                    .and_then(|it| it.application());
                 DataStatus {
+                    application: application.map(|it| it.name.clone()),
                     needs_backup: Some(needs_backup(&tables, pin, name)),
                     backup_job: backups.get(pin, name).map(|it| it.name().to_owned()),
                     backup_timestamp_ms: record.saved_at.map(|it| it.as_ms()),

@@ -8,7 +8,9 @@ use aurora_engine::command::{Command, UpdateCommand};
 use aurora_engine::view::{Forecast, Remedy};
 use aurora_model::{JobKey, TaskConfig, UNSECURE};
 use aurora_storage::{ReplyCode, Tables};
-use aurora_thrift::api::{JobConfiguration, JobUpdateRequest, Misfit, PopulateJobResult};
+use aurora_thrift::api::{
+    Deployment, JobConfiguration, JobUpdateRequest, Misfit, PopulateJobResult,
+};
 use aurora_thrift::convert;
 use aurora_thrift::service::PopulateJobConfig;
 use std::sync::Arc;
@@ -20,6 +22,12 @@ impl Api {
         let job = self.validate_job(&description)?;
         let (task, count) = (Arc::clone(&job.task), job.instance_count);
         let command = self.submission(job, description, args)?;
+        let deployment = Deployment {
+            siblings: args.deployment.clone().unwrap_or_default().siblings,
+            ..Deployment::default()
+        };
+        let command =
+            super::application::deploy(task.job.clone(), Some(command), deployment, None)?;
         let tables = self.scheduler.read().await?;
         let forecast = self.forecast(&tables)?;
         let reply = forecast.dry_run(clock::both(), &tables, &command);

@@ -171,7 +171,8 @@ impl Api {
         }
         let view = self.scheduler.view();
         self.config.get().expose.check_job(config, &view.agents)?;
-        check_port_conflicts(&self.scheduler.tables(), config)
+        // Only the engine learns whether a deploy moves a domain, so it checks that.
+        check_port_conflicts(&self.scheduler.tables(), config, |_| true)
             .map_err(|it| Invalid::new(it.to_string()))
     }
 }

@@ -38,12 +38,15 @@ mod settings;
 mod status;
 mod summary;
 mod temporary;
+mod undo;
 mod unkept;
 mod update_changes;
 mod update_reads;
 mod upstream_backup;
 mod validate;
 mod versions;
+
+pub use undo::RevertPlan;
 
 pub use entry::ApiReply;
 pub use expose::ExposeRules;
@@ -336,6 +339,8 @@ impl Api {
             R::GetJobStatuses(args) => self.get_job_statuses(by.caller, &args).await?.into(),
             R::GetProblems(args) => self.get_problems(by.caller, &args).await?.into(),
             R::RevertJob(args) => self.revert_job(by, *args).await?,
+            R::PlanRevert(args) => self.plan_revert(&args).await?.into(),
+            R::UndoDeploy(args) => self.undo_deploy(by, *args).await?,
             R::ScaleJob(args) => self.scale_job(by, *args).await?,
             R::RestartJob(args) => self.control_job(by, args.job, JobAction::Restart).await?,
             R::StopJob(args) => self.control_job(by, args.job, JobAction::Stop).await?,

@@ -85,6 +85,47 @@ fn due_notes(tables: &Tables) -> Vec<api::Problem> {
     records.into_iter().map(note).collect()
 }
 
+/// Describes the applications that a deploy has left on mixed versions.
+fn unfinished_deploy_notes(tables: &Tables) -> Vec<api::Problem> {
+    let names = |jobs: &[&JobKey]| health::cluster::list(jobs.iter().map(|it| it.name()));
+    let mut notes = Vec::new();
+    for mixed in tables.mixed_applications() {
+        if mixed
+            .ahead
+            .iter()
+            .chain(&mixed.behind)
+            .any(|it| tables.is_changing(it))
+        {
+            continue;
+        }
+        let summary = format!(
+            "was left behind by a deploy, so the application '{}' has mixed versions",
+            mixed.name
+        );
+        let detail = format!(
+            "that deploy has changed {}, but not {}",
+            names(&mixed.ahead),
+            names(&mixed.behind)
+        );
+        let mut remedy = "Unless it is still running, complete it with 'aurora deploy', and --prune if the job has \
+                          left the file.".to_owned();
+        let mut ahead = mixed.ahead.iter().filter_map(|it| tables.stored_record(it));
+        if ahead.any(|it| {
+            it.earlier_version().is_some() && it.current().job.task.runtime.data.is_empty()
+        }) {
+            remedy += " To go back instead, run 'aurora revert'.";
+        }
+        notes.push(crate::inspection::note(
+            "deploy_unfinished",
+            mixed.behind[0],
+            &summary,
+            detail,
+            remedy,
+        ));
+    }
+    notes
+}
+
 impl Api {
     /// Sets the source of problems.
     #[must_use]
@@ -127,6 +168,7 @@ impl Api {
         notes.extend(inspected);
         notes.extend(drained);
         notes.extend(due_notes(&self.scheduler.tables()));
+        notes.extend(unfinished_deploy_notes(&self.scheduler.tables()));
         notes.extend(self.host_notes(caller));
         notes.extend(self.scheduler.tables().is_rehearsal().then(rehearsal_note));
         Ok(respond::found(GetProblemsResult { problems, notes }))

@@ -121,6 +121,12 @@ pub(super) fn replied(reply: Reply) -> Response {
     with(code, reply.messages)
 }
 
+impl Rejection {
+    pub(super) fn message(self) -> String {
+        Vec::from_iter(self.0.details.into_iter().filter_map(|it| it.message)).join(" ")
+    }
+}
+
 impl From<NotReady> for Rejection {
     fn from(not_ready: NotReady) -> Self {
         transient(not_ready.to_string())

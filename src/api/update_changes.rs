@@ -132,6 +132,7 @@ impl Api {
                 PulseJobUpdateResult { status }.into()
             }
             ReplyResult::Update(key) => self.started(key).into(),
+            ReplyResult::Undo(jobs) => crate::undo::to_wire(jobs).into(),
         });
         Response {
             result,
@@ -151,7 +152,7 @@ impl Api {
     }
 }
 
-fn message(text: Option<String>) -> Result<Option<String>, Rejection> {
+pub(super) fn message(text: Option<String>) -> Result<Option<String>, Rejection> {
     let text = text.filter(|text| !text.is_empty());
     match text.as_ref().map_or(0, |text| text.chars().count()) {
         0..=MAX_MESSAGE => Ok(text),

@@ -4,7 +4,8 @@ use super::respond::{self, Handled, ReadResult, Rejection};
 use super::{Api, Origin, Outcome};
 use aurora_base::clock;
 use aurora_engine::command::{Command, JobAction, JobCommand};
-use aurora_storage::{JobKind, JobVersion, VersionOutcome};
+use aurora_model::TaskConfig;
+use aurora_storage::{EarlierState, JobKind, JobVersion, Tables, VersionOutcome};
 use aurora_thrift::api::{
     self, GetJobVersionsResult, JobArguments, Misfit, ResponseCode, RevertJob, ScaleJob,
 };
@@ -19,20 +20,18 @@ impl Api {
                 .versions()
                 .iter()
                 .rev()
-                .map(|it| to_wire(it))
+                .map(|it| to_wire(it, tables.version_message(it)))
                 .collect(),
             current_version: record.current().number.cast_signed(),
             instance_count: tables.desired_count(&record).cast_signed(),
             is_stopped: tables.is_stopped(&record),
             revision: None,
-            last_change: record
-                .application()
-                .and_then(|it| it.last_change.as_ref())
-                .map(|change| api::DeployedChange {
-                    deploy_id: change.deploy.clone(),
-                    timestamp_ms: change.at.as_ms(),
-                    version: (change.version != 0).then_some(change.version.cast_signed()),
-                }),
+            last_change: record.last_change().map(|change| api::DeployedChange {
+                deploy_id: change.deploy.clone(),
+                is_undoable: tables.level() >= EarlierState::LEVEL,
+                timestamp_ms: change.at.as_ms(),
+                version: (change.version != 0).then_some(change.version.cast_signed()),
+            }),
             previous_good_version: record.previous_good().map(|it| it.number.cast_signed()),
             application: record.application().map(|it| api::Application {
                 name: Some(it.name.clone()),
@@ -49,8 +48,7 @@ impl Api {
     }
 
     pub(super) async fn revert_job(&self, origin: Origin<'_>, args: RevertJob) -> Handled {
-        let version = args.version.map(u32::try_from).transpose();
-        let version = version.map_err(|_| respond::invalid("The version must be positive."))?;
+        let version = revert_target(&args)?;
         self.control_job(origin, args.job, JobAction::Revert(version))
             .await
     }
@@ -77,6 +75,7 @@ impl Api {
             JobAction::Stop => None,
             _ => self.check_stored_configs(&command).await?,
         };
+        let warning = warning.map(|it| format!("Warning: {it}"));
         let mut outcome = self.submit(origin, Command::Job(command)).await?;
         if let Outcome::Response(response) = &mut outcome
             && response.response_code == Some(ResponseCode::Ok)
@@ -91,7 +90,7 @@ impl Api {
     /// Validates the stored versions that a command would deploy, as for a submission. A port permission may have been
     /// revoked since, file content may have been lost, or hosts may have changed. Returns a warning if the tasks would
     /// stay pending.
-    async fn check_stored_configs(
+    pub(super) async fn check_stored_configs(
         &self,
         command: &JobCommand,
     ) -> Result<Option<String>, Rejection> {
@@ -99,16 +98,30 @@ impl Api {
         let forecast = self.forecast(&tables)?;
         let configs =
             forecast.submitted_configs(clock::both(), &tables, &Command::Job(command.clone()));
+        let mut warning = None;
         for config in &configs {
-            self.check_exposed_ports(config)?;
-            self.config.get().rules.isolation.check(config)?;
-            self.require_files(config).await?;
+            warning = self
+                .check_stored_config(&tables, config, Some(command.action))
+                .await?;
         }
-        let JobCommand { job, action, .. } = command;
-        let (Some(config), Some(record)) = (configs.last(), tables.job_record(job)) else {
+        Ok(warning)
+    }
+
+    /// Validates one of those versions. Without an `action`, it does not check whether the tasks fit.
+    pub(super) async fn check_stored_config(
+        &self,
+        tables: &Tables,
+        config: &TaskConfig,
+        action: Option<JobAction>,
+    ) -> Result<Option<String>, Rejection> {
+        self.check_exposed_ports(config)?;
+        self.config.get().rules.isolation.check(config)?;
+        self.require_files(config).await?;
+        let job = &config.job;
+        let (Some(action), Some(record)) = (action, tables.job_record(job)) else {
             return Ok(None);
         };
-        let count = match (*action, tables.desired_count(&record)) {
+        let count = match (action, tables.desired_count(&record)) {
             (JobAction::Scale(count), _) => count,
             // A killed service starts with its recorded count.
             (_, 0) => record.current().job.instance_count,
@@ -117,7 +130,7 @@ impl Api {
         // Only the revert or restart of a service stops tasks to make room for new ones.
         let stops_tasks = matches!(action, JobAction::Revert(_) | JobAction::Restart)
             && record.current().kind() == JobKind::Service;
-        match self.misfit(&forecast, config, count) {
+        match self.misfit(&self.forecast(tables)?, config, count) {
             Some((Misfit::Permanent | Misfit::Occupied, reason)) if stops_tasks => {
                 Err(respond::invalid(match action {
                     JobAction::Restart => {
@@ -126,12 +139,17 @@ impl Api {
                     _ => format!("Job {job} was not reverted, because that version {reason}"),
                 }))
             }
-            found => Ok(found.map(|(_, reason)| format!("Warning: the job currently {reason}"))),
+            found => Ok(found.map(|(_, reason)| format!("the job currently {reason}"))),
         }
     }
 }
 
-fn to_wire(version: &JobVersion) -> api::JobVersion {
+pub(super) fn revert_target(args: &RevertJob) -> Result<Option<u32>, Rejection> {
+    let version = args.version.map(u32::try_from).transpose();
+    version.map_err(|_| respond::invalid("The version must be positive."))
+}
+
+pub(super) fn to_wire(version: &JobVersion, message: Option<&str>) -> api::JobVersion {
     let outcome = match version.outcome {
         VersionOutcome::InProgress => api::VersionOutcome::InProgress,
         VersionOutcome::Deployed => api::VersionOutcome::Deployed,
@@ -150,6 +168,7 @@ fn to_wire(version: &JobVersion) -> api::JobVersion {
         outcome: Some(outcome),
         has_succeeded: version.is_good,
         reverts_to: (version.reverts_to != 0).then_some(version.reverts_to.cast_signed()),
+        message: message.map(str::to_owned),
         update_id: version.update.as_deref().map(str::to_owned),
     }
 }

@@ -55,6 +55,18 @@ pub struct ClusterJob {
 }
 
 impl ClusterJob {
+    /// Returns the names of those `keys` that have this job's cluster, role and environment.
+    pub(crate) fn sibling_names<'a>(
+        &self,
+        keys: impl IntoIterator<Item = &'a Self>,
+    ) -> Vec<String> {
+        let scope = (&self.cluster, self.job.role(), self.job.environment());
+        let siblings = keys
+            .into_iter()
+            .filter(|it| (&it.cluster, it.job.role(), it.job.environment()) == scope);
+        siblings.map(|it| it.job.name().to_owned()).collect()
+    }
+
     pub(crate) fn new(cluster: &str, job: JobKey) -> Self {
         let cluster = cluster.to_owned();
         Self { cluster, job }

@@ -41,6 +41,10 @@ pub(crate) fn job_runtime(job: &JobConfiguration) -> Option<&RuntimeConfig> {
     job.task_config.as_ref()?.runtime.as_ref()
 }
 
+pub(crate) fn has_data(job: &JobConfiguration) -> bool {
+    job_runtime(job).is_some_and(|it| !it.data.is_empty())
+}
+
 pub(crate) fn created_at(task: &ScheduledTask) -> Option<i64> {
     task.task_events.first().map(|event| event.timestamp)
 }

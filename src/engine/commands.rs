@@ -20,7 +20,7 @@ use aurora_model::{
     Cause, InstanceId, JobConfiguration, JobKey, ScheduleStatus, ScheduledTask, TaskConfig,
 };
 use aurora_storage::stored;
-use aurora_storage::{Reply, ReplyCode};
+use aurora_storage::{Reply, ReplyCode, Tables};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -37,6 +37,11 @@ pub(super) fn run_at_level(step: &mut Step<'_>, command: &Command) -> Reply {
 
 /// Executes a command. Unless the reply is [`ReplyCode::Ok`], the caller must discard the step.
 pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
+    run_among(step, command, &[])
+}
+
+/// Like [`run`], for a command that may take over the domains of `siblings`.
+pub(super) fn run_among(step: &mut Step<'_>, command: &Command, siblings: &[JobKey]) -> Reply {
     if let Some(rejection) = temporary::reject_change(&step.tables, command) {
         return rejection;
     }
@@ -58,6 +63,7 @@ pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
         Command::CreateJob { job, user } => create_job(step, job, user),
         Command::Data(command) => data::run(step, command),
         Command::Deploy(command) => return versions::deploy(step, command),
+        Command::Undo(command) => return versions::undo(step, command).unwrap_or_else(|it| it),
         Command::DescheduleCronJob { job, user: _ } => cron_runs::deschedule(step, job),
         Command::KillTasks {
             job,
@@ -77,14 +83,24 @@ pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
         } => cron_runs::schedule(step, job, *replace),
         Command::StartCronJob { job, user } => cron_runs::start_now(step, job, user),
     };
-    let done = done.and_then(|reply| expose::check_ops(&before, &step.ops).map(|()| reply));
-    let holds = &step.context.drain_holds;
-    let done = done.and_then(|reply| holds.check_ops(&before, &step.ops).map(|()| reply));
     let done = done.and_then(|reply| {
+        check_ops(step, &before, 0, siblings)?;
         versions::record(step, command, &reply);
         role_storage::check(step, &before, command).map(|()| reply)
     });
     done.unwrap_or_else(|rejection| rejection)
+}
+
+/// Checks the configurations that a step has submitted, from its op `first` on, against the tables `before` that.
+pub(super) fn check_ops(
+    step: &Step<'_>,
+    before: &Tables,
+    first: usize,
+    siblings: &[JobKey],
+) -> Result<(), Reply> {
+    let ops = &step.ops[first..];
+    expose::check_ops(before, ops, siblings)?;
+    step.context.drain_holds.check_ops(before, ops)
 }
 
 /// Returns the reason for the first event of new tasks. It names the user if authentication is enabled.

@@ -215,6 +215,21 @@ impl<'a> Step<'a> {
         }
     }
 
+    /// Runs a part of the step, and discards its changes if it fails.
+    pub(super) fn attempt(
+        &mut self,
+        part: impl FnOnce(&mut Self) -> Result<(), Reply>,
+    ) -> Result<(), Reply> {
+        let tables = self.tables.clone();
+        let (ops, outbox, changes) = (self.ops.len(), self.outbox.len(), self.changes.len());
+        part(self).inspect_err(|_| {
+            self.tables = tables;
+            self.ops.truncate(ops);
+            self.outbox.truncate(outbox);
+            self.changes.truncate(changes);
+        })
+    }
+
     /// Applies an op, which must be consistent with the step's tables.
     pub(super) fn apply(&mut self, op: Op) {
         let mut left = None;

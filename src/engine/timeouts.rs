@@ -124,3 +124,7 @@ pub(crate) const PRUNE_CONTINUE_DELAY: Duration = Duration::from_secs(1);
 pub(crate) const OLD_TASK_AGE: Duration = Duration::from_secs(2 * 86_400);
 /// Time for a client to read the outcome and the logs after the last task has terminated.
 pub(crate) const TEMPORARY_JOB_RETENTION: Duration = Duration::from_secs(600);
+/// How long after its change of a job a failing deploy can return that job to the earlier values of its secrets.
+pub(crate) const REPLACED_SECRET_RETENTION: Duration = Duration::from_secs(86_400);
+/// After this time, a version from an interrupted deploy is established, and the failure of the next deploy leaves it.
+pub(crate) const DEPLOY_CONTINUATION: Duration = Duration::from_secs(3_600);

@@ -29,9 +29,18 @@ pub trait ApiService: Send + Sync + 'static {
 
     /// Handles a call to the named method, whose parameters are a JSON object.
     fn serve_json<'a>(&'a self, method: &'a str, call: ApiCall<'a>) -> BoxFuture<'a, ApiReply>;
+
+    /// Returns the API itself, for pages that show its plans. A test double has none.
+    fn planner(&self) -> Option<&Api> {
+        None
+    }
 }
 
 impl ApiService for Api {
+    fn planner(&self) -> Option<&Api> {
+        Some(self)
+    }
+
     fn serve<'a>(&'a self, call: ApiCall<'a>) -> BoxFuture<'a, ApiReply> {
         Box::pin(Self::serve(
             self,

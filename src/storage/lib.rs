@@ -35,9 +35,9 @@ pub use removed_hosts::{RemovedHost, RemovedHosts};
 pub use replay::{Replay, ReplayError};
 pub use reply::{CachedReply, Reply, ReplyCode, ReplyResult};
 pub use restore::RestoreRecord;
-pub use tables::{AgentLoad, JobTasks, Snapshot, Tables};
+pub use tables::{AgentLoad, JobTasks, MixedApplication, Snapshot, Tables};
 pub use updates::{UpdateOp, UpdateRecord, Updates};
 pub use versions::{
-    Application, DeployedChange, JobKind, JobRecord, JobState, JobVersion, VersionOp,
-    VersionOutcome,
+    Application, DeployedChange, EarlierState, JobKind, JobRecord, JobState, JobVersion,
+    PendingChange, UndoneJob, VersionOp, VersionOutcome,
 };

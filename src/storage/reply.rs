@@ -1,5 +1,6 @@
 //! Replies to commands, cached temporarily so that a retried request receives the original reply.
 
+use crate::UndoneJob;
 use aurora_base::clock::Timestamp;
 use aurora_base::{tagged_enum, tagged_struct};
 use aurora_model::{PulseStatus, UpdateKey};
@@ -23,6 +24,8 @@ pub enum ReplyResult {
     Pulse(PulseStatus),
     /// The update that was started, or the conflicting one.
     Update(UpdateKey),
+    /// What the undo of a deploy does with each job.
+    Undo(Vec<UndoneJob>),
 }
 
 /// The reply to a command.
@@ -83,5 +86,5 @@ tagged_struct! {
 }
 tagged_enum! {
     ReplyCode { 0 Ok, 1 InvalidRequest, 2 JobUpdatingError, 3 Error }
-    ReplyResult { 0 Pulse(status), 1 Update(key) }
+    ReplyResult { 0 Pulse(status), 1 Update(key), 2 Undo(jobs) since 8 }
 }

@@ -14,6 +14,7 @@ pub mod convert;
 mod describe;
 mod error;
 pub mod message;
+pub mod overlap;
 mod payload;
 pub mod protocol;
 pub mod service;

@@ -32,5 +32,5 @@ payloads! {
     JobSummaryResult ListBackupsResult MaintenanceStatusResult PopulateJobResult
     PulseJobUpdateResult QueryRecoveryResult RoleSummaryResult ScheduleStatusResult
     StartJobUpdateResult StartMaintenanceResult ListDataResult ListHostsResult InviteHostResult
-    GetClusterBackupResult ListSettingsResult ResolveImageResult
+    GetClusterBackupResult ListSettingsResult ResolveImageResult UndoDeployResult PlanRevertResult
 }

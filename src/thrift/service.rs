@@ -158,6 +158,8 @@ thrift_struct! {
         101 update_settings "updateSettings": opt JobUpdateSettings,
         // A dry run inspects the running tasks of this instance and all later ones.
         102 inspect_from "inspectFrom": opt i32,
+        // A dry run uses its siblings.
+        103 deployment "deployment": opt Deployment,
     }
 
     /// The arguments of `getJobUpdateSummaries`.
@@ -418,4 +420,6 @@ service! {
     ListSettings(NoArguments) "listSettings" Open,
     ResolveImage(ResolveImage) "resolveImage" Open,
     RestartJob(JobArguments) "restartJob" Job,
+    UndoDeploy(UndoDeploy) "undoDeploy" Job,
+    PlanRevert(RevertJob) "planRevert" Open,
 }

@@ -132,6 +132,10 @@ fn causes(method: &str, recorded: &str) -> bool {
             (method, recorded),
             ("restartJob" | "revertJob", "startJobUpdate")
                 | ("scaleJob", "addInstances" | "killTasks")
+                | (
+                    "undoDeploy",
+                    "startJobUpdate" | "rollbackJobUpdate" | "killTasks"
+                )
                 | ("startJob", "createJob")
                 | ("stopJob" | "removeJob", "killTasks")
         )

@@ -5,8 +5,10 @@ use super::job_summary::Severity;
 use super::layout::Context;
 use super::links::{job_path, update_path};
 use super::{actions, config};
-use aurora_model::{JobKey, TaskConfig, UpdateKey};
+use aurora_domain::update::consequences::major_changes;
+use aurora_model::{JobKey, UpdateKey};
 use aurora_storage::{JobKind, JobRecord, JobVersion, VersionOutcome};
+use futures_lite::future::block_on;
 use maud::{Markup, html};
 
 /// Renders the retained versions, newest first. The caller must be permitted to read the job's configuration.
@@ -68,6 +70,9 @@ fn row(context: &Context, record: &JobRecord, version: &JobVersion, can_revert: 
             td data-label="Created" { (context.ago(version.created)) " ago by " (version.user) }
             td data-label="Instances" { (version.job.instance_count) }
             td data-label="Changes" {
+                @if let Some(message) = context.tables.version_message(version) {
+                    q { (super::text::truncate(message, 120)) } " "
+                }
                 @if version.reverts_to != 0 { "Revert to version " (version.reverts_to) }
                 @else if let Some(previous) = previous { (changed_fields(previous, version)) }
                 @if let Some(update) = update { " " a href=(update_path(update)) { "details" } }
@@ -90,24 +95,27 @@ fn changed_fields(before: &JobVersion, after: &JobVersion) -> String {
     super::text::truncate(&names.join(", "), 120)
 }
 
-/// Renders the changes that a revert to version `number` would make.
+/// Renders the plan of a revert to version `number`.
 pub(super) fn revert_preview(context: &Context, key: &JobKey, number: u32) -> Option<Markup> {
     let record = context.tables.job_record(key)?;
-    let (current, target) = (&record.current().job, &record.version(number)?.job);
-    // A revert does not restore earlier secret values.
-    let mut task = TaskConfig::clone(&target.task);
-    let named = &mut task.runtime.named_secrets;
-    for secret in task.runtime.secrets.values_mut().chain(named) {
-        let mut kept = current.task.runtime.secret_refs();
-        kept.find(|it| it.name == secret.name)
-            .inspect(|it| secret.clone_from(it));
-    }
+    let current = &record.current().job;
+    let api = context.app.config.api.planner()?;
     Some(context.private(key, || {
+        // Pages are rendered on a blocking thread.
+        let plan = match block_on(api.revert_plan(key, number)) {
+            Ok(plan) => plan,
+            Err(reason) => return html! { p { span.chip.bad { "Rejected" } " " (reason) } },
+        };
+        let target = &plan.version.job;
         html! {
+            @for change in major_changes(&current.task.runtime, &target.task.runtime) {
+                p { span.chip.bad { "Attention" } " " (change) }
+            }
+            @for warning in &plan.warnings { p { span.chip.waiting { "Warning" } " " (warning) } }
             @if let Some(schedule) = &target.cron_schedule && target.cron_schedule != current.cron_schedule {
                 p { "The schedule will change to " code { (schedule) } "." }
             }
-            (config::changes(&current.task, &task))
+            (config::changes(&current.task, &target.task))
         }
     }))
 }

@@ -203,17 +203,17 @@ fn blocked_start(facts: &Facts<'_>, record: &JobRecord) -> Option<Finding> {
     if !record.is_idle() || tables.updates().active_of(&config.job).is_some() {
         return None;
     }
-    let (what, detail) = if let Err(conflict) = aurora_engine::check_port_conflicts(tables, config)
-    {
-        ("another job has its port or domain", conflict.to_string())
-    } else if let Some(detail) = unavailable_secret(facts, config) {
-        ("one of its secrets is unavailable", detail)
-    } else {
-        (
-            "its role has too little quota left",
-            exceeded_quota(tables, record)?,
-        )
-    };
+    let (what, detail) =
+        if let Err(conflict) = aurora_engine::check_port_conflicts(tables, config, |_| false) {
+            ("another job has its port or domain", conflict.to_string())
+        } else if let Some(detail) = unavailable_secret(facts, config) {
+            ("one of its secrets is unavailable", detail)
+        } else {
+            (
+                "its role has too little quota left",
+                exceeded_quota(tables, record)?,
+            )
+        };
     let remedy = format!(
         "Fix the cause before you start the job. If you no longer need it, run 'aurora job remove {}/{}'.",
         facts.leader.cluster, config.job

@@ -53,6 +53,9 @@ pub(crate) struct JobRevert {
     /// read the job file as JSON
     #[argh(switch)]
     pub read_json: bool,
+    /// show the plan without applying it
+    #[argh(switch)]
+    pub dry_run: bool,
     /// accepted as in 'aurora deploy'; a revert never prompts
     #[argh(switch, short = 'y')]
     pub yes: bool,

@@ -1,21 +1,23 @@
 //! `aurora revert`: redeploys an earlier version of one job, or undoes the last deploy of a file.
 
-use super::deploy::has_data;
+use super::deploy::undo::{self, Undone};
 use super::remove::jobs_of_file;
-use super::versions::{arguments, finish, resolve, submit};
+use super::versions::{finish, resolve, submit};
 use crate::args::{JobRevert, default_file};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::{ClusterJob, KeyError};
 use crate::plan::current::{current_version, versions};
-use crate::plan::step::Kind;
+use crate::plan::step::{Kind, Step};
+use crate::plan::{self, image_users, render};
 use crate::session::{JobSource, Session};
+use crate::task::has_data;
 use crate::timeouts;
-use crate::transport::scheduler::Retry;
 use crate::wait::rollout::job_build;
 use crate::wait::rollout::service::{self, Reached};
-use crate::wait::rollout::watches::Watches;
-use aurora_thrift::api::{DeployedChange, GetJobVersionsResult, ResponseResult, RevertJob};
+use aurora_thrift::api::{
+    GetJobVersionsResult, JobUpdateKey, ResponseResult, RevertJob, UndoDeploy, UndoneJob,
+};
 use aurora_thrift::service::Request;
 
 pub(crate) fn revert(session: &mut Session<'_, '_>, args: &JobRevert) -> Outcome {
@@ -40,14 +42,30 @@ fn revert_job(session: &mut Session<'_, '_>, name: &str, args: &JobRevert) -> Ou
         .parse()
         .map_err(|it: KeyError| CommandError::usage(it.to_string()))?;
     let key = resolve(session, &name)?;
-    build_version(session, &key, args.version)?;
-    let mut watches = Watches::default();
-    begin(session, &key, args.version, &mut watches)?;
-    await_verdicts(session, watches)?;
+    match plan::revert::plan(session, &key, args.version, None) {
+        Ok(Some(step)) => prepare(session, &mut [step], args)?,
+        Ok(None) if args.dry_run => {
+            return Err(CommandError::api(format!("{key} has no such version.")));
+        }
+        Err(error) if args.dry_run => return Err(error),
+        Err(error) if error.is_denied => session
+            .ctx
+            .warn("There is no plan, because you may not read the job's versions."),
+        // The revert reports these errors too.
+        Ok(None) | Err(_) => {}
+    }
+    if args.dry_run {
+        return Ok(Exit::Ok);
+    }
+    let decision = UndoneJob {
+        update: start(session, &key, args.version)?,
+        ..UndoneJob::default()
+    };
+    await_updates(session, &vec![(key.clone(), decision)])?;
     finish(session, &key)
 }
 
-/// Reverts the jobs that the file's last deploy has changed, last one first.
+/// Reverts the jobs that the file's last deploy has changed.
 fn revert_deploy(session: &mut Session<'_, '_>, path: &str, args: &JobRevert) -> Outcome {
     let source = JobSource::new(path.as_ref(), &args.bind, args.read_json);
     let mut jobs = Vec::new();
@@ -58,126 +76,170 @@ fn revert_deploy(session: &mut Session<'_, '_>, path: &str, args: &JobRevert) ->
         .iter()
         .filter_map(|(found, _)| found.last_change.as_ref());
     let last = changes.max_by_key(|change| change.timestamp_ms);
-    let Some(id) = last.and_then(|change| change.deploy_id.as_ref()) else {
+    let Some(last) = last.filter(|change| change.deploy_id.is_some()) else {
         return Err(CommandError::parameter(format!(
             "The last deploy of {path} was not recorded, which needs edition = 2. Name the job: aurora revert JOB"
         )));
     };
-    let (mut keys, mut left) = (Vec::new(), Vec::new());
-    for (found, key) in &jobs {
-        let Some(change) = found
-            .last_change
-            .as_ref()
-            .filter(|it| it.deploy_id.as_ref() == Some(id))
-        else {
-            continue;
+    let is_changed = |it: &GetJobVersionsResult| {
+        it.last_change
+            .iter()
+            .any(|it| it.deploy_id == last.deploy_id)
+    };
+    let changed = jobs.iter().filter(|(found, _)| is_changed(found));
+    let keys = Vec::from_iter(changed.clone().map(|(_, key)| key));
+    let request = |session: &mut Session<'_, '_>, dry_run| {
+        let deploy_id = last.deploy_id.clone();
+        let args = UndoDeploy {
+            deploy_id,
+            dry_run,
+            ..UndoDeploy::default()
         };
-        match reason_to_leave(found, change) {
-            Some(reason) => {
-                session
-                    .ctx
-                    .print(&format!("{key}: left as it is, because {reason}"));
-                left.push(key.to_string());
-            }
-            None => keys.push(key),
+        undo::request(session, &keys, args)
+    };
+    let mut decisions = if last.is_undoable {
+        request(session, true)?.0
+    } else {
+        changed
+            .map(|(found, key)| (key.clone(), decide_alone(found)))
+            .collect()
+    };
+    let mut steps = Vec::new();
+    for (key, decision) in decisions.iter().filter(|it| it.1.obstacle.is_none()) {
+        steps.extend(plan::revert::plan(
+            session,
+            key,
+            decision.version,
+            decision.plan.clone(),
+        )?);
+    }
+    if !steps.is_empty() {
+        prepare(session, &mut steps, args)?;
+        if last.is_undoable && !args.dry_run {
+            let messages;
+            (decisions, messages) = request(session, false)?;
+            messages.lines().for_each(|it| session.ctx.print(it));
         }
     }
-    session.ctx.report("left", left);
-    if keys.is_empty() {
-        return Err(CommandError::failure(format!(
-            "The last deploy of {path} has nothing to revert. \"aurora revert JOB VERSION\" selects any version."
-        )));
+    report_left(session, &mut decisions, path)?;
+    if args.dry_run {
+        return Ok(Exit::Ok);
     }
-    keys.iter()
-        .try_for_each(|key| build_version(session, key, None))?;
-    let (mut watches, mut reverted) = (Watches::default(), Vec::new());
-    for key in &keys {
-        begin(session, key, None, &mut watches)?;
+    complete(session, decisions, last.is_undoable)
+}
+
+/// Waits for the reverts of a file's jobs. Unless the scheduler `has_started` them, it starts one after the other.
+fn complete(session: &mut Session<'_, '_>, mut decisions: Undone, has_started: bool) -> Outcome {
+    let mut reverted = Vec::new();
+    for (key, decision) in &mut decisions {
+        if !has_started {
+            decision.update = start(session, key, decision.version)?;
+        }
         reverted.push(key.to_string());
         session.ctx.report("reverted", reverted.clone());
     }
-    await_verdicts(session, watches)?;
-    for key in keys {
+    await_updates(session, &decisions)?;
+    for key in reverted {
         session.ctx.print(&format!("{key}: reverted"));
     }
     Ok(Exit::Ok)
 }
 
-/// Returns why a change of the last deploy is not reverted, if it is not.
-fn reason_to_leave(found: &GetJobVersionsResult, change: &DeployedChange) -> Option<&'static str> {
-    let job = current_version(found)?;
-    if Kind::of(job) == Kind::Batch {
-        return Some("what a batch job has done, such as a migration, cannot be undone");
+/// Below feature level 8, a job's earlier version is certain only if it directly precedes that of the deploy.
+fn decide_alone(found: &GetJobVersionsResult) -> UndoneJob {
+    let deployed = found.last_change.as_ref().and_then(|it| it.version);
+    let is_certain = deployed == Some(found.current_version)
+        && found.previous_good_version == Some(found.current_version - 1)
+        && current_version(found).is_some_and(|it| Kind::of(it) != Kind::Batch && !has_data(it));
+    let obstacle =
+        "it is a batch job, has data, or has no certain earlier version below feature level 8";
+    UndoneJob {
+        version: found.previous_good_version,
+        obstacle: (!is_certain).then(|| obstacle.to_owned()),
+        ..UndoneJob::default()
     }
-    let Some(version) = change.version else {
-        return Some("that deploy only scaled or started it");
-    };
-    if version != found.current_version {
-        return Some("it has already gone back");
-    }
-    if found.previous_good_version.is_none() {
-        return Some("it has no earlier version that worked");
-    }
-    has_data(job).then_some("its data may not fit the earlier version; name the job to revert it")
 }
 
-/// Starts a revert, and waits until it serves. If its watch remains, that is added to `watches`.
-fn begin(
-    session: &mut Session<'_, '_>,
-    key: &ClusterJob,
-    version: Option<i32>,
-    watches: &mut Watches,
-) -> Outcome<()> {
-    let job = Some(convert::job_key(&key.job));
-    let request = Request::RevertJob(Box::new(RevertJob { job, version }));
-    let Some(ResponseResult::StartJobUpdateResult(started)) = submit(session, key, &request)?
-    else {
-        return Ok(());
-    };
-    let update = started
-        .key
-        .ok_or_else(|| CommandError::missing("update key"))?;
-    session.ctx.report("update", update.id.clone());
-    if service::await_serving(session, key, &update, timeouts::ROLLOUT)? == Reached::Serving {
-        session.ctx.print(&format!("{key}: serving"));
-        watches.add(key, &update);
+/// Names the jobs that stay as they are, and drops them from `decisions`. Fails if none remains.
+fn report_left(session: &mut Session<'_, '_>, decisions: &mut Undone, path: &str) -> Outcome<()> {
+    let mut left = Vec::new();
+    for (key, decision) in decisions.iter() {
+        if let Some(obstacle) = &decision.obstacle {
+            session
+                .ctx
+                .print(&format!("{key}: left as it is, because {obstacle}"));
+            left.push(key.to_string());
+        }
+    }
+    session.ctx.report("left", left);
+    decisions.retain(|it| it.1.obstacle.is_none());
+    if decisions.is_empty() {
+        return Err(CommandError::failure(format!(
+            "The last deploy of {path} has nothing to revert. \"aurora revert JOB VERSION\" selects any version."
+        )));
     }
     Ok(())
 }
 
-fn await_verdicts(session: &mut Session<'_, '_>, mut watches: Watches) -> Outcome<()> {
-    while let Some((key, update)) = watches.next_ended(session)? {
-        service::await_update(session, &key, &update, timeouts::ROLLOUT)?;
+/// Shows the plan, and provides the builds of its versions, which a host may have removed or never had.
+fn prepare(session: &mut Session<'_, '_>, steps: &mut [Step], args: &JobRevert) -> Outcome<()> {
+    image_users::plan(session, steps);
+    session.ctx.report("jobs", render::json(steps, &[]));
+    // Scripts read the first message of the JSON report.
+    if !session.ctx.json {
+        session.ctx.print_colored(&render::plan(steps, &[], false));
     }
-    Ok(())
-}
-
-/// Provides the build of the version that a revert restores, which a host may have removed or never had.
-fn build_version(
-    session: &mut Session<'_, '_>,
-    key: &ClusterJob,
-    number: Option<i32>,
-) -> Outcome<()> {
-    // Ignore errors: a user may revert without the permission to read versions, and the revert reports other errors.
-    let request = Request::GetJobVersions(arguments(key));
-    let response = session.call(&key.cluster, &request, Retry::Always);
-    let Ok(Some(ResponseResult::GetJobVersionsResult(found))) = response.map(|it| it.result) else {
+    if args.dry_run {
         return Ok(());
-    };
-    let number = number.or(found.previous_good_version);
-    let target = found.versions.iter().filter(|it| Some(it.number) == number);
+    }
     let remedy = "\nNothing was changed. If the host is at fault, repair it or run 'aurora host drain' for it.";
-    for mut config in target.filter_map(|it| it.configuration.clone()) {
-        if let Some(runtime) = config
+    for Step { key, job, .. } in steps {
+        // Even a job that is scaled to zero needs a host for its build.
+        job.config.instance_count = job.config.instance_count.max(1);
+        for runtime in job
+            .config
             .task_config
-            .as_mut()
-            .and_then(|it| it.runtime.as_mut())
+            .iter_mut()
+            .flat_map(|it| &mut it.runtime)
         {
             // If `rebuild_id` were unset, the build would inherit that of the job's current version.
             runtime.rebuild_id.get_or_insert(0);
         }
-        job_build::provide(session, key, &config, timeouts::ROLLOUT)
+        job_build::provide(session, key, &job.config, timeouts::ROLLOUT)
             .map_err(|it| CommandError::new(it.exit, it.message + remedy))?;
+    }
+    Ok(())
+}
+
+/// Reverts one job. Returns its update, if it needs one.
+fn start(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    version: Option<i32>,
+) -> Outcome<Option<JobUpdateKey>> {
+    let job = Some(convert::job_key(&key.job));
+    let request = Request::RevertJob(Box::new(RevertJob { job, version }));
+    match submit(session, key, &request)? {
+        Some(ResponseResult::StartJobUpdateResult(started)) => Ok(started.key),
+        _ => Ok(None),
+    }
+}
+
+/// Waits until all updates serve, and then for their watches.
+fn await_updates(session: &mut Session<'_, '_>, decisions: &Undone) -> Outcome<()> {
+    let mut watched = Vec::new();
+    for (key, decision) in decisions {
+        let Some(update) = &decision.update else {
+            continue;
+        };
+        session.ctx.report("update", update.id.clone());
+        if service::await_serving(session, key, update, timeouts::ROLLOUT)? == Reached::Serving {
+            session.ctx.print(&format!("{key}: serving"));
+            watched.push((key, update));
+        }
+    }
+    for (key, update) in watched {
+        service::await_update(session, key, update, timeouts::ROLLOUT)?;
     }
     Ok(())
 }

@@ -60,7 +60,8 @@ fn version_row(version: &JobVersion, is_current: bool, zone: &TimeZone) -> [Stri
     let was_failing = version.outcome == Some(VersionOutcome::Deployed) && !version.has_succeeded;
     let notes = note
         .into_iter()
-        .chain(was_failing.then(|| "failing when replaced".to_owned()));
+        .chain(was_failing.then(|| "failing when replaced".to_owned()))
+        .chain(version.message.clone());
     [
         format!(
             "{}{}",
@@ -83,6 +84,7 @@ fn version_json(version: &JobVersion, is_current: bool, zone: &TimeZone) -> Valu
         "outcome": outcome(version),
         "good": version.has_succeeded,
         "reverts_to": version.reverts_to,
+        "message": version.message,
         "update": version.update_id,
         "update_settings": version.settings.as_ref().map(to_json),
         "configuration": version.configuration.as_ref().map(to_json),

@@ -31,7 +31,7 @@ use thiserror::Error;
 const AURORA_EXECUTOR: &str = "AuroraExecutor";
 
 /// The four parts of a job key.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LoadedKey {
     /// Cluster name, as defined in `clusters.json`.

@@ -6,6 +6,7 @@ use super::current::{data_directories, job_of};
 use super::step::{Action, Kind, Step};
 use crate::convert;
 use crate::session::Session;
+use aurora_domain::update::consequences::detached_data;
 use aurora_model::JobKey;
 use aurora_thrift::api::{DataDirectory, DataStatus, DataUsage, JobConfiguration, ListData};
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,10 +64,7 @@ pub(crate) fn plan(
             .extend(warnings.into_iter().chain(sharing));
     }
     for at in 0..steps.len() {
-        let listing = listings
-            .get(&steps[at].key.cluster)
-            .and_then(|it| it.as_ref().ok());
-        for (is_new, text) in same_names(&steps[at], steps, listing.map_or(&[], Vec::as_slice)) {
+        for (is_new, text) in same_names(&steps[at], steps) {
             if is_new {
                 steps[at].warnings.push(text);
             } else {
@@ -136,20 +134,16 @@ fn owners(
     found
 }
 
-/// Describes each directory of a job whose name another job has too, and returns whether the directory is new.
-fn same_names(step: &Step, steps: &[Step], directories: &[DataStatus]) -> Vec<(bool, String)> {
+/// Describes each directory whose name another job of the deploy declares too, and returns whether it is new.
+fn same_names(step: &Step, steps: &[Step]) -> Vec<(bool, String)> {
     let before = declared_before(step);
     let describe = |name: &str| {
-        let other = owners(step, name, steps, directories).into_keys().next()?;
-        let is_planned = steps.iter().any(|it| it.key.job.name() == other);
+        let other = owners(step, name, steps, &[]).into_keys().next()?;
         let text = format!(
             "data '{name}' is not the directory of that name in {other}: each job has its own. To share one, declare \
              Data('{name}', of='OWNER') in the job that does not own it"
         );
-        Some((
-            is_planned && step.action.is_change() && !before.contains(name),
-            text,
-        ))
+        Some((step.action.is_change() && !before.contains(name), text))
     };
     declared(&step.job.config)
         .into_iter()
@@ -169,15 +163,9 @@ fn declared_before(step: &Step) -> BTreeSet<&str> {
 
 /// Returns a warning for each directory that a job has used and no longer declares.
 fn detached(step: &Step) -> Vec<String> {
-    let warning = |name| {
-        format!(
-            "data '{name}' stays behind, and the job no longer has it. Files outside a Data directory are lost when a \
-             task is replaced"
-        )
-    };
     declared_before(step)
         .difference(&declared(&step.job.config))
-        .map(warning)
+        .map(|name| detached_data(name))
         .collect()
 }
 
@@ -241,7 +229,7 @@ impl Context<'_> {
             }
             Some(format!(
                 "data '{name}' starts empty, while {} stays behind. Data belongs to the names of its job and \
-                 directory: to keep using it, keep both names",
+                 directory: to keep using it, keep both names, or restore its backup with \"aurora data restore --from\"",
                 Vec::from_iter(old).join(", ")
             ))
         };
@@ -264,6 +252,7 @@ impl Context<'_> {
             .is_some_and(|all| all.iter().any(|it| is_job(&it.key)));
         // The job may be removed, or predate the recording of applications.
         let may_have_left = !self.application.jobs.contains(job)
+            && directory.application.is_none()
             && (self.leftovers.is_none() || directory.usage != Some(DataUsage::InUse));
         has_left || may_have_left && old == name
     }

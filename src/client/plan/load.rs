@@ -10,7 +10,7 @@ use crate::key::ClusterJob;
 use crate::names::{JobName, JobSelector};
 use crate::session::{JobSource, Session};
 use crate::task::job_runtime;
-use aurora_thrift::api::ExposedPort;
+use aurora_thrift::api::{ExposedPort, JobConfiguration};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A job file, with the jobs that the command line selects.
@@ -186,8 +186,8 @@ pub(crate) fn exposed_ports(job: &LoadedJob) -> &[ExposedPort] {
     job_runtime(&job.config).map_or(&[], |it| &it.expose)
 }
 
-pub(crate) fn domains(job: &LoadedJob) -> &[String] {
-    job_runtime(&job.config)
+pub(crate) fn domains(job: &JobConfiguration) -> &[String] {
+    job_runtime(job)
         .and_then(|it| it.domains.as_ref())
         .map_or(&[], |it| &it.names)
 }
@@ -199,7 +199,7 @@ fn check_claims(jobs: &[(ClusterJob, LoadedJob)]) -> Outcome<()> {
         let ports = exposed_ports(job)
             .iter()
             .map(|it| ("port", it.port.to_string()));
-        let domains = domains(job).iter().map(|it| ("domain", it.clone()));
+        let domains = domains(&job.config).iter().map(|it| ("domain", it.clone()));
         for (noun, name) in ports.chain(domains) {
             if let Some(other) = owners.insert((&key.cluster, noun, name.clone()), key) {
                 let message = format!(

@@ -30,6 +30,13 @@ pub(crate) fn plan(steps: &[Step], leftovers: &[Leftover], prune: bool) -> Vec<L
         if step.action.is_change() && !step.fields.is_empty() {
             lines.extend(fields::lines(&step.fields, 6));
         }
+        for change in step
+            .major_changes
+            .iter()
+            .filter(|it| !step.warnings.contains(it))
+        {
+            lines.push((Color::Red, format!("      Attention: {change}")));
+        }
         for warning in &step.warnings {
             lines.push((Color::Yellow, format!("      Warning: {warning}")));
         }
@@ -131,7 +138,7 @@ pub(crate) fn ports(steps: &[Step]) -> Option<String> {
     let mut rows = Vec::new();
     for step in steps {
         rows.extend(exposed_ports(&step.job).iter().map(|it| row(step, it)));
-        for name in super::load::domains(&step.job) {
+        for name in super::load::domains(&step.job.config) {
             rows.push([
                 step.key.to_string(),
                 "domain".to_owned(),
@@ -156,6 +163,7 @@ pub(crate) fn json(steps: &[Step], results: &[String]) -> Value {
             "cron_schedule": step.job.config.cron_schedule,
             "cron_timezone": step.job.config.cron_timezone,
             "expose": exposed_ports(&step.job).iter().map(port).collect::<Value>(),
+            "attention": step.major_changes,
             "warnings": step.warnings,
             "notes": step.hints,
             "result": results.get(at),

@@ -11,14 +11,16 @@ use crate::jobfile::LoadedJob;
 use crate::key::ClusterJob;
 use crate::render::fields::Difference;
 use crate::session::{Session, configuration_error, instance_of, task_query};
-use crate::task::{config_of, created_at, is_active, is_per_host};
+use crate::task::{config_of, created_at, is_active, is_per_host, job_runtime};
 use crate::transport::scheduler::{COMMAND_FAILURE, Retry};
 use crate::wait::{self, Stopping};
+use aurora_domain::update::consequences::major_changes;
 use aurora_thrift::api::{
     Application, Deployment, GetJobVersionsResult, JobConfiguration, JobUpdateDetails,
     JobUpdateKey, JobUpdateSettings, JobUpdateStatus, Misfit, ResponseResult, ScheduleStatus,
     ScheduledTask, TaskConfig, VersionOutcome,
 };
+use aurora_thrift::convert::runtime_config;
 use aurora_thrift::service::{PopulateJobConfig, Request};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -109,6 +111,8 @@ pub(crate) struct Step {
     /// The number of instances that the scheduler has determined for a per-host job.
     pub per_host_count: Option<u32>,
     pub fields: Vec<Difference>,
+    /// The changes of its domains, public ports, data and isolation, in words.
+    pub major_changes: Vec<String>,
     /// A note on the action, such as the reason why nothing is done.
     pub note: Option<String>,
     /// Risks of the action. The plan shows each on a line of its own.
@@ -135,48 +139,67 @@ pub(crate) struct Step {
     pub watched_update: Option<JobUpdateKey>,
     /// Identifies the deploy in the jobs that it changes, so that a revert finds them.
     pub deploy_id: Option<String>,
+    /// The names of the deploy's jobs in this role and environment.
+    pub siblings: Vec<String>,
+    /// Those that the deploy changes from this step on.
+    pub remaining: Vec<String>,
+    /// Whether another job of the deploy gets one of its domains.
+    pub hands_over_domain: bool,
     /// The update that applying the step has started or joined.
     pub started_update: Option<JobUpdateKey>,
 }
 
 impl Step {
-    /// Validates a job and compares it with the cluster. Waits for stopping tasks, unless there is no `timeout`.
+    /// Creates a step that does nothing yet.
+    pub(crate) fn new(key: ClusterJob, job: LoadedJob) -> Self {
+        Self {
+            kind: Kind::of(&job.config),
+            action: Action::Unchanged,
+            current_count: 0,
+            per_host_count: None,
+            fields: Vec::new(),
+            major_changes: Vec::new(),
+            note: None,
+            warnings: Vec::new(),
+            misfit: None,
+            hints: Vec::new(),
+            rebuild_id: None,
+            rollback: None,
+            versions: None,
+            is_rerun: false,
+            application: None,
+            new_settings: None,
+            replaces_data: false,
+            watched_update: None,
+            deploy_id: None,
+            siblings: Vec::new(),
+            remaining: Vec::new(),
+            hands_over_domain: false,
+            started_update: None,
+            key,
+            job,
+        }
+    }
+
+    /// Validates the job and compares it with the cluster anew. Waits for stopping tasks, unless there is no `timeout`.
     /// Only a plan that `is_shown` inspects the running tasks, because that waits for their hosts.
     ///
     /// # Errors
     ///
     /// Fails if the scheduler rejects the job or its current state does not allow a deploy.
     pub(crate) fn plan(
+        &self,
         session: &mut Session<'_, '_>,
-        key: ClusterJob,
-        job: LoadedJob,
-        is_rerun: bool,
         timeout: Option<Duration>,
         is_shown: bool,
     ) -> Outcome<Self> {
-        let wanted = populated(session, &key.cluster, job.config.clone())?;
+        let wanted = populated(session, &self.key.cluster, self.job.config.clone())?;
         let mut step = Self {
-            kind: Kind::of(&job.config),
-            action: Action::Unchanged,
-            current_count: 0,
-            per_host_count: None,
-            fields: Vec::new(),
-            note: None,
-            warnings: Vec::new(),
-            misfit: None,
-            hints: Vec::new(),
             rebuild_id: wanted.runtime.as_ref().and_then(|it| it.rebuild_id),
-            rollback: None,
-            versions: None,
-            is_rerun,
-            application: None,
-            new_settings: None,
-            replaces_data: false,
-            watched_update: None,
-            deploy_id: None,
-            started_update: None,
-            key,
-            job,
+            is_rerun: self.is_rerun,
+            deploy_id: self.deploy_id.clone(),
+            siblings: self.siblings.clone(),
+            ..Self::new(self.key.clone(), self.job.clone())
         };
         super::network::annotate(&mut step, &wanted);
         let mut update = active(session, &step.key)?;
@@ -227,7 +250,21 @@ impl Step {
         } else if self.action == Action::Update && is_shown {
             super::notes::warn_about_files(session, &self.key, Vec::new())?;
         }
+        if self.action.is_change()
+            && (self.action != Action::Create || self.recorded_application().is_some())
+        {
+            self.note_major_changes(wanted);
+        }
         super::overlap::annotate(session, self, wanted)
+    }
+
+    pub(super) fn note_major_changes(&mut self, wanted: &TaskConfig) {
+        if let Some(current) = self.versions.as_ref().and_then(current_version)
+            && let Ok(old) = runtime_config(job_runtime(current))
+            && let Ok(new) = runtime_config(wanted.runtime.as_ref())
+        {
+            self.major_changes = major_changes(&old, &new);
+        }
     }
 
     pub(crate) fn count(&self) -> u32 {
@@ -260,6 +297,9 @@ impl Step {
             replaces_data: self.replaces_data,
             id: self.deploy_id.clone(),
             update_settings: self.new_settings.clone(),
+            message: None,
+            siblings: self.siblings.clone(),
+            remaining: self.remaining.clone(),
         }
     }
 
@@ -275,16 +315,6 @@ impl Step {
 
     pub(crate) fn recorded_application(&self) -> Option<&Application> {
         self.versions.as_ref()?.application.as_ref()
-    }
-
-    /// Returns the ID of the last deploy that changed the job before this plan.
-    pub(crate) fn last_deploy_id(&self) -> Option<String> {
-        self.versions
-            .as_ref()?
-            .last_change
-            .as_ref()?
-            .deploy_id
-            .clone()
     }
 
     /// Returns the cluster, role and environment.
@@ -349,11 +379,20 @@ impl Step {
             return;
         }
         self.note = Some("the job is currently stopped".to_owned());
+        self.fields = self.changes_from(versions, wanted);
+    }
+
+    /// Returns the differences from the job's current version.
+    pub(super) fn changes_from(
+        &self,
+        versions: &GetJobVersionsResult,
+        wanted: &TaskConfig,
+    ) -> Vec<Difference> {
         let fields = current_version(versions).and_then(|old| match self.kind {
             Kind::Cron => cron_job::changes(old, &self.job.config, wanted),
             Kind::Batch | Kind::Service => Some(changes(old.task_config.as_ref()?, wanted)),
         });
-        self.fields = fields.unwrap_or_default();
+        fields.unwrap_or_default()
     }
 
     fn plan_service(
@@ -531,6 +570,7 @@ impl Step {
             dry_run: Some(true),
             update_settings: settings.transpose()?,
             inspect_from: is_shown.then_some(first_stopped),
+            deployment: Some(self.deployment()),
         }));
         let result = session.call_ok(&self.key.cluster, &request, Retry::Always, COMMAND_FAILURE);
         if let Some(ResponseResult::PopulateJobResult(found)) = result? {

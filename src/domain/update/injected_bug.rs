@@ -44,6 +44,12 @@ pub enum InjectedBug {
     DropStandby,
     /// An update that takes over from another rolls back to that one's version.
     ForgetWayBack,
+    /// A failed deploy overwrites what another command has done to one of its jobs.
+    UndoLaterChanges,
+    /// A continued deploy forgets its batch job, and rolls back across it.
+    UndoAcrossBatch,
+    /// A failed deploy takes a job without instances for a new one.
+    RemoveIdleJobs,
     /// A pin does not record that a task has written its generation.
     ForgetGeneration,
     /// A restore replaces the pins with those of the backup.

@@ -30,6 +30,7 @@
 //! one serving instance stops without one. It also fails if the new version fails its requests.
 
 mod config_match;
+pub mod consequences;
 mod diff;
 mod injected_bug;
 mod instance;

@@ -3,6 +3,7 @@
 use super::Command;
 use aurora_model::{InstanceId, JobConfiguration, JobKey, UpdateSettings};
 use aurora_storage::Application;
+use std::collections::BTreeMap;
 
 /// A change to an existing job.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +48,39 @@ pub struct DeployCommand {
     pub update_settings: Option<UpdateSettings>,
     /// The change to the job, if any.
     pub change: Option<Command>,
+    /// Describes the version that the change adds.
+    pub message: Option<String>,
+    /// The deploy's jobs in this role and environment. They may hand their domains to this one.
+    pub siblings: Vec<JobKey>,
+    /// Those that it has yet to change, including this one.
+    pub remaining: Vec<JobKey>,
+}
+
+/// Undoes a deploy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UndoCommand {
+    /// The ID of the deploy.
+    pub id: String,
+    /// The jobs that may go back.
+    pub jobs: Vec<JobKey>,
+    /// Without one, this is a revert, which keeps the current instance counts and secret values, and removes no job.
+    pub failure: Option<DeployFailure>,
+    /// The jobs that the API does not let go back, each with its error message.
+    pub rejections: BTreeMap<JobKey, String>,
+    /// The requesting user.
+    pub user: String,
+}
+
+/// The failure of a deploy, which may have happened in another cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeployFailure {
+    pub job: JobKey,
+    /// Whether the deploy has only checked that job.
+    pub is_unchanged: bool,
+    /// The jobs that it has changed. Another deploy may have replaced the record of that.
+    pub changed: Vec<JobKey>,
+    /// Whether the client has run or awaited a batch job.
+    pub has_run_batch: bool,
 }
 
 /// Starts temporary tasks.

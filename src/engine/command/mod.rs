@@ -10,7 +10,10 @@ pub use admin::{
     SlaRequest,
 };
 pub use data::{DataCommand, IncomingTask};
-pub use job::{DeployCommand, JobAction, JobCommand, TemporaryCommand, TemporaryKind};
+pub use job::{
+    DeployCommand, DeployFailure, JobAction, JobCommand, TemporaryCommand, TemporaryKind,
+    UndoCommand,
+};
 pub use update::{UpdateChange, UpdateCommand, UpdateRequest};
 
 use aurora_base::frame;
@@ -43,6 +46,8 @@ pub enum Command {
     Data(DataCommand),
     /// Changes a job only if it is as a plan saw it.
     Deploy(Box<DeployCommand>),
+    /// Undoes a deploy.
+    Undo(Box<UndoCommand>),
     /// Removes a cron job. Its active tasks keep running.
     DescheduleCronJob {
         job: JobKey,

@@ -1,6 +1,6 @@
 //! Ensures that each exposed port and each domain belongs to one job.
 
-use aurora_model::{ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_model::{JobKey, ScheduleStatus, ScheduledTask, TaskConfig};
 use aurora_storage::{Op, Reply, Tables, UpdateOp};
 use std::fmt;
 use std::sync::Arc;
@@ -49,8 +49,19 @@ pub enum PortConflict {
     InUse {
         claim: Claim,
         usage: &'static str,
-        job: aurora_model::JobKey,
+        job: JobKey,
         is_own: bool,
+    },
+    #[error(
+        "{claim} is {usage} job {job}. All environments share the hosts, so choose another {} for this one, \
+         for example with a variable that --bind sets. Change it in this environment's clients too, or they reach \
+         that job.",
+        .claim.noun()
+    )]
+    OtherEnvironment {
+        claim: Claim,
+        usage: &'static str,
+        job: JobKey,
     },
     #[error(
         "{claim} is {usage} job {job}, which is not running but keeps its {noun}s against other roles. \
@@ -60,17 +71,22 @@ pub enum PortConflict {
     Kept {
         claim: Claim,
         usage: &'static str,
-        job: aurora_model::JobKey,
+        job: JobKey,
     },
 }
 
 /// Checks that no other job exposes one of these ports with an active task, an active update or a cron template, and
-/// that no stopped job of another role keeps one.
+/// that no stopped job of another role keeps one. A job of the same role and environment that `hands_over` its
+/// domains may have them too, so that they move without an outage.
 ///
 /// # Errors
 ///
 /// Names the port and the conflicting job.
-pub fn check_port_conflicts(tables: &Tables, config: &TaskConfig) -> Result<(), PortConflict> {
+pub fn check_port_conflicts(
+    tables: &Tables,
+    config: &TaskConfig,
+    hands_over: impl Fn(&JobKey) -> bool,
+) -> Result<(), PortConflict> {
     if config.runtime.expose.is_empty() {
         return Ok(());
     }
@@ -88,8 +104,21 @@ pub fn check_port_conflicts(tables: &Tables, config: &TaskConfig) -> Result<(), 
         .chain(groups.map(|group| &group.config))
         .chain(tables.cron_jobs().map(|cron| &cron.job.task));
     for other in others.filter(|other| other.job != config.job) {
-        if let Some((claim, usage)) = conflicts(config, other).next() {
-            let (job, is_own) = (other.job.clone(), other.job.role() == config.job.role());
+        let is_own = other.job.role() == config.job.role();
+        let is_sibling = is_own && other.job.environment() == config.job.environment();
+        let is_moving = |claim: &Claim| match claim {
+            Claim::Domain(name) => {
+                is_sibling
+                    && (hands_over(&other.job)
+                        || is_half_moved(tables, &config.job, &other.job, name))
+            }
+            Claim::Port(_) => false,
+        };
+        if let Some((claim, usage)) = conflicts(config, other).find(|it| !is_moving(&it.0)) {
+            let job = other.job.clone();
+            if other.job.environment() != config.job.environment() {
+                return Err(PortConflict::OtherEnvironment { claim, usage, job });
+            }
             return Err(PortConflict::InUse {
                 claim,
                 usage,
@@ -99,6 +128,16 @@ pub fn check_port_conflicts(tables: &Tables, config: &TaskConfig) -> Result<(), 
         }
     }
     check_kept_ports(tables, config)
+}
+
+/// After a move that was interrupted or undone, two jobs of an application have the domain. Both must stay operable.
+fn is_half_moved(tables: &Tables, job: &JobKey, other: &JobKey, domain: &String) -> bool {
+    let (Some(own), Some(other)) = (tables.stored_record(job), tables.stored_record(other)) else {
+        return false;
+    };
+    own.application().is_some()
+        && own.application_key() == other.application_key()
+        && own.current().job.task.runtime.domains.contains(domain)
 }
 
 /// Checks the ports of other roles' jobs that are stopped or scaled to zero. Their clients must not reach this job.
@@ -157,9 +196,9 @@ fn conflicts<'a>(
 
 /// Checks every configuration that a command has submitted, against the `tables` from before that command. The API's
 /// own check can race with another command.
-pub(crate) fn check_ops(tables: &Tables, ops: &[Op]) -> Result<(), Reply> {
+pub(crate) fn check_ops(tables: &Tables, ops: &[Op], siblings: &[JobKey]) -> Result<(), Reply> {
     submitted_configs(ops)
-        .try_for_each(|config| check_port_conflicts(tables, config))
+        .try_for_each(|config| check_port_conflicts(tables, config, |it| siblings.contains(it)))
         .map_err(|it| Reply::invalid(it.to_string()))
 }
 

@@ -2,7 +2,7 @@
 
 use crate::command::{Command, SecretCommand, UpdateCommand};
 use crate::step::Step;
-use crate::{Engine, EngineOptions};
+use crate::{Engine, EngineOptions, timeouts};
 use aurora_base::clock::Now;
 use aurora_domain::placement::PendingReason;
 use aurora_model::TaskConfig;
@@ -83,7 +83,7 @@ fn set(step: &mut Step<'_>, secret: &Arc<StoredSecret>) -> Result<Reply, Reply> 
         )));
     }
     step.apply(Op::SetSecret(crate::hosts::keys::reseal(step, secret)));
-    for op in unused_versions(&step.tables) {
+    for op in unused_versions(&step.tables, step.now) {
         step.apply(op);
     }
     Ok(Reply::ok())
@@ -111,12 +111,25 @@ fn removal(secret: &StoredSecret) -> Op {
 }
 
 /// Returns ops that remove the superseded versions that no task can start with anymore.
-fn unused_versions(tables: &Tables) -> Vec<Op> {
+fn unused_versions(tables: &Tables, now: Now) -> Vec<Op> {
     let superseded: Vec<_> = tables.secrets().superseded().collect();
     if superseded.is_empty() {
         return Vec::new();
     }
-    let uses = tables.secret_uses(superseded.iter().map(|it| it.id.role.as_str()));
+    let mut uses = tables.secret_uses(superseded.iter().map(|it| it.id.role.as_str()));
+    // A later job of a deploy may still fail, which returns the earlier ones to their old values.
+    for record in tables.stored_records() {
+        if let (Some(change), Some(target)) = (record.last_change(), record.earlier_version())
+            && !change.is_superseded
+            && now.wall.since(change.at) < timeouts::REPLACED_SECRET_RETENTION
+        {
+            for secret in target.job.task.runtime.secret_refs() {
+                let jobs = uses.entry(SecretId::of(record.key(), &secret.name));
+                jobs.or_default()
+                    .insert((record.key().clone(), secret.version));
+            }
+        }
+    }
     let unused = superseded.into_iter().filter(|secret| {
         let mut jobs = uses.get(&secret.id).into_iter().flatten();
         !jobs.any(|(_, version)| *version == secret.version)
@@ -127,7 +140,7 @@ fn unused_versions(tables: &Tables) -> Vec<Op> {
 impl Engine {
     /// Removes the superseded versions that are no longer used.
     pub(crate) fn prune_secrets(&mut self, now: Now) {
-        let ops = unused_versions(&self.head);
+        let ops = unused_versions(&self.head, now);
         if !ops.is_empty() {
             self.run_step(now, |step| ops.into_iter().for_each(|op| step.apply(op)));
         }

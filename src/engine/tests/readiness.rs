@@ -85,7 +85,7 @@ fn fixed_port_admits_one_task_per_host() {
     for (port, target) in [(80, 81), (8001, 8000)] {
         let mut other = with_target(port, target);
         other.job = key("other");
-        assert!(crate::check_port_conflicts(&world.tables(), &other).is_err());
+        assert!(crate::check_port_conflicts(&world.tables(), &other, |_| false).is_err());
     }
 }
 

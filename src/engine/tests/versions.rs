@@ -387,6 +387,7 @@ fn planned(world: &World, change: Option<Command>) -> Command {
             replaced_data: Default::default(),
             succeeded_at: None,
             replaced_at: None,
+            pending: None,
             confirmations: 0,
             confirmed_at: None,
             last_change: None,
@@ -395,6 +396,9 @@ fn planned(world: &World, change: Option<Command>) -> Command {
         change,
         id: None,
         update_settings: None,
+        message: None,
+        siblings: Vec::new(),
+        remaining: Vec::new(),
     }))
 }
 

@@ -1,13 +1,14 @@
 //! The precondition of a deploy, and the application that a job belongs to.
 
-use super::{adopt, apply};
+use super::{adopt, apply, progress};
 use crate::command::DeployCommand;
 use crate::commands;
 use crate::step::Step;
 use aurora_base::clock::Timestamp;
 use aurora_model::{Backup, JobKey};
 use aurora_storage::{
-    Application, DataPin, DeployedChange, JobKind, JobRecord, JobVersion, Reply, VersionOp,
+    Application, DataPin, DeployedChange, EarlierState, JobKind, JobRecord, JobVersion, Reply,
+    ReplyCode, Tables, VersionOp,
 };
 use std::sync::Arc;
 
@@ -23,35 +24,41 @@ pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
     if command.replaces_data {
         mark_data_replaced(step, job, None);
     }
-    let change = command.change.as_ref();
-    let newest = step.tables.job_record(job).map(|it| it.newest().number);
-    let reply = change.map_or_else(Reply::ok, |change| commands::run(step, change));
-    if let Some(application) = &command.application {
+    progress::forget_undone(step, job);
+    let before = step.tables.clone();
+    let reply = match &command.change {
+        Some(change) => commands::run_among(step, change, &command.siblings),
+        None => Reply::ok(),
+    };
+    if reply.code != ReplyCode::Ok {
+        return reply;
+    }
+    if let Some(given) = &command.application {
         let Some(record) = adopt(step, job) else {
-            return change.map_or_else(|| super::no_such_job(job), |_| reply);
+            return if command.change.is_some() {
+                reply
+            } else {
+                super::no_such_job(job)
+            };
         };
-        let mut application = application.clone();
-        if let Some(old) = record.application() {
-            application.replaced_data.clone_from(&old.replaced_data);
-            application.confirmations = old.confirmations.wrapping_add(change.is_none().into());
-            application.last_change.clone_from(&old.last_change);
-            application.confirmed_at = old.confirmed_at;
-            application.succeeded_at = old.succeeded_at;
-            application.replaced_at = old.replaced_at;
-        }
-        if change.is_none() && step.context.level >= DeployedChange::LEVEL {
-            application.confirmed_at = Some(step.now.wall);
-        }
-        let is_tracked = command.id.is_some() || application.last_change.is_some();
-        if change.is_some() && is_tracked && step.context.level >= DeployedChange::LEVEL {
-            let number = record.newest().number;
-            application.last_change = Some(DeployedChange {
-                deploy: command.id.clone(),
-                at: step.now.wall,
-                version: if Some(number) == newest { 0 } else { number },
-            });
+        let mut application = Application {
+            name: given.name.clone(),
+            is_explicit: given.is_explicit,
+            ..record.application().cloned().unwrap_or_default()
+        };
+        if command.change.is_none() {
+            confirm(step, command, &record, &mut application);
+        } else if step.context.level >= DeployedChange::LEVEL {
+            let change = record_change(step, command, &before, &record);
+            let is_tracked = command.id.is_some() || application.last_change.is_some();
+            if is_tracked || step.context.level >= EarlierState::LEVEL {
+                application.last_change = Some(change);
+            }
         }
         set(step, &record, Some(application));
+        if step.context.level >= EarlierState::LEVEL {
+            progress::mark_pending(step, command, &given.name);
+        }
     }
     if let Some(settings) = &command.update_settings
         && let Some(record) = adopt(step, job)
@@ -63,9 +70,84 @@ pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
     reply
 }
 
+/// Records that a deploy has found its job unchanged.
+fn confirm(
+    step: &Step<'_>,
+    command: &DeployCommand,
+    record: &JobRecord,
+    application: &mut Application,
+) {
+    application.confirmations = application.confirmations.wrapping_add(1);
+    if step.context.level >= DeployedChange::LEVEL {
+        application.confirmed_at = Some(step.now.wall);
+    }
+    // This deploy relies on the job's version, so the failure of another one must not take it away.
+    if let Some(change) = &mut application.last_change
+        && change.deploy != command.id
+    {
+        if command.id.is_some() && progress::is_continued(step, record, change) {
+            change.deploy.clone_from(&command.id);
+        } else {
+            change.supersede();
+        }
+    }
+}
+
+/// Describes the change that has led from the tables `before` to `record`, and gives a new version its message.
+fn record_change(
+    step: &mut Step<'_>,
+    command: &DeployCommand,
+    before: &Tables,
+    record: &JobRecord,
+) -> DeployedChange {
+    let newest = record.newest();
+    let known = before.job_record(&command.job);
+    let is_new = known.is_none_or(|it| it.newest().number != newest.number);
+    let mut change = DeployedChange {
+        deploy: command.id.clone(),
+        at: step.now.wall,
+        version: if is_new { newest.number } else { 0 },
+        earlier: None,
+        update: None,
+        is_superseded: false,
+        missing_job: None,
+    };
+    if step.context.level < EarlierState::LEVEL {
+        return change;
+    }
+    let update = step.tables.updates().active_of(&command.job);
+    change.update = update.map(|it| Arc::clone(&it.key().id));
+    let is_missing = |job: &&JobKey| {
+        step.tables
+            .stored_record(job)
+            .is_none_or(|it| it.application().is_none())
+    };
+    change.missing_job = command.remaining.iter().rfind(is_missing).cloned();
+    if command.id.is_some() {
+        change.earlier = Some(progress::earlier_state(before, &command.job));
+    }
+    if is_new && newest.message.is_none() && command.message.is_some() {
+        let mut version = JobVersion::clone(newest);
+        version.message.clone_from(&command.message);
+        apply(step, VersionOp::Put(Arc::new(version)));
+    }
+    change
+}
+
+/// Changes what a job records about its application, if it has one.
+pub(super) fn edit(step: &mut Step<'_>, job: &JobKey, change: impl FnOnce(&mut Application)) {
+    if let Some(record) = step.tables.stored_record(job).cloned()
+        && let Some(mut application) = record.application().cloned()
+    {
+        change(&mut application);
+        set(step, &record, Some(application));
+    }
+}
+
 pub(super) fn set(step: &mut Step<'_>, record: &JobRecord, application: Option<Application>) {
     if step.context.level >= Application::LEVEL && record.application() != application.as_ref() {
         let job = record.key().clone();
+        let application = application.map(Box::new);
         apply(step, VersionOp::SetApplication { job, application });
     }
 }
@@ -139,21 +221,14 @@ pub(crate) fn mark_data_replaced(step: &mut Step<'_>, job: &JobKey, time: Option
 
 /// Clears the marks of a batch job, all of whose instances run again.
 pub(super) fn follow_run(step: &mut Step<'_>, job: &JobKey) {
-    if let Some(record) = step.tables.stored_record(job).cloned()
-        && let Some(mut application) = record.application().cloned()
-    {
-        application.replaced_data.clear();
-        set(step, &record, Some(application));
-    }
+    edit(step, job, |it| it.replaced_data.clear());
 }
 
 /// Records when a batch job has succeeded, because its tasks are pruned long before its data's backups expire.
 pub(super) fn follow_success(step: &mut Step<'_>, job: &JobKey) {
-    if step.context.level >= Backup::LINEAGE_LEVEL
-        && let Some(record) = step.tables.stored_record(job).cloned()
-        && let Some(mut application) = record.application().cloned()
-    {
-        application.succeeded_at = Some(step.now.wall);
-        set(step, &record, Some(application));
+    if step.context.level >= Backup::LINEAGE_LEVEL {
+        let now = step.now.wall;
+        edit(step, job, |it| it.succeeded_at = Some(now));
+        progress::complete(step, job);
     }
 }

@@ -75,7 +75,7 @@ fn refreshed(step: &Step<'_>, job: &JobConfiguration) -> Result<JobConfiguration
     })
 }
 
-fn revert(
+pub(super) fn revert(
     step: &mut Step<'_>,
     record: &JobRecord,
     number: Option<u32>,
@@ -114,9 +114,10 @@ fn revert(
     let number = target.number;
     if current.kind() == JobKind::Service && !is_idle(step, key) {
         let settings = revert_settings(&step.tables, record, target);
-        let count = step.tables.active_instances(key).len() as u32;
+        let instances = step.tables.active_instances(key);
+        let count = instances.len() as u32;
         let message = format!("Revert to version {number}");
-        let Some(update) = roll_to(step, &job.task, settings, message, user)? else {
+        let Some(update) = roll_to(step, &job.task, &instances, settings, message, user)? else {
             return Err(nothing_to_revert(step, current, target));
         };
         record_update(step, &update, count, number);
@@ -146,7 +147,11 @@ fn revert(
 }
 
 /// Returns the target's settings, without overlap if a running version was deployed without it.
-fn revert_settings(tables: &Tables, record: &JobRecord, target: &JobVersion) -> UpdateSettings {
+pub(super) fn revert_settings(
+    tables: &Tables,
+    record: &JobRecord,
+    target: &JobVersion,
+) -> UpdateSettings {
     let current = record.current();
     let settings = target.settings.as_ref().or(current.settings.as_ref());
     let mut settings = settings.map_or_else(|| default_settings(&target.job.task), Clone::clone);
@@ -168,6 +173,14 @@ fn revert_settings(tables: &Tables, record: &JobRecord, target: &JobVersion) -> 
 fn is_running(tables: &Tables, version: &JobVersion) -> bool {
     let mut tasks = tables.active_tasks_of_job(&version.job.key);
     tasks.any(|task| is_same_config(&version.job.task, &task.config))
+}
+
+/// Whether a revert to a version would change nothing, because it keeps the current values of secrets.
+pub(super) fn differs_only_in_secrets(step: &Step<'_>, record: &JobRecord, number: u32) -> bool {
+    let job = record
+        .version(number)
+        .and_then(|it| refreshed(step, &it.job).ok());
+    job.is_some_and(|it| record.current().matches(&it))
 }
 
 fn nothing_to_revert(step: &Step<'_>, current: &JobVersion, target: &JobVersion) -> Reply {
@@ -253,26 +266,34 @@ fn restart(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply,
     if !settings.switch {
         settings.strategy = UpdateStrategy::Queue { group_size: 1 };
     }
-    let update = roll_to(step, &config, settings, "Restart".to_owned(), user)?;
+    let instances = step.tables.active_instances(key);
+    let update = roll_to(
+        step,
+        &config,
+        &instances,
+        settings,
+        "Restart".to_owned(),
+        user,
+    )?;
     let result = ReplyResult::Update(update.ok_or_else(not_running)?);
     ok(format!("Restarting {key}.")).map(|it| it.with_result(result))
 }
 
-/// Starts an update of the existing instances to `config`. Returns `None` if they already run it.
-fn roll_to(
+/// Starts an update of `instances` to `config`. Returns `None` if they already run it.
+pub(super) fn roll_to(
     step: &mut Step<'_>,
     config: &Arc<TaskConfig>,
+    instances: &BTreeSet<InstanceId>,
     mut settings: UpdateSettings,
     message: String,
     user: &str,
 ) -> Result<Option<UpdateKey>, Reply> {
-    let instances = step.tables.active_instances(&config.job);
     let (count, end) = (
         instances.len() as u32,
         instances.last().map_or(0, |it| it + 1),
     );
     let has_gaps = count != end && !config.runtime.is_per_host;
-    settings.only = InstanceRange::of(instances.into_iter().filter(|_| has_gaps));
+    settings.only = InstanceRange::of(instances.iter().copied().filter(|_| has_gaps));
     // The service that pulsed the original update does not know about this one.
     settings.block_if_no_pulses_after_ms = 0;
     settings.guarded.get_or_insert(true);
@@ -384,7 +405,7 @@ fn resized(instances: &BTreeSet<InstanceId>, count: u32) -> BTreeSet<InstanceId>
     candidates.take(count as usize).collect()
 }
 
-fn kill(
+pub(super) fn kill(
     step: &mut Step<'_>,
     job: &JobKey,
     instances: impl Iterator<Item = InstanceId>,
@@ -429,7 +450,7 @@ fn redeploy(step: &mut Step<'_>, current: &JobVersion) -> Result<JobConfiguratio
     Ok(job)
 }
 
-fn stop(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Reply> {
+pub(super) fn stop(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Reply> {
     let key = record.key();
     let update = step.tables.updates().active_of(key).cloned();
     if update.is_none() && is_idle(step, key) {
@@ -533,7 +554,7 @@ fn finish_stop(
 }
 
 /// Ends a job. Like that of a killed job, its record stays until its last task is pruned.
-fn remove(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Reply> {
+pub(super) fn remove(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Reply> {
     let key = record.key();
     check_level(step, "Removing a job")?;
     stop(step, record, user)?;

@@ -6,18 +6,23 @@
 mod application;
 mod control;
 mod failures;
+mod progress;
 mod prune;
+mod restore;
+mod undo;
 
 pub(super) use application::{deploy, follow_data_removal, mark_data_replaced, mark_data_users};
 pub use control::unfinished_rollback;
 pub(super) use control::{run, stop_all};
+pub(super) use undo::undo;
 
 use super::step::Step;
 use crate::command::{Command, UpdateCommand};
 use aurora_domain::update::is_same_config;
 use aurora_model::{JobConfiguration, JobKey, ScheduleStatus, UpdateKey, UpdateStatus};
 use aurora_storage::{
-    JobKind, JobRecord, JobState, JobVersion, Op, Reply, ReplyResult, VersionOp, VersionOutcome,
+    EarlierState, JobKind, JobRecord, JobState, JobVersion, Op, Reply, ReplyResult, VersionOp,
+    VersionOutcome,
 };
 use std::sync::Arc;
 
@@ -117,6 +122,7 @@ pub(super) fn record(step: &mut Step<'_>, command: &Command, reply: &Reply) {
     if !is_enabled(step) {
         return;
     }
+    progress::follow_command(step, command);
     match (command, &reply.result) {
         (Command::CreateJob { job, user }, _) => record_created(step, job, user),
         (Command::ScheduleCronJob { job, user, .. }, _) => record_cron(step, &job.key, user, 0),
@@ -194,12 +200,15 @@ fn record_update(step: &mut Step<'_>, key: &UpdateKey, count: u32, reverts_to: u
         return;
     };
     let job = JobVersion::configuration(&desired.config, count);
-    let version = JobVersion {
+    let mut version = JobVersion {
         settings: Some(update.settings.clone()),
         update: Some(Arc::clone(&key.id)),
         reverts_to,
         ..JobVersion::new(job, &update.user, step.now.wall, VersionOutcome::InProgress)
     };
+    if step.context.level >= EarlierState::LEVEL {
+        version.message = step.tables.version_message(&version).map(str::to_owned);
+    }
     submit(step, version);
 }
 
@@ -263,6 +272,10 @@ pub(super) fn follow_update(step: &mut Step<'_>, key: &UpdateKey, status: Update
     let has_tasks = || !step.tables.active_instances(job).is_empty();
     if !status.is_active() && has_tasks() {
         set_state(step, job, JobState::Active);
+    }
+    let deployed = record.last_change().and_then(|it| it.update.as_ref());
+    if status == UpdateStatus::RolledForward && deployed == Some(&key.id) {
+        progress::complete(step, job);
     }
     let mut versions = record.versions().iter();
     let Some(version) = versions.find(|it| it.update.as_ref() == Some(&key.id)) else {

@@ -218,7 +218,7 @@ impl Forecast {
         tables: &Tables,
         command: &Command,
     ) -> Vec<Arc<TaskConfig>> {
-        let (reply, ops) = self.simulate(now, tables, command);
+        let (reply, ops, _) = self.simulate(now, tables, command);
         if reply.code != ReplyCode::Ok {
             return Vec::new();
         }
@@ -227,14 +227,20 @@ impl Forecast {
         configs
     }
 
-    fn simulate(&self, now: Now, tables: &Tables, command: &Command) -> (Reply, Vec<Op>) {
+    /// Like [`Self::dry_run`], and also returns the tables that the command would leave if it succeeds.
+    pub fn outcome(&self, now: Now, tables: &Tables, command: &Command) -> (Reply, Tables) {
+        let (reply, _, tables) = self.simulate(now, tables, command);
+        (reply, tables)
+    }
+
+    fn simulate(&self, now: Now, tables: &Tables, command: &Command) -> (Reply, Vec<Op>, Tables) {
         let mut engine = Engine::new(EngineOptions::clone(&self.options), Rng::from_seed(0));
         engine.set_level(tables.level());
         engine.context.connections = self.connections();
         engine.context.drain_holds = self.drain_holds.clone();
         let mut step = Step::new(now, &mut engine.context, tables);
         let reply = commands::run_at_level(&mut step, command);
-        (reply, std::mem::take(&mut step.ops))
+        (reply, step.ops, step.tables)
     }
 
     /// Whether a host has not connected to this leader yet, so that nothing is known about its resources.

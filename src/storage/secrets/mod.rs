@@ -47,7 +47,8 @@ impl SecretId {
         }
     }
 
-    fn of(job: &JobKey, name: &str) -> Self {
+    /// Returns the secret that a job means by `name`.
+    pub fn of(job: &JobKey, name: &str) -> Self {
         Self::new(job.role(), job.environment(), name)
     }
 }

@@ -9,12 +9,15 @@
 //! for the large tables, and `load` builds tables from a snapshot.
 
 mod change;
+mod deploys;
 mod load;
 mod snapshot;
 mod task;
 mod task_set;
 mod trie;
 mod versions;
+
+pub use deploys::MixedApplication;
 
 pub(super) use load::Loader;
 pub use snapshot::Snapshot;

@@ -84,6 +84,16 @@ impl Tables {
         own.replaced_data.iter().filter(is_in_application).collect()
     }
 
+    /// Returns the message of a version's deploy. Below feature level 8, it lasts only as long as its update.
+    pub fn version_message<'a>(&'a self, version: &'a JobVersion) -> Option<&'a str> {
+        if version.message.is_some() || version.reverts_to != 0 {
+            return version.message.as_deref();
+        }
+        let mut updates = self.updates.of_job(&version.job.key);
+        let update = updates.find(|it| version.update.as_ref() == Some(&it.key().id))?;
+        update.events().iter().next()?.message.as_deref()
+    }
+
     /// Returns the instances with an active task that is not being killed.
     pub fn active_instances(&self, job: &JobKey) -> BTreeSet<InstanceId> {
         let tasks = self.active_tasks_of_job(job);

@@ -1,6 +1,9 @@
 //! Job versions: the configurations that a job has had, and whether it is stopped.
 
+mod deploys;
 mod implied;
+
+pub use deploys::{DeployedChange, EarlierState, PendingChange, UndoneJob};
 
 use aurora_base::clock::Timestamp;
 use aurora_base::{tagged_enum, tagged_struct};
@@ -34,6 +37,8 @@ pub struct JobVersion {
     pub outcome: VersionOutcome,
     /// Whether it was ever deployed or run successfully.
     pub is_good: bool,
+    /// The user's description of its deploy.
+    pub message: Option<String>,
 }
 
 impl JobVersion {
@@ -55,6 +60,7 @@ impl JobVersion {
             reverts_to: 0,
             outcome,
             is_good: outcome.is_good(),
+            message: None,
         }
     }
 
@@ -159,7 +165,7 @@ pub enum JobState {
 }
 
 /// The application that deployed a job. Its name is unique only within the job's role and environment.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Application {
     /// An identifier.
     pub name: String,
@@ -177,21 +183,7 @@ pub struct Application {
     pub succeeded_at: Option<Timestamp>,
     /// When the first of the jobs in `replaced_data` lost the effect of that run.
     pub replaced_at: Option<Timestamp>,
-}
-
-/// What a deploy did to one of its jobs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeployedChange {
-    /// The ID of the deploy, which is the same for all its jobs. Only some clients send one.
-    pub deploy: Option<String>,
-    pub at: Timestamp,
-    /// The version that it added, or 0 if it only scaled, started or ran the job.
-    pub version: u32,
-}
-
-impl DeployedChange {
-    /// The feature level that introduced it.
-    pub const LEVEL: u32 = 7;
+    pub pending: Option<PendingChange>,
 }
 
 impl Application {
@@ -274,6 +266,12 @@ impl JobRecord {
         self.application.as_ref()
     }
 
+    /// Returns the role, the environment and the name that identify the job's application.
+    pub fn application_key(&self) -> Option<[&str; 3]> {
+        let job = self.key();
+        Some([job.role(), job.environment(), &self.application()?.name])
+    }
+
     /// Returns when a batch job has last succeeded. Below feature level 8, that is only known to be no earlier.
     pub fn last_success(&self) -> Option<Timestamp> {
         let application = self.application()?;
@@ -300,7 +298,7 @@ impl JobRecord {
             .is_some()
             .then(|| VersionOp::SetApplication {
                 job: job(),
-                application: self.application.clone(),
+                application: self.application.clone().map(Box::new),
             });
         versions.chain(current).chain(state).chain(application)
     }
@@ -325,7 +323,7 @@ impl JobRecord {
             VersionOp::SetCurrent { number, .. } => self.current = *number,
             VersionOp::SetState { state, .. } => self.state = state.clone(),
             VersionOp::SetApplication { application, .. } => {
-                self.application.clone_from(application)
+                self.application = application.as_deref().cloned();
             }
             VersionOp::Evict { number, .. } if versions.len() > 1 => {
                 versions.retain(|it| it.number != *number);
@@ -353,7 +351,7 @@ pub enum VersionOp {
     SetApplication {
         job: JobKey,
         /// The new value.
-        application: Option<Application>,
+        application: Option<Box<Application>>,
     },
     /// Removes a version, unless it is the only one.
     Evict { job: JobKey, number: u32 },
@@ -379,13 +377,12 @@ impl VersionOp {
 tagged_struct! {
     JobVersion {
         0 number, 1 created, 2 user, 3 job, 4 settings, 5 update, 6 replaces, 7 reverts_to,
-        8 outcome, 9 is_good,
+        8 outcome, 9 is_good, 10 message since 8,
     }
     Application {
         0 name, 1 is_explicit, 2 replaced_data, 3 confirmations, 4 last_change since 7, 5 confirmed_at since 7,
-        6 succeeded_at since 8, 7 replaced_at since 8,
+        6 succeeded_at since 8, 7 replaced_at since 8, 8 pending since 8,
     }
-    DeployedChange { 0 deploy, 1 at, 2 version }
 }
 tagged_enum! {
     VersionOutcome { 0 InProgress, 1 Deployed, 2 Succeeded, 3 RolledBack, 4 Failed, 5 Aborted }

@@ -39,6 +39,8 @@ thrift_struct! {
         18 has_lineage "hasLineage": opt bool,
         // Whether the backup job was changed after the last good backup.
         19 is_backup_changed "isBackupChanged": opt bool,
+        // The application that its job belongs to.
+        20 application "application": opt String,
     }
 
     /// A copy of a data directory on a connected host.

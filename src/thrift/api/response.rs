@@ -144,7 +144,6 @@ thrift_struct! {
 
 thrift_union! {
     /// The payload of a response.
-    #[expect(clippy::large_enum_variant, reason = "there is only one short-lived value per call")]
     ResponseResult {
         1 PopulateJobResult "populateJobResult": PopulateJobResult,
         3 ScheduleStatusResult "scheduleStatusResult": ScheduleStatusResult,
@@ -179,6 +178,8 @@ thrift_union! {
         164 GetClusterBackupResult "getClusterBackupResult": GetClusterBackupResult,
         176 ListSettingsResult "listSettingsResult": ListSettingsResult,
         177 ResolveImageResult "resolveImageResult": ResolveImageResult,
+        178 UndoDeployResult "undoDeployResult": UndoDeployResult,
+        179 PlanRevertResult "planRevertResult": PlanRevertResult,
     }
 }
 

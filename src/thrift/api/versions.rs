@@ -61,6 +61,13 @@ thrift_struct! {
         7 has_succeeded "hasSucceeded": plain bool,
         8 reverts_to "revertsTo": opt i32,
         9 update_id "updateId": opt String,
+        10 message "message": opt String,
+    }
+
+    /// The version that a revert would make current.
+    PlanRevertResult {
+        1 version "version": opt JobVersion,
+        2 warnings "warnings": list String,
     }
 
     /// The retained versions of a job, newest first. Empty if the job does not exist.
@@ -84,6 +91,8 @@ thrift_struct! {
         2 timestamp_ms "timestampMs": plain i64,
         // Unset if it added no version.
         3 version "version": opt i32,
+        // Whether the cluster supports `undoDeploy`.
+        4 is_undoable "isUndoable": plain bool,
     }
 
     /// A reason why a job needs attention, with a description for display.
@@ -163,7 +172,7 @@ thrift_struct! {
         3 name "name": opt String,
     }
 
-    /// The arguments of `revertJob`. The default is the previous good version.
+    /// The arguments of `revertJob` and `planRevert`. The default is the previous good version.
     RevertJob {
         1 job "job": opt JobKey,
         2 version "version": opt i32,

@@ -375,7 +375,7 @@ fn unchanged_service_that_keeps_failing_fails_the_deploy() {
     fs::write(world.path("broken"), "").unwrap();
     await_status(&world, "status 1");
     let output = deploy(&world, web, &[], 4);
-    assert_has(&output, &["Nothing was rolled back"]);
+    assert_has(&output, &["keeps trying to run the job"]);
 }
 
 #[test]

@@ -45,7 +45,8 @@ fn catalog_of_permissions_matches_the_api() {
             let permission = format!("thrift.Aurora{service}:{}", method.name);
             fs::write(&path, format!("[roles]\nops = {permission}")).unwrap();
             // A build needs the permission to deploy its job instead.
-            let is_required = method.scope == scope && method.name != "startBuild";
+            let is_required =
+                method.scope == scope && !["startBuild", "undoDeploy"].contains(&method.name);
             let warnings = aurora_access::check_security_file(&path).unwrap();
             assert_eq!(warnings.is_empty(), is_required, "{permission}");
         }

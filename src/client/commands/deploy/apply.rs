@@ -30,8 +30,6 @@ pub(super) struct Rollout<'a> {
     /// The state of each step that serves or has ended.
     results: Vec<String>,
     watches: Watches,
-    /// Whether a service has failed after its update, so that the scheduler has not rolled it back.
-    is_failure_late: bool,
 }
 
 /// An error, and the step that it belongs to, if any.
@@ -60,7 +58,6 @@ impl<'a> Rollout<'a> {
             started: Vec::new(),
             results: Vec::new(),
             watches: Watches::default(),
-            is_failure_late: false,
         }
     }
 
@@ -95,6 +92,9 @@ impl<'a> Rollout<'a> {
                 self.await_watches(session)?;
                 self.await_earlier_watches(session, at)?;
             }
+            if self.steps[at].hands_over_domain {
+                self.await_watches(session)?;
+            }
             while let Some(ended) = self.watches.take_ended(session)? {
                 self.end_watch(session, &ended)?;
             }
@@ -116,15 +116,15 @@ impl<'a> Rollout<'a> {
     }
 
     /// Checks that the services that have passed their watch have not failed while the rest was deployed.
-    fn check_services(&mut self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
+    fn check_services(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
         let steps = self.steps.iter().enumerate();
         let passed =
             steps.filter(|(_, it)| it.started_update.is_some() && !self.watches.contains(&it.key));
         for (at, step) in passed.clone() {
             if let Err(error) = restarts::require_working(session, &step.key, self.timeout) {
                 // A lost connection to the scheduler is no verdict on the service.
-                self.is_failure_late = matches!(error.exit, Exit::CommandFailure | Exit::Timeout);
-                return Err(Failure(self.is_failure_late.then_some(at), error));
+                let has_failed = matches!(error.exit, Exit::CommandFailure | Exit::Timeout);
+                return Err(Failure(has_failed.then_some(at), error));
             }
             restarts::check_domain(session, &step.key)?;
         }
@@ -227,12 +227,18 @@ impl<'a> Rollout<'a> {
             "Interrupted after {} had failed. \"aurora revert\" undoes the rest of this deploy.",
             self.steps[failed].key
         ));
-        let steps = &self.steps[..self.started.len()];
-        let (undone, mut text) =
-            undo::undo(session, steps, failed, self.is_failure_late, self.timeout);
-        for &at in undone.iter().filter(|at| **at != failed) {
-            self.watches.remove(&self.steps[at].key);
-            self.set_result(session, at, "rolled back");
+        let (undone, mut text) = undo::undo(
+            session,
+            self.steps,
+            self.started.len(),
+            &self.steps[failed],
+            self.timeout,
+        );
+        for at in 0..self.steps.len() {
+            if at != failed && undone.contains(&self.steps[at].key) {
+                self.watches.remove(&self.steps[at].key);
+                self.set_result(session, at, "rolled back");
+            }
         }
         while !self.args.no_watch
             && let Err(Failure(at, error)) = self.await_watches(session)
@@ -284,6 +290,6 @@ impl Step {
     }
 
     fn changes_data(&self) -> bool {
-        self.runs_batch() || self.action.is_change() && undo::has_data(&self.job.config)
+        self.runs_batch() || self.action.is_change() && crate::task::has_data(&self.job.config)
     }
 }

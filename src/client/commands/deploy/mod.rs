@@ -3,9 +3,7 @@
 //! The client keeps no state. Each plan is derived from the cluster, so a deploy can be interrupted and repeated.
 
 mod apply;
-mod undo;
-
-pub(super) use undo::has_data;
+pub(super) mod undo;
 
 use crate::args::Deploy;
 use crate::exit::{CommandError, Exit, Outcome};
@@ -15,7 +13,9 @@ use crate::key::ClusterJob;
 use crate::plan::application::Leftover;
 use crate::plan::cron_job;
 use crate::plan::step::{Action, Kind, Step};
-use crate::plan::{application, data, fit, image_users, load, render, secrets, settings, uploads};
+use crate::plan::{
+    application, data, fit, image_users, load, render, secrets, sequence, settings, uploads,
+};
 use crate::render::layout::Color;
 use crate::session::Session;
 use crate::timeouts;
@@ -194,15 +194,12 @@ fn plan_all(
     timeout: Duration,
 ) -> Outcome<(Vec<Step>, Vec<Leftover>)> {
     let (mut steps, mut problems) = (Vec::new(), Vec::new());
+    let keys = Vec::from_iter(file.jobs.iter().map(|(key, _)| key.clone()));
     for (key, job) in file.jobs {
-        let planned = Step::plan(
-            session,
-            key.clone(),
-            job,
-            file.rerun.contains(&key),
-            (!args.dry_run).then_some(timeout),
-            true,
-        );
+        let mut step = Step::new(key.clone(), job);
+        step.is_rerun = file.rerun.contains(&key);
+        step.siblings = key.sibling_names(&keys);
+        let planned = step.plan(session, (!args.dry_run).then_some(timeout), true);
         let planned = planned.and_then(|step| uploads::check(session, step));
         // The scheduler judges each job alone, but an earlier step may free the room that this one needs.
         match planned.and_then(|step| fit::check(step, &steps)) {
@@ -244,21 +241,17 @@ fn plan_all(
         settings::plan(session, step)?;
     }
     uploads::warn_about_split_builds(&mut steps);
-    if steps.iter().any(undo::is_together) {
-        // A deploy that finds its update in progress continues an interrupted deploy, and so reuses that ID.
-        let joined = steps
-            .iter()
-            .find(|it| matches!(it.action, Action::AwaitUpdate(_)));
-        let id = joined
-            .and_then(Step::last_deploy_id)
-            .unwrap_or_else(|| Rng::from_os().uuid());
-        steps
-            .iter_mut()
-            .for_each(|it| it.deploy_id = Some(id.clone()));
-    }
+    sequence::order_domain_moves(&mut steps);
     data::plan(session, &file.application, leftovers.as_deref(), &mut steps);
     image_users::plan(session, &mut steps);
     secrets::plan(session, &file.application, &mut steps);
+    sequence::list_remaining(&mut steps);
+    if steps.iter().any(undo::is_together) {
+        let id = Rng::from_os().uuid();
+        for step in &mut steps {
+            step.deploy_id = Some(id.clone());
+        }
+    }
     Ok((steps, leftovers.unwrap_or_default()))
 }
 
@@ -355,16 +348,9 @@ fn refresh(session: &mut Session<'_, '_>, step: &mut Step, present: Step) -> Out
 }
 
 fn replan(session: &mut Session<'_, '_>, step: &Step, timeout: Duration) -> Outcome<Step> {
-    Step::plan(
-        session,
-        step.key.clone(),
-        step.job.clone(),
-        step.is_rerun,
-        Some(timeout),
-        false,
-    )
-    .and_then(|step| fit::check(step, &[]))
-    .map_err(|error| CommandError::new(error.exit, describe(&[(step.key.clone(), error)])))
+    step.plan(session, Some(timeout), false)
+        .and_then(|step| fit::check(step, &[]))
+        .map_err(|error| CommandError::new(error.exit, describe(&[(step.key.clone(), error)])))
 }
 
 fn apply(
@@ -386,6 +372,8 @@ fn apply(
         // The job could not be validated during the rollback.
         replan(session, step, timeout)?;
     }
+    let mut deployment = step.deployment();
+    deployment.message.clone_from(&args.message);
     match &step.action {
         Action::Create | Action::Start | Action::Update | Action::Scale => {
             let message = args.message.as_deref();
@@ -398,11 +386,11 @@ fn apply(
         }
         Action::AwaitUpdate(update) => step.started_update = Some(update.clone()),
         Action::Unchanged => {}
-        Action::Run => batch::run(session, key, config, step.deployment(), timeout)?,
+        Action::Run => batch::run(session, key, config, deployment, timeout)?,
         Action::AwaitRun(tasks) => batch::attach(session, key, step.count(), tasks, timeout)?,
         Action::Schedule => {
             let request = Request::ScheduleCronJob(Box::new(ScheduleCronJob {
-                deployment: Some(step.deployment()),
+                deployment: Some(deployment),
                 description: Some(config.clone()),
             }));
             let heading = format!("{key} cannot be scheduled:");
@@ -422,13 +410,17 @@ fn apply(
 
 /// Lists the changes that are left undone if the deploy stops, as lines to append to a message.
 fn skipped(rest: &[Step], removals: &[Leftover]) -> String {
-    let line = |heading: &str, keys: Vec<&ClusterJob>| {
-        let names = Vec::from_iter(keys.iter().map(|it| it.job.name()));
-        (!names.is_empty()).then(|| format!("\n{heading}: {}", names.join(", ")))
-    };
     let changes = rest.iter().filter(|it| it.action.is_change());
     let removals = removals.iter().filter(|it| it.is_prunable);
-    let deployed = line("Not deployed", changes.map(|it| &it.key).collect());
-    let removed = line("Not removed", removals.map(|it| &it.key).collect());
-    deployed.into_iter().chain(removed).collect()
+    job_line("Not deployed", changes.map(|it| &it.key))
+        + &job_line("Not removed", removals.map(|it| &it.key))
+}
+
+/// Formats a line to append to a message, or nothing if there are no jobs.
+fn job_line<'a>(heading: &str, keys: impl IntoIterator<Item = &'a ClusterJob>) -> String {
+    let names = Vec::from_iter(keys.into_iter().map(|it| it.job.name()));
+    if names.is_empty() {
+        return String::new();
+    }
+    format!("\n{heading}: {}", names.join(", "))
 }

@@ -362,7 +362,8 @@ const BUILD_RULES: &[(&[&str], &str)] = &[
     ),
     (
         &[
-            "unsupported engine",
+            "error code ebadengine",
+            "err! code ebadengine",
             "engine \"node\" is incompatible",
             "requires node.js",
         ],
@@ -430,7 +431,7 @@ mod tests {
                 "versions that require a different python version: 6.0",
                 "of Python",
             ),
-            ("npm error engine Unsupported engine", "of Node.js"),
+            ("npm error code EBADENGINE", "of Node.js"),
             (
                 "fatal error: Python.h: No such file or directory",
                 "development package",

@@ -26,7 +26,7 @@ pub(crate) fn await_running(
     key: &ClusterJob,
     timeout: Duration,
 ) -> Outcome<()> {
-    let state = "Nothing was rolled back, and the scheduler keeps trying to run the job.";
+    let state = "The scheduler keeps trying to run the job.";
     await_stable(session, key, timeout, state)
 }
 

@@ -82,26 +82,19 @@ pub(crate) fn await_serving(
     follow(session, key, update, Reached::Serving, timeout)?
 }
 
-/// Waits until an earlier version serves again, through a rollback of `update` or because `update` is a revert.
-pub(crate) fn await_return(
+/// Waits until an update has rolled back.
+pub(crate) fn await_rollback(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     update: &JobUpdateKey,
     timeout: Duration,
 ) -> Outcome<()> {
+    let end = follow(session, key, update, Reached::End, timeout)?;
     let details = update_details(session, &key.cluster, update.clone())?;
-    let is_rollback = matches!(
-        details.as_ref().and_then(status_of),
-        Some(JobUpdateStatus::RolledBack | JobUpdateStatus::RollingBack)
-    );
-    let Err(error) = follow(session, key, update, Reached::Serving, timeout)? else {
-        return Ok(());
-    };
-    let details = update_details(session, &key.cluster, update.clone())?;
-    if is_rollback && details.as_ref().and_then(status_of) == Some(JobUpdateStatus::RolledBack) {
+    if details.as_ref().and_then(status_of) == Some(JobUpdateStatus::RolledBack) {
         return Ok(());
     }
-    Err(error)
+    end.and(Err(CommandError::failure("its update had already passed")))
 }
 
 /// Waits until an update has reached `goal` or has finished. The inner error is the failure of a finished update.

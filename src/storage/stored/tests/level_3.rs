@@ -89,6 +89,7 @@ fn version_ops() -> Vec<Op> {
     let number = 4;
     let queue = UpdateStrategy::Queue { group_size: 1 };
     let version = JobVersion {
+        message: None,
         number,
         created: Timestamp(5),
         user: "someone".into(),

@@ -118,6 +118,7 @@ fn application_ops() -> Vec<Op> {
         replaced_data: [update_key().job].into(),
         succeeded_at: None,
         replaced_at: None,
+        pending: None,
         confirmations: 3,
         confirmed_at: None,
         last_change: None,
@@ -126,7 +127,7 @@ fn application_ops() -> Vec<Op> {
         job: update_key().job,
         application,
     };
-    Vec::from([Some(application), None].map(set).map(Op::Version))
+    Vec::from([Some(application.into()), None].map(set).map(Op::Version))
 }
 
 pub(super) fn add_task(change: fn(&mut RuntimeConfig)) -> Op {

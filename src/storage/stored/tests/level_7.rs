@@ -41,17 +41,22 @@ fn last_change() -> Op {
         replaced_data: BTreeSet::new(),
         succeeded_at: None,
         replaced_at: None,
+        pending: None,
         confirmations: 0,
         confirmed_at: None,
         last_change: Some(DeployedChange {
             deploy: Some("id".to_owned()),
             at: Timestamp(1),
             version: 2,
+            earlier: None,
+            update: None,
+            is_superseded: false,
+            missing_job: None,
         }),
     };
     Op::Version(VersionOp::SetApplication {
         job: JobKey::new("role", "prod", "job").unwrap(),
-        application: Some(application),
+        application: Some(application.into()),
     })
 }
 

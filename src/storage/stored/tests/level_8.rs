@@ -42,3 +42,41 @@ fn failed_maintenance_is_a_fault_below_the_level() {
         assert_eq!(required_level(&[Op::SetClusterBackup(state.into())]), level);
     }
 }
+
+#[test]
+fn record_of_a_deploy_is_frozen() {
+    let job = JobKey::new("role", "prod", "job").unwrap();
+    let earlier = crate::EarlierState {
+        version: 1,
+        count: 3,
+        state: crate::JobState::ScaledToZero,
+        instances: InstanceRange::of([4, 5]),
+        was_updating: true,
+    };
+    let application = Some(crate::Application {
+        last_change: Some(crate::DeployedChange {
+            deploy: None,
+            at: Timestamp(1),
+            version: 2,
+            earlier: Some(earlier),
+            update: Some("u".into()),
+            is_superseded: true,
+            missing_job: None,
+        }),
+        pending: Some(crate::PendingChange {
+            is_open: true,
+            planned_at: Timestamp(6),
+        }),
+        ..Default::default()
+    });
+    let ops = vec![Op::Version(crate::VersionOp::SetApplication {
+        job,
+        application: application.map(Box::new),
+    })];
+    assert_eq!(required_level(&ops), 8);
+    let bytes = hex::encode(encode(&batch(ops), 8));
+    assert!(
+        bytes.ends_with("1a900201113e020201081f0103010104050101017501010303010c"),
+        "{bytes}"
+    );
+}

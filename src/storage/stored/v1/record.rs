@@ -476,7 +476,7 @@ fn reply_v1(request: &str, response: &CachedReply) -> OpV1<'static> {
         at_ms: response.at.0,
         code: code_number(response.reply.code),
         messages: response.reply.messages.clone(),
-        result: response.reply.result.as_ref().map(ReplyResultV1::of),
+        result: response.reply.result.as_ref().and_then(ReplyResultV1::of),
     }
 }
 

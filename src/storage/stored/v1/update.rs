@@ -108,13 +108,15 @@ impl UpdateKeyV1 {
 }
 
 impl ReplyResultV1 {
-    pub(super) fn of(result: &ReplyResult) -> Self {
-        match result {
+    pub(super) fn of(result: &ReplyResult) -> Option<Self> {
+        Some(match result {
             ReplyResult::Pulse(status) => Self::Pulse {
                 finished: *status == PulseStatus::Finished,
             },
             ReplyResult::Update(key) => Self::Update(UpdateKeyV1::of(key)),
-        }
+            // Its command needs a later format.
+            ReplyResult::Undo(_) => return None,
+        })
     }
 
     pub(super) fn into_model(self) -> Result<ReplyResult, StoredError> {

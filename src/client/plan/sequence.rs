@@ -1,0 +1,48 @@
+//! Orders the steps of a deploy.
+
+use super::current::current_version;
+use super::load::domains;
+use super::step::Step;
+
+/// Moves each job that gives up a domain behind the job that gets it, so that the domain is served throughout.
+pub(crate) fn order_domain_moves(steps: &mut [Step]) {
+    for at in 0..steps.len() {
+        let rest = &mut steps[at..];
+        match rest.iter().position(|it| successor(it, rest).is_none()) {
+            Some(next) => rest[..=next].rotate_right(1),
+            None => rest[0]
+                .warnings
+                .push("the jobs swap domains, which interrupts this one's".to_owned()),
+        }
+        if let Some(name) = successor(&steps[at], &steps[..at]) {
+            let hint =
+                format!("keeps its domain until {name} has taken it over and passed its watch");
+            steps[at].hints.push(hint);
+            steps[at].hands_over_domain = true;
+        }
+    }
+}
+
+/// Returns the name of a job among `others` that gets one of the step's domains.
+fn successor<'s>(step: &Step, others: &'s [Step]) -> Option<&'s str> {
+    let old = domains(current_version(step.versions.as_ref()?)?);
+    let mut others = others
+        .iter()
+        .filter(|it| it.key != step.key && it.key.cluster == step.key.cluster);
+    let found = others.find(|it| {
+        domains(&it.job.config)
+            .iter()
+            .any(|name| old.contains(name))
+    })?;
+    Some(found.key.job.name())
+}
+
+/// Gives each change the names of those that are still to come.
+pub(crate) fn list_remaining(steps: &mut [Step]) {
+    for at in 0..steps.len() {
+        if steps[at].action.is_change() {
+            let changes = steps[at..].iter().filter(|it| it.action.is_change());
+            steps[at].remaining = steps[at].key.sibling_names(changes.map(|it| &it.key));
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Describes the effects of an update that every plan points out, in the client and on the page.
+
+use aurora_model::RuntimeConfig;
+use std::collections::BTreeSet;
+
+/// Describes each change of a job's domains, public ports, data and isolation.
+pub fn major_changes(old: &RuntimeConfig, new: &RuntimeConfig) -> Vec<String> {
+    let mut lines = Vec::new();
+    for domain in old.domains.difference(&new.domains) {
+        lines.push(format!("the job no longer serves https://{domain}"));
+    }
+    for domain in new.domains.difference(&old.domains) {
+        lines.push(format!("the job becomes public at https://{domain}"));
+    }
+    let (old_ports, new_ports) = (public_ports(old), public_ports(new));
+    for port in old_ports.difference(&new_ports) {
+        lines.push(format!("port {port} is no longer public"));
+    }
+    for port in new_ports.difference(&old_ports) {
+        lines.push(format!(
+            "port {port} becomes public, on all addresses of every host"
+        ));
+    }
+    lines.extend(data_changes(old, new));
+    lines.extend(isolation_changes(old, new));
+    lines
+}
+
+fn public_ports(runtime: &RuntimeConfig) -> BTreeSet<u16> {
+    let public = runtime.expose.iter().filter(|it| it.is_public);
+    public.map(|it| it.port).collect()
+}
+
+/// Describes a directory that its job no longer declares.
+pub fn detached_data(name: &str) -> String {
+    format!(
+        "data '{name}' stays behind, and the job no longer has it. Files outside a Data directory are lost when a task \
+         is replaced"
+    )
+}
+
+fn data_changes(old: &RuntimeConfig, new: &RuntimeConfig) -> Vec<String> {
+    let mut lines = Vec::new();
+    for directory in &old.data {
+        let name = &directory.name;
+        let kept = new
+            .data
+            .iter()
+            .find(|it| it.name == *name && it.of == directory.of);
+        lines.push(match (kept, &directory.of) {
+            (Some(kept), _) if kept == directory => continue,
+            (Some(_), _) => format!("the job finds data '{name}' at another path"),
+            (None, Some(owner)) => format!("the job no longer shares data '{name}' of {owner}"),
+            (None, None) => detached_data(name),
+        });
+    }
+    for directory in &new.data {
+        let name = &directory.name;
+        if !old
+            .data
+            .iter()
+            .any(|it| it.name == *name && it.of == directory.of)
+        {
+            let owner = directory.of.as_ref().map(|it| format!(" of {it}"));
+            lines.push(format!(
+                "the job gets data '{name}'{}",
+                owner.unwrap_or_default()
+            ));
+        }
+    }
+    lines
+}
+
+fn isolation_changes(old: &RuntimeConfig, new: &RuntimeConfig) -> Vec<String> {
+    let sees_host = |it: &RuntimeConfig| !it.is_isolated() && it.image_process.is_none();
+    let mut lines = Vec::new();
+    let mut add = |is_changed: bool, text: &str| lines.extend(is_changed.then(|| text.to_owned()));
+    add(
+        sees_host(old) && new.is_isolated(),
+        "the job becomes isolated: it no longer sees its home, /srv, /var or the host's /tmp. List the directories \
+         that it needs in paths=[...], or set isolate=False",
+    );
+    add(
+        sees_host(old) && new.image_process.is_some(),
+        "the job moves into an image, and no longer sees the host's files",
+    );
+    add(
+        !sees_host(old) && sees_host(new),
+        "the job is no longer isolated: it can read and change all files of its user",
+    );
+    add(
+        old.has_private_network() && !new.has_private_network(),
+        "the job leaves its private network, and shares that of its host",
+    );
+    add(
+        !old.has_private_network() && new.has_private_network(),
+        "the job gets a private network, in which only its exposed ports are reachable",
+    );
+    if let (Some(before), Some(after)) = (&old.isolation, &new.isolation) {
+        for path in &before.paths {
+            add(
+                !after.shows(path.as_ref()),
+                &format!("the job no longer sees {path}"),
+            );
+        }
+        for path in &after.paths {
+            add(
+                !before.shows(path.as_ref()),
+                &format!("the job gets access to {path}"),
+            );
+        }
+    }
+    lines
+}

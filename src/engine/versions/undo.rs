@@ -1,0 +1,363 @@
+//! Undoes a deploy in one step, after its failure or as a revert.
+
+use super::{control, progress, restore};
+use crate::command::{DeployFailure, UndoCommand};
+use crate::commands;
+use crate::step::Step;
+use aurora_domain::update::InjectedBug;
+use aurora_model::{InstanceRange, JobKey, UpdateStatus};
+use aurora_storage::{
+    DeployedChange, EarlierState, JobKind, JobRecord, Reply, ReplyResult, Tables, UndoneJob,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+const SUPERSEDED: &str = "another deploy or command has taken over";
+const AFTER_BATCH: &str = "a batch job has run";
+const ONLY_SERVER: &str = "the domain needs this version until its former job serves it again";
+const UNRELATED: &str = "this deploy did not change the job that failed";
+
+/// Returns each job to what it had before the deploy, or names the obstacle.
+pub(crate) fn undo(step: &mut Step<'_>, command: &UndoCommand) -> Result<Reply, Reply> {
+    let subject = "Undoing a deploy";
+    if let Some(rejection) = step
+        .context
+        .reject_above_level(subject, EarlierState::LEVEL)
+    {
+        return Err(rejection);
+    }
+    let tables = step.tables.clone();
+    let deploy = Deploy::find(&tables, command);
+    let common = command
+        .failure
+        .as_ref()
+        .and_then(|it| deploy.common_obstacle(&tables, it));
+    let (mut reply, mut results) = (Reply::ok(), Vec::new());
+    // A job gives a domain back only if its former owner has got it again, so those go first.
+    let mut order = Vec::from_iter(deploy.changes.values());
+    order.sort_by_cached_key(|it| deploy.former_domain_owners(it).next().is_some());
+    for changed in order {
+        let mut owners = deploy.former_domain_owners(changed);
+        let is_needed = owners.any(|it| !has_domains_again(&step.tables, it));
+        let obstacle = common.or(is_needed.then_some(ONLY_SERVER));
+        match &command.failure {
+            Some(_) if changed.is_batch() => {}
+            Some(failure) => results.push(deploy.roll_back(step, changed, failure, obstacle)),
+            // A rejection discards the whole step: a part would be a mix of versions that has never run.
+            None => results.push(deploy.revert(step, changed, obstacle, &mut reply)?),
+        }
+    }
+    for job in command.failure.iter().flat_map(|it| &it.changed) {
+        if command.jobs.contains(job) && !deploy.changes.contains_key(job) {
+            results.push(left(job, SUPERSEDED));
+        }
+    }
+    results.sort_by_cached_key(|result| command.jobs.iter().position(|it| *it == result.job));
+    let has_obstacle = |text| results.iter().any(|it| it.obstacle.as_deref() == text);
+    if common != Some(SUPERSEDED) && (command.failure.is_some() || has_obstacle(None)) {
+        deploy.end(step);
+    }
+    if has_obstacle(Some(AFTER_BATCH)) {
+        let remedy = "If their previous version still works with the data, run \"aurora revert\".";
+        reply.messages.push(remedy.to_owned());
+    } else if has_obstacle(Some(ONLY_SERVER)) {
+        let remedy =
+            "Once the former job has the domain again, revert or remove the job that took it over.";
+        reply.messages.push(remedy.to_owned());
+    } else if has_obstacle(Some(UNRELATED)) {
+        let remedy = "If their new version is the cause, run \"aurora revert\".";
+        reply.messages.push(remedy.to_owned());
+    }
+    Ok(reply.with_result(ReplyResult::Undo(results)))
+}
+
+/// Whether a job is back on the domains that it had before its last deploy. An update on the way there may still fail.
+fn has_domains_again(tables: &Tables, job: &JobKey) -> bool {
+    let Some(record) = tables.stored_record(job) else {
+        return false;
+    };
+    let (current, earlier) = (record.current(), record.earlier_version());
+    current.outcome.is_good()
+        && earlier.is_some_and(|it| {
+            it.job
+                .task
+                .runtime
+                .domains
+                .is_subset(&current.job.task.runtime.domains)
+        })
+}
+
+fn returned(job: &JobKey, version: u32) -> UndoneJob {
+    UndoneJob {
+        job: job.clone(),
+        version,
+        update: None,
+        is_rollback: false,
+        obstacle: None,
+    }
+}
+
+fn left(job: &JobKey, obstacle: &str) -> UndoneJob {
+    UndoneJob {
+        obstacle: Some(obstacle.to_owned()),
+        ..returned(job, 0)
+    }
+}
+
+/// A job whose last change belongs to the deploy.
+struct Changed<'a> {
+    record: &'a JobRecord,
+    change: &'a DeployedChange,
+    /// The status of the update that the change has started.
+    status: Option<UpdateStatus>,
+}
+
+impl Changed<'_> {
+    fn is_batch(&self) -> bool {
+        self.record.current().kind() == JobKind::Batch
+    }
+
+    /// The new version may have changed its data in a way that the old one cannot read.
+    fn has_data(&self) -> bool {
+        !self.record.current().job.task.runtime.data.is_empty()
+    }
+
+    fn is_rolled_back(&self) -> bool {
+        matches!(
+            self.status,
+            Some(UpdateStatus::RolledBack | UpdateStatus::RollingBack)
+        )
+    }
+
+    /// Whether a person, a coordinator or a newer deploy decides what the job runs.
+    fn is_taken_over(&self) -> bool {
+        use UpdateStatus::{Aborted, RollBackPaused, RollForwardAwaitingPulse, RollForwardPaused};
+        let is_superseded = self.change.is_superseded && !InjectedBug::UndoLaterChanges.is_on();
+        is_superseded
+            || matches!(
+                self.status,
+                Some(Aborted | RollBackPaused | RollForwardAwaitingPulse | RollForwardPaused)
+            )
+    }
+
+    /// Returns the version to which a revert of the deploy takes the job.
+    fn revert_target(&self) -> Result<u32, &'static str> {
+        let current = self.record.current();
+        // Without an earlier state that has passed its watch, the target is that of a rollback.
+        let earlier = self.change.earlier.as_ref().filter(|it| !it.was_updating);
+        let target = earlier.map_or(current.replaces, |it| it.version);
+        if self.is_batch() {
+            return Err("what a batch job has done, such as a migration, cannot be undone");
+        }
+        if self.change.version == 0 {
+            return Err("that deploy only scaled or started it");
+        }
+        if self.change.version != current.number {
+            return Err("it has already gone back");
+        }
+        let target = self.record.version(target);
+        let Some(target) = target.filter(|it| it.kind() == current.kind()) else {
+            return Err("it has no earlier version");
+        };
+        if self.has_data() {
+            return Err("its data may not fit the earlier version; name the job to revert it");
+        }
+        Ok(target.number)
+    }
+}
+
+/// A deploy as the tables have recorded it before its undo.
+struct Deploy<'a> {
+    command: &'a UndoCommand,
+    changes: BTreeMap<&'a JobKey, Changed<'a>>,
+}
+
+impl<'a> Deploy<'a> {
+    fn find(tables: &'a Tables, command: &'a UndoCommand) -> Self {
+        // Another role could have used the same ID.
+        let roles = BTreeSet::from_iter(command.jobs.iter().map(JobKey::role));
+        let mut changes = BTreeMap::new();
+        for record in tables.stored_records() {
+            if let Some(change) = record.last_change()
+                && change.deploy.as_ref() == Some(&command.id)
+                && roles.contains(record.key().role())
+            {
+                let mut updates = tables.updates().of_job(record.key());
+                let update = updates.find(|it| change.update.as_ref() == Some(&it.key().id));
+                let status = update.map(|it| it.status());
+                changes.insert(
+                    record.key(),
+                    Changed {
+                        record,
+                        change,
+                        status,
+                    },
+                );
+            }
+        }
+        Self { command, changes }
+    }
+
+    /// Reverts one job if the rules allow it, and adds the messages to `reply`.
+    fn revert(
+        &self,
+        step: &mut Step<'_>,
+        changed: &Changed<'_>,
+        obstacle: Option<&str>,
+        reply: &mut Reply,
+    ) -> Result<UndoneJob, Reply> {
+        let (record, job) = (changed.record, changed.record.key());
+        if !self.command.jobs.contains(job) {
+            return Ok(left(job, "it is not in the file"));
+        }
+        let version = match (changed.revert_target(), obstacle) {
+            (_, Some(obstacle)) | (Err(obstacle), _) => return Ok(left(job, obstacle)),
+            (Ok(version), None) => version,
+        };
+        if control::differs_only_in_secrets(step, record, version) {
+            return Ok(left(
+                job,
+                "that deploy only changed the values of its secrets",
+            ));
+        }
+        self.apply(step, changed, version, |step| {
+            let done = control::revert(step, record, Some(version), &self.command.user)?;
+            reply.messages.extend(done.messages);
+            Ok(())
+        })
+    }
+
+    /// Returns one job of a failed deploy to its earlier state, if the rules allow it.
+    fn roll_back(
+        &self,
+        step: &mut Step<'_>,
+        changed: &Changed<'_>,
+        failure: &DeployFailure,
+        obstacle: Option<&str>,
+    ) -> UndoneJob {
+        let (record, job) = (changed.record, changed.record.key());
+        let Some(earlier) = &changed.change.earlier else {
+            return left(job, "they were deployed below feature level 8");
+        };
+        if changed.is_taken_over() {
+            return left(job, SUPERSEDED);
+        }
+        if changed.is_rolled_back() {
+            let instances = InstanceRange::of(step.tables.instances_after_update(job, false));
+            if earlier.was_updating
+                && (record.current().number != earlier.version || instances != earlier.instances)
+            {
+                return left(
+                    job,
+                    "the previous version had not passed its watch, so the one before it runs instead",
+                );
+            }
+            let update = changed.change.update.clone();
+            return UndoneJob {
+                update,
+                is_rollback: true,
+                ..returned(job, earlier.version)
+            };
+        }
+        if !self.command.jobs.contains(job) {
+            return left(job, "of their update_config");
+        }
+        if matches!(
+            changed.status,
+            Some(UpdateStatus::Error | UpdateStatus::Failed)
+        ) {
+            return left(job, "their update ended without a complete rollback");
+        }
+        if changed.has_data() {
+            return left(job, "of their data");
+        }
+        if let Some(obstacle) = obstacle {
+            return left(job, obstacle);
+        }
+        let cause = format!("{} failed in the same deploy", failure.job.name());
+        let result = self.apply(step, changed, earlier.version, |step| {
+            restore::restore(step, record, earlier, &cause, &self.command.user)
+        });
+        result.unwrap_or_else(|it| left(job, &format!("of an error ({})", it.messages.join(" "))))
+    }
+
+    /// Returns what keeps all jobs on their new versions.
+    fn common_obstacle(&self, tables: &Tables, failure: &DeployFailure) -> Option<&'static str> {
+        let own = self.changes.get(&failure.job);
+        let last = tables
+            .stored_record(&failure.job)
+            .and_then(|it| it.last_change());
+        let is_taken_over = match own {
+            Some(changed) => changed.is_taken_over(),
+            None if failure.changed.contains(&failure.job) => true,
+            // A concurrent deploy has changed that job first, and relies on the others.
+            None => {
+                last.is_some_and(|last| self.changes.values().any(|it| it.change.at <= last.at))
+            }
+        };
+        let has_batch = self.changes.values().any(Changed::is_batch);
+        if is_taken_over {
+            Some(SUPERSEDED)
+        } else if failure.has_run_batch || has_batch && !InjectedBug::UndoAcrossBatch.is_on() {
+            Some(AFTER_BATCH)
+        } else {
+            (own.is_none() && failure.is_unchanged).then_some(UNRELATED)
+        }
+    }
+
+    /// Returns the jobs from which the deploy has moved a domain to `new`.
+    fn former_domain_owners(&self, new: &Changed<'_>) -> impl Iterator<Item = &JobKey> {
+        let domains = &new.record.current().job.task.runtime.domains;
+        let records = self.changes.values().map(|it| it.record);
+        let owners = records.filter(|record| {
+            let kept = &record.current().job.task.runtime.domains;
+            let earlier = record.earlier_version();
+            earlier.is_some_and(|it| {
+                it.job
+                    .task
+                    .runtime
+                    .domains
+                    .difference(kept)
+                    .any(|it| domains.contains(it))
+            })
+        });
+        owners.map(JobRecord::key)
+    }
+
+    /// Takes one job back to `version`. A rejection leaves the step as it was.
+    fn apply(
+        &self,
+        step: &mut Step<'_>,
+        changed: &Changed<'_>,
+        version: u32,
+        action: impl FnOnce(&mut Step<'_>) -> Result<(), Reply>,
+    ) -> Result<UndoneJob, Reply> {
+        let job = changed.record.key();
+        if let Some(reason) = self.command.rejections.get(job) {
+            return Err(Reply::invalid(reason));
+        }
+        step.attempt(|step| {
+            let (before, first) = (step.tables.clone(), step.ops.len());
+            action(step)?;
+            commands::check_ops(step, &before, first, &self.command.jobs)
+        })?;
+        let update = step.tables.updates().active_of(job);
+        let update = update.map(|it| Arc::clone(&it.key().id));
+        Ok(UndoneJob {
+            is_rollback: update.is_some() && update == changed.change.update,
+            update,
+            ..returned(job, version)
+        })
+    }
+
+    /// Keeps later deploys from continuing this one.
+    fn end(&self, step: &mut Step<'_>) {
+        let mut applications = BTreeSet::new();
+        for (job, changed) in &self.changes {
+            progress::supersede(step, job);
+            if applications.insert(changed.record.application_key()) {
+                progress::end(step, job, self.command.failure.is_some());
+            }
+        }
+    }
+}

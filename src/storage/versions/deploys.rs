@@ -1,0 +1,118 @@
+//! What a deploy records with each job, so that it can be continued and undone.
+
+use super::{JobKind, JobRecord, JobState, JobVersion, VersionOutcome};
+use aurora_base::clock::Timestamp;
+use aurora_base::tagged_struct;
+use aurora_model::{InstanceRange, JobKey};
+use std::sync::Arc;
+
+/// What a deploy did to one of its jobs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeployedChange {
+    /// The ID of the deploy, which is the same for all its jobs. Only some clients send one.
+    pub deploy: Option<String>,
+    pub at: Timestamp,
+    /// The version that it added, or 0 if it only scaled, started or ran the job.
+    pub version: u32,
+    /// What the job had before.
+    pub earlier: Option<EarlierState>,
+    /// The ID of the update that it started.
+    pub update: Option<Arc<str>>,
+    /// Whether another command or deploy has decided since what the job runs.
+    pub is_superseded: bool,
+    /// The last job that the deploy has yet to create. Such a job has no record for a [`PendingChange`].
+    pub missing_job: Option<JobKey>,
+}
+
+impl DeployedChange {
+    /// The feature level that introduced it.
+    pub const LEVEL: u32 = 7;
+
+    /// Keeps a failure of its deploy from undoing it. Without an earlier state, that cannot happen anyway.
+    pub fn supersede(&mut self) {
+        self.is_superseded = self.earlier.is_some();
+    }
+}
+
+/// The state of a job before a deploy.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EarlierState {
+    /// Its current version, or 0 if it did not exist.
+    pub version: u32,
+    /// The instance count of that version, which a deploy can change without adding one.
+    pub count: u32,
+    pub state: JobState,
+    /// The instances of a running service.
+    pub instances: Vec<InstanceRange>,
+    /// Whether another deploy's update was still active. A rollback then returns to the state before that one.
+    pub was_updating: bool,
+}
+
+impl EarlierState {
+    /// The feature level that introduced it, [`PendingChange`] and the messages of versions.
+    pub const LEVEL: u32 = 8;
+}
+
+/// Marks a job that a deploy has planned to change, until that change has succeeded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PendingChange {
+    /// Whether that deploy can be continued, because it has not been undone.
+    pub is_open: bool,
+    /// The start of the first deploy that has left the job behind.
+    pub planned_at: Timestamp,
+}
+
+/// What the undo of a deploy does with one job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UndoneJob {
+    pub job: JobKey,
+    /// The version that it returns to, or 0 if there is none.
+    pub version: u32,
+    /// The ID of the update that takes it there.
+    pub update: Option<Arc<str>>,
+    /// Whether that update is the deploy's own, which rolls back.
+    pub is_rollback: bool,
+    /// Why it does not go back, as a text that follows "because".
+    pub obstacle: Option<String>,
+}
+
+impl JobRecord {
+    pub fn last_change(&self) -> Option<&DeployedChange> {
+        self.application()?.last_change.as_ref()
+    }
+
+    pub fn pending_change(&self) -> Option<&PendingChange> {
+        self.application()?.pending.as_ref()
+    }
+
+    /// Returns the version that the job had before its last deploy.
+    pub fn earlier_version(&self) -> Option<&Arc<JobVersion>> {
+        let earlier = self.version(self.last_change()?.earlier.as_ref()?.version);
+        // A batch job that has ended leaves its name to a new job of any kind.
+        earlier.filter(|it| it.kind() != JobKind::Batch)
+    }
+
+    /// Whether the job has a version from `time` or later, or a batch job has succeeded since.
+    pub fn has_advanced_since(&self, time: Timestamp) -> bool {
+        let mut version = self.current();
+        if version.kind() == JobKind::Batch {
+            return self.last_success() >= Some(time);
+        }
+        while version.reverts_to != 0 {
+            let Some(original) = self.version(version.reverts_to) else {
+                return false;
+            };
+            version = original;
+        }
+        version.created >= time && self.current().outcome != VersionOutcome::RolledBack
+    }
+}
+
+tagged_struct! {
+    DeployedChange {
+        0 deploy, 1 at, 2 version, 3 earlier since 8, 4 update since 8, 5 is_superseded since 8, 6 missing_job since 8,
+    }
+    EarlierState { 0 version, 1 count, 2 state, 3 instances, 4 was_updating }
+    PendingChange { 0 is_open, 1 planned_at }
+    UndoneJob { 0 job, 1 version, 2 update, 3 is_rollback, 4 obstacle }
+}
