@@ -3,7 +3,8 @@
 //!
 //! Every simulated host has an engine that applies what its replica learns, and leads when its replica does. Cron jobs,
 //! services, updates and jobs with data are active throughout. A checker reads the chosen entries from the ledger,
-//! independently of the engines. [`deploys`] checks the rules of guarded updates in depth.
+//! independently of the engines. [`deploys`] checks the rules of guarded updates in depth, and [`undo`] those of
+//! failed deploys.
 //!
 //! `AURORA_SEED=n cargo test -p aurora-sim-scheduler --test sim_scheduler replay` reruns one seed. By default the test
 //! runs until 600 leaders have been lost, or 10,000 with `AURORA_LONG=1`, starting at the seed `AURORA_FIRST_SEED` if
@@ -18,6 +19,7 @@ mod deploys;
 mod log_checker;
 mod process;
 mod simulation;
+mod undo;
 
 use simulation::{Outcome, Simulation};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
