@@ -37,7 +37,7 @@ BLOG_JOB = f"""edition = 2
 jobs = [Service(name='blog', files='config.ru', command='puma -b tcp://127.0.0.1:$PORT', expose=8001, domain='{BLOG}',
                 constraints={{'host': 'one'}}, update_config=UpdateConfig(watch_secs=1))]
 """
-ECHO = "echo.example.com"
+ECHO, MOVED = "echo.example.com", "moved.example.com"
 # Responds with the head of the request, which no server has interpreted.
 ECHO_JOB = f"""edition = 2
 program = '''
@@ -231,6 +231,29 @@ def visitor_cannot_forge_headers(cluster):
     arrived = [line.split(":")[0] for line in text.splitlines() if "chosen" in line]
     assert (status, sorted(arrived)) == (200, sorted(kept)), text
     cluster.desk.run("aurora remove --yes echo", "blog")
+
+
+def domain_moves_to_another_job_and_back_under_load(cluster):
+    def release(jobs):
+        base = "Service(command='echo $TEXT > index.html; exec python3 -m http.server $PORT', disposable='index.html',"
+        base += " update_config=UpdateConfig(watch_secs=2))"
+        cluster.desk.write("/home/shop/move.aurora", f"edition = 2\nsite = {base}\njobs = [{jobs}]")
+        cluster.desk.run("aurora deploy move.aurora", "shop")
+
+    def wait_for_text(text):
+        for host in cluster.hosts:
+            wait_for(text, lambda host=host: text in str(fetch(cluster, host, MOVED)))
+
+    old = "site(name='old', expose=8012, instances=2, env={'TEXT': 'former'})"
+    point(MOVED, [host.address for host in cluster.hosts])
+    release(f"{old}(domain='{MOVED}')")
+    wait_for_text("former")
+    with load(cluster, cluster.hosts, MOVED):
+        release(f"{old}, site(name='new', expose=8011, env={{'TEXT': 'latter'}}, domain='{MOVED}')")
+        wait_for_text("latter")
+        cluster.desk.run("aurora revert move.aurora", "shop")
+        wait_for_text("former")
+    cluster.desk.run("aurora job remove old; aurora job remove new", "shop")
 
 
 def request_crashes_only_one_instance(cluster):

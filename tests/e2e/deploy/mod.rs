@@ -18,6 +18,7 @@ pub(crate) mod reporting;
 pub(crate) mod reverts;
 pub(crate) mod short_form;
 pub(crate) mod switch;
+pub(crate) mod undo;
 pub(crate) mod update_settings;
 pub(crate) mod updates;
 pub(crate) mod verbs;

@@ -1,0 +1,379 @@
+//! What a failed deploy undoes, and the plans of reverts.
+
+use super::plans::{assert_has, await_agent, key, read, run, started};
+use crate::images::image_jobs::set_secret_in;
+use aurora_harness::releases;
+use aurora_harness::world::{World, client_program, free_ports, role, text, wait};
+use serde_json::Value;
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+/// A service that fails any update.
+const BROKEN: &str = "service('last', 'exit 1', watch=15)";
+
+/// Writes the job file, and returns its path. `worker(NAME, VERSION)` writes its version to the file NAME, and exits
+/// while NAME-VERSION-fails exists.
+fn write(world: &World, jobs: &str) -> String {
+    let (directory, file) = (world.dir.display(), world.path("app.aurora"));
+    let source = format!(
+        "edition = 2
+application = 'shop'
+base = Job(cluster='local', role='{}', paths='{directory}')
+def service(name, command, watch=0, **more):
+  return base(name=name, service=True, command=command, update_config=UpdateConfig(watch_secs=watch), **more)
+def worker(name, version, **more):
+  return service(name, 'cd {directory}; echo %s $KEY > %s; until [ -e %s-%s-fails ]; do sleep 0.2; done; exit 1'
+                 % (version, name, name, version), **more)
+def site(name, port, **more):
+  return service(name, 'exec python3 -m http.server $PORT', expose=port, **more)
+def cron(name, hour):
+  return base(name=name, command='true', cron_schedule='0 %d 29 2 *' % hour)
+jobs = [{jobs}]",
+        role()
+    );
+    fs::write(&file, source).unwrap();
+    file.display().to_string()
+}
+
+#[track_caller]
+fn deploy(world: &World, jobs: &str, options: &str, status: i32) -> String {
+    let line = format!("deploy {} {options}", write(world, jobs));
+    run(world, line.trim_end(), status)
+}
+
+fn client(world: &World, program: &Path, args: [&str; 2]) -> Command {
+    let mut command = Command::new(program);
+    command.args(args).env("AURORA_CONFIG_ROOT", &world.dir);
+    command.env("HOME", &world.dir).stdin(Stdio::null());
+    command
+}
+
+fn await_version(world: &World, name: &str, version: &str) {
+    wait(version, || read(world, name).trim() == version);
+}
+
+fn doctor(world: &World) -> String {
+    let output = text(&world.client(&["doctor"]));
+    assert!(
+        output.contains("no problems") || output.contains("Remedy"),
+        "{output}"
+    );
+    output
+}
+
+#[test]
+fn failed_deploy_restores_versions_counts_states_and_secret_values() {
+    let world = started("undo-states");
+    let jobs = |version| {
+        format!(
+            "worker('api', {version}, instances={version}, env={{'KEY': Secret('key')}}), worker('idle', {version}), \
+             worker('paused', {version}), cron('report', {version})"
+        )
+    };
+    set_secret_in(&world, &key("key"), "old");
+    deploy(&world, &jobs(1), "", 0);
+    run(&world, "scale idle 0", 0);
+    run(&world, "stop paused", 0);
+    set_secret_in(&world, &key("key"), "new");
+    let failing = format!(
+        "{}, worker('added', 2), worker('last', 2, watch=300)",
+        jobs(2)
+    );
+    let output = std::thread::scope(|scope| {
+        let deploy = scope.spawn(|| deploy(&world, &failing, "", 4));
+        await_version(&world, "last", "2");
+        // This deletes the values that nothing needs any more.
+        set_secret_in(&world, &key("other"), "value");
+        fs::write(world.path("last-2-fails"), "").unwrap();
+        deploy.join().unwrap()
+    });
+    assert_has(
+        &output,
+        &["Also rolled back: api, idle, paused, report, added"],
+    );
+    await_version(&world, "api", "1 old");
+    assert!(!doctor(&world).contains("mixed versions"));
+    assert!(super::plans::active(&world, "added").is_empty());
+
+    let plan: Value =
+        serde_json::from_str(&deploy(&world, &jobs(1), "--dry-run --json", 0)).unwrap();
+    let actions = [0, 1, 2, 3].map(|at| plan["jobs"][at]["action"].as_str().unwrap());
+    assert_eq!(
+        actions,
+        ["update", "create", "start", "unchanged"],
+        "{plan}"
+    );
+    assert_eq!(plan["jobs"][0]["instances"]["from"], 1, "{plan}");
+    for (name, line) in [("idle", "scale idle 1"), ("paused", "start paused")] {
+        run(&world, line, 0);
+        await_version(&world, name, "1");
+    }
+}
+
+#[test]
+fn failing_job_that_the_deploy_did_not_change_undoes_nothing() {
+    let world = started("undo-unchanged");
+    deploy(&world, "worker('web', 1), worker('mailer', 1)", "", 0);
+    fs::write(world.path("mailer-1-fails"), "").unwrap();
+    wait("the crash", || {
+        run(&world, "job status mailer", 0).contains("FAILED")
+    });
+    let output = deploy(&world, "worker('web', 2), worker('mailer', 1)", "", 4);
+    assert_has(&output, &["did not change the job that failed: web"]);
+    assert_has(&run(&world, "job versions web", 0), &["2 (current)"]);
+}
+
+#[test]
+fn interrupted_deploy_is_a_note_and_continues_with_its_migration() {
+    let world = started("undo-interrupted");
+    deploy(&world, "worker('api', 1), worker('last', 1)", "", 0);
+    let directory = world.dir.display();
+    let migrate = format!(
+        "base(name='migrate', command='cd {directory}; touch begun; until [ -e go ]; do sleep 0.1; done')"
+    );
+    let jobs = format!("{migrate}, worker('api', 2), {BROKEN}");
+    let file = write(&world, &jobs);
+    let mut interrupted = client(&world, &client_program(), ["deploy", &file])
+        .spawn()
+        .unwrap();
+    wait("the migration", || world.path("begun").exists());
+    interrupted.kill().unwrap();
+    interrupted.wait().unwrap();
+    fs::write(world.path("go"), "").unwrap();
+    wait("the note", || {
+        doctor(&world).contains("has changed migrate, but not api")
+    });
+    assert_has(
+        &run(&world, &format!("revert {file}"), 4),
+        &["nothing to revert"],
+    );
+
+    assert_has(
+        &deploy(&world, &jobs, "", 4),
+        &["because a batch job has run: api"],
+    );
+    assert_has(
+        &doctor(&world),
+        &["'shop' has mixed versions", "but not last"],
+    );
+    let plan = run(&world, &format!("revert {file} --dry-run"), 0);
+    assert_has(&plan, &["back to version 1", "migrate: left as it is"]);
+    assert_has(&run(&world, "job versions api", 0), &["2 (current)"]);
+    run(&world, &format!("revert {file}"), 0);
+    await_version(&world, "api", "1");
+    assert!(!doctor(&world).contains("mixed versions"));
+}
+
+#[test]
+fn revert_of_a_file_keeps_counts_secret_values_and_new_jobs() {
+    let world = started("undo-revert");
+    let api = |version| {
+        format!("worker('api', {version}, instances={version}, env={{'KEY': Secret('key')}})")
+    };
+    set_secret_in(&world, &key("key"), "old");
+    deploy(
+        &world,
+        &format!("{}, cron('report', 1)", api(1)),
+        "-m first",
+        0,
+    );
+    set_secret_in(&world, &key("key"), "new");
+    let jobs = format!("{}, cron('report', 2), worker('added', 2)", api(2));
+    // A deploy that changes nothing does not count.
+    for _ in 0..2 {
+        deploy(&world, &jobs, "-m second\u{1b}[2J", 0);
+    }
+    for name in ["api", "report"] {
+        let versions = run(&world, &format!("job versions {name}"), 0);
+        assert_has(&versions, &["first", "second"]);
+        assert!(!versions.contains('\u{1b}'), "{versions}");
+    }
+    let output = run(&world, &format!("revert {}", write(&world, &jobs)), 0);
+    assert_has(
+        &output,
+        &[
+            "back to version 1 (first)",
+            "added: left as it is",
+            "report: reverted",
+        ],
+    );
+    await_version(&world, "api", "1 new");
+    assert_eq!(super::plans::active(&world, "api").len(), 2);
+    assert_eq!(super::plans::active(&world, "added").len(), 1);
+}
+
+#[test]
+fn plans_point_out_domains_public_ports_data_and_isolation() {
+    let (world, [port]) = (started("undo-plans"), free_ports());
+    let open = format!("site('web', Expose('http', {port}, public=True), isolate=False, paths=[])");
+    deploy(&world, &open, "", 0);
+    let closed = format!("site('web', {port}, domain='shop.example.com', data='uploads')");
+    let forward = [
+        "Attention: the job becomes isolated",
+        "is no longer public",
+        "gets data 'uploads'",
+    ];
+    assert_has(&deploy(&world, &closed, "", 0), &forward);
+
+    let back = [
+        "no longer serves https://shop.example.com",
+        "becomes public, on all addresses",
+        "stays behind",
+        "no longer isolated",
+        "interrupts the service",
+    ];
+    assert_has(&run(&world, "revert web --dry-run", 0), &back);
+    assert_has(
+        &run(&world, "revert web 9 --dry-run", 10),
+        &["has no version 9"],
+    );
+    let page = format!("/scheduler/{}/prod/web?do=revert&version=1", role());
+    assert_has(&world.get(&page).unwrap().1, &back);
+    assert_has(&run(&world, "job versions web", 0), &["2 (current)"]);
+    assert_has(&run(&world, "revert web", 0), &back);
+
+    let staging = deploy(&world, &open, "--environment=staging", 10);
+    assert!(
+        staging.contains("choose another port") && !staging.contains("stop"),
+        "{staging}"
+    );
+}
+
+#[test]
+fn new_edition_does_not_list_a_build_as_changed() {
+    let world = started("undo-edition");
+    let job =
+        "cron('report', 1)(build=Build('mkdir out', output='out', inputs=[], env={'A': 'b'}))";
+    deploy(&world, &format!("{job}(build_once=False)"), "", 0);
+    let plan = deploy(&world, job, "--dry-run", 0);
+    assert!(
+        plan.contains("build_once") && !plan.contains("mkdir out"),
+        "{plan}"
+    );
+}
+
+#[test]
+fn notes_on_data_concern_only_the_directories_of_the_file() {
+    let world = started("undo-data-notes");
+    let batch = |name, data| format!("base(name='{name}', command='true', data={data})");
+    let (one, two) = (batch("one", "'db'"), batch("two", "'db'"));
+    assert_has(
+        &deploy(&world, &format!("{one}, {two}"), "", 0),
+        &["each job has its own"],
+    );
+    let shared = format!(
+        "{one}(command='echo'), {}",
+        batch("two", "Data('db', of='one')")
+    );
+    let plan = deploy(&world, &shared, "--dry-run", 0);
+    assert!(!plan.contains("each job has its own"), "{plan}");
+
+    let file = write(&world, &batch("other", "'db'"));
+    fs::write(
+        &file,
+        read(&world, "app.aurora").replace("'shop'", "'blog'"),
+    )
+    .unwrap();
+    let plan = run(&world, &format!("deploy {file} --dry-run"), 0);
+    assert!(!plan.contains("data 'db'"), "{plan}");
+}
+
+#[test]
+fn domain_moves_only_within_one_deploy() {
+    let (world, [old, new]) = (started("undo-domain"), free_ports());
+    let domain = "domain='shop.example.com'";
+    let first = format!("site('old', {old}, {domain})");
+    deploy(&world, &first, "", 0);
+    let moved = format!("site('old', {old}), site('new', {new}, {domain})");
+    assert_has(&deploy(&world, &moved, "new", 10), &["is already used by"]);
+    let output = deploy(&world, &format!("{moved}, {BROKEN}"), "", 4);
+    assert_has(
+        &output,
+        &[
+            "keeps its domain until new",
+            "Also rolled back: old",
+            "serves it again: new",
+        ],
+    );
+    assert_has(&deploy(&world, &first, "--dry-run", 0), &["unchanged"]);
+    for line in ["stop old", "start old"] {
+        run(&world, line, 0);
+    }
+}
+
+#[test]
+fn domain_stays_with_its_new_job_if_the_old_one_cannot_go_back() {
+    let (world, [old, new]) = (started("undo-domain-data"), free_ports());
+    let jobs = |of_old, of_new| {
+        format!(
+            "site('old', {old}, data='d', domain={of_old}), site('new', {new}, domain={of_new})"
+        )
+    };
+    deploy(&world, &jobs("'shop.example.com'", "[]"), "", 0);
+    let moved = format!("{}, {BROKEN}", jobs("[]", "'shop.example.com'"));
+    assert_has(&deploy(&world, &moved, "", 4), &["serves it again: new"]);
+    let revert = format!("revert {}", write(&world, &moved));
+    assert_has(
+        &run(&world, &revert, 4),
+        &["new: left as it is, because the domain needs"],
+    );
+}
+
+#[test]
+fn scheduler_of_0_7_0_undoes_only_what_is_certain() {
+    let (mut world, [port]) = (World::uninitialized("undo-old-scheduler"), free_ports());
+    let old = releases::install("90b6073", &world.path("old"));
+    let path = format!("--path={}", world.path("db").display());
+    assert!(
+        client(&world, &old, ["log", "initialize"])
+            .arg(path)
+            .status()
+            .unwrap()
+            .success()
+    );
+    world.start_scheduler_by(&old, &world.scheduler_args());
+    world.start_agent();
+    await_agent(&world);
+    deploy(
+        &world,
+        &format!("worker('api', 1), site('web', {port})"),
+        "",
+        0,
+    );
+    let jobs =
+        format!("worker('api', 2), site('web', {port}, watch=300, env={{'A': 'b'}}), {BROKEN}");
+    let output = deploy(&world, &jobs, "", 4);
+    assert_has(
+        &output,
+        &["Also rolled back: web", "\"aurora revert JOB\": api"],
+    );
+    let revert = format!("revert {}", write(&world, &jobs));
+    assert_has(
+        &run(&world, &revert, 0),
+        &["back to version 1", "api: reverted"],
+    );
+    await_version(&world, "api", "1");
+}
+
+#[test]
+fn client_of_0_7_0_still_undoes_and_reverts() {
+    let world = started("undo-old-client");
+    let old = releases::install("90b6073", &world.path("old"));
+    let run_old = |verb, jobs: &str| {
+        text(
+            &client(&world, &old, [verb, &write(&world, jobs)])
+                .output()
+                .unwrap(),
+        )
+    };
+    deploy(&world, "worker('api', 1)", "", 0);
+    assert_has(
+        &run_old("deploy", &format!("worker('api', 2), {BROKEN}")),
+        &["Also rolled back: api"],
+    );
+    deploy(&world, "worker('api', 3)", "", 0);
+    await_version(&world, "api", "3");
+    assert_has(&run_old("revert", "worker('api', 3)"), &["api: reverted"]);
+    await_version(&world, "api", "1");
+}
