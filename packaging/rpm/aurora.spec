@@ -403,6 +403,11 @@ fi
 %changelog
 * Sun Jan 03 2027 The Aurora developers <aurora@aurora.invalid> - 0.8.0-1
 - Feature level 8
+- A failed deploy returns each job to exactly what it had, or says why not.
+  aurora doctor notes an application that a deploy left on mixed versions.
+- aurora revert shows a plan, and has --dry-run. Plans point out changes of
+  domains, public ports, data and isolation. Versions show their message.
+- One deploy moves a domain between two jobs without an outage.
 - A restore names the migrations that must run again, leaves room on the disk,
   and cleans up if it fails. ACLs, other owners and sparse files are restored.
 - aurora data restore --from undoes a restore, or takes another job's backups.
