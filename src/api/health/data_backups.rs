@@ -4,7 +4,8 @@ use super::{Facts, Finding};
 use crate::timeouts;
 use aurora_base::clock::Timestamp;
 use aurora_domain::cron::{Schedule, Zone};
-use aurora_model::{BackupFault, BackupRecord, CronJob, CronOutcome, JobKey, ProblemKind};
+use aurora_model::{Backup, BackupFault, BackupRecord, CronJob, CronOutcome, JobKey, ProblemKind};
+use aurora_storage::secrets::{SecretId, StoredSecret};
 use aurora_storage::{ClusterBackup, DataPin, JobState, Tables};
 use std::collections::BTreeMap;
 
@@ -41,7 +42,23 @@ pub fn record_of(pin: &DataPin, name: &str) -> BackupRecord {
 /// Whether a backup job was changed after its last good backup, which may thus be in another repository.
 pub(crate) fn is_changed_since(tables: &Tables, job: &JobKey, record: &BackupRecord) -> bool {
     let deployed = tables.stored_record(job).map(|it| it.current().created);
-    record.saved_at.is_some() && record.saved_at < deployed
+    // `aurora start` gives the job the current secret without a new version.
+    let changed = deployed.max(repository_secret(tables, job).map(|(_, it)| it.at));
+    record.saved_at.is_some() && (record.saved_at < changed || has_old_secret(tables, job))
+}
+
+/// Returns the version of the repository's secret that a backup job has, and the current one, which a restore uses.
+fn repository_secret<'t>(tables: &'t Tables, job: &JobKey) -> Option<(u64, &'t StoredSecret)> {
+    let runtime = &tables.stored_record(job)?.current().job.task.runtime;
+    let used = runtime.secrets.get(Backup::VARIABLE)?;
+    Some((
+        used.version,
+        tables.secrets().current(&SecretId::of(job, &used.name))?,
+    ))
+}
+
+fn has_old_secret(tables: &Tables, job: &JobKey) -> bool {
+    repository_secret(tables, job).is_some_and(|(used, current)| used != current.version)
 }
 
 /// A repository that denies deletions may be append-only on purpose, which gets a note instead.
@@ -159,6 +176,16 @@ pub(crate) fn notes(tables: &Tables) -> Vec<Finding> {
                 Some(key) if tables.cron_job(key).is_none() => {
                     what = "is not being backed up";
                     (key, stopped_remedy(key))
+                }
+                Some(key) if has_old_secret(tables, key) => {
+                    what =
+                        "is backed up with an earlier value of its secret than a restore would use";
+                    (
+                        key,
+                        format!(
+                            "Deploy its job file again, and then run 'aurora cron start {key}'."
+                        ),
+                    )
                 }
                 Some(key) if is_changed_since(tables, key, &record_of(pin, name)) => {
                     what = "has no backup with its present repository and settings";

@@ -442,6 +442,14 @@ fn dump_that_a_deploy_interrupts_is_made_again() {
         run(&world, "data list", 0).contains(" ago")
     });
     await_doctor(&world, "no problems");
+
+    set_secret(
+        &world,
+        "backups",
+        "RESTIC_REPOSITORY=/elsewhere\nRESTIC_PASSWORD=x",
+    );
+    await_doctor(&world, "an earlier value of its secret");
+    assert_has(&run(&world, "data list", 0), &["with earlier settings"]);
 }
 
 #[test]
