@@ -530,6 +530,17 @@ fn init_names_the_servers_workers_and_variables_that_it_lacks() {
     check(
         "init-companions",
         &[
+            (
+                &[
+                    ("package.json", "{}"),
+                    (".env", "VITE_SET=a"),
+                    (
+                        "src/App.vue",
+                        "fetch(import.meta.env.VITE_API + import.meta.env.VITE_SET)",
+                    ),
+                ],
+                &["nothing sets them: VITE_API."],
+            ),
             (&[queue], &["a client for Redis,", "uses rq, and no job"]),
             (
                 &[queue, ("Procfile", "web: flask run\nworker: rq worker")],

@@ -1,9 +1,10 @@
 //! Derives a job's variables and secrets from the project's env files.
 
 use super::project::Project;
-use super::tree::{Tree, regex};
+use super::tree::{Tree, regex, text};
 use crate::args::default_file::is_file;
 use crate::secret_input::read_env_file;
+use std::collections::BTreeSet;
 
 /// The job sets these, or they describe the developer's machine.
 const RESERVED: [&str; 4] = ["HOME", "NODE_ENV", "PATH", "PORT"];
@@ -92,6 +93,34 @@ pub(super) fn note_example(project: &mut Project) {
         project.note(&format!(
             "{example} lists the project's variables: add those that production needs to env, with Secret('NAME') \
              for a password or a key."
+        ));
+    }
+}
+
+/// Names the variables that a bundler writes into the pages, and that nothing sets. The build succeeds without them.
+pub(super) fn note_bundled(project: &mut Project, tree: &Tree) {
+    let source = regex(r"\.([cm]?[jt]sx?|astro|svelte|vue)$");
+    let variable = regex(r"^((?:NEXT_PUBLIC|REACT_APP|VITE|VUE_APP)_\w+)");
+    let mut names = BTreeSet::new();
+    for file in tree
+        .files
+        .iter()
+        .filter(|it| project.has_node && source.is_match(it))
+    {
+        for rest in text(file).split(".env.").skip(1) {
+            names.extend(variable.find(rest).map(|it| it.as_str().to_owned()));
+        }
+    }
+    let uploaded = [".env", ".env.production"]
+        .into_iter()
+        .filter(|it| tree.committed.contains(*it));
+    let uploaded = String::from_iter(uploaded.map(text));
+    names.retain(|it| !project.secrets.contains(it) && !uploaded.contains(it));
+    if !names.is_empty() {
+        project.note(&format!(
+            "The build writes these variables into the pages, and nothing sets them: {}. Add them to the env of its \
+             Build.",
+            Vec::from_iter(names).join(", ")
         ));
     }
 }

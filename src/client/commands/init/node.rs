@@ -130,7 +130,10 @@ impl Package {
         if let Some(command) = self.server() {
             project.serve(&command);
         } else if let Some(site) = self.static_site() {
-            let install = format!("npm install --prefix {STATIC_SERVER} sirv-cli@3");
+            // With --prefix, npm would not read the host's settings, such as its registry.
+            let install = format!(
+                "mkdir {STATIC_SERVER} && cd {STATIC_SERVER} && echo {{}} > package.json && npm install sirv-cli@3"
+            );
             project.step(Stage::InstallFrom(Vec::new()), &install);
             // Browsers must revalidate a page, because the next build removes the scripts that it names.
             project.serve(&format!(

@@ -168,8 +168,8 @@ const RULES: &[Rule] = &[
                 "getaddrinfo enotfound",
             ])
         },
-        remedy: "If that host name is meant to be another job, give that job expose=PORT, and connect to \
-                 localhost:PORT.",
+        remedy: "If that host name is meant to be another job, give that job expose=Expose('NAME', PORT), and \
+                 connect to localhost:PORT.",
     },
     Rule {
         applies: |it| it.mentions(&["no such table", "undefinedtable"]),
@@ -254,8 +254,8 @@ const RULES: &[Rule] = &[
     },
     Rule {
         applies: |it| it.mentions(&["connection refused", "econnrefused", "connect to server"]),
-        remedy: "If the program connects to another job, give that job expose=PORT, list it earlier in jobs, and \
-                 connect to localhost:PORT. 'aurora status' shows whether it runs.",
+        remedy: "If the program connects to another job, give that job expose=Expose('NAME', PORT), list it earlier \
+                 in jobs, and connect to localhost:PORT. 'aurora status' shows whether it runs.",
     },
     Rule {
         applies: |it| it.reports(failure_text::PORT_NOT_READY) && it.reports("refused"),
