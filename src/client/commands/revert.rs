@@ -61,7 +61,7 @@ fn revert_job(session: &mut Session<'_, '_>, name: &str, args: &JobRevert) -> Ou
         update: start(session, &key, args.version)?,
         ..UndoneJob::default()
     };
-    await_updates(session, &vec![(key.clone(), decision)])?;
+    await_updates(session, &vec![(key.clone(), decision)], false)?;
     finish(session, &key)
 }
 
@@ -138,10 +138,7 @@ fn complete(session: &mut Session<'_, '_>, mut decisions: Undone, has_started: b
         reverted.push(key.to_string());
         session.ctx.report("reverted", reverted.clone());
     }
-    await_updates(session, &decisions)?;
-    for key in reverted {
-        session.ctx.print(&format!("{key}: reverted"));
-    }
+    await_updates(session, &decisions, true)?;
     Ok(Exit::Ok)
 }
 
@@ -225,21 +222,41 @@ fn start(
     }
 }
 
-/// Waits until all updates serve, and then for their watches.
-fn await_updates(session: &mut Session<'_, '_>, decisions: &Undone) -> Outcome<()> {
-    let mut watched = Vec::new();
+/// Waits until all updates serve, and then for their watches. The failure of one does not stop the others.
+fn await_updates(
+    session: &mut Session<'_, '_>,
+    decisions: &Undone,
+    names_each: bool,
+) -> Outcome<()> {
+    let mut progress = Vec::new();
     for (key, decision) in decisions {
-        let Some(update) = &decision.update else {
-            continue;
-        };
-        session.ctx.report("update", update.id.clone());
-        if service::await_serving(session, key, update, timeouts::ROLLOUT)? == Reached::Serving {
-            session.ctx.print(&format!("{key}: serving"));
-            watched.push((key, update));
+        let mut reached = Ok(Reached::End);
+        if let Some(update) = &decision.update {
+            session.ctx.report("update", update.id.clone());
+            reached = service::await_serving(session, key, update, timeouts::ROLLOUT);
         }
+        if matches!(reached, Ok(Reached::Serving)) {
+            session.ctx.print(&format!("{key}: serving"));
+        }
+        progress.push(reached);
     }
-    for (key, update) in watched {
-        service::await_update(session, key, update, timeouts::ROLLOUT)?;
+    let mut outcome = Ok(());
+    for ((key, decision), reached) in decisions.iter().zip(progress) {
+        let verdict = match (reached, &decision.update) {
+            (Ok(Reached::Serving), Some(update)) => {
+                service::await_update(session, key, update, timeouts::ROLLOUT)
+            }
+            (reached, _) => reached.map(drop),
+        };
+        if names_each {
+            let result = if verdict.is_ok() {
+                "reverted"
+            } else {
+                "not reverted"
+            };
+            session.ctx.print(&format!("{key}: {result}"));
+        }
+        outcome = outcome.and(verdict);
     }
-    Ok(())
+    outcome
 }

@@ -60,7 +60,7 @@ fn version_row(version: &JobVersion, is_current: bool, zone: &TimeZone) -> [Stri
     let was_failing = version.outcome == Some(VersionOutcome::Deployed) && !version.has_succeeded;
     let notes = note
         .into_iter()
-        .chain(was_failing.then(|| "failing when replaced".to_owned()))
+        .chain(was_failing.then(|| "undone, or failing when replaced".to_owned()))
         .chain(version.message.clone());
     [
         format!(

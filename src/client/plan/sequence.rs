@@ -37,12 +37,11 @@ fn successor<'s>(step: &Step, others: &'s [Step]) -> Option<&'s str> {
     Some(found.key.job.name())
 }
 
-/// Gives each change the names of those that are still to come.
+/// Gives each step the names of the changes that are still to come. Unchanged jobs are recorded before all of them.
 pub(crate) fn list_remaining(steps: &mut [Step]) {
     for at in 0..steps.len() {
-        if steps[at].action.is_change() {
-            let changes = steps[at..].iter().filter(|it| it.action.is_change());
-            steps[at].remaining = steps[at].key.sibling_names(changes.map(|it| &it.key));
-        }
+        let first = if steps[at].action.is_change() { at } else { 0 };
+        let changes = steps[first..].iter().filter(|it| it.action.is_change());
+        steps[at].remaining = steps[at].key.sibling_names(changes.map(|it| &it.key));
     }
 }

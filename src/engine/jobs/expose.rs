@@ -15,6 +15,9 @@ pub enum Claim {
 impl Claim {
     fn release(&self, is_own: bool) -> &'static str {
         match self {
+            Self::Domain(_) if is_own => {
+                "deploy that job without it: in the same deploy, which avoids an outage, or"
+            }
             Self::Domain(_) => "deploy that job without it",
             Self::Port(_) if is_own => "stop that job",
             Self::Port(_) => "remove that job",

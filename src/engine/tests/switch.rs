@@ -711,3 +711,25 @@ fn host_that_shuts_down_during_the_watch_does_not_fail_it() {
         assert_eq!(service.tasks(2, T::Running).len(), running);
     }
 }
+
+#[test]
+fn domain_never_leads_to_a_version_without_one() {
+    let mut service = Service::on(&["a"]);
+    let is_public = |service: &mut Service| {
+        service.routed();
+        !service.routes.routes[0].domains.is_empty()
+    };
+    let mut public = web(2);
+    public.runtime.domains.insert("shop.example.com".to_owned());
+    let update = service.world.started(&start(public, 3, switch(3)));
+    service.make_ready(0);
+    assert!(!is_public(&mut service));
+    service.make_ready(3);
+    assert!(is_public(&mut service));
+    service.world.conclude(&update);
+
+    service.deploy(3, switch(3));
+    assert!(is_public(&mut service));
+    service.make_ready(3);
+    assert!(!is_public(&mut service));
+}

@@ -85,7 +85,7 @@ fn confirm(
     if let Some(change) = &mut application.last_change
         && change.deploy != command.id
     {
-        if command.id.is_some() && progress::is_continued(step, record, change) {
+        if command.id.is_some() && progress::is_continued(step, command, record, change) {
             change.deploy.clone_from(&command.id);
         } else {
             change.supersede();
@@ -111,6 +111,8 @@ fn record_change(
         update: None,
         is_superseded: false,
         missing_job: None,
+        follows_batch: false,
+        removed_since: Default::default(),
     };
     if step.context.level < EarlierState::LEVEL {
         return change;
@@ -124,6 +126,7 @@ fn record_change(
     };
     change.missing_job = command.remaining.iter().rfind(is_missing).cloned();
     if command.id.is_some() {
+        change.follows_batch = progress::has_run_batch(before, command);
         change.earlier = Some(progress::earlier_state(before, &command.job));
     }
     if is_new && newest.message.is_none() && command.message.is_some() {

@@ -37,7 +37,10 @@ pub(crate) fn run(step: &mut Step<'_>, command: &JobCommand) -> Result<Reply, Re
         JobAction::Scale(count) => scale(step, &record, count, user),
         JobAction::Stop => stop(step, &record, user),
         JobAction::Start => start(step, &record, user),
-        JobAction::Remove => remove(step, &record, user),
+        JobAction::Remove => {
+            super::progress::follow_removal(step, job);
+            remove(step, &record, user)
+        }
     }
 }
 

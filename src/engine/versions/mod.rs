@@ -219,6 +219,9 @@ fn submit(step: &mut Step<'_>, mut new: JobVersion) {
         new.number = 1;
         return apply(step, VersionOp::Put(Arc::new(new)));
     };
+    if let Some(original) = record.version(new.reverts_to) {
+        new.message.clone_from(&original.message);
+    }
     let current = record.current();
     // A revert that aborts an update finds its target already current. Record it as a new version anyway, or a repeated
     // revert would not be recognized and would go back further.
@@ -250,11 +253,13 @@ fn submit(step: &mut Step<'_>, mut new: JobVersion) {
 
 /// Removes old versions after one was added to `record`. Its current version stays, for a rollback.
 fn evict(step: &mut Step<'_>, record: &JobRecord) {
-    let mut good = 0;
+    let mut good: Vec<&JobVersion> = Vec::new();
     for (newer, version) in (1..).zip(record.versions().iter().rev()) {
-        good += usize::from(version.is_good);
+        // Each failed deploy may leave a copy of the version that it returned to.
+        let is_target = version.is_good && !good.iter().any(|it| it.matches(&version.job));
+        good.extend(is_target.then_some(&**version));
         let is_kept = newer < NEWEST_KEPT
-            || version.is_good && good <= GOOD_KEPT
+            || is_target && good.len() <= GOOD_KEPT
             || version.number == record.current().number;
         if !is_kept {
             let (job, number) = (record.key().clone(), version.number);

@@ -4,7 +4,7 @@ use super::application::edit;
 use crate::command::{Command, DeployCommand, JobAction, UpdateCommand};
 use crate::step::Step;
 use crate::timeouts;
-use aurora_model::{InstanceRange, JobKey};
+use aurora_model::{InstanceRange, JobKey, UpdateStatus};
 use aurora_storage::{
     DeployedChange, EarlierState, JobKind, JobRecord, JobState, PendingChange, Tables,
 };
@@ -38,19 +38,61 @@ pub(super) fn earlier_state(tables: &Tables, job: &JobKey) -> EarlierState {
 }
 
 /// Whether a deploy that finds a job unchanged continues the unfinished one that has made its last `change`.
-pub(super) fn is_continued(step: &Step<'_>, record: &JobRecord, change: &DeployedChange) -> bool {
-    let is_recent = step.now.wall.since(change.at) < timeouts::DEPLOY_CONTINUATION;
-    if change.is_superseded
-        || change.earlier.is_none()
-        || !is_recent && record.current().kind() != JobKind::Batch
-    {
-        return false;
-    }
-    let mut marks = step
-        .tables
+pub(super) fn is_continued(
+    step: &Step<'_>,
+    command: &DeployCommand,
+    record: &JobRecord,
+    change: &DeployedChange,
+) -> bool {
+    let tables = &step.tables;
+    let mut marks = tables
         .application_of(record.key())
         .filter_map(JobRecord::pending_change);
-    change.missing_job.is_some() || marks.any(|it| it.is_open && it.planned_at <= change.at)
+    let is_unfinished =
+        change.missing_job.is_some() || marks.any(|it| it.is_open && it.planned_at <= change.at);
+    if change.is_superseded || change.earlier.is_none() || !is_unfinished {
+        return false;
+    }
+    // Taking over a batch job only prevents rollbacks.
+    if record.current().kind() == JobKind::Batch {
+        return true;
+    }
+    // A deploy that does more is a release of its own. Its undo would return only a part of the earlier one.
+    let is_left_over = |job: &JobKey| match tables
+        .stored_record(job)
+        .filter(|it| it.application().is_some())
+    {
+        Some(other) => {
+            let update = tables.updates().active_of(job);
+            other.pending_change().is_some()
+                && update.is_none_or(|it| it.status() == UpdateStatus::RollingBack)
+        }
+        None => change.missing_job.is_some(),
+    };
+    step.now.wall.since(change.at) < timeouts::DEPLOY_CONTINUATION
+        && command.remaining.iter().all(is_left_over)
+}
+
+/// Whether a deploy, or the one that it continues, has run one of its batch jobs.
+pub(super) fn has_run_batch(tables: &Tables, command: &DeployCommand) -> bool {
+    let passed = command
+        .siblings
+        .iter()
+        .filter(|it| !command.remaining.contains(it));
+    for record in passed.filter_map(|it| tables.stored_record(it)) {
+        if let (Some(application), Some(change)) = (record.application(), record.last_change())
+            && record.current().kind() == JobKind::Batch
+        {
+            // A concurrent deploy may have continued it too, under its own ID.
+            let is_continued = change.earlier.is_some()
+                && !change.is_superseded
+                && application.confirmed_at >= Some(change.at);
+            if is_continued || change.deploy == command.id {
+                return true;
+            }
+        }
+    }
+    false
 }
 
 /// Clears the marks of a failed deploy whose undo has left no mix of versions.
@@ -98,7 +140,12 @@ pub(super) fn mark_pending(step: &mut Step<'_>, command: &DeployCommand, applica
     let own = changes
         .filter(|it| it.missing_job.is_some() || command.id.is_some() && it.deploy == command.id);
     let start = own.map(|it| it.at).min().unwrap_or(step.now.wall);
-    for job in &command.remaining {
+    // The confirmations of a deploy precede its first change, and must all find the marks of the previous one.
+    for job in command
+        .remaining
+        .iter()
+        .filter(|_| command.change.is_some())
+    {
         edit(step, job, |it| {
             if it.name == application {
                 it.pending = Some(PendingChange {
@@ -123,6 +170,19 @@ pub(super) fn mark_pending(step: &mut Step<'_>, command: &DeployCommand, applica
     }
     if !step.tables.is_changing(&command.job) {
         complete(step, &command.job);
+    }
+}
+
+/// Notes the removal of a job with its application's last change, so that a revert of that can name it.
+pub(super) fn follow_removal(step: &mut Step<'_>, job: &JobKey) {
+    let tables = step.tables.clone();
+    let others = tables.application_of(job).filter(|it| it.key() != job);
+    if let Some(last) = others.max_by_key(|it| it.last_change().map(|it| it.at)) {
+        edit(step, last.key(), |it| {
+            if let Some(change) = it.last_change.as_mut().filter(|it| it.earlier.is_some()) {
+                change.removed_since.insert(job.clone());
+            }
+        });
     }
 }
 

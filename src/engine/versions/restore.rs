@@ -102,6 +102,11 @@ fn restore_service(
     let message = format!("Revert to version {}: {cause}", target.number);
     if let Some(update) = control::roll_to(step, &config, &instances, settings, message, user)? {
         record_update(step, &update, earlier.count, target.number);
+        // Should this update fail, the version becomes current and good again.
+        let undone = record.current();
+        if undone.is_good && undone.number != target.number {
+            failures::set_good(step, JobVersion::clone(undone), false);
+        }
     }
     Ok(())
 }

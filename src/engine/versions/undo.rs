@@ -52,6 +52,18 @@ pub(crate) fn undo(step: &mut Step<'_>, command: &UndoCommand) -> Result<Reply, 
             results.push(left(job, SUPERSEDED));
         }
     }
+    for job in deploy
+        .changes
+        .values()
+        .flat_map(|it| &it.change.removed_since)
+    {
+        if command.failure.is_none() {
+            results.push(left(
+                job,
+                "it was removed; if the earlier versions need it, deploy the earlier file",
+            ));
+        }
+    }
     results.sort_by_cached_key(|result| command.jobs.iter().position(|it| *it == result.job));
     let has_obstacle = |text| results.iter().any(|it| it.obstacle.as_deref() == text);
     if common != Some(SUPERSEDED) && (command.failure.is_some() || has_obstacle(None)) {
@@ -295,7 +307,10 @@ impl<'a> Deploy<'a> {
                 last.is_some_and(|last| self.changes.values().any(|it| it.change.at <= last.at))
             }
         };
-        let has_batch = self.changes.values().any(Changed::is_batch);
+        let has_batch = self
+            .changes
+            .values()
+            .any(|it| it.is_batch() || it.change.follows_batch);
         if is_taken_over {
             Some(SUPERSEDED)
         } else if failure.has_run_batch || has_batch && !InjectedBug::UndoAcrossBatch.is_on() {

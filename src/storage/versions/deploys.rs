@@ -4,6 +4,7 @@ use super::{JobKind, JobRecord, JobState, JobVersion, VersionOutcome};
 use aurora_base::clock::Timestamp;
 use aurora_base::tagged_struct;
 use aurora_model::{InstanceRange, JobKey};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// What a deploy did to one of its jobs.
@@ -22,6 +23,10 @@ pub struct DeployedChange {
     pub is_superseded: bool,
     /// The last job that the deploy has yet to create. Such a job has no record for a [`PendingChange`].
     pub missing_job: Option<JobKey>,
+    /// The jobs that were removed from the application while this was its last change, as by `--prune`.
+    pub removed_since: BTreeSet<JobKey>,
+    /// Whether the deploy had run a batch job by then. Another deploy may replace that job's own record of it.
+    pub follows_batch: bool,
 }
 
 impl DeployedChange {
@@ -111,6 +116,7 @@ impl JobRecord {
 tagged_struct! {
     DeployedChange {
         0 deploy, 1 at, 2 version, 3 earlier since 8, 4 update since 8, 5 is_superseded since 8, 6 missing_job since 8,
+        7 removed_since since 8, 8 follows_batch since 8,
     }
     EarlierState { 0 version, 1 count, 2 state, 3 instances, 4 was_updating }
     PendingChange { 0 is_open, 1 planned_at }

@@ -159,11 +159,10 @@ fn plan_warns_about_a_batch_job_whose_rerun_failed() {
     );
 }
 
-#[test]
-fn plan_checks_the_permission_to_prune() {
-    let mut world = World::new("application-permission");
-    let grants = ["scheduleCronJob:*:prod:*", "removeJob:*:prod:b"]
-        .map(|it| format!("thrift.AuroraSchedulerManager:{it}"));
+/// Starts a scheduler on which the client has only these permissions.
+pub(super) fn with_permissions<const N: usize>(name: &str, grants: [&str; N]) -> World {
+    let mut world = World::new(name);
+    let grants = grants.map(|it| format!("thrift.AuroraSchedulerManager:{it}"));
     let ini = format!(
         "[users]\ndev = pw, dev\n[roles]\ndev = {}\n",
         grants.join(", ")
@@ -181,6 +180,15 @@ fn plan_checks_the_permission_to_prune() {
     ];
     world.start_scheduler();
     world.wait_for_leader();
+    world
+}
+
+#[test]
+fn plan_checks_the_permission_to_prune() {
+    let world = with_permissions(
+        "application-permission",
+        ["scheduleCronJob:*:prod:*", "removeJob:*:prod:b"],
+    );
     deploy(&world, &file("'shop'", &["prod/a", "prod/b"]), &[], 0);
     let output = deploy(
         &world,

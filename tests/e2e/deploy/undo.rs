@@ -204,6 +204,72 @@ fn revert_of_a_file_keeps_counts_secret_values_and_new_jobs() {
 }
 
 #[test]
+fn undone_releases_displace_no_good_version() {
+    let world = started("undo-history");
+    for version in 1..3 {
+        deploy(
+            &world,
+            &format!("worker('api', {version})"),
+            &format!("-m good{version}"),
+            0,
+        );
+    }
+    for version in 3..10 {
+        deploy(
+            &world,
+            &format!("worker('api', {version}), {BROKEN}"),
+            "",
+            4,
+        );
+    }
+    assert_has(&run(&world, "job versions api", 0), &["good1", "good2"]);
+    assert_has(
+        &run(&world, "revert api 15 --dry-run", 0),
+        &["did not pass its deploy"],
+    );
+}
+
+#[test]
+fn revert_names_a_pruned_job_and_the_result_of_each_other_one() {
+    let world = started("undo-partial");
+    let jobs = |version| format!("worker('api', {version}), worker('web', {version}, watch=5)");
+    deploy(&world, &format!("{}, cron('report', 1)", jobs(1)), "", 0);
+    deploy(&world, &jobs(2), "--prune", 0);
+    fs::write(world.path("web-1-fails"), "").unwrap();
+    let output = run(&world, &format!("revert {}", write(&world, &jobs(2))), 4);
+    assert_has(
+        &output,
+        &[
+            "report: left as it is, because it was removed",
+            "api: reverted",
+            "web: not reverted",
+        ],
+    );
+}
+
+#[test]
+fn undo_needs_the_permissions_of_what_it_does_to_each_job() {
+    let grants = [
+        "scheduleCronJob",
+        "startJobUpdate",
+        "revertJob:*:prod:a",
+        "revertJob:*:prod:c",
+    ];
+    let mut world = super::application::with_permissions("undo-permissions", grants);
+    world.start_agent();
+    deploy(&world, "cron('a', 1), cron('b', 1)", "", 0);
+    let output = deploy(
+        &world,
+        &format!("cron('a', 2), cron('b', 2), cron('c', 2), {BROKEN}"),
+        "",
+        4,
+    );
+    let [revert, remove] = [("revertJob", "b"), ("removeJob", "c")]
+        .map(|(method, name)| format!("{method}:{}:prod:{name}", role()));
+    assert_has(&output, &["Also rolled back: a\n", &revert, &remove]);
+}
+
+#[test]
 fn plans_point_out_domains_public_ports_data_and_isolation() {
     let (world, [port]) = (started("undo-plans"), free_ports());
     let open = format!("site('web', Expose('http', {port}, public=True), isolate=False, paths=[])");

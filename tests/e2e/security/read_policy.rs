@@ -179,6 +179,8 @@ impl Cluster {
             );
             assert!(!self.api(user, method, body).1.contains(MARKER), "{method}");
         }
+        let plan = |user| self.api(user, "planRevert", &job.to_string()).1;
+        assert!(plan(Some(OWNER)).contains("version") && !plan(user).contains("version"));
         let logs = ["task", "logs", &format!("local/{}/devel/web/0", role())];
         let read =
             |user: Option<&str>| client(&self.world, user.and_then(|it| it.split_once(':')), &logs);

@@ -151,7 +151,12 @@ fn await_decisions(
             // The error has already described the rollback of its own update.
             Ok(()) if key == *failed && decision.is_rollback => {}
             Ok(()) => undone.push(key),
-            Err(error) => text += &format!("\n{key} could not be rolled back: {}", error.message),
+            Err(error) => {
+                text += &format!(
+                    "\n{key} could not return to its earlier version:\n{}",
+                    error.message
+                )
+            }
         }
     }
     let heading = if undone.contains(failed) {

@@ -52,6 +52,8 @@ fn last_change() -> Op {
             update: None,
             is_superseded: false,
             missing_job: None,
+            follows_batch: false,
+            removed_since: Default::default(),
         }),
     };
     Op::Version(VersionOp::SetApplication {

@@ -62,6 +62,8 @@ fn record_of_a_deploy_is_frozen() {
             update: Some("u".into()),
             is_superseded: true,
             missing_job: None,
+            follows_batch: false,
+            removed_since: Default::default(),
         }),
         pending: Some(crate::PendingChange {
             is_open: true,

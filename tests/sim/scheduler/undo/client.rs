@@ -106,9 +106,8 @@ impl Client {
     }
 
     fn command(&self, at: usize, change: Option<Command>) -> Command {
-        let remaining = self.steps[at..]
-            .iter()
-            .filter(|it| it.is_change && change.is_some());
+        let first = if change.is_some() { at } else { 0 };
+        let remaining = self.steps[first..].iter().filter(|it| it.is_change);
         Command::Deploy(Box::new(DeployCommand {
             job: self.steps[at].job.clone(),
             revision: Some(self.steps[at].revision.clone()),
