@@ -128,6 +128,7 @@ impl Api {
             config: job.task,
             instance: super::data::instance_id(args.instance)?,
             host: args.host,
+            keeps_secret: args.keeps_secret,
             names: args.names.into_iter().collect(),
             incoming: Incoming {
                 id: args.id.cast_unsigned(),

@@ -39,4 +39,6 @@ pub struct IncomingTask {
     /// The directories that will be installed in the end.
     pub names: Vec<String>,
     pub incoming: Incoming,
+    /// Whether a backup job uses the deployed value of its secret, instead of the latest one.
+    pub keeps_secret: bool,
 }

@@ -54,7 +54,7 @@ pub(crate) fn run(step: &mut Step<'_>, command: &TemporaryCommand) -> Result<Rep
         TemporaryKind::AwaitBuild(_) => {}
         TemporaryKind::Incoming(task) => {
             let config = Arc::new(incoming_config(&task.config, key, &task.incoming));
-            let config = if config.runtime.backup.is_some() {
+            let config = if config.runtime.backup.is_some() && !task.keeps_secret {
                 // The user may just have corrected the repository's password.
                 secrets::with_current_versions(step, &config)?
             } else {

@@ -42,6 +42,8 @@ thrift_struct! {
         9 origins "origins": list DataOrigin,
         // A directory that a restore or a move has replaced, to be installed as the one that is filled.
         10 returning "returning": opt String,
+        // A backup job uses the value of its secret that was deployed, instead of the latest one.
+        11 keeps_secret "keepsSecret": plain bool,
     }
 
     /// The backup that has filled a directory.

@@ -450,6 +450,10 @@ fn dump_that_a_deploy_interrupts_is_made_again() {
     );
     await_doctor(&world, "an earlier value of its secret");
     assert_has(&run(&world, "data list", 0), &["with earlier settings"]);
+    assert_has(
+        &run(&world, "data restore app --yes", 0),
+        &["was deployed with", "Restored"],
+    );
 }
 
 #[test]

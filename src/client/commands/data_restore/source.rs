@@ -120,6 +120,27 @@ fn parse_job(text: &str, owner: &JobKey, instance: i32) -> Outcome<(JobKey, i32)
     Ok((key.ok_or_else(invalid)?, number.map_or(instance, i32::from)))
 }
 
+/// Prefers the latest value of the repository's secret, which may be a correction. If that was never deployed, the
+/// backups may only be where the previous value leads.
+fn own_copies(
+    session: &mut Session<'_, '_>,
+    scope: &Scope,
+    restore: &mut Restore<'_>,
+    job: &Job,
+) -> Outcome<Vec<SavedCopy>> {
+    let copies = restore.list(session, job, None);
+    let is_changed = scope
+        .directories_of(restore.owner)
+        .any(|it| it.is_backup_changed == Some(true));
+    if !is_changed || job.loaded.is_some() || copies.as_ref().is_ok_and(|it| !it.is_empty()) {
+        return copies;
+    }
+    let key = &job.key;
+    session.ctx.warn(&format!("The latest value of its secret leads to no backup. Trying the one that {key} was deployed with."));
+    restore.with_old_secret.push(key.clone());
+    restore.list(session, job, None).or(copies)
+}
+
 /// Returns the backups from which the directory `name` can be restored. `job` is its backup job.
 pub(super) fn copies(
     session: &mut Session<'_, '_>,
@@ -129,7 +150,7 @@ pub(super) fn copies(
     args: &DataRestore,
 ) -> Outcome<Vec<SavedCopy>> {
     let Some(from) = &args.from else {
-        return restore.list(session, job, None);
+        return own_copies(session, scope, restore, job);
     };
     let (source, instance) = parse_job(from, &restore.owner.key.job, restore.request.instance)?;
     restore.is_from_other_environment = source.environment() != restore.owner.key.job.environment();

@@ -30,6 +30,8 @@ pub(super) struct Restore<'a> {
     pub(super) is_only_if_lost: bool,
     /// The backup jobs whose latest copy is not the one that is restored.
     pub(super) outdated: Vec<&'a Job>,
+    /// The backup jobs whose copies are only in the repository of their deployed secret.
+    pub(super) with_old_secret: Vec<ClusterJob>,
     pub(super) is_from_other_environment: bool,
 }
 
@@ -51,6 +53,7 @@ impl<'a> Restore<'a> {
             },
             is_only_if_lost: args.all,
             outdated: Vec::new(),
+            with_old_secret: Vec::new(),
             is_from_other_environment: false,
         }
     }
@@ -67,6 +70,7 @@ impl Restore<'_> {
             job: Some(convert::job_key(&job.key.job)),
             description: job.loaded.as_ref().map(|it| it.config.clone()),
             step: Some(step),
+            keeps_secret: self.with_old_secret.contains(&job.key),
             ..self.request.clone()
         }));
         Ok(temporary::start(
