@@ -422,6 +422,40 @@ fn restore_that_does_not_fit_leaves_the_disk_as_it_was() {
 }
 
 #[test]
+fn sqlite_recipe_neither_fills_the_disk_nor_restores_an_error_message() {
+    if !is_possible() || require_program("sqlite3").is_none() {
+        return;
+    }
+    let example = include_str!("../../../packaging/examples/backups/sqlite.aurora");
+    let recipe = &example[example.find("dump=").unwrap()..example.find("jobs = ").unwrap()];
+    let world = with_repository(started("restore-sqlite-recipe"));
+    let job = "jobs = [service(name='app', command='exec sleep 600', env={'DATABASE': '{{data[d]}}/db'}, \
+               data=Data('d', backup=backup))]";
+    deploy_source(&world, &format!("backup = backup({recipe}{job}"));
+    shell(
+        &world,
+        "app",
+        "sqlite3 $DATABASE 'CREATE TABLE orders (id)'",
+    );
+    assert_has(&back_up(&world), &["Saved"]);
+    shell(
+        &world,
+        "app",
+        "truncate -s $(( $(stat -f -c '%b * %S' /tmp) )) $DATABASE",
+    );
+    assert_has(&back_up(&world), &["No room for a copy"]);
+    run(&world, "data restore app --yes", 0);
+
+    deploy_source(
+        &world,
+        &format!("backup = backup({recipe}backup = backup(dump='echo access denied')\n{job}"),
+    );
+    assert_has(&back_up(&world), &["Saved"]);
+    run(&world, "data restore app --yes", 4);
+    assert_eq!(shell(&world, "app", "sqlite3 $DATABASE .tables"), "orders");
+}
+
+#[test]
 fn dump_that_a_deploy_interrupts_is_made_again() {
     if !is_possible() {
         return;
