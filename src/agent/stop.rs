@@ -77,14 +77,10 @@ impl StopGroup {
     }
 }
 
-/// Those of MySQL, PostgreSQL, Redis and MongoDB.
-const DATABASE_PORTS: [u16; 4] = [3306, 5432, 6379, 27017];
-
 fn is_website(port: &ExposedPort) -> bool {
     // An image's port is not known to speak HTTP. Without a target, `http` is also the default name of any other port.
     let is_named = port.target.is_some() && port.name == "http";
-    let is_public_site =
-        port.is_public && !DATABASE_PORTS.contains(&port.target.unwrap_or(port.port));
+    let is_public_site = port.is_public && !port.is_of_database();
     port.speaks_http() || is_public_site || is_named || port.target == Some(80)
 }
 

@@ -38,6 +38,7 @@ fn describe(unkept: &Unkept) -> String {
     let what = match unkept.kind {
         UnkeptKind::Database => "the SQLite database",
         UnkeptKind::Directory | UnkeptKind::MixedDirectory => "files in",
+        UnkeptKind::ServerDatabase => "the database in",
         UnkeptKind::File => "the file",
     };
     format!("{what} {}", escape_line(&unkept.path))
@@ -63,6 +64,8 @@ fn remedy(task: &ScheduledTask, all: &[Unkept], next: &RuntimeConfig) -> String 
     );
     if first.kind == UnkeptKind::Database {
         remedy += &format!(", and likewise any {source}-wal");
+    } else if first.kind == UnkeptKind::ServerDatabase {
+        remedy += " once that task has stopped";
     }
     if let Some(earlier) = &task.ancestor {
         remedy += &format!(". What it wrote before its last restart is in task {earlier}");
@@ -98,7 +101,10 @@ fn remedy(task: &ScheduledTask, all: &[Unkept], next: &RuntimeConfig) -> String 
 fn data_for(task: &ScheduledTask, unkept: &Unkept) -> Option<String> {
     let link = DataLink {
         path: plain(&unkept.path).to_owned(),
-        is_file: unkept.kind != UnkeptKind::Directory,
+        is_file: !matches!(
+            unkept.kind,
+            UnkeptKind::Directory | UnkeptKind::ServerDatabase
+        ),
     };
     let path = link.given_path();
     // Programs other than SQLite often save a file by renaming a new one, which replaces its link.
@@ -180,6 +186,7 @@ mod tests {
                 &[(Database, "storage/a.db"), (Directory, "storage")],
                 "add Data('storage', 'storage') to",
             ),
+            (&[(UnkeptKind::ServerDatabase, "pg")], "Data('pg', 'pg')"),
             (&[(Directory, "index.ms")], "Data('index', 'index.ms/')"),
             (&[(Directory, ".data")], "Data('data', '.data')"),
             (&[(Directory, "/app/files")], "Data('files', '/app/files')"),

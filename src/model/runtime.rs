@@ -661,6 +661,11 @@ pub struct ExposedPort {
 impl ExposedPort {
     const DEFAULT_DRAIN_SECS: u32 = 10;
 
+    /// Whether it is the usual port of MySQL, PostgreSQL, Redis or MongoDB.
+    pub fn is_of_database(&self) -> bool {
+        [3306, 5432, 6379, 27017].contains(&self.target.unwrap_or(self.port))
+    }
+
     /// Whether forwarders may read its requests and responses.
     pub fn speaks_http(&self) -> bool {
         self.is_http || self.check.is_some()

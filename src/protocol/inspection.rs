@@ -70,7 +70,11 @@ pub struct Findings {
 impl Findings {
     pub fn database(&self) -> Option<&String> {
         let first = self.unkept.first();
-        Some(&first.filter(|it| it.kind == UnkeptKind::Database)?.path)
+        Some(
+            &first
+                .filter(|it| matches!(it.kind, UnkeptKind::Database | UnkeptKind::ServerDatabase))?
+                .path,
+        )
     }
 }
 
@@ -87,6 +91,8 @@ pub struct Unkept {
 pub enum UnkeptKind {
     /// A SQLite database.
     Database,
+    /// The directory of a database server.
+    ServerDatabase,
     /// A directory that has nothing from the deploy.
     Directory,
     /// Many files beside those of the deploy.

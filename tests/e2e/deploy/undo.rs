@@ -346,6 +346,20 @@ fn notes_on_data_concern_only_the_directories_of_the_file() {
 }
 
 #[test]
+fn plan_warns_about_a_database_server_without_data() {
+    let world = started("undo-server");
+    for (data, is_warned) in [("[]", true), ("'db'", false)] {
+        let plan = deploy(
+            &world,
+            &format!("site('redis', Expose('db', 6379), data={data})"),
+            "--dry-run",
+            0,
+        );
+        assert_eq!(plan.contains("suggests a database"), is_warned, "{plan}");
+    }
+}
+
+#[test]
 fn domain_moves_only_within_one_deploy() {
     let (world, [old, new]) = (started("undo-domain"), free_ports());
     let domain = "domain='shop.example.com'";

@@ -20,6 +20,8 @@ const ENTRIES_MAX: usize = 5_000;
 /// With more new files than this, their directory is named instead.
 const FILES_PER_DIRECTORY: usize = 3;
 const JOURNALS: [&str; 3] = ["-wal", "-shm", "-journal"];
+/// Files at the top of the directories of PostgreSQL, MySQL and MongoDB.
+const SERVER_FILES: [&str; 3] = ["PG_VERSION", "ibdata1", "WiredTiger"];
 
 /// Searches the sandbox in the directory `task`, and the task's changes to its image. Databases come first.
 pub(super) fn find(task: &Path, runtime: &RuntimeConfig) -> Vec<Unkept> {
@@ -89,6 +91,11 @@ impl Search<'_> {
         while let Some((directory, fresh)) = pending.pop_front() {
             let listing = self.list(&directory);
             let is_top = directory.as_os_str().is_empty();
+            let is_of_server = |file: &PathBuf| SERVER_FILES.iter().any(|it| file.ends_with(it));
+            if !is_top && listing.written.iter().any(is_of_server) {
+                self.add(UnkeptKind::ServerDatabase, &directory);
+                continue;
+            }
             let is_fresh = || !is_top && !listing.is_deployed && !self.is_in_lower(&directory);
             let fresh = fresh.or_else(|| is_fresh().then(|| directory.clone()));
             let files = self.take_databases(listing.written);
@@ -298,6 +305,19 @@ mod tests {
                 "{path}"
             );
         }
+    }
+
+    #[test]
+    fn directory_of_a_server_is_one_database() {
+        let task = task_with(&[
+            "sandbox/var/pg/PG_VERSION",
+            "sandbox/var/pg/base/1/PG_VERSION",
+        ]);
+        let (kind, path) = (UnkeptKind::ServerDatabase, "var/pg".to_owned());
+        assert_eq!(
+            find(task.path(), &RuntimeConfig::default()),
+            [Unkept { kind, path }]
+        );
     }
 
     #[test]

@@ -36,7 +36,8 @@ pub(super) fn add(project: &mut Project, tree: &Tree) {
     if !servers.is_empty() {
         project.note(&format!(
             "The project has a client for {}, and no job runs such a server. If production uses one, set its \
-             address in env, or add a service with expose=Expose('db', PORT), and connect to localhost:PORT.",
+             address in env, or add a service with expose=Expose('db', PORT) and a Data for its files, and \
+             connect to localhost:PORT.",
             servers.join(" and ")
         ));
     }
