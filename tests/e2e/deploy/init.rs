@@ -570,6 +570,32 @@ fn init_names_the_servers_workers_and_variables_that_it_lacks() {
 }
 
 #[test]
+fn init_points_out_a_signing_key_in_the_sources() {
+    let fallback = (
+        "config.py",
+        "  SECRET_KEY = os.environ.get('SECRET_KEY') or 'guess'",
+    );
+    check(
+        "init-key",
+        &[
+            (&[fallback], &["config.py sets the key"]),
+            (&[fallback, (".env", "SECRET_KEY=a")], &["!sets the key"]),
+            (
+                &[("app.js", "session({\n  secret: 'cat',\n})")],
+                &["app.js sets the key"],
+            ),
+            (
+                &[
+                    ("tests/a.py", "SECRET_KEY = 'a'"),
+                    ("a.py", "# SECRET_KEY = 'a'"),
+                ],
+                &["!sets the key"],
+            ),
+        ],
+    );
+}
+
+#[test]
 fn init_gives_secrets_the_name_of_the_application() {
     let development = (".env", "TOKEN=dev\nAPP_DEBUG=true\nMODE=development\n");
     check(

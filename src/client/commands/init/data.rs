@@ -10,9 +10,9 @@ use regex_lite::Regex;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-const SOURCE: &str = r"\.([cm]?[jt]s|go|php|prisma|py|rb)$";
+pub(super) const SOURCE: &str = r"\.([cm]?[jt]s|go|php|prisma|py|rb)$";
 /// Paths that production does not use.
-const AUXILIARY: &str =
+pub(super) const AUXILIARY: &str =
     r"(^|[/._-])(conftest|docs?|e2e|examples?|fixtures|specs?|tests?|testing)[/._-]";
 /// A string that may be a path, or a SQLite URL with one.
 const STRING: &str = r#"['"`](sqlite(?:\+\w+)?:(?:///?)?|file:)?([\w./-]+)(?:\?[\w=&]*)?['"`]"#;

@@ -1,5 +1,6 @@
 //! Derives a job's variables and secrets from the project's env files.
 
+use super::data::{AUXILIARY, SOURCE};
 use super::project::Project;
 use super::tree::{Tree, regex, text};
 use crate::args::default_file::is_file;
@@ -93,6 +94,33 @@ pub(super) fn note_example(project: &mut Project) {
         project.note(&format!(
             "{example} lists the project's variables: add those that production needs to env, with Secret('NAME') \
              for a password or a key."
+        ));
+    }
+}
+
+/// Points out a key for sessions that the sources set, or fall back to. Whoever can read them can forge a login.
+pub(super) fn note_signing_key(project: &mut Project, tree: &Tree) {
+    let (source, auxiliary) = (regex(SOURCE), regex(AUXILIARY));
+    let setting = regex(
+        r#"^[^#/]*\b((SECRET_KEY|secret_key)['"]?\]? *=[^=]|secret: *(process\.env.*)?['"])"#,
+    );
+    let is_supplied = |line: &str| {
+        let mut keys = project.secrets.iter().filter(|it| it.contains("SECRET"));
+        keys.next().is_some() && ["env", "config("].iter().any(|it| line.contains(it))
+    };
+    let sets_key = |line: &str| {
+        let is_candidate =
+            line.len() < 300 && (line.contains("SECRET_KEY") || line.contains("secret"));
+        is_candidate && setting.is_match(line) && !is_supplied(line)
+    };
+    let mut sources = tree
+        .files
+        .iter()
+        .filter(|it| source.is_match(it) && !auxiliary.is_match(it));
+    if let Some(file) = sources.find(|it| text(it).lines().any(sets_key)) {
+        project.note(&format!(
+            "{file} sets the key that signs sessions, and no secret supplies it. With a key from the sources, their \
+             readers can forge a login: read it from a variable, and add that to env with Secret('NAME')."
         ));
     }
 }

@@ -106,6 +106,7 @@ impl Project {
         data::add(&mut project, tree);
         companions::add(&mut project, tree);
         env::note_example(&mut project);
+        env::note_signing_key(&mut project, tree);
         env::note_bundled(&mut project, tree);
         project.steps.sort_by(|a, b| a.0.cmp(&b.0));
         project.add_notes();

@@ -373,7 +373,7 @@ const BUILD_RULES: &[(&[&str], &str)] = &[
     (
         &[
             ".h: no such file",
-            "pg_config executable",
+            "pg_config",
             "run curl-config",
             "pkg-config: not found",
             "gcc' failed: no such",
