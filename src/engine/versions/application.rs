@@ -25,6 +25,9 @@ pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
         mark_data_replaced(step, job, None);
     }
     progress::forget_undone(step, job);
+    if command.change.is_none() {
+        progress::follow_confirmation(step, command);
+    }
     let before = step.tables.clone();
     let reply = match &command.change {
         Some(change) => commands::run_among(step, change, &command.siblings),
@@ -47,7 +50,10 @@ pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
             ..record.application().cloned().unwrap_or_default()
         };
         if command.change.is_none() {
-            confirm(step, command, &record, &mut application);
+            application.confirmations = application.confirmations.wrapping_add(1);
+            if step.context.level >= DeployedChange::LEVEL {
+                application.confirmed_at = Some(step.now.wall);
+            }
         } else if step.context.level >= DeployedChange::LEVEL {
             let change = record_change(step, command, &before, &record);
             let is_tracked = command.id.is_some() || application.last_change.is_some();
@@ -68,29 +74,6 @@ pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
         apply(step, VersionOp::Put(Arc::new(version)));
     }
     reply
-}
-
-/// Records that a deploy has found its job unchanged.
-fn confirm(
-    step: &Step<'_>,
-    command: &DeployCommand,
-    record: &JobRecord,
-    application: &mut Application,
-) {
-    application.confirmations = application.confirmations.wrapping_add(1);
-    if step.context.level >= DeployedChange::LEVEL {
-        application.confirmed_at = Some(step.now.wall);
-    }
-    // This deploy relies on the job's version, so the failure of another one must not take it away.
-    if let Some(change) = &mut application.last_change
-        && change.deploy != command.id
-    {
-        if command.id.is_some() && progress::is_continued(step, command, record, change) {
-            change.deploy.clone_from(&command.id);
-        } else {
-            change.supersede();
-        }
-    }
 }
 
 /// Describes the change that has led from the tables `before` to `record`, and gives a new version its message.

@@ -23,6 +23,7 @@ use std::sync::Arc;
 /// Runs a command on an existing job.
 pub(crate) fn run(step: &mut Step<'_>, command: &JobCommand) -> Result<Reply, Reply> {
     let JobCommand { job, action, user } = command;
+    super::progress::forget_undone(step, job);
     let Some(record) = adopt(step, job) else {
         // The first deploy of a job builds before it creates the record.
         let has_tasks = step.tables.temporary_tasks_of(job).next().is_some();
@@ -64,6 +65,14 @@ fn check_not_updating(step: &Step<'_>, job: &JobKey) -> Result<(), Reply> {
     Err(Reply::with(ReplyCode::JobUpdatingError, message))
 }
 
+/// Rejects a new update unless it can take over from the active one, if there is any.
+pub(super) fn check_replaceable(step: &Step<'_>, job: &JobKey) -> Result<(), Reply> {
+    match step.tables.updates().active_of(job) {
+        Some(update) if update.is_replaceable() => Ok(()),
+        _ => check_not_updating(step, job),
+    }
+}
+
 /// Whether a job has neither a schedule nor an instance that is meant to run.
 fn is_idle(step: &Step<'_>, job: &JobKey) -> bool {
     step.tables.cron_job(job).is_none() && step.tables.active_instances(job).is_empty()
@@ -99,10 +108,7 @@ pub(super) fn revert(
         let message = format!("Already reverting {key} to version {}.", current.reverts_to);
         return ok(message).map(|it| it.with_result(ReplyResult::Update(update.key().clone())));
     }
-    let active = step.tables.updates().active_of(key);
-    if !active.is_some_and(|update| update.is_replaceable()) {
-        check_not_updating(step, key)?;
-    }
+    check_replaceable(step, key)?;
     if is_repeat && number.is_none() && current.is_good {
         return Err(Reply::invalid(format!(
             "Job {key} was already reverted to version {}. To revert it again, specify a version.",

@@ -6,7 +6,7 @@ use crate::step::Step;
 use crate::timeouts;
 use aurora_model::{InstanceRange, JobKey, UpdateStatus};
 use aurora_storage::{
-    DeployedChange, EarlierState, JobKind, JobRecord, JobState, PendingChange, Tables,
+    Application, DeployedChange, EarlierState, JobKind, JobRecord, JobState, PendingChange, Tables,
 };
 
 /// Returns the state of a job that a deploy is about to change.
@@ -37,25 +37,55 @@ pub(super) fn earlier_state(tables: &Tables, job: &JobKey) -> EarlierState {
     }
 }
 
-/// Whether a deploy that finds a job unchanged continues the unfinished one that has made its last `change`.
-pub(super) fn is_continued(
-    step: &Step<'_>,
-    command: &DeployCommand,
-    record: &JobRecord,
-    change: &DeployedChange,
-) -> bool {
-    let tables = &step.tables;
-    let mut marks = tables
-        .application_of(record.key())
-        .filter_map(JobRecord::pending_change);
-    let is_unfinished =
-        change.missing_job.is_some() || marks.any(|it| it.is_open && it.planned_at <= change.at);
-    if change.is_superseded || change.earlier.is_none() || !is_unfinished {
-        return false;
+/// Decides what becomes of the last change of a job that a deploy has found unchanged. That deploy relies on the job's
+/// version, so the failure of the earlier one must not take it away.
+pub(super) fn follow_confirmation(step: &mut Step<'_>, command: &DeployCommand) {
+    let tables = step.tables.clone();
+    let Some(record) = tables.stored_record(&command.job) else {
+        return;
+    };
+    let Some(change) = record.last_change() else {
+        return;
+    };
+    if change.earlier.is_none() || change.is_superseded || change.deploy == command.id {
+        return;
     }
-    // Taking over a batch job only prevents rollbacks.
-    if record.current().kind() == JobKind::Batch {
-        return true;
+    let take_over = |it: &mut Application| {
+        let ids = it.last_change.iter_mut().map(|it| &mut it.deploy);
+        let ids = ids.chain(it.pending.iter_mut().map(|it| &mut it.deploy));
+        ids.filter(|it| **it == change.deploy)
+            .for_each(|it| it.clone_from(&command.id));
+    };
+    let mut marks = tables
+        .application_of(&command.job)
+        .filter_map(JobRecord::pending_change);
+    let is_unfinished = change.missing_job.is_some()
+        || marks.any(|it| it.deploy.is_some() && it.planned_at <= change.at);
+    if command.id.is_none() || !is_unfinished {
+        supersede(step, &command.job);
+    } else if is_continued(step, command, change) {
+        for record in tables.application_of(&command.job) {
+            edit(step, record.key(), take_over);
+        }
+    } else if record.current().kind() == JobKind::Batch {
+        // This only prevents rollbacks, so any later deploy does it.
+        edit(step, &command.job, take_over);
+    } else {
+        supersede(step, &command.job);
+    }
+}
+
+/// Whether a deploy continues the one that has made `change`.
+fn is_continued(step: &Step<'_>, command: &DeployCommand, change: &DeployedChange) -> bool {
+    let tables = &step.tables;
+    let (mut is_recent, mut has_rest) = (false, change.missing_job.is_some());
+    for record in tables.application_of(&command.job) {
+        let own = record.last_change().filter(|it| it.deploy == change.deploy);
+        is_recent |=
+            own.is_some_and(|it| step.now.wall.since(it.at) < timeouts::DEPLOY_CONTINUATION);
+        has_rest |= record
+            .pending_change()
+            .is_some_and(|it| it.deploy == change.deploy);
     }
     // A deploy that does more is a release of its own. Its undo would return only a part of the earlier one.
     let is_left_over = |job: &JobKey| match tables
@@ -69,8 +99,7 @@ pub(super) fn is_continued(
         }
         None => change.missing_job.is_some(),
     };
-    step.now.wall.since(change.at) < timeouts::DEPLOY_CONTINUATION
-        && command.remaining.iter().all(is_left_over)
+    is_recent && has_rest && command.remaining.iter().all(is_left_over)
 }
 
 /// Whether a deploy, or the one that it continues, has run one of its batch jobs.
@@ -98,7 +127,7 @@ pub(super) fn has_run_batch(tables: &Tables, command: &DeployCommand) -> bool {
 /// Clears the marks of a failed deploy whose undo has left no mix of versions.
 pub(super) fn forget_undone(step: &mut Step<'_>, job: &JobKey) {
     let tables = step.tables.clone();
-    let is_closed = |it: &&JobRecord| it.pending_change().is_some_and(|it| !it.is_open);
+    let is_closed = |it: &&JobRecord| it.pending_change().is_some_and(|it| it.deploy.is_none());
     let marked = Vec::from_iter(
         tables
             .application_of(job)
@@ -121,7 +150,7 @@ pub(super) fn end(step: &mut Step<'_>, job: &JobKey, has_failed: bool) {
     for record in step.tables.clone().application_of(job) {
         edit(step, record.key(), |it| {
             match &mut it.pending {
-                Some(pending) if has_failed => pending.is_open = false,
+                Some(pending) if has_failed => pending.deploy = None,
                 _ => it.pending = None,
             }
             if let Some(change) = &mut it.last_change {
@@ -149,7 +178,7 @@ pub(super) fn mark_pending(step: &mut Step<'_>, command: &DeployCommand, applica
         edit(step, job, |it| {
             if it.name == application {
                 it.pending = Some(PendingChange {
-                    is_open: true,
+                    deploy: command.id.clone(),
                     planned_at: it.pending.as_ref().map_or(start, |it| it.planned_at),
                 });
             }
@@ -204,10 +233,11 @@ pub(super) fn follow_command(step: &mut Step<'_>, command: &Command) {
     supersede(step, job);
 }
 
+/// Keeps a failure of its deploy from undoing a job's last change. Without an earlier state, that cannot happen anyway.
 pub(super) fn supersede(step: &mut Step<'_>, job: &JobKey) {
     edit(step, job, |it| {
         if let Some(change) = &mut it.last_change {
-            change.supersede();
+            change.is_superseded = change.earlier.is_some();
         }
     });
 }

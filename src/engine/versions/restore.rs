@@ -81,6 +81,7 @@ fn restore_service(
         };
         return updates::run(step, &rollback).map(drop);
     }
+    control::check_replaceable(step, job)?;
     let instances = BTreeSet::from_iter(earlier.instances.iter().flat_map(|it| it.instances()));
     let mut config = Arc::clone(&target.job.task);
     file_times::assign(step, &mut config);

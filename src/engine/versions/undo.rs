@@ -90,6 +90,7 @@ fn has_domains_again(tables: &Tables, job: &JobKey) -> bool {
     };
     let (current, earlier) = (record.current(), record.earlier_version());
     current.outcome.is_good()
+        && !tables.active_instances(job).is_empty()
         && earlier.is_some_and(|it| {
             it.job
                 .task
@@ -272,7 +273,10 @@ impl<'a> Deploy<'a> {
             };
         }
         if !self.command.jobs.contains(job) {
-            return left(job, "of their update_config");
+            return left(
+                job,
+                "of their update_config, or because they were not selected",
+            );
         }
         if matches!(
             changed.status,

@@ -32,11 +32,6 @@ pub struct DeployedChange {
 impl DeployedChange {
     /// The feature level that introduced it.
     pub const LEVEL: u32 = 7;
-
-    /// Keeps a failure of its deploy from undoing it. Without an earlier state, that cannot happen anyway.
-    pub fn supersede(&mut self) {
-        self.is_superseded = self.earlier.is_some();
-    }
 }
 
 /// The state of a job before a deploy.
@@ -61,8 +56,8 @@ impl EarlierState {
 /// Marks a job that a deploy has planned to change, until that change has succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PendingChange {
-    /// Whether that deploy can be continued, because it has not been undone.
-    pub is_open: bool,
+    /// The ID of that deploy, while it can be continued.
+    pub deploy: Option<String>,
     /// The start of the first deploy that has left the job behind.
     pub planned_at: Timestamp,
 }
@@ -119,6 +114,6 @@ tagged_struct! {
         7 removed_since since 8, 8 follows_batch since 8,
     }
     EarlierState { 0 version, 1 count, 2 state, 3 instances, 4 was_updating }
-    PendingChange { 0 is_open, 1 planned_at }
+    PendingChange { 0 deploy, 1 planned_at }
     UndoneJob { 0 job, 1 version, 2 update, 3 is_rollback, 4 obstacle }
 }

@@ -166,6 +166,22 @@ fn interrupted_deploy_is_a_note_and_continues_with_its_migration() {
 }
 
 #[test]
+fn deploy_that_waits_for_one_job_continues_all_of_the_last_one() {
+    let (world, [port]) = (started("undo-selection"), free_ports());
+    deploy(
+        &world,
+        &format!("worker('api', 1), site('web', {port})"),
+        "",
+        0,
+    );
+    let jobs = format!("worker('api', 2), site('web', {port}, watch=300, env={{'A': 'b'}})");
+    deploy(&world, &jobs, "--no-watch", 0);
+    deploy(&world, &jobs, "--no-watch web", 0);
+    let output = run(&world, &format!("revert {}", write(&world, &jobs)), 0);
+    assert_has(&output, &["api: reverted", "web: reverted"]);
+}
+
+#[test]
 fn revert_of_a_file_keeps_counts_secret_values_and_new_jobs() {
     let world = started("undo-revert");
     let api = |version| {
@@ -232,7 +248,11 @@ fn undone_releases_displace_no_good_version() {
 #[test]
 fn revert_names_a_pruned_job_and_the_result_of_each_other_one() {
     let world = started("undo-partial");
-    let jobs = |version| format!("worker('api', {version}), worker('web', {version}, watch=5)");
+    let jobs = |version| {
+        format!(
+            "worker('api', {version}), worker('web', {version}, watch=15 if {version} == 1 else 0)"
+        )
+    };
     deploy(&world, &format!("{}, cron('report', 1)", jobs(1)), "", 0);
     deploy(&world, &jobs(2), "--prune", 0);
     fs::write(world.path("web-1-fails"), "").unwrap();

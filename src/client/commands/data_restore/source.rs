@@ -136,7 +136,7 @@ fn own_copies(
         return copies;
     }
     let key = &job.key;
-    session.ctx.warn(&format!("The latest value of its secret leads to no backup. Trying the one that {key} was deployed with."));
+    session.ctx.warn(&format!("Found no backup. In case its secret has changed, trying the value that {key} was deployed with."));
     restore.with_old_secret.push(key.clone());
     restore.list(session, job, None).or(copies)
 }

@@ -247,7 +247,15 @@ fn plan_all(
     secrets::plan(session, &file.application, &mut steps);
     sequence::list_remaining(&mut steps);
     if steps.iter().any(undo::is_together) {
-        let id = Rng::from_os().uuid();
+        // Below feature level 8, the scheduler does not continue deploys, so one that joins an update reuses its ID.
+        let joined = steps
+            .iter()
+            .find(|it| matches!(it.action, Action::AwaitUpdate(_)));
+        let last = joined.and_then(|it| it.versions.as_ref()?.last_change.clone());
+        let id = last
+            .filter(|it| !it.is_undoable)
+            .and_then(|it| it.deploy_id);
+        let id = id.unwrap_or_else(|| Rng::from_os().uuid());
         for step in &mut steps {
             step.deploy_id = Some(id.clone());
         }

@@ -77,6 +77,7 @@ pub(super) fn undo(
             has_run_batch: steps[..started].iter().any(Step::runs_batch),
             changed: changed
                 .iter()
+                .filter(|it| it.action.is_change())
                 .map(|it| convert::job_key(&it.key.job))
                 .collect(),
         }),

@@ -374,6 +374,7 @@ const BUILD_RULES: &[(&[&str], &str)] = &[
         &[
             ".h: no such file",
             "pg_config",
+            "failed building wheel",
             "run curl-config",
             "pkg-config: not found",
             "gcc' failed: no such",

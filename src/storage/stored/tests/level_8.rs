@@ -66,7 +66,7 @@ fn record_of_a_deploy_is_frozen() {
             removed_since: Default::default(),
         }),
         pending: Some(crate::PendingChange {
-            is_open: true,
+            deploy: Some("d".to_owned()),
             planned_at: Timestamp(6),
         }),
         ..Default::default()
@@ -78,7 +78,7 @@ fn record_of_a_deploy_is_frozen() {
     assert_eq!(required_level(&ops), 8);
     let bytes = hex::encode(encode(&batch(ops), 8));
     assert!(
-        bytes.ends_with("1a900201113e020201081f0103010104050101017501010303010c"),
+        bytes.ends_with("1c900201113e020201081f01030101040501010175010105030101640c"),
         "{bytes}"
     );
 }

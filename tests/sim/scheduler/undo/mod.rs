@@ -357,7 +357,7 @@ fn failed_deploy_restores_each_job_or_names_it() {
 
 #[test]
 fn replay_undo() {
-    run(crate::number("AURORA_SEED").unwrap_or(318)).unwrap();
+    run(crate::number("AURORA_SEED").unwrap_or(1_047)).unwrap();
 }
 
 #[test]
