@@ -54,22 +54,7 @@ fn remedy(task: &ScheduledTask, all: &[Unkept], next: &RuntimeConfig) -> String 
         .iter()
         .filter(|it| !all.iter().any(|outer| is_within(it, outer)));
     let outermost = Vec::from_iter(outermost);
-    let (first, source) = (outermost[0], plain(&outermost[0].path));
-    // With `--task`, the command still reads this sandbox after the instance has got a new task.
-    let mut remedy = format!(
-        "Save it with 'aurora task cp --task {} {}/{}:{source} .'",
-        task.id,
-        task.job(),
-        task.instance
-    );
-    if first.kind == UnkeptKind::Database {
-        remedy += &format!(", and likewise any {source}-wal");
-    } else if first.kind == UnkeptKind::ServerDatabase {
-        remedy += " once that task has stopped";
-    }
-    if let Some(earlier) = &task.ancestor {
-        remedy += &format!(". What it wrote before its last restart is in task {earlier}");
-    }
+    let remedy = way_to_save(task, outermost[0]);
     let is_linked = |it: &&Unkept| {
         next.data_links()
             .any(|(_, link)| Path::new(&it.path).starts_with(&link.path))
@@ -95,6 +80,36 @@ fn remedy(task: &ScheduledTask, all: &[Unkept], next: &RuntimeConfig) -> String 
          If it may be lost, set disposable=['{paths}'].",
         steps.join(", ")
     )
+}
+
+fn way_to_save(task: &ScheduledTask, unkept: &Unkept) -> String {
+    let (source, instance) = (
+        plain(&unkept.path),
+        format!("{}/{}", task.job(), task.instance),
+    );
+    // With `--task`, the command still reads this sandbox after the instance has got a new task.
+    let mut copy = format!("'aurora task cp --task {} {instance}:{source} .'", task.id);
+    if unkept.kind == UnkeptKind::Database {
+        copy += &format!(", and likewise any {source}-wal");
+    }
+    let is_server = unkept.kind == UnkeptKind::ServerDatabase;
+    // Only a task's sandbox outlives it, not its changes to an image.
+    if unkept.path.starts_with('/') {
+        let way = if is_server {
+            format!("dump it with 'aurora exec {instance}'")
+        } else {
+            format!("save it with {copy}")
+        };
+        return format!("It is deleted as soon as the task ends. Before any deploy or stop, {way}");
+    }
+    let mut remedy = format!("Save it with {copy}");
+    if is_server {
+        remedy += " once that task has stopped";
+    }
+    if let Some(earlier) = &task.ancestor {
+        remedy += &format!(". What it wrote before its last restart is in task {earlier}");
+    }
+    remedy
 }
 
 /// Returns the `Data` that would keep a path, if there is one.
@@ -171,6 +186,22 @@ mod tests {
             let remedy = remedy_for(&[(Database, path)]);
             assert!(remedy.contains(&format!("/0:{source} .'")), "{remedy}");
             assert_eq!(remedy.contains(path), path == source, "{remedy}");
+        }
+    }
+
+    #[test]
+    fn files_in_an_image_are_saved_while_the_task_runs() {
+        for (kind, way) in [
+            (UnkeptKind::ServerDatabase, "dump it with 'aurora exec"),
+            (Database, "save it with 'aurora task cp"),
+            (Directory, "save it with 'aurora task cp"),
+        ] {
+            let remedy = remedy_for(&[(kind, "/var/lib/store")]);
+            assert!(
+                remedy.contains(&format!("Before any deploy or stop, {way}")),
+                "{remedy}"
+            );
+            assert!(!remedy.contains("has stopped"), "{remedy}");
         }
     }
 
