@@ -660,10 +660,11 @@ pub struct ExposedPort {
 
 impl ExposedPort {
     const DEFAULT_DRAIN_SECS: u32 = 10;
+    /// The usual ports of MySQL, PostgreSQL, Redis and MongoDB.
+    pub const OF_DATABASES: [u16; 4] = [3306, 5432, 6379, 27017];
 
-    /// Whether it is the usual port of MySQL, PostgreSQL, Redis or MongoDB.
     pub fn is_of_database(&self) -> bool {
-        [3306, 5432, 6379, 27017].contains(&self.target.unwrap_or(self.port))
+        Self::OF_DATABASES.contains(&self.target.unwrap_or(self.port))
     }
 
     /// Whether forwarders may read its requests and responses.

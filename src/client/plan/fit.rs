@@ -7,7 +7,6 @@ use aurora_base::terminal::escape_line;
 use aurora_model::RuntimeConfig;
 use aurora_model::job_data::{JobData, Task};
 use aurora_thrift::api::Misfit;
-use aurora_thrift::convert::runtime_config;
 
 /// Time that tasks get at host shutdown, from the agent and then from `end-tasks`.
 const SHUTDOWN_SECS: i32 = 240;
@@ -18,7 +17,6 @@ pub(crate) fn check(mut step: Step, earlier: &[Step]) -> Outcome<Step> {
         step.warnings.extend(finalization_warning(&step));
         step.warnings.extend(shutdown_warning(&step));
         step.warnings.extend(root_data_warning(&step));
-        step.warnings.extend(server_warning(&step));
     }
     let is_shrinking = step.action == Action::Scale && step.count() as usize <= step.current_count;
     let Some((misfit, reason)) = step.misfit.take().filter(|_| !is_shrinking) else {
@@ -71,19 +69,6 @@ fn root_data_warning(step: &Step) -> Option<String> {
     let warning = "only their own modes protect the data directories of root from other users, and unpacking an \
                    archive there can open them. Use another role if you can.";
     Some(warning.to_owned())
-}
-
-/// Warns about a new database server without data. Redis may write nothing that an inspection finds until it stops.
-fn server_warning(step: &Step) -> Option<String> {
-    let runtime = runtime_config(job_runtime(&step.job.config)).ok()?;
-    let port = runtime.expose.iter().find(|it| it.is_of_database())?.port;
-    let has_storage = !runtime.data.is_empty() || !runtime.host_paths().is_empty();
-    (step.action == Action::Create && !has_storage && runtime.disposable.is_empty()).then(|| {
-        format!(
-            "port {port} suggests a database, but the job has no Data, so its sandbox starts empty after each restart. \
-             Unless it is a cache or a proxy, add data='db', and make the server store its files in {{{{data[db]}}}}."
-        )
-    })
 }
 
 /// Warns about a `finalization_wait` that was probably meant to delay the kill of a stopping task.

@@ -1,7 +1,8 @@
-//! Warns if a well-known database image has no persistent directory. Docker would give it an anonymous volume.
+//! Warns if a database server has no persistent directory. Docker would give its image an anonymous volume.
 
 use super::convert::items;
 use super::image::runs_as_built;
+use aurora_model::ExposedPort;
 use serde_json::Value;
 use std::path::Path;
 
@@ -40,14 +41,14 @@ pub(super) fn warning(job: &Value) -> Option<String> {
     if !is_server || is_disposable {
         return None;
     }
-    let (repository, tag) = super::image::split(job["image"].as_str()?);
+    let (repository, tag) = super::image::split(job["image"].as_str().unwrap_or_default());
     let mut parts = repository.rsplit('/');
     let name = parts.next()?;
     let layout = match name {
         "mariadb" | "mysql" => Some(Layout::at("/var/lib/mysql")),
         "mongo" => Some(Layout::at("/data/db")),
         "pgvector" | "postgis" | "postgres" => postgres_layout(job, name, tag),
-        _ => return None,
+        _ => return port_warning(job),
     };
     // Other publishers, such as Bitnami, use other paths.
     let is_official = parts
@@ -55,9 +56,7 @@ pub(super) fn warning(job: &Value) -> Option<String> {
         .is_none_or(|it| ["docker.io", "library", name].contains(&it));
     let layout = layout.filter(|_| is_official && !may_move_database(job));
 
-    let mut mounts = Vec::from_iter(items(&job["data"]).map(|it| &it["path"]));
-    let volumes = items(&job["container"]["volumes"]).filter(|it| it["mode"] == "RW");
-    mounts.extend(volumes.map(|it| &it["container_path"]));
+    let mounts = mounts(job);
     let remedy = match layout {
         Some(Layout { directory, volume }) => {
             let mut paths = mounts.iter().filter_map(|it| it.as_str());
@@ -75,6 +74,32 @@ pub(super) fn warning(job: &Value) -> Option<String> {
     Some(format!(
         "loses its database whenever its task is replaced. To keep it, {remedy}; if it already runs, dump the \
          database first. For a disposable database, write data=[]."
+    ))
+}
+
+/// Returns the paths of the job's data and writable volumes.
+fn mounts(job: &Value) -> Vec<&Value> {
+    let mut mounts = Vec::from_iter(items(&job["data"]).map(|it| &it["path"]));
+    let volumes = items(&job["container"]["volumes"]).filter(|it| it["mode"] == "RW");
+    mounts.extend(volumes.map(|it| &it["container_path"]));
+    mounts
+}
+
+/// Recognizes any other server by its port. Redis may write nothing that an inspection finds until it stops.
+fn port_warning(job: &Value) -> Option<String> {
+    let mut ports = items(&job["expose"]).flat_map(|it| [it, &it["target"], &it["port"]]);
+    let port = ports.find(|port| ExposedPort::OF_DATABASES.iter().any(|it| **port == *it))?;
+    if !mounts(job).is_empty() || !job["paths"][0].is_null() || !job["disposable"].is_null() {
+        return None;
+    }
+    let remedy = if job["image"].is_null() {
+        "add data='db', and make the server store its files in {{data[db]}}"
+    } else {
+        "add data=Data('db', path=...) with the database's directory"
+    };
+    Some(format!(
+        "has no data, but port {port} suggests a database, which would be lost whenever its task is replaced. To keep \
+         it, {remedy}; if it already runs, dump the database first. For a cache or a proxy, write data=[]."
     ))
 }
 
