@@ -38,7 +38,8 @@ impl Restic {
     ) -> Result<(), Error> {
         let (now, may_delete) = (clock::wall(), keep != Retention::default());
         let mut result = Ok(());
-        if may_delete {
+        // Later copies reuse damaged data, so the earlier ones may be the last that can be restored.
+        if may_delete && !record.is_damaged() {
             result = self
                 .list()
                 .and_then(|all| self.forget(&expired(&all, standing, keep, now)));

@@ -27,9 +27,15 @@ pub(super) fn run(subject: &Subject) -> Result<(), Error> {
 }
 
 pub(super) fn report(record: &BackupRecord) -> Result<(), Error> {
+    let mut record = *record;
+    // No copy is good until the complete check has passed, which may also be interrupted.
+    if record.is_damaged() {
+        record.saved_at = None;
+        record.fault.get_or_insert(BackupFault::Damaged);
+    }
     Ok(fs::write(
         Path::new(EXCHANGE).join(RESULT),
-        Encoder::message(Vec::new()).finish(record),
+        Encoder::message(Vec::new()).finish(&record),
     )?)
 }
 
