@@ -60,6 +60,15 @@ impl Api {
             .await
     }
 
+    pub(super) async fn start_job(&self, origin: Origin<'_>, args: api::StartJob) -> Handled {
+        let action = if args.keeps_secrets {
+            JobAction::Resume
+        } else {
+            JobAction::Start
+        };
+        self.control_job(origin, args.job, action).await
+    }
+
     pub(super) async fn control_job(
         &self,
         origin: Origin<'_>,

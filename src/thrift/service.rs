@@ -394,7 +394,7 @@ service! {
     RevertJob(RevertJob) "revertJob" Job,
     ScaleJob(ScaleJob) "scaleJob" Job,
     StopJob(JobArguments) "stopJob" Job,
-    StartJob(JobArguments) "startJob" Job,
+    StartJob(StartJob) "startJob" Job,
     RemoveJob(DeployedJob) "removeJob" Job,
     SetJobApplication(DeployedJob) "setJobApplication" Job,
     GetApplication(GetApplication) "getApplication" Open,

@@ -19,7 +19,7 @@ use aurora_base::format;
 use aurora_model::JobCondition;
 use aurora_thrift::api::{
     DeployedJob, Deployment, GetJobVersionsResult, JobArguments, JobKind, JobState, JobStatus,
-    JobVersion, Response, ResponseCode, ResponseResult, ScaleJob, VersionOutcome,
+    JobVersion, Response, ResponseCode, ResponseResult, ScaleJob, StartJob, VersionOutcome,
 };
 use aurora_thrift::service::Request;
 use jiff::tz::TimeZone;
@@ -145,7 +145,7 @@ pub(crate) fn start(session: &mut Session<'_, '_>, args: &JobStart) -> Outcome {
     let key = resolve(session, &args.job)?;
     let kind = status(session, &key)?.kind;
     await_free_instances(session, &key)?;
-    submit(session, &key, &Request::StartJob(arguments(&key)))?;
+    submit(session, &key, &start_request(&key, false))?;
     match kind {
         Some(JobKind::Service) => service::await_running(session, &key, timeouts::ROLLOUT)?,
         Some(JobKind::Batch) => await_batch(session, &key)?,
@@ -175,6 +175,11 @@ pub(super) fn remove_job(
 pub(super) fn await_stop(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> {
     await_killed(session, key)?;
     wait::await_temporary_kills(session, key, timeouts::JOB_STOP)
+}
+
+pub(super) fn start_request(key: &ClusterJob, keeps_secrets: bool) -> Request {
+    let job = Some(convert::job_key(&key.job));
+    Request::StartJob(Box::new(StartJob { job, keeps_secrets }))
 }
 
 pub(super) fn arguments(key: &ClusterJob) -> Box<JobArguments> {

@@ -28,6 +28,8 @@ pub enum JobAction {
     Stop,
     /// Undoes a stop.
     Start,
+    /// The same, but with the values of secrets that the job had.
+    Resume,
     /// Ends the job in any state. Its data stays.
     Remove,
 }

@@ -37,7 +37,8 @@ pub(crate) fn run(step: &mut Step<'_>, command: &JobCommand) -> Result<Reply, Re
         JobAction::Restart => restart(step, &record, user),
         JobAction::Scale(count) => scale(step, &record, count, user),
         JobAction::Stop => stop(step, &record, user),
-        JobAction::Start => start(step, &record, user),
+        JobAction::Start => start(step, &record, false, user),
+        JobAction::Resume => start(step, &record, true, user),
         JobAction::Remove => {
             super::progress::follow_removal(step, job);
             remove(step, &record, user)
@@ -609,7 +610,12 @@ pub(super) fn restore_cron_entry(step: &mut Step<'_>, record: &JobRecord) {
     }
 }
 
-fn start(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Reply> {
+fn start(
+    step: &mut Step<'_>,
+    record: &JobRecord,
+    keeps_secrets: bool,
+    user: &str,
+) -> Result<Reply, Reply> {
     let (key, current) = (record.key(), record.current());
     if !is_idle(step, key) || step.tables.updates().active_of(key).is_some() {
         return ok(format!("Job {key} is already started."));
@@ -638,7 +644,12 @@ fn start(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, R
             (0..current.job.instance_count).collect()
         }
     };
-    let job = redeploy(step, current)?;
+    // Only a stopped job's values are certain to be stored still.
+    let job = if keeps_secrets && step.tables.is_stopped(record) {
+        current.job.clone()
+    } else {
+        redeploy(step, current)?
+    };
     if job.task.runtime.is_per_host {
         instances = per_host::instances(&step.tables, &step.context.connections, &job.task);
     }

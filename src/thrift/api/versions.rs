@@ -165,6 +165,13 @@ thrift_struct! {
         1 job "job": opt JobKey,
     }
 
+    /// The arguments of `startJob`.
+    StartJob {
+        1 job "job": opt JobKey,
+        // The job gets the values of secrets that it had, instead of the latest ones.
+        2 keeps_secrets "keepsSecrets": plain bool,
+    }
+
     /// The arguments of `getJobStatuses`. Unset parts match every job.
     GetJobStatuses {
         1 role "role": opt String,

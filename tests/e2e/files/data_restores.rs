@@ -484,10 +484,13 @@ fn dump_that_a_deploy_interrupts_is_made_again() {
     );
     await_doctor(&world, "an earlier value of its secret");
     assert_has(&run(&world, "data list", 0), &["with earlier settings"]);
-    assert_has(
-        &run(&world, "data restore app --yes", 0),
-        &["was deployed with", "Restored"],
-    );
+    // The first restore must not deploy the value that has found nothing.
+    for options in ["app", "app --from=app"] {
+        assert_has(
+            &run(&world, &format!("data restore --yes {options}"), 0),
+            &["was deployed with", "Restored"],
+        );
+    }
 }
 
 #[test]

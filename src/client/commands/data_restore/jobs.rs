@@ -2,7 +2,7 @@
 
 use super::scope::is_lost;
 use crate::args::{DataRestore, default_file};
-use crate::commands::versions::{arguments, await_stop, send};
+use crate::commands::versions::{arguments, await_stop, send, start_request};
 use crate::exit::{CommandError, Outcome};
 use crate::jobfile::LoadedJob;
 use crate::key::ClusterJob;
@@ -173,15 +173,18 @@ pub(super) fn stop(session: &mut Session<'_, '_>, jobs: &[&Job]) -> Outcome<()> 
 }
 
 /// Starts all jobs before it waits for one, since they may need each other. Returns the failures.
+///
+/// Only the backup jobs whose latest secret has `proven` to work get that value. A restore deploys no other.
 pub(super) fn start(
     session: &mut Session<'_, '_>,
     jobs: &[&Job],
+    proven: &[&ClusterJob],
     is_awaited: impl Fn(&Job) -> bool,
 ) -> Vec<String> {
     let mut failures = Vec::new();
     for Job { key, .. } in jobs {
         session.ctx.print(&format!("Starting {key}."));
-        let started = send(session, key, &Request::StartJob(arguments(key)));
+        let started = send(session, key, &start_request(key, !proven.contains(&key)));
         failures.extend(
             started
                 .err()

@@ -260,7 +260,7 @@ fn apply(
     let mut failures = Vec::from_iter(jobs::stop(session, &active).err().map(|it| it.message));
     let (is_stopped, mut rolled_back, mut restored) =
         (failures.is_empty(), BTreeMap::new(), Vec::new());
-    let mut failed = Vec::new();
+    let (mut failed, mut proven) = (Vec::new(), Vec::new());
     for (mut restore, mut parts) in planned.into_iter().filter(|_| is_stopped) {
         let (owner, instance) = (restore.owner, restore.request.instance);
         let existed = scope
@@ -275,6 +275,8 @@ fn apply(
             continue;
         }
         restored.push(owner);
+        let sources = parts.iter().map(|it| &it.job.key);
+        proven.extend(sources.filter(|it| !restore.with_old_secret.contains(it)));
         rolled_back.extend(
             restore
                 .outdated
@@ -294,7 +296,7 @@ fn apply(
         failures.push(error.message);
         Vec::new()
     });
-    failures.extend(jobs::start(session, &active, |job| {
+    failures.extend(jobs::start(session, &active, &proven, |job| {
         // A migration needs its database, whereas a site on an older schema may not become ready before it.
         let is_database =
             restored.iter().any(|it| it.key == job.key) && job.runtime.domain_port().is_none();

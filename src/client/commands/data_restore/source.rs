@@ -122,13 +122,14 @@ fn parse_job(text: &str, owner: &JobKey, instance: i32) -> Outcome<(JobKey, i32)
 
 /// Prefers the latest value of the repository's secret, which may be a correction. If that was never deployed, the
 /// backups may only be where the previous value leads.
-fn own_copies(
+fn list(
     session: &mut Session<'_, '_>,
     scope: &Scope,
     restore: &mut Restore<'_>,
     job: &Job,
+    source: Option<&str>,
 ) -> Outcome<Vec<SavedCopy>> {
-    let copies = restore.list(session, job, None);
+    let copies = restore.list(session, job, source);
     let is_changed = scope
         .directories_of(restore.owner)
         .any(|it| it.is_backup_changed == Some(true));
@@ -136,9 +137,11 @@ fn own_copies(
         return copies;
     }
     let key = &job.key;
-    session.ctx.warn(&format!("Found no backup. In case its secret has changed, trying the value that {key} was deployed with."));
+    session.ctx.warn(&format!(
+        "Found no backup. In case its secret has changed, trying the value that {key} was deployed with."
+    ));
     restore.with_old_secret.push(key.clone());
-    restore.list(session, job, None).or(copies)
+    restore.list(session, job, source).or(copies)
 }
 
 /// Returns the backups from which the directory `name` can be restored. `job` is its backup job.
@@ -150,12 +153,12 @@ pub(super) fn copies(
     args: &DataRestore,
 ) -> Outcome<Vec<SavedCopy>> {
     let Some(from) = &args.from else {
-        return own_copies(session, scope, restore, job);
+        return list(session, scope, restore, job, None);
     };
     let (source, instance) = parse_job(from, &restore.owner.key.job, restore.request.instance)?;
     restore.is_from_other_environment = source.environment() != restore.owner.key.job.environment();
     let key = format!("{source}/{instance}/{name}");
-    let mut copies = restore.list(session, job, Some(&key))?;
+    let mut copies = list(session, scope, restore, job, Some(&key))?;
     if copies.is_empty() {
         return Err(CommandError::failure(format!(
             "The repository of {} has no backup of {key}. Both jobs need the same repository, and the same name for \
