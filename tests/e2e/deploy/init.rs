@@ -581,6 +581,10 @@ fn init_points_out_a_signing_key_in_the_sources() {
             (&[fallback], &["config.py sets the key"]),
             (&[fallback, (".env", "SECRET_KEY=a")], &["!sets the key"]),
             (
+                &[fallback, (".env", "STRIPE_SECRET_KEY=a")],
+                &["config.py sets the key"],
+            ),
+            (
                 &[("app.js", "session({\n  secret: 'cat',\n})")],
                 &["app.js sets the key"],
             ),

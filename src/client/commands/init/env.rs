@@ -105,8 +105,8 @@ pub(super) fn note_signing_key(project: &mut Project, tree: &Tree) {
         r#"^[^#/]*\b((SECRET_KEY|secret_key)['"]?\]? *=[^=]|secret: *(process\.env.*)?['"])"#,
     );
     let is_supplied = |line: &str| {
-        let mut keys = project.secrets.iter().filter(|it| it.contains("SECRET"));
-        keys.next().is_some() && ["env", "config("].iter().any(|it| line.contains(it))
+        let reads_variable = ["env", "config("].iter().any(|it| line.contains(it));
+        reads_variable && project.secrets.iter().any(|it| has_name(line, it))
     };
     let sets_key = |line: &str| {
         let is_candidate =
@@ -143,7 +143,7 @@ pub(super) fn note_bundled(project: &mut Project, tree: &Tree) {
         .into_iter()
         .filter(|it| tree.committed.contains(*it));
     let uploaded = String::from_iter(uploaded.map(text));
-    names.retain(|it| !project.secrets.contains(it) && !uploaded.contains(it));
+    names.retain(|it| !project.secrets.contains(it) && !has_name(&uploaded, it));
     if !names.is_empty() {
         project.note(&format!(
             "The build writes these variables into the pages, and nothing sets them: {}. Add them to the env of its \
@@ -151,6 +151,11 @@ pub(super) fn note_bundled(project: &mut Project, tree: &Tree) {
             Vec::from_iter(names).join(", ")
         ));
     }
+}
+
+fn has_name(text: &str, name: &str) -> bool {
+    text.split(|it: char| !it.is_ascii_alphanumeric() && it != '_')
+        .any(|it| it == name)
 }
 
 fn is_for_development(name: &str, value: &str) -> bool {
