@@ -1,10 +1,10 @@
-//! Finds the domains that are not served: the edge is not enabled, or it has no valid certificate.
+//! Finds the domains that are not served: the edge is not enabled or has no valid certificate, or another job has them.
 
 use super::cluster::list;
 use super::state::{CauseKind, JobCause, JobStates};
 use super::{Facts, Finding};
 use aurora_base::clock::Timestamp;
-use aurora_model::{ProblemKind, Severity, TaskConfig, edge};
+use aurora_model::{JobKey, ProblemKind, Severity, TaskConfig, edge};
 use aurora_scheduler::usage::{Usage, UsageStore};
 use aurora_storage::{JobRecord, Tables};
 use std::collections::BTreeSet;
@@ -43,6 +43,27 @@ pub(crate) fn plan_warning(tables: &Tables, config: &TaskConfig, count: u32) -> 
     Some(format!("Nothing serves its domain yet. {ENABLE}"))
 }
 
+/// Returns a domain of a job that leads to a newer one, after a move that was interrupted or undone.
+fn taken_over<'a>(tables: &'a Tables, record: &'a JobRecord) -> Option<(&'a String, &'a JobKey)> {
+    let own = record.current();
+    for other in tables.application_of(record.key()) {
+        let (job, version) = (other.key(), other.current());
+        let mut shared = own
+            .job
+            .task
+            .runtime
+            .domains
+            .intersection(&version.job.task.runtime.domains);
+        if let Some(name) = shared.next()
+            && version.created > own.created
+            && tables.active_tasks_of_job(job).next().is_some()
+        {
+            return Some((name, job));
+        }
+    }
+    None
+}
+
 /// What is wrong with the domains of a job.
 struct Fault {
     /// What follows the job's key in a sentence about it.
@@ -58,6 +79,18 @@ fn fault(now: Timestamp, tables: &Tables, usage: &Usage, record: &JobRecord) -> 
     let domains = &record.current().job.task.runtime.domains;
     if domains.is_empty() || tables.active_tasks_of_job(record.key()).next().is_none() {
         return None;
+    }
+    // During a move, the job has yet to give the domain up.
+    if let Some((name, other)) = taken_over(tables, record)
+        && record.pending_change().is_none_or(|it| it.deploy.is_none())
+    {
+        return Some(Fault {
+            what: format!("is not served as {name}, because {other} has taken it over"),
+            reason: None,
+            remedy: "Deploy one of the two jobs without the domain, or remove it.",
+            severity: Severity::Warning,
+            is_served: false,
+        });
     }
     if is_enabled(tables) {
         let hosts = edge_hosts(tables);
