@@ -4,6 +4,7 @@ use super::respond::{self, Handled, ReadResult, Rejection};
 use super::{Api, Origin, authorize, overlap};
 use aurora_access::{AccessError, Requirement};
 use aurora_base::clock;
+use aurora_domain::update::consequences::vanished_data;
 use aurora_domain::update::largest_batch;
 use aurora_domain::validate::Invalid;
 use aurora_engine::command::{
@@ -67,16 +68,17 @@ impl Api {
         }
         let forecast = self.forecast(&tables)?;
         let trial = Command::Undo(Box::new(command.clone()));
+        let mut misfits = BTreeMap::new();
         for config in forecast.submitted_configs(clock::both(), &tables, &trial) {
             // The tasks of a failed deploy may hold the room, until this undo stops them.
             let action = command.failure.is_none().then_some(JobAction::Revert(None));
-            if let Err(rejection) = self.check_stored_config(&tables, &config, action).await {
-                if rejection.0.response_code != Some(api::ResponseCode::InvalidRequest) {
-                    return Err(rejection);
+            let job = config.job.clone();
+            match self.check_stored_config(&tables, &config, action).await {
+                Ok(misfit) => misfits.extend(misfit.map(|it| (job, it))),
+                Err(it) if it.0.response_code == Some(api::ResponseCode::InvalidRequest) => {
+                    command.rejections.insert(job, it.message());
                 }
-                command
-                    .rejections
-                    .insert(config.job.clone(), rejection.message());
+                Err(rejection) => return Err(rejection),
             }
         }
         let command = Command::Undo(Box::new(command));
@@ -98,7 +100,9 @@ impl Api {
                     .await
                     .is_ok()
             {
-                wire.plan = Some(self.describe_revert(&tables, &after, record).await.into());
+                let mut plan = self.describe_revert(&tables, &after, record).await;
+                plan.warnings.extend(misfits.remove(&undone.job));
+                wire.plan = Some(plan.into());
             }
         }
         Ok(respond::found(result).into())
@@ -164,6 +168,12 @@ impl Api {
                 "that version did not pass its deploy, or was failing when it was replaced"
                     .to_owned(),
             );
+        }
+        for name in task.runtime.own_data() {
+            let mut pins = tables.data().of_job(record.key());
+            if !pins.any(|it| it.directories.contains_key(name)) {
+                warnings.push(vanished_data(name));
+            }
         }
         warnings.extend(self.isolation_note(tables, task));
         warnings.extend(crate::health::domains::plan_warning(tables, task, count));

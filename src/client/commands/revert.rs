@@ -42,18 +42,15 @@ fn revert_job(session: &mut Session<'_, '_>, name: &str, args: &JobRevert) -> Ou
         .parse()
         .map_err(|it: KeyError| CommandError::usage(it.to_string()))?;
     let key = resolve(session, &name)?;
-    match plan::revert::plan(session, &key, args.version, None) {
-        Ok(Some(step)) => prepare(session, &mut [step], args)?,
-        Ok(None) if args.dry_run => {
-            return Err(CommandError::api(format!("{key} has no such version.")));
+    let unplanned = match plan::revert::plan(session, &key, args.version, None) {
+        Ok(step) => {
+            prepare(session, &mut [step], args)?;
+            None
         }
         Err(error) if args.dry_run => return Err(error),
-        Err(error) if error.is_denied => session
-            .ctx
-            .warn("There is no plan, because you may not read the job's versions."),
-        // The revert reports these errors too.
-        Ok(None) | Err(_) => {}
-    }
+        // Usually, the revert reports the same error. But a user may have the permission for it alone.
+        Err(error) => Some(error.message),
+    };
     if args.dry_run {
         return Ok(Exit::Ok);
     }
@@ -61,6 +58,11 @@ fn revert_job(session: &mut Session<'_, '_>, name: &str, args: &JobRevert) -> Ou
         update: start(session, &key, args.version)?,
         ..UndoneJob::default()
     };
+    if let Some(reason) = unplanned {
+        session
+            .ctx
+            .warn(&format!("This revert has no plan: {reason}"));
+    }
     await_updates(session, &vec![(key.clone(), decision)], false)?;
     finish(session, &key)
 }
@@ -95,7 +97,7 @@ fn revert_deploy(session: &mut Session<'_, '_>, path: &str, args: &JobRevert) ->
             dry_run,
             ..UndoDeploy::default()
         };
-        undo::request(session, &keys, args)
+        undo::request(session, &keys, &args)
     };
     let mut decisions = if last.is_undoable {
         request(session, true)?.0
@@ -106,7 +108,7 @@ fn revert_deploy(session: &mut Session<'_, '_>, path: &str, args: &JobRevert) ->
     };
     let mut steps = Vec::new();
     for (key, decision) in decisions.iter().filter(|it| it.1.obstacle.is_none()) {
-        steps.extend(plan::revert::plan(
+        steps.push(plan::revert::plan(
             session,
             key,
             decision.version,

@@ -6,7 +6,7 @@ use super::current::{data_directories, job_of};
 use super::step::{Action, Kind, Step};
 use crate::convert;
 use crate::session::Session;
-use aurora_domain::update::consequences::detached_data;
+use aurora_domain::update::consequences::{detached_data, vanished_data};
 use aurora_model::JobKey;
 use aurora_thrift::api::{DataDirectory, DataStatus, DataUsage, JobConfiguration, ListData};
 use std::collections::{BTreeMap, BTreeSet};
@@ -224,8 +224,8 @@ impl Context<'_> {
                 .map(|(job, name, _)| format!("'{name}' of {}", job.name()))
                 .collect();
             if old.is_empty() {
-                let warning = format!("data '{name}' no longer exists, and starts empty");
-                return (step.kind == Kind::Service && before.contains(name)).then_some(warning);
+                return (step.kind == Kind::Service && before.contains(name))
+                    .then(|| vanished_data(name));
             }
             Some(format!(
                 "data '{name}' starts empty, while {} stays behind. Data belongs to the names of its job and \

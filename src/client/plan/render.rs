@@ -30,14 +30,14 @@ pub(crate) fn plan(steps: &[Step], leftovers: &[Leftover], prune: bool) -> Vec<L
         if step.action.is_change() && !step.fields.is_empty() {
             lines.extend(fields::lines(&step.fields, 6));
         }
-        for change in step
-            .major_changes
-            .iter()
-            .filter(|it| !step.warnings.contains(it))
-        {
+        for change in &step.major_changes {
             lines.push((Color::Red, format!("      Attention: {change}")));
         }
-        for warning in &step.warnings {
+        for warning in step
+            .warnings
+            .iter()
+            .filter(|it| !step.major_changes.contains(it))
+        {
             lines.push((Color::Yellow, format!("      Warning: {warning}")));
         }
         if step.action.is_change() || step.new_settings.is_some() {

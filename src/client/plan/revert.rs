@@ -4,15 +4,15 @@ use super::current::versions;
 use super::network;
 use super::step::{Action, Kind, Step};
 use crate::convert;
-use crate::exit::{Exit, Outcome};
+use crate::exit::{CommandError, Exit, Outcome};
 use crate::jobfile::{LoadedJob, LoadedKey};
 use crate::key::ClusterJob;
 use crate::session::Session;
 use aurora_thrift::api::{PlanRevertResult, RevertJob};
 use aurora_thrift::service::Request;
 
-/// Returns the step to version `number`, or to the default one, if there is such a version. Without what the scheduler
-/// has `planned`, it requests that.
+/// Returns the step to version `number`, or to the default one. Without what the scheduler has `planned`, it requests
+/// that.
 ///
 /// # Errors
 ///
@@ -22,7 +22,7 @@ pub(crate) fn plan(
     key: &ClusterJob,
     number: Option<i32>,
     planned: Option<PlanRevertResult>,
-) -> Outcome<Option<Step>> {
+) -> Outcome<Step> {
     let found = versions(session, key)?.unwrap_or_default();
     let job = Some(convert::job_key(&key.job));
     let request = Request::PlanRevert(Box::new(RevertJob {
@@ -41,7 +41,7 @@ pub(crate) fn plan(
         .map(|it| it.reverts_to.unwrap_or(it.number));
     let number = number.or(chosen).or(found.previous_good_version);
     let Some(stored) = found.versions.iter().find(|it| Some(it.number) == number) else {
-        return Ok(None);
+        return Err(CommandError::api(format!("{key} has no such version.")));
     };
     let version = planned.version.unwrap_or_else(|| stored.clone());
     let mut config = version.configuration.unwrap_or_default();
@@ -75,5 +75,5 @@ pub(crate) fn plan(
     step.versions = Some(found);
     step.note_major_changes(&wanted);
     network::annotate(&mut step, &wanted);
-    Ok(Some(step))
+    Ok(step)
 }

@@ -39,6 +39,11 @@ pub fn detached_data(name: &str) -> String {
     )
 }
 
+/// Describes a directory that its job has had before.
+pub fn vanished_data(name: &str) -> String {
+    format!("data '{name}' no longer exists, and starts empty")
+}
+
 fn data_changes(old: &RuntimeConfig, new: &RuntimeConfig) -> Vec<String> {
     let mut lines = Vec::new();
     for directory in &old.data {

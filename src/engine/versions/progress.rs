@@ -23,8 +23,11 @@ pub(super) fn earlier_state(tables: &Tables, job: &JobKey) -> EarlierState {
     };
     let instances = tables.instances_after_update(job, true);
     // The first deploy of a service leaves a record even if it is rolled back.
-    let has_never_run =
-        current.kind() == JobKind::Service && state == JobState::Active && instances.is_empty();
+    let lacks_only_hosts = current.job.task.runtime.is_per_host && current.is_good;
+    let has_never_run = current.kind() == JobKind::Service
+        && state == JobState::Active
+        && instances.is_empty()
+        && !lacks_only_hosts;
     if state == JobState::Killed || has_never_run {
         return EarlierState::default();
     }

@@ -67,7 +67,7 @@ pub(crate) fn undo(step: &mut Step<'_>, command: &UndoCommand) -> Result<Reply, 
     results.sort_by_cached_key(|result| command.jobs.iter().position(|it| *it == result.job));
     let has_obstacle = |text| results.iter().any(|it| it.obstacle.as_deref() == text);
     if common != Some(SUPERSEDED) && (command.failure.is_some() || has_obstacle(None)) {
-        deploy.end(step);
+        deploy.end(step, &tables);
     }
     if has_obstacle(Some(AFTER_BATCH)) {
         let remedy = "If their previous version still works with the data, run \"aurora revert\".";
@@ -369,12 +369,31 @@ impl<'a> Deploy<'a> {
         })
     }
 
-    /// Keeps later deploys from continuing this one.
-    fn end(&self, step: &mut Step<'_>) {
-        let mut applications = BTreeSet::new();
+    /// Keeps later deploys from continuing this one, in the applications in which the caller may revert a job.
+    fn end(&self, step: &mut Step<'_>, before: &Tables) {
+        let UndoCommand {
+            jobs, rejections, ..
+        } = self.command;
+        let permitted = jobs.iter().filter(|it| !rejections.contains_key(it));
+        let permitted = BTreeSet::from_iter(
+            permitted.filter_map(|it| before.stored_record(it)?.application_key()),
+        );
+        let mut ended = BTreeSet::new();
         for (job, changed) in &self.changes {
+            let Some(application) = changed
+                .record
+                .application_key()
+                .filter(|it| permitted.contains(it))
+            else {
+                continue;
+            };
             progress::supersede(step, job);
-            if applications.insert(changed.record.application_key()) {
+            // A job that the undo has removed no longer leads to the others.
+            let is_member = step
+                .tables
+                .stored_record(job)
+                .is_some_and(|it| it.application().is_some());
+            if is_member && ended.insert(application) {
                 progress::end(step, job, self.command.failure.is_some());
             }
         }

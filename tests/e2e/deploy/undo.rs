@@ -4,7 +4,7 @@ use super::plans::{assert_has, await_agent, key, read, run, started};
 use crate::images::image_jobs::set_secret_in;
 use aurora_harness::releases;
 use aurora_harness::world::{World, client_program, free_ports, role, text, wait};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -368,10 +368,15 @@ fn notes_on_data_concern_only_the_directories_of_the_file() {
 #[test]
 fn plan_warns_about_a_database_server_without_data() {
     let world = started("undo-server");
-    for (data, is_warned) in [("[]", true), ("'db'", false)] {
+    for (fields, is_warned) in [
+        ("6379", true),
+        ("Expose('db', 6379)", true),
+        ("6379, data=[]", false),
+        ("6379, data='db'", false),
+    ] {
         let plan = deploy(
             &world,
-            &format!("site('redis', Expose('db', 6379), data={data})"),
+            &format!("site('redis', {fields}, paths=[])"),
             "--dry-run",
             0,
         );
@@ -397,9 +402,71 @@ fn domain_moves_only_within_one_deploy() {
         ],
     );
     assert_has(&deploy(&world, &first, "--dry-run", 0), &["unchanged"]);
+    wait("the problem", || {
+        doctor(&world).contains("old has taken it over")
+    });
     for line in ["stop old", "start old"] {
         run(&world, line, 0);
     }
+}
+
+#[test]
+fn plan_and_doctor_name_the_job_that_an_unfinished_move_has_left_a_domain_with() {
+    let (world, [old, new]) = (started("undo-domain-half"), free_ports());
+    let domain = "domain='shop.example.com'";
+    let first = format!("site('old', {old}, {domain})");
+    deploy(&world, &first, "", 0);
+    let file = write(
+        &world,
+        &format!("site('old', {old}), site('new', {new}, {domain}, watch=300)"),
+    );
+    let mut interrupted = client(&world, &client_program(), ["deploy", &file])
+        .spawn()
+        .unwrap();
+    wait("the new job", || {
+        !super::plans::active(&world, "new").is_empty()
+    });
+    interrupted.kill().unwrap();
+    interrupted.wait().unwrap();
+    assert_has(&deploy(&world, &first, "", 0), &["new has taken it over"]);
+    run(&world, &format!("update abort {}", key("new")), 0);
+    wait("the problem", || {
+        doctor(&world).contains("new has taken it over")
+    });
+    deploy(&world, &first, "--prune", 0);
+    wait("its end", || !doctor(&world).contains("taken it over"));
+}
+
+#[test]
+fn failure_in_another_cluster_is_undone_too() {
+    let (world, other) = (started("undo-west"), started("undo-east"));
+    let clusters = [("local", &world), ("east", &other)].map(|(name, it)| {
+        json!({"name": name, "scheduler_uri": format!("http://127.0.0.1:{}", it.http_port)})
+    });
+    fs::write(world.path("clusters.json"), json!(clusters).to_string()).unwrap();
+    deploy(&world, "worker('api', 1)", "", 0);
+    let output = deploy(
+        &world,
+        &format!("worker('api', 2), {BROKEN}(cluster='east')"),
+        "",
+        4,
+    );
+    assert_has(&output, &["Also rolled back: api"]);
+    await_version(&world, "api", "1");
+}
+
+#[test]
+fn plan_of_a_revert_names_data_that_is_gone() {
+    let world = started("undo-gone");
+    for data in ["'old'", "'new'"] {
+        deploy(&world, &format!("worker('api', 1, data={data})"), "", 0);
+    }
+    let warning = "data 'old' no longer exists";
+    assert!(!run(&world, "revert api --dry-run", 0).contains(warning));
+    run(&world, "data remove api old --yes", 0);
+    wait("the warning", || {
+        run(&world, "revert api --dry-run", 0).contains(warning)
+    });
 }
 
 #[test]
@@ -454,6 +521,14 @@ fn scheduler_of_0_7_0_undoes_only_what_is_certain() {
         &["back to version 1", "api: reverted"],
     );
     await_version(&world, "api", "1");
+
+    let migrate = "base(name='migrate', command='true')";
+    let jobs = format!("worker('db', 1, data='d'), {migrate}, worker('api', 3), {BROKEN}");
+    let output = deploy(&world, &jobs, "", 4);
+    assert_has(
+        &output,
+        &["of their data: db", "previous version needs: api"],
+    );
 }
 
 #[test]

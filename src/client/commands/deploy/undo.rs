@@ -28,18 +28,18 @@ pub(super) fn is_together(step: &Step) -> bool {
 pub(in crate::commands) fn request(
     session: &mut Session<'_, '_>,
     keys: &[&ClusterJob],
-    mut args: UndoDeploy,
+    args: &UndoDeploy,
 ) -> Outcome<(Undone, String)> {
     let (mut undone, mut advice) = (Vec::new(), String::new());
     let mut keys = keys.to_vec();
     keys.sort_by_key(|it| &it.cluster);
     for keys in keys.chunk_by(|a, b| a.cluster == b.cluster) {
+        let mut args = Box::new(args.clone());
         args.jobs = keys.iter().map(|it| convert::job_key(&it.job)).collect();
-        let response = send(
-            session,
-            keys[0],
-            &Request::UndoDeploy(Box::new(args.clone())),
-        )?;
+        if let Some(failure) = &mut args.failure {
+            failure.changed.retain(|it| args.jobs.contains(it));
+        }
+        let response = send(session, keys[0], &Request::UndoDeploy(args))?;
         advice =
             Vec::from_iter(response.details.into_iter().filter_map(|it| it.message)).join("\n");
         if let Some(ResponseResult::UndoDeployResult(result)) = response.result {
@@ -83,14 +83,21 @@ pub(super) fn undo(
         }),
         ..UndoDeploy::default()
     };
-    let keys = Vec::from_iter(steps.iter().filter(|it| is_together(it)).map(|it| &it.key));
-    let (decisions, advice) = match request(session, &keys, args) {
+    let mut keys = Vec::from_iter(steps.iter().filter(|it| is_together(it)).map(|it| &it.key));
+    // The call needs the permission for its first job.
+    keys.sort_by_cached_key(|key| changed.iter().all(|it| it.key != **key));
+    let (decisions, advice) = match request(session, &keys, &args) {
         Ok(result) => result,
         Err(error) if matches!(error.exit, Exit::Api | Exit::Unknown) => {
             // Without the scheduler's record, any batch job may have run in an interrupted attempt.
-            let is_safe = steps[..started].iter().all(|it| it.kind != Kind::Batch)
-                && update_status(session, failed) == Some(JobUpdateStatus::RolledBack);
-            let decide = |it: &&Step| (it.key.clone(), roll_back_update(session, it, is_safe));
+            let has_batch = steps[..started].iter().any(|it| it.kind == Kind::Batch);
+            let is_certain = update_status(session, failed) == Some(JobUpdateStatus::RolledBack);
+            let decide = |it: &&Step| {
+                (
+                    it.key.clone(),
+                    roll_back_update(session, it, has_batch, is_certain),
+                )
+            };
             (changed.iter().map(decide).collect(), String::new())
         }
         Err(error) => {
@@ -108,18 +115,32 @@ fn update_status(session: &mut Session<'_, '_>, step: &Step) -> Option<JobUpdate
 }
 
 /// Without `undoDeploy`, only an update that is still active is known to return to the right version.
-fn roll_back_update(session: &mut Session<'_, '_>, step: &Step, is_safe: bool) -> UndoneJob {
+fn roll_back_update(
+    session: &mut Session<'_, '_>,
+    step: &Step,
+    has_batch: bool,
+    is_certain: bool,
+) -> UndoneJob {
+    let (is_safe, obstacle) = if has_data(&step.job.config) {
+        (false, "of their data")
+    } else if has_batch {
+        (
+            false,
+            "a batch job may have changed the data that their previous version needs",
+        )
+    } else {
+        (
+            is_certain,
+            "that needs feature level 8 and the permission revertJob; use \"aurora revert JOB\"",
+        )
+    };
     let is_rollback = match (update_status(session, step), &step.started_update) {
         (Some(JobUpdateStatus::RolledBack | JobUpdateStatus::RollingBack), _) => true,
-        (Some(JobUpdateStatus::RollingForward), Some(update))
-            if is_safe && !has_data(&step.job.config) =>
-        {
+        (Some(JobUpdateStatus::RollingForward), Some(update)) if is_safe => {
             service::stop(session, &step.key, update, true, "another job failed").is_ok()
         }
         _ => false,
     };
-    let obstacle =
-        "that needs feature level 8 and the permission revertJob; use \"aurora revert JOB\"";
     UndoneJob {
         update: step.started_update.clone(),
         is_rollback,
