@@ -45,6 +45,12 @@ def build(with_lints: bool) -> int:
     return status
 
 
+def progress() -> str:
+    """The last line may be incomplete, so this does not parse the messages."""
+    count = MESSAGES.read_bytes().count(b'"reason":"compiler-artifact"') if MESSAGES.exists() else 0
+    return f"building: {count} libraries and programs are compiled"
+
+
 def messages(reason: str) -> list[dict[str, Any]]:
     with MESSAGES.open() as lines:
         return [it for it in map(json.loads, lines) if it["reason"] == reason]

@@ -20,6 +20,7 @@ SLOTS_MAX = min(6 * CORES, 24)
 # One more job starts above the first share of spare time; below the second, a job that ends is not replaced.
 SPARE_HIGH, SPARE_LOW = 0.22, 0.08
 SAMPLE_SECS = 2
+PROGRESS_SECS = 30
 # With automatic process groups, the priority of a process counts only within its session.
 LOW_PRIORITY = ["sh", "-c", '{ echo 19 > /proc/self/autogroup; } 2>/dev/null; exec nice -n 19 "$@"', "sh"]
 # A passed check of a script, or a passed test of Python's unittest.
@@ -47,6 +48,8 @@ class Job:
     stage_slots: int = SLOTS_MAX
     # It starts when these have succeeded.
     after: list["Job"] = field(default_factory=list)
+    # Says how far it has come.
+    progress: Callable[[], str] | None = None
     status: int | None = None
 
     @property
@@ -151,11 +154,17 @@ class Slots:
             self.count = max(CORES, min(self.count, running - 1))
 
 
+def print_progress(running: list[Run], waiting: int) -> None:
+    details = [run.job.progress() for run in running if run.job.progress]
+    print("        ", "; ".join(details) or f"{len(running)} jobs are running, and {waiting} are waiting")
+
+
 def run_all(jobs: list[Job], logs: Path, deadline: float, finished: Callable[[Run], object]) -> list[Job]:
     """Starts the jobs in order, and stops them at the deadline. Returns those that did not start."""
     foreground, background = [it for it in jobs if not it.is_background], [it for it in jobs if it.is_background]
     slots = Slots()
     running: list[Run] = []
+    printed = time.monotonic()
 
     def may_start(job: Job) -> bool:
         return (
@@ -183,6 +192,9 @@ def run_all(jobs: list[Job], logs: Path, deadline: float, finished: Callable[[Ru
                 finished(run)
             for run in running:
                 run.read_checks()
+            if time.monotonic() - printed >= PROGRESS_SECS:
+                printed = time.monotonic()
+                print_progress(running, len(foreground) + len(background))
     finally:
         # timeout passes the signal on to the job's process group.
         for run in running:

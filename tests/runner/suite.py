@@ -15,6 +15,7 @@ from shutil import rmtree
 from typing import NoReturn
 
 import stages
+from build import progress as build_progress
 from jobs import Job, Run, run_all
 from progress import Progress, source_version
 from results import LONG_ONLY, NO_ADVISORIES, Results
@@ -90,7 +91,7 @@ def prepare(options: Options, results: Results, deadline: float) -> bool:
         run([Job("tools", "compilers", [*install, "compilers"])])
         downloads = [Job("tools", "packages and downloads", [*install, "tools", *options.stages], "lines")]
     lints = ["--lint"] if "lint" in options.stages and stages.has_clippy() else []
-    build = Job("build", "workspace", [*PYTHON, "tests/runner/build.py", *lints])
+    build = Job("build", "workspace", [*PYTHON, "tests/runner/build.py", *lints], progress=build_progress)
     needs_build = not set(options.stages) <= stages.WITHOUT_BUILD
     run([build, *downloads] if needs_build else downloads)
     return build.status == 0 or not needs_build

@@ -2,6 +2,7 @@
 
 import contextlib
 import io
+import math
 import os
 import signal
 import sys
@@ -12,7 +13,7 @@ from unittest import mock
 
 import stages
 import suite
-from jobs import Job
+from jobs import Job, run_all
 from results import LONG_ONLY, NO_ADVISORIES
 
 
@@ -42,6 +43,12 @@ class Suite(unittest.TestCase):
     def test_test_that_is_stopped_for_time_fails_ci(self) -> None:
         with mock.patch.object(suite, "parse", lambda _: suite.Options(["fake"], is_full=True, minutes=0.06)):
             self.assertEqual(self.run_suite("", "exec sleep 60"), (1, "0 passed, 1 failed, 0 skipped"))
+
+    def test_long_job_shows_its_progress(self) -> None:
+        job = Job("fake", "slow", ["sleep", "1"], progress=lambda: "half done")
+        with mock.patch("jobs.PROGRESS_SECS", 0), contextlib.redirect_stdout(io.StringIO()) as output:
+            run_all([job], self.work, math.inf, lambda _: None)
+        self.assertIn("half done", output.getvalue())
 
     def test_each_mode_accepts_one_reason_for_a_skip(self) -> None:
         for arguments, accepted in ("--all", LONG_ONLY), ("--release-check", NO_ADVISORIES):
