@@ -104,6 +104,7 @@ impl Api {
                     .and_then(|it| it.application());
                 DataStatus {
                     application: application.map(|it| it.name.clone()),
+                    former_application: pin.former_application.clone(),
                     needs_backup: Some(needs_backup(&tables, pin, name)),
                     backup_job: backups.get(pin, name).map(|it| it.name().to_owned()),
                     backup_timestamp_ms: record.saved_at.map(|it| it.as_ms()),

@@ -23,6 +23,8 @@ pub struct DataPin {
     /// The last task that was assigned with new generations. Cleared when it reports that it has opened the
     /// directories, which writes those generations to the disk.
     pub opener: Option<TaskId>,
+    /// The application that the job's file had named when the job was removed.
+    pub former_application: Option<String>,
 }
 
 /// The state of a data directory, as known to the scheduler.
@@ -55,6 +57,7 @@ impl DataPin {
             directories: BTreeMap::new(),
             claims: BTreeMap::new(),
             opener: None,
+            former_application: None,
         }
     }
 
@@ -155,5 +158,10 @@ impl DataPins {
     }
 }
 
-tagged_struct!(DataPin { 0 job, 1 instance, 2 agent, 3 host, 4 directories, 5 claims since 6, 6 opener since 6 });
+tagged_struct! {
+    DataPin {
+        0 job, 1 instance, 2 agent, 3 host, 4 directories, 5 claims since 6, 6 opener since 6,
+        7 former_application since 8,
+    }
+}
 tagged_enum!(DataState { 0 Unconfirmed(task), 1 Exists, 2 Removing, 3 RemovalFailed(reason) });

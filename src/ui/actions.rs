@@ -154,7 +154,7 @@ impl JobChange {
             }
             JobAction::Revert => format!(
                 "{job} will be reverted to the configuration of version {}. Running instances of a service are \
-                 replaced by a rolling update. The instance count and secret values are not changed.",
+                 replaced by a rolling update. The instance count stays, and secrets get their latest values.",
                 self.version.unwrap_or_default()
             ),
             JobAction::RollBack => format!(

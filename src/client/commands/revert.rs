@@ -174,7 +174,8 @@ fn report_left(session: &mut Session<'_, '_>, decisions: &mut Undone, path: &str
     decisions.retain(|it| it.1.obstacle.is_none());
     if decisions.is_empty() {
         return Err(CommandError::failure(format!(
-            "The last deploy of {path} has nothing to revert. \"aurora revert JOB VERSION\" selects any version."
+            "The last deploy of {path} has nothing to revert. Deploy the earlier file, or select any version with \
+             \"aurora revert JOB VERSION\"."
         )));
     }
     Ok(())

@@ -1,5 +1,6 @@
 //! The job file as an application: which jobs belong to it, and which have left it.
 
+use super::current::{current_version, versions};
 use super::settings;
 use super::step::Step;
 use crate::convert;
@@ -7,9 +8,12 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::jobfile::JobFile;
 use crate::key::ClusterJob;
 use crate::session::Session;
+use crate::task::job_runtime;
 use crate::transport::scheduler::Retry;
-use aurora_model::{JobKey, is_identifier};
+use aurora_domain::update::consequences::public_changes;
+use aurora_model::{JobKey, RuntimeConfig, is_identifier};
 use aurora_thrift::api::{self, DeployedJob, GetApplication, GetApplicationResult};
+use aurora_thrift::convert::runtime_config;
 use aurora_thrift::service::Request;
 use std::collections::BTreeSet;
 
@@ -30,6 +34,17 @@ pub(crate) struct Leftover {
     pub is_prunable: bool,
     /// Whether the user lacks the permission to remove it.
     pub is_protected: bool,
+    /// What visitors lose with its removal, if that is planned.
+    pub major_changes: Vec<String>,
+}
+
+impl Leftover {
+    pub(crate) fn note_major_changes(&mut self, session: &mut Session<'_, '_>) {
+        let found = versions(session, &self.key).ok().flatten();
+        let current = found.as_ref().and_then(current_version);
+        let old = runtime_config(current.and_then(job_runtime)).unwrap_or_default();
+        self.major_changes = public_changes(&old, &RuntimeConfig::default());
+    }
 }
 
 impl Application {
@@ -96,6 +111,7 @@ impl Application {
                     revision: it.revision,
                     is_prunable: self.is_explicit && it.is_explicit,
                     is_protected: it.is_protected,
+                    major_changes: Vec::new(),
                 })
             });
             leftovers.get_or_insert_with(Vec::new).extend(left);

@@ -250,9 +250,13 @@ impl Context<'_> {
         let has_left = self
             .leftovers
             .is_some_and(|all| all.iter().any(|it| is_job(&it.key)));
+        let former = directory.former_application.as_ref();
+        let is_unrelated =
+            self.application.is_explicit && former.is_some_and(|it| *it != self.application.name);
         // The job may be removed, or predate the recording of applications.
         let may_have_left = !self.application.jobs.contains(job)
             && directory.application.is_none()
+            && !is_unrelated
             && (self.leftovers.is_none() || directory.usage != Some(DataUsage::InUse));
         has_left || may_have_left && old == name
     }

@@ -14,7 +14,8 @@ use crate::session::{Session, configuration_error, instance_of, task_query};
 use crate::task::{config_of, created_at, is_active, is_per_host, job_runtime};
 use crate::transport::scheduler::{COMMAND_FAILURE, Retry};
 use crate::wait::{self, Stopping};
-use aurora_domain::update::consequences::major_changes;
+use aurora_domain::update::consequences::{major_changes, public_changes};
+use aurora_model::RuntimeConfig;
 use aurora_thrift::api::{
     Application, Deployment, GetJobVersionsResult, JobConfiguration, JobUpdateDetails,
     JobUpdateKey, JobUpdateSettings, JobUpdateStatus, Misfit, ResponseResult, ScheduleStatus,
@@ -250,21 +251,23 @@ impl Step {
         } else if self.action == Action::Update && is_shown {
             super::notes::warn_about_files(session, &self.key, Vec::new())?;
         }
-        if self.action.is_change()
-            && (self.action != Action::Create || self.recorded_application().is_some())
-        {
+        if self.action.is_change() {
             self.note_major_changes(wanted);
         }
         super::overlap::annotate(session, self, wanted)
     }
 
     pub(super) fn note_major_changes(&mut self, wanted: &TaskConfig) {
-        if let Some(current) = self.versions.as_ref().and_then(current_version)
-            && let Ok(old) = runtime_config(job_runtime(current))
-            && let Ok(new) = runtime_config(wanted.runtime.as_ref())
+        let current = self.versions.as_ref().and_then(current_version);
+        let exists = self.action != Action::Create || self.recorded_application().is_some();
+        let new = runtime_config(wanted.runtime.as_ref()).unwrap_or_default();
+        self.major_changes = match current
+            .filter(|_| exists)
+            .map(|it| runtime_config(job_runtime(it)))
         {
-            self.major_changes = major_changes(&old, &new);
-        }
+            Some(Ok(old)) => major_changes(&old, &new),
+            _ => public_changes(&RuntimeConfig::default(), &new),
+        };
     }
 
     pub(crate) fn count(&self) -> u32 {

@@ -5,6 +5,16 @@ use std::collections::BTreeSet;
 
 /// Describes each change of a job's domains, public ports, data and isolation.
 pub fn major_changes(old: &RuntimeConfig, new: &RuntimeConfig) -> Vec<String> {
+    [
+        public_changes(old, new),
+        data_changes(old, new),
+        isolation_changes(old, new),
+    ]
+    .concat()
+}
+
+/// The part that also matters for a job that is created or removed.
+pub fn public_changes(old: &RuntimeConfig, new: &RuntimeConfig) -> Vec<String> {
     let mut lines = Vec::new();
     for domain in old.domains.difference(&new.domains) {
         lines.push(format!("the job no longer serves https://{domain}"));
@@ -21,8 +31,6 @@ pub fn major_changes(old: &RuntimeConfig, new: &RuntimeConfig) -> Vec<String> {
             "port {port} becomes public, on all addresses of every host"
         ));
     }
-    lines.extend(data_changes(old, new));
-    lines.extend(isolation_changes(old, new));
     lines
 }
 

@@ -27,7 +27,7 @@ pub(crate) use reports::{agent_up, handle_report};
 
 use crate::step::Step;
 use aurora_domain::update::InjectedBug;
-use aurora_storage::{DataPin, DataState, Op, Tables};
+use aurora_storage::{DataPin, DataState, EarlierState, JobRecord, Op, Tables};
 use std::sync::Arc;
 
 /// Stores a pin if it has changed, or removes it if it has no directory left.
@@ -44,6 +44,19 @@ fn store(step: &mut Step<'_>, mut pin: DataPin) {
         step.apply(Op::RemoveDataPin { job, instance });
     } else if stored.is_none_or(|stored| **stored != pin) {
         step.apply(Op::SetDataPin(Arc::new(pin)));
+    }
+}
+
+/// Records the application of a job that is being removed, so that no other one takes its data for its own.
+pub(crate) fn follow_removal(step: &mut Step<'_>, record: &JobRecord) {
+    if let Some(application) = record.application()
+        && step.context.level >= EarlierState::LEVEL
+    {
+        for pin in step.tables.clone().data().of_job(record.key()) {
+            let mut pin = DataPin::clone(pin);
+            pin.former_application = application.is_explicit.then(|| application.name.clone());
+            store(step, pin);
+        }
     }
 }
 

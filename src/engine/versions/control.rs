@@ -569,6 +569,7 @@ pub(super) fn remove(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Res
     check_level(step, "Removing a job")?;
     stop(step, record, user)?;
     set_state(step, key, JobState::Killed);
+    crate::data::follow_removal(step, record);
     application::set(step, record, None);
     // A deploy skips a batch job that has succeeded. Forget the success now, so that a removed job runs again whether
     // or not its record has been pruned.

@@ -37,6 +37,7 @@ pub(super) fn earlier_state(tables: &Tables, job: &JobKey) -> EarlierState {
         state,
         instances: InstanceRange::of(instances),
         was_updating: update.is_some(),
+        behind_since: record.pending_change().map(|it| it.planned_at),
     }
 }
 

@@ -15,6 +15,9 @@ use std::sync::Arc;
 const SUPERSEDED: &str = "another deploy or command has taken over";
 const AFTER_BATCH: &str = "a batch job has run";
 const ONLY_SERVER: &str = "the domain needs this version until its former job serves it again";
+const REMOVED: &str = "it was removed; if the earlier versions need it, deploy the earlier file";
+const AHEAD: &str =
+    "an earlier deploy changed it and did not finish, so the versions may be mixed now";
 const UNRELATED: &str = "this deploy did not change the job that failed";
 
 /// Returns each job to what it had before the deploy, or names the obstacle.
@@ -52,17 +55,8 @@ pub(crate) fn undo(step: &mut Step<'_>, command: &UndoCommand) -> Result<Reply, 
             results.push(left(job, SUPERSEDED));
         }
     }
-    for job in deploy
-        .changes
-        .values()
-        .flat_map(|it| &it.change.removed_since)
-    {
-        if command.failure.is_none() {
-            results.push(left(
-                job,
-                "it was removed; if the earlier versions need it, deploy the earlier file",
-            ));
-        }
+    if command.failure.is_none() {
+        results.extend(deploy.beyond_revert(&tables));
     }
     results.sort_by_cached_key(|result| command.jobs.iter().position(|it| *it == result.job));
     let has_obstacle = |text| results.iter().any(|it| it.obstacle.as_deref() == text);
@@ -163,7 +157,7 @@ impl Changed<'_> {
             return Err("what a batch job has done, such as a migration, cannot be undone");
         }
         if self.change.version == 0 {
-            return Err("that deploy only scaled or started it");
+            return Err("that deploy only scaled or started it, without a new version");
         }
         if self.change.version != current.number {
             return Err("it has already gone back");
@@ -209,6 +203,30 @@ impl<'a> Deploy<'a> {
             }
         }
         Self { command, changes }
+    }
+
+    /// Names the jobs that a revert does not cover, although the earlier versions ran beside another state of them.
+    fn beyond_revert(&self, tables: &Tables) -> Vec<UndoneJob> {
+        let mut found = BTreeMap::new();
+        let mut starts = BTreeMap::new();
+        for Changed { record, change, .. } in self.changes.values() {
+            for job in &change.removed_since {
+                found.insert(job, REMOVED);
+            }
+            if let Some(since) = change.earlier.as_ref().and_then(|it| it.behind_since) {
+                let start = starts.entry(record.application_key()).or_insert(since);
+                *start = since.min(*start);
+            }
+        }
+        for record in tables.stored_records() {
+            if let Some(start) = starts.get(&record.application_key())
+                && !self.changes.contains_key(record.key())
+                && record.has_advanced_since(*start)
+            {
+                found.insert(record.key(), AHEAD);
+            }
+        }
+        Vec::from_iter(found.into_iter().map(|(job, reason)| left(job, reason)))
     }
 
     /// Reverts one job if the rules allow it, and adds the messages to `reply`.

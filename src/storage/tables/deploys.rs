@@ -57,7 +57,11 @@ impl Tables {
             };
             let (mut ahead, mut behind) = (Vec::new(), Vec::new());
             for record in records {
+                let is_new_service = record.current().kind() == JobKind::Service
+                    && !record.versions().iter().any(|it| it.is_good);
                 match record.pending_change() {
+                    // A new service that has failed is a problem of its own, and has no version to mix.
+                    Some(it) if it.deploy.is_none() && is_new_service => {}
                     Some(it) if !record.has_advanced_since(it.planned_at) => {
                         behind.push(record.key())
                     }

@@ -46,6 +46,8 @@ pub struct EarlierState {
     pub instances: Vec<InstanceRange>,
     /// Whether another deploy's update was still active. A rollback then returns to the state before that one.
     pub was_updating: bool,
+    /// The start of the first deploy that had planned to change the job, and had not done so yet.
+    pub behind_since: Option<Timestamp>,
 }
 
 impl EarlierState {
@@ -113,7 +115,7 @@ tagged_struct! {
         0 deploy, 1 at, 2 version, 3 earlier since 8, 4 update since 8, 5 is_superseded since 8, 6 missing_job since 8,
         7 removed_since since 8, 8 follows_batch since 8,
     }
-    EarlierState { 0 version, 1 count, 2 state, 3 instances, 4 was_updating }
+    EarlierState { 0 version, 1 count, 2 state, 3 instances, 4 was_updating, 5 behind_since }
     PendingChange { 0 deploy, 1 planned_at }
     UndoneJob { 0 job, 1 version, 2 update, 3 is_rollback, 4 obstacle }
 }

@@ -41,6 +41,8 @@ thrift_struct! {
         19 is_backup_changed "isBackupChanged": opt bool,
         // The application that its job belongs to.
         20 application "application": opt String,
+        // The one that its job's file had named when that job was removed.
+        21 former_application "formerApplication": opt String,
     }
 
     /// A copy of a data directory on a connected host.

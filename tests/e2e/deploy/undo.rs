@@ -166,6 +166,32 @@ fn interrupted_deploy_is_a_note_and_continues_with_its_migration() {
 }
 
 #[test]
+fn revert_of_a_fix_names_the_jobs_that_the_failed_deploy_has_changed() {
+    let world = started("undo-fix");
+    deploy(&world, "worker('api', 1), worker('last', 1)", "", 0);
+    let first = "base(name='migrate', command='true'), worker('api', 2)";
+    deploy(&world, &format!("{first}, {BROKEN}"), "", 4);
+    let fixed = format!("{first}, worker('last', 2)");
+    deploy(&world, &fixed, "", 0);
+    let output = run(&world, &format!("revert {}", write(&world, &fixed)), 0);
+    assert_has(
+        &output,
+        &[
+            "last: reverted",
+            "api: left as it is, because an earlier deploy",
+        ],
+    );
+}
+
+#[test]
+fn failed_new_job_does_not_make_later_versions_mixed() {
+    let world = started("undo-new-job");
+    deploy(&world, &format!("worker('api', 1), {BROKEN}"), "", 4);
+    deploy(&world, "worker('api', 2)", "", 0);
+    assert!(!doctor(&world).contains("mixed versions"));
+}
+
+#[test]
 fn deploy_that_waits_for_one_job_continues_all_of_the_last_one() {
     let (world, [port]) = (started("undo-selection"), free_ports());
     deploy(
@@ -293,7 +319,10 @@ fn undo_needs_the_permissions_of_what_it_does_to_each_job() {
 fn plans_point_out_domains_public_ports_data_and_isolation() {
     let (world, [port]) = (started("undo-plans"), free_ports());
     let open = format!("site('web', Expose('http', {port}, public=True), isolate=False, paths=[])");
-    deploy(&world, &open, "", 0);
+    assert_has(
+        &deploy(&world, &open, "", 0),
+        &[&format!("Attention: port {port} becomes public")],
+    );
     let closed = format!("site('web', {port}, domain='shop.example.com', data='uploads')");
     let forward = [
         "Attention: the job becomes isolated",
@@ -318,6 +347,12 @@ fn plans_point_out_domains_public_ports_data_and_isolation() {
     assert_has(&world.get(&page).unwrap().1, &back);
     assert_has(&run(&world, "job versions web", 0), &["2 (current)"]);
     assert_has(&run(&world, "revert web", 0), &back);
+
+    let pruning = deploy(&world, "cron('report', 1)", "--prune --dry-run", 0);
+    assert_has(
+        &pruning,
+        &[&format!("Attention: port {port} is no longer public")],
+    );
 
     let staging = deploy(&world, &open, "--environment=staging", 10);
     assert!(
@@ -355,6 +390,12 @@ fn notes_on_data_concern_only_the_directories_of_the_file() {
     let plan = deploy(&world, &shared, "--dry-run", 0);
     assert!(!plan.contains("each job has its own"), "{plan}");
 
+    run(&world, "remove one --yes", 0);
+    let renamed = format!("{}, {two}", batch("other", "'db'"));
+    assert_has(
+        &deploy(&world, &renamed, "--dry-run", 0),
+        &["'db' of one stays behind"],
+    );
     let file = write(&world, &batch("other", "'db'"));
     fs::write(
         &file,

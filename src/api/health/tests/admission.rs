@@ -268,6 +268,7 @@ fn running_job_must_fit_on_the_host_of_its_data() {
         directories: [("db".to_owned(), DataState::Exists)].into(),
         claims: BTreeMap::new(),
         opener: None,
+        former_application: None,
     };
     let task = tasks::task(0, S::Running, 0, |it| *it = config);
     for op in [Op::SetDataPin(Arc::new(pin)), Op::RestoreTask(task)] {

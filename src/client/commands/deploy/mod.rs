@@ -37,7 +37,13 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
     check_options(args, timeout)?;
     let file = load::jobs(session, args)?;
     let lacks_edition = file.lacks_edition;
-    let (mut steps, leftovers) = plan_all(session, args, file, timeout)?;
+    let (mut steps, mut leftovers) = plan_all(session, args, file, timeout)?;
+    for leftover in leftovers
+        .iter_mut()
+        .filter(|it| args.prune && it.is_prunable)
+    {
+        leftover.note_major_changes(session);
+    }
     session.ctx.report("jobs", render::json(&steps, &[]));
     session.ctx.report(
         "leftovers",

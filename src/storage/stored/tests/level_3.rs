@@ -140,6 +140,7 @@ fn data_ops() -> Vec<Op> {
         host: "host".into(),
         claims: BTreeMap::new(),
         opener: None,
+        former_application: None,
         directories: BTreeMap::from([
             ("a".into(), DataState::Unconfirmed(TaskId::new("t-0"))),
             ("b".into(), DataState::Exists),

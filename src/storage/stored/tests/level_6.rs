@@ -219,6 +219,7 @@ fn data_ops() -> Vec<Op> {
         directories: [("a".into(), crate::DataState::Exists)].into(),
         claims: [("a".into(), claim)].into(),
         opener: Some(TaskId::new("t-0")),
+        former_application: None,
     };
     let share = |it: &mut RuntimeConfig| {
         let (name, path, of) = ("a".into(), None, Some("db".into()));

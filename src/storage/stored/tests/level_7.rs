@@ -174,6 +174,7 @@ fn data_backups() -> Vec<Op> {
         )]
         .into(),
         opener: None,
+        former_application: None,
     };
     let mut ops = vec![
         version(|it| Arc::make_mut(&mut it.job.task).runtime.backup = Some(Box::new(backup))),

@@ -52,6 +52,7 @@ fn record_of_a_deploy_is_frozen() {
         state: crate::JobState::ScaledToZero,
         instances: InstanceRange::of([4, 5]),
         was_updating: true,
+        behind_since: None,
     };
     let application = Some(crate::Application {
         last_change: Some(crate::DeployedChange {
