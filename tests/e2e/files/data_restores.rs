@@ -541,4 +541,17 @@ fn postgres_recipe_restores_all_databases_and_the_dumps_of_pg_dump() {
     );
     let as_reports = "PGPASSWORD=r psql -p $PORT -U reports -Atc 'SELECT item FROM orders' nobody";
     assert_eq!(shell(&world, "app", as_reports), "CREATE ROLE nobody;");
+
+    deploy_with("'pg_dumpall -p 1 2>&1 || true'", "second");
+    assert_has(&back_up(&world), &["Saved"]);
+    assert_has(
+        &run(&world, "data restore app --yes", 4),
+        &["no plain dump"],
+    );
+    wait("the database", || {
+        world
+            .client(&["exec", "app", "--", "sh", "-c", as_reports])
+            .status
+            .success()
+    });
 }
