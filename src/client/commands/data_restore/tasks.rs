@@ -112,6 +112,21 @@ impl Restore<'_> {
         Ok(output)
     }
 
+    /// Runs that program before the restore proper, which can continue if it fails.
+    fn query(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        job: &Job,
+        arguments: &[&str],
+    ) -> Outcome<Vec<u8>> {
+        let output = self.run(session, job, arguments);
+        if output.is_err() {
+            // The agent now deletes the new directories of that ID, as soon as no task uses them.
+            self.request.id = Rng::from_os().next_u64().cast_signed();
+        }
+        output
+    }
+
     /// Returns the copies of a backup job's directory, or of the one with the key `other`, oldest first.
     pub(super) fn list(
         &mut self,
@@ -119,7 +134,7 @@ impl Restore<'_> {
         job: &Job,
         other: Option<&str>,
     ) -> Outcome<Vec<SavedCopy>> {
-        let output = self.run(session, job, &[&["list"], other.as_slice()].concat())?;
+        let output = self.query(session, job, &[&["list"], other.as_slice()].concat())?;
         serde_json::from_slice(&output).map_err(|error| {
             CommandError::failure(format!("Cannot read the list of backups: {error}"))
         })
@@ -141,7 +156,7 @@ impl Restore<'_> {
                 .into_iter()
                 .chain(unknown.iter().map(|it| it.id.as_str())),
         );
-        let output = self.run(session, job, &words).unwrap_or_default();
+        let output = self.query(session, job, &words).unwrap_or_default();
         let sizes: Vec<Option<u64>> = serde_json::from_slice(&output).unwrap_or_default();
         for (copy, size) in unknown.into_iter().zip(sizes) {
             copy.size = size;
