@@ -220,6 +220,11 @@ impl Context<'_> {
             let old = beside
                 .iter()
                 .filter(|(job, _, it)| self.may_precede(step, name, job, it));
+            let restore = if old.clone().any(|it| it.1 == name) {
+                ", or restore its backup with \"aurora data restore --from\""
+            } else {
+                ""
+            };
             let old: BTreeSet<_> = old
                 .map(|(job, name, _)| format!("'{name}' of {}", job.name()))
                 .collect();
@@ -229,7 +234,7 @@ impl Context<'_> {
             }
             Some(format!(
                 "data '{name}' starts empty, while {} stays behind. Data belongs to the names of its job and \
-                 directory: to keep using it, keep both names, or restore its backup with \"aurora data restore --from\"",
+                 directory: to keep using it, keep both names{restore}",
                 Vec::from_iter(old).join(", ")
             ))
         };

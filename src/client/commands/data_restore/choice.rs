@@ -85,7 +85,7 @@ pub(super) fn describe(session: &Session<'_, '_>, copy: &SavedCopy) -> String {
         .map(|it| format!(", {}", format::bytes(it)))
         .unwrap_or_default();
     let origin = match copy.series.as_ref().filter(|_| !copy.is_of_pinned) {
-        Some(series) => format!("; of another directory or cluster, {series:.6}"),
+        Some(series) => format!("; of an earlier directory or another cluster, {series:.6}"),
         None => String::new(),
     };
     format!(
