@@ -570,6 +570,28 @@ fn init_names_the_servers_workers_and_variables_that_it_lacks() {
 }
 
 #[test]
+fn init_prefers_the_path_of_a_local_database_and_says_if_it_finds_no_data() {
+    let source = ("app.py", "URI = 'sqlite:///todo.db'");
+    check(
+        "init-local-database",
+        &[
+            (
+                &[source],
+                &["outlives deploys: todo.db.", "!No data was found"],
+            ),
+            (
+                &[source, ("instance/todo.db", SQLITE)],
+                &["outlives deploys: instance/."],
+            ),
+            (
+                &[("app.py", "open('pastes/1', 'w')")],
+                &["No data was found"],
+            ),
+        ],
+    );
+}
+
+#[test]
 fn init_points_out_a_signing_key_in_the_sources() {
     let fallback = (
         "config.py",

@@ -43,10 +43,7 @@ pub(super) fn add(project: &mut Project, tree: &Tree) {
     {
         databases.extend(found.databases);
     }
-    if databases.is_empty() {
-        let local = tree.databases().filter(|it| !tree.committed.contains(*it));
-        databases.extend(local.filter(|it| !auxiliary.is_match(it)).cloned());
-    }
+    add_local(&mut databases, tree);
     // A data path would hide a committed database, which may be only for reading, unless migrations write to it.
     if databases.len() > 1 || !project.has_migration() {
         for path in databases.intersection(&tree.committed) {
@@ -95,6 +92,23 @@ pub(super) fn add(project: &mut Project, tree: &Tree) {
             declare(project, &format!("{directory}/"));
         } else {
             declare(project, &database);
+        }
+    }
+}
+
+/// Corrects the guessed databases by those that a local run has left.
+fn add_local(databases: &mut BTreeSet<String>, tree: &Tree) {
+    let auxiliary = regex(AUXILIARY);
+    let local = tree.databases().filter(|it| !tree.committed.contains(*it));
+    let local = BTreeSet::from_iter(local.filter(|it| !auxiliary.is_match(it)).cloned());
+    if databases.is_empty() {
+        databases.clone_from(&local);
+    }
+    for path in &local {
+        // A library may resolve a plain name to a directory of its own choice.
+        let name = file_name(path);
+        if !tree.files.iter().any(|it| it == name) && databases.remove(name) {
+            databases.insert(path.clone());
         }
     }
 }

@@ -119,8 +119,9 @@ pub(super) fn note_signing_key(project: &mut Project, tree: &Tree) {
         .filter(|it| source.is_match(it) && !auxiliary.is_match(it));
     if let Some(file) = sources.find(|it| text(it).lines().any(sets_key)) {
         project.note(&format!(
-            "{file} sets the key that signs sessions, and no secret supplies it. With a key from the sources, their \
-             readers can forge a login: read it from a variable, and add that to env with Secret('NAME')."
+            "{file} sets the key that signs sessions, and no secret supplies it. A key from the sources lets their \
+             readers forge a login, and a random one ends all sessions at each restart: take it from a variable, and \
+             add that to env with Secret('NAME')."
         ));
     }
 }

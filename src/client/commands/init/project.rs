@@ -144,7 +144,12 @@ impl Project {
                 "A step with inputs sees only those files: extend the list when it needs more.",
             );
         }
-        if !self.data.is_empty() {
+        if self.data.is_empty() {
+            self.note(
+                "No data was found. If the program stores files, add their directory to the job with Data, or each \
+                 deploy, crash and reboot deletes them.",
+            );
+        } else {
             let paths = Vec::from_iter(self.data.values().map(String::as_str)).join(", ");
             self.note(&format!(
                 "Data that starts empty and outlives deploys: {paths}. It is on one host: keep one instance, and back \
