@@ -171,7 +171,10 @@ impl Api {
         }
         for name in task.runtime.own_data() {
             let mut pins = tables.data().of_job(record.key());
-            if !pins.any(|it| it.directories.contains_key(name)) {
+            // A cron job gets its data only with its first run.
+            if version.kind() == JobKind::Service
+                && !pins.any(|it| it.directories.contains_key(name))
+            {
                 warnings.push(vanished_data(name));
             }
         }

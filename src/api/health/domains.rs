@@ -4,9 +4,9 @@ use super::cluster::list;
 use super::state::{CauseKind, JobCause, JobStates};
 use super::{Facts, Finding};
 use aurora_base::clock::Timestamp;
-use aurora_model::{JobKey, ProblemKind, Severity, TaskConfig, edge};
+use aurora_model::{JobKey, ProblemKind, ScheduleStatus, Severity, TaskConfig, edge};
 use aurora_scheduler::usage::{Usage, UsageStore};
-use aurora_storage::{JobRecord, Tables};
+use aurora_storage::{EarlierState, JobRecord, Tables};
 use std::collections::BTreeSet;
 
 const WEEKLY_CERTIFICATES: u32 = 5;
@@ -45,6 +45,11 @@ pub(crate) fn plan_warning(tables: &Tables, config: &TaskConfig, count: u32) -> 
 
 /// Returns a domain of a job that leads to a newer one, after a move that was interrupted or undone.
 fn taken_over<'a>(tables: &'a Tables, record: &'a JobRecord) -> Option<(&'a String, &'a JobKey)> {
+    // During a move, the job has yet to give the domain up. Lower levels do not record that.
+    if tables.level() < EarlierState::LEVEL || record.pending_change().is_some_and(|it| it.is_open)
+    {
+        return None;
+    }
     let own = record.current();
     for other in tables.application_of(record.key()) {
         let (job, version) = (other.key(), other.current());
@@ -56,7 +61,9 @@ fn taken_over<'a>(tables: &'a Tables, record: &'a JobRecord) -> Option<(&'a Stri
             .intersection(&version.job.task.runtime.domains);
         if let Some(name) = shared.next()
             && version.created > own.created
-            && tables.active_tasks_of_job(job).next().is_some()
+            && tables
+                .active_tasks_of_job(job)
+                .any(|it| it.status == ScheduleStatus::Running)
         {
             return Some((name, job));
         }
@@ -80,10 +87,7 @@ fn fault(now: Timestamp, tables: &Tables, usage: &Usage, record: &JobRecord) -> 
     if domains.is_empty() || tables.active_tasks_of_job(record.key()).next().is_none() {
         return None;
     }
-    // During a move, the job has yet to give the domain up.
-    if let Some((name, other)) = taken_over(tables, record)
-        && record.pending_change().is_none_or(|it| it.deploy.is_none())
-    {
+    if let Some((name, other)) = taken_over(tables, record) {
         return Some(Fault {
             what: format!("is not served as {name}, because {other} has taken it over"),
             reason: None,

@@ -43,6 +43,7 @@ mod strays;
 mod stress;
 mod switch;
 mod temporary;
+mod undo;
 mod update_stress;
 mod updates;
 mod versions;

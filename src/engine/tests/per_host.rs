@@ -12,7 +12,7 @@ use aurora_storage::ReplyCode;
 use std::collections::BTreeSet;
 
 /// Returns a version of the job as validation leaves it.
-fn per_host(number: i64) -> TaskConfig {
+pub(super) fn per_host(number: i64) -> TaskConfig {
     let mut config = version("j", number);
     (config.is_service, config.runtime.is_per_host) = (true, true);
     config.constraints.insert(Constraint {
@@ -46,7 +46,7 @@ pub(super) fn join(world: &mut World, name: &str) {
     world.run_all();
 }
 
-fn deployed(config: TaskConfig) -> World {
+pub(super) fn deployed(config: TaskConfig) -> World {
     deployed_in(World::new(5), config)
 }
 

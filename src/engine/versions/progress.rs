@@ -23,11 +23,8 @@ pub(super) fn earlier_state(tables: &Tables, job: &JobKey) -> EarlierState {
     };
     let instances = tables.instances_after_update(job, true);
     // The first deploy of a service leaves a record even if it is rolled back.
-    let lacks_only_hosts = current.job.task.runtime.is_per_host && current.is_good;
-    let has_never_run = current.kind() == JobKind::Service
-        && state == JobState::Active
-        && instances.is_empty()
-        && !lacks_only_hosts;
+    let has_never_run =
+        current.kind() == JobKind::Service && state == JobState::Active && instances.is_empty();
     if state == JobState::Killed || has_never_run {
         return EarlierState::default();
     }
@@ -63,8 +60,8 @@ pub(super) fn follow_confirmation(step: &mut Step<'_>, command: &DeployCommand) 
     let mut marks = tables
         .application_of(&command.job)
         .filter_map(JobRecord::pending_change);
-    let is_unfinished = change.missing_job.is_some()
-        || marks.any(|it| it.deploy.is_some() && it.planned_at <= change.at);
+    let is_unfinished =
+        change.missing_job.is_some() || marks.any(|it| it.is_open && it.planned_at <= change.at);
     if command.id.is_none() || !is_unfinished {
         supersede(step, &command.job);
     } else if is_continued(step, command, change) {
@@ -89,7 +86,7 @@ fn is_continued(step: &Step<'_>, command: &DeployCommand, change: &DeployedChang
             own.is_some_and(|it| step.now.wall.since(it.at) < timeouts::DEPLOY_CONTINUATION);
         has_rest |= record
             .pending_change()
-            .is_some_and(|it| it.deploy == change.deploy);
+            .is_some_and(|it| it.is_open && it.deploy == change.deploy);
     }
     // A deploy that does more is a release of its own. Its undo would return only a part of the earlier one.
     let is_left_over = |job: &JobKey| match tables
@@ -131,7 +128,7 @@ pub(super) fn has_run_batch(tables: &Tables, command: &DeployCommand) -> bool {
 /// Clears the marks of a failed deploy whose undo has left no mix of versions.
 pub(super) fn forget_undone(step: &mut Step<'_>, job: &JobKey) {
     let tables = step.tables.clone();
-    let is_closed = |it: &&JobRecord| it.pending_change().is_some_and(|it| it.deploy.is_none());
+    let is_closed = |it: &&JobRecord| it.pending_change().is_some_and(|it| !it.is_open);
     let marked = Vec::from_iter(
         tables
             .application_of(job)
@@ -154,7 +151,7 @@ pub(super) fn end(step: &mut Step<'_>, job: &JobKey, has_failed: bool) {
     for record in step.tables.clone().application_of(job) {
         edit(step, record.key(), |it| {
             match &mut it.pending {
-                Some(pending) if has_failed => pending.deploy = None,
+                Some(pending) if has_failed => pending.is_open = false,
                 _ => it.pending = None,
             }
             if let Some(change) = &mut it.last_change {
@@ -183,6 +180,7 @@ pub(super) fn mark_pending(step: &mut Step<'_>, command: &DeployCommand, applica
             if it.name == application {
                 it.pending = Some(PendingChange {
                     deploy: command.id.clone(),
+                    is_open: true,
                     planned_at: it.pending.as_ref().map_or(start, |it| it.planned_at),
                 });
             }

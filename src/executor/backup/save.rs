@@ -102,7 +102,12 @@ impl<'a> Run<'a> {
             )),
             None => {
                 record.saved_at = Some(began);
-                say(&format!("Saved {key}."));
+                let caveat = if record.is_damaged() {
+                    ", but it may depend on damaged data"
+                } else {
+                    ""
+                };
+                say(&format!("Saved {key}{caveat}."));
             }
         }
         // Report now, so that the backup is recorded even if the task is killed during the cleanup below.

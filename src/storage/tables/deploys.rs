@@ -61,7 +61,7 @@ impl Tables {
                     && !record.versions().iter().any(|it| it.is_good);
                 match record.pending_change() {
                     // A new service that has failed is a problem of its own, and has no version to mix.
-                    Some(it) if it.deploy.is_none() && is_new_service => {}
+                    Some(it) if !it.is_open && is_new_service => {}
                     Some(it) if !record.has_advanced_since(it.planned_at) => {
                         behind.push(record.key())
                     }

@@ -58,8 +58,10 @@ impl EarlierState {
 /// Marks a job that a deploy has planned to change, until that change has succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PendingChange {
-    /// The ID of that deploy, while it can be continued.
+    /// The ID of that deploy, if it has one.
     pub deploy: Option<String>,
+    /// Whether that deploy can be continued, because it has not been undone.
+    pub is_open: bool,
     /// The start of the first deploy that has left the job behind.
     pub planned_at: Timestamp,
 }
@@ -116,6 +118,6 @@ tagged_struct! {
         7 removed_since since 8, 8 follows_batch since 8,
     }
     EarlierState { 0 version, 1 count, 2 state, 3 instances, 4 was_updating, 5 behind_since }
-    PendingChange { 0 deploy, 1 planned_at }
+    PendingChange { 0 deploy, 1 planned_at, 2 is_open }
     UndoneJob { 0 job, 1 version, 2 update, 3 is_rollback, 4 obstacle }
 }

@@ -461,12 +461,19 @@ fn plan_and_doctor_name_the_job_that_an_unfinished_move_has_left_a_domain_with()
         &world,
         &format!("site('old', {old}), site('new', {new}, {domain}, watch=300)"),
     );
+    // Without this, the deploy has no ID.
+    fs::write(
+        &file,
+        read(&world, "app.aurora").replace("=watch)", "=watch, rollback_together=False)"),
+    )
+    .unwrap();
     let mut interrupted = client(&world, &client_program(), ["deploy", &file])
         .spawn()
         .unwrap();
     wait("the new job", || {
-        !super::plans::active(&world, "new").is_empty()
+        text(&world.client(&["job", "status", "new"])).contains("RUNNING")
     });
+    assert!(!doctor(&world).contains("taken it over"));
     interrupted.kill().unwrap();
     interrupted.wait().unwrap();
     assert_has(&deploy(&world, &first, "", 0), &["new has taken it over"]);

@@ -301,10 +301,13 @@ fn damage_that_a_restore_finds_is_a_problem_until_a_check_passes() {
         corrupt[1_000] ^= 1;
         fs::write(pack, corrupt).unwrap();
         assert_has(&run(&world, "data restore app --yes", 4), &["is damaged"]);
+        let last_good = || directories(&world)[0]["backup_time_ms"].as_i64().unwrap();
+        let before = last_good();
         for _ in 0..2 {
             assert_has(&back_up(&world), &["is damaged"]);
             await_doctor(&world, "is damaged");
         }
+        assert_eq!(last_good(), before);
         fs::write(pack, intact).unwrap();
         assert_has(&back_up(&world), &["Checked the repository"]);
         await_doctor(&world, "no problems");

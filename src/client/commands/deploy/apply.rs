@@ -6,7 +6,7 @@ use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::ClusterJob;
 use crate::plan::application::Leftover;
 use crate::plan::step::{Action, Kind, Step};
-use crate::plan::{load, network, notes, render};
+use crate::plan::{network, notes, render};
 use crate::session::Session;
 use crate::tty::InterruptNotice;
 use crate::wait::ports;
@@ -108,11 +108,6 @@ impl<'a> Rollout<'a> {
         let changed = self.steps.iter().filter(|it| it.action.is_change());
         for step in changed.clone().filter(|it| it.kind == Kind::Service) {
             notes::warn_about_database(session, &step.key)?;
-        }
-        for step in self.steps.iter() {
-            if step.action == Action::Unchanged && !load::domains(&step.job.config).is_empty() {
-                restarts::check_domain(session, &step.key)?;
-            }
         }
         if !self.watches.is_empty() && changed.count() > 1 {
             session.ctx.warn(self.watch_notice().trim_start());

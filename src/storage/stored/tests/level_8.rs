@@ -68,6 +68,7 @@ fn record_of_a_deploy_is_frozen() {
         }),
         pending: Some(crate::PendingChange {
             deploy: Some("d".to_owned()),
+            is_open: false,
             planned_at: Timestamp(6),
         }),
         ..Default::default()
