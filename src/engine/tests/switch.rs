@@ -8,9 +8,9 @@ use super::world::{World, key};
 use crate::command::{JobAction, UpdateChange};
 use aurora_domain::update::RECONNECT_GRACE;
 use aurora_model::{
-    AgentId, MilliCpus, RequestExample, ScheduleStatus as T, ScheduledTask, StopMode, Symptom,
-    TaskConfig, TaskState, TaskTraffic, Traffic, UpdateFailureCause, UpdateKey, UpdateSettings,
-    UpdateStatus as S,
+    AgentId, Capability, MilliCpus, RequestExample, ScheduleStatus as T, ScheduledTask, StopMode,
+    Symptom, TaskConfig, TaskState, TaskTraffic, Traffic, UpdateFailureCause, UpdateKey,
+    UpdateSettings, UpdateStatus as S,
 };
 use aurora_protocol::driver::DriverEvent;
 use aurora_protocol::routes::RouteTable;
@@ -53,7 +53,11 @@ struct Service {
 impl Service {
     fn on(hosts: &[&str]) -> Self {
         let mut world = World::new(1);
-        hosts.iter().for_each(|host| join(&mut world, host));
+        for host in hosts {
+            let profile = &mut world.agents.entry(AgentId::new(host)).or_default().profile;
+            profile.capabilities = profile.capabilities.with(Capability::HttpPorts);
+            join(&mut world, host);
+        }
         let update = world.started(&start(web(1), 3, switch(3)));
         assert_eq!(world.conclude(&update).0, S::RolledForward);
         world.skip(60);
@@ -725,6 +729,7 @@ fn domain_never_leads_to_a_version_without_one() {
     service.make_ready(0);
     assert!(!is_public(&mut service));
     service.make_ready(3);
+    assert_eq!(service.routed(), "222 (111)");
     assert!(is_public(&mut service));
     service.world.conclude(&update);
 

@@ -353,7 +353,7 @@ fn job_that_shares_data_does_not_delay_its_owner() {
             ", of='bd'",
             "cannot start until instance 0 of bd has created data 'pg'",
         ),
-        ("", "is not the directory of that name in db"),
+        ("", "no longer shares data 'pg' of db"),
     ] {
         let alone = file
             .replace(", of='db'", declared)
