@@ -80,6 +80,7 @@ class Hints(LoaderTest):
             ("cron_schedule='0 3 * * *', command='/home/a/b'", "", "will not see"),
             ("service=True, image='mysql:8', expose=3306", "", "loses its database"),
             ("service=True, image='mysql:8', expose=3306, data=[]", "", ""),
+            ("service=True, image='mysql:8', expose=3306, disposable=['/var/lib/mysql']", "", ""),
             ("service=True, image='mysql:8', command=[], expose=3306, data='db'", "", "loses its database"),
             ("service=True, image='mongo', command=[], expose=27017, data=Data('db', '/data/db')", "", ""),
             ("command='a $PORT'", "", "Add expose"),

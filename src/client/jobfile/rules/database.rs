@@ -37,7 +37,8 @@ impl Layout {
 /// Returns the warning for a rendered job whose short form is not expanded yet.
 pub(super) fn warning(job: &Value) -> Option<String> {
     let is_server = job["service"] == true && !job["expose"].is_null();
-    let is_disposable = job["data"].as_array().is_some_and(Vec::is_empty);
+    let is_disposable =
+        job["data"].as_array().is_some_and(Vec::is_empty) || !job["disposable"].is_null();
     if !is_server || is_disposable {
         return None;
     }
@@ -73,7 +74,7 @@ pub(super) fn warning(job: &Value) -> Option<String> {
     };
     Some(format!(
         "loses its database whenever its task is replaced. To keep it, {remedy}; if it already runs, dump the \
-         database first. For a disposable database, write data=[]."
+         database first. If it may be lost, name its directory in disposable=[...]."
     ))
 }
 
@@ -89,7 +90,7 @@ fn mounts(job: &Value) -> Vec<&Value> {
 fn port_warning(job: &Value) -> Option<String> {
     let mut ports = items(&job["expose"]).flat_map(|it| [it, &it["target"], &it["port"]]);
     let port = ports.find(|port| ExposedPort::OF_DATABASES.iter().any(|it| **port == *it))?;
-    if !mounts(job).is_empty() || !job["paths"][0].is_null() || !job["disposable"].is_null() {
+    if !mounts(job).is_empty() || !job["paths"][0].is_null() {
         return None;
     }
     let remedy = if job["image"].is_null() {
