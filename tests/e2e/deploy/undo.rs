@@ -473,7 +473,7 @@ fn plan_and_doctor_name_the_job_that_an_unfinished_move_has_left_a_domain_with()
     wait("the new job", || {
         text(&world.client(&["job", "status", "new"])).contains("RUNNING")
     });
-    assert!(!doctor(&world).contains("taken it over"));
+    assert!(!text(&world.client(&["status", "old"])).contains("taken it over"));
     interrupted.kill().unwrap();
     interrupted.wait().unwrap();
     assert_has(&deploy(&world, &first, "", 0), &["new has taken it over"]);
