@@ -302,12 +302,19 @@ fn damage_that_a_restore_finds_is_a_problem_until_a_check_passes() {
         fs::write(pack, corrupt).unwrap();
         assert_has(&run(&world, "data restore app --yes", 4), &["is damaged"]);
         let last_good = || directories(&world)[0]["backup_time_ms"].as_i64().unwrap();
-        let before = last_good();
+        let snapshots = || {
+            fs::read_dir(world.path("store/repository/snapshots"))
+                .unwrap()
+                .count()
+        };
+        let (before, count) = (last_good(), snapshots());
         for _ in 0..2 {
             assert_has(&back_up(&world), &["is damaged"]);
             await_doctor(&world, "is damaged");
         }
         assert_eq!(last_good(), before);
+        // Nothing expires, not even the first pass of each backup.
+        assert_eq!(snapshots(), count + 4);
         fs::write(pack, intact).unwrap();
         assert_has(&back_up(&world), &["Checked the repository"]);
         await_doctor(&world, "no problems");

@@ -44,6 +44,14 @@ fn failed_maintenance_is_a_fault_below_the_level() {
 }
 
 #[test]
+fn former_application_needs_the_level() {
+    let job = JobKey::new("role", "prod", "db").unwrap();
+    let mut pin = crate::DataPin::new(job, 0, AgentId::new("agent"), "host".into());
+    pin.former_application = Some("shop".to_owned());
+    assert_eq!(required_level(&[Op::SetDataPin(pin.into())]), 8);
+}
+
+#[test]
 fn record_of_a_deploy_is_frozen() {
     let job = JobKey::new("role", "prod", "job").unwrap();
     let earlier = crate::EarlierState {
@@ -52,7 +60,7 @@ fn record_of_a_deploy_is_frozen() {
         state: crate::JobState::ScaledToZero,
         instances: InstanceRange::of([4, 5]),
         was_updating: true,
-        behind_since: None,
+        behind_since: Some(Timestamp(7)),
     };
     let application = Some(crate::Application {
         last_change: Some(crate::DeployedChange {
@@ -68,7 +76,7 @@ fn record_of_a_deploy_is_frozen() {
         }),
         pending: Some(crate::PendingChange {
             deploy: Some("d".to_owned()),
-            is_open: false,
+            is_open: true,
             planned_at: Timestamp(6),
         }),
         ..Default::default()
@@ -80,7 +88,7 @@ fn record_of_a_deploy_is_frozen() {
     assert_eq!(required_level(&ops), 8);
     let bytes = hex::encode(encode(&batch(ops), 8));
     assert!(
-        bytes.ends_with("1c900201113e020201081f01030101040501010175010105030101640c"),
+        bytes.ends_with("1f900201133e0202010a3f01030101040501010e010175010106070101640c01"),
         "{bytes}"
     );
 }
