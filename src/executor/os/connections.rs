@@ -1,7 +1,8 @@
 //! Open TCP connections and listening sockets in this network namespace.
 //!
 //! sock_diag(7) filters in the kernel. `/proc/net` is only the fallback for kernels without it: it formats every
-//! TIME_WAIT socket of a busy host, which takes seconds under a task's CPU limit.
+//! TIME_WAIT socket of a busy host, which takes seconds under a task's CPU limit. Even on an idle host, a read walks
+//! the whole table of connections, which takes milliseconds.
 
 use nix::libc;
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
@@ -11,11 +12,14 @@ use std::net::{IpAddr, SocketAddr};
 
 /// ESTABLISHED, SYN_RECV and CLOSE_WAIT. In CLOSE_WAIT, a client that has finished sending may await its response.
 const OPEN_STATES: [u8; 3] = [1, 3, 8];
+const LISTEN_STATE: u8 = 10;
 
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 /// The sizes of `nlmsghdr`, and of that with `inet_diag_req_v2`.
 const HEADER_BYTES: usize = 16;
 const REQUEST_BYTES: u32 = 72;
+/// The kernel sends no larger batch of messages.
+const BATCH_BYTES: usize = 32_768;
 
 /// Whether a connection to one of these local ports is open. Returns true if that cannot be determined.
 pub(crate) fn has_connections(ports: &[u16]) -> bool {
@@ -27,13 +31,14 @@ fn query_kernel(port: u16) -> Option<bool> {
     Some(query_family(libc::AF_INET, port)? || query_family(libc::AF_INET6, port)?)
 }
 
-fn query_family(family: i32, port: u16) -> Option<bool> {
+/// Asks for the sockets in these states, and returns the source of the response. Port 0 selects all ports.
+fn request(family: i32, states: &[u8], port: u16) -> Option<File> {
     let mut request = Vec::from(REQUEST_BYTES.to_ne_bytes());
     request.extend(SOCK_DIAG_BY_FAMILY.to_ne_bytes());
     request.extend(((libc::NLM_F_REQUEST | libc::NLM_F_DUMP) as u16).to_ne_bytes());
     request.resize(HEADER_BYTES, 0);
     request.extend([family as u8, libc::IPPROTO_TCP as u8, 0, 0]);
-    let states: u32 = OPEN_STATES.iter().map(|state| 1 << state).sum();
+    let states: u32 = states.iter().map(|state| 1 << state).sum();
     request.extend(states.to_ne_bytes());
     request.extend(port.to_be_bytes());
     request.resize(REQUEST_BYTES as usize, 0);
@@ -44,6 +49,11 @@ fn query_family(family: i32, port: u16) -> Option<bool> {
     let mut socket =
         File::from(socket(AddressFamily::Netlink, SockType::Raw, flags, protocol).ok()?);
     socket.write_all(&request).ok()?;
+    Some(socket)
+}
+
+fn query_family(family: i32, port: u16) -> Option<bool> {
+    let mut socket = request(family, &OPEN_STATES, port)?;
     // Only the first message matters: a socket, or the end of the list with an error number.
     let mut response = [0; HEADER_BYTES + 4];
     socket.read_exact(&mut response).ok()?;
@@ -69,19 +79,70 @@ fn search_proc(port: u16) -> Option<bool> {
 }
 
 /// A TCP socket in the state LISTEN.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct ListeningSocket {
     pub address: SocketAddr,
     pub inode: u64,
 }
 
-/// Returns all listening sockets. The kernel lists them first, so the expensive rest of each file is never read.
+/// Returns all listening sockets.
 pub fn listening_sockets() -> impl Iterator<Item = ListeningSocket> {
-    let files = ["/proc/net/tcp", "/proc/net/tcp6"].map(File::open);
-    files.into_iter().flatten().flat_map(|file| {
-        let lines = BufReader::new(file).lines().skip(1);
-        lines.map_while(|line| parse_listening(&line.ok()?))
+    let families = [
+        (libc::AF_INET, "/proc/net/tcp"),
+        (libc::AF_INET6, "/proc/net/tcp6"),
+    ];
+    families
+        .into_iter()
+        .flat_map(|(family, path)| query_listening(family).unwrap_or_else(|| read_listening(path)))
+}
+
+fn query_listening(family: i32) -> Option<Vec<ListeningSocket>> {
+    let mut socket = request(family, &[LISTEN_STATE], 0)?;
+    let (mut found, mut batch) = (Vec::new(), vec![0; BATCH_BYTES]);
+    loop {
+        let size = socket.read(&mut batch).ok().filter(|it| *it > 0)?;
+        let mut rest = &batch[..size];
+        while !rest.is_empty() {
+            let length = u32::from_ne_bytes(field(rest, 0)?) as usize;
+            let body = rest.get(HEADER_BYTES..length)?;
+            match u16::from_ne_bytes(field(rest, 4)?) {
+                SOCK_DIAG_BY_FAMILY => found.push(decode_listening(family, body)?),
+                kind if i32::from(kind) == libc::NLMSG_DONE && field(body, 0)? == [0; 4] => {
+                    return Some(found);
+                }
+                _ => return None,
+            }
+            rest = rest.get(length.next_multiple_of(4)..)?;
+        }
+    }
+}
+
+/// Decodes an `inet_diag_msg`.
+fn decode_listening(family: i32, message: &[u8]) -> Option<ListeningSocket> {
+    let ip = if family == libc::AF_INET {
+        IpAddr::from(field::<4>(message, 8)?)
+    } else {
+        IpAddr::from(field::<16>(message, 8)?)
+    };
+    Some(ListeningSocket {
+        address: SocketAddr::new(ip.to_canonical(), u16::from_be_bytes(field(message, 4)?)),
+        inode: u32::from_ne_bytes(field(message, 68)?).into(),
     })
+}
+
+fn field<const N: usize>(bytes: &[u8], offset: usize) -> Option<[u8; N]> {
+    bytes.get(offset..)?.first_chunk().copied()
+}
+
+/// The kernel lists listening sockets first, so most of a busy host's file is never read.
+fn read_listening(path: &str) -> Vec<ListeningSocket> {
+    let Ok(file) = File::open(path) else {
+        return Vec::new();
+    };
+    let lines = BufReader::new(file).lines().skip(1);
+    lines
+        .map_while(|line| parse_listening(&line.ok()?))
+        .collect()
 }
 
 fn parse_listening(line: &str) -> Option<ListeningSocket> {
@@ -135,6 +196,35 @@ mod tests {
             return skip("the kernel has no sock_diag for TCP");
         }
         counts_until_the_server_closes(query_kernel);
+    }
+
+    #[test]
+    fn sock_diag_and_proc_find_the_same_listeners() {
+        for (family, path, addresses) in [
+            (libc::AF_INET, "/proc/net/tcp", ["127.0.0.2:0", "0.0.0.0:0"]),
+            (
+                libc::AF_INET6,
+                "/proc/net/tcp6",
+                ["[::1]:0", "[::ffff:127.0.0.2]:0"],
+            ),
+        ] {
+            // More than one batch of messages.
+            let all = addresses.into_iter().cycle().take(400);
+            let listeners = Vec::from_iter(all.flat_map(TcpListener::bind));
+            let Some(from_kernel) = query_listening(family) else {
+                assert_eq!(query_family(family, 1), None);
+                return skip("the kernel has no sock_diag for TCP");
+            };
+            let from_proc = read_listening(path);
+            for listener in &listeners {
+                let mut address = listener.local_addr().unwrap();
+                address.set_ip(address.ip().to_canonical());
+                let inode = rustix::fs::fstat(listener).unwrap().st_ino;
+                let expected = ListeningSocket { address, inode };
+                assert!(from_kernel.contains(&expected), "{expected:?}");
+                assert!(from_proc.contains(&expected), "{expected:?}");
+            }
+        }
     }
 
     #[test]
