@@ -26,12 +26,8 @@ impl TaskMeter {
         if let Some(time) = cgroup.and_then(TaskCgroup::cpu).and_then(group_cpu_time) {
             return Some(time);
         }
-        let members = cgroup.and_then(|it| read(it.memory()?, "cgroup.procs"));
-        let mut pids = numbers(&members.unwrap_or_default());
-        if pids.is_empty() {
-            pids = self.processes()?.iter().map(|it| it.pid).collect();
-        }
-        let stats = pids
+        let stats = self
+            .pids()?
             .into_iter()
             .map(|it| kernel_file::read(format!("/proc/{it}/stat")));
         let ticks: u64 = stats.filter_map(|it| cpu_ticks(&it.ok()?)).sum();
@@ -53,8 +49,18 @@ impl TaskMeter {
         Duration::try_from_secs_f64(uptime()? - self.executor.1 as f64 / TICKS_PER_SECOND).ok()
     }
 
+    /// The members of the cgroup, or else the [`Self::processes`], for which some kernels need a scan of all of `/proc`.
+    pub(crate) fn pids(&self) -> Option<Vec<i32>> {
+        let cgroup = self.cgroup.as_ref();
+        let members = cgroup.map(TaskCgroup::processes).unwrap_or_default();
+        if members.is_empty() {
+            return Some(self.processes()?.iter().map(|it| it.pid).collect());
+        }
+        Some(Vec::from_iter(members))
+    }
+
     /// The executor and its descendants; `None` if it has exited.
-    pub(crate) fn processes(&self) -> Option<Vec<proc::ProcessStat>> {
+    pub(super) fn processes(&self) -> Option<Vec<proc::ProcessStat>> {
         let (pid, start_ticks) = self.executor;
         let executor = proc::stat(pid).filter(|it| it.start_ticks == start_ticks)?;
         let mut all = proc::descendants_of(pid).ok()?;
@@ -71,10 +77,6 @@ pub(crate) fn uptime() -> Option<f64> {
 
 fn read(directory: &Path, name: &str) -> Option<String> {
     kernel_file::read_text(directory.join(name)).ok()
-}
-
-fn numbers(lines: &str) -> Vec<i32> {
-    lines.lines().filter_map(|it| it.parse().ok()).collect()
 }
 
 fn value_of(table: &str, key: &str) -> Option<u64> {

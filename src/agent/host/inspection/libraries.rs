@@ -1,6 +1,5 @@
 //! Finds code that a process still runs although its file has been replaced.
 
-use aurora_executor::os::proc::ProcessStat;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
@@ -12,9 +11,9 @@ const MAPS_BYTES_MAX: u64 = 1 << 20;
 /// libraries that a runtime has unpacked for itself.
 const INSTALLED: [&str; 6] = ["/bin", "/lib", "/lib64", "/opt", "/sbin", "/usr"];
 
-pub(super) fn find(processes: &[ProcessStat], work_dir: &Path) -> Option<String> {
-    processes.iter().take(PROCESSES_MAX).find_map(|process| {
-        let file = File::open(format!("/proc/{}/maps", process.pid)).ok()?;
+pub(super) fn find(pids: &[i32], work_dir: &Path) -> Option<String> {
+    pids.iter().take(PROCESSES_MAX).find_map(|pid| {
+        let file = File::open(format!("/proc/{pid}/maps")).ok()?;
         let mut maps = Vec::new();
         file.take(MAPS_BYTES_MAX).read_to_end(&mut maps).ok()?;
         let maps = String::from_utf8_lossy(&maps);

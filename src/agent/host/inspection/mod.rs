@@ -8,7 +8,6 @@ mod unkept;
 use super::host::TaskHost;
 use super::shared::Shared;
 use aurora_base::clock;
-use aurora_executor::os::proc::ProcessStat;
 use aurora_model::TaskId;
 use aurora_net::rt;
 use aurora_protocol::inspection::{
@@ -35,8 +34,8 @@ impl TaskHost {
             for task in call.tasks.iter().take_while(|_| clock::now() < deadline) {
                 let task = TaskId::new(task);
                 if let Some(meter) = meters.get(&task) {
-                    let processes = meter.processes().unwrap_or_default();
-                    found.extend(inspect_task(&shared, &task, &processes, call.scope));
+                    let pids = meter.pids().unwrap_or_default();
+                    found.extend(inspect_task(&shared, &task, &pids, call.scope));
                 }
             }
             if call.scope == call.scope.of_older_agents() {
@@ -62,28 +61,30 @@ pub(super) fn search_due(shared: &Shared) {
 fn inspect_task(
     shared: &Shared,
     task: &TaskId,
-    processes: &[ProcessStat],
+    pids: &[i32],
     scope: InspectionScope,
 ) -> Option<Findings> {
     let directory = shared.with(task, |it| it.directory.clone())?;
     let order = directory.read_order().ok()??;
     // An update of the host does not change the libraries of an image.
     let replaced_library = if scope.has_libraries() && !order.container.has_image() {
-        libraries::find(processes, &shared.config.work_dir)
+        libraries::find(pids, &shared.config.work_dir)
     } else {
         None
     };
     // Other services have no visitors, and those from Apache Aurora use their sandbox for scratch files.
-    let ready_at = directory
-        .running_since()
-        .filter(|_| !order.runtime.expose.is_empty());
+    let ready_at = if order.runtime.expose.is_empty() {
+        None
+    } else {
+        directory.running_since()
+    };
     let unkept::Found { mut all, late } = unkept::find(directory.path(), &order.runtime, ready_at);
     all.retain(|it| it.path.len() <= PATH_BYTES_MAX);
     let found = Findings {
         task: task.to_string(),
         unkept: all.into_iter().take(PATHS_PER_TASK).collect(),
         written_while_serving: late.filter(|it| it.len() <= PATH_BYTES_MAX),
-        undeclared_ports: open_ports::find(processes, &order),
+        undeclared_ports: open_ports::find(pids, &order),
         replaced_library: replaced_library.filter(|it| it.len() <= PATH_BYTES_MAX),
     };
     shared.usage.record_search(task, found.user_data());

@@ -1,15 +1,14 @@
 //! Finds the open ports of a task that its owner may take for closed. The agent closes only those behind an `Expose`.
 
-use aurora_executor::os::listening_sockets;
-use aurora_executor::os::proc::{self, ProcessStat};
+use aurora_executor::os::{listening_sockets, proc};
 use aurora_protocol::order::Order;
 use std::collections::BTreeSet;
 
 const PORTS_MAX: usize = 8;
 
 /// The sockets of a private network are not in the host's table.
-pub(super) fn find(processes: &[ProcessStat], order: &Order) -> Vec<u16> {
-    let sockets = processes.iter().flat_map(|it| proc::sockets_of(it.pid));
+pub(super) fn find(pids: &[i32], order: &Order) -> Vec<u16> {
+    let sockets = pids.iter().copied().flat_map(proc::sockets_of);
     let inodes = BTreeSet::from_iter(sockets.map(|(_, inode)| inode));
     if inodes.is_empty() {
         return Vec::new();
