@@ -127,12 +127,12 @@ fn are_waits_in_vain(traffic: &Traffic) -> bool {
 }
 
 /// Whether the requests that wait in a `period` may be long polls: the service answers some after a long time, and
-/// clients have not just begun to give up on them.
+/// clients have not just begun to give up on them. A single period of a quiet service may have no answer.
 fn may_be_long_polls(period: &Traffic, total: &Traffic) -> bool {
     let earlier = total.expired.saturating_sub(period.expired);
     let are_newly_given_up = period.expired >= Tally::FAILURES_WITHOUT_SUCCESS
         && earlier < Tally::FAILURES_WITHOUT_SUCCESS;
-    total.durations.long() > 0 && !are_newly_given_up
+    total.durations.long() > 0 && !are_newly_given_up && !are_waits_in_vain(total)
 }
 
 impl RequestLog {

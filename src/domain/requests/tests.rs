@@ -140,6 +140,11 @@ fn lasting_failures_are_found_within_two_minutes_and_end_with_successes() {
         ("200x9", "waitedx6|waitedx6|slow waitedx6", "200x30"),
         ("200x9", "200x5 late waitedx3", "200x30"),
         ("200x9", "200x6 droppedx3", "200x30"),
+        (
+            "200x9",
+            "200x6 slow droppedx3|200x6 droppedx3|200x6 droppedx3",
+            "200x30",
+        ),
         ("200x100", "200x80 late abandonedx20", "200x100"),
         ("200", "closed|hangs", "200"),
         ("", "500x3 200|500x3", "200x3"),

@@ -95,7 +95,9 @@ impl Evidence {
             return Verdict::Passes;
         }
         // A slow first answer gets the whole watch, as long as most clients wait for it.
-        let are_waiting = self.new.timed_out() <= new.failures / 2;
+        let timed_out = self.new.timed_out();
+        let are_waiting =
+            timed_out < Tally::FAILURES_WITHOUT_SUCCESS || timed_out <= new.failures / 2;
         let patience = if new.failures == self.hanging() && are_waiting {
             watch.max(timeouts::FIRST_SUCCESS)
         } else {
@@ -160,6 +162,7 @@ mod tests {
         for (new, secs, fails) in [
             ("hangsx9", 29, false),
             ("hangsx9", 30, true),
+            ("hangs abandonedx2", 10, false),
             ("hangsx3 abandonedx6", 10, true),
             ("500x3", 10, true),
         ] {
