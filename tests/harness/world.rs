@@ -94,6 +94,10 @@ impl World {
 
     /// Runs the client as a user would.
     pub fn client(&self, args: &[&str]) -> Output {
+        self.client_command(args).output().unwrap()
+    }
+
+    pub fn client_command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(program_for(args));
         command
             .args(args)
@@ -102,7 +106,7 @@ impl World {
             // The examples take their role from it.
             .env("LOGNAME", role())
             .stdin(Stdio::null());
-        command.output().unwrap()
+        command
     }
 
     pub fn scheduler_args(&self) -> Vec<String> {

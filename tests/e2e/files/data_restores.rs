@@ -8,6 +8,8 @@ use crate::deploy::plans::{assert_has, await_agent, run, started};
 use crate::images::image_jobs::{set_secret, set_secret_in};
 use aurora_harness::world::{World, free_port, text, wait};
 use aurora_testkit::require_program;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
@@ -44,6 +46,14 @@ fn deploy_source(world: &World, source: &str) -> String {
     );
     fs::write(&file, header + source).unwrap();
     run(world, &format!("deploy {}", file.display()), 0)
+}
+
+fn share_repository(owner: &World, other: &World) {
+    let settings = format!(
+        "RESTIC_REPOSITORY={:?}\nRESTIC_PASSWORD=open-sesame",
+        owner.path("store/repository")
+    );
+    set_secret(other, "backups", &settings);
 }
 
 /// A restore does not wait for a service whose migration is due, or that it has failed to restore.
@@ -269,11 +279,7 @@ fn backup_of_another_cluster_is_restored_only_on_request() {
     assert_eq!(inside(&world, 0, "cat row"), "own");
 
     let fresh = started("restore-clusters-fresh");
-    let settings = format!(
-        "RESTIC_REPOSITORY={:?}\nRESTIC_PASSWORD=open-sesame",
-        world.path("store/repository")
-    );
-    set_secret(&fresh, "backups", &settings);
+    share_repository(&world, &fresh);
     let restore = format!("data restore app --yes --file={file}");
     assert_has(&run(&fresh, &restore, 4), &["different ones", "--at"]);
     let time = snapshots(&world).remove(0)["time"].take();
@@ -282,6 +288,74 @@ fn backup_of_another_cluster_is_restored_only_on_request() {
         &format!("{restore} --at={}", time.as_str().unwrap()),
         0,
     );
+}
+
+#[test]
+fn one_time_selects_the_history_of_all_directories() {
+    if !is_possible() {
+        return;
+    }
+    let world = with_repository(started("restore-pair"));
+    let source = "jobs = [service(name='app', command='exec sleep 600', env={'A': '{{data[a]}}', 'D': '{{data[d]}}'},
+                                  data=[Data('a', backup=backup), Data('d', backup=backup)])]";
+    deploy_source(&world, source);
+    let save = |row: &str| {
+        shell(&world, "app", &format!("echo {row} | tee $A/row $D/row"));
+        for name in ["a", "d"] {
+            // A time names a backup in whole seconds.
+            std::thread::sleep(std::time::Duration::from_secs(1));
+            let last = || {
+                let mut all = directories(&world).into_iter();
+                all.find(|it| it["name"] == name)?["backup_time_ms"].as_i64()
+            };
+            let before = last();
+            run(&world, &format!("cron start app-backup-{name}"), 0);
+            wait("the backup", || last() > before);
+        }
+        let time = snapshots(&world).pop().unwrap()["time"].take();
+        time.as_str().unwrap().to_owned()
+    };
+    let first = save("first");
+    run(&world, "data restore app --yes", 0);
+    let second = save("second");
+
+    let fresh = started("restore-pair-fresh");
+    share_repository(&world, &fresh);
+    let file = world.path("shop.aurora").display().to_string();
+    let restore = format!("data restore app --yes --file={file}");
+    assert_has(&run(&fresh, &restore, 4), &["different ones"]);
+    // The next series began minutes later, so its copy of `a` may belong to that time too.
+    assert_has(
+        &run(&fresh, &format!("{restore} --at={first}"), 4),
+        &["does not tell which backup of 'a'"],
+    );
+    run(&fresh, &format!("{restore} --at={second}"), 0);
+    run(&fresh, &format!("deploy {file}"), 0);
+    assert_eq!(shell(&fresh, "app", "cat $A/row $D/row"), "second\nsecond");
+}
+
+#[test]
+fn restore_finishes_after_its_terminal_has_closed() {
+    if !is_possible() {
+        return;
+    }
+    let world = with_repository(started("restore-hangup"));
+    let commands = "dump='echo saved', restore='sleep 2; cat > $DATA/row', offline=True";
+    deploy(&world, PLAIN, commands);
+    back_up(&world);
+    let log = world.path("restore.log");
+    let mut command = world.client_command(&["data", "restore", "app", "--yes"]);
+    let mut client = command
+        .stdout(fs::File::create(&log).unwrap())
+        .spawn()
+        .unwrap();
+    wait("the job's stop", || {
+        run(&world, "status app", 0).contains("stopped")
+    });
+    kill(Pid::from_raw(client.id().cast_signed()), Signal::SIGHUP).unwrap();
+    let status = client.wait().unwrap();
+    assert!(status.success(), "{status}: {:?}", fs::read_to_string(&log));
+    assert_eq!(shell(&world, "app", "cat $DATA/row"), "saved");
 }
 
 #[test]

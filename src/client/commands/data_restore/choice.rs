@@ -40,18 +40,22 @@ pub(super) fn names_other_history(copies: &[SavedCopy], at: Option<i64>) -> bool
 }
 
 /// Returns the copy that goes with another directory's, which `at` has named: the last good one of the series that was
-/// current then. Returns `None` if another series was written beside it, or began at about that time.
+/// current then. Returns `None` if another series has a copy between its last two, or at about that time.
 fn companion(copies: &[SavedCopy], at: Option<i64>, allows_changes: bool) -> Option<&SavedCopy> {
     let series = &copies.iter().rfind(|it| is_made_by(it, at))?.series;
-    let soon_after = at.map(|it| it.saturating_add(SAME_ROUND_MS));
-    let nearby = copies.iter().filter(|it| is_made_by(it, soon_after));
-    let mut since_its_start = nearby.skip_while(|it| it.series != *series);
-    if since_its_start.any(|it| it.series != *series) {
-        return None;
-    }
     let candidates = copies
         .iter()
         .filter(|it| it.series == *series && is_made_by(it, at));
+    let previous = candidates.clone().rev().take(2).last()?;
+    let soon_after = at.map(|it| it.saturating_add(SAME_ROUND_MS));
+    let is_nearby = |it: &&SavedCopy| it.time_ms >= previous.time_ms && is_made_by(it, soon_after);
+    if copies
+        .iter()
+        .filter(is_nearby)
+        .any(|it| it.series != *series)
+    {
+        return None;
+    }
     candidates.max_by_key(|it| (it.is_consistent || allows_changes, it.time_ms))
 }
 
@@ -63,7 +67,8 @@ pub(super) fn select_along<'c>(
     at: Option<i64>,
     allows_changes: bool,
 ) -> Outcome<&'c SavedCopy> {
-    if copies.iter().any(|it| is_named(it, at)) {
+    let has_none = !copies.iter().any(|it| is_made_by(it, at));
+    if has_none || copies.iter().any(|it| is_named(it, at)) {
         return select(session, name, copies, at, allows_changes);
     }
     companion(copies, at, allows_changes).ok_or_else(|| {
@@ -175,6 +180,7 @@ mod tests {
             ("a a b b", 2, Some(2)),
             ("a a b b", 3, None),
             ("a b a b", 7, None),
+            ("a b a a", 7, Some(6)),
         ] {
             let copy = |(index, series): (i64, &str)| SavedCopy {
                 id: String::new(),
