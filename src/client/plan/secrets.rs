@@ -6,6 +6,7 @@ use super::current::versions;
 use super::step::Step;
 use crate::convert;
 use crate::key::ClusterJob;
+use crate::secret_input::{is_debug, is_reserved};
 use crate::session::Session;
 use aurora_thrift::api::{ListSecrets, ListSecretsResult, SecretSummary};
 use aurora_thrift::service::Request;
@@ -67,10 +68,15 @@ fn warn_about_unused(session: &mut Session<'_, '_>, application: &Application, s
         return;
     };
     let prefix = format!("{}-", application.name);
-    // The import also stores variables that the jobs must not get, such as PORT.
-    let is_credential = |name: &str| {
-        let mut words = name.strip_prefix(&prefix).unwrap_or_default().split('_');
-        words.any(|it| ["AUTH", "KEY", "PASS", "PASSWORD", "PIN", "SECRET", "TOKEN"].contains(&it))
+    let is_missing_variable = |name: &str| {
+        let Some(variable) = name.strip_prefix(&prefix) else {
+            return false;
+        };
+        // A lowercase part is the rest of another application's name, as in `shop-admin-KEY`.
+        let is_variable = !variable.contains(char::is_lowercase);
+        // The import also stores the variables that `aurora init` omits, or writes into the job file.
+        let is_set = steps.iter().any(|it| it.runtime.env.contains_key(variable));
+        is_variable && !is_set && !is_reserved(variable) && !is_debug(variable)
     };
     let is_wanted = |name: &str| {
         let mut wanted = steps.iter().flat_map(|it| it.runtime.secret_refs());
@@ -80,7 +86,7 @@ fn warn_about_unused(session: &mut Session<'_, '_>, application: &Application, s
         .into_iter()
         .filter(|it| it.jobs.is_empty());
     let names = secrets.filter_map(|it| it.key?.name);
-    let unused = Vec::from_iter(names.filter(|it| is_credential(it) && !is_wanted(it)));
+    let unused = Vec::from_iter(names.filter(|it| is_missing_variable(it) && !is_wanted(it)));
     if let Some(name) = unused.first() {
         steps[0].warnings.push(format!(
             "no job gets these secrets of the application: {}. Add each to env, as in '{}': Secret('{name}'), or \

@@ -733,6 +733,12 @@ fn committed_template_does_not_hide_the_local_database() {
         &[("data/site.db", SQLITE), ("data/pages/1.md", "text")],
     );
     assert_has(&output, &["outlives deploys: data/."]);
+
+    let procfile = ("Procfile", "release: python setup.py\nweb: python app.py");
+    write(&world, "shop", &[source, procfile, ("db/site.db", SQLITE)]);
+    shell(&world, "shop", "git init -q && git add .");
+    let output = init(&world, "shop", &[("data/site.db", SQLITE)]);
+    assert_has(&output, &["outlives deploys: data/."]);
 }
 
 #[test]
@@ -756,7 +762,7 @@ fn plan_names_what_git_has_not_fetched() {
 fn deploy_names_an_imported_secret_that_no_job_gets() {
     let world = scheduler("init-unused-secret");
     let job = "edition = 2\napplication = 'pad'\n\
-               jobs = [Job(name='a', cron_schedule='0 3 1 1 *', command='true', env={'KEY': Secret('pad-KEY')})]";
+               jobs = [Job(name='a', cron_schedule='0 3 1 1 *', command='true', env={'KEY': Secret('pad-KEY'), 'DB': 'db'})]";
     write(&world, "pad", &[("pad.aurora", job)]);
     let deploy = |line: &str| {
         let script =
@@ -764,8 +770,14 @@ fn deploy_names_an_imported_secret_that_no_job_gets() {
         shell(&world, "pad", &script)
     };
     assert!(!deploy("KEY=a").contains("no job gets"));
-    assert!(!deploy("PORT=3000").contains("no job gets"));
+    for line in ["PORT=3000", "APP_DEBUG=1", "DB=pad.db"] {
+        assert!(!deploy(line).contains("no job gets"), "{line}");
+    }
+    let other = "echo API_KEY=a | \"$0\" secret import --prefix pad-admin-";
+    shell(&world, "pad", other);
+    assert!(!deploy("KEY=a").contains("no job gets"));
     assert_has(&deploy("PIN=1"), &["'PIN': Secret('pad-PIN')"]);
+    assert_has(&deploy("DATABASE_URL=a"), &["pad-DATABASE_URL"]);
 }
 
 #[test]

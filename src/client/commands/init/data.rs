@@ -107,6 +107,11 @@ fn add_local(databases: &mut BTreeSet<String>, tree: &Tree, has_migration: bool)
         databases.extend(local.iter().cloned());
     }
     for path in &local {
+        // So is one of the same name, even with a migration.
+        let mut committed = databases.intersection(&tree.committed);
+        if committed.any(|it| file_name(it) == file_name(path)) {
+            databases.insert(path.clone());
+        }
         // A library may resolve a plain name to a directory of its own choice.
         let name = file_name(path);
         if !tree.files.iter().any(|it| it == name) && databases.remove(name) {

@@ -4,11 +4,9 @@ use super::data::{AUXILIARY, SOURCE};
 use super::project::Project;
 use super::tree::{Tree, regex, text};
 use crate::args::default_file::is_file;
-use crate::secret_input::read_env_file;
+use crate::secret_input::{is_debug, is_reserved, read_env_file};
 use std::collections::BTreeSet;
 
-/// The job sets these, or they describe the developer's machine.
-const RESERVED: [&str; 4] = ["HOME", "NODE_ENV", "PATH", "PORT"];
 /// The variables that select a database server, unless they name a file.
 pub(super) const SERVER_VARIABLES: [&str; 3] =
     ["DATABASE_URL", "DB_HOST", "SQLALCHEMY_DATABASE_URI"];
@@ -65,7 +63,7 @@ pub(super) fn add(project: &mut Project, tree: &Tree) {
                 }
             }
             // A committed file is uploaded, so the application reads it as it does on the developer's machine.
-            if tree.committed.contains(*file) || RESERVED.contains(&name.as_str()) {
+            if tree.committed.contains(*file) || is_reserved(&name) {
                 continue;
             }
             if !is_production && is_debug(&name) && is_off(&value) {
@@ -168,10 +166,6 @@ fn is_for_development(name: &str, value: &str) -> bool {
     // Without a key that has a placeholder, the application may fall back to one from its repository.
     let is_credential = has(&["KEY", "PASS", "PASSWORD", "SECRET", "TOKEN"]);
     is_debug(name) || modes.contains(&value.to_lowercase().as_str()) && !is_credential
-}
-
-pub(super) fn is_debug(name: &str) -> bool {
-    name.split('_').any(|it| it == "DEBUG")
 }
 
 fn is_off(value: &str) -> bool {

@@ -1,10 +1,10 @@
 //! Python projects: pip, uv and Poetry, with Django, Flask and FastAPI.
 
-use super::env::is_debug;
 use super::project::{Project, Stage};
 use super::tree::{capture, entries, mentions, read, regex, text};
 use super::version::{Pin, Runtime, TOOL_VERSIONS, tool_version};
 use crate::args::default_file::is_file;
+use crate::secret_input::is_debug;
 use std::path::Path;
 
 const REQUIREMENTS: &str = "requirements.txt";

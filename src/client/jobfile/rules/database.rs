@@ -110,9 +110,13 @@ pub(super) fn redis_warning(job: &Value) -> Option<String> {
     let is_redis = ["redis", "valkey"].iter().any(|name| {
         repository.rsplit('/').next() == Some(name) || command.contains(&format!("{name}-server"))
     });
+    // The official Redis image ignores variables such as REDIS_ARGS.
+    let is_read = |name: &str| name == "VALKEY_EXTRA_FLAGS" || command.contains(name);
+    let mut variables = job["env"].as_object().into_iter().flatten();
     // Only Bitnami's image reads a variable such as REDIS_PASSWORD, and it demands one.
     let may_have_password = repository.contains("bitnami")
-        || job["env"].to_string().contains("requirepass")
+        || variables
+            .any(|(name, value)| is_read(name) && value.to_string().contains("requirepass"))
         || ["requirepass", "aclfile", ".conf"]
             .iter()
             .any(|it| command.contains(it));
@@ -264,6 +268,10 @@ mod tests {
             (json!("nginx"), json!(null), false),
         ] {
             let job = json!({"image": image, "command": command, "expose": 6379, "env": {"REDIS_PASSWORD": "a"}});
+            assert_eq!(redis_warning(&job).is_some(), is_open, "{job}");
+        }
+        for (command, is_open) in [("redis-server", true), ("redis-server $REDIS_ARGS", false)] {
+            let job = json!({"command": command, "expose": 6379, "env": {"REDIS_ARGS": "--requirepass a"}});
             assert_eq!(redis_warning(&job).is_some(), is_open, "{job}");
         }
     }
