@@ -139,6 +139,12 @@ impl TaskCgroup {
         found
     }
 
+    /// Like [`Self::processes`], but reads only one hierarchy, which is enough for a measurement.
+    pub(crate) fn members(&self) -> Vec<i32> {
+        let first = self.directories.values().next();
+        first.map(|it| read_processes(it)).unwrap_or_default()
+    }
+
     /// Kills processes until the cgroup is empty, then removes it. Returns the initial number of processes.
     ///
     /// # Errors

@@ -52,11 +52,11 @@ impl TaskMeter {
     /// The members of the cgroup, or else the [`Self::processes`], for which some kernels need a scan of all of `/proc`.
     pub(crate) fn pids(&self) -> Option<Vec<i32>> {
         let cgroup = self.cgroup.as_ref();
-        let members = cgroup.map(TaskCgroup::processes).unwrap_or_default();
+        let members = cgroup.map(TaskCgroup::members).unwrap_or_default();
         if members.is_empty() {
             return Some(self.processes()?.iter().map(|it| it.pid).collect());
         }
-        Some(Vec::from_iter(members))
+        Some(members)
     }
 
     /// The executor and its descendants; `None` if it has exited.
