@@ -221,7 +221,7 @@ mod tests {
             kill(0..10_000).chars().count(),
             "killTasks ".len() + SUBJECT_CHARS_MAX + "...".len()
         );
-        let start = StartCronJob { job: None };
+        let start = StartCronJob::default();
         assert_eq!(
             title(&Request::StartCronJob(Box::new(start))),
             "startCronJob"

@@ -6,7 +6,9 @@ use super::{Api, Origin};
 use aurora_engine::command::{Command, DataCommand};
 use aurora_model::{Backup, InstanceId, JobKey, TaskConfig};
 use aurora_storage::{DataPin, DataState, Tables};
-use aurora_thrift::api::{DataCopy, DataStatus, DataUsage, ListData, ListDataResult, RemoveData};
+use aurora_thrift::api::{
+    DataCopy, DataOrigin, DataStatus, DataUsage, ListData, ListDataResult, RemoveData,
+};
 use aurora_thrift::convert;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -64,6 +66,19 @@ fn to_wire((host, copy): (&str, &aurora_protocol::data::DataCopy), is_replaced: 
     }
 }
 
+fn application_of(tables: &Tables, pin: &DataPin) -> Option<String> {
+    Some(tables.stored_record(&pin.job)?.application()?.name.clone())
+}
+
+fn origin_of(pin: &DataPin, name: &str) -> Option<DataOrigin> {
+    let origin = pin.claims.get(name)?.origin?;
+    Some(DataOrigin {
+        name: Some(name.to_owned()),
+        identity: origin.id.cast_signed(),
+        time_ms: origin.time.as_ms(),
+    })
+}
+
 /// Rejects a negative number: dropping it could leave an empty set, which selects all instances.
 pub(super) fn instance_id(number: i32) -> Result<InstanceId, Rejection> {
     InstanceId::try_from(number)
@@ -99,11 +114,8 @@ impl Api {
                 .map(|it| (it, view.data_copies(pin, it.0)));
             directories.extend(found.map(|((name, state), copies)| {
                 let record = record_of(pin, name);
-                let application = tables
-                    .stored_record(&pin.job)
-                    .and_then(|it| it.application());
                 DataStatus {
-                    application: application.map(|it| it.name.clone()),
+                    application: application_of(&tables, pin),
                     former_application: pin.former_application.clone(),
                     needs_backup: Some(needs_backup(&tables, pin, name)),
                     backup_job: backups.get(pin, name).map(|it| it.name().to_owned()),
@@ -111,6 +123,9 @@ impl Api {
                     backup_fault: record.fault.map(|it| it.cause().to_owned()),
                     identity: pin.claims.get(name).map(|it| format!("{:016x}", it.id)),
                     has_lineage: Some(tables.level() >= Backup::LINEAGE_LEVEL),
+                    has_rounds: Some(tables.level() >= Backup::ROUND_LEVEL),
+                    has_unsafe_sqlite: Some(record.has_unsafe_sqlite),
+                    origin: origin_of(pin, name),
                     is_backup_changed: backups
                         .get(pin, name)
                         .map(|it| is_changed_since(&tables, it, &record)),

@@ -32,7 +32,10 @@ fn calls_with_a_key() -> Vec<Request> {
     };
     vec![
         Request::DescheduleCronJob(Box::new(DescheduleCronJob { job: job.clone() })),
-        Request::StartCronJob(Box::new(StartCronJob { job: job.clone() })),
+        Request::StartCronJob(Box::new(StartCronJob {
+            job: job.clone(),
+            ..Default::default()
+        })),
         Request::GetConfigSummary(Box::new(GetConfigSummary { job: job.clone() })),
         Request::RestartShards(Box::new(RestartShards { job, shard_ids })),
         Request::KillTasks(Box::new(kill)),

@@ -8,7 +8,9 @@ use aurora_base::rng::Rng;
 use aurora_domain::temporary::name_prefix;
 use aurora_domain::validate::check_key_length;
 use aurora_engine::command::{Command, IncomingTask, TemporaryCommand, TemporaryKind};
-use aurora_model::{Backup, DataOrigin, Incoming, IncomingStep, JobKey, TaskConfig};
+use aurora_model::{
+    Backup, DataOrigin, Incoming, IncomingStep, JobKey, SiblingInstance, TaskConfig,
+};
 use aurora_storage::{JobRecord, JobState};
 use aurora_thrift::api::{
     self, RestoreStep, StartBuild, StartRestore, StartRun, TemporaryJobResult,
@@ -124,6 +126,11 @@ impl Api {
         let mut origins = BTreeMap::from_iter(args.origins.into_iter().filter_map(origin_of));
         let has_lineage = self.scheduler.tables().level() >= Backup::LINEAGE_LEVEL;
         origins.retain(|name, _| has_lineage && args.filled.contains(name));
+        let source_instance = super::data::instance_id(args.source_instance.unwrap_or_default())?;
+        let copy_of = args.source_job.map(|job| SiblingInstance {
+            job,
+            instance: source_instance,
+        });
         let task = IncomingTask {
             config: job.task,
             instance: super::data::instance_id(args.instance)?,
@@ -136,6 +143,7 @@ impl Api {
                 filled: args.filled.into_iter().collect(),
                 origins,
                 returning: args.returning,
+                copy_of,
             },
         };
         if task.incoming.step == IncomingStep::Install {

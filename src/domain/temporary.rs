@@ -215,6 +215,7 @@ mod tests {
             filled: Vec::new(),
             origins: Default::default(),
             returning: None,
+            copy_of: None,
         };
         for (step, kind) in [
             (IncomingStep::Run, TaskKind::RestoreRun),

@@ -63,6 +63,8 @@ pub enum Capability {
     DataSources = 32,
     /// Implements [`RuntimeConfig::has_clean_workdir`](crate::RuntimeConfig::has_clean_workdir).
     CleanWorkdir = 33,
+    /// Implements [`Backup::database`](crate::Backup::database) and [`Incoming::copy_of`](crate::Incoming::copy_of).
+    Databases = 34,
 }
 
 impl Capability {
@@ -124,6 +126,9 @@ impl Capability {
             }
             Self::CleanWorkdir => {
                 "Agent does not support clean_workdir, the default of edition 3: upgrade it"
+            }
+            Self::Databases => {
+                "Agent does not support Backup(database=...), or the copy of another job's data: upgrade it"
             }
             Self::Init => "Agent does not support init: upgrade it",
             Self::ImageLayers => "Agent cannot mount images: see its log",
@@ -208,6 +213,14 @@ impl Capabilities {
                         .runtime
                         .incoming()
                         .is_some_and(|it| it.returning.is_some()),
+            ),
+            (
+                Capability::Databases,
+                config.runtime.backup.iter().any(|it| it.database.is_some())
+                    || config
+                        .runtime
+                        .incoming()
+                        .is_some_and(|it| it.copy_of.is_some()),
             ),
             (Capability::Edge, super::edge::is_edge(&config.job)),
             (Capability::Probes, config.runtime.kind() == TaskKind::Probe),

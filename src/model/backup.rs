@@ -19,6 +19,31 @@ pub struct Backup {
     pub keep: Retention,
     /// Whether the dump runs in a service that shares the directory, because its owner is not one.
     pub runs_in_sharer: bool,
+    /// Takes the place of `dump` and `restore`. The agent has the commands, so that an upgrade can correct them.
+    pub database: Option<DatabaseServer>,
+}
+
+/// A server for which aurora has its own dump and restore commands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum DatabaseServer {
+    Postgres,
+    MariaDb,
+}
+
+impl DatabaseServer {
+    pub const ALL: [Self; 2] = [Self::Postgres, Self::MariaDb];
+
+    /// The value of `database` in a job file.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Postgres => "postgres",
+            Self::MariaDb => "mariadb",
+        }
+    }
+
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|it| it.name() == name)
+    }
 }
 
 impl Backup {
@@ -26,6 +51,8 @@ impl Backup {
     pub const LEVEL: u32 = 7;
     /// The feature level that introduced the lineage of backups, and the result of their maintenance.
     pub const LINEAGE_LEVEL: u32 = 8;
+    /// The feature level that introduced `database`, the order of a round, and copies of idle directories.
+    pub const ROUND_LEVEL: u32 = 9;
     /// The path of the executor in a backup's task.
     pub const PROGRAM: &str = "/.aurora/executor";
     /// The executor's subcommand.
@@ -36,8 +63,19 @@ impl Backup {
     pub const ATTEMPTS: i32 = 6;
     /// The kind of the note about a batch job that last ran on data that has been replaced since.
     pub const DUE_NOTE: &str = "batch_job_due";
+    /// The kind of the note about an application that a deploy has left on mixed versions.
+    pub const UNFINISHED_NOTE: &str = "deploy_unfinished";
     /// How often a repository is pruned and checked. A nightly run does it on every seventh night.
     pub const CHECK_INTERVAL: Duration = Duration::from_secs(156 * 3_600);
+
+    /// Whether it stores the output of a command instead of the files.
+    pub fn makes_dump(&self) -> bool {
+        self.dump.is_some() || self.database.is_some()
+    }
+
+    pub fn can_load_dump(&self) -> bool {
+        self.restore.is_some() || self.database.is_some()
+    }
 
     pub(crate) fn describe(&self) -> Vec<(String, String)> {
         let Retention {
@@ -50,6 +88,7 @@ impl Backup {
                 "keep",
                 Some(format!("{daily} daily, {weekly} weekly, {monthly} monthly")),
             ),
+            ("database", self.database.map(|it| it.name().to_owned())),
             ("dump", self.dump.clone()),
             ("restore", self.restore.clone()),
             ("offline", self.is_offline.then(|| "true".to_owned())),
@@ -94,6 +133,10 @@ pub struct BackupRecord {
     pub maintenance_fault: Option<BackupFault>,
     /// A checksum of the address that has the last copy of a directory, or zero.
     pub repository: u32,
+    /// Whether the files of the last copy included an SQLite database.
+    pub has_sqlite: bool,
+    /// Whether one of those could not be copied consistently, and was read like any other file.
+    pub has_unsafe_sqlite: bool,
 }
 
 impl BackupRecord {
@@ -102,6 +145,9 @@ impl BackupRecord {
     pub fn for_level(mut self, level: u32) -> Self {
         if level < Backup::LINEAGE_LEVEL {
             self.fault = self.fault.or(self.maintenance_fault.take());
+        }
+        if level < Backup::ROUND_LEVEL {
+            (self.has_sqlite, self.has_unsafe_sqlite) = (false, false);
         }
         self
     }
@@ -203,7 +249,10 @@ impl BackupFault {
             }
             Self::NotRunning => "Start its job, or see its logs.",
             Self::Command => "Its output has the reason.",
-            Self::Changed => "Use dump= for a database, or set allow_changes=True.",
+            Self::Changed => {
+                "The output names them. For PostgreSQL or MariaDB, set database=; for another server, dump=. For files that do not depend \
+                 on each other, such as logs, set allow_changes=True."
+            }
         }
     }
 }
@@ -228,6 +277,15 @@ pub struct Incoming {
     pub origins: BTreeMap<String, DataOrigin>,
     /// A directory that was set aside, and is installed as the one that is `filled`.
     pub returning: Option<String>,
+    /// The idle instance on the same host from which the `filled` directories are copied before they are installed.
+    pub copy_of: Option<SiblingInstance>,
+}
+
+/// An instance of another job of the same role and environment.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct SiblingInstance {
+    pub job: String,
+    pub instance: crate::InstanceId,
 }
 
 impl Incoming {
@@ -268,13 +326,20 @@ pub enum IncomingStep {
 }
 
 tagged_struct! {
-    Backup optional { 0 dump, 1 restore, 2 is_offline, 3 allows_changes, 4 keep, 5 runs_in_sharer since 8 }
+    Backup optional {
+        0 dump, 1 restore, 2 is_offline, 3 allows_changes, 4 keep, 5 runs_in_sharer since 8, 6 database since 9,
+    }
     Retention optional { 0 daily, 1 weekly, 2 monthly }
-    BackupRecord optional { 0 saved_at, 1 checked_at, 2 fault, 3 repository, 4 maintenance_fault since 8 }
-    Incoming { 0 id, 1 step, 2 filled, 3 origins since 8, 4 returning since 8 }
+    BackupRecord optional {
+        0 saved_at, 1 checked_at, 2 fault, 3 repository, 4 maintenance_fault since 8, 5 has_sqlite since 9,
+        6 has_unsafe_sqlite since 9,
+    }
+    Incoming { 0 id, 1 step, 2 filled, 3 origins since 8, 4 returning since 8, 5 copy_of since 9 }
+    SiblingInstance { 0 job, 1 instance }
     DataOrigin { 0 id, 1 time }
 }
 tagged_enum! {
+    DatabaseServer { 0 Postgres, 1 MariaDb }
     IncomingStep { 0 Run, 1 Serve, 2 Install, 3 Move(source) }
     BackupFault {
         0 Other, 1 NotInstalled, 2 Settings, 3 Missing, 4 Unreachable, 5 Denied,

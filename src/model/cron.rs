@@ -40,6 +40,8 @@ pub struct CronRun {
     pub outcome: CronOutcome,
     /// Number of instances that were still pending when the next run replaced this one.
     pub unplaced: u32,
+    /// Whether a user has started it as part of a round of backups.
+    pub is_of_round: bool,
 }
 
 impl CronRun {
@@ -149,7 +151,7 @@ impl CronJob {
 
 tagged_struct! {
     CronJob { 0 job, 1 zone, 2 version, 3 cursor, 4 runs }
-    CronRun { 0 number, 1 trigger, 2 at, 3 decided, 4 outcome, 5 unplaced since 4 }
+    CronRun { 0 number, 1 trigger, 2 at, 3 decided, 4 outcome, 5 unplaced since 4, 6 is_of_round since 9 }
 }
 tagged_enum! {
     CronTrigger { 0 Schedule, 1 User(user) }

@@ -42,7 +42,8 @@ pub mod workdir;
 
 pub use agent::{AgentProfile, AgentState, Capabilities, Capability, CloneOrigin, ObserverPort};
 pub use backup::{
-    Backup, BackupFault, BackupRecord, DataOrigin, Incoming, IncomingStep, Retention,
+    Backup, BackupFault, BackupRecord, DataOrigin, DatabaseServer, Incoming, IncomingStep,
+    Retention, SiblingInstance,
 };
 pub use bundle::Bundle;
 pub use constraint::{Constraint, ConstraintKind};

@@ -198,6 +198,8 @@ thrift_struct! {
     /// The arguments of `startCronJob`.
     StartCronJob {
         4 job "job": opt JobKey,
+        // The names of backup jobs of its role and environment, which start as one round with it.
+        100 round "round": set String,
     }
 
     /// The arguments of `restartShards`.

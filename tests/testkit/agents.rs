@@ -47,6 +47,7 @@ pub fn launch_order() -> LaunchOrder {
         feature_level: aurora_base::version::feature_level(),
         existing_data: Default::default(),
         seed_task: None,
+        round: None,
         data_claims: Default::default(),
         is_secondary: false,
         runtime: Default::default(),

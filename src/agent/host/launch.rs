@@ -176,6 +176,7 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
         build_key: String::new(),
         is_build_step: false,
         seed_task: order.seed_task.as_ref().map(ToString::to_string),
+        round: order.round,
     }
 }
 

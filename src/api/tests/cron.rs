@@ -21,6 +21,7 @@ fn cron_calls_become_commands() {
             job: Some(key("web")),
         })),
         Request::StartCronJob(Box::new(StartCronJob {
+            round: Vec::new(),
             job: Some(key("web")),
         })),
     ] {
@@ -107,6 +108,7 @@ fn stored_appc_jobs_cannot_be_scaled_or_started() {
             count: 1,
         })),
         Request::StartCronJob(Box::new(StartCronJob {
+            round: Vec::new(),
             job: Some(key("web")),
         })),
     ] {

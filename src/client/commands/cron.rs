@@ -84,6 +84,7 @@ pub(crate) fn start(session: &mut Session<'_, '_>, args: &CronStart) -> Outcome 
     session.read_hooks(key, config, &args.bind, args.read_json)?;
     let request = Request::StartCronJob(Box::new(StartCronJob {
         job: Some(convert::job_key(&key.job)),
+        ..StartCronJob::default()
     }));
     let heading = format!("Error starting cron job {key}:");
     let hooked = HookedCall::on_job("start_cronjob", key, json!({}));

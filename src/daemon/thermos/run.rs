@@ -268,6 +268,7 @@ fn order(job: &LoadedJob, options: &RunOptions) -> Result<LaunchOrder, String> {
         feature_level: aurora_base::version::feature_level(),
         existing_data: Default::default(),
         seed_task: None,
+        round: None,
         data_claims: Default::default(),
         is_secondary: false,
         is_on_trial: false,

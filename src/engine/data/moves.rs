@@ -62,6 +62,7 @@ pub(crate) fn start(
         filled: names_to_copy(tables, &pin),
         origins: Default::default(),
         returning: None,
+        copy_of: None,
     };
     let config = Arc::new(move_config(job, key, incoming));
     let record = tables.job_record(job);

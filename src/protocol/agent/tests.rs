@@ -96,6 +96,7 @@ fn scheduler_messages() -> Vec<SchedulerMessage> {
         }],
         existing_data: Default::default(),
         seed_task: None,
+        round: None,
         data_claims: Default::default(),
         is_secondary: false,
         runtime: Default::default(),

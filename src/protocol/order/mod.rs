@@ -121,6 +121,8 @@ pub struct Order {
     pub is_build_step: bool,
     /// The stopped task whose files the new data directories start with.
     pub seed_task: Option<String>,
+    /// For a backup, the start of its round, which tags its snapshot.
+    pub round: Option<aurora_base::clock::Timestamp>,
 }
 
 tagged_struct! {
@@ -132,7 +134,7 @@ tagged_struct! {
         16 taken_at_ms, 17 flags, 18 wrapper, 19 wrapper_files, 20 uris, 21 container, 22 mounts,
         23 is_revocable, 24 reserved_sequence, 25 feature_level, 26 runtime,
         27 data_paths, 28 existing_data, 29 is_secondary, 30 data_claims since 6, 31 build_key since 6,
-        32 is_on_trial since 7, 33 is_build_step since 7, 34 seed_task since 9,
+        32 is_on_trial since 7, 33 is_build_step since 7, 34 seed_task since 9, 35 round since 9,
     }
 }
 

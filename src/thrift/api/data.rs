@@ -1,6 +1,6 @@
 //! Data directories: the arguments and results of `listData`, `removeData` and `moveData`.
 
-use super::JobKey;
+use super::{DataOrigin, JobKey};
 use crate::describe::{thrift_enum, thrift_struct};
 
 thrift_enum! {
@@ -43,6 +43,12 @@ thrift_struct! {
         20 application "application": opt String,
         // The one that its job's file had named when that job was removed.
         21 former_application "formerApplication": opt String,
+        // The backup that it was restored from.
+        22 origin "origin": opt DataOrigin,
+        // Whether the feature level lets backups start as a round, and a restore copy an idle directory.
+        23 has_rounds "hasRounds": opt bool,
+        // Whether its last backup has read an SQLite database like any other file.
+        24 has_unsafe_sqlite "hasUnsafeSqlite": opt bool,
     }
 
     /// A copy of a data directory on a connected host.

@@ -52,6 +52,8 @@ thrift_struct! {
         6 keep_weekly "keepWeekly": plain i32,
         7 keep_monthly "keepMonthly": plain i32,
         8 runs_in_sharer "runsInSharer": opt bool,
+        // `postgres` or `mariadb`.
+        9 database "database": opt String,
     }
 
     /// Makes a task without an image see only the system, its own files and `paths`.

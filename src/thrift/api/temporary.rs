@@ -44,6 +44,9 @@ thrift_struct! {
         10 returning "returning": opt String,
         // A backup job uses the value of its secret that was deployed, instead of the latest one.
         11 keeps_secret "keepsSecret": plain bool,
+        // An idle instance of another job of the environment, whose directories are copied to be installed.
+        12 source_job "sourceJob": opt String,
+        13 source_instance "sourceInstance": opt i32,
     }
 
     /// The backup that has filled a directory.

@@ -15,6 +15,9 @@ pub enum ConvertError {
     /// An unknown network.
     #[error("network must be 'host' or 'private'.")]
     Network,
+    /// An unknown database server.
+    #[error("The database of Backup must be 'postgres' or 'mariadb'.")]
+    Database,
     /// An unknown notification format.
     #[error("The format of Notify {0}.")]
     NotifyFormat(model::InvalidNotify),

@@ -91,12 +91,14 @@ fn exposed_port(wire: &api::ExposedPort) -> Converted<model::ExposedPort> {
 }
 
 fn backup(wire: &api::Backup) -> Converted<Box<model::Backup>> {
+    let database = |name| model::DatabaseServer::named(name).ok_or(ConvertError::Database);
     Ok(Box::new(model::Backup {
         dump: wire.dump.clone(),
         restore: wire.restore.clone(),
         is_offline: wire.is_offline,
         allows_changes: wire.allows_changes,
         runs_in_sharer: wire.runs_in_sharer == Some(true),
+        database: wire.database.as_deref().map(database).transpose()?,
         keep: model::Retention {
             daily: number(wire.keep_daily, "keep_daily")?,
             weekly: number(wire.keep_weekly, "keep_weekly")?,
@@ -254,6 +256,7 @@ fn backup_to_wire(backup: &model::Backup) -> api::Backup {
         is_offline: backup.is_offline,
         allows_changes: backup.allows_changes,
         runs_in_sharer: backup.runs_in_sharer.then_some(true),
+        database: backup.database.map(|it| it.name().to_owned()),
         keep_daily: backup.keep.daily.cast_signed(),
         keep_weekly: backup.keep.weekly.cast_signed(),
         keep_monthly: backup.keep.monthly.cast_signed(),

@@ -225,6 +225,7 @@ impl Cluster {
             decided: at(-10),
             outcome: outcome.clone(),
             unplaced: 0,
+            is_of_round: false,
         };
         let cron = CronJob {
             job: Arc::new(JobVersion::configuration(

@@ -9,7 +9,7 @@ use super::runtime::number;
 use super::{KEY_PARTS, RawJob};
 use crate::jobfile::source_map::SourceMap;
 use crate::jobfile::{LoadedJob, LoadedKey};
-use aurora_model::{Backup, Retention, RuntimeConfig};
+use aurora_model::{Backup, DatabaseServer, Retention, RuntimeConfig};
 use serde_json::{Value, json};
 
 /// A hung run must not prevent that of the next night.
@@ -183,6 +183,10 @@ fn conflict(job: &Value, config: &RuntimeConfig, backup: &Backup) -> Option<&'st
 }
 
 fn settings(given: &Value) -> Result<Backup, ValidationError> {
+    let database = text(&given["database"]).map(|name| {
+        let message = "expected 'postgres' or 'mariadb'. SQLite needs no setting, and other servers need `dump`";
+        DatabaseServer::named(&name).ok_or_else(|| ValidationError::new(".database", message))
+    });
     let keep = |field, default| {
         given
             .get(field)
@@ -194,6 +198,7 @@ fn settings(given: &Value) -> Result<Backup, ValidationError> {
         is_offline: given["offline"] == true,
         allows_changes: given["allow_changes"] == true,
         runs_in_sharer: false,
+        database: database.transpose()?,
         keep: Retention {
             daily: keep("keep_daily", Retention::USUAL.daily)?,
             weekly: keep("keep_weekly", Retention::USUAL.weekly)?,

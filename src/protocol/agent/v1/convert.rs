@@ -324,6 +324,7 @@ impl TryFrom<v1::LaunchOrder> for LaunchOrder {
             uris: order.uris.into_iter().map(Into::into).collect(),
             existing_data: Default::default(),
             seed_task: None,
+            round: None,
             data_claims: Default::default(),
             is_secondary: false,
             is_on_trial: false,

@@ -23,6 +23,8 @@ fn ops() -> Vec<Op> {
         is_setup: true,
         rejection: Some("rejection".into()),
         record: BackupRecord {
+            has_sqlite: false,
+            has_unsafe_sqlite: false,
             maintenance_fault: None,
             repository: 0,
             saved_at: Some(Timestamp(6)),

@@ -146,6 +146,7 @@ fn data_backups() -> Vec<Op> {
     };
     let backup = Backup {
         runs_in_sharer: false,
+        database: None,
         dump: Some("a".into()),
         restore: Some("b".into()),
         is_offline: true,
@@ -153,6 +154,8 @@ fn data_backups() -> Vec<Op> {
         keep: Retention::USUAL,
     };
     let record = BackupRecord {
+        has_sqlite: false,
+        has_unsafe_sqlite: false,
         maintenance_fault: None,
         repository: 3,
         saved_at: Some(Timestamp(1)),
@@ -189,6 +192,7 @@ fn data_backups() -> Vec<Op> {
         let incoming = Some(Box::new(Incoming {
             origins: Default::default(),
             returning: None,
+            copy_of: None,
             id: 3,
             step,
             filled: vec!["a".into()],

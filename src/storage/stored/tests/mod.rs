@@ -275,6 +275,7 @@ fn cron_run(number: u64, outcome: CronOutcome) -> CronRun {
         decided: Timestamp(1_700_000_000_123),
         outcome,
         unplaced: 0,
+        is_of_round: false,
     }
 }
 

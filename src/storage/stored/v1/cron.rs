@@ -143,6 +143,7 @@ impl CronRunV1 {
             at: Timestamp(self.at_ms),
             decided: Timestamp(self.decided_ms),
             unplaced: 0,
+            is_of_round: false,
             outcome: match self.outcome {
                 OutcomeV1::Cancelled => CronOutcome::Cancelled,
                 OutcomeV1::Ended {
