@@ -56,6 +56,16 @@ impl Api {
                     }
                     // Its handler checks the other jobs.
                     Request::UndoDeploy(_) => ("revertJob", job),
+                    Request::StartCronJob(args) => {
+                        for job in args.round.iter().filter_map(|it| job.sibling(it)) {
+                            let need = Requirement::Job { method, job: &job };
+                            self.access
+                                .allow(caller, need)
+                                .await
+                                .map_err(|it| rejected(&it))?;
+                        }
+                        (method, job)
+                    }
                     Request::KillTasks(_) => {
                         (method, self.scheduler.tables().owning_job(&job).clone())
                     }

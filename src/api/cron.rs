@@ -5,9 +5,10 @@ use super::respond::Handled;
 use super::{Api, Origin, respond};
 use aurora_domain::cron::Schedule;
 use aurora_domain::validate::check_runnable;
-use aurora_engine::command::Command;
+use aurora_engine::command::{Command, DataCommand};
 use aurora_thrift::api;
 use aurora_thrift::service::{DescheduleCronJob, StartCronJob};
+use std::collections::BTreeSet;
 
 impl Api {
     /// `scheduleCronJob`, and `replaceCronTemplate` if `replace`.
@@ -53,6 +54,15 @@ impl Api {
         }
         drop(tables);
         let user = origin.user();
+        if !args.round.is_empty() {
+            let mut jobs = BTreeSet::from([job.clone()]);
+            for name in &args.round {
+                let invalid = || respond::invalid(format!("Invalid job name {name:?}."));
+                jobs.insert(job.sibling(name).ok_or_else(invalid)?);
+            }
+            let command = Command::Data(DataCommand::BackUp { jobs, user });
+            return self.submit(origin, command).await;
+        }
         self.submit(origin, Command::StartCronJob { job, user })
             .await
     }

@@ -182,6 +182,7 @@ fn order(task: &ScheduledTask, tables: &Tables, context: &StepContext) -> Launch
         is_on_trial: is_on_trial(task, tables),
         data_claims: data::claims(tables, task),
         seed_task: data::seed::seed_task(tables, task).map(|it| it.id.clone()),
+        round: data::rounds::start_of(tables, task.job()),
     }
 }
 

@@ -26,6 +26,12 @@ pub enum DataCommand {
         /// Whether to drop the records immediately and leave the files on their hosts.
         forget: bool,
     },
+    /// Starts backup jobs as one round.
+    BackUp {
+        jobs: BTreeSet<JobKey>,
+        /// The requesting user.
+        user: String,
+    },
 }
 
 /// A temporary task that works on new directories for an instance.

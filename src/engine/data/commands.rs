@@ -28,6 +28,7 @@ pub(crate) fn run(step: &mut Step<'_>, command: &DataCommand) -> Result<Reply, R
             names,
             forget,
         } => remove(step, job, instances, names, *forget),
+        DataCommand::BackUp { jobs, user } => super::rounds::start(step, jobs, user),
     }
 }
 

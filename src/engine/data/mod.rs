@@ -16,6 +16,7 @@ pub(crate) mod incoming;
 pub(crate) mod moves;
 mod placement;
 mod reports;
+pub(crate) mod rounds;
 pub(crate) mod seed;
 pub(crate) mod survey;
 

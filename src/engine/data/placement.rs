@@ -12,7 +12,9 @@ use aurora_domain::placement::{
 };
 use aurora_domain::temporary::parent;
 use aurora_domain::update::InjectedBug;
-use aurora_model::{AgentId, Capability, DataClaim, InstanceId, ScheduledTask, TaskConfig, TaskId};
+use aurora_model::{
+    AgentId, Capability, DataClaim, InstanceId, ScheduleStatus, ScheduledTask, TaskConfig, TaskId,
+};
 use aurora_storage::{DataPin, DataState, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -294,6 +296,12 @@ impl Engine {
         if let Some(other) = super::backups::awaited_backup(&self.head, &task.config) {
             return Err(format!("{other} is still using the repository"));
         }
+        for other in super::rounds::preceding_tasks(&self.head, task.job()) {
+            // A database whose backup cannot start must not keep the files from being saved.
+            if other.status.is_assigned() || self.could_start(now, other) {
+                return Err(format!("{} saves its database first", other.job()));
+            }
+        }
         let agent = &agent_host.agent;
         let group = self.leader.pending.group_of(task).unwrap_or_default();
         let room = self.room(now);
@@ -317,6 +325,20 @@ impl Engine {
             return Err(obstacle.to_string());
         }
         Ok(agent_host)
+    }
+
+    /// Whether nothing keeps a task from being placed on the host of its data.
+    fn could_start(&self, now: Now, task: &ScheduledTask) -> bool {
+        if task.status != ScheduleStatus::Pending
+            || self.unavailable_secrets(&task.config).is_some()
+        {
+            return false;
+        }
+        let Some(pin) = self.head.pin_of(task) else {
+            return false;
+        };
+        let host = self.available_host(now, task, pin);
+        host.is_ok_and(|it| self.check_capacity(now, task, it).is_ok())
     }
 
     /// Whether an earlier task was assigned to this agent rather than to its predecessor or successor.

@@ -8,13 +8,15 @@ use aurora_domain::cron::{
     CATCH_UP_KEY, Missed, Schedule, Verdict, Zone, catch_up_window, collide,
 };
 use aurora_model::{
-    Cause, CronCollisionPolicy, CronJob, CronOutcome, CronRun, CronTrigger, InstanceId,
+    Backup, Cause, CronCollisionPolicy, CronJob, CronOutcome, CronRun, CronTrigger, InstanceId,
     JobConfiguration, JobKey, ScheduleStatus, ScheduledTask, TaskId,
 };
 use aurora_storage::Op;
 use aurora_storage::{Reply, ReplyCode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+const START_FAILURE: &str = "Failed to start cron job - ";
 
 /// Applies the collision policy to a run that is due, and executes the verdict.
 pub(crate) fn trigger(
@@ -49,7 +51,8 @@ pub(crate) fn trigger(
         Verdict::Start => start(step, &cron.job),
     };
     let cursor = match trigger {
-        CronTrigger::Schedule => at,
+        // The repeat of a backup has the time of its round.
+        CronTrigger::Schedule => at.max(cron.cursor),
         CronTrigger::User(_) => cron.cursor,
     };
     let run = CronRun {
@@ -58,6 +61,7 @@ pub(crate) fn trigger(
         at,
         decided: step.now.wall,
         unplaced: 0,
+        is_of_round: false,
         outcome,
     };
     record_run(step, &cron, run, cursor);
@@ -69,6 +73,21 @@ pub(crate) fn trigger(
         }
     }
     Some(verdict)
+}
+
+/// Like [`trigger`], for a backup job whose run is part of the round with the time `at`.
+pub(crate) fn trigger_in_round(step: &mut Step<'_>, job: &JobKey, by: CronTrigger, at: Timestamp) {
+    trigger(step, job, by, at);
+    if let Some(cron) = step.tables.cron_job(job).cloned()
+        && let Some(run) = cron.runs.last()
+        && step.context.level >= Backup::ROUND_LEVEL
+    {
+        let run = CronRun {
+            is_of_round: true,
+            ..run.clone()
+        };
+        record_run(step, &cron, run, cron.cursor);
+    }
 }
 
 /// Reports that a run is still waiting for a host when the next one is due.
@@ -147,6 +166,7 @@ pub(crate) fn miss(step: &mut Step<'_>, cron: &CronJob, missed: Missed) {
         at: missed.last,
         decided: step.now.wall,
         unplaced: 0,
+        is_of_round: false,
         outcome: CronOutcome::Missed {
             first: missed.first,
             count: missed.count,
@@ -172,6 +192,11 @@ pub(crate) fn close(step: &mut Step<'_>, cron: &CronJob) {
             ..run.clone()
         };
         record_run(step, cron, run, cron.cursor);
+    }
+    if cron.job.task.runtime.backup.is_some()
+        && let Some(run) = cron.open_runs().last()
+    {
+        crate::data::rounds::follow_end(step, &cron.job.key, run.at);
     }
 }
 
@@ -203,6 +228,26 @@ fn finished(step: &Step<'_>, job: &JobKey, started: Timestamp) -> u32 {
     }
     let succeeded = last.values().filter(|s| **s == ScheduleStatus::Finished);
     u32::try_from(succeeded.count()).unwrap_or(u32::MAX)
+}
+
+/// Returns when the first of the successful tasks of an ended run got its host.
+pub(crate) fn first_success_began(
+    step: &Step<'_>,
+    job: &JobKey,
+    run: &CronRun,
+) -> Option<Timestamp> {
+    let CronOutcome::Ended { started, .. } = run.outcome else {
+        return None;
+    };
+    let mut times = Vec::new();
+    let ended = step.tables.job(job)?.ended();
+    for task in ended.filter_map(|(_, id)| step.tables.task(id)) {
+        if task.status == ScheduleStatus::Finished && is_of(step, task, started) {
+            let mut events = task.events.iter();
+            times.extend(events.find(|it| it.status.is_assigned()).map(|it| it.at));
+        }
+    }
+    times.into_iter().min()
 }
 
 /// Whether a task belongs to the run that started at `started`. Only the instance's first task is checked, because
@@ -330,18 +375,17 @@ pub(crate) fn deschedule(step: &mut Step<'_>, job: &JobKey) -> Result<Reply, Rep
     Ok(Reply::ok())
 }
 
-/// Runs a cron job immediately, subject to its collision policy.
-pub(crate) fn start_now(step: &mut Step<'_>, job: &JobKey, user: &str) -> Result<Reply, Reply> {
+/// Returns a cron job, unless a user cannot start it now.
+pub(crate) fn check_startable(step: &Step<'_>, job: &JobKey) -> Result<Arc<CronJob>, Reply> {
     if step.tables.stopped_cron_job(job).is_some() {
         return Err(Reply::invalid(format!(
             "Cron job {job} is stopped. Resume its schedule with 'aurora job start' first."
         )));
     }
-    if step
-        .tables
-        .cron_job(job)
-        .is_some_and(|it| crate::cron_instances(&step.tables, &it.job).is_empty())
-    {
+    let Some(cron) = step.tables.cron_job(job) else {
+        return Err(no_such_job(START_FAILURE, job));
+    };
+    if crate::cron_instances(&step.tables, &cron.job).is_empty() {
         let cause = if step.tables.is_rehearsal() {
             "a rehearsal writes to no repository"
         } else {
@@ -349,10 +393,16 @@ pub(crate) fn start_now(step: &mut Step<'_>, job: &JobKey, user: &str) -> Result
         };
         return Err(Reply::invalid(format!("Job {job} cannot run: {cause}.")));
     }
+    Ok(Arc::clone(cron))
+}
+
+/// Runs a cron job immediately, subject to its collision policy.
+pub(crate) fn start_now(step: &mut Step<'_>, job: &JobKey, user: &str) -> Result<Reply, Reply> {
+    check_startable(step, job)?;
     let by = CronTrigger::User(user.to_owned());
     let at = step.now.wall;
     let verdict = trigger(step, job, by, at);
-    let verdict = verdict.ok_or_else(|| no_such_job("Failed to start cron job - ", job))?;
+    let verdict = verdict.ok_or_else(|| no_such_job(START_FAILURE, job))?;
     let detail = match verdict {
         Verdict::Start => return Ok(Reply::ok()),
         Verdict::Cancel => "is still active, and its collision policy is CANCEL_NEW: not started",

@@ -35,6 +35,7 @@ mod rename;
 mod restore;
 mod resume_tasks;
 mod role_storage;
+mod rounds;
 mod scenarios;
 mod secrets;
 mod spread;
