@@ -2,6 +2,7 @@
 //!
 //! Restic's own `forget --keep-daily` cannot tell good copies from others, so the policy is applied here.
 
+use crate::snapshot::CONFIRMS_TAG;
 use crate::{Error, Restic, Snapshot};
 use aurora_base::clock::{self, Timestamp};
 use aurora_model::{BackupFault, BackupRecord, Retention};
@@ -82,8 +83,10 @@ fn expired(
         if standing == Standing::Foreign {
             continue;
         }
-        own.push(snapshot.id.as_str());
-        if standing == Standing::Unneeded || snapshot.is_empty() {
+        // A confirmation stays as long as the snapshot that it confirms.
+        let confirmed = snapshot.value(CONFIRMS_TAG);
+        own.push((snapshot.id.as_str(), confirmed.unwrap_or(&snapshot.id)));
+        if standing == Standing::Unneeded || confirmed.is_some() || snapshot.is_empty() {
             continue;
         }
         usable.push(snapshot);
@@ -92,16 +95,16 @@ fn expired(
         }
     }
     let kept = &kept(&good, keep, now) | &kept(&usable, keep, now);
-    own.retain(|it| !kept.contains(it));
-    own
+    own.retain(|(_, subject)| !kept.contains(subject));
+    own.into_iter().map(|(id, _)| id).collect()
 }
 
 /// Returns the recent copies, and the last one of each of the last days, weeks and months that have any.
 fn kept<'a>(newest_first: &[&'a Snapshot], keep: Retention, now: Timestamp) -> BTreeSet<&'a str> {
-    let mut times = newest_first.iter().map(|it| it.time());
+    let mut times = newest_first.iter().map(|it| it.retention_time());
     let latest = times.find(|it| *it <= now).unwrap_or(now);
     let mut kept = newest_first.to_vec();
-    kept.retain(|it| latest.since(it.time()) < RECENT);
+    kept.retain(|it| latest.since(it.retention_time()) < RECENT);
     let mut keep_last_of = |count: u32, period: fn(Date) -> (i16, i16)| {
         let mut last_of_each = newest_first.to_vec();
         last_of_each.dedup_by_key(|it| period(it.date()));
@@ -170,6 +173,33 @@ mod tests {
             survivors(&copies, [2, 0, 0]),
             "01-01T03 03-02T03 03-04T03 03-06T03"
         );
+    }
+
+    #[test]
+    fn round_counts_for_the_day_of_its_start_and_keeps_its_confirmation() {
+        let at = |time: &str| time.parse::<jiff::Timestamp>().unwrap().as_millisecond();
+        let copy = |id: &str, time: &str, tag: String| Snapshot {
+            id: id.to_owned(),
+            time: format!("2030-03-{time}:00+09:00"),
+            tags: vec![tag],
+            ..Snapshot::default()
+        };
+        let round = |time: &str| format!("round={}", at(&format!("2030-03-{time}+09:00")));
+        let all = [
+            copy("confirms early", "01T23:00", "confirms=early".to_owned()),
+            copy("early", "01T23:00", round("01T22:59")),
+            copy("confirms late", "02T00:01", "confirms=late".to_owned()),
+            copy("late", "02T00:01", round("01T23:59")),
+            copy("next day", "02T12:00", round("02T12:00")),
+            copy("last", "09T12:00", round("09T12:00")),
+        ];
+        let keep = Retention {
+            daily: 3,
+            weekly: 0,
+            monthly: 0,
+        };
+        let gone = expired(&all, |_| Good, keep, Timestamp(at("2030-06-01T00:00Z")));
+        assert_eq!(gone, ["early", "confirms early"]);
     }
 
     #[test]

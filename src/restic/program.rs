@@ -1,6 +1,8 @@
 //! Runs the commands of restic.
 
+use crate::comparison::mark_confirmed;
 use crate::error::proves_damage;
+use crate::snapshot::CONFIRMS_TAG;
 use crate::{Error, Repository, Snapshot};
 use aurora_model::BackupFault;
 use nix::sys::signal::{Signal, kill};
@@ -268,7 +270,7 @@ impl Restic {
     /// Lists all snapshots, oldest first. Writes nothing.
     pub fn snapshots(&self) -> Result<Vec<Snapshot>, Error> {
         let mut all = self.list()?;
-        all.retain(|it| !it.is_empty());
+        all.retain(|it| !it.is_empty() && it.value(CONFIRMS_TAG).is_none());
         Ok(all)
     }
 
@@ -279,6 +281,7 @@ impl Restic {
             serde_json::from_slice(&output).map_err(io::Error::from)?;
         let mut all = all.unwrap_or_default();
         all.sort_by_cached_key(Snapshot::time);
+        mark_confirmed(&mut all);
         Ok(all)
     }
 
@@ -322,11 +325,19 @@ impl Restic {
         })
     }
 
-    /// Writes the files of a snapshot to their paths. Takes no lock, so that it works with read-only credentials, and
-    /// after a backup was cut off.
-    pub fn restore(&self, id: &str) -> Result<Restored, Error> {
+    /// Writes the files of a snapshot below `top` to their paths below `target`. Takes no lock, so that it works with
+    /// read-only credentials, and after a backup was cut off.
+    pub fn restore(&self, id: &str, top: &str, target: &str) -> Result<Restored, Error> {
         let is_sparse = version_before(15).is_none();
-        let mut arguments = vec!["restore", id, "--no-lock", "--target=/"];
+        let mut arguments = vec![
+            "restore",
+            id,
+            "--no-lock",
+            "--include",
+            top,
+            "--target",
+            target,
+        ];
         arguments.extend(is_sparse.then_some("--sparse"));
         let (status, stderr) = self
             .start(&arguments, Stdio::null(), Stdio::null())?

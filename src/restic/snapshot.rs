@@ -1,12 +1,21 @@
 //! The entries of `restic snapshots --json`.
 
 use aurora_base::clock::Timestamp;
+use aurora_model::DataOrigin;
+use jiff::SignedDuration;
+use jiff::civil::{Date, DateTime};
 use serde::{Deserialize, Serialize};
 
 /// The tag of the cluster's own backups.
 pub const CLUSTER_TAG: &str = "aurora-cluster";
 /// The tag of the backups of data directories.
 pub const DATA_TAG: &str = "aurora-data";
+/// The tag with the start of a snapshot's round, in milliseconds since 1970.
+pub const ROUND_TAG: &str = "round";
+/// The tag with the size of a snapshot's files, which restic records only since 0.17.
+pub const SIZE_TAG: &str = "size";
+/// The tag of a confirmation, with the ID of the snapshot that it [confirms](crate::Restic::confirm).
+pub(crate) const CONFIRMS_TAG: &str = "confirms";
 /// Restic 0.18 stores a snapshot with this tree if its input fails.
 const EMPTY_TREE: &str = "ac08ce34ba4f8123618661bef2425f7028ffb9ac740578a3ee88684d2523fee8";
 
@@ -24,6 +33,9 @@ pub struct Snapshot {
     /// Since restic 0.17.
     #[serde(default)]
     pub(crate) summary: Summary,
+    /// Whether the repository has a [confirmation](crate::Restic::confirm) of it.
+    #[serde(skip)]
+    pub is_confirmed: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -37,15 +49,37 @@ impl Snapshot {
         Timestamp(self.time.parse().map_or(0, jiff::Timestamp::as_millisecond))
     }
 
-    /// The day on which it began, in the time zone of its host.
-    pub(crate) fn date(&self) -> jiff::civil::Date {
-        let date = self.time.split('T').next().unwrap_or_default();
-        date.parse().unwrap_or_default()
+    /// When its round began, if it is part of one.
+    pub fn round(&self) -> Option<Timestamp> {
+        Some(Timestamp(self.value(ROUND_TAG)?.parse().ok()?))
+    }
+
+    /// The time by which it expires. That is the same for all snapshots of a round.
+    pub(crate) fn retention_time(&self) -> Timestamp {
+        self.round().unwrap_or_else(|| self.time())
+    }
+
+    /// When it began, in the time zone of its host.
+    pub(crate) fn local_time(&self) -> DateTime {
+        let without_zone = self.time.get(.."2030-01-31T12:00:00".len());
+        without_zone
+            .and_then(|it| it.parse().ok())
+            .unwrap_or_default()
+    }
+
+    /// The day of its retention time, in the time zone of its host.
+    pub(crate) fn date(&self) -> Date {
+        let delay_secs = self.time().as_ms() / 1_000 - self.retention_time().as_ms() / 1_000;
+        let began = self
+            .local_time()
+            .saturating_sub(SignedDuration::from_secs(delay_secs));
+        began.date()
     }
 
     /// Without it, [`Restic::size`](crate::Restic::size) has to read the snapshot's directories.
     pub fn recorded_size(&self) -> Option<u64> {
-        self.summary.total_bytes_processed
+        let tagged = || self.value(SIZE_TAG)?.parse().ok();
+        self.summary.total_bytes_processed.or_else(tagged)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -65,7 +99,7 @@ impl Snapshot {
 }
 
 /// A snapshot from which a data directory can be restored.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedCopy {
     pub id: String,
     /// The identity of the directory that it was made of.
@@ -78,4 +112,22 @@ pub struct SavedCopy {
     /// The size of its files or its dump, if the snapshot records it.
     #[serde(default)]
     pub size: Option<u64>,
+    /// When its round began. It has none if it was started alone, or made before 0.9.0.
+    #[serde(default)]
+    pub round_ms: Option<i64>,
+}
+
+impl SavedCopy {
+    /// The series of the copies of a directory with this identity.
+    pub fn series_of(identity: u64) -> String {
+        format!("{identity:016x}")
+    }
+
+    /// Whether it is in the history of a directory. A restored one continues that of its `origin`, up to that backup.
+    pub fn belongs_to(&self, series: &str, origin: Option<DataOrigin>) -> bool {
+        let is_ancestor = |origin: DataOrigin| {
+            self.series == Some(Self::series_of(origin.id)) && self.time_ms <= origin.time.as_ms()
+        };
+        self.series.as_deref() == Some(series) || origin.is_some_and(is_ancestor)
+    }
 }

@@ -1,0 +1,69 @@
+//! Compares two snapshots, and records that one has passed a comparison.
+//!
+//! That record is a small snapshot of its own. `restic tag` would need an exclusive lock and the right to delete.
+
+use crate::snapshot::CONFIRMS_TAG;
+use crate::{Error, Restic, Snapshot};
+use serde::Deserialize;
+use std::collections::BTreeSet;
+use std::io;
+
+/// A line of `restic diff --json`. The last one has statistics instead of a path.
+#[derive(Deserialize)]
+struct Difference {
+    path: Option<String>,
+}
+
+impl Restic {
+    /// Returns the paths whose content or attributes differ, or that only one snapshot has. Those of directories end
+    /// with a slash. Writes nothing.
+    ///
+    /// # Errors
+    ///
+    /// Restic has failed.
+    pub fn differences(&self, old: &Snapshot, new: &Snapshot) -> Result<Vec<String>, Error> {
+        let (mut output, mut paths) = (Vec::new(), Vec::new());
+        let arguments = [
+            "diff",
+            "--json",
+            "--metadata",
+            "--no-lock",
+            &old.id,
+            &new.id,
+        ];
+        self.run(&arguments, &mut output)?;
+        for line in serde_json::Deserializer::from_slice(&output).into_iter::<Difference>() {
+            paths.extend(line.map_err(io::Error::from)?.path);
+        }
+        Ok(paths)
+    }
+
+    /// Makes later listings show a snapshot as [confirmed](Snapshot::is_confirmed). `options` must give the record the
+    /// host and the tags by which the snapshot's backup recognizes its own.
+    ///
+    /// # Errors
+    ///
+    /// Restic has failed.
+    pub fn confirm(&self, snapshot: &Snapshot, options: &[&str]) -> Result<(), Error> {
+        let tag = format!("--tag={CONFIRMS_TAG}={}", snapshot.id);
+        // With an earlier time, the record is never what restic calls `latest`.
+        let time = snapshot
+            .local_time()
+            .strftime("--time=%Y-%m-%d %H:%M:%S")
+            .to_string();
+        self.store_stream(
+            "confirmation",
+            &[options, &[&tag, &time]].concat(),
+            |output| Ok(writeln!(output, "Snapshot {} is consistent.", snapshot.id)?),
+        )
+    }
+}
+
+/// Marks the snapshots for which `all` has a confirmation.
+pub(crate) fn mark_confirmed(all: &mut [Snapshot]) {
+    let confirmed = all.iter().filter_map(|it| it.value(CONFIRMS_TAG));
+    let confirmed = BTreeSet::from_iter(confirmed.map(str::to_owned));
+    for snapshot in all {
+        snapshot.is_confirmed = confirmed.contains(&snapshot.id);
+    }
+}
