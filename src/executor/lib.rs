@@ -61,3 +61,8 @@ mod timeouts;
 mod wrong_port;
 
 pub use startup::main;
+
+/// Returns the free space below which a disk of `size` bytes is nearly full, and its agent stops tasks.
+pub fn disk_margin(size: u64) -> u64 {
+    (size / 20).min(5 << 30)
+}

@@ -14,9 +14,6 @@ use std::path::Path;
 const SMALL_FILE_BYTES: u64 = 4096;
 /// Sleep time as a multiple of the preceding work.
 const IDLE_FACTOR: u32 = 3;
-/// A disk is nearly full when less than this fraction is free, and less than [`MARGIN_MAX`].
-const MARGIN_DIVISOR: u64 = 20;
-const MARGIN_MAX: u64 = 5 << 30;
 
 /// Returns the [`DiskUsage`] of `root`. Blocks, and throttles itself to a quarter of a core.
 ///
@@ -154,7 +151,7 @@ impl Footprint {
 
 /// A task is stopped only if that ends the shortage.
 fn is_cause_of_shortage(excess: u64, free: u64, size: u64) -> bool {
-    let margin = (size / MARGIN_DIVISOR).min(MARGIN_MAX);
+    let margin = aurora_executor::disk_margin(size);
     free < margin && excess > margin
 }
 

@@ -5,13 +5,18 @@
 
 mod command;
 mod copies;
+mod files;
 mod repair;
 mod restore;
 mod save;
+mod sqlite;
+mod survey;
 
-pub use command::words;
+pub use command::{command_of, words};
 pub use restore::has_room;
+pub(crate) use survey::has_sqlite_header;
 
+use aurora_base::clock::Timestamp;
 use aurora_base::sha256::Sha256;
 use aurora_model::{Backup, BackupFault, DataClaim};
 use aurora_protocol::order::Order;
@@ -33,6 +38,11 @@ pub const SOCKET: &str = "command";
 
 /// The name of a dump in its snapshot.
 const DUMP: &str = "/dump";
+/// The directory at the top of a snapshot that has the copies of SQLite databases, each at its relative path. An older
+/// release cannot write there, so its restore fails instead of omitting them.
+const DATABASES: &str = "aurora-sqlite";
+/// The task's own directory for temporary files.
+const SCRATCH: &str = "/tmp";
 
 /// Restic removes a lock with its own host name if it cannot see the process, which is true of every other task. Only
 /// the tasks that the scheduler runs in turn therefore share a name.
@@ -58,6 +68,9 @@ struct Subject {
     claim: DataClaim,
     backup: Backup,
     host_paths: Vec<String>,
+    round: Option<Timestamp>,
+    /// The limit on the task's own files.
+    disk_bytes: Option<u64>,
 }
 
 impl Subject {
@@ -72,6 +85,8 @@ impl Subject {
             path: order.data_paths.first()?.1.clone(),
             claim: order.data_claims.get(name).copied().unwrap_or_default(),
             host_paths: order.runtime.host_paths().to_vec(),
+            round: order.round,
+            disk_bytes: (!order.runtime.burst.disk).then_some(order.disk_mb.cast_unsigned() << 20),
             backup: *order.runtime.backup?,
         })
     }
@@ -87,7 +102,7 @@ impl Subject {
         }
         Ok(Restic::new(
             repository,
-            Path::new("/tmp"),
+            Path::new(SCRATCH),
             Path::new("/dev/shm"),
         )?)
     }

@@ -1,14 +1,17 @@
 //! Fills the new directory of a restore.
 
-use super::{DUMP, Subject, command, repair, say};
-use aurora_restic::Error;
+use super::survey::Survey;
+use super::{DATABASES, DUMP, Subject, command, repair, say};
+use crate::confined::remove_tree;
+use crate::root::named;
+use aurora_restic::{Error, Restic};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::getpgrp;
 use rustix::fs::statvfs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
+use std::{fs, io};
 
 /// A restore or a move leaves this much space to other jobs, or 5% of a smaller disk.
 const RESERVE_BYTES: u64 = 1 << 30;
@@ -43,7 +46,9 @@ fn guard_disk(path: PathBuf) -> io::Result<()> {
 impl Subject {
     pub(super) fn restore_files(&self, id: &str) -> Result<(), Error> {
         guard_disk(self.path.clone().into())?;
-        let restored = self.restic()?.restore(id)?;
+        let restic = self.restic()?;
+        let restored = restic.restore(id, &self.path, "/")?;
+        self.restore_databases(&restic, id)?;
         if let Some(detail) = restored.lost_attributes {
             say(&format!(
                 "Warning: some ACLs or extended attributes are not restored. If they name other users of the host, \
@@ -58,6 +63,21 @@ impl Subject {
             ));
         }
         Ok(())
+    }
+
+    /// Puts the copies of SQLite databases where their originals were.
+    fn restore_databases(&self, restic: &Restic, id: &str) -> Result<(), Error> {
+        // On the same file system, so that they need no room twice.
+        let staging = format!("{}/.{DATABASES}-{id}", self.path);
+        restic.restore(id, &format!("/{DATABASES}"), &staging)?;
+        let top = Path::new(&staging).join(DATABASES);
+        for copy in Survey::of(&top).files {
+            let relative = copy.strip_prefix(&top).map_err(io::Error::other)?;
+            let path = Path::new(&self.path).join(relative);
+            fs::create_dir_all(path.parent().unwrap_or(&path))?;
+            fs::rename(&copy, &path).map_err(named(relative))?;
+        }
+        Ok(remove_tree(Path::new(&staging))?)
     }
 
     pub(super) fn restore_dump(&self, id: &str) -> Result<(), Error> {

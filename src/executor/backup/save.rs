@@ -1,21 +1,20 @@
 //! One run of a backup job: the copy, then the care of the repository.
 
-use super::copies::{DUMP_TAG, PREVIOUS_TREE};
+use super::copies::DUMP_TAG;
+use super::files::Passes;
 use super::{DUMP, EXCHANGE, RESULT, Subject, command, say};
 use aurora_base::clock;
 use aurora_base::tagged::Encoder;
 use aurora_model::{BackupFault, BackupRecord};
-use aurora_restic::{CLUSTER_TAG, DATA_TAG, Error, Restic, Snapshot, Standing};
+use aurora_restic::{DATA_TAG, Error, ROUND_TAG, Restic, Snapshot, Standing};
+use std::fs;
 use std::path::Path;
-use std::{fs, io};
-
-/// Passes after the first.
-const RETRIES: u32 = 4;
 
 pub(super) fn run(subject: &Subject) -> Result<(), Error> {
     let mut record = BackupRecord {
         repository: subject.claim.backup.repository,
         checked_at: subject.claim.backup.checked_at,
+        has_sqlite: subject.claim.backup.has_sqlite,
         ..BackupRecord::default()
     };
     let outcome = Run::open(subject).and_then(|it| it.complete(&mut record));
@@ -42,7 +41,7 @@ pub(super) fn report(record: &BackupRecord) -> Result<(), Error> {
 struct Run<'a> {
     subject: &'a Subject,
     restic: Restic,
-    /// The snapshots of this directory, as last listed.
+    /// The snapshots of this directory before the run.
     own: Vec<Snapshot>,
     /// The IDs of this run's passes, except the last.
     superseded: Vec<String>,
@@ -58,40 +57,33 @@ impl<'a> Run<'a> {
         } else if restic.open_or_create()? {
             say("Created a new repository, because none was at that address.");
         }
-        let mut run = Self {
+        Ok(Self {
             subject,
+            own: subject.own_snapshots(&restic)?,
             restic,
-            own: Vec::new(),
             superseded: Vec::new(),
-        };
-        run.refresh()?;
-        Ok(run)
-    }
-
-    /// Lists the snapshots again, and returns one that is new.
-    fn refresh(&mut self) -> Result<Option<Snapshot>, Error> {
-        let mut all = self.restic.snapshots()?;
-        if all.iter().any(|it| it.has_tag(CLUSTER_TAG)) {
-            return Err(Error::new(BackupFault::Shared, ""));
-        }
-        all.retain(|it| self.subject.is_own(it));
-        let new = all.iter().rfind(|it| !self.own.contains(it)).cloned();
-        self.own = all;
-        Ok(new)
+        })
     }
 
     fn complete(mut self, record: &mut BackupRecord) -> Result<(), Error> {
         let (Subject { backup, key, .. }, began) = (self.subject, clock::wall());
-        let tags = format!("{DATA_TAG},{}", self.subject.identity_tag());
+        let mut tags = format!("{DATA_TAG},{}", self.subject.identity_tag());
+        if let Some(round) = self.subject.round {
+            tags += &format!(",{ROUND_TAG}={}", round.as_ms());
+        }
         let options = ["--host", key, "--tag", &tags];
-        if backup.dump.is_some() {
+        if backup.makes_dump() {
             self.restic.store_stream(
                 DUMP,
                 &[&options[..], &["--tag", DUMP_TAG]].concat(),
                 command::drain,
             )?;
-        } else if !self.copy_files(&options)? {
-            record.fault = Some(BackupFault::Changed);
+        } else {
+            let saved = Passes::new(self.subject, &self.restic, &options, &self.own).run()?;
+            record.fault = (!saved.is_good).then_some(BackupFault::Changed);
+            record.has_sqlite = saved.has_sqlite;
+            record.has_unsafe_sqlite = saved.has_unsafe_sqlite;
+            self.superseded = saved.superseded;
         }
         record.repository = self.restic.address_checksum();
         match record.fault {
@@ -129,35 +121,6 @@ impl<'a> Run<'a> {
             say("Checked the repository.");
         }
         Ok(())
-    }
-
-    /// Returns whether the copy is good.
-    fn copy_files(&mut self, options: &[&str]) -> Result<bool, Error> {
-        let mut previous = self.pass(options)?;
-        // Writes through a memory map need not change a file's times, so `--force` makes restic read the content again.
-        let rereads = format!("--force={}", !self.subject.backup.allows_changes);
-        for _ in 0..RETRIES {
-            let tag = format!("{PREVIOUS_TREE}={}", previous.tree);
-            let next = self.pass(&[options, &["--tag", &tag, &rereads]].concat())?;
-            self.superseded.push(previous.id);
-            if next.tree == previous.tree || self.subject.backup.allows_changes {
-                return Ok(true);
-            }
-            say("Files changed during the copy.");
-            previous = next;
-        }
-        Ok(false)
-    }
-
-    fn pass(&mut self, options: &[&str]) -> Result<Snapshot, Error> {
-        let path = &self.subject.path;
-        let unreadable = format!("--exclude={path}/lost+found");
-        self.restic.run(
-            &[&["backup", "--quiet", path, &unreadable], options].concat(),
-            &mut io::sink(),
-        )?;
-        self.refresh()?
-            .ok_or_else(|| Error::new(BackupFault::Other, "the new snapshot is not listed"))
     }
 
     fn standing(&self, snapshot: &Snapshot) -> Standing {
