@@ -32,6 +32,11 @@ class Backups(LoaderTest):
             self.assertEqual(expected, backup.get("runsInSharer"))
             self.assertEqual(bool(expected), "this file has none" in str(answer["warnings"]))
 
+    def test_database_is_sent_by_name_and_not_as_commands(self) -> None:
+        _, job = self.answer("backup=nightly(database='mariadb')")["jobs"]
+        backup = job["config"]["taskConfig"]["runtime"]["backup"]
+        self.assertEqual(["mariadb", None], [backup["database"], backup.get("dump")])
+
     def test_false_adds_no_job(self) -> None:
         [job] = self.answer("backup=False")["jobs"]
         self.assertTrue(job["config"]["taskConfig"]["runtime"]["data"][0]["isExpendable"])
@@ -43,6 +48,10 @@ class Backups(LoaderTest):
             ("backup=nightly(dump='a')", "", "needs `restore`"),
             ("backup=nightly(dump='a', restore='b')", "service=False", "must be a Service"),
             ("backup=nightly(dump='a', restore='b')", "expose=Expose('a', 8000, target=8000)", "clients would reach"),
+            ("backup=nightly(database='sqlite')", "", "expected 'postgres' or 'mariadb'"),
+            ("backup=nightly(database='postgres', restore='b')", "", "takes the place of"),
+            ("backup=nightly(database='postgres')", "service=False", "own Service"),
+            ("backup=nightly(database='mariadb')", "expose=Expose('a', 8000, target=8000)", "clients would reach"),
             ("backup=nightly(keep_daily=-1)", "", "out of range"),
         ]:
             self.assertIn(expected, self.answer(data, fields)["error"]["message"])

@@ -10,7 +10,7 @@ use crate::containers::send_streams;
 use crate::files::PrivateSocket;
 use crate::timeouts;
 use aurora_executor::backup::{self, SOCKET};
-use aurora_model::{Backup, TaskId, TaskKind, TaskState};
+use aurora_model::{TaskId, TaskKind, TaskState};
 use aurora_net::rt;
 use aurora_protocol::order::Order;
 use aurora_protocol::task_calls::Work;
@@ -117,12 +117,7 @@ impl TaskHost {
         order: &Order,
         mut stream: &Async<UnixStream>,
     ) -> io::Result<()> {
-        let Backup { dump, restore, .. } = *order.runtime.backup.clone().unwrap_or_default();
-        let command = if order.runtime.kind().is_restore() {
-            restore
-        } else {
-            dump
-        };
+        let command = backup::command_of(order);
         let command = command.ok_or_else(|| io::Error::other("The Backup has no such command."))?;
         let owner = self.wait_for_owner(order).await?;
         let (host, task) = (self.clone(), TaskId::new(&owner.task));

@@ -353,6 +353,7 @@ fn capabilities(offering: &OfferState) -> Capabilities {
         Capability::DataLinks,
         Capability::DataSources,
         Capability::CleanWorkdir,
+        Capability::Databases,
         Capability::HostView,
         Capability::Isolation,
         Capability::BlockedTraffic,

@@ -31,6 +31,9 @@ fn level_5_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
 }
 
 fn level_9_feature(runtime: &RuntimeConfig) -> Option<&'static str> {
+    if runtime.backup.iter().any(|it| it.database.is_some()) {
+        return Some("Backup(database=...)");
+    }
     let is_clean = runtime.has_clean_workdir.is_some();
     is_clean.then_some("clean_workdir=True, the default of edition 3")
 }
@@ -148,7 +151,7 @@ fn probe(job: &LoadedJob, runtime: Option<&RuntimeConfig>) -> JobConfiguration {
             .cloned()
             .collect(),
         domains,
-        has_clean_workdir: runtime.and_then(|it| it.has_clean_workdir),
+        has_clean_workdir: runtime.and_then(level_9_feature).map(|_| true),
         disposable: runtime.and_then(level_8_feature).map(|_| Disposable {
             paths: vec!["PROBE".to_owned()],
         }),

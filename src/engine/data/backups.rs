@@ -21,7 +21,7 @@ pub fn cron_instances(tables: &Tables, job: &JobConfiguration) -> Vec<InstanceId
     let Some(owner) = job.key.sibling(owner) else {
         return Vec::new();
     };
-    let needs_task = job.task.runtime.backup.iter().any(|it| it.dump.is_some());
+    let needs_task = job.task.runtime.backup.iter().any(|it| it.makes_dump());
     let running = tables.active_instances(&owner);
     let mut instances = Vec::new();
     for pin in tables.data().of_job(&owner) {

@@ -3,7 +3,7 @@
 use super::{EXCHANGE, SOCKET, say};
 use crate::definition::{is_idle, reference_values};
 use crate::os::receive_files;
-use aurora_model::BackupFault;
+use aurora_model::{BackupFault, DatabaseServer};
 use aurora_protocol::order::Order;
 use aurora_restic::Error;
 use std::fs::File;
@@ -16,6 +16,24 @@ use std::thread;
 /// Fails if any part of the command does, as in `pg_dump | gzip`. A shell that cannot tell rejects a pipeline.
 const STRICT_SHELL: &str = r#"command -v bash >/dev/null && exec bash -eo pipefail -c "$1"
 case "$1" in *[!\|]\|[!\|]*) set -o pipefail; esac; eval "$1""#;
+
+/// Returns the dump or restore command of a backup job's task.
+pub fn command_of(order: &Order) -> Option<String> {
+    let (backup, (_, name)) = (order.runtime.backup.as_ref()?, order.runtime.backed_up()?);
+    let (function, given) = if order.runtime.kind().is_restore() {
+        ("restore", &backup.restore)
+    } else {
+        ("dump", &backup.dump)
+    };
+    let script = match backup.database {
+        Some(DatabaseServer::Postgres) => include_str!("postgres.sh"),
+        Some(DatabaseServer::MariaDb) => include_str!("mariadb.sh"),
+        None => return given.clone(),
+    };
+    Some(format!(
+        "{script}\nconnect '{{{{data[{name}]}}}}' < /dev/null\n{function}"
+    ))
+}
 
 /// Returns the arguments that run a command in the task of `owner`.
 ///

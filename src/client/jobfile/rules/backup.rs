@@ -156,6 +156,9 @@ pub(super) fn place_dump(
 }
 
 fn conflict(job: &Value, config: &RuntimeConfig, backup: &Backup) -> Option<&'static str> {
+    if backup.database.is_some() {
+        return database_conflict(job, config, backup);
+    }
     if config.kept_workdir().is_some() && (backup.dump.is_some() || backup.restore.is_some()) {
         return Some(
             "cannot have `dump` or `restore` in a job that keeps its working directory, because a restore would \
@@ -171,15 +174,36 @@ fn conflict(job: &Value, config: &RuntimeConfig, backup: &Backup) -> Option<&'st
              database, set offline=True: the dump then runs in a service that shares the directory",
         );
     }
-    let is_on_host = !super::image::runs_as_built(job) || job["network"] == "host";
-    let is_direct = is_on_host && config.expose.iter().any(|it| it.target == Some(it.port));
-    if backup.restore.is_some() && !backup.is_offline && is_direct {
+    if backup.restore.is_some() && !backup.is_offline && listens_directly(job, config) {
         return Some(
             "has `restore`, but clients would reach the temporary task, because it listens on its exposed port. Give \
              the Expose another target, or set offline=True",
         );
     }
     None
+}
+
+fn database_conflict(job: &Value, config: &RuntimeConfig, backup: &Backup) -> Option<&'static str> {
+    if backup.dump.is_some() || backup.restore.is_some() || backup.is_offline {
+        return Some(
+            "has `database`, which takes the place of `dump`, `restore` and `offline`. Remove those",
+        );
+    }
+    if job["service"] != true || config.kept_workdir().is_some() {
+        return Some(
+            "has `database`, so it belongs to the Data in which the server's own Service keeps its files",
+        );
+    }
+    listens_directly(job, config).then_some(
+        "has `database`, but clients would reach the temporary task of a restore, because it listens on its exposed \
+         port. Give the Expose another target",
+    )
+}
+
+/// Whether the task itself listens on an exposed port of the host.
+fn listens_directly(job: &Value, config: &RuntimeConfig) -> bool {
+    let is_on_host = !super::image::runs_as_built(job) || job["network"] == "host";
+    is_on_host && config.expose.iter().any(|it| it.target == Some(it.port))
 }
 
 fn settings(given: &Value) -> Result<Backup, ValidationError> {
@@ -237,9 +261,9 @@ pub(super) fn warnings(job: &Value) -> Vec<String> {
             ));
         }
         if omits_users(command("dump")) {
-            let warning = "pg_dump omits other databases and all users, and one GRANT makes its restore fail. Use the \
-                           commands of examples/backups/postgres.aurora, and start a backup. They load an earlier one \
-                           only if it is a plain dump of the default database, so keep your old `restore` for others";
+            let warning = "pg_dump omits other databases and all users, and one GRANT makes its restore fail. Replace \
+                           `dump` and `restore` with database='postgres', and start a backup. That loads an earlier \
+                           one only if it is a plain dump of the default database, so keep your old `restore` for others";
             warnings.push(warning.to_owned());
         }
     }
