@@ -21,6 +21,17 @@ impl DataLink {
         Self { link, connection }
     }
 
+    /// Fails like [`Self::call`] if the task is killed.
+    pub(crate) fn check_alive(&self) -> io::Result<()> {
+        if (self.link.is_killed)() {
+            return Err(io::Error::new(
+                ErrorKind::NotConnected,
+                "The task was killed.",
+            ));
+        }
+        Ok(())
+    }
+
     /// The error is [`ErrorKind::NotConnected`] if the source stays unreachable, or the task is killed.
     pub(crate) fn call<T: DeserializeOwned>(&self, query: &DataQuery) -> io::Result<T> {
         let deadline = clock::now() + timeouts::DATA_CALL;

@@ -34,7 +34,11 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
     }
     let (started, mut delay, mut reported) = (clock::now(), Duration::ZERO, String::new());
     let order = Arc::new(order.clone());
-    if order.runtime.kind() == TaskKind::Move {
+    let is_copy = order
+        .runtime
+        .incoming()
+        .is_some_and(|it| it.copy_of.is_some());
+    if is_copy || order.runtime.kind() == TaskKind::Move {
         return Some(receive(task, &order).await);
     }
     while task.killed_at().is_none() {
@@ -87,7 +91,7 @@ pub(super) async fn prepare(task: &LocalTask, order: &Order) -> Option<Prepared>
     Some(Prepared::Killed)
 }
 
-/// Moves the order's directories to this host, and reports the progress.
+/// Copies the order's directories from their source, and reports the progress.
 async fn receive(task: &LocalTask, order: &Arc<Order>) -> Prepared {
     let latest = Arc::new(Mutex::new(Some("Reading the original.".to_owned())));
     let (shared, own, progress) = (task.shared.clone(), order.clone(), latest.clone());

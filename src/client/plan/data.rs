@@ -7,7 +7,7 @@ use super::step::{Action, Kind, Step};
 use crate::convert;
 use crate::session::Session;
 use aurora_domain::update::consequences::{detached_data, vanished_data};
-use aurora_model::JobKey;
+use aurora_model::{Incoming, JobKey};
 use aurora_thrift::api::{DataDirectory, DataStatus, DataUsage, JobConfiguration, ListData};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -238,11 +238,16 @@ impl Context<'_> {
             }
             let old = beside
                 .iter()
+                .filter(|(_, name, _)| !name.contains(Incoming::REPLACED_INFIX))
                 .filter(|(job, _, it)| self.may_precede(step, name, job, it));
-            let restore = if old.clone().any(|it| it.1 == name) {
-                ", or restore its backup with \"aurora data restore --from\""
-            } else {
-                ""
+            let restore = match old.clone().find(|it| it.1 == name) {
+                Some((job, ..)) => format!(
+                    ". Or, before this deploy, stop the jobs that use it, and copy it with \"aurora data restore {} \
+                     --from={}\"",
+                    key.name(),
+                    job.name()
+                ),
+                None => String::new(),
             };
             let old: BTreeSet<_> = old
                 .map(|(job, name, _)| format!("'{name}' of {}", job.name()))

@@ -3,7 +3,7 @@
 //! Until then the pin and the old directories do not change, so the work can be abandoned at any time.
 
 use super::commands::{check_one_per_host, check_unused};
-use super::{pinned_among, store};
+use super::{matches_pin, pinned_among, store};
 use crate::command::IncomingTask;
 use crate::commands::check_not_updating;
 use crate::jobs::per_host::Connections;
@@ -11,7 +11,8 @@ use crate::step::Step;
 use crate::tasks::temporary::{connected, first_suitable};
 use aurora_domain::placement::AgentHost;
 use aurora_model::{
-    DataClaim, Incoming, IncomingStep, InstanceId, JobKey, ScheduledTask, TaskConfig,
+    DataClaim, Incoming, IncomingStep, InstanceId, JobKey, ScheduledTask, SiblingInstance,
+    TaskConfig,
 };
 use aurora_storage::{DataPin, DataState, Reply, Tables};
 use std::sync::Arc;
@@ -63,11 +64,48 @@ pub(crate) fn place<'c>(
             )));
         }
     }
+    if let Some(source) = &task.incoming.copy_of {
+        check_source(step, &owner, source, task, host)?;
+    }
     if let Some(pin) = pin {
         let leaves_live_host = pinned.is_some_and(|it| it.agent != host.agent);
         check_pin(step, pin, task, leaves_live_host)?;
     }
     Ok(host)
+}
+
+/// Checks that the directories to copy exist on `host`, and that no task uses them.
+fn check_source(
+    step: &Step<'_>,
+    owner: &JobKey,
+    source: &SiblingInstance,
+    task: &IncomingTask,
+    host: &AgentHost,
+) -> Result<(), Reply> {
+    let incoming = &task.incoming;
+    if incoming.step != IncomingStep::Install || incoming.returning.is_some() {
+        return Err(Reply::invalid(
+            "Only a plain installation can copy directories.",
+        ));
+    }
+    let job = owner.sibling(&source.job);
+    let pin = job.and_then(|it| step.tables.data().get(&it, source.instance));
+    for name in &incoming.filled {
+        match pin {
+            Some(pin) if matches_pin(host, pin) && pin.has_state(name, &DataState::Exists) => {
+                check_unused(step, pin, name, false)?;
+            }
+            _ => {
+                let SiblingInstance { job, instance } = source;
+                let reason = format!(
+                    "{} has no directory {name:?} of {job:?}, instance {instance}",
+                    host.host
+                );
+                return Err(rejection(owner, task.instance, &reason));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn rejection(owner: &JobKey, instance: InstanceId, reason: &str) -> Reply {

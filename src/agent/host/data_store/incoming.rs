@@ -192,17 +192,28 @@ impl DataStore {
         task_dir: &Path,
         is_alive: IsAlive<'_>,
     ) -> Result<(), OpenError> {
-        let (incoming, owner) = order
-            .runtime
-            .incoming()
-            .zip(order.runtime.incoming_owner())
-            .expect("the task installs");
+        let owner = order.runtime.incoming_owner().expect("the task installs");
         let instance = instance_path(
             &self.root,
             [&order.role, &order.environment, owner],
             order.instance,
         );
-        let found = self.stamps(&instance, &incoming.filled)?;
+        self.replace_with_staged(order, task_dir, &instance, is_alive)?;
+        parents::close(&instance, order, false).map_err(failed(&instance))?;
+        self.discard_incoming(&instance, is_alive, |_| true);
+        Ok(())
+    }
+
+    /// Gives the new directories their identities, and makes those current that are not yet.
+    pub(super) fn replace_with_staged(
+        &self,
+        order: &Order,
+        task_dir: &Path,
+        instance: &Path,
+        is_alive: IsAlive<'_>,
+    ) -> Result<(), OpenError> {
+        let incoming = order.runtime.incoming().expect("the task installs");
+        let found = self.stamps(instance, &incoming.filled)?;
         let arrivals = Vec::from_iter(incoming.identities().map(|(name, id)| {
             let stamp = Some((id, Incoming::GENERATION));
             Arrival {
@@ -211,10 +222,7 @@ impl DataStore {
                 is_staged: found.get(name) != Some(&stamp),
             }
         }));
-        self.replace(order, task_dir, &instance, &arrivals, is_alive)?;
-        parents::close(&instance, order, false).map_err(failed(&instance))?;
-        self.discard_incoming(&instance, is_alive, |_| true);
-        Ok(())
+        self.replace(order, task_dir, instance, &arrivals, is_alive)
     }
 
     /// Returns the directories that exist, with their identity and generation.

@@ -1,9 +1,9 @@
-//! Copies the directories of an instance from another host. Everything blocks.
+//! Copies the directories of an instance from another host, or from another job on this one. Everything blocks.
 //!
 //! Both hosts produce the same [`listing`] of equal trees. It drives the copy, verifies it, and checks a copy that
 //! someone else has made.
 //!
-//! A copy gets the identity and generation of its original, and only its first task raises that. The original
+//! A moved copy gets the identity and generation of its original, and only its first task raises that. The original
 //! therefore stays usable if a move ends between the installation and the change of the pin.
 
 mod attributes;
@@ -12,18 +12,21 @@ mod source;
 mod target;
 
 use super::incoming::{self, Arrival};
-use super::store::{DataStore, OpenError, create, create_parents, directory_path, instance_of};
+use super::store::{
+    DataStore, OpenError, create, create_parents, directory_path, instance_of, instance_path,
+    unusable,
+};
 use super::users::IsAlive;
 use super::{id_ranges, parents, stamp};
 use crate::fetch::DataLink;
 use attributes::Owners;
-use aurora_executor::confined::remove_tree;
+use aurora_executor::confined::{Root, remove_tree};
 use aurora_executor::isolation::IdRange;
-use aurora_model::TaskId;
+use aurora_model::{Incoming, SiblingInstance, TaskId};
 use aurora_protocol::data_transfer::{Barrier, DataQuery, Original};
 use aurora_protocol::order::Order;
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use target::Remote;
 
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +52,7 @@ pub(in crate::host) enum MoveError {
     Mounted(String),
 }
 
-/// The work of a task that moves data to this host.
+/// The work of a task that moves data to this host, or copies that of another job.
 pub(in crate::host) struct Move<'a> {
     pub(in crate::host) store: &'a DataStore,
     pub(in crate::host) order: &'a Order,
@@ -71,7 +74,10 @@ impl Move<'_> {
         let instance = instance_of(&store.root, order);
         store.make_room(order, is_alive);
         store.add_reader(order);
-        let result = self.receive(&instance);
+        let result = match order.runtime.incoming().and_then(|it| it.copy_of.as_ref()) {
+            Some(source) => self.copy_sibling(source, &instance),
+            None => self.receive(&instance),
+        };
         store.readers.remove(&TaskId::new(&order.task));
         // After a lost connection the files stay, so that the next attempt can continue the copy.
         let is_interrupted =
@@ -97,11 +103,7 @@ impl Move<'_> {
             store.stamps(instance, &incoming.filled)?,
             &self.owners(&original)?,
         );
-        let staging = instance.join(incoming::directory_name(incoming));
-        if !staging.exists() {
-            create_parents(instance)?;
-            create(&staging, 0o700, None)?;
-        }
+        let staging = create_staging(instance, incoming)?;
         let (mut arrivals, mut summary) = (Vec::new(), Vec::new());
         for name in &incoming.filled {
             let claim = order.data_claims.get(name).copied().unwrap_or_default();
@@ -115,6 +117,7 @@ impl Move<'_> {
                 .ok_or_else(|| MoveError::NotCurrent(name.clone()))?;
             let remote = Remote {
                 link,
+                local: None,
                 name,
                 owners,
                 progress,
@@ -149,6 +152,51 @@ impl Move<'_> {
         Ok(summary.join(" "))
     }
 
+    /// Installs copies of another job's directories. They get new identities, and the originals stay.
+    fn copy_sibling(&self, source: &SiblingInstance, instance: &Path) -> Result<String, MoveError> {
+        let Self {
+            store,
+            order,
+            link,
+            progress,
+            ..
+        } = *self;
+        let incoming = order.runtime.incoming().expect("the task installs");
+        let job = [&*order.role, &order.environment, &source.job];
+        let original = instance_path(&store.root, job, source.instance);
+        let before = store.idle_stamps(&original, &incoming.filled, self.is_alive)?;
+        store.check_parents(instance)?;
+        let staging = create_staging(instance, incoming)?;
+        let barrier = parents::barrier_of(&original);
+        for name in &incoming.filled {
+            let path = directory_path(&original, name)?;
+            if !before.contains_key(name) {
+                return Err(unusable(&path, "it does not exist, or is not mounted").into());
+            }
+            let remote = Remote {
+                link,
+                local: Some(Root::beneath(&path)?),
+                name,
+                owners: &Owners {
+                    user: None,
+                    group: None,
+                    range: None,
+                    is_root_only: barrier == Barrier::Sealed,
+                },
+                progress,
+            };
+            copy_verified(&remote, &directory_path(&staging, name)?)?;
+        }
+        if store.stamps(&original, &incoming.filled)? != before {
+            return Err(MoveError::Changed("its generation".to_owned()));
+        }
+        progress("Syncing the disk.".to_owned());
+        link.check_alive()?;
+        parents::close_like(instance, order, barrier)?;
+        store.replace_with_staged(order, self.task_dir, instance, self.is_alive)?;
+        Ok("The data was copied and verified.".to_owned())
+    }
+
     fn owners(&self, original: &Original) -> Result<Owners, MoveError> {
         let (own, is_sealed) = (&self.order.identity, original.barrier == Barrier::Sealed);
         // The user of a Docker image may have the role's ID by chance, and must keep that number on this host.
@@ -164,6 +212,16 @@ impl Move<'_> {
             is_root_only: is_sealed,
         })
     }
+}
+
+/// Creates the directory for the copies, which only the agent can enter, unless an earlier attempt has.
+fn create_staging(instance: &Path, incoming: &Incoming) -> io::Result<PathBuf> {
+    let staging = instance.join(incoming::directory_name(incoming));
+    if !staging.exists() {
+        create_parents(instance)?;
+        create(&staging, 0o700, None)?;
+    }
+    Ok(staging)
 }
 
 /// Returns whether a directory must be copied to `path`, and the outcome to report.

@@ -1,5 +1,6 @@
 //! Answers the target of a move. Nothing on this host changes.
 
+use super::super::stamp::Stamp;
 use super::super::store::{DataStore, OpenError, directory_path, failed, instance_path};
 use super::super::users::{IsAlive, LastUser};
 use super::super::{id_ranges, parents};
@@ -10,6 +11,7 @@ use aurora_protocol::builds::{CHUNK_BYTES_MAX, FileRange};
 use aurora_protocol::bundles::encode;
 use aurora_protocol::data_transfer::{Bytes, DataCall, DataQuery, DataResponse, Original};
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
@@ -20,7 +22,7 @@ fn respond(result: Result<impl Serialize, OpenError>) -> Vec<u8> {
     ))
 }
 
-fn read(root: &Root, ranges: &[FileRange]) -> io::Result<Bytes> {
+pub(super) fn read(root: &Root, ranges: &[FileRange]) -> io::Result<Bytes> {
     let mut bytes = Vec::new();
     for range in ranges {
         let at = listing::path(&range.path);
@@ -64,14 +66,14 @@ impl DataStore {
             .map_err(failed(&path))
     }
 
-    fn describe(
+    /// Like [`Self::stamps`], but rejects directories that are in use.
+    pub(super) fn idle_stamps(
         &self,
-        call: &DataCall,
         instance: &Path,
-        user: &str,
+        names: &[String],
         is_alive: IsAlive<'_>,
-    ) -> Result<Original, OpenError> {
-        let directories = self.stamps(instance, &call.names)?;
+    ) -> Result<BTreeMap<String, Option<Stamp>>, OpenError> {
+        let directories = self.stamps(instance, names)?;
         let last = LastUser::read(instance).map_err(failed(instance))?;
         for name in directories.keys() {
             let path = directory_path(instance, name)?;
@@ -80,8 +82,18 @@ impl DataStore {
             }
             LastUser::check_gone(last.as_ref(), &[path], is_alive, None)?;
         }
+        Ok(directories)
+    }
+
+    fn describe(
+        &self,
+        call: &DataCall,
+        instance: &Path,
+        user: &str,
+        is_alive: IsAlive<'_>,
+    ) -> Result<Original, OpenError> {
         Ok(Original {
-            directories,
+            directories: self.idle_stamps(instance, &call.names, is_alive)?,
             user: crate::os::identity_of(user, true)
                 .ok()
                 .map(|it| (it.uid, it.gid)),

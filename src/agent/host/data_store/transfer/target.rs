@@ -26,6 +26,8 @@ const HOLE_BYTES: usize = 4_096;
 /// A directory of the source.
 pub(super) struct Remote<'a> {
     pub(super) link: &'a DataLink,
+    /// Set if the original is on this host. The link then only tells whether the task was killed.
+    pub(super) local: Option<Root>,
     pub(super) name: &'a str,
     pub(super) owners: &'a Owners,
     pub(super) progress: &'a dyn Fn(String),
@@ -54,9 +56,13 @@ fn comparable(mut item: Item, counts_links: bool) -> Item {
 
 impl Remote<'_> {
     fn page(&self, from: Position) -> io::Result<Page> {
-        let mut page: Page = self
-            .link
-            .call(&DataQuery::List(self.name.to_owned(), from))?;
+        self.link.check_alive()?;
+        let mut page: Page = match &self.local {
+            None => self
+                .link
+                .call(&DataQuery::List(self.name.to_owned(), from))?,
+            Some(root) => listing::page(root, &from)?,
+        };
         for item in &mut page.items {
             if let Part::End(attributes) = &mut item.part {
                 self.owners.translate(attributes);
@@ -138,12 +144,15 @@ impl Remote<'_> {
     fn fetch(&self, copy: &Path, root: &Root, ranges: &[FileRange]) -> io::Result<()> {
         if !aurora_executor::backup::has_room(copy)? {
             return Err(io::Error::other(
-                "The disk of the new host is too full. Free some space, and repeat the command.",
+                "The disk is too full for the copy. Free some space, and repeat the command.",
             ));
         }
-        let Bytes(bytes) = self
-            .link
-            .call(&DataQuery::Read(self.name.to_owned(), ranges.to_vec()))?;
+        let Bytes(bytes) = match &self.local {
+            None => self
+                .link
+                .call(&DataQuery::Read(self.name.to_owned(), ranges.to_vec()))?,
+            Some(root) => super::source::read(root, ranges)?,
+        };
         let mut rest = &bytes[..];
         for range in ranges {
             let block = rest
