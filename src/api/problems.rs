@@ -71,6 +71,7 @@ fn due_notes(tables: &Tables) -> Vec<api::Problem> {
     let mut records = Vec::from_iter(tables.stored_records());
     records.retain(|it| !tables.data_awaiting(it).is_empty());
     records.sort_by_key(|it| it.last_success());
+    let mixed = tables.mixed_applications();
     let note = |record: &Arc<JobRecord>| {
         let owners = tables.data_awaiting(record).into_iter();
         let (job, owners) = (
@@ -81,9 +82,14 @@ fn due_notes(tables: &Tables) -> Vec<api::Problem> {
             format!("is due, because the data of {owners} lacks the effect of its last run");
         let detail =
             "that data was restored or replaced since, so it may have an older schema".to_owned();
-        let remedy = format!(
-            "Run it again with 'aurora start {job}', or deploy the version that fits the data."
-        );
+        let remedy = if mixed.iter().any(|it| it.ahead.contains(&job)) {
+            "Its application has mixed versions, so do not run it alone. Deploy the release that fits the data."
+                .to_owned()
+        } else {
+            format!(
+                "Run it again with 'aurora start {job}', or deploy the version that fits the data."
+            )
+        };
         crate::inspection::note(Backup::DUE_NOTE, job, &summary, detail, remedy)
     };
     records.into_iter().map(note).collect()
@@ -120,7 +126,7 @@ fn unfinished_deploy_notes(tables: &Tables) -> Vec<api::Problem> {
             remedy += " To go back instead, run 'aurora revert'.";
         }
         notes.push(crate::inspection::note(
-            "deploy_unfinished",
+            Backup::UNFINISHED_NOTE,
             mixed.behind[0],
             &summary,
             detail,

@@ -35,6 +35,8 @@ pub(super) const BACKUP_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval between checks for other changes, and between retries.
 pub(super) const BACKUP_PAUSE: Duration = Duration::from_secs(60);
 pub(super) const BACKUP_PAUSE_MAX: Duration = Duration::from_secs(900);
+/// How long a scheduled backup waits for running deploys.
+pub(super) const BACKUP_DEPLOY_WAIT: Duration = Duration::from_secs(900);
 
 // ZooKeeper
 

@@ -104,6 +104,8 @@ struct Schedule {
     next_check: Instant,
     keys: [[u8; 32]; 2],
     revision: Option<u64>,
+    /// Since when a backup that is due has been waiting for a deploy.
+    waiting_since: Option<Instant>,
 }
 
 impl Schedule {
@@ -118,7 +120,13 @@ impl Schedule {
         self.next_check = clock::now() + timeouts::BACKUP_PAUSE;
         let (now, saved_at) = (clock::wall(), state.record.saved_at.unwrap_or_default());
         let is_old = saved_at > now || now.since(saved_at) >= ClusterBackup::INTERVAL;
-        is_old || state.record.fault.is_some() || self.revision != Some(revision(tables))
+        if !is_old && state.record.fault.is_none() && self.revision == Some(revision(tables)) {
+            return false;
+        }
+        // A backup from the middle of a deploy would bring back a new migration with an old service.
+        let waited = clock::now().since(*self.waiting_since.get_or_insert(clock::now()));
+        let limit = timeouts::BACKUP_DEPLOY_WAIT;
+        waited >= limit || !tables.has_running_deploy(now, limit)
     }
 }
 
@@ -134,6 +142,7 @@ impl Sender {
             next_check: clock::now() + timeouts::BACKUP_PAUSE,
             keys: self.key_bytes(),
             revision: None,
+            waiting_since: None,
         };
         loop {
             let activity = self.log.on_activity();
@@ -181,6 +190,7 @@ impl Sender {
             next_check: clock::now() + pause,
             keys,
             revision,
+            waiting_since: None,
         };
     }
 

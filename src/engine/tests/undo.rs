@@ -3,16 +3,17 @@
 use super::guarded_updates::guarded;
 use super::per_host::{deployed, per_host};
 use super::updates::start;
-use super::world::{World, key};
+use super::world::{World, config, key};
 use crate::command::{Command, DeployCommand, DeployFailure, UndoCommand};
 use aurora_model::{JobKey, TaskConfig};
 use aurora_storage::{Application, DeployedChange, ReplyCode};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 const ID: &str = "release";
 
-fn deploy(world: &mut World, config: TaskConfig) {
-    let reply = world.submit(&Command::Deploy(Box::new(DeployCommand {
+fn command(config: TaskConfig) -> DeployCommand {
+    DeployCommand {
         job: key("j"),
         revision: None,
         application: Some(Application {
@@ -26,7 +27,11 @@ fn deploy(world: &mut World, config: TaskConfig) {
         message: None,
         siblings: Vec::new(),
         remaining: Vec::new(),
-    })));
+    }
+}
+
+fn deploy(world: &mut World, config: TaskConfig) {
+    let reply = world.submit(&Command::Deploy(Box::new(command(config))));
     assert_eq!(reply.code, ReplyCode::Ok, "{reply:?}");
 }
 
@@ -61,4 +66,35 @@ fn caller_without_permission_does_not_end_a_deploy() {
     assert!(!last_change(&world).is_superseded);
     undo(&mut world, BTreeMap::new());
     assert!(last_change(&world).is_superseded);
+}
+
+#[test]
+fn deploy_is_running_until_its_last_job_or_until_it_is_abandoned() {
+    let mut world = World::new(1);
+    world.agent_up("a");
+    let change = |world: &mut World, name: &str, remaining: Vec<JobKey>| {
+        world.submit(&Command::Deploy(Box::new(DeployCommand {
+            job: key(name),
+            siblings: vec![key("first"), key("last")],
+            remaining,
+            ..command(config(name, |_| {}))
+        })));
+    };
+    let is_running = |world: &World, later: u64| {
+        let began = world
+            .tables()
+            .stored_record(&key("first"))
+            .unwrap()
+            .last_change()
+            .unwrap()
+            .at;
+        world
+            .tables()
+            .has_running_deploy(began + Duration::from_secs(later), Duration::from_secs(60))
+    };
+    change(&mut world, "first", vec![key("last")]);
+    assert!(is_running(&world, 1) && !is_running(&world, 61));
+    change(&mut world, "last", Vec::new());
+    world.run_all();
+    assert!(!is_running(&world, 1));
 }

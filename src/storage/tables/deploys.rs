@@ -2,8 +2,10 @@
 
 use super::Tables;
 use crate::versions::{JobKind, JobRecord, JobState, VersionOutcome};
+use aurora_base::clock::Timestamp;
 use aurora_model::JobKey;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// An application of which a deploy has changed only a part.
 #[derive(Debug)]
@@ -32,6 +34,34 @@ impl Tables {
         let key = self.stored_record(job).and_then(|it| it.application_key());
         let records = self.stored_records().map(|it| &**it);
         records.filter(move |it| key.is_some() && it.application_key() == key)
+    }
+
+    /// Returns the jobs of the applications whose deploy has yet to change or create some of them. That deploy may still
+    /// be running, or its client may be gone.
+    pub fn jobs_of_open_deploys(&self) -> Vec<&JobRecord> {
+        let mut open = BTreeSet::new();
+        for record in self.stored_records() {
+            if record.pending_change().is_some_and(|it| it.is_open)
+                || record
+                    .last_change()
+                    .is_some_and(|it| it.missing_job.is_some())
+            {
+                open.extend(record.application_key());
+            }
+        }
+        let records = self.stored_records().map(|it| &**it);
+        records
+            .filter(|it| it.application_key().is_some_and(|key| open.contains(&key)))
+            .collect()
+    }
+
+    /// An open deploy that has changed no job for `idle_max` counts as abandoned.
+    pub fn has_running_deploy(&self, now: Timestamp, idle_max: Duration) -> bool {
+        let mut changes = self
+            .jobs_of_open_deploys()
+            .into_iter()
+            .filter_map(JobRecord::last_change);
+        changes.any(|it| now.since(it.at) < idle_max)
     }
 
     /// Includes the applications whose deploy is still running.
