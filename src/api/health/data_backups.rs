@@ -117,7 +117,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 fn finding(facts: &Facts<'_>, cron: &CronJob, pin: &DataPin, name: &str) -> Option<Finding> {
-    let (key, record) = (&cron.job.key, record_of(pin, name));
+    let (key, owner, record) = (&cron.job.key, &pin.job, record_of(pin, name));
     let is_overdue = is_overdue(facts, cron, &record) == Some(true);
     let mut summary = format!(
         "the backup of '{name}' of {}/{} on {}",
@@ -137,14 +137,16 @@ fn finding(facts: &Facts<'_>, cron: &CronJob, pin: &DataPin, name: &str) -> Opti
     let remedy = match fault {
         None if !is_overdue => return None,
         _ if facts.tables.cron_job(key).is_none() => stopped_remedy(key),
-        None => format!("See 'aurora status {key}', or run it now with 'aurora cron start {key}'."),
+        None => {
+            format!("See 'aurora status {key}', or run it now with 'aurora data backup {owner}'.")
+        }
         Some(fault) => {
             let logs = match facts.tables.job(key) {
                 Some(job) if job.ended_count() > 0 => format!(" See 'aurora logs {key}'."),
                 _ => String::new(),
             };
             format!(
-                "{}{logs} Deploy any change, and retry with 'aurora cron start {key}'.",
+                "{}{logs} Deploy any change, and retry with 'aurora data backup {owner}'.",
                 fault.remedy()
             )
         }
@@ -170,7 +172,7 @@ pub(crate) fn notes(tables: &Tables) -> Vec<Finding> {
             .keys()
             .filter(|it| needs_backup(tables, pin, it))
         {
-            let mut what = "has no backup";
+            let (owner, mut what) = (&pin.job, "has no backup");
             let (subject, remedy) = match jobs.get(pin, name) {
                 Some(_) if tables.is_rehearsal() => continue,
                 Some(key) if tables.cron_job(key).is_none() => {
@@ -183,13 +185,16 @@ pub(crate) fn notes(tables: &Tables) -> Vec<Finding> {
                     (
                         key,
                         format!(
-                            "Deploy its job file again, and then run 'aurora cron start {key}'."
+                            "Deploy its job file again, and then run 'aurora data backup {owner}'."
                         ),
                     )
                 }
                 Some(key) if is_changed_since(tables, key, &record_of(pin, name)) => {
                     what = "has no backup with its present repository and settings";
-                    (key, format!("Make one now with 'aurora cron start {key}'."))
+                    (
+                        key,
+                        format!("Make one now with 'aurora data backup {owner}'."),
+                    )
                 }
                 Some(key) if denies_deletions(&record_of(pin, name)) => {
                     what = "keeps all its backups, because the repository denies their deletion";
@@ -197,10 +202,19 @@ pub(crate) fn notes(tables: &Tables) -> Vec<Finding> {
                                   them on its server. Otherwise, correct its permissions.";
                     (key, remedy.to_owned())
                 }
+                Some(key) if record_of(pin, name).has_unsafe_sqlite => {
+                    what = "has an SQLite database that its backup reads like any other file";
+                    (
+                        key,
+                        format!(
+                            "That is safe only while nothing writes to it. 'aurora logs {key}' has the reason."
+                        ),
+                    )
+                }
                 Some(_) if record_of(pin, name).saved_at.is_some() => continue,
                 Some(key) => (
                     key,
-                    format!("Make the first one now with 'aurora cron start {key}'."),
+                    format!("Make the first one now with 'aurora data backup {owner}'."),
                 ),
                 None => (
                     &pin.job,

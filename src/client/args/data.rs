@@ -1,9 +1,30 @@
 //! `aurora data`.
 
+use super::default_file::is_job_file;
+use crate::key::KeyError;
 use crate::names::InstanceName;
 use argh::{ArgsInfo, FromArgs};
+use std::str::FromStr;
 
-/// List, restore, move and remove persistent data directories.
+/// A job or one of its instances, or all jobs of a file.
+#[derive(Debug, PartialEq)]
+pub(crate) enum DataTarget {
+    Job(InstanceName),
+    File(String),
+}
+
+impl FromStr for DataTarget {
+    type Err = KeyError;
+
+    fn from_str(text: &str) -> Result<Self, KeyError> {
+        if is_job_file(text) {
+            return Ok(Self::File(text.to_owned()));
+        }
+        text.parse().map(Self::Job)
+    }
+}
+
+/// List, back up, restore, move and remove persistent data directories.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand, name = "data", example = "aurora data list shop")]
 pub(crate) struct Data {
@@ -16,10 +37,26 @@ pub(crate) struct Data {
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(subcommand)]
 pub(crate) enum DataVerb {
+    Backup(DataBackup),
     List(DataList),
     Move(DataMove),
     Remove(DataRemove),
     Restore(DataRestore),
+}
+
+/// Back up data directories now, as one round, and wait for the result.
+#[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
+#[argh(subcommand, name = "backup", example = "aurora data backup db")]
+pub(crate) struct DataBackup {
+    /// the job, as NAME or [CLUSTER/]ROLE/ENV/NAME, or a job file; the default is the only job file in this directory
+    #[argh(positional, arg_name = "job")]
+    pub target: Option<DataTarget>,
+    /// bind a variable of the job file; may be repeated
+    #[argh(option, arg_name = "name=value")]
+    pub bind: Vec<crate::key::Binding>,
+    /// select the jobs of this environment in the job file
+    #[argh(option, arg_name = "env")]
+    pub environment: Option<String>,
 }
 
 /// List data directories and their hosts.
@@ -79,26 +116,26 @@ pub(crate) struct DataRemove {
     example = "aurora data restore db --at=2d"
 )]
 pub(crate) struct DataRestore {
-    /// the job, as NAME or [CLUSTER/]ROLE/ENV/NAME, with an optional /INSTANCE
+    /// the job, as NAME or [CLUSTER/]ROLE/ENV/NAME, with an optional /INSTANCE; or a job file, for all its jobs
     #[argh(positional, arg_name = "job")]
-    pub target: Option<InstanceName>,
+    pub target: Option<DataTarget>,
     /// restore only the directory with this name
     #[argh(option, arg_name = "name")]
     pub name: Option<String>,
     /// instead of a job, restore all directories that are missing or whose host is not connected
     #[argh(switch)]
     pub all: bool,
-    /// use the last backup up to this time, such as 2d or 2030-01-31T12:00
+    /// use the round of this time, or else the last one before it, such as 2d or 2030-01-31T12:00
     #[argh(option, arg_name = "time")]
     pub at: Option<super::Since>,
-    /// instead of the job's own backups, use those of this job of the role, as [ENV/]NAME[/INSTANCE], or a directory
-    /// that a restore has replaced, as NAME.before-TIME
+    /// instead of the job's own backups, use the data of this job of the role, as [ENV/]NAME[/INSTANCE]; or what
+    /// restores have replaced, as before-TIME, or as NAME.before-TIME for one directory
     #[argh(option, arg_name = "source")]
     pub from: Option<String>,
     /// restore on this host, and give up the data on the pinned one
     #[argh(option, arg_name = "host")]
     pub host: Option<String>,
-    /// only list the backups, with their sizes
+    /// only list the rounds of backups, with their sizes
     #[argh(switch)]
     pub list: bool,
     /// read the job from this file; the default for a job that is not deployed is the only one in this directory
@@ -107,7 +144,20 @@ pub(crate) struct DataRestore {
     /// bind a variable of that file; may be repeated
     #[argh(option, arg_name = "name=value")]
     pub bind: Vec<crate::key::Binding>,
+    /// select the jobs of this environment, if the job is a job file
+    #[argh(option, arg_name = "env")]
+    pub environment: Option<String>,
     /// do not prompt for confirmation
     #[argh(switch)]
     pub yes: bool,
+}
+
+impl DataRestore {
+    /// The one instance to restore, if the user has named it.
+    pub(crate) fn instance(&self) -> Option<i32> {
+        match &self.target {
+            Some(DataTarget::Job(name)) => name.instance.map(u32::cast_signed),
+            Some(DataTarget::File(_)) | None => None,
+        }
+    }
 }

@@ -25,7 +25,9 @@ mod versions;
 
 pub(crate) use backup::{BackupRestore, BackupSave, BackupSetup, BackupVerb};
 pub(crate) use cron::{CronDeschedule, CronHistory, CronSchedule, CronShow, CronStart, CronVerb};
-pub(crate) use data::{DataList, DataMove, DataRemove, DataRestore, DataVerb};
+pub(crate) use data::{
+    DataBackup, DataList, DataMove, DataRemove, DataRestore, DataTarget, DataVerb,
+};
 pub(crate) use deploy::Deploy;
 pub(crate) use doctor::Doctor;
 pub(crate) use edge::{EdgeDisable, EdgeEnable, EdgeList, EdgeVerb};

@@ -8,6 +8,7 @@ mod copy;
 mod create;
 mod cron;
 mod data;
+mod data_backup;
 mod data_move;
 mod data_restore;
 mod deploy;
@@ -82,6 +83,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, noun: &Noun) -> Outcome {
             CronVerb::Start(args) => cron::start(session, args),
         },
         Noun::Data(data) => match &data.verb {
+            DataVerb::Backup(args) => data_backup::run(session, args),
             DataVerb::List(args) => data::list(session, args),
             DataVerb::Move(args) => data_move::run(session, args),
             DataVerb::Restore(args) => data_restore::restore(session, args),

@@ -323,6 +323,10 @@ pub(super) fn for_task(
     let last = task.task_events.last()?;
     let config = config_of(task)?;
     let runtime = config.runtime.as_ref()?;
+    // The output of a backup has its own remedy.
+    if runtime.backup.is_some() {
+        return None;
+    }
     let is_assigned = runtime.expose.first().is_some_and(|it| it.target.is_none());
     let evidence = Evidence {
         runtime,

@@ -4,6 +4,7 @@
 //! second client can attach to a change that the first one started.
 
 mod advice;
+pub(crate) mod backups;
 pub(crate) mod batch;
 pub(crate) mod failure;
 pub(crate) mod job_build;
