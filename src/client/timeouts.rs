@@ -153,6 +153,8 @@ pub(crate) const ADMIN_DRAIN_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Timeout and polling interval of `data remove` while it waits for the hosts.
 pub(crate) const DATA_REMOVE: Duration = Duration::from_secs(60);
+/// Time for a host to report the directories that a restore has set aside.
+pub(crate) const DATA_SURVEY: Duration = Duration::from_secs(3);
 pub(crate) const DATA_POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) const BACKUP_POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) const RESTORE_AGENT: Duration = Duration::from_secs(30);

@@ -16,7 +16,7 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::path::PathBuf;
 use std::process::Command;
 
-fn directories(world: &World) -> Vec<Value> {
+pub(super) fn directories(world: &World) -> Vec<Value> {
     serde_json::from_str(&run(world, "data list --json", 0)).unwrap()
 }
 
@@ -37,7 +37,7 @@ pub(super) fn await_cleanup(world: &World) {
     });
 }
 
-fn deploy_source(world: &World, source: &str) -> String {
+pub(super) fn deploy_source(world: &World, source: &str) -> String {
     let (file, store) = (world.path("shop.aurora"), world.path("store"));
     let header = format!(
         "edition = 2\napplication = 'shop'\nbase = Job(role='nobody', environment='devel')\n\
@@ -57,7 +57,7 @@ fn share_repository(owner: &World, other: &World) {
 }
 
 /// A restore does not wait for a service whose migration is due, or that it has failed to restore.
-fn shell(world: &World, job: &str, script: &str) -> String {
+pub(super) fn shell(world: &World, job: &str, script: &str) -> String {
     wait("the job", || {
         world.client(&["exec", job, "--", "true"]).status.success()
     });
@@ -324,13 +324,10 @@ fn one_time_selects_the_history_of_all_directories() {
     let file = world.path("shop.aurora").display().to_string();
     let restore = format!("data restore app --yes --file={file}");
     assert_has(&run(&fresh, &restore, 4), &["different ones"]);
-    // The next series began minutes later, so its copy of `a` may belong to that time too.
-    assert_has(
-        &run(&fresh, &format!("{restore} --at={first}"), 4),
-        &["does not tell which backup of 'a'"],
-    );
-    run(&fresh, &format!("{restore} --at={second}"), 0);
+    run(&fresh, &format!("{restore} --at={first}"), 0);
     run(&fresh, &format!("deploy {file}"), 0);
+    assert_eq!(shell(&fresh, "app", "cat $A/row $D/row"), "first\nfirst");
+    run(&fresh, &format!("{restore} --at={second}"), 0);
     assert_eq!(shell(&fresh, "app", "cat $A/row $D/row"), "second\nsecond");
 }
 
@@ -512,53 +509,6 @@ fn restore_that_does_not_fit_leaves_the_disk_as_it_was() {
 }
 
 #[test]
-fn sqlite_recipe_neither_fills_the_disk_nor_restores_an_error_message() {
-    if !is_possible() || require_program("sqlite3").is_none() {
-        return;
-    }
-    let example = include_str!("../../../packaging/examples/backups/sqlite.aurora");
-    let recipe = &example[example.find("dump=").unwrap()..example.find("jobs = ").unwrap()];
-    let world = with_repository(started("restore-sqlite-recipe"));
-    let job = "jobs = [service(name='app', command='exec sleep 600', env={'DATABASE': '{{data[d]}}/db'}, \
-               data=Data('d', backup=backup))]";
-    deploy_source(&world, &format!("backup = backup({recipe}{job}"));
-    shell(
-        &world,
-        "app",
-        "sqlite3 $DATABASE 'PRAGMA journal_mode = WAL; CREATE TABLE orders (id)'",
-    );
-    assert_has(&back_up(&world), &["Saved"]);
-    shell(
-        &world,
-        "app",
-        "cd $(dirname $DATABASE); cp db db.bak; touch .lock",
-    );
-    assert_has(&back_up(&world), &["Saved"]);
-    shell(&world, "app", "echo a > $(dirname $DATABASE)/.a.jpg");
-    assert_has(&back_up(&world), &["The dump would omit", "/.a.jpg"]);
-    shell(&world, "app", "rm $(dirname $DATABASE)/.a.jpg");
-    shell(
-        &world,
-        "app",
-        "truncate -s $(( $(stat -f -c '%b * %S' /tmp) )) $DATABASE",
-    );
-    assert_has(&back_up(&world), &["No room for a copy"]);
-    run(&world, "data restore app --yes", 0);
-    assert_eq!(
-        shell(&world, "app", "sqlite3 $DATABASE 'PRAGMA journal_mode'"),
-        "wal"
-    );
-
-    deploy_source(
-        &world,
-        &format!("backup = backup({recipe}backup = backup(dump='echo access denied')\n{job}"),
-    );
-    assert_has(&back_up(&world), &["Saved"]);
-    run(&world, "data restore app --yes", 4);
-    assert_eq!(shell(&world, "app", "sqlite3 $DATABASE .tables"), "orders");
-}
-
-#[test]
 fn dump_that_a_deploy_interrupts_is_made_again() {
     if !is_possible() {
         return;
@@ -597,39 +547,40 @@ fn dump_that_a_deploy_interrupts_is_made_again() {
 }
 
 #[test]
-fn postgres_recipe_restores_all_databases_and_the_dumps_of_pg_dump() {
+fn postgres_is_restored_with_all_databases_and_from_the_dumps_of_earlier_recipes() {
     if !is_possible() || require_program("pg_dumpall").is_none() {
         return;
     }
-    let shop = include_str!("../../../packaging/examples/shop/shop.aurora");
-    let recipe = &shop[shop.find("\ndump = ").unwrap()..shop.find("offsite = ").unwrap()];
-    assert!(include_str!("../../../packaging/examples/backups/postgres.aurora").contains(recipe));
     let world = with_repository(started("restore-postgres"));
     let server = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/examples/shop/db.sh");
     fs::copy(server, world.path("db.sh")).unwrap();
     let port = free_port();
     // Like an image's init script, this creates a user and a template that the dump has too. Neither can be dropped.
-    let initialize = "psql -p $PORT -c \"CREATE USER app; GRANT ALL ON SCHEMA public TO app\" \
-                      -c \"CREATE DATABASE template_gis IS_TEMPLATE true\" postgres; ";
-    let deploy_with = |dump: &str, password: &str| {
+    let script = fs::read_to_string(server).unwrap().replace(
+        "CREATE USER previous",
+        "CREATE USER app\nGRANT ALL ON SCHEMA public TO app\nCREATE DATABASE template_gis IS_TEMPLATE true\nCREATE USER previous",
+    );
+    fs::write(world.path("db.sh"), script).unwrap();
+    let deploy_with = |settings: &str, password: &str| {
         let job = format!(
             "service(name='app', files='db.sh', command='./db.sh {{{{data[d]}}}} $PORT', stop_signal='INT', \
-             expose=Expose('pg', {port}), env={{'PGHOST': 'localhost', 'PGPASSWORD': '{password}'}}, \
-             data=Data('d', backup=backup(dump={dump}, restore='{initialize}' + restore)))"
+             expose=Expose('pg', {port}), data=Data('d', backup=backup({settings})), \
+             env={{'PGHOST': 'localhost', 'PGPORT': '{port}', 'PGPASSWORD': '{password}'}})"
         );
-        deploy_source(&world, &format!("{recipe}jobs = [{job}]"))
+        deploy_source(&world, &format!("jobs = [{job}]"))
     };
+    let built_in = "database='postgres'";
     let sql = |statements: &str| {
         let script = format!("psql -p $PORT -qAt -v ON_ERROR_STOP=1 <<'END'\n{statements}\nEND");
         shell(&world, "app", &script)
     };
     assert_has(
-        &deploy_with("'pg_dump -p $PORT'", "first"),
+        &deploy_with("dump='pg_dump -p $PORT', restore='false'", "first"),
         &["pg_dump omits"],
     );
     sql("CREATE TABLE orders AS SELECT 'CREATE ROLE nobody;' AS item;");
     back_up(&world);
-    deploy_with("dump", "first");
+    deploy_with(built_in, "first");
     sql("DELETE FROM orders;");
     run(&world, "data restore app --yes", 0);
     sql(
@@ -638,7 +589,7 @@ fn postgres_recipe_restores_all_databases_and_the_dumps_of_pg_dump() {
     );
     assert_has(&back_up(&world), &["Saved"]);
     // The dump has the earlier password.
-    deploy_with("dump", "second");
+    deploy_with(built_in, "second");
     sql("DROP DATABASE blog;");
     run(&world, "data restore app --yes", 0);
     assert_eq!(
@@ -648,8 +599,12 @@ fn postgres_recipe_restores_all_databases_and_the_dumps_of_pg_dump() {
     let as_reports = "PGPASSWORD=r psql -p $PORT -U reports -Atc 'SELECT item FROM orders' nobody";
     assert_eq!(shell(&world, "app", as_reports), "CREATE ROLE nobody;");
 
-    deploy_with("'pg_dumpall -p 1 2>&1 || true'", "second");
+    deploy_with(
+        "dump='pg_dumpall -p 1 2>&1 || true', restore='false'",
+        "second",
+    );
     assert_has(&back_up(&world), &["Saved"]);
+    deploy_with(built_in, "second");
     assert_has(
         &run(&world, "data restore app --yes", 4),
         &["no plain dump"],

@@ -1,5 +1,6 @@
 //! Uploaded files and data directories.
 
+mod backup_rounds;
 pub(crate) mod bundles;
 pub(crate) mod data;
 pub(crate) mod data_backups;
@@ -8,5 +9,6 @@ pub(crate) mod data_move;
 pub(crate) mod data_restores;
 pub(crate) mod kept_workdir;
 pub(crate) mod restic_repository;
+mod sqlite_backups;
 pub(crate) mod task_files;
 pub(crate) mod uploads;

@@ -1,170 +1,148 @@
-//! Chooses among the backups of a directory.
+//! Groups backups into rounds, and chooses each directory's copy.
 
-use crate::exit::{CommandError, Outcome};
-use crate::render::history::time;
-use crate::session::Session;
-use aurora_base::clock::Timestamp;
-use aurora_base::format;
 use aurora_restic::SavedCopy;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The backups of one night are assumed to begin within this time.
+/// Backups without a round are assumed to belong together if they begin within this time.
 const SAME_ROUND_MS: i64 = 3_600_000;
 
+/// The time of a copy's round.
+pub(super) fn round_of(copy: &SavedCopy) -> i64 {
+    copy.round_ms.unwrap_or(copy.time_ms)
+}
+
 /// Times are shown in whole seconds.
-fn is_made_by(copy: &SavedCopy, at: Option<i64>) -> bool {
-    at.is_none_or(|at| copy.time_ms / 1_000 <= at / 1_000)
+fn seconds(time_ms: i64) -> i64 {
+    time_ms / 1_000
 }
 
-fn is_named(copy: &SavedCopy, at: Option<i64>) -> bool {
-    at.is_some_and(|at| copy.time_ms / 1_000 == at / 1_000)
-}
-
-/// Returns the last copy up to `at`. Those of the pinned directory come first, since another cluster may have a job of
-/// the same name, and then the good ones. The exact time of a copy always selects it.
-fn choose(copies: &[SavedCopy], at: Option<i64>, allows_changes: bool) -> Option<&SavedCopy> {
-    let candidates = copies.iter().filter(|it| is_made_by(it, at));
-    candidates.max_by_key(|it| {
-        (
-            is_named(it, at),
-            it.is_of_pinned,
-            it.is_consistent || allows_changes,
-            it.time_ms,
-        )
-    })
-}
-
-/// Whether `at` selects a copy of another history than the pinned directory's.
-pub(super) fn names_other_history(copies: &[SavedCopy], at: Option<i64>) -> bool {
-    choose(copies, at, true).is_some_and(|it| is_named(it, at) && !it.is_of_pinned)
-}
-
-/// Returns the copy that goes with another directory's, which `at` has named: the last good one of the series that was
-/// current then. Returns `None` if another series has a copy between its last two, or at about that time.
-fn companion(copies: &[SavedCopy], at: Option<i64>, allows_changes: bool) -> Option<&SavedCopy> {
-    let series = &copies.iter().rfind(|it| is_made_by(it, at))?.series;
-    let candidates = copies
-        .iter()
-        .filter(|it| it.series == *series && is_made_by(it, at));
-    let previous = candidates.clone().rev().take(2).last()?;
-    let soon_after = at.map(|it| it.saturating_add(SAME_ROUND_MS));
-    let is_nearby = |it: &&SavedCopy| it.time_ms >= previous.time_ms && is_made_by(it, soon_after);
-    if copies
-        .iter()
-        .filter(is_nearby)
-        .any(|it| it.series != *series)
-    {
-        return None;
+/// Gives a round to the copies that were started one by one, or by an older release. `directories` has the copies of
+/// each directory of an application.
+pub(super) fn assign_rounds<'c>(directories: impl Iterator<Item = &'c mut Vec<SavedCopy>>) {
+    let mut all = Vec::new();
+    for (index, copies) in directories.enumerate() {
+        all.extend(copies.iter_mut().map(|it| (index, it)));
     }
-    candidates.max_by_key(|it| (it.is_consistent || allows_changes, it.time_ms))
-}
-
-/// Like [`select`], if `at` has named another history of one of the instance's directories.
-pub(super) fn select_along<'c>(
-    session: &Session<'_, '_>,
-    name: &str,
-    copies: &'c [SavedCopy],
-    at: Option<i64>,
-    allows_changes: bool,
-) -> Outcome<&'c SavedCopy> {
-    let has_none = !copies.iter().any(|it| is_made_by(it, at));
-    if has_none || copies.iter().any(|it| is_named(it, at)) {
-        return select(session, name, copies, at, allows_changes);
+    all.sort_by_key(|(_, copy)| copy.time_ms);
+    let (mut rounds, mut is_open) = (Vec::<Vec<(usize, &mut SavedCopy)>>::new(), false);
+    for (index, copy) in all {
+        if copy.round_ms.is_some() {
+            is_open = false;
+            continue;
+        }
+        match rounds.last_mut() {
+            Some(round)
+                if is_open
+                    && round.iter().all(|it| it.0 != index)
+                    && copy.time_ms - round[0].1.time_ms < SAME_ROUND_MS =>
+            {
+                round.push((index, copy));
+            }
+            _ => rounds.push(vec![(index, copy)]),
+        }
+        is_open = true;
     }
-    companion(copies, at, allows_changes).ok_or_else(|| {
-        CommandError::failure(format!(
-            "That time does not tell which backup of '{name}' is meant. --list shows all: pass the time of the \
-             directory that was saved last, or restore each with --name."
-        ))
-    })
-}
-
-/// Returns the copy to restore, unless nothing tells which of several directories is meant.
-pub(super) fn select<'c>(
-    session: &Session<'_, '_>,
-    name: &str,
-    copies: &'c [SavedCopy],
-    at: Option<i64>,
-    allows_changes: bool,
-) -> Outcome<&'c SavedCopy> {
-    let Some(chosen) = choose(copies, at, allows_changes) else {
-        let oldest = copies
-            .first()
-            .map(|it| format!(" from then. The oldest is of {}", describe(session, it)));
-        return Err(CommandError::failure(format!(
-            "The repository has no backup of '{name}'{}.",
-            oldest.unwrap_or_default()
-        )));
-    };
-    let candidates = &copies[..copies.partition_point(|it| is_made_by(it, at))];
-    let last_of_each = BTreeMap::from_iter(candidates.iter().map(|it| (&it.series, it)));
-    let is_clear = if chosen.is_of_pinned {
-        // A later copy may be of a restore that the cluster's own backup does not know, or that was undone.
-        candidates.last().is_some_and(|it| it.is_of_pinned)
-    } else {
-        last_of_each.len() == 1
-    };
-    if is_clear || is_named(chosen, at) {
-        return Ok(chosen);
+    for round in rounds {
+        // Unlike an earlier time, that of the last copy selects the same copies for a part of the directories.
+        let last = round.iter().map(|it| it.1.time_ms).max();
+        for (_, copy) in round {
+            copy.round_ms = last;
+        }
     }
-    let listed = last_of_each.into_values().chain([chosen]);
-    let listed = BTreeMap::from_iter(listed.map(|it| ((it.time_ms, &it.id), it)));
-    let lines = String::from_iter(
-        listed
-            .values()
-            .map(|it| format!("\n  {}", describe(session, it))),
-    );
-    Err(CommandError::failure(format!(
-        "The backups of '{name}' have more than one history, after a restore or from another cluster. Pass the time of \
-         one to --at; for several directories, that of the latest. --list shows all, and these are the last of the \
-         different ones:{lines}"
-    )))
 }
 
-pub(super) fn describe(session: &Session<'_, '_>, copy: &SavedCopy) -> String {
-    let at = time(copy.time_ms, &session.ctx.settings.zone).strftime("%Y-%m-%dT%H:%M:%S");
-    let age = format::duration(session.ctx.time().wall().since(Timestamp(copy.time_ms)));
-    let caveat = if copy.is_consistent {
-        ""
-    } else {
-        "; files changed while it was made"
-    };
-    let size = copy
-        .size
-        .map(|it| format!(", {}", format::bytes(it)))
-        .unwrap_or_default();
-    let origin = match copy.series.as_ref().filter(|_| !copy.is_of_pinned) {
-        Some(series) => format!("; of an earlier directory or another cluster, {series:.6}"),
-        None => String::new(),
-    };
-    format!(
-        "{at}{size}, {age} old (snapshot {:.8}{caveat}{origin})",
-        copy.id
-    )
+/// The rounds that a restore may use.
+#[derive(Debug)]
+pub(super) enum Selection {
+    /// The user has passed the time of this round, or of one of its copies.
+    Round { round_ms: i64, is_of_pinned: bool },
+    /// The last one, except for these, which were not complete at the time that the user has passed.
+    Latest(BTreeSet<i64>),
 }
 
-/// The chosen backup may be of a directory that started empty after a loss.
-pub(super) fn mention_alternatives(
-    session: &mut Session<'_, '_>,
-    copies: &[SavedCopy],
-    at: Option<i64>,
-    chosen: &SavedCopy,
-) {
-    let copies = &copies[..copies.partition_point(|it| is_made_by(it, at))];
-    let is_restored = copies
-        .iter()
-        .any(|it| it.is_of_pinned && it.series != chosen.series);
-    if copies.last() != Some(chosen) {
-        session.ctx.warn(
-            "A later copy may be inconsistent, or is of another directory. See --list and --at.",
-        );
-    } else if !is_restored
-        && let Some(earlier) = copies.iter().rfind(|it| it.series != chosen.series)
-    {
-        let earlier = describe(session, earlier);
-        session.ctx.print(&format!(
-            "  There is also a backup of {earlier}. If this directory started empty after a loss, see --list and --at."
-        ));
+/// Why a directory gets no copy.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Refusal<'c> {
+    /// It has none that is old enough.
+    TooEarly,
+    /// Nothing tells which history is meant. These are the last copies of each.
+    Histories(Vec<&'c SavedCopy>),
+}
+
+impl Selection {
+    /// `copies` are those of all directories of an application.
+    pub(super) fn new(copies: &[&SavedCopy], at: Option<i64>) -> Self {
+        let Some(at) = at.map(seconds) else {
+            return Self::Latest(BTreeSet::new());
+        };
+        let is_round_named = |copy: &SavedCopy| seconds(round_of(copy)) == at;
+        let named = copies
+            .iter()
+            .filter(|it| is_round_named(it) || seconds(it.time_ms) == at);
+        // Another cluster may have a job of the same name, on the same schedule.
+        match named.max_by_key(|it| (is_round_named(it), it.is_of_pinned, it.time_ms)) {
+            Some(copy) => Self::Round {
+                round_ms: round_of(copy),
+                is_of_pinned: copy.is_of_pinned,
+            },
+            None => {
+                let later = copies.iter().filter(|it| seconds(it.time_ms) > at);
+                Self::Latest(later.map(|it| round_of(it)).collect())
+            }
+        }
+    }
+
+    /// Returns the copies of a directory that are not too late, oldest first.
+    pub(super) fn candidates<'c>(&self, copies: &'c [SavedCopy]) -> Vec<&'c SavedCopy> {
+        let is_early_enough = |copy: &&SavedCopy| match self {
+            Self::Round { round_ms, .. } => round_of(copy) <= *round_ms,
+            Self::Latest(rounds) => !rounds.contains(&round_of(copy)),
+        };
+        copies.iter().filter(is_early_enough).collect()
+    }
+
+    /// Chooses among the copies of a directory, which are ordered by time.
+    pub(super) fn choose<'c>(
+        &self,
+        copies: &'c [SavedCopy],
+        allows_changes: bool,
+    ) -> Result<&'c SavedCopy, Refusal<'c>> {
+        let candidates = self.candidates(copies);
+        let is_good = |copy: &SavedCopy| copy.is_consistent || allows_changes;
+        if let Self::Round {
+            round_ms,
+            is_of_pinned,
+        } = *self
+        {
+            let best = candidates.into_iter().max_by_key(|it| {
+                (
+                    round_of(it) == round_ms,
+                    it.is_of_pinned == is_of_pinned,
+                    is_good(it),
+                    it.time_ms,
+                )
+            });
+            // A directory that was added later has only later copies.
+            return best.or(copies.first()).ok_or(Refusal::TooEarly);
+        }
+        let best = candidates
+            .iter()
+            .max_by_key(|it| (it.is_of_pinned, is_good(it), it.time_ms));
+        let best = *best.ok_or(Refusal::TooEarly)?;
+        let last_of_each = BTreeMap::from_iter(candidates.iter().map(|it| (&it.series, *it)));
+        let is_clear = if best.is_of_pinned {
+            // A later copy may be of a restore that the cluster's own backup does not know, or that was undone.
+            candidates.last().is_some_and(|it| it.is_of_pinned)
+        } else {
+            last_of_each.len() == 1
+        };
+        if is_clear {
+            return Ok(best);
+        }
+        let mut listed = Vec::from_iter(last_of_each.into_values().chain([best]));
+        listed.sort_by_key(|it| (it.time_ms, &it.id));
+        listed.dedup();
+        Err(Refusal::Histories(listed))
     }
 }
 
@@ -172,55 +150,79 @@ pub(super) fn mention_alternatives(
 mod tests {
     use super::*;
 
+    const DAY: i64 = 86_400;
+
+    /// Times are in seconds. The series `own` is that of the pinned directory.
+    fn copy(time: i64, round: Option<i64>, series: &str) -> SavedCopy {
+        SavedCopy {
+            series: Some(series.to_owned()),
+            time_ms: time * 1_000 + 500,
+            round_ms: round.map(|it| it * 1_000),
+            is_consistent: true,
+            is_of_pinned: series == "own",
+            ..SavedCopy::default()
+        }
+    }
+
+    fn chosen(directories: &[Vec<SavedCopy>], at: Option<i64>) -> Vec<Option<i64>> {
+        let mut directories = directories.to_vec();
+        assign_rounds(directories.iter_mut());
+        let selection = Selection::new(
+            &Vec::from_iter(directories.iter().flatten()),
+            at.map(|it| it * 1_000),
+        );
+        let time =
+            |copies: &Vec<SavedCopy>| Some(seconds(selection.choose(copies, false).ok()?.time_ms));
+        directories.iter().map(time).collect()
+    }
+
     #[test]
-    fn other_directory_follows_only_a_clear_history() {
-        const HOUR: i64 = 3_600_000;
-        for (history, hours, expected) in [
-            ("a a b b", 7, Some(6)),
-            ("a a b b", 2, Some(2)),
-            ("a a b b", 3, None),
-            ("a b a b", 7, None),
-            ("a b a a", 7, Some(6)),
-        ] {
-            let copy = |(index, series): (i64, &str)| SavedCopy {
-                id: String::new(),
-                series: Some(series.to_owned()),
-                time_ms: index * 2 * HOUR,
-                is_dump: false,
-                is_consistent: true,
-                is_of_pinned: false,
-                size: None,
+    fn each_time_of_a_round_selects_all_its_copies() {
+        for is_tagged in [true, false] {
+            let nightly = |delay| {
+                let night = |start: i64| copy(start + delay, is_tagged.then_some(start), "own");
+                vec![night(DAY), night(2 * DAY)]
             };
-            let copies = Vec::from_iter((0..).zip(history.split(' ')).map(copy));
-            let found = companion(&copies, Some(hours * HOUR), false);
+            let directories = [nightly(0), nightly(14)];
+            let second_night = [Some(2 * DAY), Some(2 * DAY + 14)];
+            for at in [None, Some(2 * DAY), Some(2 * DAY + 14), Some(3 * DAY)] {
+                assert_eq!(chosen(&directories, at), second_night, "{at:?}");
+            }
+            // Nothing is taken from after the time, and so nothing from a round that was under way.
             assert_eq!(
-                found.map(|it| it.time_ms / HOUR),
-                expected,
-                "{history} at {hours}"
+                chosen(&directories, Some(2 * DAY + 7)),
+                [Some(DAY), Some(DAY + 14)]
             );
+            assert_eq!(chosen(&directories, Some(DAY - 1)), [None, None]);
         }
     }
 
     #[test]
-    fn copies_of_the_pinned_directory_come_first() {
-        let copies = [(1_500, false), (2_500, true), (3_500, true), (4_500, false)].map(
-            |(time_ms, is_of_pinned)| SavedCopy {
-                id: String::new(),
-                series: None,
-                time_ms,
-                is_dump: false,
-                is_consistent: time_ms != 3_500,
-                is_of_pinned,
-                size: None,
-            },
-        );
-        let chosen = [None, Some(2_000), Some(1_000), Some(0)]
-            .map(|at| Some(choose(&copies, at, true)?.time_ms));
-        assert_eq!(chosen, [Some(3_500), Some(2_500), Some(1_500), None]);
-        assert!(
-            names_other_history(&copies, Some(4_000)) && !names_other_history(&copies, Some(2_000))
-        );
-        assert_eq!(choose(&copies, None, false), Some(&copies[1]));
-        assert_eq!(choose(&copies, Some(4_000), false), Some(&copies[3]));
+    fn directory_that_a_round_lacks_gets_its_last_good_copy_or_else_its_first() {
+        let database = Vec::from_iter([10, 20, 30, 40].map(|it| copy(it, Some(it), "own")));
+        let mut files = vec![copy(21, Some(20), "own"), copy(41, Some(40), "own")];
+        files[1].is_consistent = false;
+        let directories = [database, files];
+        assert_eq!(chosen(&directories, Some(10)), [Some(10), Some(21)]);
+        assert_eq!(chosen(&directories, Some(30)), [Some(30), Some(21)]);
+        assert_eq!(chosen(&directories, None), [Some(40), Some(21)]);
+        assert_eq!(chosen(&directories, Some(40)), [Some(40), Some(41)]);
+    }
+
+    #[test]
+    fn other_history_is_restored_only_by_its_time() {
+        let history = |delay| {
+            let series = [(10, "lost"), (20, "own"), (30, "other")];
+            Vec::from_iter(series.map(|(start, series)| copy(start + delay, Some(start), series)))
+        };
+        let directories = [history(1), history(2)];
+        assert_eq!(chosen(&directories, None), [None, None]);
+        assert_eq!(chosen(&directories, Some(25)), [Some(21), Some(22)]);
+        for start in [10, 20, 30] {
+            assert_eq!(
+                chosen(&directories, Some(start)),
+                [Some(start + 1), Some(start + 2)]
+            );
+        }
     }
 }

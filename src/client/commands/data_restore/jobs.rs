@@ -1,7 +1,8 @@
 //! The jobs that a restore concerns, as deployed or from a file.
 
-use super::scope::is_lost;
+use super::scope::{Scope, is_lost};
 use crate::args::{DataRestore, default_file};
+use crate::commands::data_backup::start_round;
 use crate::commands::versions::{arguments, await_stop, send, start_request};
 use crate::exit::{CommandError, Outcome};
 use crate::jobfile::LoadedJob;
@@ -10,13 +11,12 @@ use crate::names::{JobName, statuses};
 use crate::plan::current::{current_version, data_directories, job_of, versions};
 use crate::session::{JobSource, Session};
 use crate::timeouts;
+use crate::wait::ports;
 use crate::wait::rollout::service;
-use aurora_model::{Backup, RuntimeConfig};
-use aurora_thrift::api::{
-    GetJobStatuses, GetProblemsResult, JobConfiguration, JobKind, JobState, ListData,
-};
+use aurora_model::RuntimeConfig;
+use aurora_thrift::api::{GetJobStatuses, JobConfiguration, JobKind, JobState, ListData};
 use aurora_thrift::convert::runtime_config;
-use aurora_thrift::service::{Request, StartCronJob};
+use aurora_thrift::service::Request;
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -25,7 +25,8 @@ pub(super) struct Job {
     pub(super) runtime: RuntimeConfig,
     pub(super) instance_count: i32,
     pub(super) is_service: bool,
-    is_cron: bool,
+    pub(super) is_cron: bool,
+    application: Option<String>,
     /// Set if it is the deployed version.
     pub(super) state: Option<JobState>,
     /// Set if it is from a file.
@@ -41,12 +42,23 @@ impl Job {
             instance_count: config.instance_count,
             is_service: task.is_some_and(|it| it.is_service),
             is_cron: config.cron_schedule.is_some(),
+            application: None,
             state,
             loaded: None,
         }
     }
 
-    fn is_beside(&self, other: &ClusterJob) -> bool {
+    /// Identifies its application. The jobs of an environment that have none count as one.
+    pub(super) fn application(&self) -> [&str; 3] {
+        let job = &self.key.job;
+        [
+            job.role(),
+            job.environment(),
+            self.application.as_deref().unwrap_or_default(),
+        ]
+    }
+
+    pub(super) fn is_beside(&self, other: &ClusterJob) -> bool {
         self.key.job.sibling(other.job.name()).as_ref() == Some(&other.job)
     }
 
@@ -90,7 +102,11 @@ pub(super) fn deployed(
             let state = status
                 .state
                 .filter(|it| *it != JobState::Active || may_start || status.active > 0);
-            jobs.push(Job::new(key, config, state));
+            let application = found.as_ref().and_then(|it| it.application.clone()?.name);
+            jobs.push(Job {
+                application,
+                ..Job::new(key, config, state)
+            });
         }
     }
     if denied.is_empty() {
@@ -192,102 +208,91 @@ pub(super) fn start(
         );
     }
     if failures.is_empty() {
-        for job in jobs.iter().filter(|it| it.is_service && is_awaited(it)) {
-            failures.extend(
-                service::await_running(session, &job.key, timeouts::ROLLOUT)
-                    .err()
-                    .map(|it| it.message),
-            );
-        }
+        return await_services(session, jobs, is_awaited);
     }
     failures
+}
+
+/// Waits until the services among `jobs` answer, as a deploy does. Returns the failures.
+pub(super) fn await_services(
+    session: &mut Session<'_, '_>,
+    jobs: &[&Job],
+    is_awaited: impl Fn(&Job) -> bool,
+) -> Vec<String> {
+    let services = Vec::from_iter(jobs.iter().filter(|it| it.is_service));
+    let mut errors = Vec::new();
+    for job in services.iter().filter(|it| is_awaited(it)) {
+        errors.extend(service::await_running(session, &job.key, timeouts::ROLLOUT).err());
+    }
+    for Job { key, runtime, .. } in services {
+        let remedy = format!("Free the port, and run '{}aurora restart {key}'.", sudo());
+        // A database that nobody can reach is the cause of the other failures, so it comes first.
+        if let Err(error) = ports::check(session, key, runtime, &remedy) {
+            errors.insert(0, error);
+        }
+    }
+    errors.into_iter().map(|it| it.message).collect()
+}
+
+/// The start of an advised command, which needs the same privileges as this one.
+pub(super) fn sudo() -> &'static str {
+    if std::env::var_os("SUDO_USER").is_some() {
+        "sudo "
+    } else {
+        ""
+    }
 }
 
 pub(super) fn start_commands(jobs: &[&Job]) -> String {
     Vec::from_iter(jobs.iter().map(|it| format!("aurora start {}", it.key))).join("; ")
 }
 
-/// After a return to an earlier backup, the next restore would bring back what the user has just rejected.
-pub(super) fn back_up(session: &mut Session<'_, '_>, job: &Job, can_run: bool) {
-    let key = &job.key;
-    let request = Request::StartCronJob(Box::new(StartCronJob {
-        job: Some(crate::convert::job_key(&key.job)),
-    }));
-    if can_run && send(session, key, &request).is_ok() {
-        session.ctx.print(&format!(
-            "Started {key}, so that the restored data becomes the latest backup."
-        ));
-    } else {
-        session.ctx.warn(&format!(
-            "The latest backup is not the restored one. Once the jobs run: aurora cron start {key}"
-        ));
-    }
-}
-
-/// Returns the batch jobs that have to run again beside `owners`.
-pub(super) fn due(session: &mut Session<'_, '_>, owners: &[&Job]) -> Outcome<Vec<String>> {
-    let Some(ClusterJob { cluster, .. }) = owners.first().map(|it| &it.key) else {
-        return Ok(Vec::new());
-    };
-    let found: GetProblemsResult = session
-        .query(cluster, &Request::GetProblems(Box::default()))?
-        .unwrap_or_default();
-    let mut due = Vec::new();
-    for note in found
-        .notes
-        .iter()
-        .filter(|it| it.kind.as_deref() == Some(Backup::DUE_NOTE))
-    {
-        let key: ClusterJob =
-            format!("{cluster}/{}", note.subject.as_deref().unwrap_or_default()).parse()?;
-        if owners.iter().any(|it| it.is_beside(&key)) {
-            due.push(key.to_string());
-        }
-    }
-    Ok(due)
-}
-
-/// The restore does not run them, because the user may be undoing one.
-pub(super) fn report_due(session: &mut Session<'_, '_>, due: Vec<String>) {
-    if !due.is_empty() {
-        let sudo = if std::env::var_os("SUDO_USER").is_some() {
-            "sudo "
-        } else {
-            ""
-        };
-        session.ctx.print(
-            "The restored data lacks the effect of these batch jobs, such as a migration's schema. Unless you are going \
-             back to the code before them, run:",
-        );
-        session
-            .ctx
-            .print_lines(due.iter().map(|it| format!("  {sudo}aurora start {it}")));
-    }
-    session.ctx.report("due", due);
-}
-
-/// Names the other batch jobs beside `owners`. Their times say nothing about the data of another environment, and are
-/// not recorded below feature level 8.
-pub(super) fn report_unknown(
+/// After a return to an earlier backup, the next restore would bring back what the user has just rejected. `active` are
+/// the jobs that were started again.
+pub(super) fn back_up(
     session: &mut Session<'_, '_>,
-    deployed: &[Job],
+    scope: &Scope,
     owners: &[&Job],
-    due: &[String],
+    active: &[&Job],
 ) {
-    let mut commands = Vec::new();
-    let kept = deployed
-        .iter()
-        .filter(|it| it.state != Some(JobState::Killed));
-    for Job { key, .. } in kept.filter(|it| !it.is_service && !it.is_cron) {
-        if owners.iter().any(|it| it.is_beside(key)) && !due.contains(&key.to_string()) {
-            commands.push(format!("  aurora deploy --rerun {}", key.job.name()));
+    let is_active = |job: &Job| active.iter().any(|it| it.key == job.key);
+    let (mut round, mut postponed) = (BTreeSet::new(), BTreeSet::new());
+    for owner in owners {
+        for job in scope
+            .jobs()
+            .iter()
+            .filter(|it| it.state != Some(JobState::Killed))
+        {
+            // The backup job of a directory that the owner no longer declares may be left over.
+            if job
+                .directory_of(&owner.key)
+                .is_none_or(|name| owner.runtime.own_data().all(|it| it != name))
+            {
+                continue;
+            }
+            if is_active(job) && (is_active(owner) || !owner.is_service) {
+                round.insert(job.key.clone());
+            } else {
+                postponed.insert(&owner.key);
+            }
         }
     }
-    if !commands.is_empty() {
-        session.ctx.print(
-            "It is not known whether the restored data has the effect of these batch jobs. If its schema is older than \
-             the code, run the migration among them, with the job file:",
-        );
-        session.ctx.print_lines(commands);
+    let round = Vec::from_iter(round);
+    let has_rounds = scope
+        .directories
+        .iter()
+        .any(|it| it.has_rounds == Some(true));
+    if start_round(session, &round, has_rounds).is_err() {
+        postponed.extend(owners.iter().map(|it| &it.key));
+    } else if !round.is_empty() {
+        let names = Vec::from_iter(round.iter().map(ToString::to_string)).join(", ");
+        session.ctx.print(&format!(
+            "Started {names}, so that the restored data becomes the latest backup."
+        ));
+    }
+    for key in postponed {
+        session.ctx.warn(&format!(
+            "The latest backup is not the restored one. Once the jobs run: aurora data backup {key}"
+        ));
     }
 }

@@ -1,145 +1,73 @@
 //! `aurora data restore`.
 
 mod choice;
+mod describe;
 mod jobs;
+mod plan;
+mod replaced;
+mod schema;
 mod scope;
 mod source;
 mod tasks;
 
-use crate::args::DataRestore;
+use crate::args::{DataRestore, DataTarget};
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::session::Session;
 use crate::tty::{InterruptNotice, block_hangup};
-use aurora_restic::SavedCopy;
 use aurora_thrift::api::JobState;
-use choice::{describe, mention_alternatives, names_other_history, select, select_along};
 use jobs::Job;
-use scope::{Scope, Wanted, is_lost};
-use serde_json::{Value, json};
-use source::Replaced;
-use std::collections::{BTreeMap, BTreeSet};
+use replaced::Replaced;
+use schema::Notes;
+use scope::Scope;
+use std::collections::BTreeSet;
 use tasks::{Part, Restore};
 
 type Plan<'a> = (Restore<'a>, Vec<Part<'a>>);
 
-/// Prints a copy, and returns it as JSON.
-fn show(
-    session: &mut Session<'_, '_>,
-    restore: &Restore<'_>,
-    name: &str,
-    copy: &SavedCopy,
-) -> Value {
-    let (key, instance) = (&restore.owner.key, restore.request.instance);
-    let (host, backup) = (
-        restore.request.host.clone().unwrap_or_default(),
-        describe(session, copy),
-    );
-    session.ctx.print(&format!(
-        "'{name}' of {key}/{instance}, to {host}: backup of {backup}"
-    ));
-    json!({
-        "job": key.to_string(), "instance": instance, "name": name, "host": host,
-        "snapshot": copy.id, "time_ms": copy.time_ms, "consistent": copy.is_consistent,
-        "size_bytes": copy.size,
-    })
-}
-
-/// Reads the repositories of an instance, and prints the backups that it would get, or all.
-fn plan<'a>(
-    session: &mut Session<'_, '_>,
-    scope: &Scope,
-    wanted: &Wanted<'a>,
-    args: &DataRestore,
-    shown: &mut Vec<Value>,
-) -> Outcome<Plan<'a>> {
-    let (owner, instance) = (wanted.owner, wanted.instance);
-    let at = args
-        .at
-        .map(|it| super::logs::instant_of(it, session.ctx))
-        .transpose()?;
-    let names = wanted.backups.keys().map(|it| (*it).clone()).collect();
-    let (mut restore, mut parts) = (Restore::new(owner, instance, names, args), Vec::new());
-    let mut directories = Vec::new();
-    for (name, job) in wanted.backups.clone() {
-        let copies = source::copies(session, scope, &mut restore, (name, job), args)?;
-        directories.push((name, job, copies));
-    }
-    // One time cannot name a copy of every directory, so the others follow the one that it names.
-    let is_history_chosen = directories.iter().any(|it| names_other_history(&it.2, at));
-    for (name, job, mut copies) in directories {
-        if args.list && !copies.is_empty() {
-            restore.measure(session, job, &mut copies);
-            shown.extend(copies.iter().map(|it| show(session, &restore, name, it)));
-            continue;
-        }
-        let allows_changes = job.runtime.backup.iter().any(|it| it.allows_changes);
-        let select = if is_history_chosen {
-            select_along
-        } else {
-            select
-        };
-        let chosen = select(session, name, &copies, at, allows_changes)?;
-        if chosen.is_dump && job.runtime.backup.iter().all(|it| it.restore.is_none()) {
-            return Err(CommandError::failure(format!(
-                "The backup of '{name}' is a dump, so its Backup needs `restore`."
-            )));
-        }
-        let mut copy = [chosen.clone()];
-        // The size of a dump is quick to read, and reveals one that holds only an error message.
-        if chosen.is_dump {
-            restore.measure(session, job, &mut copy);
-        }
-        let [copy] = copy;
-        shown.push(show(session, &restore, name, &copy));
-        mention_alternatives(session, &copies, at, chosen);
-        let later = scope
-            .hosts_with_later(wanted, name, chosen.time_ms)
-            .join(", ");
-        if !later.is_empty() {
-            session.ctx.print(&format!(
-                "  The copy on {later} has later changes. It is kept; see 'aurora data list'."
-            ));
-        }
-        if args.from.is_some() || copies.last() != Some(chosen) {
-            restore.outdated.push(job);
-        }
-        parts.push(Part { name, job, copy });
-    }
-    Ok((restore, parts))
-}
-
-/// Plans the restores from backups. Returns them, and the failures.
+/// Returns the restores, and the failures.
 fn plan_all<'a>(
     session: &mut Session<'_, '_>,
     scope: &'a Scope,
     args: &DataRestore,
 ) -> Outcome<(Vec<Plan<'a>>, Vec<String>)> {
-    let (mut failures, mut planned, mut shown) = (Vec::new(), Vec::new(), Vec::new());
-    let wanted = scope.select(args);
-    for line in scope.unrecoverable(&wanted) {
-        session.ctx.warn(&line);
+    let without_backups = match Replaced::of(args) {
+        Some(replaced) => Some(replaced.plan(session, scope, args)?),
+        None => source::plan_copies(session, scope, args)?,
+    };
+    if let Some(restores) = without_backups {
+        let planned = restores.into_iter().map(|it| (it, Vec::new()));
+        return Ok((planned.collect(), Vec::new()));
     }
-    scope
-        .target
-        .iter()
-        .try_for_each(|key| scope.check(key, &wanted, args))?;
-    for wanted in &wanted {
-        match plan(session, scope, wanted, args, &mut shown) {
-            Ok(restore) => planned.push(restore),
-            Err(error) => failures.push(not_restored(wanted.owner, wanted.instance, &error)),
-        }
+    let planned = plan::from_backups(session, scope, args)?;
+    let others = scope.other_owners().join(" and ");
+    if !others.is_empty() && !args.list && args.name.is_none() && args.from.is_none() {
+        session.ctx.print(&format!(
+            "The data of {others} stays as it is. To restore the whole application, pass its job file instead of the job."
+        ));
     }
-    session.ctx.report("backups", shown);
-    Ok((planned, failures))
+    Ok(planned)
+}
+
+fn check_usage(args: &DataRestore) -> Outcome<()> {
+    let is_file = matches!(args.target, Some(DataTarget::File(_)));
+    let problem = if args.all == args.target.is_some() {
+        "Specify either a job or --all"
+    } else if args.all && args.from.is_some() {
+        "--from needs a job instead of --all"
+    } else if is_file
+        && (args.file.is_some() || args.from.is_some() && Replaced::of(args).is_none())
+    {
+        "--file, and --from with another job, need a job instead of a job file"
+    } else if !is_file && args.environment.is_some() {
+        "--environment needs a job file. Name the job as ROLE/ENV/NAME instead"
+    } else {
+        return Ok(());
+    };
+    Err(CommandError::usage(problem))
 }
 
 pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outcome {
-    if args.all == args.target.is_some() {
-        return Err(CommandError::usage("Specify either a job or --all"));
-    }
-    if args.all && args.from.is_some() {
-        return Err(CommandError::usage("--from needs a job instead of --all"));
-    }
+    check_usage(args)?;
     let scope = Scope::read(session, args)?;
     if args.from.is_some() && scope.lacks_lineage() {
         return Err(CommandError::failure(
@@ -149,21 +77,20 @@ pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outc
     // If the terminal closed halfway, the jobs would stay stopped, and nobody would be told.
     block_hangup();
     let notice = InterruptNotice::install();
-    let (planned, mut failures) = match Replaced::of(args) {
-        Some(replaced) => {
-            let planned = replaced.plan(session, &scope, args)?.into_iter();
-            (planned.map(|it| (it, Vec::new())).collect(), Vec::new())
-        }
-        None => plan_all(session, &scope, args)?,
-    };
-    let is_idle = planned.is_empty();
+    let (planned, mut failures) = plan_all(session, &scope, args)?;
+    let is_idle = planned.is_empty() && (!args.list || scope.select(args).is_empty());
     // With `--all`, as after a disaster, a directory that cannot be restored must not hold up the others.
-    if !args.list && !planned.is_empty() && (args.all || failures.is_empty()) {
+    if !planned.is_empty() && (args.all || failures.is_empty()) {
         let planned = confirm(session, &scope, planned, args.yes)?;
-        failures.extend(apply(session, &scope, planned, &notice));
+        failures.extend(apply(session, &scope, planned, args, &notice));
     }
     let stopped = scope.stopped();
-    if !args.list && !stopped.is_empty() {
+    if !args.list && !stopped.is_empty() && args.file.is_some() {
+        // The data may only fit the version in the file, as after an upgrade of a database.
+        session
+            .ctx
+            .print("Some jobs are still stopped. Deploy the job file to start them.");
+    } else if !args.list && !stopped.is_empty() {
         session.ctx.print(&format!(
             "Still stopped; run: {}",
             jobs::start_commands(&stopped)
@@ -230,11 +157,13 @@ fn confirm<'a>(
     planned: Vec<Plan<'a>>,
     is_confirmed: bool,
 ) -> Outcome<Vec<Plan<'a>>> {
+    let owners = Vec::from_iter(planned.iter().map(|(it, _)| it.owner));
+    Notes::read(session, &scope.deployed, &owners)?.warn_about_unfinished(session);
     announce(session, scope, &planned, &active_users(scope, &planned));
     if !is_confirmed {
         super::data::confirm(
             session,
-            "Restore these backups? Nothing is deleted.",
+            "Restore this data? Nothing is deleted.",
             "restored",
         )?;
     }
@@ -257,13 +186,13 @@ fn apply(
     session: &mut Session<'_, '_>,
     scope: &Scope,
     planned: Vec<Plan<'_>>,
+    args: &DataRestore,
     notice: &InterruptNotice,
 ) -> Vec<String> {
     let mut active = active_users(scope, &planned);
-    // A directory that was set aside may itself have come from an older backup.
-    let is_untimed =
-        |it: &Restore<'_>| it.is_from_other_environment || it.request.returning.is_some();
-    let is_history_unknown = scope.lacks_lineage() || planned.iter().any(|it| is_untimed(&it.0));
+    // A directory that was set aside or copied may itself have come from an older backup.
+    let is_untimed = |(it, parts): &Plan<'_>| it.is_from_other_environment || parts.is_empty();
+    let is_history_unknown = scope.lacks_lineage() || planned.iter().any(is_untimed);
     if !active.is_empty() {
         notice.set(&format!(
             "Interrupted. Nothing was deleted. To start the jobs, run: {}",
@@ -271,63 +200,106 @@ fn apply(
         ));
     }
     let mut failures = Vec::from_iter(jobs::stop(session, &active).err().map(|it| it.message));
-    let (is_stopped, mut rolled_back, mut restored) =
-        (failures.is_empty(), BTreeMap::new(), Vec::new());
-    let (mut failed, mut proven) = (Vec::new(), Vec::new());
-    for (mut restore, mut parts) in planned.into_iter().filter(|_| is_stopped) {
-        let (owner, instance) = (restore.owner, restore.request.instance);
-        let existed = scope
-            .directories_of(owner)
-            .find(|it| it.instance == instance);
-        if let Err(error) = restore.complete(session, &mut parts) {
-            failures.push(not_restored(owner, instance, &error));
-            failed.push(&owner.key);
-            restore.discard(session, &parts);
-            // If the instance has no earlier data to fall back on, leave its job stopped, or it would start empty.
-            active.retain(|it| existed.is_some() || it.key != owner.key);
-            continue;
-        }
-        restored.push(owner);
+    let is_stopped = failures.is_empty();
+    let (mut done, mut failed) = (Vec::new(), Vec::new());
+    if is_stopped {
+        (done, failed) = replace_all(session, planned, args.all, &mut failures);
+    }
+    // If an instance has no earlier data to fall back on, leave its job stopped, or it would start empty.
+    for restore in failed.iter().filter(|it| scope.before(it).is_none()) {
+        active.retain(|it| it.key != restore.owner.key);
+    }
+    let (mut restored, mut proven) = (Vec::new(), Vec::new());
+    for (restore, parts) in &done {
+        restored.push(restore.owner);
         let sources = parts.iter().map(|it| &it.job.key);
         proven.extend(sources.filter(|it| !restore.with_old_secret.contains(it)));
-        rolled_back.extend(
-            restore
-                .outdated
-                .iter()
-                .map(|it| (&it.key.job, (owner, *it))),
-        );
-        let kept = existed
-            .filter(|it| !is_lost(it))
-            .map(|_| " 'aurora data list' shows what it has replaced.");
-        session.ctx.print(&format!(
-            "Restored {}/{instance}.{}",
-            owner.key,
-            kept.unwrap_or_default()
-        ));
     }
-    let due = jobs::due(session, &restored).unwrap_or_else(|error| {
+    // ORDER: while the jobs are stopped, because the scheduler does not call a deploy unfinished while one is changing.
+    let notes = Notes::read(session, &scope.deployed, &restored).unwrap_or_else(|error| {
         failures.push(error.message);
-        Vec::new()
+        Notes::default()
     });
     failures.extend(jobs::start(session, &active, &proven, |job| {
-        // A migration needs its database, whereas a site on an older schema may not become ready before it.
-        let is_database =
-            restored.iter().any(|it| it.key == job.key) && job.runtime.domain_port().is_none();
         is_stopped
-            && (due.is_empty() || is_database)
-            && !failed.iter().any(|it| job.uses_data_of(it))
+            && notes.can_answer(job)
+            && !failed.iter().any(|it| job.uses_data_of(&it.owner.key))
     }));
-    for (owner, job) in rolled_back.into_values() {
-        let is_active = |job: &Job| active.iter().any(|it| it.key == job.key);
-        jobs::back_up(
-            session,
-            job,
-            is_active(job) && (is_active(owner) || !owner.is_service),
-        );
+    if done.iter().any(|(it, _)| it.needs_backup) {
+        jobs::back_up(session, scope, &restored, &active);
     }
+    replaced::print_undo(session, scope, &done, args);
     if is_history_unknown && !restored.is_empty() {
-        jobs::report_unknown(session, &scope.deployed, &restored, &due);
+        let copied = done
+            .iter()
+            .filter_map(|(it, _)| it.request.source_job.as_deref());
+        notes.report_unknown(session, &scope.deployed, &restored, &Vec::from_iter(copied));
     }
-    jobs::report_due(session, due);
+    notes.report_due(session);
     failures
+}
+
+/// Replaces the directories, and returns the restores that have succeeded and the others. None is installed unless all
+/// could be filled, because the jobs must not start on half a round. After a disaster, they `are_independent` instead.
+fn replace_all<'a>(
+    session: &mut Session<'_, '_>,
+    mut planned: Vec<Plan<'a>>,
+    are_independent: bool,
+    failures: &mut Vec<String>,
+) -> (Vec<Plan<'a>>, Vec<Restore<'a>>) {
+    let (mut done, mut failed) = (Vec::new(), Vec::new());
+    while !planned.is_empty() {
+        let count = if are_independent { 1 } else { planned.len() };
+        let mut batch = Vec::from_iter(planned.drain(..count));
+        let mut result = batch.iter_mut().try_for_each(|(restore, parts)| {
+            let filled = restore.fill(session, parts);
+            filled.map_err(|error| not_restored(restore.owner, restore.request.instance, &error))
+        });
+        for (mut restore, parts) in batch {
+            let (owner, instance) = (restore.owner, restore.request.instance);
+            if result.is_ok() {
+                result = restore
+                    .install(session)
+                    .map_err(|error| not_restored(owner, instance, &error));
+            }
+            if result.is_ok() {
+                session
+                    .ctx
+                    .print(&format!("Restored {}/{instance}.", owner.key));
+                done.push((restore, parts));
+            } else {
+                restore.discard(session, &parts);
+                failed.push(restore);
+            }
+        }
+        failures.extend(result.err());
+    }
+    (done, failed)
+}
+
+/// Waits for all services of a recovered cluster, and fails with the causes if some do not answer.
+pub(super) fn await_recovery(session: &mut Session<'_, '_>, cluster: &str) -> Outcome<()> {
+    let deployed = jobs::deployed(session, cluster, None)?;
+    let active = Vec::from_iter(
+        deployed
+            .iter()
+            .filter(|it| it.state == Some(JobState::Active)),
+    );
+    let notes = Notes::read(session, &deployed, &active)?;
+    let failures = jobs::await_services(session, &active, |it| notes.can_answer(it));
+    if !failures.is_empty() {
+        return Err(CommandError::failure(failures.join("\n")));
+    }
+    let skipped = active
+        .iter()
+        .filter(|it| it.is_service && !notes.can_answer(it));
+    let skipped = Vec::from_iter(skipped.map(|it| it.key.job.name())).join(", ");
+    if skipped.is_empty() {
+        session.ctx.print("The services are running.");
+    } else {
+        session.ctx.print(&format!(
+            "Did not wait for {skipped}, whose data may lack a migration. 'aurora doctor' has the command to run."
+        ));
+    }
+    Ok(())
 }

@@ -1,20 +1,23 @@
 //! Selects the directories to restore.
 
 use super::jobs::{self, Job};
-use super::source::Replaced;
-use crate::args::DataRestore;
+use super::replaced::Replaced;
+use super::tasks::Restore;
+use crate::args::{DataRestore, DataTarget};
+use crate::commands::remove::jobs_of_file;
 use crate::exit::{CommandError, Outcome};
 use crate::key::ClusterJob;
-use crate::names::default_cluster;
+use crate::names::{JobName, default_cluster};
 use crate::plan::current::{data_directories, job_of};
-use crate::session::Session;
+use crate::session::{JobSource, Session};
+use aurora_model::JobKey;
 use aurora_thrift::api::{DataStatus, JobState, ListData};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The cluster's side of a restore.
 pub(super) struct Scope {
-    /// `None` for all jobs.
-    pub(super) target: Option<ClusterJob>,
+    /// The job that the user has named, or those of a job file. Empty for all jobs.
+    pub(super) targets: Vec<ClusterJob>,
     pub(super) deployed: Vec<Job>,
     /// Replaces the deployed versions of the target and its backup jobs.
     from_file: Option<Vec<Job>>,
@@ -30,30 +33,62 @@ pub(super) struct Wanted<'a> {
 
 impl Scope {
     pub(super) fn read(session: &mut Session<'_, '_>, args: &DataRestore) -> Outcome<Self> {
-        let (mut target, mut from_file) = (None, None);
-        if let Some(name) = args.target.as_ref().map(|it| &it.job) {
-            let key = match name.resolve(session) {
-                // A directory that was set aside needs no backup.
-                resolved if Replaced::of(args).is_some() => resolved?,
-                Ok(key) if args.file.is_none() && has_backup(session, &key)? => key,
-                _ => {
-                    let (key, jobs) = jobs::from_file(session, name, args)?;
-                    from_file = Some(jobs);
-                    key
-                }
-            };
-            target = Some(key);
-        }
-        let cluster = match &target {
+        let (targets, from_file) = match &args.target {
+            Some(DataTarget::Job(name)) => {
+                let (key, from_file) = resolve(session, &name.job, args)?;
+                (vec![key], from_file)
+            }
+            Some(DataTarget::File(path)) => {
+                let source = JobSource::new(path.as_ref(), &args.bind, false);
+                (
+                    jobs_of_file(session, &source, args.environment.as_deref())?,
+                    None,
+                )
+            }
+            None => (Vec::new(), None),
+        };
+        let cluster = match targets.first() {
             Some(key) => key.cluster.clone(),
             None => default_cluster(session)?,
         };
+        // A job file may have several roles.
+        let beside = targets
+            .first()
+            .filter(|first| targets.iter().all(|it| it.job.role() == first.job.role()));
         Ok(Self {
-            deployed: jobs::deployed(session, &cluster, target.as_ref())?,
+            deployed: jobs::deployed(session, &cluster, beside)?,
             directories: data_directories(session, &cluster, ListData::default())?,
-            target,
+            targets,
             from_file,
         })
+    }
+
+    /// The jobs whose configuration the restore uses.
+    pub(super) fn jobs(&self) -> &[Job] {
+        self.from_file.as_ref().unwrap_or(&self.deployed)
+    }
+
+    pub(super) fn find(&self, job: &JobKey, instance: i32, name: &String) -> Option<&DataStatus> {
+        let mut directories = self.directories.iter();
+        directories.find(|it| {
+            (job_of(it).as_ref(), it.instance, it.name.as_ref())
+                == (Some(job), instance, Some(name))
+        })
+    }
+
+    /// Returns a directory that the instance of a restore had before it.
+    pub(super) fn before(&self, restore: &Restore<'_>) -> Option<&DataStatus> {
+        self.directories_of(restore.owner)
+            .find(|it| it.instance == restore.request.instance)
+    }
+
+    /// The instances of a job to restore.
+    pub(super) fn instances(&self, owner: &Job, args: &DataRestore) -> BTreeSet<i32> {
+        if let Some(only) = args.instance() {
+            return [only].into();
+        }
+        let existing = self.directories_of(owner).map(|it| it.instance);
+        existing.chain(0..owner.instance_count).collect()
     }
 
     pub(super) fn directories_of(&self, owner: &Job) -> impl Iterator<Item = &DataStatus> {
@@ -70,18 +105,9 @@ impl Scope {
     }
 
     pub(super) fn select(&self, args: &DataRestore) -> Vec<Wanted<'_>> {
-        let (jobs, mut all) = (
-            self.from_file.as_ref().unwrap_or(&self.deployed),
-            Vec::new(),
-        );
+        let (jobs, mut all) = (self.jobs(), Vec::new());
         for owner in jobs.iter().filter(|it| self.is_selected(it)) {
-            let mut instances =
-                BTreeSet::from_iter(self.directories_of(owner).map(|it| it.instance));
-            instances.extend(0..owner.instance_count);
-            if let Some(only) = args.target.as_ref().and_then(|it| it.instance) {
-                instances = [only.cast_signed()].into();
-            }
-            for instance in instances {
+            for instance in self.instances(owner, args) {
                 let mut backups = BTreeMap::from_iter(
                     jobs.iter()
                         .filter_map(|it| Some((it.directory_of(&owner.key)?, it))),
@@ -143,7 +169,7 @@ impl Scope {
     pub(super) fn stopped(&self) -> Vec<&Job> {
         let mut owners = Vec::from_iter(self.deployed.iter().filter(|it| self.is_selected(it)));
         owners.retain(|it| {
-            self.target.is_some() || self.directories_of(it).any(|it| it.backup_job.is_some())
+            !self.targets.is_empty() || self.directories_of(it).any(|it| it.backup_job.is_some())
         });
         let stopped = self
             .deployed
@@ -157,13 +183,11 @@ impl Scope {
     /// Returns the hosts with a copy of a directory that was changed after `time_ms`.
     pub(super) fn hosts_with_later(
         &self,
-        wanted: &Wanted<'_>,
+        restore: &Restore<'_>,
         name: &String,
         time_ms: i64,
     ) -> Vec<&str> {
-        let found = self
-            .directories_of(wanted.owner)
-            .find(|it| it.instance == wanted.instance && it.name.as_ref() == Some(name));
+        let found = self.find(&restore.owner.key.job, restore.request.instance, name);
         let copies = found
             .into_iter()
             .flat_map(|it| it.copy.iter().chain(&it.other_copies));
@@ -173,35 +197,57 @@ impl Scope {
             .collect()
     }
 
-    fn is_selected(&self, job: &Job) -> bool {
-        match &self.target {
-            Some(key) => job.key == *key,
-            None => job.state != Some(JobState::Killed),
+    pub(super) fn is_selected(&self, job: &Job) -> bool {
+        if self.targets.is_empty() {
+            return job.state != Some(JobState::Killed);
         }
+        self.targets.contains(&job.key)
+    }
+
+    /// Returns the other jobs that have backed-up data in the application of a target.
+    pub(super) fn other_owners(&self) -> Vec<&str> {
+        let mut names = Vec::new();
+        for job in self.deployed.iter().filter(|it| !self.is_selected(it)) {
+            let mut selected = self.deployed.iter().filter(|it| self.is_selected(it));
+            if job.state != Some(JobState::Killed)
+                && selected.any(|it| it.application() == job.application())
+                && self.directories_of(job).any(|it| it.backup_job.is_some())
+            {
+                names.push(job.key.job.name());
+            }
+        }
+        names
     }
 
     /// Only a person may give up a host, and only for one instance at a time.
-    pub(super) fn check(
-        &self,
-        key: &ClusterJob,
-        wanted: &[Wanted<'_>],
-        args: &DataRestore,
-    ) -> Outcome<()> {
-        let Some(first) = wanted.first() else {
-            return Err(CommandError::parameter(format!(
-                "{key} has no such Data with a Backup. For shared data, name its owner."
-            )));
+    pub(super) fn check(&self, wanted: &[Wanted<'_>], args: &DataRestore) -> Outcome<()> {
+        let subject = match (&args.target, self.targets.first()) {
+            (Some(DataTarget::File(path)), _) => path.clone(),
+            (_, Some(key)) => key.to_string(),
+            (_, None) => return Ok(()),
         };
-        let is_wanted = |instance| wanted.iter().any(|it| it.instance == instance);
+        if wanted.is_empty() {
+            return Err(CommandError::parameter(format!(
+                "{subject} has no such Data with a Backup. For shared data, name its owner."
+            )));
+        }
+        wanted
+            .iter()
+            .try_for_each(|it| self.check_host(it, wanted.len(), args))
+    }
+
+    /// `count` is the number of instances to restore.
+    fn check_host(&self, wanted: &Wanted<'_>, count: usize, args: &DataRestore) -> Outcome<()> {
+        let key = &wanted.owner.key;
         let away = self
-            .directories_of(first.owner)
-            .find(|it| is_wanted(it.instance) && !it.is_host_connected);
+            .directories_of(wanted.owner)
+            .find(|it| it.instance == wanted.instance && !it.is_host_connected);
         match (&args.host, away) {
-            (Some(_), _) if wanted.len() > 1 => Err(CommandError::parameter(format!(
+            (Some(_), _) if count > 1 => Err(CommandError::parameter(format!(
                 "--host needs one instance, such as {key}/{}.",
-                first.instance
+                wanted.instance
             ))),
-            (Some(_), Some(_)) if args.name.is_some() && self.backup_count(first) > 1 => {
+            (Some(_), Some(_)) if args.name.is_some() && self.backup_count(wanted) > 1 => {
                 Err(CommandError::parameter(
                     "All directories of an instance must be on one host, so omit --name.",
                 ))
@@ -224,6 +270,31 @@ impl Scope {
 
 pub(super) fn is_lost(directory: &DataStatus) -> bool {
     !directory.is_host_connected || directory.fault.is_some()
+}
+
+/// Returns the key of a job, and its jobs in a file if the deployed ones do not say how to restore it.
+fn resolve(
+    session: &mut Session<'_, '_>,
+    name: &JobName,
+    args: &DataRestore,
+) -> Outcome<(ClusterJob, Option<Vec<Job>>)> {
+    let deployed = name.resolve(session);
+    // A directory that was set aside needs no backup.
+    if Replaced::of(args).is_some() {
+        return Ok((deployed?, None));
+    }
+    if let Ok(key) = &deployed
+        && args.file.is_none()
+        && has_backup(session, key)?
+    {
+        return Ok((key.clone(), None));
+    }
+    match (jobs::from_file(session, name, args), deployed) {
+        (Ok((key, jobs)), _) => Ok((key, Some(jobs))),
+        // Neither does the copy of another job's directory.
+        (Err(_), Ok(key)) if args.from.is_some() && args.file.is_none() => Ok((key, None)),
+        (Err(error), _) => Err(error),
+    }
 }
 
 fn has_backup(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<bool> {

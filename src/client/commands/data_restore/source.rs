@@ -1,102 +1,15 @@
-//! The values of `--from`: another job's backups, or a directory that was set aside.
+//! Where a restore takes its data from: the job's own backups, another job's, or that job's idle directories.
 
 use super::jobs::Job;
-use super::scope::Scope;
+use super::scope::{Scope, is_lost};
 use super::tasks::Restore;
 use crate::args::DataRestore;
 use crate::exit::{CommandError, Outcome};
-use crate::plan::current::job_of;
 use crate::session::Session;
-use aurora_model::{Incoming, JobKey};
+use aurora_base::clock::Timestamp;
+use aurora_model::JobKey;
 use aurora_restic::SavedCopy;
-use aurora_thrift::api::DataOrigin;
-use jiff::civil::DateTime;
-use jiff::tz::Offset;
-
-/// A directory whose content a restore or a move has replaced.
-pub(super) struct Replaced<'a> {
-    /// Its present name, and the one that it had.
-    kept: &'a str,
-    name: &'a str,
-    time_ms: i64,
-}
-
-impl<'a> Replaced<'a> {
-    pub(super) fn of(args: &'a DataRestore) -> Option<Self> {
-        let kept = args.from.as_deref()?;
-        let (name, time) = kept.rsplit_once(Incoming::REPLACED_INFIX)?;
-        let time =
-            Offset::UTC.to_timestamp(DateTime::strptime(Incoming::REPLACED_TIME, time).ok()?);
-        let time_ms = time.ok()?.as_millisecond();
-        Some(Self {
-            kept,
-            name,
-            time_ms,
-        })
-    }
-
-    /// Prints and returns a restore for each selected instance that has the directory.
-    pub(super) fn plan<'s>(
-        &self,
-        session: &mut Session<'_, '_>,
-        scope: &'s Scope,
-        args: &DataRestore,
-    ) -> Outcome<Vec<Restore<'s>>> {
-        let Self {
-            kept,
-            name,
-            time_ms,
-        } = *self;
-        if args.at.is_some()
-            || args.host.is_some()
-            || args.name.is_some()
-            || args.file.is_some()
-            || args.list
-        {
-            return Err(CommandError::usage(
-                "With a directory, --from takes none of --at, --file, --host, --list and --name",
-            ));
-        }
-        let missing = || {
-            CommandError::parameter(format!(
-                "The job has no directory '{kept}'; see 'aurora data list'."
-            ))
-        };
-        let is_target = |job: &&Job| scope.target.as_ref() == Some(&job.key);
-        let owner = scope.deployed.iter().find(is_target).ok_or_else(missing)?;
-        let only = args.target.as_ref().and_then(|it| it.instance);
-        let mut planned = Vec::new();
-        for found in scope.directories_of(owner) {
-            let instance = found.instance;
-            if found.name.as_deref() != Some(kept)
-                || only.is_some_and(|it| it.cast_signed() != instance)
-            {
-                continue;
-            }
-            session.ctx.print(&format!(
-                "'{name}' of {}/{instance}: the directory {kept}",
-                owner.key
-            ));
-            let mut restore = Restore::new(owner, instance, vec![name.to_owned()], args);
-            restore.request.filled.push(name.to_owned());
-            restore.request.returning = Some(kept.to_owned());
-            restore.request.origins.push(DataOrigin {
-                name: Some(name.to_owned()),
-                identity: 0,
-                time_ms,
-            });
-            let is_backup = |job: &&Job| job.directory_of(&owner.key).is_some_and(|it| it == name);
-            restore
-                .outdated
-                .extend(scope.deployed.iter().filter(is_backup));
-            planned.push(restore);
-        }
-        if planned.is_empty() {
-            return Err(missing());
-        }
-        Ok(planned)
-    }
-}
+use aurora_thrift::api::{DataOrigin, DataStatus, JobState};
 
 /// Parses `[ENV/]NAME[/INSTANCE]`. The job need not exist any more.
 fn parse_job(text: &str, owner: &JobKey, instance: i32) -> Outcome<(JobKey, i32)> {
@@ -113,7 +26,7 @@ fn parse_job(text: &str, owner: &JobKey, instance: i32) -> Outcome<(JobKey, i32)
     };
     let invalid = || {
         CommandError::usage(format!(
-            "--from: expected a job of the role {} as [ENV/]NAME[/INSTANCE], or a directory as NAME.before-TIME",
+            "--from: expected a job of the role {} as [ENV/]NAME[/INSTANCE], or replaced data as [NAME.]before-TIME",
             owner.role()
         ))
     };
@@ -159,22 +72,135 @@ pub(super) fn copies(
     restore.is_from_other_environment = source.environment() != restore.owner.key.job.environment();
     let key = format!("{source}/{instance}/{name}");
     let mut copies = list(session, scope, restore, job, Some(&key))?;
-    if copies.is_empty() {
-        return Err(CommandError::failure(format!(
-            "The repository of {} has no backup of {key}. Both jobs need the same repository, and the same name for \
-             the directory.",
-            job.key
-        )));
-    }
-    let mut directories = scope.directories.iter();
-    let current = directories.find(|it| {
-        (job_of(it).as_ref(), it.instance, it.name.as_ref())
-            == (Some(&source), instance, Some(name))
-    });
+    let current = scope.find(&source, instance, name);
+    let series = current.and_then(|it| it.identity.as_deref());
+    let origin = current
+        .and_then(|it| it.origin.as_ref())
+        .map(|it| aurora_model::DataOrigin {
+            id: it.identity.cast_unsigned(),
+            time: Timestamp(it.time_ms),
+        });
     for copy in &mut copies {
-        copy.is_of_pinned = current.is_some_and(|it| it.identity == copy.series);
+        copy.is_of_pinned = series.is_some_and(|it| copy.belongs_to(it, origin));
     }
     Ok(copies)
+}
+
+/// The error for a directory of which [`copies`] has found none.
+pub(super) fn no_backup(
+    restore: &Restore<'_>,
+    job: &Job,
+    name: &str,
+    args: &DataRestore,
+) -> CommandError {
+    let Some(from) = &args.from else {
+        return CommandError::failure(format!("The repository has no backup of '{name}'."));
+    };
+    match parse_job(from, &restore.owner.key.job, restore.request.instance) {
+        Ok((source, instance)) => CommandError::failure(format!(
+            "The repository of {} has no backup of {source}/{instance}/{name}. Both jobs need the same repository, \
+             and the same name for the directory.",
+            job.key
+        )),
+        Err(error) => error,
+    }
+}
+
+/// Returns why the directories `found` of the job `source` cannot be copied for `owner`.
+fn obstacle(
+    scope: &Scope,
+    owner: &Job,
+    source: &JobKey,
+    found: &[&DataStatus],
+    args: &DataRestore,
+) -> Option<String> {
+    // The environment is what keeps staging away from production's directories.
+    if source.environment() != owner.key.job.environment() {
+        return Some("it is in another environment".to_owned());
+    }
+    if args.at.is_some() || args.list || *source == owner.key.job {
+        return Some("the command asks for a backup".to_owned());
+    }
+    let Some(first) = found.first() else {
+        return Some("it has no directory of that name any more".to_owned());
+    };
+    let mut users = Vec::new();
+    for job in &scope.deployed {
+        let shares = job
+            .runtime
+            .shared_data()
+            .any(|(name, _)| name == source.name());
+        let is_user = job.key.job == *source || shares && job.runtime.backup.is_none();
+        if is_user && job.state == Some(JobState::Active) {
+            users.push(job.key.job.name());
+        }
+    }
+    if !users.is_empty() {
+        return Some(format!(
+            "its directories are in use. To copy those instead, first stop {}",
+            users.join(" and ")
+        ));
+    }
+    if found.iter().any(|it| is_lost(it)) || args.host.is_some() && args.host != first.host {
+        return Some("its directories are lost, or on another host".to_owned());
+    }
+    let reason = "copying its directories needs feature level 9";
+    (first.has_rounds != Some(true)).then(|| reason.to_owned())
+}
+
+/// Plans a copy of the directories of the job in `--from`, if they are idle. Prints which source is used.
+pub(super) fn plan_copies<'s>(
+    session: &mut Session<'_, '_>,
+    scope: &'s Scope,
+    args: &DataRestore,
+) -> Outcome<Option<Vec<Restore<'s>>>> {
+    let (Some(from), Some(owner)) = (
+        &args.from,
+        scope.jobs().iter().find(|it| scope.is_selected(it)),
+    ) else {
+        return Ok(None);
+    };
+    let (mut planned, mut lines) = (Vec::new(), Vec::new());
+    for instance in scope.instances(owner, args) {
+        let (source, number) = parse_job(from, &owner.key.job, instance)?;
+        let names = owner
+            .runtime
+            .own_data()
+            .filter(|name| args.name.iter().all(|it| it == *name));
+        let found = Vec::from_iter(names.filter_map(|it| scope.find(&source, number, it)));
+        // An instance that the old job never had stays as it is.
+        if found.is_empty() && !planned.is_empty() {
+            continue;
+        }
+        if let Some(reason) = obstacle(scope, owner, &source, &found, args) {
+            session
+                .ctx
+                .print(&format!("Using the backups of {source}, because {reason}."));
+            return Ok(None);
+        }
+        let names = Vec::from_iter(found.iter().filter_map(|it| it.name.clone()));
+        let mut restore = Restore::new(owner, instance, names.clone(), args);
+        restore.needs_backup = true;
+        restore.request.filled = names;
+        restore.request.host.clone_from(&found[0].host);
+        restore.request.source_job = Some(source.name().to_owned());
+        restore.request.source_instance = Some(number);
+        for directory in found {
+            let changed_ms = directory.copy.as_ref().and_then(|it| it.changed_ms);
+            restore.request.origins.push(DataOrigin {
+                name: directory.name.clone(),
+                identity: 0,
+                time_ms: changed_ms.unwrap_or_default(),
+            });
+            let place = super::describe::directories(&restore, &Vec::from_iter(&directory.name));
+            lines.push(format!(
+                "{place}: a copy of the current directory of {source}/{number}"
+            ));
+        }
+        planned.push(restore);
+    }
+    session.ctx.print_lines(lines);
+    Ok((!planned.is_empty()).then_some(planned))
 }
 
 #[cfg(test)]

@@ -28,8 +28,8 @@ pub(super) struct Restore<'a> {
     /// What all its requests have in common. The first task decides the host if the user has not.
     pub(super) request: StartRestore,
     pub(super) is_only_if_lost: bool,
-    /// The backup jobs whose latest copy is not the one that is restored.
-    pub(super) outdated: Vec<&'a Job>,
+    /// Whether it restores something else than the latest backups, which the next restore would bring back.
+    pub(super) needs_backup: bool,
     /// The backup jobs whose copies are only in the repository of their deployed secret.
     pub(super) with_old_secret: Vec<ClusterJob>,
     pub(super) is_from_other_environment: bool,
@@ -52,7 +52,7 @@ impl<'a> Restore<'a> {
                 ..StartRestore::default()
             },
             is_only_if_lost: args.all,
-            outdated: Vec::new(),
+            needs_backup: false,
             with_old_secret: Vec::new(),
             is_from_other_environment: false,
         }
@@ -163,7 +163,8 @@ impl Restore<'_> {
         }
     }
 
-    pub(super) fn complete(
+    /// Fills the new directories. Nothing that a job uses changes yet.
+    pub(super) fn fill(
         &mut self,
         session: &mut Session<'_, '_>,
         parts: &mut [Part<'_>],
@@ -188,6 +189,11 @@ impl Restore<'_> {
                 time_ms: part.copy.time_ms,
             });
         }
+        Ok(())
+    }
+
+    /// Replaces the instance's directories with the new ones.
+    pub(super) fn install(&self, session: &mut Session<'_, '_>) -> Outcome<()> {
         if self.is_obsolete(session)? {
             return Err(CommandError::failure(
                 "Its data has returned meanwhile, and was not replaced.",

@@ -149,10 +149,10 @@ impl<'a> Rollout<'a> {
         let reached = converge(session, self.args, &mut self.steps[at], self.timeout)?;
         let step = &self.steps[at];
         let (Reached::Serving, Some(update)) = (reached, &step.started_update) else {
-            ports::check(session, step)?;
+            check_ports(session, step)?;
             return self.finish(session, at);
         };
-        if let Err(error) = ports::check(session, step) {
+        if let Err(error) = check_ports(session, step) {
             // The scheduler rolls back an update whose new port stays blocked, and names the cause.
             service::await_update(session, &step.key, update, self.timeout)?;
             return Err(error);
@@ -312,4 +312,9 @@ impl Step {
     fn changes_data(&self) -> bool {
         self.runs_batch() || self.action.is_change() && crate::task::has_data(&self.job.config)
     }
+}
+
+fn check_ports(session: &mut Session<'_, '_>, step: &Step) -> Outcome<()> {
+    let remedy = "Free the port or expose another one, then deploy again.";
+    ports::check(session, &step.key, &step.runtime, remedy)
 }

@@ -1,0 +1,292 @@
+//! Plans restores from backups: reads the repositories, and prints the rounds or the chosen copies.
+
+use super::choice::{Selection, assign_rounds, round_of};
+use super::jobs::Job;
+use super::scope::{Scope, Wanted, is_lost};
+use super::tasks::{Part, Restore};
+use super::{Plan, describe, not_restored, source};
+use crate::args::DataRestore;
+use crate::commands::logs::instant_of;
+use crate::exit::{CommandError, Outcome};
+use crate::session::Session;
+use aurora_base::format;
+use aurora_restic::SavedCopy;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+struct Directory<'a> {
+    name: &'a String,
+    /// Its backup job.
+    job: &'a Job,
+    /// Oldest first.
+    copies: Vec<SavedCopy>,
+}
+
+impl Directory<'_> {
+    fn allows_changes(&self) -> bool {
+        self.job.runtime.backup.iter().any(|it| it.allows_changes)
+    }
+}
+
+struct Instance<'a> {
+    restore: Restore<'a>,
+    directories: Vec<Directory<'a>>,
+}
+
+struct Planner<'a, 'r> {
+    scope: &'a Scope,
+    args: &'r DataRestore,
+    planned: Vec<Plan<'a>>,
+    failures: Vec<String>,
+    shown: Vec<Value>,
+}
+
+/// Returns the restores, and the failures.
+pub(super) fn from_backups<'a>(
+    session: &mut Session<'_, '_>,
+    scope: &'a Scope,
+    args: &DataRestore,
+) -> Outcome<(Vec<Plan<'a>>, Vec<String>)> {
+    let at = args.at.map(|it| instant_of(it, session.ctx)).transpose()?;
+    let wanted = scope.select(args);
+    for line in scope.unrecoverable(&wanted) {
+        session.ctx.warn(&line);
+    }
+    scope.check(&wanted, args)?;
+    let mut planner = Planner {
+        scope,
+        args,
+        planned: Vec::new(),
+        failures: Vec::new(),
+        shown: Vec::new(),
+    };
+    let mut applications: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for wanted in &wanted {
+        match planner.read(session, wanted) {
+            Ok(found) => applications
+                .entry(wanted.owner.application())
+                .or_default()
+                .push(found),
+            Err(error) => {
+                planner
+                    .failures
+                    .push(not_restored(wanted.owner, wanted.instance, &error))
+            }
+        }
+    }
+    for mut instances in applications.into_values() {
+        let directories = instances.iter_mut().flat_map(|it| &mut it.directories);
+        assign_rounds(directories.map(|it| &mut it.copies));
+        if args.list {
+            planner.list(session, instances);
+        } else {
+            planner.choose_round(session, instances, at);
+        }
+    }
+    session.ctx.report("backups", planner.shown);
+    Ok((planner.planned, planner.failures))
+}
+
+impl<'a> Planner<'a, '_> {
+    fn read(&self, session: &mut Session<'_, '_>, wanted: &Wanted<'a>) -> Outcome<Instance<'a>> {
+        let names = wanted.backups.keys().map(|it| (*it).clone()).collect();
+        let mut restore = Restore::new(wanted.owner, wanted.instance, names, self.args);
+        let mut directories = Vec::new();
+        for (name, job) in wanted.backups.clone() {
+            let copies = source::copies(session, self.scope, &mut restore, (name, job), self.args)?;
+            directories.push(Directory { name, job, copies });
+        }
+        let has_any = directories.iter().any(|it| !it.copies.is_empty());
+        for Directory { name, .. } in directories.extract_if(.., |it| it.copies.is_empty()) {
+            let present = self
+                .scope
+                .find(&wanted.owner.key.job, wanted.instance, name);
+            // A directory that was added after the last round need not hold up the others.
+            if !has_any || present.is_none_or(is_lost) {
+                return Err(source::no_backup(
+                    &restore,
+                    wanted.backups[name],
+                    name,
+                    self.args,
+                ));
+            }
+            session.ctx.warn(&format!(
+                "The repository has no backup of '{name}', so it stays as it is."
+            ));
+            restore.request.names.retain(|it| it != name);
+        }
+        Ok(Instance {
+            restore,
+            directories,
+        })
+    }
+
+    /// Prints a line for each round of an application.
+    fn list(&mut self, session: &mut Session<'_, '_>, mut instances: Vec<Instance<'a>>) {
+        for Instance {
+            restore,
+            directories,
+        } in &mut instances
+        {
+            for Directory { name, job, copies } in directories {
+                restore.measure(session, job, copies);
+                self.shown
+                    .extend(copies.iter().map(|it| describe::to_json(restore, name, it)));
+            }
+        }
+        let mut rounds = Vec::from_iter(all_copies(&instances).into_iter().map(round_of));
+        rounds.sort_unstable();
+        rounds.dedup();
+        for round_ms in rounds {
+            let (mut places, mut copies) = (Vec::new(), Vec::new());
+            for Instance {
+                restore,
+                directories,
+            } in &instances
+            {
+                let mut names = Vec::new();
+                for directory in directories {
+                    let own = directory
+                        .copies
+                        .iter()
+                        .filter(|it| round_of(it) == round_ms);
+                    if let Some(best) =
+                        own.max_by_key(|it| it.is_consistent || directory.allows_changes())
+                    {
+                        names.push(directory.name);
+                        copies.push(best);
+                    }
+                }
+                if !names.is_empty() {
+                    places.push(describe::directories(restore, &names));
+                }
+            }
+            let round = describe::round(session, &copies);
+            session
+                .ctx
+                .print(&format!("{}: backup of {round}", places.join("; ")));
+        }
+    }
+
+    /// Plans the restore of an application, and says which directories are not of its round.
+    fn choose_round(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        instances: Vec<Instance<'a>>,
+        at: Option<i64>,
+    ) {
+        let (selection, first) = (
+            Selection::new(&all_copies(&instances), at),
+            self.planned.len(),
+        );
+        for Instance {
+            mut restore,
+            directories,
+        } in instances
+        {
+            let parts = directories
+                .iter()
+                .map(|it| self.choose(session, &mut restore, it, &selection));
+            match parts.collect() {
+                Ok(parts) => self.planned.push((restore, parts)),
+                Err(error) => self.failures.push(not_restored(
+                    restore.owner,
+                    restore.request.instance,
+                    &error,
+                )),
+            }
+        }
+        let planned = &self.planned[first..];
+        let round_ms = match selection {
+            Selection::Round { round_ms, .. } => round_ms,
+            Selection::Latest(_) => {
+                let parts = planned.iter().flat_map(|(_, parts)| parts);
+                parts.map(|it| round_of(&it.copy)).max().unwrap_or_default()
+            }
+        };
+        for (restore, parts) in planned {
+            for part in parts.iter().filter(|it| round_of(&it.copy) != round_ms) {
+                warn_about_other_round(session, restore, part, round_ms);
+            }
+        }
+    }
+
+    /// Chooses and prints the copy of one directory.
+    fn choose(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        restore: &mut Restore<'a>,
+        directory: &Directory<'a>,
+        selection: &Selection,
+    ) -> Outcome<Part<'a>> {
+        let Directory {
+            name,
+            job,
+            ref copies,
+        } = *directory;
+        let chosen = selection
+            .choose(copies, directory.allows_changes())
+            .map_err(|it| describe::refusal(session, name, copies, &it))?;
+        if chosen.is_dump && !job.runtime.backup.iter().any(|it| it.can_load_dump()) {
+            return Err(CommandError::failure(format!(
+                "The backup of '{name}' is a dump, so its Backup needs `database`, or the `restore` that it had then."
+            )));
+        }
+        let mut copy = chosen.clone();
+        // The size of a dump is quick to read, and reveals one that holds only an error message.
+        if copy.is_dump {
+            restore.measure(session, job, std::slice::from_mut(&mut copy));
+        }
+        let (place, round) = (
+            describe::directories(restore, &[name]),
+            describe::round(session, &[&copy]),
+        );
+        session.ctx.print(&format!("{place}: backup of {round}"));
+        self.shown.push(describe::to_json(restore, name, &copy));
+        if !copy.is_consistent && !directory.allows_changes() {
+            session.ctx.warn(&format!(
+                "This copy of '{name}' may be inconsistent. --list shows the other rounds."
+            ));
+        }
+        describe::mention_alternatives(session, &selection.candidates(copies), chosen);
+        let later = self
+            .scope
+            .hosts_with_later(restore, name, copy.time_ms)
+            .join(", ");
+        if !later.is_empty() {
+            session.ctx.print(&format!(
+                "  The copy on {later} has later changes. It is kept; see 'aurora data list'."
+            ));
+        }
+        restore.needs_backup |= self.args.from.is_some() || copies.last() != Some(chosen);
+        Ok(Part { name, job, copy })
+    }
+}
+
+fn all_copies<'i>(instances: &'i [Instance<'_>]) -> Vec<&'i SavedCopy> {
+    let directories = instances.iter().flat_map(|it| &it.directories);
+    directories.flat_map(|it| &it.copies).collect()
+}
+
+fn warn_about_other_round(
+    session: &mut Session<'_, '_>,
+    restore: &Restore<'_>,
+    part: &Part<'_>,
+    round_ms: i64,
+) {
+    let own_ms = round_of(&part.copy);
+    let [round, own] =
+        [round_ms, own_ms].map(|it| describe::instant(it, &session.ctx.settings.zone));
+    let distance = format::duration(Duration::from_millis(round_ms.abs_diff(own_ms)));
+    let direction = if own_ms < round_ms {
+        "earlier"
+    } else {
+        "later"
+    };
+    session.ctx.warn(&format!(
+        "The round of {round} has no good copy of '{}' of {}/{}, which therefore comes from {own}, {distance} \
+         {direction}. --list shows the rounds.",
+        part.name, restore.owner.key, restore.request.instance
+    ));
+}
