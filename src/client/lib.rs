@@ -36,6 +36,8 @@ mod tty;
 mod uptime;
 mod wait;
 
+pub use commands::cluster_backup::deploys::UnfinishedDeploys;
+pub use commands::cluster_backup::ports::NeededPorts;
 pub use commands::cluster_backup::restore::{PrepareHost, PreparedHost, RestoreOptions};
 pub use commands::host::config::{DaemonConfig, EffectiveFlag, InspectHost};
 pub use commands::host::join::{JoinError, JoinHost, JoinOptions};

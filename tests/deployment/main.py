@@ -102,6 +102,7 @@ SCENARIOS = {
         recovery.shop_and_cluster_are_backed_up_to_s3_under_writes,
         recovery.migration_is_deployed_after_the_backup,
         recovery.every_host_is_lost_and_a_new_one_takes_over,
+        recovery.backup_from_the_middle_of_a_deploy_runs_no_migration,
     ],
     "upgrade3": [
         upgrade_cluster.old_release_runs_the_tutorial,

@@ -1,6 +1,7 @@
 """Backups of the tutorial's shop to S3 and SFTP, power cuts, and the loss of every host."""
 
 import json
+import re
 import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -22,6 +23,10 @@ WITH_OWN_TMP = 'cd "$0"; mount -t tmpfs tmpfs /tmp; mkdir -p "$0"; mount --no-ca
 PER_HOST = """edition = 2
 jobs = [Service(name='each', instances='per-host', data=Data('own', backup=Backup(to=Secret('backups'))),
                 command='hostname >> {{data[own]}}/hosts; exec sleep infinity')]
+"""
+SLOW = """edition = 2
+jobs = [Job(name='slow-migrate', command='sleep SECONDS'),
+        Service(name='slow-web', command='exec sleep 9SECONDS00', update_config=UpdateConfig(watch_secs=1))]
 """
 
 
@@ -160,7 +165,7 @@ def power_cut_during_a_backup_loses_nothing(cluster):
 
 def power_cuts_during_and_after_a_restore_lose_nothing(cluster):
     host = tutorial.host_of(cluster, "media")
-    restore = documented(PAGE, "aurora data restore").strip() + " --yes"
+    restore = documented(PAGE, "aurora data restore media").strip() + " --yes"
     interrupt(cluster, restore, host)
     check_files(cluster)
     cluster.client(restore, "dba")
@@ -257,7 +262,16 @@ def every_host_is_lost_and_a_new_one_takes_over(cluster):
 
     needs = host.attempt(with_password(restore) + " < /dev/null").stdout
     assert "\n  shop-fonts" in needs and follow(needs, "useradd") == 2, needs
+    # As if a package that the restore has asked for had started its own server.
+    host.run("systemd-run --unit=squatter python3 -m http.server 5432")
+    wait_for("the other server", lambda: host.run("curl -fsS localhost:5432"))
     result = host.attempt(with_password(restore) + " --yes")
+    advice = "sudo systemctl disable --now squatter"
+    assert result.returncode and advice in result.stdout and advice in result.stderr, result
+    assert "port 5432 is not forwarded" in result.stderr, result
+    [restart] = re.findall("Free the port, and run '(.*)'", result.stderr)
+    host.run(f"systemctl stop squatter; {restart}")
+    wait_for("the database", lambda: host.run("pg_isready -h localhost"))
     # One host has room for one of three instances.
     assert result.stderr.count("Cannot restore") == 2 and "one instance per host" in result.stderr, result
     assert result.stderr.count("WARN") == 1 and "is not valid for four" in result.stderr, result
@@ -275,3 +289,29 @@ def every_host_is_lost_and_a_new_one_takes_over(cluster):
     assert cluster.orders and not cluster.orders - set(stored.split()), "orders from before the backup are missing"
     wait_for("the service", lambda: host.attempt("aurora exec media -- true", "dba").returncode == 0)
     assert host.run(f"aurora exec media -- sh -c '{CHECKSUM}'", "dba") == cluster.files
+
+
+def backup_from_the_middle_of_a_deploy_runs_no_migration(cluster):
+    def deploy(host, seconds, ending=""):
+        host.write("/home/shop/slow.aurora", SLOW.replace("SECONDS", str(seconds)))
+        host.run(f"aurora deploy slow.aurora {ending}", "shop")
+
+    [old] = cluster.hosts
+    old.run("aurora remove each each-backup-own; aurora data backup db; aurora data backup media")
+    deploy(old, 0)
+    deploy(old, 600, "> /dev/null 2>&1 &")
+    wait_for("the migration", lambda: "RUNNING" in old.run("aurora status slow-migrate"))
+    old.run("aurora backup now")
+    old.crash()
+    cluster.hosts.clear()
+    host = cluster.network.add_host("five")
+    shutil.copy(CONDA / "restic", host.path("/usr/bin"))
+    host.boot()
+    host.run("apt install /srv/packages/current/*.deb; useradd -m shop; useradd -m dba")
+    output = host.run(with_password(cluster_command(cluster, "--from")) + " --yes 2>&1")
+    assert output.index("middle of a deploy") < output.index("Restoring"), output
+    assert "The services are running" in output and "aurora start" not in output.split("Restored")[-1], output
+    assert host.run(f"curl -fsS -d cap localhost:{PORT}/orders") == "ordered"
+    assert "stopped" in host.attempt("aurora status slow-migrate").stdout
+    deploy(host, 1)
+    assert "mixed versions" not in host.attempt("aurora doctor").stdout

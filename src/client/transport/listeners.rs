@@ -4,16 +4,16 @@ use aurora_net::os::ISOLATED_GID;
 use nix::unistd::geteuid;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// A listening socket.
-pub(super) struct Listener {
+pub(crate) struct Listener {
     pub(super) uid: u32,
     inode: String,
 }
 
 /// Empty without `/proc`, as on macOS, so that no listener is trusted there.
-pub(super) fn on_port(port: u16) -> Vec<Listener> {
+pub(crate) fn on_port(port: u16) -> Vec<Listener> {
     let (suffix, mut found) = (format!(":{port:04X}"), Vec::new());
     for table in ["/proc/net/tcp", "/proc/net/tcp6"]
         .iter()
@@ -57,6 +57,16 @@ impl Listener {
             }
         }
         has_task
+    }
+
+    /// Returns the directory in `/proc` of a process that has the socket. Only root sees those of other users.
+    pub(crate) fn process(&self) -> Option<PathBuf> {
+        let entries = fs::read_dir("/proc").ok()?.flatten();
+        let mut processes =
+            entries.filter(|it| it.file_name().to_string_lossy().parse::<u32>().is_ok());
+        processes
+            .find(|it| self.is_open_in(&it.path()))
+            .map(|it| it.path())
     }
 
     fn is_confined(&self, status: &str) -> bool {

@@ -3,7 +3,7 @@
 pub(crate) mod auth;
 pub mod http;
 pub(crate) mod learned;
-mod listeners;
+pub(crate) mod listeners;
 pub(crate) mod local;
 pub(crate) mod netrc;
 pub mod scheduler;

@@ -1,6 +1,8 @@
 //! `aurora backup setup`, `now`, `status` and `off`: the cluster's backups to a restic repository.
 
 mod credentials;
+pub(crate) mod deploys;
+pub(crate) mod ports;
 pub(crate) mod restore;
 
 use super::host;

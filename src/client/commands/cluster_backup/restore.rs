@@ -1,6 +1,8 @@
 //! `aurora backup restore --from`: prepares this host, and then restores the state and the data.
 
 use super::credentials;
+use super::deploys::UnfinishedDeploys;
+use super::ports::NeededPorts;
 use crate::args::{self, BackupRestore, Invocation, needs_server};
 use crate::commands::{self, host};
 use crate::context::Context;
@@ -40,6 +42,8 @@ pub struct PreparedHost {
     /// Names only this host's scheduler. The user's own files may lead to the original cluster.
     pub clusters_file: PathBuf,
     pub has_data: bool,
+    pub ports: NeededPorts,
+    pub deploys: UnfinishedDeploys,
     /// While this file exists, the restore can be continued.
     pub marker: PathBuf,
     /// Starts the scheduler unless it is running.
@@ -88,6 +92,7 @@ pub(crate) fn run(ctx: &mut Context<'_>, args: &BackupRestore) -> Outcome {
             let note = "This host keeps the backup's keys and configuration. To continue, run this command again.";
             CommandError::new(error.exit, format!("{}\n{note}", error.message))
         })?;
+        prepared.deploys.stop_batch_jobs(session, &cluster)?;
         wait_for_agents(session, &cluster, &survivors)?;
     } else if super::fetch(session, &cluster)?.repository.is_some() {
         session.ctx.print("The state is already restored.");
@@ -102,19 +107,56 @@ pub(crate) fn run(ctx: &mut Context<'_>, args: &BackupRestore) -> Outcome {
         give_up_lost_hosts(session, &cluster, args.yes)?;
     }
     let mut exit = Exit::Ok;
-    if prepared.has_data && args.rehearse {
+    if !args.rehearse {
+        exit = finish(session, &cluster, &prepared, args.yes)?;
+    } else if prepared.has_data {
         session.ctx.print("For the data, run 'aurora data restore --all'. To load a dump, that starts its service with the \
              real secrets.");
-    } else if prepared.has_data {
-        session
-            .ctx
-            .print("Continuing with 'aurora data restore --all', which you can also run later.");
-        exit = run_command(session, &["data", "restore", "--all"], args.yes)?;
     }
     if exit == Exit::Ok {
         fs::remove_file(&prepared.marker).unwrap_or_default();
     }
     Ok(exit)
+}
+
+/// Like [`restore_services`], and says what is left to do.
+fn finish(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+    prepared: &PreparedHost,
+    is_confirmed: bool,
+) -> Outcome {
+    let restored = restore_services(session, cluster, prepared, is_confirmed);
+    prepared.deploys.warn(session.ctx);
+    restored.map_err(|error| {
+        let mut lines = vec![error.message];
+        lines.extend(prepared.ports.conflicts());
+        lines.push(
+            "The cluster's state is restored. Correct the cause, and run this command again."
+                .to_owned(),
+        );
+        CommandError::new(error.exit, lines.join("\n"))
+    })
+}
+
+/// Restores the data, and waits until the services answer.
+fn restore_services(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+    prepared: &PreparedHost,
+    is_confirmed: bool,
+) -> Outcome {
+    if prepared.has_data {
+        session
+            .ctx
+            .print("Continuing with 'aurora data restore --all', which you can also run later.");
+        let exit = run_command(session, &["data", "restore", "--all"], is_confirmed)?;
+        if exit != Exit::Ok {
+            return Ok(exit);
+        }
+    }
+    commands::data_restore::await_recovery(session, cluster)?;
+    Ok(Exit::Ok)
 }
 
 fn run_command(session: &mut Session<'_, '_>, words: &[&str], is_confirmed: bool) -> Outcome {

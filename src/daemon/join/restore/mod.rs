@@ -61,7 +61,10 @@ pub(crate) fn prepare(options: &RestoreOptions, ctx: &mut Context<'_>) -> Result
         agent: key(KeyKind::Agent, &manifest.agent_key)?,
         replica: Some(key(KeyKind::Replica, &manifest.replica_key)?),
     };
+    let deploys = needs::unfinished_deploys(&backup.tables);
+    deploys.warn(ctx);
     needs::review(&backup.tables, &manifest, options, ctx)?;
+    let ports = needs::review_ports(&backup.tables, options, ctx)?;
     if !has_state {
         files::install(&manifest, options.is_rehearsal, ctx)?;
         files::add_cluster(&backup.header.cluster, ctx)?;
@@ -77,6 +80,8 @@ pub(crate) fn prepare(options: &RestoreOptions, ctx: &mut Context<'_>) -> Result
         file: (!has_state).then_some(file),
         clusters_file,
         has_data: !backup.tables.data().is_empty(),
+        ports,
+        deploys,
         marker: work.join(MARKER),
         start_scheduler: || drop(services::start(&[SCHEDULER])),
         guards: (scratch, lock),

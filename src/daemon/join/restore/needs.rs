@@ -4,8 +4,9 @@ use super::{RestoreOptions, Result};
 use crate::daemon::cluster_backup::{manifest::Manifest, packages};
 use aurora_base::secret::hide;
 use aurora_client::context::Context;
+use aurora_client::{NeededPorts, UnfinishedDeploys};
 use aurora_model::{Container, Image, TaskConfig};
-use aurora_storage::Tables;
+use aurora_storage::{JobKind, Tables};
 use nix::unistd::User;
 use std::collections::BTreeSet;
 
@@ -58,6 +59,50 @@ fn print_section(ctx: &mut Context<'_>, heading: &str, lines: impl IntoIterator<
 
 fn join(names: &BTreeSet<String>, separator: &str) -> Option<String> {
     names.iter().cloned().reduce(|a, b| a + separator + &b)
+}
+
+/// Finds the deploys that were unfinished when the backup was made.
+pub(super) fn unfinished_deploys(tables: &Tables) -> UnfinishedDeploys {
+    let mut found = UnfinishedDeploys::default();
+    for mixed in tables.mixed_applications() {
+        found.applications.insert(mixed.name.to_owned());
+    }
+    for record in tables.jobs_of_open_deploys() {
+        found
+            .applications
+            .extend(record.application().map(|it| it.name.clone()));
+        if record.current().kind() == JobKind::Batch && tables.is_changing(record.key()) {
+            found.batch_jobs.push(record.key().clone());
+        }
+    }
+    found
+}
+
+/// Returns the ports that the jobs need. If other programs have some, the operator gets the chance to stop them first.
+/// That includes the packages that were installed during [`review`].
+pub(super) fn review_ports(
+    tables: &Tables,
+    options: &RestoreOptions,
+    ctx: &mut Context<'_>,
+) -> Result<NeededPorts> {
+    let mut ports = NeededPorts::default();
+    for config in tables.live_configs() {
+        let is_stopped = tables
+            .stored_record(&config.job)
+            .is_some_and(|it| it.is_idle());
+        if !is_stopped && !options.is_rehearsal {
+            ports.add(config);
+        }
+    }
+    let conflicts = ports.conflicts();
+    ctx.print_lines(&conflicts);
+    if conflicts.is_empty() || options.is_confirmed {
+        return Ok(ports);
+    }
+    if ctx.confirm("Free the ports in another terminal. Continue?") != Some(true) {
+        return Err("nothing was changed. Free the ports, and run this command again".into());
+    }
+    Ok(ports)
 }
 
 /// If this host lacks users or packages, the operator gets the chance to add them first.
