@@ -95,7 +95,8 @@ fn changed_path(job: &JobKey, old: &DataDirectory, new: &DataDirectory) -> Strin
          [ ! -e \"$2$s\" ] || mv -- \"$2$s\" \"replaced-$2$s\"; [ ! -e \"$1$s\" ] || mv -- \"$1$s\" \"$2$s\"; done"
     );
     format!(
-        "data '{name}' starts empty as {new_file}, unless you rename its file {old_file}. To do that, run \
+        "data '{name}' starts empty as {new_file}, unless you rename its file {old_file}; in edition 3, a job with an \
+         SQLite database fails instead. To rename it, run \
          `aurora stop {job}`, and stop any job that shares the data. Then run \
          `aurora run {job} -- sh -c '{script}' sh {} {}`, and deploy or revert as planned",
         shell_word(old_file),

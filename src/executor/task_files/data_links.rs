@@ -4,6 +4,7 @@
 //! may use either name for it, and must still find its data after its job has turned `clean_workdir` on.
 
 use super::open_sandbox;
+use crate::backup::has_sqlite_header;
 use crate::confined::as_user;
 use crate::journal;
 use crate::layout::SandboxLayout;
@@ -20,6 +21,10 @@ pub(super) fn install(order: &Order, directory: &Path, root: Option<&RootSpec>) 
         let path = path.as_path();
         let target = target_of(order, name, link);
         let target = target.ok_or_else(|| io::Error::other("a data directory is missing"))?;
+        // A run must start, because it is how the file gets renamed.
+        if link.is_file && order.runtime.has_clean_workdir && order.runtime.temporary.is_none() {
+            as_user(&order.identity, || check_not_renamed(name, &target))?;
+        }
         // Programs reject an upload whose real path is outside its directory, so a link is only the fallback.
         let mounting = root.filter(|it| it.has_own_root() && !link.is_file);
         let created = as_user(&order.identity, || {
@@ -42,6 +47,24 @@ pub(super) fn install(order: &Order, directory: &Path, root: Option<&RootSpec>) 
         }
     }
     Ok(())
+}
+
+/// Fails if a single file is missing, and its directory has a database of another name. The job would start empty.
+fn check_not_renamed(name: &str, target: &Path) -> io::Result<()> {
+    let (Some(directory), Some(file), false) =
+        (target.parent(), target.file_name(), target.exists())
+    else {
+        return Ok(());
+    };
+    let mut entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let Some(other) = entries.find(|it| has_sqlite_header(&it.path())) else {
+        return Ok(());
+    };
+    Err(io::Error::other(format!(
+        "data '{name}' has the database {:?}, but no {file:?}. Go back to the old name, or rename the file in \
+         {{{{data[{name}]}}}} with 'aurora run'. To start empty, give the Data a new name",
+        other.file_name()
+    )))
 }
 
 /// Returns each link with the name of its data, and its path relative to the sandbox.

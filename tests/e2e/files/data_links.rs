@@ -210,6 +210,37 @@ fn printed_steps_rename_a_single_file_before_or_after_the_deploy() {
 }
 
 #[test]
+fn job_of_edition_3_does_not_start_empty_beside_its_renamed_database() {
+    if !require_root() {
+        return;
+    }
+    let world = project("renamed-database");
+    let deploy = |file: &str, status: i32| {
+        let source = format!(
+            "edition = 3
+job = Job(role='{}', name='migrate', data=Data('db', '{file}'))
+jobs = [job(command='python3 -c \"import sqlite3, sys; sqlite3.connect(sys.argv[1]).execute(sys.argv[2])\" {file} VACUUM')]",
+            role()
+        );
+        run(
+            &world,
+            &format!("deploy --yes {}", write_jobs(&world, &source)),
+            status,
+        )
+    };
+    deploy("old.db", 0);
+    assert_has(
+        &deploy("new.db", 4),
+        &["has the database \"old.db\", but no \"new.db\""],
+    );
+    shell(
+        &world,
+        "aurora run migrate -- sh -c 'cd {{data[db]}}; mv old.db new.db'",
+    );
+    deploy("new.db", 0);
+}
+
+#[test]
 fn search_sees_past_a_large_release_and_says_if_it_is_cut_short() {
     if !require_root() {
         return;
