@@ -95,6 +95,13 @@ struct Rule {
 /// The first rule that applies wins, so each class of failure ends with its most general remedy.
 const RULES: &[Rule] = &[
     Rule {
+        applies: |it| {
+            !it.runtime.data.is_empty() && it.failed_with(&["device or resource busy", "ebusy"])
+        },
+        remedy: "A program cannot delete or replace the path of a Data. Empty a directory instead, and replace a single \
+                 file at its real path, which realpath returns.",
+    },
+    Rule {
         applies: |it| it.has_finished,
         remedy: "Read its whole output with 'aurora logs --history': some programs exit with 0 after an error. Keep \
                  a server in the foreground, without & or a daemon option. For a command that runs once, write Job \
