@@ -663,7 +663,14 @@ fn init_names_the_servers_workers_and_variables_that_it_lacks() {
                 ],
                 &["nothing sets them: VITE_API."],
             ),
-            (&[queue], &["a client for Redis,", "uses rq, and no job"]),
+            (
+                &[queue],
+                &[
+                    "a client for Redis,",
+                    "--appendonly yes",
+                    "uses rq, and no job",
+                ],
+            ),
             (
                 &[queue, ("Procfile", "web: flask run\nworker: rq worker")],
                 &["a client for Redis,", "!uses rq"],

@@ -33,11 +33,16 @@ pub(super) fn add(project: &mut Project, tree: &Tree) {
     let servers = Vec::from_iter(servers.map(|it| it.0));
     let has_worker = project.processes.iter().filter(|it| it.is_service).count() > 1;
     let queue = used(QUEUES).filter(|_| !has_worker);
+    let durability = if servers.contains(&"Redis") {
+        " Start Redis with '--appendonly yes', or a crash loses its recent writes."
+    } else {
+        ""
+    };
     if !servers.is_empty() {
         project.note(&format!(
             "The project has a client for {}, and no job runs such a server. If production uses one, set its \
              address in env, or add a service with expose=Expose('db', PORT) and a Data for its files, and \
-             connect to localhost:PORT.",
+             connect to localhost:PORT.{durability}",
             servers.join(" and ")
         ));
     }
