@@ -411,6 +411,9 @@ fi
 - Edition 3: logs and HOME are outside the working directory, which has a fixed
   path. Uploads leave out what Git ignores, tasks share them, and an edit sends
   only a part. Expose('http', PORT) expects HTTP.
+- Backups copy SQLite databases consistently, and Backup(database=...) dumps
+  PostgreSQL and MariaDB. aurora data backup makes a round of backups, and a
+  restore brings back one round. A recovery waits for the services.
 - A deploy lets requests and TCP connections finish, and is not blamed for
   maintenance or for failures that the old version had too.
 - A GET whose worker has died is repeated once.

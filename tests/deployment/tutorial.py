@@ -309,7 +309,7 @@ def database_is_backed_up_and_restored(cluster):
     shutil.copy(shutil.which("restic"), host.path("/usr/bin"))
     host.run(documented(PAGE, "install -d"))
     shop(cluster, documented(PAGE, "RESTIC_REPOSITORY") + documented(PAGE, "secret set backups"))
-    wait_for("the backup", lambda: " ago" in shop(cluster, documented(PAGE, "data list db")))
+    assert " ago" in shop(cluster, documented(PAGE, "data list db"))
     check_shown("BACKUP", shop(cluster, documented(PAGE, "data list db")))
     shop(cluster, documented(PAGE, "DELETE FROM"))
     assert host.run(f"curl -fsS localhost:{PORT}/orders") == ""

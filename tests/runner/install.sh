@@ -197,7 +197,7 @@ if for_any workloads; then
     parts="installers libraries"
     if [ "${AURORA_LONG:-0}" = 1 ]; then
         parts="$parts venv django databases servers wagtail node-red workspaces nextjs"
-        lacks micromamba || parts="$parts gitea valkey"
+        lacks micromamba || parts="$parts gitea conda-databases"
     fi
     for part in $parts; do check "workloads: $part" python3 -B tests/deployment/workloads/download.py "$part"; done
 fi

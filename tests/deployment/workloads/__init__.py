@@ -23,7 +23,7 @@ WORKLOADS = {
     "guides": Workload(guides.STEPS, ["installers"], ["libraries"], has_images=True),
     "django": Workload(django.STEPS, ["venv"], ["django"], has_images=True),
     "builds": Workload(builds.STEPS, ["installers"], ["libraries"]),
-    "dumps": Workload(databases.STEPS, ["databases", "valkey"], has_images=True),
+    "dumps": Workload(databases.STEPS, ["databases", "conda-databases"], has_images=True),
     "express": Workload(builds.WORKSPACES, ["servers"], ["workspaces"]),
     "nextjs": Workload(builds.NEXTJS, ["servers"], ["nextjs"]),
     "wagtail": Workload(wagtail.STEPS, ["venv"], ["wagtail"], has_images=True),

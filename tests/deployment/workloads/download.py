@@ -77,9 +77,10 @@ def conda_layer(out, program):
     run("install", "-D", f"env/bin/{program}", out / "usr/local/bin" / program)
 
 
-def conda_environment(out, package):
-    """For a program that needs libraries, which it finds relative to itself."""
-    run("micromamba", "create", "--yes", "--quiet", f"--prefix={out}/opt/conda", "--channel=conda-forge", package)
+def conda_environment(out, packages):
+    """For programs that need libraries, which they find relative to themselves."""
+    prefix = f"--prefix={out}/opt/conda"
+    run("micromamba", "create", "--yes", "--quiet", prefix, "--channel=conda-forge", *packages.split())
 
 
 def wheels(out, requirements):
@@ -123,7 +124,7 @@ PARTS = {
     "servers": (debian_layer, SERVERS),
     "gitea": (conda_layer, "gitea"),
     "databases": (debian_layer, "restic sqlite3 mariadb-server"),
-    "valkey": (conda_environment, "valkey-server"),
+    "conda-databases": (conda_environment, "valkey-server postgresql"),
     "django": (wheels, (EXAMPLES / "django/requirements.txt").read_text()),
     "wagtail": (wheels, (EXAMPLES / "wagtail/requirements.txt").read_text()),
     "node-red": (npm_packages, manifests(EXAMPLES / "node-red")),

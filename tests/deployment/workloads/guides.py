@@ -174,10 +174,11 @@ def data_and_cluster_are_backed_up_and_the_data_is_restored(cluster):
     recovery.s3_server_starts(cluster)
     settings = block("start.md", "RESTIC_REPOSITORY").split("AWS_")[0] + recovery.S3_KEYS
     diary.write("../backups.env", re.sub("s3:.*", recovery.s3(cluster, "diary"), settings))
-    diary.replace_line("diary.aurora", "Data(", block("start.md", "backup=Backup"))
+    source = re.sub(r"(?ms)^data = \[.*?^\]\n", lambda _: block("start.md", "hourly ="), diary.read("diary.aurora"))
+    # The steps expect the backup that they have made to be the last.
+    diary.write("diary.aurora", source.replace("17 * * * *", "17 3 29 2 *"))
     add_user("saved")
-    commands = block("start.md", "secret set backups")
-    recovery.back_up(cluster, "migrate-backup-db-sqlite3", start=lambda: diary.run(commands))
+    assert diary.run(block("start.md", "secret set backups")).count("Saved '") == 2
     add_user("lost")
     diary.run(block("start.md", "data restore").strip() + " --yes")
     query = "print(*User.objects.all())"
