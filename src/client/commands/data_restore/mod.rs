@@ -85,7 +85,7 @@ pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outc
         failures.extend(apply(session, &scope, planned, args, &notice));
     }
     let stopped = scope.stopped();
-    if !args.list && !stopped.is_empty() && args.file.is_some() {
+    if !args.list && !stopped.is_empty() && args.file.is_some() && failures.is_empty() {
         // The data may only fit the version in the file, as after an upgrade of a database.
         session
             .ctx
