@@ -9,7 +9,7 @@ from pathlib import Path
 PROJECT = Path(__file__).resolve().parents[2]
 RELEASES = Path(os.environ.get("AURORA_RELEASES", PROJECT / "target/releases"))
 NAMES = ["one", "two", "three"]
-ALL_NAMES = [*NAMES, "four", "laptop"]
+ALL_NAMES = [*NAMES, "four", "laptop", "five"]
 CURL_AS_ROOT = "curl -s --unix-socket /run/aurora/scheduler.sock http://localhost"
 ENVIRONMENT = ["PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "USER=root", "DEBIAN_FRONTEND=noninteractive"]
 

@@ -300,7 +300,7 @@ def backup_from_the_middle_of_a_deploy_runs_no_migration(cluster):
     old.run("aurora remove each each-backup-own; aurora data backup db; aurora data backup media")
     deploy(old, 0)
     deploy(old, 600, "> /dev/null 2>&1 &")
-    wait_for("the migration", lambda: "RUNNING" in old.run("aurora status slow-migrate"))
+    wait_for("the migration", lambda: " 1/1 " in old.run("aurora status slow-migrate"))
     old.run("aurora backup now")
     old.crash()
     cluster.hosts.clear()

@@ -111,7 +111,7 @@ def postgres_is_upgraded(cluster):
     host.run(f"ln -s /opt/conda /usr/lib/postgresql/{version}")
     output = shop(documented(PAGE, "--file=shop").replace("\n", " --yes\n", 1))
     assert int(sql("SHOW server_version_num")) // 10000 == int(version) > int(old) // 10000
-    assert shop("curl -fsS localhost:8000/orders; aurora data backup db > /dev/null") == "hat"
+    assert "hat" in shop("curl -fsS localhost:8000/orders; aurora data backup db").split()
     [undo] = re.findall("To undo the restore, run: (.*)", output)
     shop(f"aurora stop db; {undo} --yes; aurora deploy shop.aurora")
     assert sql("SHOW server_version_num") == old

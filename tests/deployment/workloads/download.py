@@ -78,9 +78,9 @@ def conda_layer(out, program):
 
 
 def conda_environment(out, packages):
-    """For programs that need libraries, which they find relative to themselves."""
-    prefix = f"--prefix={out}/opt/conda"
-    run("micromamba", "create", "--yes", "--quiet", prefix, "--channel=conda-forge", *packages.split())
+    """For programs that need libraries and data files."""
+    prefixes = f"--prefix={out}/opt/conda", "--relocate-prefix=/opt/conda"
+    run("micromamba", "create", "--yes", "--quiet", *prefixes, "--channel=conda-forge", *packages.split())
 
 
 def wheels(out, requirements):
