@@ -57,7 +57,8 @@ impl Api {
                     // Its handler checks the other jobs.
                     Request::UndoDeploy(_) => ("revertJob", job),
                     Request::StartCronJob(args) => {
-                        for job in args.round.iter().filter_map(|it| job.sibling(it)) {
+                        let names = args.round.iter().flat_map(|it| &it.jobs);
+                        for job in names.filter_map(|it| job.sibling(it)) {
                             let need = Requirement::Job { method, job: &job };
                             self.access
                                 .allow(caller, need)

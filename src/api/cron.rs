@@ -54,9 +54,9 @@ impl Api {
         }
         drop(tables);
         let user = origin.user();
-        if !args.round.is_empty() {
+        if let Some(round) = &args.round {
             let mut jobs = BTreeSet::from([job.clone()]);
-            for name in &args.round {
+            for name in &round.jobs {
                 let invalid = || respond::invalid(format!("Invalid job name {name:?}."));
                 jobs.insert(job.sibling(name).ok_or_else(invalid)?);
             }

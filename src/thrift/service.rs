@@ -199,7 +199,12 @@ thrift_struct! {
     StartCronJob {
         4 job "job": opt JobKey,
         // The names of backup jobs of its role and environment, which start as one round with it.
-        100 round "round": set String,
+        100 round "round": opt BackupRound,
+    }
+
+    /// The backup jobs of a round, by name.
+    BackupRound {
+        1 jobs "jobs": set String,
     }
 
     /// The arguments of `restartShards`.

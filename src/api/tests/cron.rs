@@ -21,7 +21,7 @@ fn cron_calls_become_commands() {
             job: Some(key("web")),
         })),
         Request::StartCronJob(Box::new(StartCronJob {
-            round: Vec::new(),
+            round: None,
             job: Some(key("web")),
         })),
     ] {
@@ -108,7 +108,7 @@ fn stored_appc_jobs_cannot_be_scaled_or_started() {
             count: 1,
         })),
         Request::StartCronJob(Box::new(StartCronJob {
-            round: Vec::new(),
+            round: None,
             job: Some(key("web")),
         })),
     ] {

@@ -11,7 +11,7 @@ use crate::task::job_runtime;
 use crate::transport::scheduler::Retry;
 use crate::wait::rollout::backups;
 use aurora_thrift::api::{DataStatus, ListData};
-use aurora_thrift::service::{Request, StartCronJob};
+use aurora_thrift::service::{BackupRound, Request, StartCronJob};
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -78,11 +78,9 @@ pub(super) fn start_round(
         let names = round.iter().map(|it| it.job.name().to_owned());
         let request = Request::StartCronJob(Box::new(StartCronJob {
             job: Some(convert::job_key(&round[0].job)),
-            round: if has_rounds {
-                names.collect()
-            } else {
-                Vec::new()
-            },
+            round: has_rounds.then(|| BackupRound {
+                jobs: names.collect(),
+            }),
         }));
         session.call_ok(
             &round[0].cluster,
