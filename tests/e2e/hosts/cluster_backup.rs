@@ -1,6 +1,7 @@
 //! `aurora backup setup` and `aurora backup restore --from`, with real restic on hosts with the packages' files.
 
 use super::join::{Host, Network};
+use crate::deploy::plans::assert_has;
 use crate::files::restic_repository;
 use aurora_harness::world::{text, wait};
 use aurora_testkit::require_program;
@@ -97,8 +98,9 @@ fn lost_cluster_is_restored_from_the_backup_of_a_joined_leader() {
     four.rejects(&RESTORE.replace("sesame", "up"), "password does not open");
     four.rejects(RESTORE, "nothing was changed");
     four.prints("cat /etc/aurora/notes", "new");
+    // The job is tied to a lost host, so the recovery ends with a failure.
     four.prints(
-        &format!("umask 077; {RESTORE} --yes"),
+        &format!("umask 077; {RESTORE} --yes && exit 1 || test $? = 4"),
         "sudo useradd --create-home games",
     );
     assert_eq!(
@@ -168,9 +170,11 @@ fn empty_cluster_cannot_take_over_the_repository_and_an_interrupted_restore_cont
     let refusal = text(&third.run(&format!("{RESTORE} --yes")));
     let choices = Vec::from_iter(refusal.split("--snapshot ").skip(1).map(|it| &it[..8]));
     assert_eq!(choices.len(), 2, "{refusal}");
-    third.prints(
-        &format!("{RESTORE} --yes --snapshot {}", choices[1]),
-        "Restored cluster local",
+    let output = third.run(&format!("{RESTORE} --yes --snapshot {}", choices[1]));
+    assert!(!output.status.success());
+    assert_has(
+        &text(&output),
+        &["Restored cluster local", "does not fit on any host"],
     );
 }
 

@@ -131,10 +131,12 @@ fn finish(
     restored.map_err(|error| {
         let mut lines = vec![error.message];
         lines.extend(prepared.ports.conflicts());
-        lines.push(
+        let next = if prepared.marker.exists() {
             "The cluster's state is restored. Correct the cause, and run this command again."
-                .to_owned(),
-        );
+        } else {
+            "The cluster and its data are restored. Correct the cause; 'aurora status' shows the services."
+        };
+        lines.push(next.to_owned());
         CommandError::new(error.exit, lines.join("\n"))
     })
 }
@@ -155,6 +157,8 @@ fn restore_services(
             return Ok(exit);
         }
     }
+    // Nothing is left that a repeat could continue, and a job may never fit on this host.
+    fs::remove_file(&prepared.marker).unwrap_or_default();
     commands::data_restore::await_recovery(session, cluster)?;
     Ok(Exit::Ok)
 }
