@@ -101,7 +101,7 @@ impl<'a> Passes<'a> {
         // Writes through a memory map need not change a file's times, so `--force` makes restic read the content again.
         let rereads = format!("--force={}", !allows_changes);
         for retry in 0..RETRIES {
-            // A file that has changed before the first pass read it is the same in both passes, but may not fit the rows.
+            // A file that changed before the first pass read it is the same in both passes, but may not fit the rows.
             let is_stale = start.has_copies && !allows_changes && start.survey.is_outdated();
             let mut earlier = None;
             if retry > 0 || is_stale {

@@ -36,8 +36,8 @@ impl Tables {
         records.filter(move |it| key.is_some() && it.application_key() == key)
     }
 
-    /// Returns the jobs of the applications whose deploy has yet to change or create some of them. That deploy may still
-    /// be running, or its client may be gone.
+    /// Returns the jobs of the applications whose deploy has yet to change or create some of them. That deploy may
+    /// still be running, or its client may be gone.
     pub fn jobs_of_open_deploys(&self) -> Vec<&JobRecord> {
         let mut open = BTreeSet::new();
         for record in self.stored_records() {
