@@ -2,6 +2,8 @@
 
 mod log;
 #[cfg(test)]
+mod table;
+#[cfg(test)]
 pub(crate) mod tests;
 
 pub use log::{Failing, RequestLog};
