@@ -211,7 +211,7 @@ def second_domain_interrupts_nothing(cluster):
     write(cluster, "shop", "app.py", APP)
     job = documented(PAGE, "domain=").replace("instances=3,", "instances=3, constraints={'host': 'limit:2'},")
     # The power cut relies on slow requests that occupy their instances, so that the host stays down for a while.
-    job = job.replace("--threads 8 ", "")
+    job = job.replace("--workers 2 ", "")
     write(cluster, "shop", "shop.aurora", job.replace("wiki.example.com", SHOP))
     with load(cluster, cluster.hosts, BLOG), websocket(cluster, cluster.hosts[1]):
         output = deploy(cluster, "shop")

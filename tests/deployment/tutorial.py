@@ -121,7 +121,7 @@ def deploy_fails_no_request(cluster):
     edit(cluster, SHORTEN_WATCH)
     database = set(cluster.tasks("db", "RUNNING"))
     # By default, an idle connection is closed after 2 seconds. The following steps need real keep-alive.
-    edit(cluster, "sed -i 's/--threads 8/& --keep-alive 60/' shop.aurora")
+    edit(cluster, "sed -i 's/--workers 2/--threads 8 --keep-alive 60/' shop.aurora")
     with load(cluster):
         shop(cluster, "aurora deploy shop.aurora web")
     edit(cluster, documented(PAGE, "sed -i").splitlines()[0])

@@ -105,7 +105,8 @@ def init_writes_the_documented_file_and_it_deploys(cluster):
 
 def domain_is_added(cluster):
     diary = Directory(cluster, "diary")
-    diary.replace_line("diary.aurora", "app(name='web'", block("start.md", "domain="))
+    web = re.compile(r"(?s)app\(name='web'.*?\),\n")
+    diary.write("diary.aurora", web.sub(block("start.md", "domain=") + "\n", diary.read("diary.aurora")))
     diary.run(block("start.md", "edge enable"))
     check_diary(cluster)
 

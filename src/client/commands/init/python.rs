@@ -18,7 +18,7 @@ const SETTINGS_MODULE: &str = "DJANGO_SETTINGS_MODULE";
 const DEBUG_BY_DEFAULT: &str = r#"(?mx) ^DEBUG \s*=\s* ( True | [^\#\n]*(!=|\bnot\b)
                                   | [^\#\n]*\(["'][A-Z_]+["'][^)\n]*(,\s*|default=)["']?(?i:true|1|on|yes)\b ) .*"#;
 /// By default, Gunicorn serves one request at a time, so one slow client blocks all others.
-const THREADS: &str = "--threads 8";
+pub(super) const THREADS: &str = "--threads 8";
 
 /// The step that installs the dependencies.
 struct Install {

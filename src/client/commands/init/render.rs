@@ -2,6 +2,7 @@
 
 use super::deployed::Job;
 use super::project::{Project, Stage};
+use super::python::THREADS;
 use aurora_model::is_identifier;
 
 const KEPT_WORKDIR: &str = "      # The next line keeps the working directory and the home, except for directories that only the build has.
@@ -12,6 +13,13 @@ const KEPT_WORKDIR: &str = "      # The next line keeps the working directory an
 /// Without it, a service with data is not rolled back for its requests.
 const WATCH: &str =
     "      update_config=UpdateConfig(switch=True),  # Failed requests roll a release back.\n";
+/// A thread must take the empty connection to close it. The application sees no request, and logs nothing.
+const RESTART_IF_HUNG: &str = r#"# With threads, Gunicorn never times out a request. This restarts it once all threads have hung for a minute.
+ping = """python3 -c "import socket; s = socket.create_connection(('localhost', $PORT)); s.shutdown(1); s.recv(1)" """
+responds = HealthCheckConfig(health_checker=HealthCheckerConfig(shell=ShellHealthChecker(shell_command=ping)),
+                             timeout_secs=10, max_consecutive_failures=2)
+
+"#;
 
 pub(super) fn job_file(
     application: &str,
@@ -56,6 +64,9 @@ pub(super) fn job_file(
     }
     text += ")\n\n";
     text += &data(project, jobs);
+    if jobs.iter().any(|job| has_threads(project, job)) {
+        text += RESTART_IF_HUNG;
+    }
     text.extend(project.all_notes().map(|note| format!("# {note}\n")));
     text += "jobs = [\n";
     for (index, job) in jobs.iter().enumerate() {
@@ -69,7 +80,10 @@ pub(super) fn job_file(
         // A job without a command is rejected before its build.
         let command = job.command.as_deref().map(literal);
         fields.extend(command.map(|it| format!("command={it}")));
-        let fields = fields.join(", ");
+        let mut fields = fields.join(", ");
+        if has_threads(project, job) {
+            fields += ",\n      health_check_config=responds";
+        }
         if project.keeps_workdir {
             let watch = if job.port.is_some() { WATCH } else { "" };
             text += &format!("  app({fields},\n{KEPT_WORKDIR}{watch}  ),\n");
@@ -78,6 +92,12 @@ pub(super) fn job_file(
         }
     }
     text + "]\n"
+}
+
+/// Whether `aurora init` has given threads to the Gunicorn of a web service.
+fn has_threads(project: &Project, job: &Job) -> bool {
+    let is_in_command = job.command.as_ref().is_some_and(|it| it.contains(THREADS));
+    job.port.is_some() && (is_in_command || project.env.iter().any(|(_, value)| value == THREADS))
 }
 
 /// Returns the start of the names of an application's secrets.
