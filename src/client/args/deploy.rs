@@ -46,7 +46,7 @@ pub(crate) struct Deploy {
     /// do not resolve image tags to digests
     #[argh(switch)]
     pub no_pin: bool,
-    /// return once the last service serves, and leave its watch to the scheduler
+    /// continue once a service serves, and leave its watch to the scheduler
     #[argh(switch)]
     pub no_watch: bool,
     /// run all builds again, with empty caches, and deploy the results as a new version

@@ -1,4 +1,4 @@
-//! Applies the steps of a deploy in order. A service that switches does not hold up the next one while it is watched.
+//! Applies the steps of a deploy in order. Each watch ends before the next step, unless `--no-watch` is given.
 
 use super::{converge, skipped, undo};
 use crate::args::Deploy;
@@ -100,10 +100,12 @@ impl<'a> Rollout<'a> {
             }
             self.apply(session, at)
                 .map_err(|error| Failure(Some(at), error))?;
+            // A later job must not get a release that may yet be rejected: nothing undoes that after an interruption.
+            if !self.args.no_watch {
+                self.await_watches(session)?;
+            }
         }
-        if !self.args.no_watch {
-            self.await_watches(session)?;
-        }
+        self.observe_workers(session)?;
         self.check_services(session)?;
         let changed = self.steps.iter().filter(|it| it.action.is_change());
         for step in changed.clone().filter(|it| it.kind == Kind::Service) {
@@ -111,6 +113,35 @@ impl<'a> Rollout<'a> {
         }
         if !self.watches.is_empty() && changed.count() > 1 {
             session.ctx.warn(self.watch_notice().trim_start());
+        }
+        Ok(())
+    }
+
+    /// Gives each service that follows a watched one as long to crash as that watch has lasted. A worker loads the
+    /// same code as the site, but its own update ends after two seconds.
+    fn observe_workers(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
+        if self.args.no_watch {
+            return Ok(());
+        }
+        let mut watch = Duration::ZERO;
+        for (step, started) in self.steps.iter().zip(&self.started) {
+            let (Some(_), Ok(settings)) = (&step.started_update, &step.job.update) else {
+                continue;
+            };
+            if step.action != Action::Update || step.changes_data() {
+                continue;
+            }
+            if settings.switch == Some(true) {
+                watch = Duration::from_millis(
+                    settings
+                        .min_wait_in_instance_running_ms
+                        .unsigned_abs()
+                        .into(),
+                );
+                continue;
+            }
+            self.notice.set("Interrupted. All jobs are deployed.");
+            restarts::await_crash(session, &step.key, *started + watch)?;
         }
         Ok(())
     }
@@ -221,7 +252,7 @@ impl<'a> Rollout<'a> {
         Ok(())
     }
 
-    /// Rolls back the other jobs after a failure, or else waits for their watches. Returns lines for the error.
+    /// Rolls back the other jobs after a failure. Returns lines for the error.
     fn clean_up(&mut self, session: &mut Session<'_, '_>, failed: usize) -> String {
         self.notice.set(&format!(
             "Interrupted after {} had failed. \"aurora revert\" undoes the rest of this deploy.",
@@ -239,13 +270,6 @@ impl<'a> Rollout<'a> {
                 self.watches.remove(&self.steps[at].key);
                 self.set_result(session, at, "rolled back");
             }
-        }
-        while !self.args.no_watch
-            && let Err(Failure(at, error)) = self.await_watches(session)
-        {
-            text += &format!("\n{}", error.message);
-            let Some(at) = at else { break };
-            self.set_result(session, at, "failed");
         }
         for (at, step) in self.steps.iter().enumerate() {
             let is_rolled_back =

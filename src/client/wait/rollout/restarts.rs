@@ -9,6 +9,7 @@ use crate::session::Session;
 use crate::task::{id_of, label};
 use crate::timeouts;
 use crate::wait::{Pace, Waiter};
+use aurora_base::clock::Instant;
 use aurora_base::terminal::escape_line;
 use aurora_model::JobCondition;
 use aurora_thrift::api::{JobProblem, JobProblemKind, JobStatus};
@@ -76,6 +77,22 @@ fn describe(
     };
     let output = output(session, key, task, problem.process.as_deref());
     Ok(format!("{}: {text}{output}", label(task)))
+}
+
+/// Waits until a service has crashed, but not beyond `deadline`.
+pub(crate) fn await_crash(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    deadline: Instant,
+) -> Outcome<()> {
+    let mut waiter = Waiter::new(session, Pace::Fixed(timeouts::WATCH_POLL_INTERVAL), true);
+    while session.ctx.time().now() < deadline
+        && !has(&names::status(session, key)?, JobProblemKind::CrashLoop)
+    {
+        waiter.show(session, &format!("{}: watching", key.job.name()));
+        waiter.pause(session);
+    }
+    Ok(())
 }
 
 /// Fails if a service that has passed its watch no longer works. One that has restarted gets the time to show that it
