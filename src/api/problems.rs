@@ -153,6 +153,11 @@ impl Api {
             notes = health::ports::open_ports(&tables, &view);
             drained = public_ports::notes(&tables, &view);
             notes.extend(health::data_backups::notes(&tables));
+            notes.extend(health::requests::notes(
+                &tables,
+                self.scheduler.usage(),
+                &self.cluster_name,
+            ));
             if !self.config.get().rules.is_mesos && !may_have_agent(&tables, &view) {
                 let remedy = "Start aurora-agent on a host, or add one with 'aurora host invite'.";
                 notes.push(health::cluster::no_agent(remedy));

@@ -37,17 +37,11 @@ pub const BUILD_HOST_GRACE: Duration = Duration::from_secs(5);
 
 // Requests
 
-/// How long a new version gets to answer its first request, which may load the application.
-pub(crate) const FIRST_SUCCESS: Duration = Duration::from_secs(10);
-/// How much longer a watch lasts while its few requests have all failed.
-pub(crate) const WATCH_EXTENSION: Duration = Duration::from_secs(10);
-/// Reports within this time share a slot of a service's log of requests.
-pub(crate) const REQUESTS_SLOT: Duration = Duration::from_secs(5);
+/// How long a new version gets for its first success. The first request may load the application, or fill a cache.
+pub(crate) const FIRST_SUCCESS: Duration = Duration::from_secs(20);
+/// How long the watch lasts at most while nothing has succeeded, and visitors are still waiting.
+pub(crate) const FIRST_RESPONSE: Duration = Duration::from_secs(120);
+/// The requests to a service are judged in periods of this length. A busy host reports about as often.
+pub(crate) const REQUESTS_PERIOD: Duration = Duration::from_secs(10);
 /// Failures become a problem once they have gone on for this long. A burst is shorter.
-pub(crate) const FAILURES_SPAN_MIN: Duration = Duration::from_secs(40);
-/// The same for requests that may yet be answered. The first long polls to a new service take less.
-pub(crate) const HANG_SPAN_MIN: Duration = Duration::from_secs(80);
-/// Older failures do not open a problem.
-pub(crate) const FAILURES_SPAN_MAX: Duration = Duration::from_secs(600);
-/// The requests of this period show whether a service has recovered.
-pub(crate) const RECOVERY: Duration = Duration::from_secs(20);
+pub(crate) const FAILURES_SPAN_MIN: Duration = Duration::from_secs(30);

@@ -200,6 +200,7 @@ impl Engine {
                 level: version::feature_level(),
                 connections: Default::default(),
                 process_loops: Default::default(),
+                failing_versions: Default::default(),
                 pulses: Default::default(),
                 build_heartbeats: Default::default(),
                 drain_holds: Default::default(),
@@ -494,6 +495,7 @@ impl Engine {
                 Arc::make_mut(&mut self.leader.contacts).insert(agent, report);
             }
             DriverEvent::Data { agent, report } => self.data_report(now, &agent, report),
+            DriverEvent::FailingVersions(jobs) => self.record_failing_versions(jobs),
             DriverEvent::Memory { agent, memory } => self.leader.memory.set(agent, memory),
             DriverEvent::Traffic { agent, counts } => self.record_traffic(now, agent, counts),
             DriverEvent::Outranked(agent) => self.handle_outranked(now, &agent),

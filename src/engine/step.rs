@@ -111,6 +111,8 @@ pub(super) struct StepContext {
     pub(super) connections: Connections,
     /// The services with a process in a crash loop: the task's configuration, and when the report expires.
     pub(super) process_loops: BTreeMap<JobKey, (Arc<TaskConfig>, Instant)>,
+    /// The version of each job that has failed its requests since a deploy.
+    pub(super) failing_versions: BTreeMap<JobKey, u32>,
     /// Time of each update's last pulse.
     pub(super) pulses: Pulses,
     pub(super) drain_holds: crate::view::DrainHolds,

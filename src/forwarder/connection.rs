@@ -598,6 +598,11 @@ impl Connection {
         // A request that may have crashed its backend must not reach another one.
         let may_retry = socket.allows_retry(upstream.request, http.methods);
         let is_client_waiting = !self.client.is_eof && !self.client.is_broken;
+        if is_client_waiting {
+            upstream
+                .wait
+                .note_end_of_data(&upstream.backend, http, context);
+        }
         if may_retry {
             // A client that has closed its side needs no retry.
             if let Some(requests) = http.retry().filter(|_| !self.client.is_complete()) {
@@ -679,11 +684,15 @@ impl Connection {
                 .as_mut()
                 .is_none_or(|it| it.observe_response(bytes).is_err());
             self.client.send(bytes);
-            if let Some(http) = self.http.as_mut().filter(|it| it.answered.responses > 0) {
-                upstream.is_last_response_ordinary = is_opaque.then_some(!http.is_stream);
-                upstream
-                    .wait
-                    .note_response(&upstream.backend, http, context);
+            if let Some(http) = &mut self.http {
+                if http.answered.responses > 0 {
+                    let is_last = is_opaque || http.is_closing;
+                    upstream.is_last_response_ordinary = is_last.then_some(!http.is_stream);
+                    upstream
+                        .wait
+                        .note_response(&upstream.backend, http, context);
+                }
+                upstream.wait.note_body(&upstream.backend, http, context);
             }
             if is_opaque {
                 self.http = None;

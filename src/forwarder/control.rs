@@ -65,7 +65,7 @@ pub enum Message {
     /// The host has no address from which to connect to this backend for a remote client.
     NoSource(Address),
     /// The requests to a port since the last such message.
-    Requests(PortTraffic),
+    Requests(Box<PortTraffic>),
     /// A route. Further messages for the same port append backends.
     Route(Route),
     /// The latest requests of a task behind a [watched](Route::is_watched) port.

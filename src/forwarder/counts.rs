@@ -3,20 +3,22 @@
 
 use crate::timeouts;
 use aurora_base::clock::Instant;
-use aurora_model::{PortTraffic, RequestExample, Symptom, TaskId, TaskTraffic, Traffic};
+use aurora_model::{
+    KnownRequests, Outcomes, PortTraffic, RequestEnd, RequestExample, TaskId, TaskTraffic, Traffic,
+};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-/// A period lasts until it has this many requests. A quiet service thus keeps a sample from long ago.
+/// A period lasts until this many requests count. A quiet service thus keeps a sample from long ago.
 const PERIOD_REQUESTS_MIN: u64 = 20;
-/// Maximum number of examples of one symptom for a task.
-const EXAMPLES_MAX: usize = 3;
 
 /// The requests to one port.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     latest: BTreeMap<TaskId, Periods>,
     /// Those since the last usage report, by the task that they reached.
-    unsent: BTreeMap<Option<TaskId>, Traffic>,
+    unsent: BTreeMap<Option<TaskId>, (Traffic, Vec<RequestExample>)>,
+    known: KnownRequests,
 }
 
 /// Only new requests end a period, so a standby keeps the counts from just before the switch.
@@ -34,8 +36,14 @@ struct Periods {
 }
 
 impl Counts {
-    pub(crate) fn add(&mut self, task: Option<&TaskId>, traffic: Traffic, now: Instant) {
-        *self.unsent.entry(task.cloned()).or_default() += traffic;
+    /// Counts requests by status and duration. Only [`Self::classify`] makes them evidence.
+    pub(crate) fn add(&mut self, task: Option<&TaskId>, mut traffic: Traffic, now: Instant) {
+        traffic.classified = Some(Outcomes::default());
+        self.add_classified(task, traffic, now);
+    }
+
+    fn add_classified(&mut self, task: Option<&TaskId>, traffic: Traffic, now: Instant) {
+        self.unsent.entry(task.cloned()).or_default().0 += traffic;
         let Some(task) = task else {
             return;
         };
@@ -44,7 +52,7 @@ impl Counts {
             ..Periods::default()
         });
         if now.since(periods.since) >= timeouts::COUNTS_PERIOD_MIN
-            && periods.current.ended() >= PERIOD_REQUESTS_MIN
+            && periods.current.outcomes().total() >= PERIOD_REQUESTS_MIN
         {
             periods.previous = std::mem::take(&mut periods.current);
             periods.earlier += periods.previous;
@@ -55,30 +63,40 @@ impl Counts {
         periods.is_reported = false;
     }
 
-    /// Keeps a request that was just counted as an example, unless there are enough.
-    pub(crate) fn add_example(
+    /// Counts the outcome of a request, and keeps one that has failed as an example.
+    pub(crate) fn classify(
         &mut self,
         task: &TaskId,
-        symptom: Symptom,
-        request: &str,
-        status: u16,
+        request: &[u8],
+        end: RequestEnd,
+        waited: Duration,
+        now: Instant,
     ) {
-        let Some(Periods { examples, .. }) = self.latest.get_mut(task) else {
-            return;
+        let outcomes = self.known.classify(request, end, waited);
+        let traffic = Traffic {
+            classified: Some(outcomes),
+            ..Traffic::default()
         };
-        let similar = || examples.iter().filter(|it| it.symptom == symptom);
-        if similar().count() < EXAMPLES_MAX && similar().all(|it| it.request != request) {
-            examples.push(RequestExample {
-                symptom,
-                request: request.to_owned(),
-                status,
-            });
+        self.add_classified(Some(task), traffic, now);
+        let has_counted = outcomes.total() > outcomes.succeeded;
+        // A new page that has never worked does not count, but its author wants to see it.
+        if !has_counted && outcomes.unknown_failures == 0 {
+            return;
         }
+        let example = RequestExample::new(request, end);
+        if has_counted
+            && outcomes.rejected == 0
+            && let Some(periods) = self.latest.get_mut(task)
+        {
+            example.clone().add_to(&mut periods.examples);
+        }
+        example.add_to(&mut self.unsent.entry(Some(task.clone())).or_default().1);
     }
 
     pub(crate) fn begin_watch(&mut self) {
         for periods in self.latest.values_mut() {
             periods.has_responded = false;
+            periods.examples = Vec::new();
         }
     }
 
@@ -129,12 +147,12 @@ impl Counts {
         port: u16,
         mut send: impl FnMut(PortTraffic) -> bool,
     ) -> bool {
-        self.unsent.retain(|task, traffic| {
-            let (task, traffic) = (task.clone(), *traffic);
+        self.unsent.retain(|task, (traffic, examples)| {
             !send(PortTraffic {
                 port,
-                task,
-                traffic,
+                task: task.clone(),
+                traffic: *traffic,
+                examples: examples.clone(),
             })
         });
         self.unsent.is_empty()
@@ -144,7 +162,6 @@ impl Counts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
 
     fn reported(counts: &mut Counts) -> Vec<(u64, u64)> {
         let mut found = Vec::new();
@@ -167,9 +184,13 @@ mod tests {
         ] {
             let traffic = Traffic {
                 responses,
+                classified: Some(Outcomes {
+                    succeeded: responses,
+                    ..Default::default()
+                }),
                 ..Traffic::default()
             };
-            counts.add(
+            counts.add_classified(
                 Some(&task),
                 traffic,
                 Instant::ZERO + Duration::from_secs(secs),

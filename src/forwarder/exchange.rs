@@ -4,7 +4,8 @@ use crate::connection::Context;
 use crate::control::Backend;
 use crate::http::Tracker;
 use aurora_base::clock::Instant;
-use aurora_model::{Symptom, Traffic};
+use aurora_model::{RequestEnd, Traffic};
+use std::time::Duration;
 
 /// The wait on one connection to a backend. Of pipelined requests, only the first can become delayed.
 #[derive(Clone, Debug)]
@@ -14,6 +15,8 @@ pub(crate) struct Wait {
     since: Instant,
     /// Whether the client left before the request was delayed. The task may still answer it.
     has_left_early: bool,
+    /// While the body of a successful response is incomplete: how long its request has waited.
+    open_body: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +34,7 @@ impl Wait {
             stage: Stage::None,
             since: now,
             has_left_early: false,
+            open_body: None,
         }
     }
 
@@ -44,11 +48,14 @@ impl Wait {
 
     /// Ends the wait without counting anything.
     pub(crate) fn cancel(&mut self) {
+        self.open_body = None;
         self.stage = Stage::None;
     }
 
     /// Handles data that was sent to the backend.
     pub(crate) fn note_request(&mut self, http: Option<&Tracker>, context: &mut Context<'_>) {
+        // The tracker now has the path of another request.
+        self.open_body = None;
         if self.stage == Stage::None {
             self.since = context.now;
             if http.is_some_and(Tracker::is_waiting) {
@@ -73,20 +80,24 @@ impl Wait {
                 ..Traffic::default()
             };
             context.count(backend, delayed);
-            if let Some(http) = http {
-                context.add_example(backend, Symptom::Delayed, &http.request, 0);
+            if let Some(http) = http.filter(|_| self.has_left_early) {
+                context.classify(backend, http, RequestEnd::GivenUp, Traffic::DELAY);
             }
         }
         self.has_left_early |= self.stage == Stage::Begun && !has_client;
         if self.stage == Stage::Delayed && !has_client && !self.has_left_early {
             self.stage = Stage::None;
-            let is_impatient = context.now.since(self.since) < Traffic::PATIENCE;
+            let waited = context.now.since(self.since);
+            let is_impatient = waited < Traffic::PATIENCE;
             let given_up = Traffic {
                 abandoned: is_impatient.into(),
                 expired: (!is_impatient).into(),
                 ..Traffic::default()
             };
             context.count(backend, given_up);
+            if let Some(http) = http {
+                context.classify(backend, http, RequestEnd::GivenUp, waited);
+            }
         }
     }
 
@@ -107,8 +118,43 @@ impl Wait {
         }
         self.stage = Stage::None;
         context.count(backend, answered);
-        if let Some(symptom) = Symptom::of_status(http.status) {
-            context.add_example(backend, symptom, &http.request, http.status);
+        self.open_body = None;
+        if !http.is_for_latest_request {
+            return;
+        }
+        if http.status < 400 && http.is_in_response_body() && !http.is_stream {
+            self.open_body = Some(waited);
+        } else {
+            context.classify(backend, http, RequestEnd::Response(http.status), waited);
+        }
+    }
+
+    /// Counts a success once its body is complete.
+    pub(crate) fn note_body(
+        &mut self,
+        backend: &Backend,
+        http: &Tracker,
+        context: &mut Context<'_>,
+    ) {
+        if let Some(waited) = self.open_body.take_if(|_| !http.is_in_response_body()) {
+            context.classify(backend, http, RequestEnd::Response(http.status), waited);
+        }
+    }
+
+    /// Counts a response in whose body the backend has closed the connection.
+    pub(crate) fn note_end_of_data(
+        &mut self,
+        backend: &Backend,
+        http: &Tracker,
+        context: &mut Context<'_>,
+    ) {
+        if let Some(waited) = self.open_body.take() {
+            let truncated = Traffic {
+                truncated: 1,
+                ..Traffic::default()
+            };
+            context.count(backend, truncated);
+            context.classify(backend, http, RequestEnd::Truncated(http.status), waited);
         }
     }
 
@@ -121,7 +167,8 @@ impl Wait {
     ) {
         let is_delayed = std::mem::replace(&mut self.stage, Stage::None) == Stage::Delayed;
         // A server may close the connection of a client that has stalled in the middle of its request.
-        if !is_delayed && context.now.since(self.since) > Traffic::DELAY {
+        let waited = context.now.since(self.since);
+        if !is_delayed && waited > Traffic::DELAY {
             return;
         }
         let closed = Traffic {
@@ -130,8 +177,9 @@ impl Wait {
             ..Traffic::default()
         };
         context.count(backend, closed);
-        if !is_delayed {
-            context.add_example(backend, Symptom::Unanswered, &http.request, 0);
+        // A server may also reject a malformed or oversized request that way, before it is complete.
+        if http.is_waiting() {
+            context.classify(backend, http, RequestEnd::Closed, waited);
         }
     }
 }
@@ -157,12 +205,12 @@ impl Context<'_> {
         }
     }
 
-    fn add_example(&mut self, backend: &Backend, symptom: Symptom, request: &[u8], status: u16) {
-        if let (Some(pool), Some(task)) = (&mut self.pool, &backend.task)
-            && pool.is_watched
-        {
-            let request = String::from_utf8_lossy(request);
-            pool.counts.add_example(task, symptom, &request, status);
+    fn classify(&mut self, backend: &Backend, http: &Tracker, end: RequestEnd, waited: Duration) {
+        if let (Some(pool), Some(task)) = (&mut self.pool, &backend.task) {
+            pool.counts
+                .classify(task, &http.request, end, waited, self.now);
+            self.due.new_counts = true;
+            self.due.latest_counts |= pool.is_watched;
         }
     }
 }

@@ -65,6 +65,10 @@ pub struct Tracker {
     pub status: u16,
     /// Whether that response began an event stream or another protocol.
     pub is_stream: bool,
+    /// Whether that response belongs to [`Self::request`], and not to an earlier one in a pipeline.
+    pub is_for_latest_request: bool,
+    /// Whether the connection ends with that response.
+    pub is_closing: bool,
 }
 
 /// The properties of a request that affect its response.
@@ -95,6 +99,11 @@ impl Tracker {
     /// Whether a request is complete, and its response has not begun.
     pub fn is_waiting(&self) -> bool {
         self.is_unanswered() && self.is_between_requests()
+    }
+
+    /// Whether a response has announced more of its body than has arrived.
+    pub fn is_in_response_body(&self) -> bool {
+        self.responses.body.is_some()
     }
 
     /// Whether the current requests fit into any receive window.
@@ -163,6 +172,10 @@ impl Tracker {
     pub fn observe_response(&mut self, bytes: &[u8]) -> Result<(), Opaque> {
         self.replay = None;
         self.responses.observe(bytes, |bytes| {
+            if self.is_closing {
+                return Err(Opaque);
+            }
+            self.is_for_latest_request = self.pending.len() == 1;
             let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
             let mut head = httparse::Response::new(&mut []);
             let config = httparse::ParserConfig::default();
@@ -192,15 +205,18 @@ impl Tracker {
                 return Err(Opaque);
             }
             let request = self.pending.pop_front().ok_or(Opaque)?;
-            if request.is_last || !is_persistent(head.version, head.headers) {
-                return Err(Opaque);
-            }
+            // The body of the last response is still followed, to see whether it is complete.
+            self.is_closing = request.is_last || !is_persistent(head.version, head.headers);
             if request.is_head || is_bodiless(code) {
                 return Ok(Some((length, Framing::EMPTY)));
             }
             // A response without a length ends with the connection.
             Ok(Some((length, body(head.headers)?.ok_or(Opaque)?)))
-        })
+        })?;
+        if self.is_closing && !self.is_in_response_body() {
+            return Err(Opaque);
+        }
+        Ok(())
     }
 }
 
@@ -233,7 +249,8 @@ fn has_invalid_framing(headers: &[Header<'_>]) -> bool {
     let chunkings = codings.filter(|it| it.eq_ignore_ascii_case(b"chunked"));
     let mut lengths = values(headers, "content-length");
     let first = lengths.next();
-    chunkings.count() > 1 || lengths.any(|it| Some(it) != first)
+    let is_no_number = first.is_some_and(|it| Framing::parse_length(it).is_none());
+    chunkings.count() > 1 || is_no_number || lengths.any(|it| Some(it) != first)
 }
 
 fn is_stream(headers: &[Header<'_>]) -> bool {
@@ -419,6 +436,7 @@ mod tests {
                 1,
             ),
             ("Content-Length: 1\r\nContent-Length: 2", 1),
+            ("Content-Length: NaN", 1),
             ("Content-Length: 1\r\nContent-Length: 1", 0),
             ("Transfer-Encoding: chunked", 0),
             ("Policy: default-src;\nimg-src *", 1),

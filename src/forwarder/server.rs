@@ -586,7 +586,7 @@ impl Forwarder {
             for (&port, pool) in &mut self.pools {
                 let is_complete = pool
                     .counts
-                    .report_new(port, |it| send(Message::Requests(it)));
+                    .report_new(port, |it| send(Message::Requests(Box::new(it))));
                 self.due.new_counts |= !is_complete;
             }
         }

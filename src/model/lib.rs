@@ -28,6 +28,7 @@ mod notify;
 mod problem;
 mod quota;
 mod read_policy;
+mod request_outcomes;
 mod resources;
 mod runtime;
 pub mod settings;
@@ -66,6 +67,7 @@ pub use problem::{
 };
 pub use quota::Quota;
 pub use read_policy::ReadPolicy;
+pub use request_outcomes::{KnownRequests, Outcomes, RequestEnd};
 pub use resources::{MilliCpus, NamedPorts, PortRange, Ports, Resources};
 pub use runtime::{
     BlockedTraffic, Burst, ExposedPort, Isolation, Network, RuntimeConfig, SecretFile, SecretRef,

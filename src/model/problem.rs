@@ -129,6 +129,8 @@ pub enum ProblemKind {
     InstancesMissing,
     /// A service fails its HTTP requests.
     RequestsFailing,
+    /// A service answers requests that had worked with a 4xx status.
+    RequestsRejected,
     /// All instances of a service run on one host, although others have room.
     NotSpread,
     /// A host cannot listen on an exposed port.
@@ -249,6 +251,7 @@ impl ProblemKind {
             Self::CrashLoop => "crash_loop",
             Self::InstancesMissing => "instances_missing",
             Self::RequestsFailing => "requests_failing",
+            Self::RequestsRejected => "requests_rejected",
             Self::NotSpread => "not_spread",
             Self::PortBlocked => "port_blocked",
             Self::PortOpen => "port_open",
@@ -390,7 +393,7 @@ tagged_enum! {
         64 ClusterBackup since 7,
         65 CannotStart since 7,
         66 NotSpread since 8, 67 RequestsFailing since 8, 68 DatabaseNotPersistent since 8,
-        69 FilesNotPersistent since 9, 70 NoAgent since 9,
+        69 FilesNotPersistent since 9, 70 NoAgent since 9, 71 RequestsRejected since 9,
     }
     Severity { 0 Critical, 1 Warning, 2 Note since 9 }
     Subject { 0 Cluster, 1 Member(address), 2 Host(name), 3 Job(job) }

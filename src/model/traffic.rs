@@ -1,5 +1,6 @@
 //! The outcomes of HTTP requests, by which a version is judged in its watch and afterwards.
 
+use super::request_outcomes::{Outcomes, RequestEnd};
 use super::task::TaskId;
 use aurora_base::tagged::{DecodeError, Decoder, Encoder, Tagged};
 use aurora_base::{tagged_enum, tagged_struct};
@@ -21,7 +22,7 @@ pub struct Traffic {
     pub redirects: u64,
     /// The responses with a 4xx status.
     pub client_errors: u64,
-    /// Those among them with status 400, 403 or 404.
+    /// Those among them with status 400, 403 or 404. COMPAT: only a scheduler of 0.8.0 reads it.
     pub misses: u64,
     /// Requests that have waited for [`Self::DELAY`], whether or not they have ended since.
     pub delayed: u64,
@@ -31,7 +32,11 @@ pub struct Traffic {
     pub expired: u64,
     /// Delayed requests that the task closed without a response.
     pub dropped: u64,
+    /// Responses with a status below 400 whose connection the task closed in the body.
+    pub truncated: u64,
     pub durations: Durations,
+    /// The requests that count as evidence. `None` from a host before release 0.9.0.
+    pub classified: Option<Outcomes>,
 }
 
 impl Traffic {
@@ -50,15 +55,21 @@ impl Traffic {
             unavailable: (status == Self::UNAVAILABLE).into(),
             redirects: (300..400).contains(&status).into(),
             client_errors: (400..500).contains(&status).into(),
-            misses: (Symptom::of_status(status) == Some(Symptom::Miss)).into(),
+            misses: matches!(status, 400 | 403 | 404).into(),
             ..Self::default()
         }
     }
 
-    /// The requests that have ended, in whatever way.
-    pub fn ended(&self) -> u64 {
-        let prompt = self.responses.saturating_add(self.unanswered);
-        prompt.saturating_add(self.timed_out())
+    /// Returns the requests that count as evidence. An older host remembers no paths, so all its errors count.
+    pub fn outcomes(&self) -> Outcomes {
+        self.classified.unwrap_or(Outcomes {
+            succeeded: self.successes().saturating_sub(self.client_errors),
+            errors: self.errors,
+            unavailable: self.unavailable,
+            broken: self.unanswered,
+            given_up: self.abandoned,
+            ..Outcomes::default()
+        })
     }
 
     /// The requests that have ended without a response after a delay.
@@ -67,23 +78,22 @@ impl Traffic {
         given_up.saturating_add(self.dropped)
     }
 
-    /// The requests that have failed for certain. One that [hangs](Self::hanging) may be a long poll.
-    pub fn failures(&self) -> u64 {
-        self.errors.saturating_add(self.unanswered)
-    }
-
     pub fn successes(&self) -> u64 {
         self.responses.saturating_sub(self.errors)
     }
 
-    /// The delayed requests that have got no response, whether or not they are still open.
-    pub fn hanging(&self) -> u64 {
-        self.delayed.saturating_sub(self.durations.delayed())
+    /// The delayed requests that have not ended.
+    pub fn waiting(&self) -> u64 {
+        let ended = self.durations.delayed().saturating_add(self.timed_out());
+        self.delayed.saturating_sub(ended)
     }
 }
 
 impl AddAssign for Traffic {
     fn add_assign(&mut self, other: Self) {
+        let mut outcomes = self.outcomes();
+        outcomes += other.outcomes();
+        self.classified = Some(outcomes);
         let add = |sum: &mut u64, count: u64| *sum = sum.saturating_add(count);
         add(&mut self.responses, other.responses);
         add(&mut self.errors, other.errors);
@@ -96,6 +106,7 @@ impl AddAssign for Traffic {
         add(&mut self.abandoned, other.abandoned);
         add(&mut self.expired, other.expired);
         add(&mut self.dropped, other.dropped);
+        add(&mut self.truncated, other.truncated);
         add(&mut self.durations.sum_micros, other.durations.sum_micros);
         let buckets = self.durations.buckets.iter_mut();
         for (sum, count) in buckets.zip(other.durations.buckets) {
@@ -132,11 +143,6 @@ impl Durations {
         let counts = self.buckets[first..].iter().copied();
         counts.fold(0, u64::saturating_add)
     }
-
-    /// The responses that took longer than the last bound, as those to long polls do.
-    pub fn long(&self) -> u64 {
-        self.buckets[Self::BOUNDS_MS.len()]
-    }
 }
 
 impl Tagged for Durations {
@@ -166,26 +172,17 @@ impl Tagged for Durations {
 pub enum Symptom {
     /// A status of 500 or more.
     Error,
-    /// The task closed the connection at once.
+    /// The task closed the connection before the end of the response.
     Unanswered,
+    /// The client gave up.
     Delayed,
-    /// Status 400, 403 or 404.
+    /// A 4xx status.
     Miss,
+    /// COMPAT: only a host of 0.8.0 reports it.
     Redirect,
 }
 
-impl Symptom {
-    pub fn of_status(status: u16) -> Option<Self> {
-        match status {
-            500.. => Some(Self::Error),
-            400 | 403 | 404 => Some(Self::Miss),
-            300..400 => Some(Self::Redirect),
-            _ => None,
-        }
-    }
-}
-
-/// A request that may have failed. Its path can contain a token, so it must be neither stored nor logged.
+/// Requests that may have failed. Their path can contain a token, so it must be neither stored nor logged.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestExample {
     pub symptom: Symptom,
@@ -193,6 +190,45 @@ pub struct RequestExample {
     pub request: String,
     /// Zero without a response.
     pub status: u16,
+    /// Zero from a host before release 0.9.0.
+    pub count: u64,
+}
+
+impl RequestExample {
+    /// Maximum number of examples in one list.
+    pub const LIST_MAX: usize = 5;
+
+    pub fn new(request: &[u8], end: RequestEnd) -> Self {
+        let (symptom, status) = match end {
+            RequestEnd::Response(status @ 500..) => (Symptom::Error, status),
+            RequestEnd::Response(status) => (Symptom::Miss, status),
+            RequestEnd::Truncated(status) => (Symptom::Unanswered, status),
+            RequestEnd::Closed => (Symptom::Unanswered, 0),
+            RequestEnd::GivenUp => (Symptom::Delayed, 0),
+        };
+        Self {
+            symptom,
+            request: String::from_utf8_lossy(request).into_owned(),
+            status,
+            count: 1,
+        }
+    }
+
+    /// Whether both are the same request with the same result.
+    pub fn is_like(&self, other: &Self) -> bool {
+        (self.symptom, self.status, &self.request) == (other.symptom, other.status, &other.request)
+    }
+
+    /// Adds it to a list with the most frequent first. In a full list, it replaces the last.
+    pub fn add_to(self, list: &mut Vec<Self>) {
+        if let Some(same) = list.iter_mut().find(|it| it.is_like(&self)) {
+            same.count = same.count.saturating_add(self.count);
+        } else {
+            list.truncate(Self::LIST_MAX - 1);
+            list.push(self);
+        }
+        list.sort_by_key(|it| std::cmp::Reverse(it.count));
+    }
 }
 
 /// The latest requests that one host has forwarded to a task behind a watched port.
@@ -222,6 +258,8 @@ pub struct PortTraffic {
     /// `None` for requests that reached no task.
     pub task: Option<TaskId>,
     pub traffic: Traffic,
+    /// Those that have failed most often.
+    pub examples: Vec<RequestExample>,
 }
 
 /// What a visitor would get from a task, according to its first successful readiness probe.
@@ -239,9 +277,9 @@ impl Visit {
         self.is_loop || self.status == 400
     }
 
-    /// Returns how visitors fail, if they fare like the probe.
-    pub fn symptom(self) -> Option<Symptom> {
-        Symptom::of_status(self.status).filter(|it| *it != Symptom::Redirect || self.is_loop)
+    /// Whether visitors get no page. A login or a rate limit is no failure.
+    pub fn has_failed(self) -> bool {
+        self.is_loop || matches!(self.status, 400 | 403 | 404 | 500..)
     }
 }
 
@@ -249,10 +287,10 @@ tagged_enum!(Symptom { 0 Error, 1 Unanswered, 2 Delayed, 3 Miss, 4 Redirect });
 tagged_struct! {
     Traffic optional {
         0 responses, 1 errors, 2 unanswered, 3 redirects, 4 client_errors, 5 misses, 6 delayed, 7 abandoned, 8 dropped,
-        9 durations, 10 expired, 11 unavailable,
+        9 durations, 10 expired, 11 unavailable, 12 truncated, 13 classified,
     }
-    RequestExample { 0 symptom, 1 request, 2 status }
+    RequestExample { 0 symptom, 1 request, 2 status, 3 count }
     TaskTraffic { 0 task, 1 port, 2 traffic, 3 total, 4 examples, 5 has_responded }
-    PortTraffic { 0 port, 1 task, 2 traffic }
+    PortTraffic { 0 port, 1 task, 2 traffic, 3 examples }
     Visit { 0 status, 1 is_loop }
 }

@@ -123,6 +123,8 @@ pub enum DriverEvent {
         /// The previous ID, if any. It is no longer usable, and all its tasks were terminated with it.
         instead_of: Option<String>,
     },
+    /// The requests to some jobs have been judged.
+    FailingVersions(crate::usage::FailingVersions),
     /// A host has measured its memory.
     Memory { agent: AgentId, memory: HostMemory },
     /// An agent was rejected, because it has accepted a later term than this one.

@@ -8,7 +8,7 @@
 
 use aurora_base::clock::Timestamp;
 use aurora_base::tagged_struct;
-use aurora_model::{AgentId, BuildIdentity, Exit, PortTraffic, TaskId};
+use aurora_model::{AgentId, BuildIdentity, Exit, JobKey, PortTraffic, TaskId};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
@@ -56,6 +56,9 @@ pub struct UsageReport {
     /// The HTTP requests that the host has forwarded since its previous report.
     pub requests: Vec<PortTraffic>,
 }
+
+/// For some jobs, the version that has failed its requests since a deploy, if there is one.
+pub type FailingVersions = BTreeMap<JobKey, Option<u32>>;
 
 /// What is wrong with the certificate of a domain.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -241,7 +244,7 @@ tagged_struct! {
 /// Receives reports from a driver. Its methods do not block.
 pub trait UsageSink: Debug + Send + Sync {
     /// Handles a report from the agent on `host`.
-    fn handle_report(&self, agent: &AgentId, host: &str, report: UsageReport);
+    fn handle_report(&self, agent: &AgentId, host: &str, report: UsageReport) -> FailingVersions;
 
     /// Handles the timeout of an agent.
     fn handle_lost(&self, agent: &AgentId);

@@ -100,5 +100,3 @@ pub(crate) const USAGE_REFRESH_PER_AGENT: Duration = Duration::from_millis(100);
 pub(crate) const USAGE_REFRESH: Duration = Duration::from_millis(250);
 /// A rate of requests covers at least the time between two reports of a busy host.
 pub(crate) const REQUEST_RATE_PERIOD_MIN: Duration = Duration::from_secs(10);
-/// A version counts as just deployed for this long, which includes its build.
-pub(crate) const FRESH_VERSION: Duration = Duration::from_secs(600);

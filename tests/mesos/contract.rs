@@ -54,6 +54,7 @@ impl DriverUnderTest<'_> {
             | DriverEvent::BlockedPorts { .. }
             | DriverEvent::Contacts { .. }
             | DriverEvent::Data { .. }
+            | DriverEvent::FailingVersions(_)
             | DriverEvent::FrameworkNeeded { .. }
             | DriverEvent::Memory { .. }
             | DriverEvent::ProcessFailures { .. }

@@ -230,7 +230,7 @@ impl Process {
                 Ok(Message::NoSource(backend)) => provide_source(backend.0.ip()),
                 // Ignore the counts of an old forwarder that is draining: they would overwrite the active one's.
                 Ok(Message::Traffic(count)) if self.has_listeners() => routing.set_traffic(*count),
-                Ok(Message::Requests(count)) => routing.add_requests(count),
+                Ok(Message::Requests(count)) => routing.add_requests(*count),
                 Ok(Message::Transfers((task, has_any))) => tasks.note_transfers(&task, has_any),
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {

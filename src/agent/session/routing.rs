@@ -3,7 +3,7 @@
 use crate::wakeup::Wakeup;
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
-use aurora_model::{PortTraffic, TaskId, TaskTraffic, Traffic};
+use aurora_model::{PortTraffic, TaskId, TaskTraffic};
 use aurora_net::rt::{Notified, Notify};
 use aurora_protocol::routes::{BlockedPort, ContactReport, RouteTable};
 use aurora_protocol::usage::{REPORT_INTERVAL, TASKS_PER_REPORT};
@@ -38,7 +38,7 @@ struct Counts {
 /// The requests for the next usage report.
 #[derive(Debug, Default)]
 struct Requests {
-    counts: BTreeMap<(u16, Option<TaskId>), Traffic>,
+    counts: BTreeMap<(u16, Option<TaskId>), PortTraffic>,
     since: Instant,
 }
 
@@ -114,7 +114,15 @@ impl Routing {
     pub(crate) fn add_requests(&self, count: PortTraffic) {
         let mut requests = self.0.requests.lock();
         requests.discard_if_old();
-        *requests.counts.entry((count.port, count.task)).or_default() += count.traffic;
+        let key = (count.port, count.task.clone());
+        if let Some(sum) = requests.counts.get_mut(&key) {
+            sum.traffic += count.traffic;
+            for example in count.examples {
+                example.add_to(&mut sum.examples);
+            }
+        } else {
+            requests.counts.insert(key, count);
+        }
         self.0.has_requests.signal();
     }
 
@@ -122,12 +130,7 @@ impl Routing {
         let mut requests = self.0.requests.lock();
         requests.discard_if_old();
         self.0.has_requests.clear();
-        let counts = std::mem::take(&mut requests.counts).into_iter();
-        let counts = counts.map(|((port, task), traffic)| PortTraffic {
-            port,
-            task,
-            traffic,
-        });
+        let counts = std::mem::take(&mut requests.counts).into_values();
         counts.take(TASKS_PER_REPORT).collect()
     }
 

@@ -124,7 +124,7 @@ fn refusal(tables: &Tables, view: &View, usage: &Usage, record: &JobRecord) -> O
     // A server for WebSockets alone refuses the probe too.
     let has_served = |store: &UsageStore| {
         let requests = store.requests(record.key());
-        requests.is_some_and(|it| it.log.has_served(record.current().number))
+        requests.is_some_and(|it| it.has_served(record.current().number))
     };
     if !refusal?.is_loop && usage.read(has_served) {
         return None;

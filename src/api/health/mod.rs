@@ -16,7 +16,7 @@ pub(crate) mod keys;
 mod message;
 mod outcomes;
 pub(crate) mod ports;
-mod requests;
+pub(crate) mod requests;
 mod restart;
 mod restore;
 mod settings;
@@ -221,6 +221,14 @@ pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
     findings.extend(restore::findings(facts));
     findings.extend(settings::findings(facts));
     findings.extend(jobs::findings(facts));
+    // Until the log can record that it was sent, each new leader would repeat the note.
+    if facts.tables.level() >= aurora_storage::Alert::level_of(ProblemKind::RequestsRejected) {
+        findings.extend(requests::notes(
+            facts.tables,
+            facts.usage,
+            &facts.leader.cluster,
+        ));
+    }
     findings.extend(data::findings(facts));
     findings.extend(domains::findings(facts));
     for backup in data_backups::findings(facts) {
@@ -265,7 +273,7 @@ fn is_unknown(facts: &Facts<'_>, (kind, subject): &ProblemKey, last_batch: Durat
         // A new leader restarts the grace period of each omitted finding, so it takes longer to count them again.
         K::ProblemsOmitted => facts.leader.leading_for < 4 * timeouts::LEADER_WARM_UP,
         K::AddressUnreachable | K::NotSpread | K::DatabaseNotPersistent => is_new_leader,
-        K::FilesNotPersistent => false,
+        K::FilesNotPersistent | K::RequestsRejected => false,
         K::RequestsFailing => requests::is_unknown(facts, subject),
         K::CannotStart => facts.leader.leading_for < last_batch + timeouts::LEADER_WARM_UP,
         K::KeysNotRevoked | K::KeyNotSaved | K::KeysFromImage => false,

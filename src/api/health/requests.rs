@@ -4,7 +4,7 @@ use super::state::{CauseKind, JobCause, JobHealth, JobStates};
 use super::{Facts, Finding};
 use crate::timeouts;
 use aurora_base::format;
-use aurora_domain::requests::Failing;
+use aurora_domain::requests::{Failing, describe_failures};
 use aurora_model::{JobCondition, ProblemKind, Subject};
 use aurora_scheduler::usage::{Usage, UsageStore};
 use aurora_storage::{JobRecord, JobState, Tables, VersionOutcome};
@@ -52,24 +52,15 @@ pub(super) fn cause(states: &JobStates<'_>, record: &JobRecord) -> Option<JobCau
         return Some(JobCause::new(CauseKind::RequestsFailing, summary));
     }
     let failing = failing(states, record)?;
-    let (tally, traffic) = (failing.tally(), &failing.traffic);
-    let kinds = [
-        (traffic.errors, "with a 5xx status"),
-        (traffic.unanswered, "closed unanswered"),
-        (tally.failures - traffic.failures(), "left waiting"),
-    ];
-    let kinds = kinds
-        .iter()
-        .filter(|it| it.0 > 0)
-        .map(|(count, kind)| format!("{count} {kind}"));
+    let tally = failing.tally();
     let mut summary = format!(
         "failed {} of {} requests in {} ({})",
         tally.failures,
         tally.requests,
         format::duration(failing.span),
-        Vec::from_iter(kinds).join(", ")
+        describe_failures(&failing.outcomes)
     );
-    if began_with_deploy(states, record, &failing) {
+    if began_with_deploy(record, &failing) {
         summary += &format!(", beginning with the deploy of version {}", failing.version);
     }
     Some(
@@ -78,20 +69,8 @@ pub(super) fn cause(states: &JobStates<'_>, record: &JobRecord) -> Option<JobCau
     )
 }
 
-fn began_with_deploy(states: &JobStates<'_>, record: &JobRecord, failing: &Failing) -> bool {
-    let current = record.current();
-    let Some((version, had_worked)) = failing.began_with else {
-        return false;
-    };
-    if version != current.number || record.previous_good().is_none() {
-        return false;
-    }
-    // A new leader knows no earlier requests, however old the version is.
-    had_worked
-        || states
-            .usage
-            .read(|it| it.requests(record.key())?.fresh_version)
-            == Some(version)
+fn began_with_deploy(record: &JobRecord, failing: &Failing) -> bool {
+    failing.first_version == Some(record.current().number) && record.previous_good().is_some()
 }
 
 fn has_new_secrets(record: &JobRecord) -> bool {
@@ -124,7 +103,7 @@ pub(super) fn finding(
         failing(states, record)?,
         format!("{}/{job}", facts.leader.cluster),
     );
-    let is_new = began_with_deploy(states, record, &failing);
+    let is_new = began_with_deploy(record, &failing);
     let next = if is_new && has_new_secrets(record) {
         format!(
             "That deploy has changed a secret, which 'aurora revert {key}' does not restore. Check its value, and \
@@ -137,12 +116,48 @@ pub(super) fn finding(
     };
     let (summary, remedy) = (
         format!("{job} {}", cause.summary),
-        format!("Read 'aurora logs {key}'. {next}"),
+        format!(
+            "Read 'aurora status {key}', which lists the requests, and 'aurora logs {key}'. {next}"
+        ),
     );
     Some(
         Finding::of_job(ProblemKind::RequestsFailing, job, &summary, remedy)
             .critical_if(failing.is_severe),
     )
+}
+
+/// Describes each service that answers far more requests with a 4xx status than it did. Visitors can cause that.
+pub(crate) fn notes(tables: &Tables, usage: &Usage, cluster: &str) -> Vec<Finding> {
+    let rejecting = usage.read(|store| {
+        let all = store.all_requests();
+        Vec::from_iter(all.filter_map(|(job, it)| Some((job.clone(), *it.log.rejecting()?))))
+    });
+    let mut notes = Vec::new();
+    for (job, rejecting) in rejecting {
+        let is_current = tables
+            .job_record(&job)
+            .is_some_and(|it| it.current().number == rejecting.version);
+        if !is_current || tables.active_tasks_of_job(&job).next().is_none() {
+            continue;
+        }
+        let tally = rejecting.tally();
+        let mut summary = format!(
+            "{job} answered {} of {} requests in {} with a 4xx status, although they had worked before",
+            tally.failures,
+            tally.requests,
+            format::duration(rejecting.span)
+        );
+        if let Some(version) = rejecting.first_version {
+            summary += &format!(", beginning with the deploy of version {version}");
+        }
+        let remedy = format!(
+            "'aurora status {cluster}/{job}' lists the requests. Old browser tabs, bots and removed pages cause this too."
+        );
+        notes.push(
+            Finding::of_job(ProblemKind::RequestsRejected, &job, &summary, remedy).into_note(),
+        );
+    }
+    notes
 }
 
 /// Whether a new leader, or a new version, has yet to get the requests that show whether the problem is over.

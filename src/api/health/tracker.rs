@@ -11,8 +11,8 @@
 //! `resolved`, so a problem that returns while it is clearing sends nothing. A warning that becomes critical is sent
 //! again.
 //!
-//! A note is sent only when it first opens, and readers never see it. It is kept for as long as its job, because its
-//! finding returns with every new task.
+//! A note is sent only when it first opens, and readers never see it. That about files is kept for as long as its job,
+//! because its finding returns with every new task.
 
 use super::{Evaluation, Finding, Notification, Receiver};
 use crate::timeouts;
@@ -420,11 +420,19 @@ fn is_expired(alert: &Alert, now: Timestamp, tables: &Tables) -> bool {
     let Some(resolved) = alert.resolved else {
         return false;
     };
-    if alert.is_note() {
+    if alert.problem.kind == ProblemKind::FilesNotPersistent {
         let job = alert.problem.subject.job();
         return job.is_none_or(|job| tables.job_record(job).is_none());
     }
-    now.since(resolved) >= timeouts::ALERT_RETENTION
+    // A kept note would keep that about the next version from being sent.
+    let record = alert
+        .problem
+        .subject
+        .job()
+        .and_then(|job| tables.stored_record(job));
+    let is_outdated =
+        alert.is_note() && record.is_some_and(|it| it.current().created > alert.problem.since);
+    is_outdated || now.since(resolved) >= timeouts::ALERT_RETENTION
 }
 
 /// Reports the number of omitted problems of each role.

@@ -2,342 +2,321 @@
 //!
 //! Only requests change the answer, never the mere passing of time: a broken site without visitors has not recovered.
 
-use super::Tally;
+use super::{CHANGE_FACTOR, FAILURES_MIN, MAJORITY, SHARE_MIN, Tally};
 use crate::timeouts;
 use aurora_base::clock::Instant;
-use aurora_model::Traffic;
+use aurora_model::Outcomes;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Five to ten minutes of a busy service, and far more of a quiet one.
-const SLOTS_MAX: usize = 64;
-/// This many failures suffice if they are most of the requests. Fewer can be chance where some always fail.
-const MAJORITY_MIN: u64 = 15;
-/// Added to the earlier requests. Over hours, a service that always fails some has a lucky minute to compare with.
-const LUCKY_FAILURES: u64 = 2;
-/// It also has an unlucky one, so an increase must have as many failures as this many requests usually do.
-const USUAL_REQUESTS: f64 = 100.0;
-/// Fewer earlier requests do not show how often visitors usually give up.
-const BASELINE_MIN: u64 = 20;
-/// Visitors leave some long polls, but not more than this for each that is answered.
-const TIMEOUTS_PER_POLL: u64 = 4;
-/// Without a known problem, a lower share of failures shows that a service works.
-const WORKING_RATE_MAX: f64 = 0.05;
-/// The requests that show a recovery from a complete failure, and at most from a partial one.
-const RECOVERY_REQUESTS_MIN: f64 = 5.0;
-const RECOVERY_REQUESTS_MAX: f64 = 100.0;
+/// The number of periods with requests that are judged.
+const WINDOW_PERIODS: u32 = 18;
+/// The usual share of failures follows about this many periods with requests.
+const USUAL_PERIODS: f64 = 360.0;
+/// A recovery needs as many requests as would have had this many failures.
+const RECOVERY_FAILURES: f64 = 25.0;
 
 /// The log of one service.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct RequestLog {
-    /// Oldest first. A period without requests has none.
-    slots: VecDeque<Slot>,
-    failing: Option<Failing>,
-    /// The failures before this belong to a problem that is over.
-    recovered_at: Instant,
+    failures: Detector,
+    rejections: Detector,
 }
 
-/// The requests to one version in one period.
-#[derive(Clone, Copy, Debug)]
-struct Slot {
-    at: Instant,
-    version: u32,
-    traffic: Traffic,
-}
-
-/// A period in which a service fails its requests.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Failing {
-    /// The version that has failed last.
-    pub version: u32,
-    /// The version whose first requests were the first to fail, and whether an earlier one is known to have worked.
-    pub began_with: Option<(u32, bool)>,
-    /// The share of failures of the previous version, if they have continued into this one. Otherwise 0.
-    previous_rate: f64,
-    since: Instant,
-    /// The time from its first request to its latest.
-    pub span: Duration,
-    /// The requests to `version` in that time.
-    pub traffic: Traffic,
-    /// Whether most of the latest requests have failed.
-    pub is_severe: bool,
-    /// The share of failures when it was detected, and the one below which it is over.
-    rate: f64,
-    recovered_rate: f64,
-    waits: Waits,
-}
-
-impl Failing {
-    pub fn tally(&self) -> Tally {
-        self.waits.tally(&self.traffic)
-    }
-
-    /// Whether the failures are no evidence against `version`: they are inherited, or look like maintenance.
-    pub fn may_predate_version(&self) -> bool {
-        let tally = self.tally();
-        is_inherited(tally, self.previous_rate) || self.traffic.unavailable > tally.failures / 2
-    }
-}
-
-/// Whether the previous version has failed a comparable share of its requests.
-fn is_inherited(failing: Tally, previous_rate: f64) -> bool {
-    previous_rate >= failing.rate() / 2.0
-}
-
-/// Which requests that wait count as failed. A long poll looks like a request that hangs, so each needs more evidence
-/// than the one before.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Waits {
-    None,
-    /// Those that their clients soon gave up, or that the task closed, as Gunicorn does when it kills a hung worker.
-    Abandoned,
-    All,
-}
-
-impl Waits {
-    fn tally(self, traffic: &Traffic) -> Tally {
-        Tally::of(traffic).with_failures(match self {
-            Self::None => 0,
-            Self::Abandoned => traffic.abandoned.saturating_add(traffic.dropped),
-            Self::All => traffic.hanging(),
-        })
-    }
-
-    /// The waits that count against a recovery. One answer among many requests that still hang is none.
-    fn in_recovery(self) -> Self {
-        match self {
-            Self::None => Self::Abandoned,
-            Self::Abandoned | Self::All => Self::All,
+impl Default for RequestLog {
+    fn default() -> Self {
+        Self {
+            failures: Detector::new(Kind::Failures),
+            rejections: Detector::new(Kind::Rejections),
         }
     }
-
-    /// Whether the `traffic` of a period shows a problem, given the requests `before` it.
-    fn is_problem(self, span: Duration, traffic: &Traffic, before: Tally) -> bool {
-        let all = self.tally(traffic);
-        let has_no_success =
-            all.successes() == 0 && all.failures >= Tally::FAILURES_WITHOUT_SUCCESS;
-        let is_majority = all.has_mostly_failed() && all.failures >= MAJORITY_MIN;
-        let is_enough = all.failures as f64 >= before.rate() * USUAL_REQUESTS;
-        let is_worse = is_enough && all.is_clearly_worse(before.with_failures(LUCKY_FAILURES));
-        match self {
-            Self::None => has_no_success || is_majority || is_worse,
-            Self::Abandoned => {
-                has_no_success || is_majority && is_worse && before.requests >= BASELINE_MIN
-            }
-            Self::All => {
-                let is_hanging = has_no_success || is_worse && are_waits_in_vain(traffic);
-                is_hanging && span >= timeouts::HANG_SPAN_MIN
-            }
-        }
-    }
-}
-
-/// Whether nearly all waits end without a response, as with a hung instance or route. Long polls do get answers.
-fn are_waits_in_vain(traffic: &Traffic) -> bool {
-    let polls = traffic.durations.long().saturating_mul(TIMEOUTS_PER_POLL);
-    let tolerated = polls.max(traffic.durations.delayed());
-    traffic.timed_out() > tolerated.max(super::FAILURES_MIN)
-}
-
-/// Whether the requests that wait in a `period` may be long polls: the service answers some after a long time, and
-/// clients have not just begun to give up on them. A single period of a quiet service may have no answer.
-fn may_be_long_polls(period: &Traffic, total: &Traffic) -> bool {
-    let earlier = total.expired.saturating_sub(period.expired);
-    let are_newly_given_up = period.expired >= Tally::FAILURES_WITHOUT_SUCCESS
-        && earlier < Tally::FAILURES_WITHOUT_SUCCESS;
-    total.durations.long() > 0 && !are_newly_given_up && !are_waits_in_vain(total)
 }
 
 impl RequestLog {
+    /// Returns the errors, broken responses and given up requests, if there are too many.
     pub fn failing(&self) -> Option<&Failing> {
-        self.failing.as_ref()
+        self.failures.failing.as_ref()
+    }
+
+    /// Returns the 4xx statuses, if there are too many. Visitors can cause those.
+    pub fn rejecting(&self) -> Option<&Failing> {
+        self.rejections.failing.as_ref()
     }
 
     /// Whether the requests to a version show that it works. A log that is new may know neither that nor a failure.
     pub fn is_working(&self, version: u32) -> bool {
-        let now = self.slots.back().map_or(Instant::ZERO, |it| it.at);
-        let latest = Waits::All.tally(&self.tail(now, version, BASELINE_MIN));
-        let has_recovered = self.recovered_at > Instant::ZERO;
-        // A full log without a problem has a share of failures that must be taken for normal.
-        let is_normal = has_recovered || self.slots.len() == SLOTS_MAX;
-        self.failing.is_none()
-            && (is_normal || latest.successes() > 0 && latest.rate() < WORKING_RATE_MAX)
+        let detector = &self.failures;
+        let latest = detector.kind.tally_for_recovery(&sum(&detector.window));
+        let is_clean = latest.requests > 0 && latest.share() < SHARE_MIN;
+        // After a whole window without a problem, a minority of failures must be taken for usual.
+        let is_usual = detector.is_window_full() && !latest.has_mostly_failed();
+        detector.version == version && detector.failing.is_none() && (is_clean || is_usual)
     }
 
-    /// Whether a version has given more responses with a status below 300 than with a 4xx status.
-    pub fn has_served(&self, version: u32) -> bool {
-        let mut all = Traffic::default();
-        self.latest(version)
-            .for_each(|(_, slot)| all += slot.traffic);
-        all.successes().saturating_sub(all.redirects) > all.client_errors.saturating_mul(2)
+    /// Records that the current version was deployed while this log was kept, even if none before it had a request.
+    pub fn note_deploy(&mut self) {
+        self.failures.has_seen_deploy = true;
+        self.rejections.has_seen_deploy = true;
     }
 
-    /// Adds requests to a version. Only those to the `current` one are judged; the others are its baseline.
-    pub fn record(&mut self, now: Instant, version: u32, traffic: Traffic, current: u32) {
-        let mut recent = self
-            .slots
-            .iter_mut()
-            .rev()
-            .take_while(|it| now.since(it.at) < timeouts::REQUESTS_SLOT);
-        match recent.find(|it| it.version == version) {
-            Some(slot) => slot.traffic += traffic,
-            None => self.slots.push_back(Slot {
-                at: now,
-                version,
-                traffic,
-            }),
-        }
-        if self.slots.len() > SLOTS_MAX {
-            self.slots.pop_front();
-        }
-        if version != current {
+    /// Adds requests to a version. A replaced one is ignored once the `current` one has had a request.
+    pub fn record(&mut self, now: Instant, version: u32, outcomes: Outcomes, current: u32) {
+        if outcomes == Outcomes::default() {
             return;
         }
-        match self.failing {
-            Some(failing) => self.follow(now, failing, version, traffic),
-            None => self.failing = self.detect(now, version),
+        for detector in [&mut self.failures, &mut self.rejections] {
+            if version != detector.version && (version == current || detector.version == 0) {
+                detector.begin_version(now, version);
+            }
+            if version == detector.version {
+                detector.record(now, outcomes);
+            }
+        }
+    }
+}
+
+/// A time in which a service fails its requests.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Failing {
+    /// The version that has failed last.
+    pub version: u32,
+    /// The version with whose deploy the failures began, if they did.
+    pub first_version: Option<u32>,
+    /// Whether the previous version failed as often.
+    is_inherited: bool,
+    since: Instant,
+    /// The time from its first request to its latest.
+    pub span: Duration,
+    /// The requests to `version` in that time.
+    pub outcomes: Outcomes,
+    /// Whether most of the latest requests have failed.
+    pub is_severe: bool,
+    /// The share of failures up to the latest one.
+    share: f64,
+    kind: Kind,
+}
+
+impl Failing {
+    pub fn tally(&self) -> Tally {
+        self.kind.tally(&self.outcomes)
+    }
+
+    /// Whether the failures are no evidence against `version`: they are inherited, or look like maintenance.
+    pub fn may_predate_version(&self) -> bool {
+        self.is_inherited || self.is_maintenance()
+    }
+
+    /// Whether most failures have status 503.
+    pub fn is_maintenance(&self) -> bool {
+        self.outcomes.unavailable > self.tally().failures / 2
+    }
+}
+
+/// What a detector takes for a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Failures,
+    Rejections,
+}
+
+impl Kind {
+    fn tally(self, outcomes: &Outcomes) -> Tally {
+        let requests = outcomes.total();
+        let failures = match self {
+            Self::Failures => requests
+                .saturating_sub(outcomes.succeeded)
+                .saturating_sub(outcomes.rejected),
+            Self::Rejections => outcomes.rejected,
+        };
+        Tally { requests, failures }
+    }
+
+    /// Also counts the failures that are no reason to open a problem.
+    fn tally_for_recovery(self, outcomes: &Outcomes) -> Tally {
+        let mut tally = self.tally(outcomes);
+        if self == Self::Failures {
+            tally.requests = tally.requests.saturating_add(outcomes.unknown_failures);
+            tally.failures = tally.failures.saturating_add(outcomes.unknown_failures);
+        }
+        tally
+    }
+}
+
+/// The requests of one [`timeouts::REQUESTS_PERIOD`].
+#[derive(Clone, Copy, Debug)]
+struct Period {
+    at: Instant,
+    outcomes: Outcomes,
+}
+
+fn sum<'a>(periods: impl IntoIterator<Item = &'a Period>) -> Outcomes {
+    let mut sum = Outcomes::default();
+    for period in periods {
+        sum += period.outcomes;
+    }
+    sum
+}
+
+fn period_number(at: Instant) -> u64 {
+    at.since(Instant::ZERO).as_secs() / timeouts::REQUESTS_PERIOD.as_secs()
+}
+
+/// Compares the latest requests to a version with the usual ones.
+#[derive(Clone, Debug)]
+struct Detector {
+    kind: Kind,
+    /// Zero before the first request.
+    version: u32,
+    /// The time of the version's first request, and the last requests to the version before it.
+    deploy: Option<(Instant, Tally)>,
+    has_seen_deploy: bool,
+    /// Oldest first. A period without requests is left out.
+    window: VecDeque<Period>,
+    /// Decaying sums of the periods that have left the window while nothing was failing.
+    usual_requests: f64,
+    usual_failures: f64,
+    failing: Option<Failing>,
+}
+
+impl Detector {
+    fn new(kind: Kind) -> Self {
+        Self {
+            kind,
+            version: 0,
+            deploy: None,
+            has_seen_deploy: false,
+            window: VecDeque::new(),
+            usual_requests: 0.0,
+            usual_failures: 0.0,
+            failing: None,
         }
     }
 
-    /// Returns the slots of a version with their positions, newest first.
-    fn latest(&self, version: u32) -> impl Iterator<Item = (usize, &Slot)> {
-        let slots = self.slots.iter().enumerate().rev();
-        slots.filter(move |(_, it)| it.version == version)
+    fn is_window_full(&self) -> bool {
+        self.window.len() >= WINDOW_PERIODS as usize
     }
 
-    fn detect(&self, now: Instant, version: u32) -> Option<Failing> {
-        let mut total = Traffic::default();
-        self.slots.iter().for_each(|it| total += it.traffic);
-        let detect = |waits| self.detect_with(waits, now, version, &total);
-        [Waits::None, Waits::Abandoned, Waits::All]
-            .into_iter()
-            .find_map(detect)
-    }
-
-    /// Looks for the longest period up to now that begins and ends with failures, and is bad as a whole.
-    fn detect_with(
-        &self,
-        waits: Waits,
-        now: Instant,
-        version: u32,
-        total: &Traffic,
-    ) -> Option<Failing> {
-        let (_, newest) = self.latest(version).next()?;
-        if waits.tally(&newest.traffic).failures == 0 {
-            return None;
+    fn begin_version(&mut self, now: Instant, version: u32) {
+        let last = self.window.back().map(|it| self.kind.tally(&it.outcomes));
+        let previous = self.failing.map(|it| it.tally()).or(last);
+        let previous = previous.or(self.has_seen_deploy.then(Tally::default));
+        self.deploy = previous.map(|it| (now, it));
+        self.version = version;
+        // Rejections may be intended, so they do not haunt every later version.
+        if self.kind == Kind::Rejections {
+            self.failing = None;
         }
-        let (mut traffic, mut found) = (Traffic::default(), None);
-        for (index, slot) in self.latest(version) {
-            let span = now.since(slot.at);
-            if span > timeouts::FAILURES_SPAN_MAX || slot.at <= self.recovered_at {
-                break;
-            }
-            traffic += slot.traffic;
-            let all = waits.tally(&traffic);
-            let before = waits.tally(total).without(all);
-            let usual = before
-                .with_failures(LUCKY_FAILURES)
-                .rate()
-                .min(all.rate() / 2.0);
-            // Otherwise a burst and one stray failure would look like a lasting problem.
-            let is_typical =
-                |it: &Slot| waits.tally(&it.traffic).rate() >= usual.midpoint(all.rate());
-            if span < timeouts::FAILURES_SPAN_MIN || !is_typical(slot) || !is_typical(newest) {
-                continue;
-            }
-            if waits == Waits::All && may_be_long_polls(&traffic, total) {
-                continue;
-            }
-            if waits.is_problem(span, &traffic, before) {
-                // The waits that the service had before, such as long polls, will return with its recovery.
-                let strict = waits.in_recovery();
-                let usual_waits =
-                    strict.tally(total).without(strict.tally(&traffic)).rate() - before.rate();
-                let began_with = self.began_with(index);
-                let previous = began_with.and(self.previous_version(index));
-                let previous_rate = previous.map_or(0.0, |it| waits.tally(&it.traffic).rate());
-                found = Some(Failing {
-                    version,
-                    began_with: began_with.filter(|_| !is_inherited(all, previous_rate)),
-                    previous_rate,
-                    since: slot.at,
-                    span,
-                    traffic,
-                    is_severe: all.has_mostly_failed(),
-                    rate: all.rate(),
-                    recovered_rate: usual + usual_waits.max(0.0) + (all.rate() - usual) / 4.0,
-                    waits,
-                });
+        while !self.window.is_empty() {
+            self.retire_oldest();
+        }
+    }
+
+    fn retire_oldest(&mut self) {
+        let oldest = self.window.pop_front();
+        if let Some(period) = oldest.filter(|_| self.failing.is_none()) {
+            let tally = self.kind.tally(&period.outcomes);
+            let kept = 1.0 - 1.0 / USUAL_PERIODS;
+            self.usual_requests = self.usual_requests * kept + tally.requests as f64;
+            self.usual_failures = self.usual_failures * kept + tally.failures as f64;
+        }
+    }
+
+    fn record(&mut self, now: Instant, outcomes: Outcomes) {
+        match self.window.back_mut() {
+            Some(last) if period_number(last.at) == period_number(now) => last.outcomes += outcomes,
+            _ => {
+                if self.is_window_full() {
+                    self.retire_oldest();
+                }
+                self.window.push_back(Period { at: now, outcomes });
             }
         }
-        found
-    }
-
-    /// Returns the version of a slot if that has its first requests, and whether an earlier version had any.
-    fn began_with(&self, index: usize) -> Option<(u32, bool)> {
-        let first = &self.slots[index];
-        // The first requests may have gone to paths that work.
-        let mut own = self
-            .slots
-            .range(..index)
-            .filter(|it| it.version == first.version);
-        if own.any(|it| first.at.since(it.at) > timeouts::FAILURES_SPAN_MIN) {
-            return None;
-        }
-        Some((first.version, self.previous_version(index).is_some()))
-    }
-
-    /// Returns the last requests to another version before a slot.
-    fn previous_version(&self, index: usize) -> Option<&Slot> {
-        let version = self.slots[index].version;
-        self.slots.range(..index).rfind(|it| it.version != version)
-    }
-
-    fn follow(&mut self, now: Instant, mut failing: Failing, version: u32, traffic: Traffic) {
-        // The rarer the failures are, the more requests it takes to show that they have ended.
-        let wanted =
-            (RECOVERY_REQUESTS_MIN / failing.rate.powi(2)).min(RECOVERY_REQUESTS_MAX) as u64;
-        let tail = self.tail(now, version, wanted);
-        let waits = failing.waits.in_recovery();
-        let latest = waits.tally(&tail);
-        if latest.successes() > 0 && latest.rate() < failing.recovered_rate {
-            (self.failing, self.recovered_at) = (None, now);
+        let Some(mut failing) = self.failing else {
+            self.failing = self.detect(now);
+            return;
+        };
+        let wanted = (RECOVERY_FAILURES / failing.share) as u64;
+        let latest = self.latest(wanted, failing.since);
+        let is_window_later = self.is_window_full() && self.window[0].at > failing.since;
+        let is_enough = latest.requests >= wanted || is_window_later;
+        let recovered_share = failing.share / CHANGE_FACTOR;
+        if is_enough && latest.share() < recovered_share {
+            self.failing = None;
+            // The failures must neither open the problem again, nor become usual.
+            self.window.drain(..self.window.len() - 1);
+            self.deploy = None;
             return;
         }
-        if failing.version == version {
-            failing.traffic += traffic;
-        } else if Waits::Abandoned.tally(&tail).failures >= Tally::FAILURES_WITHOUT_SUCCESS {
+        if failing.version == self.version {
+            failing.outcomes += outcomes;
+            failing.span = now.since(failing.since);
+            if self.kind.tally(&outcomes).failures > 0 {
+                // Otherwise a share that has settled below the threshold would never be low enough.
+                failing.share = failing.tally().share().max(SHARE_MIN);
+            }
+            failing.is_severe = latest.has_mostly_failed();
+        } else if let Some(found) = self.detect(now) {
             // The deploy has not helped.
-            failing.previous_rate = failing.tally().rate();
-            (failing.version, failing.traffic, failing.since) = (version, tail, now);
-            failing.waits = if Waits::Abandoned.tally(&tail).failures > tail.failures() {
-                waits
-            } else {
-                Waits::None
-            };
-        } else if let Some(found) = self.detect(now, version) {
-            // The new version hangs, which takes longer to show.
             failing = Failing {
-                previous_rate: failing.tally().rate(),
+                first_version: failing.first_version.or(found.first_version),
                 ..found
             };
         }
-        failing.span = now.since(failing.since);
-        failing.is_severe = latest.has_mostly_failed();
         self.failing = Some(failing);
     }
 
-    /// Returns the latest requests to a version, and earlier ones until there are as many as `wanted`.
-    fn tail(&self, now: Instant, version: u32, wanted: u64) -> Traffic {
-        let mut traffic = Traffic::default();
-        for (_, slot) in self.latest(version) {
-            if now.since(slot.at) > timeouts::RECOVERY
-                && Waits::All.tally(&traffic).requests >= wanted
-            {
+    /// Returns the latest periods that have `wanted` requests together, but none before `since`.
+    fn latest(&self, wanted: u64, since: Instant) -> Tally {
+        let mut outcomes = Outcomes::default();
+        for period in self.window.iter().rev() {
+            if outcomes.total() >= wanted || period.at < since {
                 break;
             }
-            traffic += slot.traffic;
+            outcomes += period.outcomes;
         }
-        traffic
+        self.kind.tally_for_recovery(&outcomes)
+    }
+
+    fn detect(&self, now: Instant) -> Option<Failing> {
+        let usual = Tally {
+            requests: self.usual_requests as u64,
+            failures: self.usual_failures as u64,
+        };
+        let tolerated = match self.kind {
+            Kind::Failures => usual.tolerated_share().min(MAJORITY),
+            // An API that challenges each client with status 401 rejects half of its requests.
+            Kind::Rejections => usual.tolerated_share(),
+        };
+        if !self.kind.tally(&sum(&self.window)).exceeds(tolerated) {
+            return None;
+        }
+        let is_bad =
+            |it: &Period| self.kind.tally(&it.outcomes).share() >= tolerated.max(SHARE_MIN);
+        let first = self.window.iter().position(is_bad)?;
+        let last = self.window.iter().rfind(|it| is_bad(it))?;
+        let since = self.window[first].at;
+        // Neither a burst nor two stray failures are a lasting problem.
+        let bad_periods = self.window.iter().filter(|it| is_bad(it)).count() as u64;
+        if last.at.since(since) < timeouts::FAILURES_SPAN_MIN || bad_periods < FAILURES_MIN {
+            return None;
+        }
+        let outcomes = sum(self.window.range(first..));
+        let tally = self.kind.tally(&outcomes);
+        let deploy = self
+            .deploy
+            .filter(|(at, _)| since.since(*at) < timeouts::REQUESTS_PERIOD * WINDOW_PERIODS);
+        let is_inherited =
+            deploy.is_some_and(|(_, previous)| previous.share() * CHANGE_FACTOR >= tally.share());
+        Some(Failing {
+            version: self.version,
+            first_version: (deploy.is_some() && !is_inherited).then_some(self.version),
+            is_inherited,
+            since,
+            span: now.since(since),
+            outcomes,
+            is_severe: tally.has_mostly_failed(),
+            share: tally.share(),
+            kind: self.kind,
+        })
     }
 }

@@ -1,4 +1,6 @@
 //! Decides whether requests fail, in the watch of an update and for the rest of a version's life.
+//!
+//! `table/` is the test of these rules. Change one only if its results get better.
 
 mod log;
 #[cfg(test)]
@@ -8,16 +10,18 @@ pub(crate) mod tests;
 
 pub use log::{Failing, RequestLog};
 
-use aurora_model::Traffic;
+use aurora_model::Outcomes;
 
-/// Fewer failures are never clearly worse.
-const FAILURES_MIN: u64 = 5;
-/// The least increase of the failure rate that counts.
-const INCREASE_MIN: f64 = 0.05;
-/// The least increase in standard errors. It is high, because the test is repeated with every report.
-const SIGNIFICANCE_MIN: f64 = 3.3;
+/// Fewer failures are no evidence.
+pub(crate) const FAILURES_MIN: u64 = 3;
+/// A lower share of failures is no evidence.
+const SHARE_MIN: f64 = 0.05;
+/// A share of failures has changed if it has grown or shrunk by this factor.
+const CHANGE_FACTOR: f64 = 3.0;
+/// From this share on, failures are never usual.
+const MAJORITY: f64 = 0.5;
 
-/// A number of requests with a known outcome.
+/// A number of requests, and how many of them have failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     pub requests: u64,
@@ -25,63 +29,34 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// This many failures suffice if no request succeeds.
-    pub(crate) const FAILURES_WITHOUT_SUCCESS: u64 = 3;
-
-    /// Leaves out the requests that hang.
-    pub fn of(traffic: &Traffic) -> Self {
-        Self {
-            requests: traffic.responses.saturating_add(traffic.unanswered),
-            failures: traffic.failures(),
-        }
-    }
-
-    pub(crate) fn with_failures(self, count: u64) -> Self {
-        Self {
-            requests: self.requests.saturating_add(count),
-            failures: self.failures.saturating_add(count),
-        }
-    }
-
-    pub(crate) fn without(self, part: Self) -> Self {
-        Self {
-            requests: self.requests.saturating_sub(part.requests),
-            failures: self.failures.saturating_sub(part.failures),
-        }
-    }
-
-    pub(crate) fn successes(self) -> u64 {
-        self.requests.saturating_sub(self.failures)
-    }
-
     /// The share of failures; zero without requests.
-    pub(crate) fn rate(self) -> f64 {
+    fn share(self) -> f64 {
         self.failures as f64 / self.requests.max(1) as f64
     }
 
     pub fn has_mostly_failed(self) -> bool {
-        self.rate() >= 0.5
+        self.share() >= MAJORITY
     }
 
-    /// Whether these fail so much more often than `old` that chance does not explain it.
-    pub(crate) fn is_clearly_worse(self, old: Self) -> bool {
-        if self.failures < FAILURES_MIN {
-            return false;
-        }
-        // An old version without requests counts as one success, so only a version that hardly works is worse.
-        let (new_count, old_count) = (self.requests as f64, old.requests.max(1) as f64);
-        let (new_rate, old_rate) = (self.rate(), old.rate());
-        let increase = new_rate - old_rate;
-        // If the old version also fails requests, the failure rate must double or the success rate must halve.
-        let tolerated = old_rate.min((1.0 - old_rate) / 2.0).max(INCREASE_MIN);
-        if increase < tolerated {
-            return false;
-        }
-        // The two-proportion z-test. The pooled variance alone is too small for the first few requests.
-        let variance = |rate: f64, count: f64| rate * (1.0 - rate) / count;
-        let rate = (self.failures as f64 + old.failures as f64) / (new_count + old_count);
-        let pooled = variance(rate, new_count) + variance(rate, old_count);
-        let separate = variance(new_rate, new_count) + variance(old_rate, old_count);
-        increase >= SIGNIFICANCE_MIN * pooled.max(separate).sqrt()
+    /// Returns the share of failures that chance may give later requests. One more failure makes up for a small sample.
+    pub(crate) fn tolerated_share(self) -> f64 {
+        CHANGE_FACTOR * (self.failures as f64 + 1.0) / (self.requests as f64 + 1.0)
     }
+
+    /// Whether clearly more requests have failed than a share of them.
+    pub(crate) fn exceeds(self, tolerated_share: f64) -> bool {
+        let tolerated = (tolerated_share * self.requests as f64).floor();
+        self.failures as f64 >= tolerated + FAILURES_MIN as f64 && self.share() >= SHARE_MIN
+    }
+}
+
+/// Lists how many requests have failed in each way.
+pub fn describe_failures(outcomes: &Outcomes) -> String {
+    let kinds = [
+        (outcomes.errors, "with a 5xx status"),
+        (outcomes.broken, "closed without a complete response"),
+        (outcomes.given_up, "left waiting until the client gave up"),
+    ];
+    let present = kinds.iter().filter(|(count, _)| *count > 0);
+    Vec::from_iter(present.map(|(count, kind)| format!("{count} {kind}"))).join(", ")
 }

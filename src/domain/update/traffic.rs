@@ -1,12 +1,9 @@
 //! Judges a new version by its requests during the watch.
 
-use crate::requests::Tally;
+use crate::requests::{FAILURES_MIN, Tally};
 use crate::timeouts;
-use aurora_model::{Symptom, Traffic, Visit};
+use aurora_model::{Outcomes, Traffic, Visit};
 use std::time::Duration;
-
-/// The least share of 4xx statuses that is worth a warning.
-const CLIENT_ERRORS_MIN: f64 = 0.2;
 
 /// The requests to both versions of an update, and the results of their probes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -30,29 +27,29 @@ pub enum Verdict {
     Fails,
 }
 
+/// Counts only what the service has certainly failed.
+fn certain_failures(outcomes: &Outcomes) -> Tally {
+    Tally {
+        requests: outcomes.total(),
+        failures: outcomes.errors.saturating_add(outcomes.broken),
+    }
+}
+
+/// Also counts the requests that their clients gave up.
+fn all_failures(outcomes: &Outcomes) -> Tally {
+    let mut tally = certain_failures(outcomes);
+    tally.failures = tally.failures.saturating_add(outcomes.given_up);
+    tally
+}
+
 impl Evidence {
-    /// Returns how the probe of the new version has failed, if it has fared worse than that of the old one.
-    pub fn probe_symptom(&self) -> Option<Symptom> {
-        let (new, old) = (self.new_visit?, self.old_visit?);
+    /// Whether the probe of the new version has fared worse than that of the old one.
+    pub fn has_probe_worsened(&self) -> bool {
+        let (Some(new), Some(old)) = (self.new_visit, self.old_visit) else {
+            return false;
+        };
         // An API without a first page can still begin to refuse its host name.
-        let is_refusal_new = new.is_never_meant() && !old.is_never_meant();
-        new.symptom()
-            .filter(|_| old.symptom().is_none() || is_refusal_new)
-    }
-
-    /// Returns the responses that count as failed only because the probe got the same. Scanners cause them all day.
-    pub fn like_probe(&self, traffic: &Traffic) -> u64 {
-        match self.probe_symptom() {
-            Some(Symptom::Miss) => traffic.misses,
-            Some(Symptom::Redirect) => traffic.redirects,
-            Some(Symptom::Error | Symptom::Unanswered | Symptom::Delayed) | None => 0,
-        }
-    }
-
-    fn answered(&self, traffic: &Traffic) -> Tally {
-        let mut tally = Tally::of(traffic);
-        tally.failures = tally.failures.saturating_add(self.like_probe(traffic));
-        tally
+        new.has_failed() && !old.has_failed() || new.is_never_meant() && !old.is_never_meant()
     }
 
     /// Returns the responses with status 503 that are no evidence against the new version. A script turns maintenance
@@ -63,74 +60,49 @@ impl Evidence {
         if self.old.unavailable == 0 && (self.has_old_responded || serves_home_page) {
             0
         } else {
-            self.new.unavailable
+            self.new.outcomes().unavailable
         }
     }
 
-    fn new_answered(&self) -> Tally {
-        let ignored = Tally::default().with_failures(self.possible_maintenance());
-        self.answered(&self.new).without(ignored)
-    }
-
-    /// Returns the requests that count as failed because they hang.
-    pub fn hanging(&self) -> u64 {
-        if self.new_answered().successes() > 0 {
-            return 0;
-        }
-        // Clients that were polling the old version now poll the new one.
-        let polls = self.old.hanging().saturating_add(self.old.durations.long());
-        self.new.hanging().saturating_sub(polls.saturating_mul(2))
+    /// Returns the requests that count for or against the new version.
+    pub fn new_outcomes(&self) -> Outcomes {
+        let mut outcomes = self.new.outcomes();
+        outcomes.errors = outcomes.errors.saturating_sub(self.possible_maintenance());
+        outcomes
     }
 
     pub fn new_tally(&self) -> Tally {
-        self.new_answered().with_failures(self.hanging())
+        all_failures(&self.new_outcomes())
     }
 
     pub fn old_tally(&self) -> Tally {
-        self.answered(&self.old)
+        all_failures(&self.old.outcomes())
     }
 
-    /// Whether the share of 4xx statuses has risen enough for a warning, which needs less evidence than a rollback.
-    pub fn has_more_client_errors(&self) -> bool {
-        let new = Tally {
-            requests: self.new.responses,
-            failures: self.new.client_errors,
-        };
-        // Few requests prove little, so assume that the next one would have failed.
-        let old = Tally {
-            requests: self.old.responses.saturating_add(1),
-            failures: self.old.client_errors.saturating_add(1),
-        };
-        new.failures > 1 && new.rate() >= (2.0 * old.rate()).max(CLIENT_ERRORS_MIN)
-    }
-
-    /// Judges a version that has had the traffic for `watched`, of a watch that is to last for `watch`.
-    pub fn verdict(&self, watched: Duration, watch: Duration) -> Verdict {
-        if self.new_answered().is_clearly_worse(self.old_tally()) {
+    /// Judges a version that has had the traffic for `watched`.
+    pub fn verdict(&self, watched: Duration) -> Verdict {
+        let new = self.new_outcomes();
+        let tolerated = certain_failures(&self.old.outcomes()).tolerated_share();
+        if certain_failures(&new).exceeds(tolerated) {
             return Verdict::Fails;
         }
-        let new = self.new_tally();
-        let has_old_worked =
-            self.old_tally().successes() > 0 && !Tally::of(&self.old).has_mostly_failed();
-        if new.failures == 0 || new.successes() > 0 || !has_old_worked {
-            return Verdict::Passes;
-        }
-        // A slow first answer gets the whole watch, as long as most clients wait for it.
-        let timed_out = self.new.timed_out();
-        let are_waiting =
-            timed_out < Tally::FAILURES_WITHOUT_SUCCESS || timed_out <= new.failures / 2;
-        let patience = if new.failures == self.hanging() && are_waiting {
-            watch.max(timeouts::FIRST_SUCCESS)
+        let failures = all_failures(&new).failures;
+        let waiting = self.new.waiting();
+        if new.succeeded > 0
+            || failures == 0 && waiting == 0
+            || self.old_tally().has_mostly_failed()
+        {
+            Verdict::Passes
+        } else if watched < timeouts::FIRST_SUCCESS {
+            Verdict::Undecided
+        } else if failures >= FAILURES_MIN.max(waiting) {
+            Verdict::Fails
+        } else if waiting > 0 && self.old.waiting() == 0 && watched < timeouts::FIRST_RESPONSE {
+            // Either an answer arrives, or the visitors give up. Long polls would have waited on the old version too.
+            Verdict::Undecided
         } else {
-            timeouts::FIRST_SUCCESS
-        };
-        if new.failures >= Tally::FAILURES_WITHOUT_SUCCESS && watched >= patience {
-            return Verdict::Fails;
+            Verdict::Passes
         }
-        if watched < watch.max(timeouts::FIRST_SUCCESS) + timeouts::WATCH_EXTENSION {
-            return Verdict::Undecided;
-        }
-        Verdict::Passes
     }
 }
 
@@ -140,40 +112,37 @@ mod tests {
     use crate::requests::tests::traffic;
 
     #[test]
-    fn version_on_which_nothing_succeeds_fails_after_ten_seconds() {
+    fn only_certain_evidence_fails_a_version() {
         use Verdict::{Fails, Passes, Undecided};
         for (new, old, secs, expected) in [
-            ("500x3", "200", 10, Fails),
-            ("500x3", "200", 9, Undecided),
-            ("500x5", "200x100", 0, Fails),
-            ("500 closed hangs", "200", 10, Fails),
-            ("hangsx100", "200x100", 9, Undecided),
-            ("hangsx100", "200x100", 10, Fails),
-            ("abandonedx3", "200x100", 10, Fails),
-            ("500x2", "200", 19, Undecided),
+            // Clearly more fail.
+            ("500x3", "200x100", 0, Fails),
+            ("truncatedx2 closed 200x7", "200x100", 0, Fails),
+            ("500x2 200", "200x100", 20, Passes),
+            ("500x30 200x970", "200x10000", 20, Passes),
+            ("500x30 200x70", "500x20 200x80", 20, Passes),
+            ("500x90 200x10", "500x20 200x80", 0, Fails),
+            ("abandonedx100 200", "200x100", 20, Passes),
+            ("404x100 501x100 505x100", "200x100", 20, Passes),
+            // Nothing succeeds.
+            ("500x3", "200", 19, Undecided),
+            ("500x3", "", 20, Fails),
             ("500x2", "200", 20, Passes),
+            ("500x3", "200 500", 20, Passes),
+            ("abandonedx3 hangsx3", "200x100", 19, Undecided),
+            ("abandonedx3 hangsx3", "200x100", 20, Fails),
+            ("abandonedx3 hangsx4", "200x100", 20, Undecided),
+            ("hangsx100", "200x100", 119, Undecided),
+            ("hangsx100", "200x100", 120, Passes),
+            ("hangsx100", "200x100 hangs", 20, Passes),
             ("", "200", 0, Passes),
-            ("500x3 200", "200x2", 10, Passes),
-            ("500x3 401", "200x2", 10, Passes),
-            ("hangsx100 200", "200x100", 10, Passes),
-            // Nothing shows that the old version works.
-            ("500x3", "", 10, Passes),
-            ("500x3", "200 500", 10, Passes),
-            // Long polls, and requests that are merely slow.
-            ("hangsx5", "200x20 hangsx3", 10, Passes),
-            ("hangsx9", "200x20 hangsx3", 10, Fails),
-            ("hangsx5", "slowx3", 10, Passes),
-            ("droppedx20", "200 droppedx10", 10, Passes),
-            ("droppedx20", "200", 10, Fails),
-            ("hangsx3", "200x20 latex2", 10, Fails),
-            ("hangsx9 slow", "200", 10, Passes),
         ] {
             let evidence = Evidence {
                 new: traffic(new),
                 old: traffic(old),
                 ..Evidence::default()
             };
-            let verdict = evidence.verdict(Duration::from_secs(secs), Duration::from_secs(10));
+            let verdict = evidence.verdict(Duration::from_secs(secs));
             assert_eq!(verdict, expected, "{new} after {old}, at {secs} s");
         }
     }
@@ -193,7 +162,7 @@ mod tests {
                 has_old_responded,
                 ..Evidence::default()
             };
-            let verdict = evidence.verdict(Duration::from_secs(10), Duration::from_secs(10));
+            let verdict = evidence.verdict(Duration::from_secs(20));
             let expected = if fails {
                 Verdict::Fails
             } else {
@@ -222,81 +191,6 @@ mod tests {
                 ..Evidence::default()
             };
             assert_eq!(evidence.possible_maintenance(), ignored, "{evidence:?}");
-        }
-    }
-
-    #[test]
-    fn longer_watch_waits_for_slow_answers_but_not_for_errors() {
-        for (new, secs, fails) in [
-            ("hangsx9", 29, false),
-            ("hangsx9", 30, true),
-            ("hangs abandonedx2", 10, false),
-            ("hangsx3 abandonedx6", 10, true),
-            ("500x3", 10, true),
-        ] {
-            let evidence = Evidence {
-                new: traffic(new),
-                old: traffic("200"),
-                ..Evidence::default()
-            };
-            let verdict = evidence.verdict(Duration::from_secs(secs), Duration::from_secs(30));
-            assert_eq!(verdict == Verdict::Fails, fails, "{new} at {secs} s");
-        }
-    }
-
-    #[test]
-    fn rise_of_client_errors_is_worth_a_warning() {
-        for (new, old, expected) in [
-            ("404x2 200x3", "200x100", true),
-            ("403x5", "200x9 404", true),
-            ("404 200", "200x100", false),
-            ("404x2 200x20", "200x100", false),
-            ("404x5 200x5", "404x30 200x70", false),
-            ("404x5", "200 404", false),
-            ("404x5", "", false),
-        ] {
-            let evidence = Evidence {
-                new: traffic(new),
-                old: traffic(old),
-                ..Evidence::default()
-            };
-            assert_eq!(
-                evidence.has_more_client_errors(),
-                expected,
-                "{new} after {old}"
-            );
-        }
-    }
-
-    #[test]
-    fn statuses_below_500_count_only_if_the_probe_has_become_worse_in_the_same_way() {
-        let visit = |status, is_loop| Some(Visit { status, is_loop });
-        let (fine, missing, circle) = (visit(200, false), visit(404, false), visit(301, true));
-        for (new, old, new_visit, old_visit, fails) in [
-            ("404x3", "200", missing, fine, true),
-            ("400x3", "200 404x20", visit(400, false), fine, true),
-            ("400x3", "200", visit(400, false), missing, true),
-            ("403x3", "200", visit(403, false), fine, true),
-            ("301x3", "200", circle, fine, true),
-            ("404x50 200x50", "200x100", missing, fine, true),
-            ("404x3", "200", fine, fine, false),
-            ("404x3", "200", missing, missing, false),
-            ("404x3", "200", missing, None, false),
-            ("404x3", "200", circle, fine, false),
-            ("302x3", "200", visit(302, false), fine, false),
-            ("404x3", "404", missing, fine, false),
-            ("200x3", "200", missing, fine, false),
-            ("", "200", missing, fine, false),
-        ] {
-            let evidence = Evidence {
-                new: traffic(new),
-                old: traffic(old),
-                new_visit,
-                old_visit,
-                ..Evidence::default()
-            };
-            let verdict = evidence.verdict(Duration::from_secs(10), Duration::from_secs(10));
-            assert_eq!(verdict == Verdict::Fails, fails, "{evidence:?}");
         }
     }
 }

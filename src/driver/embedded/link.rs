@@ -508,7 +508,9 @@ impl Registration<'_> {
                     }
                     let failures = report.recent_failures();
                     if let Some(sink) = self.shared.usage.get() {
-                        sink.handle_report(self.agent, self.host, report);
+                        let jobs = sink.handle_report(self.agent, self.host, report);
+                        self.emit((!jobs.is_empty()).then_some(DriverEvent::FailingVersions(jobs)))
+                            .await?;
                     }
                     (!failures.is_empty())
                         .then_some(DriverEvent::ProcessFailures { agent, failures })

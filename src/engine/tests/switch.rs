@@ -300,7 +300,7 @@ fn failed_requests_roll_back_with_the_figures() {
         event.failure.as_ref().unwrap().cause,
         UpdateFailureCause::FailedRequests
     );
-    let expected = "the new version failed 150 of 300 requests (150 with a 5xx status, 0 closed unanswered); the \
+    let expected = "the new version failed 150 of 300 requests (150 with a 5xx status); the \
                     previous version failed 3 of 300";
     assert_eq!(event.message.as_deref(), Some(expected));
 
@@ -439,6 +439,7 @@ fn watch_on_which_nothing_succeeds_waits_for_a_third_request() {
                 symptom: Symptom::Error,
                 request: "GET /secret".to_owned(),
                 status: 500,
+                count: 1,
             };
             let task = service.tasks(version, T::Running)[0].id.clone();
             TaskTraffic {

@@ -1,31 +1,13 @@
 //! Describes what a watch has seen. The text is stored with the update, so it names no path of a visitor.
 
+use aurora_domain::requests::describe_failures;
 use aurora_domain::update::Evidence;
-use aurora_model::{RuntimeConfig, Symptom, Visit};
+use aurora_model::{RuntimeConfig, Visit};
 
 /// Returns the figures of a version that has failed requests.
 pub(super) fn failed(evidence: &Evidence) -> String {
     let (new, old) = (evidence.new_tally(), evidence.old_tally());
-    let mut kinds = format!(
-        "{} with a 5xx status, {} closed unanswered",
-        evidence
-            .new
-            .errors
-            .saturating_sub(evidence.possible_maintenance()),
-        evidence.new.unanswered
-    );
-    if evidence.hanging() > 0 {
-        kinds += &format!(", {} left waiting", evidence.hanging());
-    }
-    match (evidence.like_probe(&evidence.new), evidence.probe_symptom()) {
-        (0, _) => {}
-        (count, Some(Symptom::Redirect)) => {
-            kinds += &format!(
-                ", {count} redirected while the probe goes in a circle or to an internal address"
-            )
-        }
-        (count, _) => kinds += &format!(", {count} with status 400, 403 or 404 like the probe"),
-    }
+    let kinds = describe_failures(&evidence.new_outcomes());
     let before = match old.requests {
         0 => "the previous version had no recent request".to_owned(),
         count => format!("the previous version failed {} of {count}", old.failures),
@@ -37,7 +19,7 @@ pub(super) fn failed(evidence: &Evidence) -> String {
 }
 
 /// Returns the figures of a version that stays.
-pub(super) fn passed(evidence: &Evidence) -> String {
+pub(super) fn passed(evidence: &Evidence, is_revert: bool) -> String {
     let (unavailable, responses) = (evidence.possible_maintenance(), evidence.new.responses);
     if unavailable > responses / 2 {
         return format!(
@@ -45,47 +27,51 @@ pub(super) fn passed(evidence: &Evidence) -> String {
              not rolled back"
         );
     }
-    let figures = judged_requests(evidence);
+    let figures = judged_requests(evidence, is_revert);
     if unavailable == 0 {
         return figures;
     }
     format!("{figures}. Another {unavailable} got status 503, which may be maintenance")
 }
 
-fn judged_requests(evidence: &Evidence) -> String {
-    let (new, waiting) = (evidence.new_tally(), evidence.new.hanging());
-    let waiting = if waiting > 0 {
-        format!(" ({waiting} left waiting)")
-    } else {
-        String::new()
+fn judged_requests(evidence: &Evidence, is_revert: bool) -> String {
+    let new = &evidence.new;
+    if evidence.new_tally().failures > 0 {
+        let reason = if is_revert {
+            "A revert is not rolled back for that"
+        } else {
+            "That is too little evidence for a rollback"
+        };
+        return format!("{}. {reason}", failed(evidence));
+    }
+    let waiting = match new.waiting() {
+        0 => String::new(),
+        count => format!(" ({count} left waiting)"),
     };
-    if new.requests == evidence.hanging() {
-        return format!(
+    let errors = new.errors.saturating_sub(evidence.possible_maintenance());
+    let uncounted = errors
+        .saturating_add(new.unanswered)
+        .saturating_add(new.truncated);
+    let count = new.responses.saturating_add(new.unanswered);
+    let count = count.saturating_sub(evidence.possible_maintenance());
+    match (count, new.client_errors) {
+        (0, _) => format!(
             "no request was answered during the watch{waiting}, so it only checked that the tasks keep running"
-        );
-    }
-    if new.failures == 0 && evidence.has_more_client_errors() {
-        let (new, old) = (&evidence.new, &evidence.old);
-        return format!(
-            "warning: {} of {} requests got a 4xx status, against {} of {} on the previous version. Scanners cause \
-             that too, so it is not rolled back: check the site and its static files",
-            new.client_errors, new.responses, old.client_errors, old.responses
-        );
-    }
-    match (new.requests, new.failures) {
-        (1, 0) if evidence.new.client_errors > 0 => {
-            format!("1 request, with a 4xx status{waiting}")
-        }
-        (count, 0) if evidence.new.client_errors > 0 => format!(
-            "{count} requests, none failed ({} with a 4xx status){waiting}",
-            evidence.new.client_errors
+        ),
+        _ if uncounted > 0 => format!(
+            "{uncounted} of {count} requests failed, but none of those is known to have worked before{waiting}"
         ),
         (1, 0) => format!("1 request, which succeeded{waiting}"),
-        (count, 0) => format!("{count} requests, none failed{waiting}"),
-        _ => format!(
-            "{}. That is too little evidence for a rollback",
-            failed(evidence)
+        (1, _) => format!("1 request, with a 4xx status{waiting}"),
+        (_, 0) => format!("{count} requests, none failed{waiting}"),
+        _ if new.outcomes().rejected > 0 => format!(
+            "warning: {} of {count} requests got a 4xx status, among them some that worked before. Visitors can cause \
+             that too, so it is not rolled back: check the site and its static files",
+            new.client_errors
         ),
+        (_, rejected) => {
+            format!("{count} requests, none failed ({rejected} with a 4xx status){waiting}")
+        }
     }
 }
 
@@ -94,7 +80,7 @@ pub(super) fn probe_warning(evidence: &Evidence, runtime: &RuntimeConfig) -> Opt
     let visit = evidence.new_visit?;
     let domain = runtime.domains.first();
     let is_first = evidence.old_visit.is_none() && (visit.is_never_meant() || visit.status >= 500);
-    if evidence.probe_symptom().is_none() && !is_first {
+    if !evidence.has_probe_worsened() && !is_first {
         return None;
     }
     let (result, hint) = match visit {

@@ -10,16 +10,13 @@ use aurora_domain::update::{
     Evidence, InjectedBug, JobView, RECONNECT_GRACE, TurnOutcome, Verdict,
 };
 use aurora_model::{
-    AgentId, RequestExample, ScheduleStatus, ScheduledTask, Symptom, TaskReport, TaskTraffic,
-    Traffic, UpdateFailure, UpdateFailureCause, Visit,
+    AgentId, RequestExample, ScheduleStatus, ScheduledTask, TaskReport, TaskTraffic, Traffic,
+    UpdateFailure, UpdateFailureCause, Visit,
 };
-use std::collections::BTreeSet;
+use aurora_storage::UpdateRecord;
 use std::time::Duration;
 
 use crate::timeouts;
-
-/// Maximum number of requests that a rollback names.
-const EXAMPLES_MAX: usize = 5;
 
 /// What the hosts have reported about an update.
 #[derive(Default)]
@@ -27,7 +24,7 @@ struct Reports<'a> {
     evidence: Evidence,
     /// All requests to the new version. The evidence has only the latest.
     total: Traffic,
-    examples: BTreeSet<&'a RequestExample>,
+    examples: Vec<&'a RequestExample>,
     /// The new task with the most suspicious requests in one report, and their number.
     worst: Option<(u64, &'a ScheduledTask)>,
 }
@@ -65,6 +62,22 @@ impl Engine {
     }
 }
 
+/// Whether a task of the old version is running, or was running until this update stopped it.
+pub(crate) fn is_working_old_task(record: &UpdateRecord, task: &ScheduledTask) -> bool {
+    if record.update().initial_config(task.instance) != Some(&task.config) {
+        return false;
+    }
+    if task.status == ScheduleStatus::Running {
+        return true;
+    }
+    // Without overlap, as for a service with data, the old task stops before the new one gets a request.
+    task.events.windows(2).any(|pair| {
+        pair[0].status == ScheduleStatus::Running
+            && pair[1].status == ScheduleStatus::Killing
+            && pair[1].at >= record.created()
+    })
+}
+
 impl UpdatedJob<'_> {
     fn reports(&self) -> Reports<'_> {
         let (update, mut found) = (self.record.update(), Reports::default());
@@ -95,7 +108,8 @@ impl UpdatedJob<'_> {
                     count.total
                 };
                 found.examples.extend(&count.examples);
-                let suspicious = count.traffic.failures().max(count.traffic.hanging());
+                let outcomes = count.traffic.outcomes();
+                let suspicious = outcomes.total().saturating_sub(outcomes.succeeded);
                 if found.worst.is_none_or(|(most, _)| suspicious > most) {
                     found.worst = Some((suspicious, task));
                 }
@@ -124,7 +138,8 @@ impl UpdatedJob<'_> {
     }
 
     fn verdict(&self, evidence: &Evidence) -> Verdict {
-        if !self.record.watches_traffic() || InjectedBug::IgnoreTraffic.is_on() {
+        if !self.record.watches_traffic() || self.is_revert() || InjectedBug::IgnoreTraffic.is_on()
+        {
             return Verdict::Passes;
         }
         let serving = self
@@ -133,7 +148,18 @@ impl UpdatedJob<'_> {
         // Traffic switches only once the last one is ready.
         let since = serving.filter_map(|it| it.last_event_at()).max();
         let watched = since.map_or(Duration::ZERO, |at| self.age(at));
-        evidence.verdict(watched, self.record.update().settings.min_wait())
+        evidence.verdict(watched)
+    }
+
+    /// Whether the update returns to an earlier version. Undoing that would bring back what the user has rejected.
+    fn is_revert(&self) -> bool {
+        let key = self.record.key();
+        let current = self
+            .engine
+            .head
+            .stored_record(&key.job)
+            .map(|it| it.current());
+        current.is_some_and(|it| it.reverts_to != 0 && it.update.as_ref() == Some(&key.id))
     }
 
     /// Whether the requests of a task say something about the new version.
@@ -223,22 +249,6 @@ impl UpdatedJob<'_> {
         !before.status.is_rolling() && self.age(last.at) < timeouts::FIRST_TRAFFIC_DELAY
     }
 
-    /// Whether a task of the old version is running, or was running until this update stopped it.
-    fn is_working_old_task(&self, task: &ScheduledTask) -> bool {
-        if self.record.update().initial_config(task.instance) != Some(&task.config) {
-            return false;
-        }
-        if task.status == ScheduleStatus::Running {
-            return true;
-        }
-        // Without overlap, as for a service with data, the old task stops before the new one gets a request.
-        task.events.windows(2).any(|pair| {
-            pair[0].status == ScheduleStatus::Running
-                && pair[1].status == ScheduleStatus::Killing
-                && pair[1].at >= self.record.created()
-        })
-    }
-
     /// Returns the failure of a new version whose requests are clearly worse than those of the old one.
     pub(super) fn judge_traffic(&self) -> Option<UpdateFailure> {
         if !self.record.watches_traffic() {
@@ -252,7 +262,9 @@ impl UpdatedJob<'_> {
         }
         // Do not roll back if nothing shows that the old version works.
         let mut tasks = self.engine.head.tasks_of_job(&self.record.key().job);
-        if evidence.old_tally().requests == 0 && !tasks.any(|task| self.is_working_old_task(task)) {
+        if evidence.old_tally().requests == 0
+            && !tasks.any(|task| is_working_old_task(self.record, task))
+        {
             return None;
         }
         debug_assert!(worst.is_some(), "failed requests belong to a new task");
@@ -270,16 +282,11 @@ impl UpdatedJob<'_> {
         {
             return None;
         }
-        let Reports {
-            evidence, examples, ..
-        } = self.reports();
-        let has_counted = |it: &&RequestExample| match it.symptom {
-            Symptom::Error | Symptom::Unanswered => true,
-            Symptom::Delayed => evidence.hanging() > 0,
-            Symptom::Miss | Symptom::Redirect => evidence.probe_symptom() == Some(it.symptom),
-        };
-        let counted = examples.into_iter().filter(has_counted);
-        Some(counted.take(EXAMPLES_MAX).cloned().collect())
+        let mut list = Vec::new();
+        for example in self.reports().examples {
+            example.clone().add_to(&mut list);
+        }
+        Some(list)
     }
 
     /// Returns what the watch of a successful update has seen, and what it has missed.
@@ -297,10 +304,13 @@ impl UpdatedJob<'_> {
             evidence, total, ..
         } = self.reports();
         if self.record.watches_traffic() && runtime.domain_port().is_some() {
-            notices.push(summary::passed(&Evidence {
-                new: total,
-                ..evidence
-            }));
+            notices.push(summary::passed(
+                &Evidence {
+                    new: total,
+                    ..evidence
+                },
+                self.is_revert(),
+            ));
         }
         notices.extend(summary::probe_warning(&evidence, runtime));
         (!notices.is_empty()).then(|| notices.join("; "))

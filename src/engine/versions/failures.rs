@@ -8,9 +8,9 @@ use aurora_base::clock::Now;
 use aurora_domain::update::is_same_config;
 use aurora_model::{JobKey, ScheduleStatus, ScheduledTask, TaskId};
 use aurora_protocol::usage::{
-    FAILURE_WINDOW, LOOP_FAILURES, ProcessFailure, STABLE_RUN, stable_uptime,
+    FAILURE_WINDOW, FailingVersions, LOOP_FAILURES, ProcessFailure, STABLE_RUN, stable_uptime,
 };
-use aurora_storage::{JobKind, JobVersion, VersionOp};
+use aurora_storage::{JobKind, JobRecord, JobVersion, Reply, VersionOp};
 use std::iter::successors;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +34,18 @@ impl Engine {
                 loops.retain(|_, (_, until)| *until > now.mono);
             }
         }
+    }
+
+    /// Remembers the verdicts on requests, which leave no trace in the tables either.
+    pub(crate) fn record_failing_versions(&mut self, jobs: FailingVersions) {
+        let failing = &mut self.context.failing_versions;
+        for (job, version) in jobs {
+            match version {
+                Some(version) => failing.insert(job, version),
+                None => failing.remove(&job),
+            };
+        }
+        failing.retain(|job, _| self.head.stored_record(job).is_some());
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests of a forwarder thread with real sockets. The test acts as the agent, the clients and the backends.
 
+mod outcomes;
 mod retries;
 
 use crate::control::{self, Backend, Message, Route, Stop};
@@ -387,12 +388,12 @@ fn each_request_is_counted_once_by_how_it_ends() {
             }
             total
         };
-        assert_eq!(count_until(|it| it.delayed == 4).hanging(), 4);
+        assert_eq!(count_until(|it| it.delayed == 4).waiting(), 4);
         pass(&slow.1, &slow.0, OK);
         send(&left.1, OK);
         drop(abandoned.0);
         drop_twice(dropped.1);
-        let total = count_until(|it| it.ended() == 6);
+        let total = count_until(|it| it.responses + it.unanswered + it.timed_out() == 6);
         let expected = Traffic {
             responses: 3,
             unanswered: 1,
@@ -402,11 +403,12 @@ fn each_request_is_counted_once_by_how_it_ends() {
             abandoned: 1,
             dropped: 1,
             durations: total.durations,
+            classified: total.classified,
             ..Traffic::default()
         };
         assert_eq!(
-            (total, total.durations.delayed(), total.hanging()),
-            (expected, 2, 2)
+            (total, total.durations.delayed(), total.waiting()),
+            (expected, 2, 0)
         );
     });
 }

@@ -37,6 +37,8 @@ pub struct Requests {
     pub unanswered: u64,
     /// Requests that have ended without a response after a wait, as long polls may.
     pub timed_out: u64,
+    /// Responses below status 400 whose body was cut short.
+    pub truncated: u64,
     /// The sum of the responses' durations.
     pub micros: u64,
 }
@@ -54,6 +56,7 @@ impl Requests {
             ],
             unanswered: traffic.unanswered,
             timed_out: traffic.timed_out(),
+            truncated: traffic.truncated,
             micros: traffic.durations.sum_micros,
         }
     }
@@ -64,6 +67,7 @@ impl Requests {
         }
         self.unanswered = self.unanswered.saturating_add(other.unanswered);
         self.timed_out = self.timed_out.saturating_add(other.timed_out);
+        self.truncated = self.truncated.saturating_add(other.truncated);
         self.micros = self.micros.saturating_add(other.micros);
     }
 
@@ -80,7 +84,8 @@ impl Requests {
     }
 
     pub fn failures(&self) -> u64 {
-        self.by_class[3].saturating_add(self.unanswered)
+        let broken = self.unanswered.saturating_add(self.truncated);
+        self.by_class[3].saturating_add(broken)
     }
 }
 

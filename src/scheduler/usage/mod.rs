@@ -22,7 +22,7 @@ use aurora_model::{AgentId, ScheduleStatus, ScheduledTask};
 use aurora_net::rt::{self, Notified, Notify};
 use aurora_protocol::driver::Driver;
 use aurora_protocol::housekeeping::Housekeeping;
-use aurora_protocol::usage::{UsageReport, UsageSink};
+use aurora_protocol::usage::{FailingVersions, UsageReport, UsageSink};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -137,16 +137,17 @@ pub fn collect(handle: &Handle, driver: Arc<dyn Driver>) {
 }
 
 impl UsageSink for Handle {
-    fn handle_report(&self, agent: &AgentId, host: &str, report: UsageReport) {
+    fn handle_report(&self, agent: &AgentId, host: &str, report: UsageReport) -> FailingVersions {
         let (shared, tables) = (&self.usage().0, self.tables());
         let mut store = shared.store.lock();
-        store.handle_report(clock::both(), &tables, agent, host, report);
+        let failing = store.handle_report(clock::both(), &tables, agent, host, report);
         let is_unconfirmed = store.host(agent).is_some_and(|it| it.has_clock_jumped);
         drop(store);
         shared.change.notify_all();
         if is_unconfirmed && let Some(driver) = shared.driver.get() {
             driver.request_usage(Some(agent));
         }
+        failing
     }
 
     fn handle_lost(&self, agent: &AgentId) {

@@ -6,7 +6,7 @@ use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::share::Capacity;
 use aurora_model::{AgentId, InstanceId, JobKey, Resources, TaskId, Traffic};
 use aurora_protocol::usage::{
-    CertificateFault, DiskSpace, ProcessFailure, REPORT_INTERVAL, UsageReport,
+    CertificateFault, DiskSpace, FailingVersions, ProcessFailure, REPORT_INTERVAL, UsageReport,
 };
 use aurora_storage::Tables;
 use std::collections::{BTreeMap, BTreeSet};
@@ -158,6 +158,7 @@ pub struct UsageStore {
     /// Why hosts reject a role, by role and host. A result outlives its report, until the host checks the role again.
     pub(super) rejections: BTreeMap<String, BTreeMap<String, String>>,
     pruned_at: Instant,
+    first_report: Option<Timestamp>,
     report_count: u64,
 }
 
@@ -184,6 +185,10 @@ impl UsageStore {
     /// Returns `None` if this leader has seen no request to the job.
     pub fn requests(&self, job: &JobKey) -> Option<&JobRequests> {
         self.requests.get(job)
+    }
+
+    pub fn all_requests(&self) -> impl Iterator<Item = (&JobKey, &JobRequests)> {
+        self.requests.iter()
     }
 
     pub fn host_history(&self, host: &str) -> Option<&History> {
@@ -217,7 +222,8 @@ impl UsageStore {
         }
     }
 
-    /// Replaces the report of an agent. Ignores tasks that `tables` does not assign to it.
+    /// Replaces the report of an agent. Ignores tasks that `tables` does not assign to it. Returns the state of the
+    /// jobs whose requests it has counted.
     pub fn handle_report(
         &mut self,
         now: Now,
@@ -225,11 +231,18 @@ impl UsageStore {
         agent: &AgentId,
         host: &str,
         report: UsageReport,
-    ) {
+    ) -> FailingVersions {
         self.report_count += 1;
         self.prune(now.mono, tables);
         self.record_checked_roles(host, &report);
-        let requests = requests::record(&mut self.requests, now, tables, &report.requests);
+        let first_report = *self.first_report.get_or_insert(now.wall);
+        let requests = requests::record(
+            &mut self.requests,
+            now,
+            first_report,
+            tables,
+            &report.requests,
+        );
         let previous = self.remove(agent);
         let offset_ms = report.at.0.saturating_sub(now.wall.0);
         let (known_ms, is_confirmation) = previous
@@ -281,6 +294,11 @@ impl UsageStore {
             history.record(now.mono, &usage.totals, &Traffic::default());
         }
         self.hosts.insert(agent.clone(), usage);
+        let failing = |job: &JobKey| self.requests.get(job)?.failing_since_deploy();
+        requests
+            .keys()
+            .map(|job| (job.clone(), failing(job)))
+            .collect()
     }
 
     fn admits_history(&mut self, role: &str) -> bool {

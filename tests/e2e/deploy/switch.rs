@@ -136,8 +136,8 @@ fn requests_decide_whether_a_release_stays() {
     assert_eq!(replies, ["one", "two"], "{output}");
 
     for (version, reply, figure) in [
-        ("errors", "errors", "0 closed unanswered"),
-        ("drops", "closed", "(0 with a 5xx"),
+        ("errors", "errors", "with a 5xx status)"),
+        ("drops", "closed", "closed without a complete response)"),
     ] {
         let jobs = format!("web('{version}', instances=2, watch=300)");
         let (output, replies) = app.under_load("two", || app.deploy(&jobs, "", 4));

@@ -218,8 +218,8 @@ fn traffic_hint(details: &JobUpdateDetails) -> &'static str {
     if !failures.any(|it| it.cause == Some(JobUpdateFailureCause::FailedRequests)) {
         return "";
     }
-    "\nIf the cause was outside the new version, deploy again. If its first answers are just slow, raise \
-     UpdateConfig(watch_secs). To deploy it whatever its requests do, set UpdateConfig(watch_traffic=False)."
+    "\nIf the cause was outside the new version, deploy again. To deploy it whatever its requests do, set \
+     UpdateConfig(watch_traffic=False)."
 }
 
 fn without_pulse(key: &ClusterJob) -> CommandError {

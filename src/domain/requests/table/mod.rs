@@ -15,28 +15,36 @@ const RATES: [f64; 3] = [1.0, 30.0 / REQUESTS_PER_VISIT, 180.0 / REQUESTS_PER_VI
 const HEADER: &str = "\
 # For each rate, the seeds out of 10 that were rolled back (R), became a problem (P) or only got a note (N).
 # In brackets are those of a broken release for which the first reaction took more than three minutes.
+# C counts those whose problem cleared within ten minutes, although the release was still broken.
 ";
 
 /// Returns the cell of one case and rate.
 fn cell(case: &Case, rate: f64) -> String {
-    let results = Vec::from_iter((0..SEEDS).filter_map(|seed| replay(case, seed, rate)));
+    let results = Vec::from_iter((0..SEEDS).map(|seed| replay(case, seed, rate)));
     let mut parts = Vec::new();
     for (reaction, letter) in [
         (Reaction::Rollback, 'R'),
         (Reaction::Problem, 'P'),
         (Reaction::Note, 'N'),
     ] {
-        let count = results.iter().filter(|it| it.0 == reaction).count();
+        let count = results
+            .iter()
+            .filter(|it| it.strongest == Some(reaction))
+            .count();
         if count > 0 {
             parts.push(format!("{count}{letter}"));
         }
     }
     let late = results
         .iter()
-        .filter(|it| it.1 > case.onset() + 180.0)
+        .filter(|it| it.first_at > Some(case.onset() + 180.0))
         .count();
     if case.kind == "broken" && late > 0 {
         parts.push(format!("({late})"));
+    }
+    let cleared = results.iter().filter(|it| it.has_cleared).count();
+    if case.kind == "broken" && cleared > 0 {
+        parts.push(format!("{cleared}C"));
     }
     if parts.is_empty() {
         "-".to_owned()

@@ -1,10 +1,10 @@
 //! Counts a series as the forwarders would, and passes the counts to the watch and to the log of the service.
 
-use super::series::{Case, End, Request};
-use crate::requests::RequestLog;
+use super::series::{Case, Request};
+use crate::requests::{Failing, RequestLog};
 use crate::update::{Evidence, Verdict};
 use aurora_base::clock::Instant;
-use aurora_model::{Traffic, Visit};
+use aurora_model::{KnownRequests, Outcomes, RequestEnd, Traffic, Visit};
 use std::time::Duration;
 
 const WATCH: Duration = Duration::from_secs(10);
@@ -30,9 +30,10 @@ struct Count {
 
 fn counts(mut requests: Vec<Request>, hosts: usize) -> Vec<Count> {
     requests.sort_by(|a, b| (a.at + a.duration).total_cmp(&(b.at + b.duration)));
+    let mut known = vec![KnownRequests::default(); hosts];
     let mut counts = Vec::new();
-    for (index, request) in requests.iter().enumerate() {
-        let host = index % hosts;
+    for request in &requests {
+        let host = (request.visitor * 1e6) as usize % hosts;
         let is_new = request.at >= 0.0;
         let waited = Duration::from_secs_f64(request.duration);
         let is_delayed = waited >= Traffic::DELAY;
@@ -51,15 +52,16 @@ fn counts(mut requests: Vec<Request>, hosts: usize) -> Vec<Count> {
         }
         let mut traffic = Traffic::default();
         match request.end {
-            End::Status(status) => traffic = Traffic::of_response(status),
-            End::Truncated => traffic = Traffic::of_response(200),
-            End::Closed if is_delayed => traffic.dropped = 1,
-            End::Closed => traffic.unanswered = 1,
-            End::GivenUp if !is_delayed => continue,
-            End::GivenUp if waited < Traffic::PATIENCE => traffic.abandoned = 1,
-            End::GivenUp => traffic.expired = 1,
+            RequestEnd::Response(status) => traffic = Traffic::of_response(status),
+            RequestEnd::Truncated(_) => traffic = Traffic::of_response(200),
+            RequestEnd::Closed if is_delayed => traffic.dropped = 1,
+            RequestEnd::Closed => traffic.unanswered = 1,
+            RequestEnd::GivenUp if waited < Traffic::PATIENCE => traffic.abandoned = 1,
+            RequestEnd::GivenUp => traffic.expired = 1,
         }
         traffic.durations.record(waited, traffic.responses);
+        traffic.classified =
+            Some(known[host].classify(request.line.as_bytes(), request.end, waited));
         let at = request.at + request.duration;
         counts.push(Count {
             at,
@@ -96,7 +98,7 @@ fn watch(case: &Case, counts: &[Count], hosts: usize) -> Option<f64> {
         while let Some(count) = after.next_if(|it| it.at <= watched.as_secs_f64()) {
             evidence.new += count.traffic;
         }
-        match evidence.verdict(watched, WATCH) {
+        match evidence.verdict(watched) {
             Verdict::Fails => return Some(watched.as_secs_f64()),
             Verdict::Passes if watched >= WATCH => break,
             Verdict::Passes | Verdict::Undecided => {}
@@ -105,8 +107,25 @@ fn watch(case: &Case, counts: &[Count], hosts: usize) -> Option<f64> {
     None
 }
 
-/// Returns the strongest reaction, and the second of the first. Even seeds have one host, and odd ones three.
-pub(super) fn replay(case: &Case, seed: u64, visits_per_minute: f64) -> Option<(Reaction, f64)> {
+/// What aurora has done in one series.
+#[derive(Default)]
+pub(super) struct Replay {
+    pub(super) strongest: Option<Reaction>,
+    /// The second of the first reaction.
+    pub(super) first_at: Option<f64>,
+    /// Whether a problem has ended.
+    pub(super) has_cleared: bool,
+}
+
+impl Replay {
+    fn react(&mut self, reaction: Reaction, at: f64) {
+        self.strongest = self.strongest.max(Some(reaction));
+        self.first_at.get_or_insert(at);
+    }
+}
+
+/// Even seeds have one host, and odd ones three.
+pub(super) fn replay(case: &Case, seed: u64, visits_per_minute: f64) -> Replay {
     let hosts = if seed.is_multiple_of(2) { 1 } else { 3 };
     let history = (3_600.0 / visits_per_minute).max(900.0);
     let until = if matches!(case.kind, "broken" | "impaired") {
@@ -115,32 +134,38 @@ pub(super) fn replay(case: &Case, seed: u64, visits_per_minute: f64) -> Option<(
         2.0 * history
     };
     let counts = counts(case.series(seed, visits_per_minute, -history, until), hosts);
+    let mut replay = Replay::default();
     if case.is_watched()
         && let Some(at) = watch(case, &counts, hosts)
     {
-        return Some((Reaction::Rollback, at));
+        replay.react(Reaction::Rollback, at);
+        return replay;
     }
     let mut log = RequestLog::default();
-    let mut unsent = vec![[Traffic::default(); 2]; hosts];
+    let mut unsent = vec![[Outcomes::default(); 2]; hosts];
     let mut counts = counts.iter().peekable();
     let newest = if case.kind == "healthy" { 1 } else { 2 };
     for second in -history as i64..until as i64 {
         while let Some(count) = counts.next_if(|it| it.at <= second as f64) {
-            unsent[count.host][usize::from(count.is_new)] += count.traffic;
+            unsent[count.host][usize::from(count.is_new)] += count.traffic.outcomes();
         }
         let Some(report) = unsent.get_mut(second.rem_euclid(REPORT_INTERVAL) as usize) else {
             continue;
         };
         let now = Instant::ZERO + Duration::from_secs_f64(second as f64 + history + 1.0);
         let current = if second < 0 { 1 } else { newest };
-        for (version, traffic) in [1, newest].into_iter().zip(std::mem::take(report)) {
-            if traffic != Traffic::default() {
-                log.record(now, version, traffic, current);
-            }
+        for (version, outcomes) in [1, newest].into_iter().zip(std::mem::take(report)) {
+            log.record(now, version, outcomes, current);
         }
-        if second >= 0 && log.failing().is_some_and(|it| it.version == newest) {
-            return Some((Reaction::Problem, second as f64));
+        let is_current = |it: &Failing| second >= 0 && it.version == newest;
+        if log.failing().is_some_and(is_current) {
+            replay.react(Reaction::Problem, second as f64);
+        } else {
+            replay.has_cleared |= replay.strongest == Some(Reaction::Problem);
+        }
+        if log.rejecting().is_some_and(is_current) {
+            replay.react(Reaction::Note, second as f64);
         }
     }
-    None
+    replay
 }

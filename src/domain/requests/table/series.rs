@@ -1,30 +1,23 @@
 //! Reads `cases.txt`, and expands a case into a series of requests.
 
 use aurora_base::rng::Rng;
+use aurora_model::{RequestEnd, Traffic};
 
 /// Seconds after which a visitor leaves a page that does not load. Every tenth is impatient.
 const PATIENCE: [f64; 2] = [45.0, 5.0];
 /// The mean number of requests of one visit, with the scanner's.
 pub(super) const REQUESTS_PER_VISIT: f64 = 4.8;
 
-/// How a request has ended.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum End {
-    Status(u16),
-    Closed,
-    Truncated,
-    GivenUp,
-}
-
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     /// Seconds from the switch.
     pub(super) at: f64,
     /// The method and the path.
-    #[expect(dead_code, reason = "no rule reads it")]
     pub(super) line: String,
+    /// A number from 0 to 1 for the sender. It decides whether that is in a share, and which host it uses.
+    pub(super) visitor: f64,
     pub(super) duration: f64,
-    pub(super) end: End,
+    pub(super) end: RequestEnd,
 }
 
 /// The words of one indented line.
@@ -164,7 +157,6 @@ struct Series<'a> {
 }
 
 impl Series<'_> {
-    /// `visitor` is a number from 0 to 1, which decides whether the sender is in a share.
     fn send(&mut self, at: f64, method: &str, path: &str, visitor: f64, patience: f64) -> &Request {
         let mut lines = self.case.lines.iter();
         let answer = lines.find(|it| it.answers(at, method, path) && it.applies(at, visitor));
@@ -172,22 +164,34 @@ impl Series<'_> {
             .and_then(|it| it.draw("takes", &mut self.rng))
             .unwrap_or(0.05);
         let mut end = match answer.map(|it| it.0[3]) {
-            None if path.starts_with("/wp-") => End::Status(404),
-            None => End::Status(200),
-            Some("closed") => End::Closed,
-            Some("truncated") => End::Truncated,
-            Some("hangs") => End::GivenUp,
-            Some("200") if path.starts_with("/wp-") => End::Status(404),
-            Some(status) => End::Status(status.parse().unwrap()),
+            None if path.starts_with("/wp-") => RequestEnd::Response(404),
+            None => RequestEnd::Response(200),
+            Some("closed") => RequestEnd::Closed,
+            Some("truncated") => RequestEnd::Truncated(200),
+            Some("hangs") => RequestEnd::GivenUp,
+            Some("200") if path.starts_with("/wp-") => RequestEnd::Response(404),
+            Some(status) => RequestEnd::Response(status.parse().unwrap()),
         };
-        if end == End::GivenUp || duration > patience {
-            end = End::GivenUp;
+        if patience < Traffic::DELAY.as_secs_f64() {
+            // The forwarder keeps following a request whose client has left early.
+            let duration = Traffic::DELAY.as_secs_f64();
+            let line = format!("{method} {path}");
+            self.requests.push(Request {
+                at,
+                line,
+                visitor,
+                duration,
+                end: RequestEnd::GivenUp,
+            });
+        } else if end == RequestEnd::GivenUp || duration > patience {
+            end = RequestEnd::GivenUp;
             duration = patience;
         }
         let line = format!("{method} {path}");
         self.requests.push(Request {
             at,
             line,
+            visitor,
             duration,
             end,
         });
@@ -205,7 +209,7 @@ impl Series<'_> {
             _ => format!("/post/{}", self.rng.below(1_000)),
         };
         let page = self.send(at, "GET", &page, visitor, patience);
-        if page.end != End::Status(200) {
+        if page.end != RequestEnd::Response(200) {
             return;
         }
         let at = at + page.duration;

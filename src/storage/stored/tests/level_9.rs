@@ -5,7 +5,11 @@ use aurora_model::{Backup, DatabaseServer, ProblemKind};
 
 #[test]
 fn new_kinds_of_alerts_need_the_level() {
-    for kind in [ProblemKind::FilesNotPersistent, ProblemKind::NoAgent] {
+    for kind in [
+        ProblemKind::FilesNotPersistent,
+        ProblemKind::NoAgent,
+        ProblemKind::RequestsRejected,
+    ] {
         assert_eq!(Alert::level_of(kind), 9, "{kind:?}");
     }
 }

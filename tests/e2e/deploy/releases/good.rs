@@ -1,6 +1,6 @@
 //! A good release is deployed, or at worst rolled back with its evidence, and leaves no problem behind.
 
-use super::{Site, request, run_cases};
+use super::{Site, UNWATCHED, request, run_cases};
 use crate::deploy::plans::assert_has;
 use std::io::Write;
 use std::net::TcpStream;
@@ -42,10 +42,10 @@ fn failures_that_are_not_the_fault_of_the_release_leave_no_problem() {
             ("some", |site| fails_as_before(site, 20)),
             ("many", |site| fails_as_before(site, 5)),
             ("bug", |site| {
-                deploy_disturbed(site, |it| burst(it, "/bug"));
+                assert_eq!(deploy_disturbed(site, |it| burst(it, "/bug")), 0);
             }),
             ("maintenance", |site| {
-                deploy_disturbed(site, |it| burst(it, "/maintenance"));
+                assert_eq!(deploy_disturbed(site, |it| burst(it, "/maintenance")), 0);
             }),
             ("limited", |site| {
                 assert_eq!(deploy_disturbed(site, |it| burst(it, "/limited")), 0)
@@ -119,7 +119,8 @@ fn good_release_is_deployed() {
             ("guarded", |site| root_answers_as_before(site, 401)),
             ("moved", |site| root_answers_as_before(site, 302)),
             ("fixed", |site| {
-                let _visitors = site.start("pages", "", 500, "GET /page");
+                let _visitors = site.start("one", "", 500, "GET /page");
+                site.deploy("pages", UNWATCHED, 0);
                 site.await_message("requests_failing", "firing");
                 assert_has(&site.deploy("two", "", 0), &["none failed"]);
                 site.await_message("requests_failing", "resolved");

@@ -1,6 +1,6 @@
 //! A deploy is not blamed for what the previous version did too.
 
-use super::{DOMAIN, Site, run_cases};
+use super::{DOMAIN, Site, UNWATCHED, run_cases};
 use crate::deploy::plans::assert_has;
 
 const CHECK: &str = "expose=Expose('http', {port}, check='/up')";
@@ -30,7 +30,8 @@ fn watched_update_stops_first(site: &Site<'_>) {
 }
 
 fn failures_continue(site: &Site<'_>) {
-    let _visitors = site.start("pages.1", "", 500, "GET /page");
+    let _visitors = site.start("one", "", 500, "GET /page");
+    site.deploy("pages.1", UNWATCHED, 0);
     site.await_message("requests_failing", "firing");
     assert_has(&site.deploy("pages.2", "", 0), &["Warning", "requests"]);
 }

@@ -53,6 +53,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         is_visitor = self.headers["Host"].endswith(".example.com") and self.headers["X-Forwarded-Proto"] == "https"
         if behavior == "localhost" and is_visitor or argument in ("all", "domain") and not is_visitor:
             return 400
+        if behavior == "limited":
+            return 503 if next(numbers) <= 5 else 429
         if self.path == "/up" and (directory / "limit").exists():
             return 429
         if behavior == "unavailable" and self.path != "/up" or is_in_maintenance(self.path, is_visitor):
@@ -63,7 +65,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             return int(argument)
         if self.path in FIXED_STATUSES:
             return FIXED_STATUSES[self.path]
-        statuses = {"missing": 404, "forbidden": 403, "circle": 301, "away": 302}
+        statuses = {"missing": 404, "circle": 301, "away": 302}
         return 500 if self.is_broken() else statuses.get(behavior, 200)
 
     def begin(self, status, **headers):
@@ -96,7 +98,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
             location = "http://localhost:3000/"
         if behavior == "port" and self.path == "/":
             status, location = 302, f"http://{self.headers['Host'].split(':')[0]}:{self.server.server_port}/app"
-        self.begin(status, Location=location, Content_Length=str(len(version)))
+        self.close_connection |= behavior == "truncated"
+        missing = behavior == "truncated" and self.path != "/"
+        self.begin(status, Location=location, Content_Length=str(len(version) + missing))
         return self.wfile.write(version.encode())
 
     def do_POST(self):
