@@ -19,6 +19,7 @@ mod decode;
 mod dry_run;
 mod entry;
 mod expose;
+mod failed_requests;
 mod former_cluster;
 pub mod health;
 mod hosts;

@@ -52,10 +52,16 @@ impl Api {
             cpu_limiting_agents: cpu_limiting_agents(&tables, &view),
             is_polled: args.name.is_some(),
         };
-        let statuses = keys
-            .into_iter()
-            .filter_map(|key| context.status(key))
-            .collect();
+        let mut statuses = Vec::new();
+        for key in keys {
+            let Some(mut status) = context.status(key) else {
+                continue;
+            };
+            if let Some(requests) = &mut status.requests {
+                requests.most_failed = self.most_failed_requests(caller, key).await;
+            }
+            statuses.push(status);
+        }
         let others = problems.iter().filter(|it| it.subject.job().is_none());
         Ok(respond::found(GetJobStatusesResult {
             statuses,
@@ -230,6 +236,7 @@ impl Context<'_> {
             count: requests.count().cast_signed(),
             failed: requests.failures().cast_signed(),
             timed_out: requests.timed_out.cast_signed(),
+            most_failed: None,
         })
     }
 

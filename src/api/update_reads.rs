@@ -9,11 +9,7 @@ use crate::timeouts;
 use aurora_access::Caller;
 use aurora_base::{clock, stats};
 use aurora_domain::update::group;
-use aurora_model::mask::Mask;
-use aurora_model::{
-    InstanceConfig, InstanceId, JobKey, ReadPolicy, RequestExample, TaskConfig, UpdateKey,
-    UpdateStatus,
-};
+use aurora_model::{InstanceConfig, InstanceId, JobKey, TaskConfig, UpdateKey, UpdateStatus};
 use aurora_storage::{Tables, UpdateRecord};
 use aurora_thrift::api::*;
 use aurora_thrift::convert;
@@ -157,7 +153,7 @@ impl Api {
         Ok((ResponseResult::GetJobUpdateDetailsResult(empty), rows))
     }
 
-    /// Paths can contain tokens, so they are shown like logs, and only to a client that follows the update.
+    /// Returns the requests that have failed an update, to a client that follows it.
     async fn failed_requests(
         &self,
         caller: &Caller,
@@ -170,36 +166,7 @@ impl Api {
             .filter(|it| it.0 == *record.key());
         let is_recent = clock::wall().since(record.modified()) < timeouts::FAILED_REQUESTS_SHOWN;
         let (_, examples) = found.filter(|_| is_recent)?;
-        let policy = if self.access.is_open() {
-            ReadPolicy::Public
-        } else {
-            ReadPolicy::Private
-        };
-        if !self.access.shows_output(policy, caller, job).await {
-            return None;
-        }
-        let mask = self.secret_mask(job);
-        let to_wire = |it: &RequestExample| FailedRequest {
-            request: Some(mask.text(&it.request)),
-            status: (it.status != 0).then_some(it.status.into()),
-        };
-        let examples = examples.iter().map(to_wire).collect();
-        Some(FailedRequests { examples })
-    }
-
-    /// The host that has forwarded a request may run no task of the job, so only the scheduler can mask its path. The
-    /// path may have any version of a secret that the job's environment has.
-    fn secret_mask(&self, job: &JobKey) -> Mask {
-        let tables = self.scheduler.tables();
-        let secrets = tables.secrets();
-        let reader = secrets.reader(self.secret_cipher.as_deref(), &self.cluster_name);
-        let mut values = Vec::new();
-        for secret in secrets.all() {
-            if secret.id.role == job.role() && secret.id.environment == job.environment() {
-                values.extend(reader.open(secret));
-            }
-        }
-        Mask::new(&values)
+        self.show_requests(caller, job, examples).await
     }
 
     async fn update_details_by_key(

@@ -86,6 +86,7 @@ fn job_page(context: &Context, key: &JobKey, logs: &JobLogs) -> Page {
     let has_failed = health.failures().next().is_some();
     let logs = logs.section(context, key, has_failed);
     let problems = super::problems::section(context, Some(key));
+    let requests = super::requests::most_failed(context, key);
     let body = html! {
         h1 { (key.name()) @if tables.job_record(key).is_some() { small { (kind.name()) } } }
         p.lead { (state_chip(&health)) " " (task_counts(&active, &broken)) }
@@ -93,7 +94,7 @@ fn job_page(context: &Context, key: &JobKey, logs: &JobLogs) -> Page {
         (actions::for_job(context, key, &available_actions(context, key, &health), None))
         @if let Some(update) = update { (update_banner(context, update)) }
         // If a task has failed, its logs explain why and come first. Otherwise the problems and their remedies do.
-        @if has_failed { (logs) (problems) } @else { (problems) (logs) }
+        @if has_failed { (logs) (problems) (requests) } @else { (problems) (requests) (logs) }
         (usage::of_job(context, key))
         (job_facts::section(context, key))
         @if update.is_none() && let Some(latest) = update_list::latest_of(context, key) {

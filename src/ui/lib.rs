@@ -8,6 +8,7 @@
 mod actions;
 mod apiclient;
 mod changes;
+mod chart;
 mod config;
 mod confirm;
 mod cron;

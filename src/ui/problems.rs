@@ -2,7 +2,7 @@
 
 use super::layout::Context;
 use super::links::job_path;
-use aurora_model::{JobKey, Problem, Severity, Subject};
+use aurora_model::{JobKey, Problem, ProblemKind, Severity, Subject};
 use maud::{Markup, html};
 
 /// Maximum number of rows. `aurora doctor` lists all problems.
@@ -11,9 +11,11 @@ const ROWS_MAX: usize = 25;
 /// Renders all problems, or only those of one job.
 pub(super) fn section(context: &Context, job: Option<&JobKey>) -> Markup {
     let all = context.problems.iter();
-    let problems: Vec<_> = all
+    let mut problems: Vec<_> = all
         .filter(|it| job.is_none() || it.subject.job() == job)
         .collect();
+    // Visitors are meeting these right now.
+    problems.sort_by_key(|it| it.kind != ProblemKind::RequestsFailing);
     html! {
         @if !problems.is_empty() {
             h2 #problems { "Problems" small { (problems.len()) } }

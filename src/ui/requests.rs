@@ -1,9 +1,12 @@
-//! Graphs of the requests to a job: their rate by outcome, and their duration.
+//! Graphs of the requests to a job: their rate by outcome, and their duration. Also lists those that fail.
 
-use super::usage::{tile, x, y};
+use super::chart::{TimeAxis, y};
+use super::layout::Context;
 use aurora_base::clock::Instant;
 use aurora_base::format;
+use aurora_model::JobKey;
 use aurora_scheduler::usage::{HISTORY_RESOLUTION, History, Point, Requests};
+use futures_lite::future::block_on;
 use maud::{Markup, html};
 use std::time::Duration;
 
@@ -28,18 +31,18 @@ fn by_outcome(requests: &Requests) -> [u64; OUTCOMES.len()] {
     ]
 }
 
-pub(super) fn graphs(history: &History, now: Instant) -> Markup {
+pub(super) fn graphs(axis: &TimeAxis, history: &History, now: Instant) -> Markup {
     let points = Vec::from_iter(history.points(now).filter(|it| it.requests.count() > 0));
     let (recent, period) = history.recent_requests(now);
-    html! { (rates(&points, &recent, period, now)) (durations(&points, &recent, now)) }
+    html! { (rates(axis, &points, &recent, period, now)) (durations(axis, &points, &recent, now)) }
 }
 
 /// Returns the path of a bar over the period of a point, between two shares of the graph's height.
-fn bar(point: &Point, now: Instant, from: f64, to: f64) -> String {
+fn bar(axis: &TimeAxis, point: &Point, now: Instant, from: f64, to: f64) -> String {
     let age = now.since(point.period_start());
-    let (left, right) = (x(age), x(age.saturating_sub(HISTORY_RESOLUTION)));
+    let (left, right) = (axis.x(age), axis.x(age.saturating_sub(HISTORY_RESOLUTION)));
     // The current period has only just begun, but must be visible.
-    let left = left.min(x(HISTORY_RESOLUTION));
+    let left = left.min(axis.x(HISTORY_RESOLUTION));
     format!(
         "M{left:.1} {:.1}V{:.1}H{right:.1}V{:.1}Z",
         y(from),
@@ -48,7 +51,13 @@ fn bar(point: &Point, now: Instant, from: f64, to: f64) -> String {
     )
 }
 
-fn rates(points: &[&Point], recent: &Requests, period: Duration, now: Instant) -> Markup {
+fn rates(
+    axis: &TimeAxis,
+    points: &[&Point],
+    recent: &Requests,
+    period: Duration,
+    now: Instant,
+) -> Markup {
     let peak = points
         .iter()
         .map(|it| it.requests.count())
@@ -63,7 +72,7 @@ fn rates(points: &[&Point], recent: &Requests, period: Duration, now: Instant) -
             .filter(|it| it.1 > 0)
         {
             let top = bottom + count as f64 / peak as f64;
-            paths[index] += &bar(point, now, bottom, top);
+            paths[index] += &bar(axis, point, now, bottom, top);
             (bottom, totals[index]) = (top, totals[index] + count as f64);
         }
     }
@@ -84,10 +93,10 @@ fn rates(points: &[&Point], recent: &Requests, period: Duration, now: Instant) -
         }
     };
     let peak = format::rate(peak as f64 / HISTORY_RESOLUTION.as_secs_f64());
-    tile("Requests", &headline, &paths, &peak, Some(legend))
+    axis.tile("Requests", &headline, &paths, &peak, Some(legend))
 }
 
-fn durations(points: &[&Point], recent: &Requests, now: Instant) -> Markup {
+fn durations(axis: &TimeAxis, points: &[&Point], recent: &Requests, now: Instant) -> Markup {
     let mean = |requests: &Requests| requests.micros.checked_div(requests.responses());
     let means = Vec::from_iter(
         points
@@ -97,13 +106,13 @@ fn durations(points: &[&Point], recent: &Requests, now: Instant) -> Markup {
     let peak = means.iter().map(|it| it.1).max().unwrap_or(0);
     let bars = means
         .iter()
-        .map(|(point, micros)| bar(point, now, 0.0, *micros as f64 / peak.max(1) as f64));
+        .map(|(point, micros)| bar(axis, point, now, 0.0, *micros as f64 / peak.max(1) as f64));
     let headline = match mean(recent) {
         Some(micros) => html! { (describe(micros)) small { " on average" } },
         None => html! { small { "no response in the last minute" } },
     };
     let paths = html! { path.series.duration d=(String::from_iter(bars)) {} };
-    tile("Response time", &headline, &paths, &describe(peak), None)
+    axis.tile("Response time", &headline, &paths, &describe(peak), None)
 }
 
 fn describe(micros: u64) -> String {
@@ -111,5 +120,30 @@ fn describe(micros: u64) -> String {
         ..10_000 => format!("{:.1} ms", micros as f64 / 1e3),
         10_000..1_000_000 => format!("{} ms", micros / 1_000),
         _ => format!("{:.1} s", micros as f64 / 1e6),
+    }
+}
+
+/// Lists the requests that fail most, for a caller who may read the job's logs.
+pub(super) fn most_failed(context: &Context, job: &JobKey) -> Markup {
+    let api = context.app.config.api.planner();
+    // Pages are rendered on a blocking thread.
+    let Some(failed) = api.and_then(|it| block_on(it.most_failed_requests(&context.caller, job)))
+    else {
+        return html! {};
+    };
+    html! {
+        h2 #failed-requests { "Requests that fail most" }
+        div.scroll { table.stack {
+            thead { tr { th { "Request" } th { "Result" } th { "Count" } } }
+            tbody {
+                @for request in &failed.examples {
+                    tr {
+                        th scope="row" { code { (request.request.as_deref().unwrap_or_default()) } }
+                        td data-label="Result" { (request.result()) }
+                        td data-label="Count" { (request.count.unwrap_or(1)) }
+                    }
+                }
+            }
+        } }
     }
 }

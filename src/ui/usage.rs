@@ -1,18 +1,15 @@
 //! Graphs of measured CPU and memory against the reservation, for the pages of jobs and hosts.
 
+use super::chart::{HEIGHT, TimeAxis, y};
 use super::layout::Context;
 use super::requests;
 use aurora_base::clock::{self, Instant};
 use aurora_base::format;
 use aurora_model::JobKey;
-use aurora_scheduler::usage::{HISTORY_SPAN, History, Point, Totals};
+use aurora_scheduler::usage::{History, Point, Totals};
 use maud::{Markup, html};
 use std::fmt::Write;
 use std::time::Duration;
-
-/// The size of a graph in SVG units.
-const WIDTH: f64 = 360.0;
-const HEIGHT: f64 = 60.0;
 
 /// A longer interval between two points is drawn as a gap, because no agent reported.
 const GAP: Duration = Duration::from_secs(150);
@@ -52,9 +49,13 @@ pub(super) fn of_job(context: &Context, job: &JobKey) -> Markup {
         )
     });
     let record = context.tables.job_record(job);
+    let versions = record.iter().flat_map(|it| it.versions());
+    let deploys = versions
+        .map(|it| (it.number, clock::wall().since(it.created)))
+        .collect();
     let has_http_port =
         record.is_some_and(|it| it.current().job.task.runtime.domain_port().is_some());
-    section(context, history, totals, has_http_port)
+    section(context, history, totals, deploys, has_http_port)
 }
 
 pub(super) fn of_host(context: &Context, host: &str) -> Markup {
@@ -65,13 +66,14 @@ pub(super) fn of_host(context: &Context, host: &str) -> Markup {
             current.map(|(_, it)| it.totals),
         )
     });
-    section(context, history, totals, false)
+    section(context, history, totals, Vec::new(), false)
 }
 
 fn section(
     context: &Context,
     history: Option<History>,
     totals: Option<Totals>,
+    deploys: Vec<(u32, Duration)>,
     has_requests: bool,
 ) -> Markup {
     if context.app.config.uses_mesos {
@@ -86,18 +88,29 @@ fn section(
     let current = totals
         .filter(|it| it.task_count > 0)
         .map(|it| Point::new(now, &it));
+    let age = points.first().map(|it| now.since(it.period_start()));
+    let axis = TimeAxis::new(age.unwrap_or_default(), deploys);
     html! {
         @if !points.is_empty() || current.is_some() {
-            h2 #usage { "Usage" small { "last hour; the dashed line is the reservation" } }
+            h2 #usage {
+                "Usage"
+                small { "the dashed line is the reservation" @if axis.has_deploys() { "; vertical lines are deploys" } }
+            }
             div.tiles.graphs #graphs {
-                @for resource in &RESOURCES { (graph(resource, &points, current.as_ref(), now)) }
-                @if let Some(history) = history.filter(|_| has_requests) { (requests::graphs(&history, now)) }
+                @for resource in &RESOURCES { (graph(&axis, resource, &points, current.as_ref(), now)) }
+                @if let Some(history) = history.filter(|_| has_requests) { (requests::graphs(&axis, &history, now)) }
             }
         }
     }
 }
 
-fn graph(resource: &Resource, points: &[Point], current: Option<&Point>, now: Instant) -> Markup {
+fn graph(
+    axis: &TimeAxis,
+    resource: &Resource,
+    points: &[Point],
+    current: Option<&Point>,
+    now: Instant,
+) -> Markup {
     let amounts = || points.iter().chain(current).map(resource.of);
     let peak = amounts().map(|it| it.0).max().unwrap_or(0);
     let top = amounts().map(|it| it.1).fold(peak, u64::max).max(1);
@@ -110,7 +123,7 @@ fn graph(resource: &Resource, points: &[Point], current: Option<&Point>, now: In
         let start = previous
             .replace(age)
             .filter(|it| it.saturating_sub(age) <= GAP);
-        let (from, to) = (x(start.unwrap_or(age + FIRST_STEP)), x(age));
+        let (from, to) = (axis.x(start.unwrap_or(age + FIRST_STEP)), axis.x(age));
         if start.is_none() {
             write!(used, "V{HEIGHT}M{from:.1} {HEIGHT}").unwrap_or_default();
         }
@@ -133,44 +146,13 @@ fn graph(resource: &Resource, points: &[Point], current: Option<&Point>, now: In
         path.used d={ "M0 " (HEIGHT) (used) "V" (HEIGHT) } {}
         path.reserved d={ "M0 0" (reserved) } {}
     };
-    tile(
+    axis.tile(
         resource.title,
         &headline,
         &paths,
         &(resource.format)(peak),
         None,
     )
-}
-
-/// The position of a time in a graph.
-pub(super) fn x(age: Duration) -> f64 {
-    WIDTH * (1.0 - age.div_duration_f64(HISTORY_SPAN)).max(0.0)
-}
-
-/// The position of a share of the highest value. A margin keeps that inside the graph.
-pub(super) fn y(share: f64) -> f64 {
-    HEIGHT - (HEIGHT - 4.0) * share
-}
-
-pub(super) fn tile(
-    title: &str,
-    headline: &Markup,
-    paths: &Markup,
-    peak: &str,
-    legend: Option<Markup>,
-) -> Markup {
-    let label = format!("{title} in the last hour, peak {peak}");
-    html! {
-        div.tile {
-            span { (title) }
-            b { (headline) }
-            svg.graph viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img" aria-label=(label) {
-                (paths)
-            }
-            span.axis { span { "1 h ago" } span { "peak " (peak) } span { "now" } }
-            @if let Some(legend) = legend { (legend) }
-        }
-    }
 }
 
 #[cfg(test)]
@@ -188,7 +170,8 @@ mod tests {
             reserved_memory_bytes: 0,
             requests: aurora_scheduler::usage::Requests::default(),
         });
-        let svg = graph(&RESOURCES[0], &points, None, at(3_600)).into_string();
+        let axis = TimeAxis::new(Duration::from_secs(3_600), Vec::new());
+        let svg = graph(&axis, &RESOURCES[0], &points, None, at(3_600)).into_string();
         assert!(
             svg.contains("M177.0 60V32.0H180.0V4.0H186.0V60M357.0 60"),
             "{svg}"

@@ -8,8 +8,11 @@ use crate::render::history::time;
 use crate::render::layout::wrap;
 use crate::session::Session;
 use crate::temporary::TemporaryTask;
+use aurora_base::terminal::escape_line;
 use aurora_base::{argv, format};
-use aurora_thrift::api::{GetJobStatuses, JobKind, JobRequests, JobState, JobStatus, JobUsage};
+use aurora_thrift::api::{
+    FailedRequest, GetJobStatuses, JobKind, JobRequests, JobState, JobStatus, JobUsage,
+};
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 
@@ -53,6 +56,9 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Overview) -> Outcome 
             .print(&format!("Cluster {cluster} has no jobs."));
     } else {
         session.ctx.print_lines(table(&jobs, &zone, columns));
+        if args.filter.is_some() {
+            print_failed_requests(session, &jobs);
+        }
         print_builds_and_runs(session, &jobs);
     }
     if !problems.is_empty() && !session.ctx.json {
@@ -63,6 +69,30 @@ pub(crate) fn status(session: &mut Session<'_, '_>, args: &Overview) -> Outcome 
         session.ctx.print("Run 'aurora doctor' for remedies.");
     }
     Ok(Exit::Ok)
+}
+
+fn most_failed(requests: &JobRequests) -> &[FailedRequest] {
+    requests.most_failed.as_ref().map_or(&[], |it| &it.examples)
+}
+
+fn print_failed_requests(session: &mut Session<'_, '_>, jobs: &[(ClusterJob, JobStatus)]) {
+    for (key, status) in jobs {
+        let failed = status.requests.as_ref().map_or(&[][..], most_failed);
+        if failed.is_empty() {
+            continue;
+        }
+        session.ctx.print("");
+        session
+            .ctx
+            .print(&format!("Requests to {} that fail most:", key.job));
+        for request in failed {
+            let line = escape_line(request.request.as_deref().unwrap_or_default());
+            let count = request.count.unwrap_or(1);
+            session
+                .ctx
+                .print(&format!("  {count:>5}  {line} ({})", request.result()));
+        }
+    }
 }
 
 fn print_builds_and_runs(session: &mut Session<'_, '_>, jobs: &[(ClusterJob, JobStatus)]) {
@@ -245,11 +275,21 @@ fn to_json(key: &ClusterJob, status: &JobStatus, zone: &TimeZone) -> Value {
             "count": it.count,
             "failed": it.failed,
             "timed_out": it.timed_out,
+            "most_failed": Value::from_iter(most_failed(it).iter().map(failed_request_json)),
         })),
         "ports": status.exposed_ports,
         "next_run": next_run,
         "problems": Value::from_iter(problems),
         "builds_and_runs": temporary.iter().map(TemporaryTask::json).collect::<Value>(),
+    })
+}
+
+fn failed_request_json(failed: &FailedRequest) -> Value {
+    json!({
+        "request": failed.request,
+        "status": failed.status,
+        "truncated": failed.is_truncated == Some(true),
+        "count": failed.count,
     })
 }
 

@@ -139,6 +139,9 @@ thrift_struct! {
     FailedRequest {
         1 request "request": opt String,
         2 status "status": opt i32,
+        // Set if the task closed the connection in the body of the response.
+        3 is_truncated "isTruncated": opt bool,
+        4 count "count": opt i64,
     }
 
     FailedRequests {
@@ -171,5 +174,18 @@ thrift_struct! {
         5 update_statuses "updateStatuses": set JobUpdateStatus,
         6 offset "offset": plain i32,
         7 limit "limit": plain i32,
+    }
+}
+
+impl FailedRequest {
+    /// Describes how the request has ended.
+    pub fn result(&self) -> String {
+        match self.status {
+            None => "no response".to_owned(),
+            Some(status) if self.is_truncated == Some(true) => {
+                format!("status {status}, cut short")
+            }
+            Some(status) => format!("status {status}"),
+        }
     }
 }

@@ -124,6 +124,8 @@ thrift_struct! {
         3 failed "failed": plain i64,
         // Those that ended without a response after a wait. They may be long polls, and are not among `failed`.
         4 timed_out "timedOut": plain i64,
+        // The requests to the current version that have failed most often, for a caller who may read the job's output.
+        5 most_failed "mostFailed": opt FailedRequests,
     }
 
     /// The status of a job. `active` includes tasks that are pending or being killed.

@@ -202,10 +202,7 @@ fn failed_requests(details: &JobUpdateDetails) -> String {
     let mut text = String::new();
     for failed in details.failed_requests.iter().flat_map(|it| &it.examples) {
         let request = escape_line(failed.request.as_deref().unwrap_or_default());
-        let outcome = failed
-            .status
-            .map_or("no response".to_owned(), |it| format!("status {it}"));
-        text += &format!("Failed request: {request} ({outcome})\n");
+        text += &format!("Failed request: {request} ({})\n", failed.result());
     }
     text
 }
