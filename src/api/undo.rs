@@ -162,7 +162,7 @@ impl Api {
         let (task, count) = (&version.job.task, after.desired_count(record));
         if record
             .version(version.reverts_to)
-            .is_some_and(|it| !it.is_good)
+            .is_some_and(|it| !it.is_good || it.has_failed_requests)
         {
             warnings.push(
                 "that version did not pass its deploy, or was failing when it was replaced"

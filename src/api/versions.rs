@@ -176,6 +176,7 @@ pub(super) fn to_wire(version: &JobVersion, message: Option<&str>) -> api::JobVe
         settings: settings.map(convert::update_settings_to_wire),
         outcome: Some(outcome),
         has_succeeded: version.is_good,
+        has_failed_requests: version.has_failed_requests.then_some(true),
         reverts_to: (version.reverts_to != 0).then_some(version.reverts_to.cast_signed()),
         message: message.map(str::to_owned),
         update_id: version.update.as_deref().map(str::to_owned),

@@ -46,7 +46,7 @@ pub(super) fn revert_target(context: &Context, key: &JobKey) -> Option<u32> {
     if record.current().reverts_to != 0 {
         return None;
     }
-    Some(record.previous_good()?.number)
+    Some(record.previous_working()?.number)
 }
 
 fn row(context: &Context, record: &JobRecord, version: &JobVersion, can_revert: bool) -> Markup {
@@ -66,7 +66,10 @@ fn row(context: &Context, record: &JobRecord, version: &JobVersion, can_revert: 
     html! {
         tr data-key={ "version " (number) } {
             th scope="row" { (number) @if number == current.number { " " span.chip.moving { "current" } } }
-            td data-label="Outcome" { span class={ "chip " (severity.class()) } { (name) } }
+            td data-label="Outcome" {
+                span class={ "chip " (severity.class()) } { (name) }
+                @if version.has_failed_requests { " " span.chip.bad { "failed its requests" } }
+            }
             td data-label="Created" { (context.ago(version.created)) " ago by " (version.user) }
             td data-label="Instances" { (version.job.instance_count) }
             td data-label="Changes" {

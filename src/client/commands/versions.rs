@@ -61,6 +61,11 @@ fn version_row(version: &JobVersion, is_current: bool, zone: &TimeZone) -> [Stri
     let notes = note
         .into_iter()
         .chain(was_failing.then(|| "undone, or failing when replaced".to_owned()))
+        .chain(
+            version
+                .has_failed_requests
+                .map(|_| "failed its requests".to_owned()),
+        )
         .chain(version.message.clone());
     [
         format!(
@@ -83,6 +88,7 @@ fn version_json(version: &JobVersion, is_current: bool, zone: &TimeZone) -> Valu
         "user": version.user,
         "outcome": outcome(version),
         "good": version.has_succeeded,
+        "failed_requests": version.has_failed_requests == Some(true),
         "reverts_to": version.reverts_to,
         "message": version.message,
         "update": version.update_id,

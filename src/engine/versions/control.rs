@@ -117,6 +117,9 @@ pub(super) fn revert(
         )));
     }
     let target = revert_target(record, number)?;
+    if number.is_none() {
+        super::failures::check_default_target(step, record, target.number)?;
+    }
     let job = JobConfiguration {
         instance_count: current.job.instance_count,
         ..refreshed(step, &target.job)?

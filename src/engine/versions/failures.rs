@@ -1,4 +1,4 @@
-//! Keeps a revert from selecting a version that passed its update, but was in a crash loop when it was replaced.
+//! Keeps a revert from selecting a version that passed its update, but was failing when it was replaced.
 
 use super::apply;
 use crate::Engine;
@@ -60,7 +60,45 @@ pub(super) fn demote_if_failing(step: &mut Step<'_>, version: &JobVersion) {
         && (has_loop || is_failing(step, version))
     {
         set_good(step, version.clone(), false);
+    } else if step.context.failing_versions.get(&version.job.key) == Some(&version.number)
+        && step.context.level >= JobVersion::FAILED_REQUESTS_LEVEL
+    {
+        let marked = JobVersion {
+            has_failed_requests: true,
+            ..version.clone()
+        };
+        apply(step, VersionOp::Put(Arc::new(marked)));
     }
+}
+
+/// Rejects a `target` that the user has not named, if it was failing its requests. It may still be the best one, since
+/// the cause can lie elsewhere.
+pub(super) fn check_default_target(
+    step: &Step<'_>,
+    record: &JobRecord,
+    target: u32,
+) -> Result<(), Reply> {
+    if record
+        .version(target)
+        .is_none_or(|it| !it.has_failed_requests)
+    {
+        return Ok(());
+    }
+    let key = record.key();
+    let command = format!("aurora revert {}/{key}", step.context.options.cluster);
+    let mut reply = Reply::invalid(format!(
+        "Nothing was reverted: version {target} of {key} failed its requests from its deploy until it was replaced."
+    ));
+    if let Some(working) = record.previous_working() {
+        let number = working.number;
+        reply.messages.push(format!(
+            "To return to the last version that worked, run: {command} {number}"
+        ));
+    }
+    reply.messages.push(format!(
+        "To return to version {target} anyway, run: {command} {target}"
+    ));
+    Err(reply)
 }
 
 /// Undoes the demotion of a version that becomes current again. It is judged anew when it is next replaced.
@@ -69,8 +107,16 @@ pub(super) fn restore(step: &mut Step<'_>, job: &JobKey, number: u32) {
         .tables
         .stored_record(job)
         .and_then(|it| it.version(number));
-    if let Some(version) = version.filter(|it| !it.is_good && it.outcome.is_good()) {
-        set_good(step, JobVersion::clone(version), true);
+    let Some(version) = version else {
+        return;
+    };
+    let restored = JobVersion {
+        is_good: version.is_good || version.outcome.is_good(),
+        has_failed_requests: false,
+        ..JobVersion::clone(version)
+    };
+    if restored != **version {
+        apply(step, VersionOp::Put(Arc::new(restored)));
     }
 }
 

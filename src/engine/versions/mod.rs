@@ -256,7 +256,8 @@ fn evict(step: &mut Step<'_>, record: &JobRecord) {
     let mut good: Vec<&JobVersion> = Vec::new();
     for (newer, version) in (1..).zip(record.versions().iter().rev()) {
         // Each failed deploy may leave a copy of the version that it returned to.
-        let is_target = version.is_good && !good.iter().any(|it| it.matches(&version.job));
+        let has_worked = version.is_good && !version.has_failed_requests;
+        let is_target = has_worked && !good.iter().any(|it| it.matches(&version.job));
         good.extend(is_target.then_some(&**version));
         let is_kept = newer < NEWEST_KEPT
             || is_target && good.len() <= GOOD_KEPT

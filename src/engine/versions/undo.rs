@@ -1,6 +1,6 @@
 //! Undoes a deploy in one step, after its failure or as a revert.
 
-use super::{control, progress, restore};
+use super::{control, failures, progress, restore};
 use crate::command::{DeployFailure, UndoCommand};
 use crate::commands;
 use crate::step::Step;
@@ -251,6 +251,7 @@ impl<'a> Deploy<'a> {
                 "that deploy only changed the values of its secrets",
             ));
         }
+        failures::check_default_target(step, record, version)?;
         self.apply(step, changed, version, |step| {
             let done = control::revert(step, record, Some(version), &self.command.user)?;
             reply.messages.extend(done.messages);

@@ -39,9 +39,14 @@ pub struct JobVersion {
     pub is_good: bool,
     /// The user's description of its deploy.
     pub message: Option<String>,
+    /// Whether it failed its requests from its deploy until it was replaced.
+    pub has_failed_requests: bool,
 }
 
 impl JobVersion {
+    /// The feature level of [`Self::has_failed_requests`].
+    pub const FAILED_REQUESTS_LEVEL: u32 = 9;
+
     /// Creates a version without a number; the number is assigned when it is recorded.
     pub fn new(
         job: JobConfiguration,
@@ -61,6 +66,7 @@ impl JobVersion {
             outcome,
             is_good: outcome.is_good(),
             message: None,
+            has_failed_requests: false,
         }
     }
 
@@ -249,8 +255,18 @@ impl JobRecord {
 
     /// Returns the version that a revert selects by default.
     pub fn previous_good(&self) -> Option<&Arc<JobVersion>> {
+        self.earlier_good().next()
+    }
+
+    /// Like [`Self::previous_good`], but passes over the versions that have failed their requests.
+    pub fn previous_working(&self) -> Option<&Arc<JobVersion>> {
+        self.earlier_good().find(|it| !it.has_failed_requests)
+    }
+
+    /// Returns the good versions that differ from the current one and precede it, newest first.
+    fn earlier_good(&self) -> impl Iterator<Item = &Arc<JobVersion>> {
         let current = self.current();
-        self.versions.iter().rev().find(|it| {
+        self.versions.iter().rev().filter(move |it| {
             let is_older = it.number < current.number && it.kind() == current.kind();
             is_older && it.is_good && !it.matches(&current.job)
         })
@@ -384,7 +400,7 @@ impl VersionOp {
 tagged_struct! {
     JobVersion {
         0 number, 1 created, 2 user, 3 job, 4 settings, 5 update, 6 replaces, 7 reverts_to,
-        8 outcome, 9 is_good, 10 message since 8,
+        8 outcome, 9 is_good, 10 message since 8, 11 has_failed_requests since 9,
     }
     Application {
         0 name, 1 is_explicit, 2 replaced_data, 3 confirmations, 4 last_change since 7, 5 confirmed_at since 7,

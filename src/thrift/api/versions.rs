@@ -62,6 +62,8 @@ thrift_struct! {
         8 reverts_to "revertsTo": opt i32,
         9 update_id "updateId": opt String,
         10 message "message": opt String,
+        // Set if it failed its requests from its deploy until it was replaced.
+        11 has_failed_requests "hasFailedRequests": opt bool,
     }
 
     /// The version that a revert would make current.

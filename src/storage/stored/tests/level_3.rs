@@ -90,6 +90,7 @@ fn version_ops() -> Vec<Op> {
     let queue = UpdateStrategy::Queue { group_size: 1 };
     let version = JobVersion {
         message: None,
+        has_failed_requests: false,
         number,
         created: Timestamp(5),
         user: "someone".into(),
