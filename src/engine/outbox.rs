@@ -142,10 +142,33 @@ impl Engine {
             order: Box::new(LaunchOrder {
                 secret_values: variables.flatten().collect(),
                 named_secret_values: named.flatten().collect(),
+                is_outage: self.is_outage(task),
                 ..order(task, &self.head, &self.context)
             }),
             task: Arc::clone(task),
         }))
+    }
+
+    /// Whether no instance serves, because the update that starts `task` has stopped a version that did not answer its
+    /// probe with status 500.
+    fn is_outage(&self, task: &ScheduledTask) -> bool {
+        let tables = &self.head;
+        let Some(record) = tables.updates().active_of(task.job()) else {
+            return false;
+        };
+        if record.update().initial.is_empty() || !is_on_trial(task, tables) {
+            return false;
+        }
+        let mut active = tables.active_tasks_of_job(task.job());
+        if active.any(|it| it.status == ScheduleStatus::Running) {
+            return false;
+        }
+        let visits = self.leader.updates.visits.get(task.job());
+        tables.tasks_of_job(task.job()).any(|old| {
+            let visit = visits.and_then(|it| it.get(&old.id));
+            crate::updates::is_working_old_task(record, old)
+                && visit.is_none_or(|it| it.status != 500)
+        })
     }
 }
 
@@ -180,6 +203,7 @@ fn order(task: &ScheduledTask, tables: &Tables, context: &StepContext) -> Launch
         existing_data: data::existing(tables, task),
         is_secondary: task.is_secondary,
         is_on_trial: is_on_trial(task, tables),
+        is_outage: false,
         data_claims: data::claims(tables, task),
         seed_task: data::seed::seed_task(tables, task).map(|it| it.id.clone()),
         round: data::rounds::start_of(tables, task.job()),

@@ -182,6 +182,7 @@ impl Definition {
             announcement: job.announce.map(|it| (it, announce_timeout)),
         };
         definition.expose(&order.runtime.expose, &health)?;
+        definition.task.exposed.is_outage = order.is_outage;
         definition
             .task
             .apply_stop_timeout(order.runtime.stop_timeout());

@@ -11,7 +11,7 @@
 use super::definition::Definition;
 use super::http::{Call, HttpError, Method, RedirectError, Response};
 use super::probe::{Outcome, describe, failed_check};
-use crate::supervise::CheckId;
+use crate::supervise::{CheckId, RATE_LIMITED};
 use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_model::mask::Mask;
@@ -32,6 +32,8 @@ pub(super) struct HomePage {
     is_on_trial: bool,
     step: Step,
     visit: Option<Visit>,
+    /// The status that decides the current probe. A rate limit on either of its requests takes precedence.
+    pub(super) status: Option<u16>,
     /// When the previous version may be asked next; `None` if there is none.
     next_comparison: Option<Instant>,
     timeout: Duration,
@@ -101,6 +103,7 @@ impl HomePage {
             is_on_trial: order.is_on_trial,
             step: Step::Visit,
             visit: None,
+            status: None,
             next_comparison: has_previous.then_some(Instant::ZERO),
             timeout: timeouts::HOME_PAGE_MIN,
             closing_since: None,
@@ -123,6 +126,7 @@ impl HomePage {
     /// Starts a probe of the task.
     pub(super) fn begin(&mut self, now: Instant) -> Result<Call, String> {
         (self.step, self.visit) = (Step::Visit, None);
+        self.status = None;
         let call = self.call(now, self.number, true);
         call.map_err(|reason| self.failure(&reason))
     }
@@ -149,6 +153,10 @@ impl HomePage {
         result: Result<Response, HttpError>,
         mask: &Mask,
     ) -> Next {
+        let is_decisive = !call.was_redirected() && !matches!(self.step, Step::Previous { .. });
+        if is_decisive && self.status != Some(RATE_LIMITED) {
+            self.status = result.as_ref().ok().map(|it| it.status);
+        }
         match std::mem::replace(&mut self.step, Step::Visit) {
             Step::Visit => self.handle_visit(now, call, result, mask),
             Step::Local => self.handle_local(now, call, result, mask),

@@ -5,6 +5,7 @@ use super::definition::{HttpProbe, PortProbe};
 use super::home_page::{HomePage, Next};
 use super::http::{Call, HttpError, Method, Response};
 use super::os::signal_group;
+use crate::supervise::RATE_LIMITED;
 use aurora_base::clock::Instant;
 use aurora_base::format::shorten;
 use aurora_model::mask::Mask;
@@ -26,7 +27,12 @@ pub(super) enum Probe {
         hostname: String,
     },
     /// The readiness of an exposed port.
-    Port { call: Call, port: PortProbe },
+    Port {
+        call: Call,
+        port: PortProbe,
+        /// Set by the response to a `check`.
+        status: Option<u16>,
+    },
     /// The first readiness of an HTTP port.
     Home { call: Call, page: Box<HomePage> },
     Shell {
@@ -98,6 +104,7 @@ impl Probe {
         Ok(Self::Port {
             call: call.map_err(|reason| port_error(port, &reason))?,
             port: port.clone(),
+            status: None,
         })
     }
 
@@ -117,6 +124,15 @@ impl Probe {
                 Some((call.fd(), call.wants_write()))
             }
             Self::Shell { shell, .. } => Some((shell.fd()?, false)),
+        }
+    }
+
+    /// Returns the status with which the task has answered a readiness probe.
+    pub(super) fn status(&self) -> Option<u16> {
+        match self {
+            Self::Home { page, .. } => page.status,
+            Self::Port { status, .. } => *status,
+            Self::Http { .. } | Self::Shell { .. } => None,
         }
     }
 
@@ -175,11 +191,14 @@ impl Probe {
                     Next::Done(outcome) => Some(outcome),
                 }
             }
-            Self::Port { call, port } => Some(match call.poll(now)? {
+            Self::Port { call, port, status } => Some(match call.poll(now)? {
                 Err(reason) => Some(port_error(port, &reason)),
                 Ok(_) if port.check.is_none() => None,
-                Ok(response) if passes_check(response.status) => None,
-                Ok(response) => Some(failed_check(&call.url(mask), &response, mask)),
+                Ok(response) => {
+                    *status = Some(response.status);
+                    let has_failed = !passes_check(response.status);
+                    has_failed.then(|| failed_check(&call.url(mask), &response, mask))
+                }
             }),
             Self::Shell {
                 command, deadline, ..
@@ -254,9 +273,9 @@ pub(super) fn failed_check(url: &str, response: &Response, mask: &Mask) -> Strin
     )
 }
 
-/// A probe every second uses up the usual rate limits by itself, so 429 passes too.
+/// A probe every second uses up the usual rate limits by itself, so 429 is no failure of its own.
 pub(super) fn passes_check(status: u16) -> bool {
-    matches!(status, 200..300 | 429)
+    matches!(status, 200..300 | RATE_LIMITED)
 }
 
 fn port_error(port: &PortProbe, reason: &HttpError) -> String {

@@ -433,9 +433,14 @@ impl Runner {
         let over = |(check, probe): (&CheckId, &mut Probe)| Some((*check, probe.poll(now, mask)?));
         let over: Vec<_> = self.probes.iter_mut().filter_map(over).collect();
         for (check, outcome) in over {
+            let status = self.probes.get(&check).and_then(Probe::status);
+            let outcome = self
+                .start
+                .supervisor
+                .weigh_probe(now, check, status, outcome);
             // ORDER: the address family is recorded before the task is reported as ready.
             match (self.probes.remove(&check), &outcome) {
-                (Some(Probe::Port { call, port }), None) => {
+                (Some(Probe::Port { call, port, .. }), None) => {
                     self.record_family(port.number, call.uses_ipv6())
                 }
                 (Some(Probe::Home { page, .. }), None) => self.accept_home_page(check, *page),

@@ -49,6 +49,8 @@ pub struct LaunchOrder {
     pub is_secondary: bool,
     /// Whether an update has yet to accept its version. Its HTTP ports must then answer without an error.
     pub is_on_trial: bool,
+    /// Whether its update has stopped a version that worked, so that no instance serves.
+    pub is_outage: bool,
     /// What the agent checks in each data directory, by name. Empty for an agent that cannot.
     pub data_claims: BTreeMap<String, crate::DataClaim>,
     /// Like `secret_values`, for `runtime.named_secrets` and by name.
@@ -151,7 +153,7 @@ tagged_struct! {
         0 task, 1 job, 2 instance, 3 executor, 4 data, 5 resources, 6 ports, 7 metadata, 8 container,
         9 setup, 10 uris, 11 is_revocable, 12 feature_level, 13 runtime, 14 secret_values,
         15 existing_data, 16 is_secondary, 17 data_claims, 18 named_secret_values, 19 is_on_trial,
-        20 seed_task, 21 round,
+        20 seed_task, 21 round, 22 is_outage,
     }
     ExecutorSetup { 0 flags, 1 path, 2 resources, 3 mounts }
     TaskReport {

@@ -54,5 +54,6 @@ pub fn launch_order() -> LaunchOrder {
         secret_values: Default::default(),
         named_secret_values: Default::default(),
         is_on_trial: false,
+        is_outage: false,
     }
 }

@@ -172,6 +172,7 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
         existing_data: order.existing_data.iter().cloned().collect(),
         is_secondary: order.is_secondary,
         is_on_trial: order.is_on_trial,
+        is_outage: order.is_outage,
         data_claims: order.data_claims.clone(),
         build_key: String::new(),
         is_build_step: false,

@@ -272,6 +272,7 @@ fn order(job: &LoadedJob, options: &RunOptions) -> Result<LaunchOrder, String> {
         data_claims: Default::default(),
         is_secondary: false,
         is_on_trial: false,
+        is_outage: false,
         runtime,
         secret_values: Default::default(),
         named_secret_values: Default::default(),

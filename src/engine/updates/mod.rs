@@ -25,6 +25,7 @@ pub(super) use active::ActiveUpdates;
 pub(super) use overlap::is_switching;
 pub(super) use start::update_diff;
 pub use takeover::replaced_update;
+pub(super) use traffic::is_working_old_task;
 
 use super::step::{Outgoing, Step};
 use super::tasks::readiness::ReadinessUpdate;

@@ -53,6 +53,8 @@ pub(crate) struct ExposedPorts {
     pub ports: Vec<PortPolicy>,
     /// The task fails if they are not ready this long after its first process started.
     pub ready_timeout: Duration,
+    /// Whether visitors wait for this task, because an update has stopped a version that worked.
+    pub is_outage: bool,
 }
 
 /// A task: its processes, their order and their limits.

@@ -36,4 +36,5 @@ pub(crate) use checks::CheckId;
 pub(crate) use definition::{ExposedPorts, PortPolicy};
 pub(crate) use definition::{HealthPolicy, Lifecycle, StatusCheck, TaskDefinition};
 pub use exit::Exit;
+pub(crate) use ports::RATE_LIMITED;
 pub(crate) use supervisor::{Effect, Endpoint, KillReason, Run, Supervisor};

@@ -9,6 +9,9 @@ use std::time::Duration;
 /// Number of consecutive failures that leave a port ready, because a busy server may respond late to one probe.
 const FAILURES_TOLERATED: u32 = 1;
 
+/// The status of a rate limit, which the probes alone can use up.
+pub(crate) const RATE_LIMITED: u16 = 429;
+
 #[derive(Clone, Debug, Default)]
 struct Port {
     name: String,
@@ -17,6 +20,12 @@ struct Port {
     was_ready: bool,
     failures: u32,
     last_error: Option<String>,
+    /// The status that the latest probe got, if any.
+    status: Option<u16>,
+    /// The failure of the latest probe that got a status other than [`RATE_LIMITED`], if that has failed.
+    failed_answer: Option<String>,
+    /// Since when every probe has failed with status 500.
+    errors_since: Option<Instant>,
 }
 
 impl Port {
@@ -30,6 +39,7 @@ impl Port {
 pub(super) struct PortChecks {
     ports: Vec<Port>,
     timeout: Duration,
+    is_outage: bool,
     started: Option<Instant>,
 }
 
@@ -42,6 +52,7 @@ impl PortChecks {
         Self {
             ports: ports.collect(),
             timeout: exposed.ready_timeout,
+            is_outage: exposed.is_outage,
             started: None,
         }
     }
@@ -67,6 +78,33 @@ impl PortChecks {
         Some(index)
     }
 
+    /// Records the status of a probe, and returns its failure. A rate limit is no evidence, so the last other status
+    /// keeps its effect.
+    pub(super) fn weigh(
+        &mut self,
+        now: Instant,
+        index: usize,
+        status: Option<u16>,
+        failure: Option<String>,
+    ) -> Option<String> {
+        let Some(port) = self.ports.get_mut(index) else {
+            return failure;
+        };
+        port.status = status;
+        if status == Some(RATE_LIMITED) {
+            return failure.or_else(|| port.failed_answer.clone());
+        }
+        if status == Some(500) && failure.is_some() {
+            port.errors_since.get_or_insert(now);
+        } else {
+            port.errors_since = None;
+        }
+        if status.is_some() {
+            port.failed_answer.clone_from(&failure);
+        }
+        failure
+    }
+
     /// Records the result of a probe.
     pub(super) fn handle_probed(&mut self, now: Instant, index: usize, failure: Option<String>) {
         let Some(port) = self.ports.get_mut(index) else {
@@ -78,14 +116,17 @@ impl PortChecks {
         } else {
             (port.was_ready, port.failures) = (true, 0);
         }
-        let interval = if port.was_ready {
-            timeouts::PORT_PROBE_INTERVAL
-        } else {
-            let waited = now.since(self.started.unwrap_or(now));
-            (waited / 10).clamp(
-                timeouts::STARTUP_PROBE_INTERVAL_MIN,
+        let waited = now.since(self.started.unwrap_or(now));
+        let startup = (waited / 10).max(timeouts::STARTUP_PROBE_INTERVAL_MIN);
+        let interval = match port.status.take() {
+            Some(RATE_LIMITED) => timeouts::RATE_LIMITED_PROBE_INTERVAL,
+            _ if port.was_ready => timeouts::PORT_PROBE_INTERVAL,
+            // These probes cost the server work, and count against its rate limit.
+            Some(_) => startup.clamp(
                 timeouts::STARTUP_PROBE_INTERVAL_MAX,
-            )
+                timeouts::PORT_PROBE_INTERVAL,
+            ),
+            None => startup.min(timeouts::STARTUP_PROBE_INTERVAL_MAX),
         };
         port.due = Some(now + interval);
     }
@@ -100,15 +141,28 @@ impl PortChecks {
     /// The time at which a starting task fails, while a port is not ready.
     pub(super) fn startup_deadline(&self) -> Option<Instant> {
         let is_waiting = !self.ports.iter().all(Port::is_ready);
-        Some(self.started.filter(|_| is_waiting)? + self.timeout)
+        let timeout = self.started.filter(|_| is_waiting)? + self.timeout;
+        Some(self.errors_deadline().map_or(timeout, |it| it.min(timeout)))
+    }
+
+    /// The time at which status 500 has kept visitors waiting for long enough.
+    fn errors_deadline(&self) -> Option<Instant> {
+        let since = self.ports.iter().filter_map(|port| port.errors_since).min();
+        Some(since.filter(|_| self.is_outage)? + timeouts::HOME_PAGE_ERRORS_MAX)
     }
 
     /// The message of a task that missed [`PortChecks::startup_deadline`].
     pub(super) fn timeout_message(&self) -> String {
+        let failure = self.failure().unwrap_or_default();
+        if self.errors_deadline() == self.startup_deadline() {
+            return format!(
+                "Task did not become ready: it answered status 500 for {:?} while no instance was serving. {failure}",
+                timeouts::HOME_PAGE_ERRORS_MAX
+            );
+        }
         format!(
-            "Task did not become ready within {:?} (ready_timeout_secs). {}",
-            self.timeout,
-            self.failure().unwrap_or_default()
+            "Task did not become ready within {:?} (ready_timeout_secs). {failure}",
+            self.timeout
         )
     }
 

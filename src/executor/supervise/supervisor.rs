@@ -286,6 +286,20 @@ impl Supervisor {
         self.step(now);
     }
 
+    /// Returns the result to pass to [`Self::handle_checked`] for a probe that got this HTTP status.
+    pub(crate) fn weigh_probe(
+        &mut self,
+        now: Instant,
+        check: CheckId,
+        status: Option<u16>,
+        failure: Option<String>,
+    ) -> Option<String> {
+        match check.0.checked_sub(self.definition().checks.len()) {
+            Some(port) => self.ports.weigh(now, port, status, failure),
+            None => failure,
+        }
+    }
+
     /// Handles the result of a check; `None` is a success.
     pub(crate) fn handle_checked(&mut self, now: Instant, check: CheckId, failure: Option<String>) {
         if self.stage != Stage::Active {

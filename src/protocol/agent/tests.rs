@@ -103,6 +103,7 @@ fn scheduler_messages() -> Vec<SchedulerMessage> {
         secret_values: Default::default(),
         named_secret_values: Default::default(),
         is_on_trial: false,
+        is_outage: false,
     };
     vec![
         SchedulerMessage::welcome(300),

@@ -113,6 +113,8 @@ pub struct Order {
     pub is_secondary: bool,
     /// Whether an update has yet to accept its version. Its HTTP ports must then answer without an error.
     pub is_on_trial: bool,
+    /// Whether its update has stopped a version that worked, so that no instance serves.
+    pub is_outage: bool,
     /// The expected identity and generation of each data directory, by name.
     pub data_claims: std::collections::BTreeMap<String, aurora_model::DataClaim>,
     /// The name of the directory with the result of its build, if it has one.
@@ -135,6 +137,7 @@ tagged_struct! {
         23 is_revocable, 24 reserved_sequence, 25 feature_level, 26 runtime,
         27 data_paths, 28 existing_data, 29 is_secondary, 30 data_claims since 6, 31 build_key since 6,
         32 is_on_trial since 7, 33 is_build_step since 7, 34 seed_task since 9, 35 round since 9,
+        36 is_outage since 9,
     }
 }
 

@@ -15,6 +15,7 @@ fn exposed() -> TaskDefinition {
         exposed: ExposedPorts {
             ports: vec![port],
             ready_timeout: 5 * SECOND,
+            is_outage: false,
         },
         ..task(vec![process("main")])
     }
@@ -175,4 +176,58 @@ fn timeout_stops_the_task_and_runs_final_processes() {
         last_message(&world),
         "Task timed out after 30s (timeout_secs)."
     );
+}
+
+/// Completes the open probe of the port with a status, and waits for the next. Returns the time until that.
+fn answer(world: &mut World, status: Option<u16>) -> Duration {
+    let failure = status
+        .is_none_or(|it| it >= 500)
+        .then(|| "failed".to_owned());
+    let failure = world
+        .supervisor
+        .weigh_probe(world.now, CheckId(0), status, failure);
+    world.complete_check(0, failure.as_deref());
+    let start = world.now;
+    while world.open.is_empty() && world.tick() {}
+    world.now - start
+}
+
+#[test]
+fn rate_limit_repeats_the_result_of_the_last_other_status() {
+    for (earlier, is_running) in [(None, true), (Some(503), false)] {
+        let mut definition = exposed();
+        definition.exposed.ready_timeout = 60 * SECOND;
+        let mut world = World::new(definition);
+        answer(&mut world, earlier);
+        assert_eq!(answer(&mut world, Some(429)), 5 * SECOND);
+        assert_eq!(
+            world.reports.last().unwrap().0 == TaskState::Running,
+            is_running
+        );
+    }
+}
+
+#[test]
+fn status_500_fails_a_task_after_ten_seconds_only_in_an_outage() {
+    for (is_outage, status, expected_secs) in [
+        (true, Some(500), 10),
+        (true, Some(503), 60),
+        (true, None, 60),
+        (false, Some(500), 60),
+    ] {
+        let mut definition = exposed();
+        definition.exposed.ready_timeout = 60 * SECOND;
+        definition.exposed.is_outage = is_outage;
+        let mut world = World::new(definition);
+        let start = world.now;
+        while !world.open.is_empty() {
+            answer(&mut world, status);
+        }
+        assert!(world.is_over);
+        assert_eq!(
+            (world.now - start).as_secs(),
+            expected_secs,
+            "{is_outage} {status:?}"
+        );
+    }
 }

@@ -328,6 +328,7 @@ impl TryFrom<v1::LaunchOrder> for LaunchOrder {
             data_claims: Default::default(),
             is_secondary: false,
             is_on_trial: false,
+            is_outage: false,
             runtime: Default::default(),
             secret_values: Default::default(),
             named_secret_values: Default::default(),
