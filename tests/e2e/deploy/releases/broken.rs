@@ -1,6 +1,6 @@
 //! Each broken release is rolled back or reported.
 
-use super::{DOMAIN, Site, run_cases};
+use super::{DOMAIN, Site, UNWATCHED, run_cases};
 use crate::deploy::plans::{assert_has, key, run};
 use aurora_harness::world::{text, wait};
 
@@ -10,8 +10,13 @@ fn release_that_fails_its_requests_is_rolled_back() {
         "releases-rolled-back",
         &[
             ("hangs", |site| {
-                let _visitors = site.start("one", "", 500, "GET /page");
+                drop(site.start("one", "", 500, "GET /page"));
+                let _visitors = site.visit_impatiently(500, "GET /page");
                 site.assert_rolled_back("hangs", "", &["left waiting", "GET /page (no response)"]);
+            }),
+            ("truncated", |site| {
+                let _visitors = site.start("one", "", 500, "GET /page");
+                site.assert_rolled_back("truncated", "", &["GET /page (status 200, cut short)"]);
             }),
             ("route", one_route_of_five),
             ("instance", |site| {
@@ -33,14 +38,10 @@ fn release_that_fails_its_requests_is_rolled_back() {
             ("quiet", |site| {
                 let _visitors = site.start("one", "", 3_000, "GET /page");
                 site.assert_rolled_back("pages", "", &["the previous version failed 0 of"]);
-                let output = site.deploy(
-                    "pages",
-                    "update_config=UpdateConfig(watch_traffic=False, watch_secs=1)",
-                    0,
-                );
+                let output = site.deploy("pages", UNWATCHED, 0);
                 assert!(!output.contains("requests"), "{output}");
             }),
-            ("worker", worker_dies_while_the_web_server_is_watched),
+            ("worker", worker_dies_within_the_time_of_the_watch),
         ],
     );
 }
@@ -75,11 +76,11 @@ fn one_route_of_five(site: &Site<'_>) {
     }
 }
 
-fn worker_dies_while_the_web_server_is_watched(site: &Site<'_>) {
+fn worker_dies_within_the_time_of_the_watch(site: &Site<'_>) {
     let jobs =
         |command: &str| format!("web, base(name='queue', service=True, command='{command}')");
     assert_eq!(site.deploy_with("one", "", &jobs("exec sleep 600")).0, 0);
-    let patient = "update_config=UpdateConfig(watch_secs=25)";
+    let patient = "update_config=UpdateConfig(watch_secs=15)";
     let (status, output) = site.deploy_with(
         "two",
         patient,
@@ -101,31 +102,39 @@ fn worker_dies_while_the_web_server_is_watched(site: &Site<'_>) {
     );
 }
 
+fn warns(site: &Site<'_>, version: &str, warning: &str) {
+    let fields = format!("{DOMAIN}, update_config=UpdateConfig(watch_secs=1)");
+    site.deploy("one", &fields, 0);
+    assert_has(&site.deploy(version, &fields, 0), &[warning]);
+}
+
 #[test]
 fn probes_look_like_visitors() {
     run_cases(
         "releases-probes",
         &[
             ("missing", |site| {
-                let _visitors = site.start("one", "", 1_000, "GET /page");
-                site.assert_rolled_back(
-                    "missing",
-                    "",
-                    &["like the probe", "GET /page (status 404)"],
+                let _visitors = site.start("one", "", 500, "GET /page");
+                let output = site.deploy("missing", "", 0);
+                assert_has(
+                    &output,
+                    &[
+                        "some that worked before",
+                        "the probe gets status 404, but got 200",
+                    ],
+                );
+                let note = site.await_message("requests_rejected", "firing");
+                assert_eq!(note["severity"], "note");
+                assert!(!note.to_string().contains("/page"), "{note}");
+                assert_has(&site.run("status"), &["healthy", "GET /page (status 404)"]);
+                assert_has(
+                    &text(&site.world.client(&["doctor"])),
+                    &["requests_rejected"],
                 );
             }),
-            ("host", |site| {
-                let _visitors = site.start("one", DOMAIN, 1_000, "GET /page");
-                site.assert_rolled_back("localhost", DOMAIN, &["GET /page (status 400)"]);
-            }),
-            ("circle", |site| {
-                let _visitors = site.start("one", DOMAIN, 1_000, "GET /page");
-                site.assert_rolled_back(
-                    "circle",
-                    DOMAIN,
-                    &["in a circle", "GET /page (status 301)"],
-                );
-            }),
+            ("circle", |site| warns(site, "circle", "in a circle")),
+            ("away", |site| warns(site, "away", "to an internal address")),
+            ("port", |site| warns(site, "port", "to an internal address")),
             ("alone", |site| {
                 let fields = format!("{DOMAIN}, data='d'");
                 site.deploy("one", &fields, 0);
@@ -214,7 +223,7 @@ fn release_that_the_watch_cannot_judge_is_reported() {
                 let requests = "GET /, GET /, GET /, GET /, GET /, GET /, GET /, GET /, GET /, GET /, GET /, GET /, GET /, GET /, GET /, GET /, \
                                 POST /order";
                 let _visitors = site.start("one", "", 200, requests);
-                site.deploy("posts", "", 0);
+                site.deploy("posts", UNWATCHED, 0);
                 wait("the failures", || {
                     site.metric("job_requests_total", "5xx") >= 3.0
                 });
@@ -258,7 +267,8 @@ fn service_with_data_answers_500(site: &Site<'_>) {
 }
 
 fn service_hangs_long_after_its_deploy(site: &Site<'_>) {
-    let _visitors = site.start("one", "", 2_000, "GET /");
+    site.deploy("one", "", 0);
+    let _visitors = site.visit_impatiently(1_000, "GET /");
     site.set_flag("deadlock", true);
     let message = site.await_message("requests_failing", "firing").to_string();
     assert_has(&message, &["left waiting", "aurora restart"]);
@@ -266,29 +276,4 @@ fn service_hangs_long_after_its_deploy(site: &Site<'_>) {
     site.set_flag("deadlock", false);
     site.await_message("requests_failing", "resolved");
     assert_eq!(site.status()["restarts"], 0);
-}
-
-#[test]
-fn release_that_sends_visitors_away_is_rolled_back() {
-    run_cases(
-        "releases-away",
-        &[
-            ("away", |site| {
-                let _visitors = site.start("one", DOMAIN, 1_000, "GET /page");
-                site.assert_rolled_back(
-                    "away",
-                    DOMAIN,
-                    &["to an internal address", "GET /page (status 302)"],
-                );
-            }),
-            ("port", |site| {
-                let _visitors = site.start("one", DOMAIN, 1_000, "GET /");
-                site.assert_rolled_back("port", DOMAIN, &["to an internal address"]);
-            }),
-            ("forbidden", |site| {
-                let _visitors = site.start("one", "", 1_000, "GET /page");
-                site.assert_rolled_back("forbidden", "", &["GET /page (status 403)"]);
-            }),
-        ],
-    );
 }

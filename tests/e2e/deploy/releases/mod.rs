@@ -4,12 +4,15 @@ mod broken;
 mod connections;
 mod good;
 mod maintenance;
+mod verdicts;
 
 use super::plans::{assert_has, await_agent, key, run};
 use crate::monitoring::health::Hook;
 use aurora_harness::world::{World, create_shared_dir, exchange, free_port, now, role};
 use serde_json::Value;
 use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -19,8 +22,9 @@ use std::time::Duration;
 /// Within this time, a broken release must be reported.
 const REPORTED: Duration = Duration::from_secs(180);
 /// Longer than it takes for failures to become a problem.
-const QUIET: Duration = Duration::from_secs(65);
+const QUIET: Duration = Duration::from_secs(55);
 const DOMAIN: &str = "domain='{name}.example.com'";
+const UNWATCHED: &str = "update_config=UpdateConfig(watch_traffic=False, watch_secs=1)";
 
 type Case = (&'static str, fn(&Site<'_>));
 
@@ -118,6 +122,29 @@ jobs = [{jobs}]",
 
     /// Sends the comma-separated `requests` in turn, each on its own connection, until the result is dropped.
     fn visit(&self, interval_ms: u64, requests: &'static str) -> Visitors {
+        self.visit_with(interval_ms, requests, |port, request| {
+            exchange(port, request).map_or(0, |it| it.0)
+        })
+    }
+
+    /// Like [`Self::visit`], but each visitor leaves after three seconds.
+    fn visit_impatiently(&self, interval_ms: u64, requests: &'static str) -> Visitors {
+        self.visit_with(interval_ms, requests, |port, request| {
+            let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+            stream
+                .set_read_timeout(Some(Duration::from_secs(3)))
+                .unwrap();
+            stream.write_all(request).unwrap();
+            stream.read_to_end(&mut Vec::new()).map_or(0, |_| 200)
+        })
+    }
+
+    fn visit_with(
+        &self,
+        interval_ms: u64,
+        requests: &'static str,
+        send: fn(u16, &[u8]) -> u16,
+    ) -> Visitors {
         let visitors = Visitors::default();
         let (is_done, statuses) = (
             Arc::clone(&visitors.is_done),
@@ -132,7 +159,7 @@ jobs = [{jobs}]",
             {
                 let (statuses, request) = (Arc::clone(&statuses), request(&name, line));
                 thread::spawn(move || {
-                    let status = exchange(port, request.as_bytes()).map_or(0, |it| it.0);
+                    let status = send(port, request.as_bytes());
                     statuses.lock().unwrap().push(status);
                 });
                 thread::sleep(Duration::from_millis(interval_ms));
