@@ -2,6 +2,7 @@
 
 use crate::task_calls::TaskResponse;
 use serde::{Deserialize, Serialize};
+use std::io::Read;
 
 pub use crate::timeouts::DATABASE_SEARCH as SEARCH_TIMEOUT;
 
@@ -34,6 +35,22 @@ pub const CONFLICTS_PER_TASK: usize = 100;
 
 /// The endings of the files that SQLite keeps beside a database.
 pub const SQLITE_JOURNALS: [&str; 3] = ["-wal", "-shm", "-journal"];
+
+/// Whether a file has the header of an SQLite database.
+pub fn is_sqlite(file: impl Read) -> bool {
+    read_header(file).is_some_and(|it| it == SQLITE_HEADER)
+}
+
+/// Like [`is_sqlite`], but also accepts an empty file, which is a database without tables.
+pub fn is_sqlite_or_empty(file: impl Read) -> bool {
+    read_header(file).is_some_and(|it| it.is_empty() || it == SQLITE_HEADER)
+}
+
+fn read_header(file: impl Read) -> Option<Vec<u8>> {
+    let (mut start, mut header) = (file.take(SQLITE_HEADER.len() as u64), Vec::new());
+    start.read_to_end(&mut header).ok()?;
+    Some(header)
+}
 
 /// What to look for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

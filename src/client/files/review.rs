@@ -7,7 +7,7 @@ use crate::jobfile::LoadedJob;
 use aurora_archive::is_alias;
 use aurora_base::format;
 use aurora_model::DataLink;
-use aurora_protocol::inspection::SQLITE_HEADER;
+use aurora_protocol::inspection::is_sqlite;
 use aurora_thrift::api::Resource;
 use aurora_thrift::convert::runtime_config;
 use std::collections::{BTreeMap, BTreeSet};
@@ -213,7 +213,7 @@ impl Contents {
 
 /// A committed database is taken for reference data.
 fn is_local_database(tree: &Tree, source: &Path, head: &str) -> bool {
-    head.as_bytes().starts_with(SQLITE_HEADER)
+    is_sqlite(head.as_bytes())
         && !credentials::is_dependency(source)
         && credentials::is_git_ignored(&tree.base, source)
 }

@@ -1,10 +1,10 @@
 //! Lists what a directory has at the start of a copy.
 
 use aurora_base::clock::{self, Timestamp};
-use aurora_protocol::inspection::SQLITE_HEADER;
+use aurora_protocol::inspection::is_sqlite;
 use std::collections::BTreeSet;
 use std::fs::{self, File, Metadata};
-use std::io::{self, Read};
+use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -70,7 +70,5 @@ pub(super) fn open(path: &Path) -> io::Result<File> {
 }
 
 pub(crate) fn has_sqlite_header(path: &Path) -> bool {
-    let mut header = [0; SQLITE_HEADER.len()];
-    let read = open(path).and_then(|mut it| it.read_exact(&mut header));
-    read.is_ok() && header == *SQLITE_HEADER
+    open(path).is_ok_and(is_sqlite)
 }

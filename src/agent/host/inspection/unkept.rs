@@ -9,7 +9,7 @@ use aurora_executor::layout::SandboxLayout;
 use aurora_executor::paths;
 use aurora_executor::root::RootSpec;
 use aurora_model::{RuntimeConfig, workdir};
-use aurora_protocol::inspection::{SQLITE_HEADER, SQLITE_JOURNALS, Unkept, UnkeptKind};
+use aurora_protocol::inspection::{SQLITE_JOURNALS, Unkept, UnkeptKind, is_sqlite};
 use aurora_protocol::order::Order;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat, lstat, openat, statat};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -278,7 +278,7 @@ impl Search<'_> {
                 .find_map(|it| bytes.strip_suffix(it.as_bytes()));
             let database = stem.map_or(&*path, |it| Path::new(OsStr::from_bytes(it)));
             // A reader writes to the shared memory file too.
-            if !bytes.ends_with(b"-shm") && has_header(&self.root, database) {
+            if !bytes.ends_with(b"-shm") && self.root.open_file(database).is_ok_and(is_sqlite) {
                 self.add(UnkeptKind::Database, database);
             } else if stem.is_none() && !recreated::is_output(&self.top.join(&path)) {
                 others.push(path);
@@ -347,17 +347,10 @@ fn has_same_content(directories: [&OwnedFd; 2], name: &OsStr) -> io::Result<bool
     }
 }
 
-fn has_header(root: &Root, path: &Path) -> bool {
-    let mut header = [0; SQLITE_HEADER.len()];
-    let read = root
-        .open_file(path)
-        .and_then(|mut file| file.read_exact(&mut header));
-    read.is_ok() && header == *SQLITE_HEADER
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use aurora_protocol::inspection::SQLITE_HEADER;
     use aurora_testkit::temp_dir;
     use nix::sys::stat::Mode;
     use std::fs::{self, File};

@@ -5,10 +5,10 @@ use crate::host::build_store::manifest::path;
 use aurora_base::sha256::Sha256;
 use aurora_executor::confined::{Entry, Root};
 use aurora_model::workdir;
-use aurora_protocol::inspection::{SQLITE_HEADER, SQLITE_JOURNALS};
+use aurora_protocol::inspection::{SQLITE_JOURNALS, is_sqlite_or_empty};
 use rustix::fs::{Dir, FileType, OFlags, Stat};
 use rustix::io::Errno;
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
@@ -174,12 +174,10 @@ impl KeptDirectory {
         Ok(false)
     }
 
-    /// An empty file is a database too.
     fn is_database(&self, name: &[u8]) -> bool {
-        let mut header = Vec::new();
-        let file = self.root.open_file(path(name));
-        let read = file.and_then(|it| it.take(SQLITE_HEADER.len() as u64).read_to_end(&mut header));
-        read.is_ok() && (header.is_empty() || header == SQLITE_HEADER)
+        self.root
+            .open_file(path(name))
+            .is_ok_and(is_sqlite_or_empty)
     }
 
     /// Whether the directory has the release's version of a path, so that there is no conflict.

@@ -3,10 +3,11 @@
 use crate::args::default_file::visible_entries;
 use aurora_base::config_file;
 use aurora_model::is_identifier;
+use aurora_protocol::inspection::is_sqlite_or_empty;
 use regex_lite::Regex;
 use std::collections::{BTreeSet, VecDeque};
 use std::fs::{self, File};
-use std::io::{ErrorKind, Read};
+use std::io::ErrorKind;
 use std::path::Path;
 
 /// Directories of dependencies, build output and caches.
@@ -56,7 +57,10 @@ impl Tree {
     pub(super) fn databases(&self) -> impl Iterator<Item = &String> {
         let suffixes = [".db", ".db3", ".sqlite", ".sqlite3"];
         let files = self.files.iter();
-        files.filter(move |path| suffixes.iter().any(|it| path.ends_with(it)) && is_sqlite(path))
+        files.filter(move |path| {
+            suffixes.iter().any(|it| path.ends_with(it))
+                && File::open(path).is_ok_and(is_sqlite_or_empty)
+        })
     }
 
     /// Whether Git tracks this file, or a file in this directory other than a hidden one such as `.gitkeep`.
@@ -74,13 +78,6 @@ fn is_generated(name: &str, path: &str) -> bool {
 /// Neither a pattern nor a comment can hold a line break.
 fn is_one_line(name: &str) -> bool {
     !name.contains(char::is_control)
-}
-
-/// An empty file is a valid database.
-fn is_sqlite(path: &str) -> bool {
-    let mut head = Vec::new();
-    let result = File::open(path).and_then(|it| it.take(16).read_to_end(&mut head));
-    result.is_ok() && (head.is_empty() || head == b"SQLite format 3\0")
 }
 
 /// Returns the paths that a Git command prints with `-z`, or none if it fails.
