@@ -27,7 +27,7 @@ use aurora_protocol::data_transfer::{Barrier, DataQuery, Original};
 use aurora_protocol::order::Order;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use target::Remote;
+use target::SourceDirectory;
 
 #[derive(Debug, thiserror::Error)]
 pub(in crate::host) enum MoveError {
@@ -89,13 +89,7 @@ impl Move<'_> {
     }
 
     fn receive(&self, instance: &Path) -> Result<String, MoveError> {
-        let Self {
-            store,
-            order,
-            link,
-            progress,
-            ..
-        } = *self;
+        let (store, order, link) = (self.store, self.order, self.link);
         let incoming = order.runtime.incoming().expect("the task moves data");
         let describe = DataQuery::Describe(order.identity.user.clone());
         let original: Original = link.call(&describe)?;
@@ -115,23 +109,17 @@ impl Move<'_> {
             let stamp = there
                 .or(here)
                 .ok_or_else(|| MoveError::NotCurrent(name.clone()))?;
-            let remote = Remote {
-                link,
-                local: None,
-                name,
-                owners,
-                progress,
-            };
+            let directory = self.source_directory(name, owners, None);
             let path = directory_path(instance, name)?;
             let (is_staged, outcome) = match there {
-                Some(_) => plan(&remote, &path, own.contains_key(name))?,
+                Some(_) => plan(&directory, &path, own.contains_key(name))?,
                 None => (
                     false,
                     "is current only on the new host, and was not compared",
                 ),
             };
             if is_staged {
-                copy_verified(&remote, &directory_path(&staging, name)?)?;
+                copy_verified(&directory, &directory_path(&staging, name)?)?;
             }
             summary.push(format!("'{name}' {outcome}."));
             arrivals.push(Arrival {
@@ -143,7 +131,7 @@ impl Move<'_> {
         if link.call::<Original>(&describe)?.directories != original.directories {
             return Err(MoveError::Changed("its generation".to_owned()));
         }
-        progress("Syncing the disk.".to_owned());
+        (self.progress)("Syncing the disk.".to_owned());
         // If the source has no directory left, as after its disk was moved here, it has no permissions to copy.
         if !original.directories.is_empty() {
             parents::close_like(instance, order, original.barrier)?;
@@ -154,13 +142,7 @@ impl Move<'_> {
 
     /// Installs copies of another job's directories. They get new identities, and the originals stay.
     fn copy_sibling(&self, source: &SiblingInstance, instance: &Path) -> Result<String, MoveError> {
-        let Self {
-            store,
-            order,
-            link,
-            progress,
-            ..
-        } = *self;
+        let (store, order) = (self.store, self.order);
         let incoming = order.runtime.incoming().expect("the task installs");
         let job = [&*order.role, &order.environment, &source.job];
         let original = instance_path(&store.root, job, source.instance);
@@ -168,33 +150,43 @@ impl Move<'_> {
         store.check_parents(instance)?;
         let staging = create_staging(instance, incoming)?;
         let barrier = parents::barrier_of(&original);
+        let owners = Owners {
+            user: None,
+            group: None,
+            range: None,
+            is_root_only: barrier == Barrier::Sealed,
+        };
         for name in &incoming.filled {
             let path = directory_path(&original, name)?;
             if !before.contains_key(name) {
                 return Err(unusable(&path, "it does not exist, or is not mounted").into());
             }
-            let remote = Remote {
-                link,
-                local: Some(Root::beneath(&path)?),
-                name,
-                owners: &Owners {
-                    user: None,
-                    group: None,
-                    range: None,
-                    is_root_only: barrier == Barrier::Sealed,
-                },
-                progress,
-            };
-            copy_verified(&remote, &directory_path(&staging, name)?)?;
+            let directory = self.source_directory(name, &owners, Some(Root::beneath(&path)?));
+            copy_verified(&directory, &directory_path(&staging, name)?)?;
         }
         if store.stamps(&original, &incoming.filled)? != before {
             return Err(MoveError::Changed("its generation".to_owned()));
         }
-        progress("Syncing the disk.".to_owned());
-        link.check_alive()?;
+        (self.progress)("Syncing the disk.".to_owned());
+        self.link.check_alive()?;
         parents::close_like(instance, order, barrier)?;
         store.replace_with_staged(order, self.task_dir, instance, self.is_alive)?;
         Ok("The data was copied and verified.".to_owned())
+    }
+
+    fn source_directory<'d>(
+        &'d self,
+        name: &'d str,
+        owners: &'d Owners,
+        local_root: Option<Root>,
+    ) -> SourceDirectory<'d> {
+        SourceDirectory {
+            link: self.link,
+            local_root,
+            name,
+            owners,
+            progress: self.progress,
+        }
     }
 
     fn owners(&self, original: &Original) -> Result<Owners, MoveError> {
@@ -225,8 +217,12 @@ fn create_staging(instance: &Path, incoming: &Incoming) -> io::Result<PathBuf> {
 }
 
 /// Returns whether a directory must be copied to `path`, and the outcome to report.
-fn plan(remote: &Remote<'_>, path: &Path, exists: bool) -> Result<(bool, &'static str), MoveError> {
-    if exists && remote.difference(path, true)?.is_none() {
+fn plan(
+    directory: &SourceDirectory<'_>,
+    path: &Path,
+    exists: bool,
+) -> Result<(bool, &'static str), MoveError> {
+    if exists && directory.difference(path, true)?.is_none() {
         Ok((false, "was already there, and equals the original"))
     } else if stamp::is_mounted(path) {
         Err(MoveError::Mounted(path.display().to_string()))
@@ -240,15 +236,15 @@ fn plan(remote: &Remote<'_>, path: &Path, exists: bool) -> Result<(bool, &'stati
     }
 }
 
-fn copy_verified(remote: &Remote<'_>, copy: &Path) -> Result<(), MoveError> {
+fn copy_verified(directory: &SourceDirectory<'_>, copy: &Path) -> Result<(), MoveError> {
     let is_continued = copy.exists();
-    remote.copy_to(copy)?;
-    match remote.difference(copy, false)? {
+    directory.copy_to(copy)?;
+    match directory.difference(copy, false)? {
         None => Ok(()),
         // The original may have changed since the earlier attempt.
         Some(_) if is_continued => {
             remove_tree(copy)?;
-            copy_verified(remote, copy)
+            copy_verified(directory, copy)
         }
         Some(path) => Err(MoveError::Changed(path.display().to_string())),
     }

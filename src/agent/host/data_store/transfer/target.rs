@@ -23,11 +23,11 @@ const LINKS: &str = ".links";
 /// This many zeros become a hole.
 const HOLE_BYTES: usize = 4_096;
 
-/// A directory of the source.
-pub(super) struct Remote<'a> {
+/// A directory to copy, on another host or on this one.
+pub(super) struct SourceDirectory<'a> {
     pub(super) link: &'a DataLink,
     /// Set if the original is on this host. The link then only tells whether the task was killed.
-    pub(super) local: Option<Root>,
+    pub(super) local_root: Option<Root>,
     pub(super) name: &'a str,
     pub(super) owners: &'a Owners,
     pub(super) progress: &'a dyn Fn(String),
@@ -54,10 +54,10 @@ fn comparable(mut item: Item, counts_links: bool) -> Item {
     item
 }
 
-impl Remote<'_> {
+impl SourceDirectory<'_> {
     fn page(&self, from: Position) -> io::Result<Page> {
         self.link.check_alive()?;
-        let mut page: Page = match &self.local {
+        let mut page: Page = match &self.local_root {
             None => self
                 .link
                 .call(&DataQuery::List(self.name.to_owned(), from))?,
@@ -147,7 +147,7 @@ impl Remote<'_> {
                 "The disk is too full for the copy. Free some space, and repeat the command.",
             ));
         }
-        let Bytes(bytes) = match &self.local {
+        let Bytes(bytes) = match &self.local_root {
             None => self
                 .link
                 .call(&DataQuery::Read(self.name.to_owned(), ranges.to_vec()))?,
