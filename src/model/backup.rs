@@ -250,8 +250,8 @@ impl BackupFault {
             Self::NotRunning => "Start its job, or see its logs.",
             Self::Command => "Its output has the reason.",
             Self::Changed => {
-                "The output names them. For PostgreSQL or MariaDB, set database=; for another server, dump=. For files that do not depend \
-                 on each other, such as logs, set allow_changes=True."
+                "The output names them. For PostgreSQL or MariaDB, set database=; for another server, dump=. For \
+                 files that do not depend on each other, such as logs, set allow_changes=True."
             }
         }
     }

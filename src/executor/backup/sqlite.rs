@@ -214,7 +214,8 @@ mod tests {
 database = sqlite3.connect('live')
 database.executescript('PRAGMA journal_mode = WAL; CREATE TABLE a AS SELECT 42')
 os._exit(0)";
-    const READ: &str = "import sqlite3; assert sqlite3.connect('copy').execute('SELECT * FROM a').fetchall() == [(42,)]";
+    const READ: &str = "import sqlite3
+assert sqlite3.connect('copy').execute('SELECT * FROM a').fetchall() == [(42,)]";
 
     #[test]
     fn python_stands_in_for_the_shell_and_a_missing_program_is_named() {

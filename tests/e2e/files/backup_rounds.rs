@@ -124,7 +124,8 @@ fn failure_of_a_backup_fails_the_command() {
     let world = with_repository(started("rounds-failure"));
     let jobs = format!(
         "jobs = [service(name='app', {PLAIN}, data=[Data('d', backup=backup), Data('bare')]),
-                 service(name='web', {PLAIN}, data=Data('d', of='app')), service(name='plain', command='exec sleep 600')]"
+                 service(name='web', {PLAIN}, data=Data('d', of='app')),
+                 service(name='plain', command='exec sleep 600')]"
     );
     set_repository(&world, "wrong");
     deploy_source(&world, &jobs);
@@ -233,7 +234,8 @@ fn unfinished_deploy_is_named_instead_of_its_migration() {
     let world = with_repository(started("rounds-unfinished"));
     let jobs = |version: u32| {
         format!(
-            "jobs = [base(name='migrate', command='echo {version} > {{{{data[d]}}}}/schema', data=Data('d', backup=backup)),
+            "jobs = [base(name='migrate', command='echo {version} > {{{{data[d]}}}}/schema',
+                          data=Data('d', backup=backup)),
                      base(name='check', command='test {version} = 1'),
                      service(name='web', command='exec sleep 60{version}', data=Data('d', of='migrate'))]"
         )

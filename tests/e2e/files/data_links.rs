@@ -219,7 +219,8 @@ fn job_of_edition_3_does_not_start_empty_beside_its_renamed_database() {
         let source = format!(
             "edition = 3
 job = Job(role='{}', name='migrate', data=Data('db', '{file}'))
-jobs = [job(command='python3 -c \"import sqlite3, sys; sqlite3.connect(sys.argv[1]).execute(sys.argv[2])\" {file} VACUUM')]",
+script = 'import sqlite3, sys; sqlite3.connect(sys.argv[1]).execute(sys.argv[2])'
+jobs = [job(command='python3 -c \"%s\" {file} VACUUM' % script)]",
             role()
         );
         run(

@@ -42,7 +42,8 @@ fn plan_all<'a>(
     let others = scope.other_owners().join(" and ");
     if !others.is_empty() && !args.list && args.name.is_none() && args.from.is_none() {
         session.ctx.print(&format!(
-            "The data of {others} stays as it is. To restore the whole application, pass its job file instead of the job."
+            "The data of {others} stays as it is. To restore the whole application, pass its job file instead of \
+             the job."
         ));
     }
     Ok(planned)

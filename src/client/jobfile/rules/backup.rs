@@ -263,7 +263,8 @@ pub(super) fn warnings(job: &Value) -> Vec<String> {
         if omits_users(command("dump")) {
             let warning = "pg_dump omits other databases and all users, and one GRANT makes its restore fail. Replace \
                            `dump` and `restore` with database='postgres', and start a backup. That loads an earlier \
-                           one only if it is a plain dump of the default database, so keep your old `restore` for others";
+                           one only if it is a plain dump of the default database, so keep your old `restore` for \
+                           others";
             warnings.push(warning.to_owned());
         }
     }
