@@ -67,7 +67,12 @@ pub fn vanished_data(name: &str) -> String {
 }
 
 /// Describes a change of a directory's path. The link to a single file leads to the same name in the directory.
-fn changed_path(job: &JobKey, old: &DataDirectory, new: &DataDirectory) -> String {
+fn changed_path(
+    job: &JobKey,
+    old: &DataDirectory,
+    new: &DataDirectory,
+    runtime: &RuntimeConfig,
+) -> String {
     let name = &new.name;
     if new.is_workdir() {
         return format!(
@@ -94,9 +99,13 @@ fn changed_path(job: &JobKey, old: &DataDirectory, new: &DataDirectory) -> Strin
         "cd {{{{data[{name}]}}}} && ls -- \"$1\" && for s in \"\" -wal -shm -journal; do \
          [ ! -e \"$2$s\" ] || mv -- \"$2$s\" \"replaced-$2$s\"; [ ! -e \"$1$s\" ] || mv -- \"$1$s\" \"$2$s\"; done"
     );
+    let effect = if runtime.has_clean_workdir {
+        format!("has no file {new_file}, so the job fails (with SQLite) or starts empty")
+    } else {
+        format!("starts empty as {new_file}")
+    };
     format!(
-        "data '{name}' starts empty as {new_file}, unless you rename its file {old_file}; in edition 3, a job with an \
-         SQLite database fails instead. To rename it, run \
+        "data '{name}' {effect}, unless you rename its file {old_file}. To do that, run \
          `aurora stop {job}`, and stop any job that shares the data. Then run \
          `aurora run {job} -- sh -c '{script}' sh {} {}`, and deploy or revert as planned",
         shell_word(old_file),
@@ -114,7 +123,7 @@ fn data_changes(job: &JobKey, old: &RuntimeConfig, new: &RuntimeConfig) -> Vec<S
             .find(|it| it.name == *name && it.of == directory.of);
         lines.push(match (kept, &directory.of) {
             (Some(kept), _) if kept == directory => continue,
-            (Some(kept), _) => changed_path(job, directory, kept),
+            (Some(kept), _) => changed_path(job, directory, kept, new),
             (None, Some(owner)) => format!("the job no longer shares data '{name}' of {owner}"),
             (None, None) => detached_data(name),
         });

@@ -232,7 +232,10 @@ jobs = [job(command='python3 -c \"%s\" {file} VACUUM' % script)]",
     deploy("old.db", 0);
     assert_has(
         &deploy("new.db", 4),
-        &["has the database \"old.db\", but no \"new.db\""],
+        &[
+            "has no file new.db, so the job fails",
+            "has the database \"old.db\", but no \"new.db\"",
+        ],
     );
     shell(
         &world,
