@@ -217,8 +217,9 @@ pub(crate) const DATA_SIZE: Duration = Duration::from_millis(100);
 pub(crate) const DATA_MARK_PAUSE: Duration = Duration::from_secs(50);
 /// How often a running task outdates the earlier copies of its directories. Each time costs an entry in the log.
 pub(crate) const GENERATION_INTERVAL: Duration = Duration::from_secs(600);
-/// New directories that no task has used for this long are abandoned. The next task may first pull an image and build.
-pub(crate) const INCOMING_DATA_IDLE: Duration = Duration::from_secs(2 * 3_600);
+/// New directories that no task has used for this long are abandoned. A restore installs none until it has filled
+/// those of all instances, and the backup of each may have taken 20 hours.
+pub(crate) const INCOMING_DATA_IDLE: Duration = Duration::from_secs(24 * 3_600);
 pub(crate) const DATA_LISTING_PAGE: Duration = Duration::from_secs(2);
 /// Covers a failover, or a restart of the source's agent.
 pub(crate) const DATA_CALL: Duration = Duration::from_secs(60);
