@@ -1,6 +1,6 @@
 //! Rounds of backups, and restores of a whole application.
 
-use super::data_backups::{PLAIN, is_possible, set_repository, with_repository};
+use super::data_backups::{PLAIN, back_up, is_possible, set_repository, with_repository};
 use super::data_restores::{deploy_source, directories, shell};
 use crate::deploy::plans::{assert_has, run, started};
 use aurora_harness::world::{World, text};
@@ -114,6 +114,28 @@ fn application_keeps_all_its_data_if_one_directory_cannot_be_restored() {
         &["Restoring 'a'", "Cannot restore local/nobody/devel/other"],
     );
     assert_eq!(read(&world), "current current current");
+}
+
+#[test]
+fn directory_without_a_backup_prevents_the_restore_of_the_others() {
+    if !is_possible() {
+        return;
+    }
+    let world = with_repository(started("rounds-unsaved"));
+    let data = "[Data('d', backup=backup), Data('new', backup=backup)]";
+    deploy_source(
+        &world,
+        &format!("jobs = [service(name='app', {PLAIN}, data={data})]"),
+    );
+    back_up(&world);
+    let missing = "has no backup of 'new'";
+    let output = run(&world, "data restore app --yes", 4);
+    assert_has(&output, &[missing, "--name"]);
+    assert!(!output.contains("Stopping"), "{output}");
+    assert_has(
+        &run(&world, "data restore app --list", 4),
+        &[missing, "'d' of"],
+    );
 }
 
 #[test]

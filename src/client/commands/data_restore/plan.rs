@@ -2,7 +2,7 @@
 
 use super::choice::{Selection, assign_rounds, round_of};
 use super::jobs::Job;
-use super::scope::{Scope, Wanted, is_lost};
+use super::scope::{Scope, Wanted};
 use super::tasks::{Part, Restore};
 use super::{Plan, describe, not_restored, source};
 use crate::args::DataRestore;
@@ -89,7 +89,11 @@ pub(super) fn from_backups<'a>(
 }
 
 impl<'a> Planner<'a, '_> {
-    fn read(&self, session: &mut Session<'_, '_>, wanted: &Wanted<'a>) -> Outcome<Instance<'a>> {
+    fn read(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        wanted: &Wanted<'a>,
+    ) -> Outcome<Instance<'a>> {
         let names = wanted.backups.keys().map(|it| (*it).clone()).collect();
         let mut restore = Restore::new(wanted.owner, wanted.instance, names, self.args);
         let mut directories = Vec::new();
@@ -97,24 +101,17 @@ impl<'a> Planner<'a, '_> {
             let copies = source::copies(session, self.scope, &mut restore, (name, job), self.args)?;
             directories.push(Directory { name, job, copies });
         }
-        let has_any = directories.iter().any(|it| !it.copies.is_empty());
-        for Directory { name, .. } in directories.extract_if(.., |it| it.copies.is_empty()) {
-            let present = self
-                .scope
-                .find(&wanted.owner.key.job, wanted.instance, name);
-            // A directory that was added after the last round need not hold up the others.
-            if !has_any || present.is_none_or(is_lost) {
-                return Err(source::no_backup(
-                    &restore,
-                    wanted.backups[name],
-                    name,
-                    self.args,
-                ));
+        for Directory { name, job, .. } in directories.iter().filter(|it| it.copies.is_empty()) {
+            let mut error = source::no_backup(&restore, job, name, self.args);
+            if self.args.list {
+                self.failures
+                    .push(not_restored(wanted.owner, wanted.instance, &error));
+                continue;
             }
-            session.ctx.warn(&format!(
-                "The repository has no backup of '{name}', so it stays as it is."
-            ));
-            restore.request.names.retain(|it| it != name);
+            if directories.iter().any(|it| !it.copies.is_empty()) {
+                error.message += " To restore another directory without it, pass --name.";
+            }
+            return Err(error);
         }
         Ok(Instance {
             restore,
