@@ -208,7 +208,13 @@ pub(super) fn start(
         );
     }
     if failures.is_empty() {
-        return await_services(session, jobs, is_awaited);
+        failures = await_services(session, jobs, is_awaited);
+        // The restore has not caused this, and has done its work.
+        for conflict in port_conflicts(session, jobs) {
+            session
+                .ctx
+                .print_error_block(&format!("Warning: {conflict}"));
+        }
     }
     failures
 }
@@ -219,19 +225,24 @@ pub(super) fn await_services(
     jobs: &[&Job],
     is_awaited: impl Fn(&Job) -> bool,
 ) -> Vec<String> {
-    let services = Vec::from_iter(jobs.iter().filter(|it| it.is_service));
-    let mut errors = Vec::new();
-    for job in services.iter().filter(|it| is_awaited(it)) {
-        errors.extend(service::await_running(session, &job.key, timeouts::ROLLOUT).err());
-    }
-    for Job { key, runtime, .. } in services {
+    let awaited = jobs.iter().filter(|it| it.is_service && is_awaited(it));
+    let errors =
+        awaited.filter_map(|it| service::await_running(session, &it.key, timeouts::ROLLOUT).err());
+    errors.map(|it| it.message).collect()
+}
+
+/// Describes the ports of the services among `jobs` that no host forwards.
+pub(super) fn port_conflicts(session: &mut Session<'_, '_>, jobs: &[&Job]) -> Vec<String> {
+    let mut conflicts = Vec::new();
+    for Job { key, runtime, .. } in jobs.iter().filter(|it| it.is_service) {
         let remedy = format!("Free the port, and run '{}aurora restart {key}'.", sudo());
-        // A database that nobody can reach is the cause of the other failures, so it comes first.
-        if let Err(error) = ports::check(session, key, runtime, &remedy) {
-            errors.insert(0, error);
-        }
+        conflicts.extend(
+            ports::check(session, key, runtime, &remedy)
+                .err()
+                .map(|it| it.message),
+        );
     }
-    errors.into_iter().map(|it| it.message).collect()
+    conflicts
 }
 
 /// The start of an advised command, which needs the same privileges as this one.

@@ -287,7 +287,9 @@ pub(super) fn await_recovery(session: &mut Session<'_, '_>, cluster: &str) -> Ou
             .filter(|it| it.state == Some(JobState::Active)),
     );
     let notes = Notes::read(session, &deployed, &active)?;
-    let failures = jobs::await_services(session, &active, |it| notes.can_answer(it));
+    let silent = jobs::await_services(session, &active, |it| notes.can_answer(it));
+    // A database that nobody can reach is the cause of the other failures, so it comes first.
+    let failures = [jobs::port_conflicts(session, &active), silent].concat();
     if !failures.is_empty() {
         return Err(CommandError::failure(failures.join("\n")));
     }
