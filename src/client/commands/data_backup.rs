@@ -137,7 +137,7 @@ pub(super) fn run(session: &mut Session<'_, '_>, args: &DataBackup) -> Outcome {
             }));
             if directory.has_unsafe_sqlite == Some(true) {
                 let output = backups::last_output(session, &key);
-                session.ctx.print_error(&format!(
+                session.ctx.print_error_block(&format!(
                     "Warning: it has a database that was read like any other file.{output}"
                 ));
             }

@@ -190,6 +190,7 @@ fn database_that_cannot_be_copied_is_saved_like_other_files() {
             "half of the Backup's `disk`",
         ],
     );
+    assert!(!output.contains("\\n"), "{output}");
     await_doctor(&world, "reads like any other file");
     wait("the expiry of the first pass", || {
         snapshots(&world).len() == 1
