@@ -8,6 +8,7 @@ use super::data_restores::{deploy_source, shell};
 use crate::deploy::plans::{assert_has, run, started};
 use aurora_harness::world::{World, text, wait};
 use aurora_testkit::require_program;
+use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
@@ -97,6 +98,75 @@ fn current_restic_saves_busy_databases_alike() {
     if let Some(world) = with_current_restic("sqlite-current") {
         check_busy_databases(&world);
     }
+}
+
+/// Returns the tags of a snapshot, with only the length of those values that differ between runs.
+fn tags_of(snapshot: &Value) -> Vec<String> {
+    let tags = snapshot["tags"].as_array().unwrap().iter();
+    let mut tags = Vec::from_iter(tags.map(|it| match it.as_str().unwrap().split_once('=') {
+        Some((name, value)) if name != "size" => format!("{name}:{}", value.len()),
+        _ => it.as_str().unwrap().to_owned(),
+    }));
+    tags.sort();
+    tags
+}
+
+/// Later releases must restore these snapshots.
+#[test]
+fn layout_of_a_snapshot_with_databases_is_stable() {
+    if !is_possible() || require_program("sqlite3").is_none() {
+        return;
+    }
+    let world = with_repository(started("sqlite-layout"));
+    // The added files make the passes differ, so that the last one needs a confirmation.
+    let job = "command='cd $DATA; while sleep 0.1; do touch added-$(date +%s%N); done', env={'DATA': '{{data[d]}}'}";
+    deploy(&world, job, "");
+    inside(&world, 0, "mkdir sub; touch sub/db-journal; printf abc > sub/upload
+        sqlite3 sub/db 'PRAGMA page_size = 512; PRAGMA journal_mode = TRUNCATE; CREATE TABLE a (b)'");
+    run(&world, "data backup app", 0);
+    let mut all = snapshots(&world);
+    all.sort_by_key(|it| it["paths"].as_array().unwrap().len());
+    let [confirmation, copy] = &all[..] else {
+        panic!("{all:?}");
+    };
+    assert_eq!(
+        tags_of(copy),
+        [
+            "after:64",
+            "aurora-data",
+            "identity:16",
+            "round:13",
+            "size=1027"
+        ]
+    );
+    assert_eq!(
+        tags_of(confirmation),
+        ["aurora-data", "confirms:64", "identity:16", "round:13"]
+    );
+    let id = copy["id"].as_str().unwrap();
+    assert_has(
+        &confirmation["tags"].to_string(),
+        &[&format!("confirms={id}")],
+    );
+    assert!(
+        all.iter()
+            .all(|it| it["hostname"] == "nobody/devel/app/0/d")
+    );
+    let listed = text(&restic(&world, &format!("ls {id}")).output().unwrap());
+    let paths = listed
+        .lines()
+        .filter(|it| it.starts_with('/') && !it.contains("/added-"));
+    assert_eq!(
+        Vec::from_iter(paths),
+        [
+            "/aurora-data",
+            "/aurora-data/sub",
+            "/aurora-data/sub/upload",
+            "/aurora-sqlite",
+            "/aurora-sqlite/sub",
+            "/aurora-sqlite/sub/db"
+        ]
+    );
 }
 
 fn with_wrapper(name: &str, script: &str) -> World {
