@@ -1,12 +1,13 @@
 //! Rounds of backups, and restores of a whole application.
 
-use super::data_backups::{PLAIN, back_up, is_possible, set_repository, with_repository};
+use super::data_backups::{PLAIN, back_up, deploy, is_possible, set_repository, with_repository};
 use super::data_restores::{deploy_source, directories, shell};
 use crate::deploy::plans::{assert_has, run, started};
-use aurora_harness::world::{World, text};
+use aurora_harness::world::{World, free_port, text};
 use aurora_testkit::require_program;
 use serde_json::Value;
 use std::fs;
+use std::net::TcpListener;
 
 /// The names put the uploads before the database.
 const SITE: &str = "
@@ -136,6 +137,30 @@ fn directory_without_a_backup_prevents_the_restore_of_the_others() {
         &run(&world, "data restore app --list", 4),
         &[missing, "'d' of"],
     );
+}
+
+#[test]
+fn taken_port_does_not_fail_a_restore() {
+    if !is_possible() {
+        return;
+    }
+    let world = with_repository(started("rounds-port"));
+    let job = "command='exec python3 -m http.server $PORT'";
+    let port = free_port().to_string();
+    let file = deploy(&world, &format!("{job}, expose={port}"), "");
+    back_up(&world);
+    // Unlike a deploy, an update does not undo a change to a port that is taken.
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let expose = format!("expose={}", taken.local_addr().unwrap().port());
+    let source = fs::read_to_string(&file).unwrap();
+    fs::write(&file, source.replace(&format!("expose={port}"), &expose)).unwrap();
+    run(
+        &world,
+        &format!("update start --wait local/nobody/devel/app {file}"),
+        0,
+    );
+    let output = run(&world, "data restore app --yes", 0);
+    assert_has(&output, &["Warning: ", "is not forwarded", "Free the port"]);
 }
 
 #[test]
