@@ -210,6 +210,7 @@ mod tests {
     use super::*;
     use crate::tests::services;
     use aurora_access::fixture::basic;
+    use aurora_access::{Access, AccessOptions, Mechanism, RealmSource};
     use aurora_engine::view::View;
     use aurora_net::http1::Peer;
     use aurora_net::rt::block_on;
@@ -254,6 +255,26 @@ mod tests {
         let reply = block_on(api.serve_beta(&caller, "setSecret", None, body));
         let text = String::from_utf8(reply.body).expect("text");
         assert!(text.contains("createJob:www:prod:*."), "{text}");
+    }
+
+    #[test]
+    fn round_needs_the_permission_for_each_of_its_jobs() {
+        let directory = aurora_testkit::temp_dir("round");
+        let path = directory.path().join("security.ini");
+        let rules = "[users]\ncarol = x, ops\n[roles]\nops = thrift.AuroraSchedulerManager:startCronJob:www:prod:web";
+        std::fs::write(&path, rules).unwrap();
+        let access = Access::open(&AccessOptions {
+            mechanism: Mechanism::Basic,
+            realms: vec![RealmSource::File(path)],
+            ..AccessOptions::default()
+        });
+        let (api, _) = services(Tables::default(), View::default(), Ok(Reply::ok()));
+        let api = api.with_access(access.unwrap().into());
+        let body = br#"{"job":{"role":"www","environment":"prod","name":"web"},"round":{"jobs":["db","web"]}}"#;
+        let caller = Caller::named("carol", Peer::default());
+        let reply = block_on(api.serve_beta(&caller, "startCronJob", None, body));
+        let text = String::from_utf8(reply.body).expect("text");
+        assert!(text.contains("startCronJob:www:prod:db."), "{text}");
     }
 
     #[test]
