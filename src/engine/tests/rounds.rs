@@ -5,11 +5,20 @@ use super::world::{World, config, create, key};
 use crate::command::{Command, DataCommand};
 use crate::data::rounds::start_of;
 use aurora_base::clock::Timestamp;
-use aurora_model::{AgentId, Backup, Capability, CronCollisionPolicy, DataDirectory, TaskState};
+use aurora_model::{
+    AgentId, Backup, BackupRecord, Capability, CronCollisionPolicy, DataDirectory, TaskConfig,
+    TaskState,
+};
+use aurora_protocol::driver::DriverEvent;
+use aurora_testkit::tasks;
 use std::collections::BTreeSet;
 
 /// Has the hourly backup jobs `files` and `sql`, of which only the second makes a dump.
 fn world() -> World {
+    world_with(|_| {})
+}
+
+fn world_with(change_sql: impl Fn(&mut TaskConfig)) -> World {
     let mut world = World::new(1);
     let capabilities = [
         Capability::Runtime,
@@ -31,6 +40,9 @@ fn world() -> World {
                 dump,
                 ..Backup::default()
             }));
+            if name == "sql" {
+                change_sql(it);
+            }
         });
         ok(
             &mut world,
@@ -84,6 +96,41 @@ fn files_follow_the_database_and_are_saved_again_after_its_retry() {
         "{order}"
     );
     assert!(first.len() == 1 && second.len() == 1 && first < second && !first.contains(&None));
+}
+
+#[test]
+fn dump_precedes_a_directory_with_sqlite() {
+    let mut world = world();
+    ok(&mut world, &start("files"));
+    world.run_until_idle();
+    let tables = world.tables();
+    let task = tables.active_instance(&key("files"), 0).unwrap();
+    let mut report = tasks::report(task.id.clone(), 100, TaskState::Finished, world.now.wall);
+    let record = BackupRecord {
+        has_sqlite: true,
+        ..BackupRecord::default()
+    };
+    report
+        .backups
+        .insert(tables.pin_of(task).unwrap().claims["files"].id, record);
+    let agent = AgentId::new("a");
+    world
+        .engine
+        .handle_driver(world.now, DriverEvent::Status { agent, report });
+    world.report(&AgentId::new("a"), &task.id, TaskState::Finished);
+    world.run_until_idle();
+    assert!(
+        world.tables().pin_of(task).unwrap().claims["files"]
+            .backup
+            .has_sqlite
+    );
+    assert_eq!(run_hour(&mut world, 0).0, "sql files");
+}
+
+#[test]
+fn dump_that_cannot_start_does_not_hold_up_the_files() {
+    let mut world = world_with(|it| it.resources.ram_mb = 4_096);
+    assert_eq!(run_hour(&mut world, 0).0, "files");
 }
 
 #[test]
