@@ -198,6 +198,15 @@ mod tests {
     }
 
     #[test]
+    fn printed_time_of_an_untagged_round_also_selects_one_directory_alone() {
+        let mut directories = [0, 14].map(|delay| vec![copy(DAY + delay, None, "own")]);
+        let later = directories[1].clone();
+        assign_rounds(directories.iter_mut());
+        let printed = seconds(round_of(&directories[0][0]));
+        assert_eq!(chosen(&[later], Some(printed)), [Some(DAY + 14)]);
+    }
+
+    #[test]
     fn directory_that_a_round_lacks_gets_its_last_good_copy_or_else_its_first() {
         let database = Vec::from_iter([10, 20, 30, 40].map(|it| copy(it, Some(it), "own")));
         let mut files = vec![copy(21, Some(20), "own"), copy(41, Some(40), "own")];
