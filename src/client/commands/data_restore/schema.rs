@@ -112,7 +112,7 @@ impl<'a> Notes<'a> {
         );
         for Unfinished { key, .. } in &self.unfinished {
             session.ctx.print(&format!(
-                "Now run 'aurora deploy' with the job file of {key}."
+                "Now run 'aurora deploy' with the job file of {key}, in the release that fits this data."
             ));
         }
         let unfinished = self.unfinished.iter().map(|it| it.key.to_string());
