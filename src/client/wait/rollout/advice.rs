@@ -98,8 +98,8 @@ const RULES: &[Rule] = &[
         applies: |it| {
             !it.runtime.data.is_empty() && it.failed_with(&["device or resource busy", "ebusy"])
         },
-        remedy: "A program cannot delete or replace the path of a Data. Empty a directory instead, and replace a single \
-                 file at its real path, which realpath returns.",
+        remedy: "A program cannot delete or replace the path of a Data. Empty a directory instead. For a single file, \
+                 resolve its real path with realpath, create the new file in that directory, and rename it there.",
     },
     Rule {
         applies: |it| it.has_finished,
