@@ -104,7 +104,10 @@ pub(super) fn finding(
         format!("{}/{job}", facts.leader.cluster),
     );
     let is_new = began_with_deploy(record, &failing);
-    let next = if is_new && has_new_secrets(record) {
+    let mixed = facts.tables.mixed_applications();
+    let next = if mixed.iter().any(|it| it.behind.contains(&job)) {
+        "An unfinished deploy has not reached it, but may have run a migration. Run 'aurora deploy' again.".to_owned()
+    } else if is_new && has_new_secrets(record) {
         format!(
             "That deploy has changed a secret, which 'aurora revert {key}' does not restore. Check its value, and \
              whatever else must know it, such as a database."
