@@ -47,10 +47,9 @@ impl RequestLog {
     pub fn is_working(&self, version: u32) -> bool {
         let detector = &self.failures;
         let latest = detector.kind.tally_for_recovery(&sum(&detector.window));
-        let is_clean = latest.requests > 0 && latest.share() < SHARE_MIN;
-        // After a whole window without a problem, a minority of failures must be taken for usual.
-        let is_usual = detector.is_window_full() && !latest.has_mostly_failed();
-        detector.version == version && detector.failing.is_none() && (is_clean || is_usual)
+        let is_enough = latest.requests as f64 >= RECOVERY_FAILURES || detector.is_window_full();
+        let is_clean = is_enough && latest.share() < SHARE_MIN;
+        detector.version == version && detector.failing.is_none() && is_clean
     }
 
     /// Records that the current version was deployed while this log was kept, even if none before it had a request.

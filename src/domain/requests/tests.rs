@@ -107,7 +107,8 @@ fn new_log_knows_that_a_service_works_only_from_its_requests() {
         ("", false),
         ("500x3 200x7", false),
         ("hangs", false),
-        ("200", true),
+        ("200", false),
+        ("200x9", true),
     ] {
         let mut service = Service::new();
         service.serve(reports, 30);
@@ -197,7 +198,7 @@ fn problem_outlasts_the_memory_of_a_host() {
     assert_eq!(service.serve("unknownx10 200x20", 3_600), None);
 
     let mut new_leader = Service::new();
-    assert_eq!(new_leader.serve("unknownx20 200x10", 3_600), None);
+    assert_eq!(new_leader.serve("unknownx3 200x27", 3_600), None);
     assert!(!new_leader.log.is_working(1));
 }
 
