@@ -156,7 +156,8 @@ impl PortChecks {
         let failure = self.failure().unwrap_or_default();
         if self.errors_deadline() == self.startup_deadline() {
             return format!(
-                "Task did not become ready: it answered status 500 for {:?} while no instance was serving. {failure}",
+                "Task did not become ready: it answered status 500 for {:?} while no instance was serving. A \
+                 program that is still starting must answer 503. {failure}",
                 timeouts::HOME_PAGE_ERRORS_MAX
             );
         }
