@@ -161,9 +161,10 @@ fn requests_decide_whether_a_release_stays() {
 }
 
 #[test]
-fn requests_roll_back_a_service_with_data_that_was_idle() {
+fn requests_roll_back_a_service_with_data_that_had_one_request() {
     let app = App::new("switch-idle-data");
     app.deploy("web('one', data='d')", "", 0);
+    get(app.ports[0], "/work").unwrap();
     let jobs = "web('errors', data='d')(update_config=UpdateConfig(switch=True, watch_secs=30))";
     let output = thread::scope(|scope| {
         let deploy = scope.spawn(|| app.deploy(jobs, "", 4));
@@ -177,7 +178,7 @@ fn requests_roll_back_a_service_with_data_that_was_idle() {
         }
         deploy.join().unwrap()
     });
-    assert_has(&output, &["the previous version had no recent request"]);
+    assert_has(&output, &["the previous version failed 0 of 1"]);
     wait("the previous version", || {
         get(app.ports[0], "/work").is_ok_and(|it| it == "one")
     });
@@ -305,7 +306,7 @@ fn application_goes_back_as_a_whole_unless_a_batch_job_has_run() {
     for watch in [300, 0] {
         let output = app.deploy(
             &format!("{}, api('two', watch={watch}), web('redis')", store(watch)),
-            "",
+            "--no-watch",
             4,
         );
         assert_has(

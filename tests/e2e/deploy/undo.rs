@@ -558,7 +558,7 @@ fn scheduler_of_0_7_0_undoes_only_what_is_certain() {
     );
     let jobs =
         format!("worker('api', 2), site('web', {port}, watch=300, env={{'A': 'b'}}), {BROKEN}");
-    let output = deploy(&world, &jobs, "", 4);
+    let output = deploy(&world, &jobs, "--no-watch", 4);
     assert_has(
         &output,
         &["Also rolled back: web", "\"aurora revert JOB\": api"],

@@ -44,6 +44,7 @@ impl Monitor {
             let mut finding = finding.critical_if((self.is_critical)(secs));
             if self.is_note {
                 finding = finding.into_note();
+                finding.problem.kind = K::FilesNotPersistent;
             }
             let findings =
                 Vec::from_iter(is_found(secs).then(|| finding.after(Duration::from_secs(3))));
@@ -76,7 +77,7 @@ impl Monitor {
     fn statuses(&self, receiver: &Receiver) -> Vec<AlertStatus> {
         let requests = self.requests.iter().filter(|it| it.receiver == *receiver);
         requests
-            .filter(|it| it.problem.kind == K::CrashLoop)
+            .filter(|it| it.problem.kind != K::NotificationFailed)
             .map(|it| it.status)
             .collect()
     }
