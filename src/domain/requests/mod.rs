@@ -1,10 +1,8 @@
 //! Decides whether requests fail, in the watch of an update and for the rest of a version's life.
 //!
-//! `table/` is the test of these rules. Change one only if its results get better.
+//! `tests/table` is the test of these rules. Change one only if its results get better.
 
 mod log;
-#[cfg(test)]
-mod table;
 #[cfg(test)]
 pub(crate) mod tests;
 

@@ -1,3 +1,5 @@
+mod table;
+
 use super::*;
 use aurora_base::clock::Instant;
 use aurora_model::{KnownRequests, RequestEnd, Traffic};

@@ -69,7 +69,10 @@ fn reactions_are_as_recorded() {
         .unwrap();
     }
     if std::env::var_os("AURORA_WRITE_TABLE").is_some() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/requests/table/results.txt");
+        let path = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/requests/tests/table/results.txt"
+        );
         std::fs::write(path, &table).unwrap();
     }
     assert!(table == include_str!("results.txt"), "{table}");
