@@ -2,7 +2,7 @@
 
 use super::access::{client, curl, with_authentication_and};
 use aurora_harness::job::key;
-use aurora_harness::world::{World, role, text, wait};
+use aurora_harness::world::{World, free_port, role, text, wait};
 use std::fs;
 use std::process::Child;
 
@@ -267,4 +267,50 @@ fn required_authentication_hides_job_from_other_roles() {
     cluster.assert_observer_is_private();
     assert_eq!(cluster.observe("/j/task_ids").0, 403);
     assert_eq!(cluster.get(None, "/scheduler").0, 401);
+}
+
+#[test]
+fn failed_requests_are_shown_only_to_readers_of_the_logs() {
+    const SITE: &str = r#"
+edition = 2
+server = """import http.server as h, os
+class Handler(h.BaseHTTPRequestHandler):
+    def do_GET(self): self.send_error(404 if self.path == '/' else 500)
+h.HTTPServer(('127.0.0.1', int(os.environ['PORT'])), Handler).serve_forever()"""
+jobs = [Service(role='ROLE', environment='devel', name='site', expose=EXPOSED, command='python3 -c "%s"' % server,
+                update_config=UpdateConfig(watch_secs=0))]
+"#;
+    let cluster = Cluster::start("private-requests", "-public_reads=false");
+    let port = free_port();
+    let file = cluster.world.path("site.aurora");
+    fs::write(
+        &file,
+        SITE.replace("ROLE", &role())
+            .replace("EXPOSED", &port.to_string()),
+    )
+    .unwrap();
+    let output = client(
+        &cluster.world,
+        OWNER.split_once(':'),
+        &["deploy", file.to_str().unwrap()],
+    );
+    assert!(output.status.success(), "{}", text(&output));
+    assert_eq!(
+        fetch(None, &format!("http://127.0.0.1:{port}/{MARKER}"), None).0,
+        500
+    );
+
+    let page = format!("/scheduler/{}/devel/site", role());
+    let shows_path = |user| {
+        let answers = [
+            cluster.api(user, "getJobStatuses", "{}"),
+            cluster.get(user, &page),
+        ];
+        answers.map(|(_, body)| body.contains(&format!("GET /{MARKER}")))
+    };
+    wait("the failed request", || {
+        shows_path(Some(OWNER)) == [true; 2]
+    });
+    assert_eq!(shows_path(Some(OTHER)), [false; 2]);
+    assert_eq!(shows_path(None), [false; 2]);
 }
