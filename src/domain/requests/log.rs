@@ -120,14 +120,13 @@ enum Kind {
 
 impl Kind {
     fn tally(self, outcomes: &Outcomes) -> Tally {
-        let requests = outcomes.total();
-        let failures = match self {
-            Self::Failures => requests
-                .saturating_sub(outcomes.succeeded)
-                .saturating_sub(outcomes.rejected),
-            Self::Rejections => outcomes.rejected,
-        };
-        Tally { requests, failures }
+        match self {
+            Self::Failures => Tally::of_failures(outcomes),
+            Self::Rejections => Tally {
+                requests: outcomes.total(),
+                failures: outcomes.rejected,
+            },
+        }
     }
 
     /// Also counts the failures that are no reason to open a problem.

@@ -27,6 +27,15 @@ pub struct Tally {
 }
 
 impl Tally {
+    /// Counts the errors, the broken responses and the requests that their clients gave up.
+    pub(crate) fn of_failures(outcomes: &Outcomes) -> Self {
+        let certain = outcomes.errors.saturating_add(outcomes.broken);
+        Self {
+            requests: outcomes.total(),
+            failures: certain.saturating_add(outcomes.given_up),
+        }
+    }
+
     /// The share of failures; zero without requests.
     fn share(self) -> f64 {
         self.failures as f64 / self.requests.max(1) as f64

@@ -35,13 +35,6 @@ fn certain_failures(outcomes: &Outcomes) -> Tally {
     }
 }
 
-/// Also counts the requests that their clients gave up.
-fn all_failures(outcomes: &Outcomes) -> Tally {
-    let mut tally = certain_failures(outcomes);
-    tally.failures = tally.failures.saturating_add(outcomes.given_up);
-    tally
-}
-
 impl Evidence {
     /// Whether the probe of the new version has fared worse than that of the old one.
     pub fn has_probe_worsened(&self) -> bool {
@@ -72,11 +65,11 @@ impl Evidence {
     }
 
     pub fn new_tally(&self) -> Tally {
-        all_failures(&self.new_outcomes())
+        Tally::of_failures(&self.new_outcomes())
     }
 
     pub fn old_tally(&self) -> Tally {
-        all_failures(&self.old.outcomes())
+        Tally::of_failures(&self.old.outcomes())
     }
 
     /// Judges a version that has had the traffic for `watched`.
@@ -86,7 +79,7 @@ impl Evidence {
         if certain_failures(&new).exceeds(tolerated) {
             return Verdict::Fails;
         }
-        let failures = all_failures(&new).failures;
+        let failures = Tally::of_failures(&new).failures;
         let waiting = self.new.waiting();
         if new.succeeded > 0
             || failures == 0 && waiting == 0
