@@ -160,10 +160,10 @@ impl Series<'_> {
     fn send(&mut self, at: f64, method: &str, path: &str, visitor: f64, patience: f64) -> &Request {
         let mut lines = self.case.lines.iter();
         let answer = lines.find(|it| it.answers(at, method, path) && it.applies(at, visitor));
-        let mut duration = answer
+        let duration = answer
             .and_then(|it| it.draw("takes", &mut self.rng))
             .unwrap_or(0.05);
-        let mut end = match answer.map(|it| it.0[3]) {
+        let end = match answer.map(|it| it.0[3]) {
             None if path.starts_with("/wp-") => RequestEnd::Response(404),
             None => RequestEnd::Response(200),
             Some("closed") => RequestEnd::Closed,
@@ -172,29 +172,25 @@ impl Series<'_> {
             Some("200") if path.starts_with("/wp-") => RequestEnd::Response(404),
             Some(status) => RequestEnd::Response(status.parse().unwrap()),
         };
-        if patience < Traffic::DELAY.as_secs_f64() {
-            // The forwarder keeps following a request whose client has left early.
-            let duration = Traffic::DELAY.as_secs_f64();
+        let mut push = |duration, end| {
             let line = format!("{method} {path}");
             self.requests.push(Request {
                 at,
                 line,
                 visitor,
                 duration,
-                end: RequestEnd::GivenUp,
+                end,
             });
+        };
+        if patience < Traffic::DELAY.as_secs_f64() {
+            // The forwarder keeps following a request whose client has left early.
+            push(Traffic::DELAY.as_secs_f64(), RequestEnd::GivenUp);
+            push(duration, end);
         } else if end == RequestEnd::GivenUp || duration > patience {
-            end = RequestEnd::GivenUp;
-            duration = patience;
+            push(patience, RequestEnd::GivenUp);
+        } else {
+            push(duration, end);
         }
-        let line = format!("{method} {path}");
-        self.requests.push(Request {
-            at,
-            line,
-            visitor,
-            duration,
-            end,
-        });
         self.requests.last().unwrap()
     }
 
