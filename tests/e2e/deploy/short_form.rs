@@ -140,7 +140,10 @@ fn worker_that_exits_after_its_batch_restarts_without_a_problem() {
     });
     assert!(!tasks("worker").contains("THROTTLED"));
     assert_has(&tasks("upstream"), &["THROTTLED"]);
-    assert_has(&run(&world, "status worker", 0), &["healthy"]);
+    // Between two batches, the worker is starting.
+    wait("a healthy worker", || {
+        run(&world, "status worker", 0).contains("healthy")
+    });
 }
 
 #[test]
