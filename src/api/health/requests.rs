@@ -106,7 +106,9 @@ pub(super) fn finding(
     let is_new = began_with_deploy(record, &failing);
     let mixed = facts.tables.mixed_applications();
     let next = if mixed.iter().any(|it| it.behind.contains(&job)) {
-        "An unfinished deploy has not reached it, but may have run a migration. Run 'aurora deploy' again.".to_owned()
+        "A deploy has not reached it yet, but may have run a migration. Unless that deploy is still running, run \
+         'aurora deploy' again."
+            .to_owned()
     } else if is_new && has_new_secrets(record) {
         format!(
             "That deploy has changed a secret, which 'aurora revert {key}' does not restore. Check its value, and \
