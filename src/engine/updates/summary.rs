@@ -59,7 +59,8 @@ fn judged_requests(evidence: &Evidence, is_revert: bool) -> String {
             "no request was answered during the watch{waiting}, so it only checked that the tasks keep running"
         ),
         _ if uncounted > 0 => format!(
-            "{uncounted} of {count} requests failed, but none of those is known to have worked before{waiting}"
+            "{uncounted} of {count} requests failed, but those do not count, because they are not known to have worked \
+             before or got status 501 or 505{waiting}"
         ),
         (1, 0) => format!("1 request, which succeeded{waiting}"),
         (1, _) => format!("1 request, with a 4xx status{waiting}"),
