@@ -47,5 +47,6 @@ mod temporary;
 mod undo;
 mod update_stress;
 mod updates;
+mod verdicts;
 mod versions;
 mod world;

@@ -193,6 +193,17 @@ fn rejections_are_no_problem_and_become_usual_with_the_next_version() {
 }
 
 #[test]
+fn later_version_that_rejects_far_more_is_noted_again() {
+    let mut service = Service::new();
+    service.serve("200x20", 300);
+    service.serve("200x16 401x4", 300);
+    assert_eq!(service.log.rejecting().unwrap().version, 1);
+    service.version += 1;
+    service.serve("401x20", 300);
+    assert_eq!(service.log.rejecting().unwrap().version, 2);
+}
+
+#[test]
 fn problem_outlasts_the_memory_of_a_host() {
     let mut service = Service::new();
     service.serve("200x30", 300);

@@ -84,7 +84,7 @@ fn secret_ops() -> Vec<Op> {
     ]
 }
 
-fn version_ops() -> Vec<Op> {
+pub(super) fn version_ops() -> Vec<Op> {
     use VersionOutcome as O;
     let number = 4;
     let queue = UpdateStrategy::Queue { group_size: 1 };

@@ -1,6 +1,7 @@
 //! The records of feature level 9.
 
-use crate::Alert;
+use super::{batch, encode, required_level};
+use crate::{Alert, JobVersion, Op, VersionOp};
 use aurora_model::{Backup, DatabaseServer, ProblemKind};
 
 #[test]
@@ -17,7 +18,7 @@ fn new_kinds_of_alerts_need_the_level() {
 #[test]
 fn clean_working_directory_needs_the_level() {
     let op = super::level_6::add_task(|it| it.has_clean_workdir = true);
-    assert_eq!(super::required_level(&[op]), 9);
+    assert_eq!(required_level(&[op]), 9);
 }
 
 #[test]
@@ -28,5 +29,21 @@ fn built_in_dump_needs_the_level() {
             ..Backup::default()
         }));
     });
-    assert_eq!(super::required_level(&[op]), 9);
+    assert_eq!(required_level(&[op]), 9);
+}
+
+#[test]
+fn mark_of_a_failing_version_is_frozen() {
+    let Op::Version(VersionOp::Put(version)) = &super::level_3::version_ops()[0] else {
+        panic!("expected a version");
+    };
+    let marked = JobVersion {
+        has_failed_requests: true,
+        ..JobVersion::clone(version)
+    };
+    let ops = vec![Op::Version(VersionOp::Put(marked.into()))];
+    assert_eq!(required_level(&ops), 9);
+    let bytes = hex::encode(encode(&batch(ops), 9));
+    // The mark is a bit among those of the present fields, which precede the version's number.
+    assert!(bytes.contains("bc03ff1704"), "{bytes}");
 }
