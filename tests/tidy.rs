@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 
 /// Directories that must not perform I/O or block.
 const PURE: &[&str] = &[
-    "model",
-    "thrift",
-    "paxos",
-    "domain",
-    "protocol",
-    "executor/supervise",
-    "engine",
-    "api/health",
+    "host/executor/supervise",
+    "replicated_log/paxos",
+    "scheduler/domain",
+    "scheduler/engine",
+    "shared/model",
+    "shared/protocol",
+    "shared/thrift",
+    "web/api/health",
 ];
 
 /// Patterns that are forbidden in a pure directory.
@@ -116,17 +116,14 @@ fn is_test(file: &str) -> bool {
 #[test]
 fn pure_modules_do_no_io() {
     let mut wrong = Vec::new();
-    for (file, text) in rust_files("src") {
-        let pure = PURE
-            .iter()
-            .any(|p| file.starts_with(&format!("{p}/")) || file == format!("{p}.rs"));
-        if !pure || is_test(&file) {
-            continue;
-        }
-        for (number, line) in code(&text) {
-            for word in IMPURE {
-                if line.contains(word) {
-                    wrong.push(format!("src/{file}:{number}: {word} in a pure module"));
+    for directory in PURE {
+        let files = rust_files(&format!("src/{directory}"));
+        for (file, text) in files.iter().filter(|it| !is_test(&it.0)) {
+            for (number, line) in code(text) {
+                for word in IMPURE.iter().filter(|word| line.contains(*word)) {
+                    wrong.push(format!(
+                        "src/{directory}/{file}:{number}: {word} in a pure module"
+                    ));
                 }
             }
         }
@@ -297,7 +294,7 @@ fn sibling_references(directory: &str) -> BTreeMap<String, BTreeSet<String>> {
 
 #[test]
 fn modules_of_the_host_have_no_cycle() {
-    let mut rest = sibling_references("src/agent/host");
+    let mut rest = sibling_references("src/host/agent/host");
     assert!(rest["shared"].contains("lingering"));
     while let Some(leaf) = rest
         .iter()

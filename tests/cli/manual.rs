@@ -209,7 +209,7 @@ fn flags_mentioned_without_a_command_exist() {
     // The manual writes the flags of quickstart with two dashes, which is also valid.
     known.push_str(&helps.of(&["quickstart".to_owned()]).replace(" -", " --"));
     // The executor has no help: its table has each flag as a string literal.
-    let executor = Path::new(ROOT).join("src/executor/flags.rs");
+    let executor = Path::new(ROOT).join("src/host/executor/flags.rs");
     known.push_str(&fs::read_to_string(executor).unwrap().replace('"', " --"));
     let is_part = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     let known: BTreeSet<&str> = known.split(|c| !is_part(c)).collect();
@@ -514,7 +514,7 @@ fn limits_page_states_the_flag_defaults() {
 
 #[test]
 fn metrics_page_lists_every_labeled_series() {
-    let code = sources(Path::new("src/http/metrics"));
+    let code = sources(Path::new("src/web/http/metrics"));
     let actual = captures(r#"\n    [A-Z_]+ "(\w+)" ""#, &code);
     let mut documented = first_column(&section_rows("metrics-reference.md", "Labeled series"));
     documented.remove("Series");

@@ -16,7 +16,7 @@ from upgrade import add_old_packages, level
 
 OLD_PACKAGES = sorted(RELEASES.glob("aea4e6b/*.deb"))
 OLD_LEVEL = 5
-LEVEL = int(re.search(r"FEATURE_LEVEL: u32 = (\d+)", (PROJECT / "src/base/version.rs").read_text())[1])
+LEVEL = int(re.search(r"FEATURE_LEVEL: u32 = (\d+)", (PROJECT / "src/shared/base/version.rs").read_text())[1])
 
 
 def version(host, program="aurora"):

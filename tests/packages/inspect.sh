@@ -84,7 +84,7 @@ else
         packaging/generate packaging/install packaging/repo packaging/bin/* packaging/init.d/aurora-* debian/*.p* \
         tests/packages/*.sh tests/deployment/run tests/deployment/prepare tests/vm/kernel tests/run \
         tests/runner/*.sh tests/runner/programs debian/*.sh packaging/client.sh tests/platforms/*.sh tests/vm/debian* \
-        tests/vm/acceleration tests/runner/debian-tree src/executor/backup/*.sh
+        tests/vm/acceleration tests/runner/debian-tree src/host/executor/backup/*.sh
 fi
 variables() {
     # shellcheck disable=SC2013

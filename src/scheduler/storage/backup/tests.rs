@@ -149,7 +149,7 @@ fn multi_chunk_backup_round_trips() {
 
 #[test]
 fn version_1_is_frozen() {
-    let golden = include_str!("../../../tests/fixtures/backup_v1.hex");
+    let golden = include_str!("../../../../tests/fixtures/backup_v1.hex");
     let digits: Vec<char> = golden.chars().filter(|c| !c.is_whitespace()).collect();
     let byte = |pair: &[char]| u8::from_str_radix(&String::from_iter(pair), 16).unwrap();
     let golden: Vec<u8> = digits.chunks(2).map(byte).collect();

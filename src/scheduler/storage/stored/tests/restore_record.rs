@@ -21,7 +21,7 @@ fn stored_bytes_are_frozen_at_level_7() {
     for op in &ops {
         assert_eq!(required_level(std::slice::from_ref(op)), 7, "{op:?}");
     }
-    let golden = include_str!("../../../../tests/fixtures/stored_restore_record.hex").trim();
+    let golden = include_str!("../../../../../tests/fixtures/stored_restore_record.hex").trim();
     let record = batch(ops);
     assert_eq!(hex::encode(encode(&record, 7)), golden);
     assert_eq!(decode(&hex::decode(golden).unwrap()), Ok(record));

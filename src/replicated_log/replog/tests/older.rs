@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// The files of a cleanly closed single replica in format version 1, without trailing zeros. Its entries are 1 to 40
 /// bytes long, with all bits set.
-const VERSION_1: &str = include_str!("../../../tests/fixtures/log_v1.hex");
+const VERSION_1: &str = include_str!("../../../../tests/fixtures/log_v1.hex");
 
 fn lay_out(path: &Path, files: &str) {
     for file in files.lines() {

@@ -6,7 +6,7 @@ use aurora_paxos::{
 };
 use std::sync::Arc;
 
-const GOLDEN: &str = include_str!("../../../tests/fixtures/replica_wire_v1.hex");
+const GOLDEN: &str = include_str!("../../../../tests/fixtures/replica_wire_v1.hex");
 
 fn member(id: u64) -> Member {
     Member {

@@ -502,13 +502,13 @@ fn all_versions() -> impl Iterator<Item = (Record, u32)> {
 
 #[test]
 fn stored_bytes_are_frozen() {
-    let v1 = include_str!("../../../../tests/fixtures/stored_v1.hex");
-    let v2 = include_str!("../../../../tests/fixtures/stored_v2.hex");
-    let level_3 = include_str!("../../../../tests/fixtures/stored_level_3.hex");
-    let level_4 = include_str!("../../../../tests/fixtures/stored_level_4.hex");
-    let level_5 = include_str!("../../../../tests/fixtures/stored_level_5.hex");
-    let level_6 = include_str!("../../../../tests/fixtures/stored_level_6.hex");
-    let level_7 = include_str!("../../../../tests/fixtures/stored_level_7.hex");
+    let v1 = include_str!("../../../../../tests/fixtures/stored_v1.hex");
+    let v2 = include_str!("../../../../../tests/fixtures/stored_v2.hex");
+    let level_3 = include_str!("../../../../../tests/fixtures/stored_level_3.hex");
+    let level_4 = include_str!("../../../../../tests/fixtures/stored_level_4.hex");
+    let level_5 = include_str!("../../../../../tests/fixtures/stored_level_5.hex");
+    let level_6 = include_str!("../../../../../tests/fixtures/stored_level_6.hex");
+    let level_7 = include_str!("../../../../../tests/fixtures/stored_level_7.hex");
     let mut lines = [v1, v2, level_3, level_4, level_5, level_6, level_7]
         .into_iter()
         .flat_map(str::lines);

@@ -32,7 +32,7 @@ fn ops() -> Vec<Op> {
 
 #[test]
 fn bytes_are_frozen_at_level_7() {
-    let golden = include_str!("../../../../tests/fixtures/stored_settings.hex").trim();
+    let golden = include_str!("../../../../../tests/fixtures/stored_settings.hex").trim();
     assert_eq!(hex::encode(encode(&batch(ops()), 7)), golden);
     assert_eq!(decode(&hex::decode(golden).unwrap()), Ok(batch(ops())));
     for op in ops() {

@@ -288,7 +288,7 @@ mod tests {
             feature_level: 2,
             ..order("{}")
         };
-        let golden = include_str!("../../../tests/fixtures/order_v2.hex").trim();
+        let golden = include_str!("../../../../tests/fixtures/order_v2.hex").trim();
         assert_eq!(hex::encode(order.encode()), golden);
         assert_eq!(Order::decode(&hex::decode(golden).unwrap()), Ok(order));
     }

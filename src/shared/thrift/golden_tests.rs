@@ -25,7 +25,7 @@ macro_rules! files {
             (
                 Protocol::Json,
                 golden(include_str!(concat!(
-                    "../../tests/fixtures/thrift/",
+                    "../../../tests/fixtures/thrift/",
                     $name,
                     ".json"
                 ))),
@@ -33,7 +33,7 @@ macro_rules! files {
             (
                 Protocol::Binary,
                 golden(include_str!(concat!(
-                    "../../tests/fixtures/thrift/",
+                    "../../../tests/fixtures/thrift/",
                     $name,
                     ".binary"
                 ))),
@@ -41,7 +41,7 @@ macro_rules! files {
             (
                 Protocol::Compact,
                 golden(include_str!(concat!(
-                    "../../tests/fixtures/thrift/",
+                    "../../../tests/fixtures/thrift/",
                     $name,
                     ".compact"
                 ))),
@@ -131,8 +131,8 @@ fn check_length(protocol: Protocol, name: &str, ours: &[u8], theirs: &[u8]) {
 /// storage. The end-to-end tests compare them.
 #[test]
 fn every_method_has_golden_responses() {
-    let responses = include_str!("../../tests/fixtures/thrift/answers.txt");
-    let unready = include_str!("../../tests/fixtures/thrift/unready.txt");
+    let responses = include_str!("../../../tests/fixtures/thrift/answers.txt");
+    let unready = include_str!("../../../tests/fixtures/thrift/unready.txt");
     let methods: BTreeSet<&str> = upstream_methods();
     let named = |text: &'static str, code: &str| -> BTreeSet<&'static str> {
         let lines: Vec<&str> = text.lines().collect();

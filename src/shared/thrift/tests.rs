@@ -360,15 +360,19 @@ macro_rules! fixture {
         [
             (
                 Protocol::Binary,
-                &include_bytes!(concat!("../../tests/fixtures/thrift/", $name, ".binary"))[..],
+                &include_bytes!(concat!("../../../tests/fixtures/thrift/", $name, ".binary"))[..],
             ),
             (
                 Protocol::Compact,
-                include_bytes!(concat!("../../tests/fixtures/thrift/", $name, ".compact")),
+                include_bytes!(concat!(
+                    "../../../tests/fixtures/thrift/",
+                    $name,
+                    ".compact"
+                )),
             ),
             (
                 Protocol::Json,
-                include_bytes!(concat!("../../tests/fixtures/thrift/", $name, ".json")),
+                include_bytes!(concat!("../../../tests/fixtures/thrift/", $name, ".json")),
             ),
         ]
     };

@@ -132,7 +132,7 @@ fn retries_have_same_id_and_payload() {
         ] {
             assert!(head.contains(part), "{head}");
         }
-        let golden = include_str!("../../../tests/fixtures/webhook.json");
+        let golden = include_str!("../../../../tests/fixtures/webhook.json");
         assert_eq!(body, golden.trim());
     }
     webhook.publish(None, &task(4));

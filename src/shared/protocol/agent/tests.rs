@@ -151,8 +151,8 @@ fn encoded(version: Version) -> Vec<Vec<u8>> {
 
 #[test]
 fn encodings_are_frozen() {
-    let v1 = include_str!("../../../tests/fixtures/agent_proto_v1.hex");
-    let v2 = include_str!("../../../tests/fixtures/agent_proto_v2.hex");
+    let v1 = include_str!("../../../../tests/fixtures/agent_proto_v1.hex");
+    let v2 = include_str!("../../../../tests/fixtures/agent_proto_v2.hex");
     for (version, golden) in VERSIONS.into_iter().zip([v1, v2]) {
         let lines: Vec<String> = encoded(version).iter().map(hex::encode).collect();
         assert_eq!(lines, golden.lines().collect::<Vec<_>>());
